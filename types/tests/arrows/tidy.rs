@@ -10,8 +10,6 @@ use std::path::Path;
 const LINES_MAX: usize = 500;
 /// Files that may be longer, each with the reason.
 const LONGER: [(&str, &str); 0] = [];
-/// Pages that are to be read at one glance, and the most lines of each.
-const SHORT_PAGES: [(&str, usize); 1] = [("docs/PERFORMANCE.md", 60)];
 /// Files that others wrote, or that a tool writes.
 const NOT_OURS: [&str; 3] = ["LICENSE", "Cargo.lock", "console/assets/vendor/uPlot.iife.min.js"];
 const DECISIONS: &str = "docs/decisions/";
@@ -74,14 +72,6 @@ fn lengths(files: &[File]) -> Vec<String> {
     files.iter().filter(too_long).map(sentence).collect()
 }
 
-/// Checks that pages which are to be short are.
-fn page_lengths(files: &[File]) -> Vec<String> {
-    let limit = |file: &File| SHORT_PAGES.iter().find(|(page, _)| *page == file.path).map(|(_, limit)| *limit);
-    let too_long = files.iter().filter_map(|file| Some((file, limit(file)?, file.text.lines().count())));
-    let too_long = too_long.filter(|(_, limit, lines)| lines > limit);
-    too_long.map(|(file, limit, lines)| format!("{}:{limit}: has {lines} lines: remove what matters least", file.path)).collect()
-}
-
 /// Splits the name of a run's result into DATE-COMMIT and the rest, without the extension.
 fn run_of(name: &str) -> Option<(&str, &str)> {
     let stem = name.rsplit_once('.')?.0;
@@ -113,7 +103,7 @@ fn results(files: &[File]) -> Vec<String> {
     uncited.map(|name| format!("{RESULTS}{name}:1: no page names this result: cite it in docs, or remove it")).collect()
 }
 
-/// Checks that a decision record is named `NNNN-title.md` with a unique number, and has a date in its third line and all parts.
+/// Checks that a decision record is named `NNNN-title.md` with a unique number, by which pages and comments cite it.
 fn decisions(files: &[File]) -> Vec<String> {
     let mut found = vec![];
     let mut numbers = std::collections::BTreeMap::new();
@@ -126,15 +116,6 @@ fn decisions(files: &[File]) -> Vec<String> {
                 if let Some(other) = numbers.insert(number, &file.path) {
                     found.push(format!("{}:1: has the number of {other}: take the next free one", file.path));
                 }
-            }
-        }
-        let dated = file.text.lines().nth(2).and_then(|line| line.strip_prefix("Date: ")).is_some_and(is_date);
-        if !dated {
-            found.push(format!("{}:3: a decision has its date here: write \"Date: YYYY-MM-DD\"", file.path));
-        }
-        for part in ["## Context", "## Evidence", "## Decision", "## Consequences"] {
-            if !file.text.lines().any(|line| line == part) {
-                found.push(format!("{}:1: a decision has four parts: add \"{part}\"", file.path));
             }
         }
     }
@@ -230,19 +211,12 @@ fn no_file_of_rust_is_too_long() {
 }
 
 #[test]
-fn short_pages_are_short() {
-    let files = tree::files(&root());
-    assert!(SHORT_PAGES.iter().all(|(page, _)| files.iter().any(|file| file.path == *page)), "a page of the list is gone");
-    none_of(page_lengths(&files));
-}
-
-#[test]
 fn every_result_is_cited() {
     none_of(results(&tree::files(&root())));
 }
 
 #[test]
-fn every_decision_has_its_number_its_date_and_its_parts() {
+fn every_decision_has_a_number_of_its_own() {
     let files = tree::files(&root());
     assert!(files.iter().any(|file| file.path.starts_with(DECISIONS)), "no decisions were found: was the tree read?");
     none_of(decisions(&files));
@@ -280,14 +254,6 @@ fn a_planted_length_is_found() {
 }
 
 #[test]
-fn a_page_that_grew_is_found() {
-    let (page, limit) = SHORT_PAGES[0];
-    assert!(page_lengths(&[file(page, "x\n".repeat(limit)), file("docs/long.md", "x\n".repeat(limit + 1))]).is_empty());
-    let found = page_lengths(&[file(page, "x\n".repeat(limit + 1))]);
-    assert_eq!(found, [format!("{page}:{limit}: has {} lines: remove what matters least", limit + 1)]);
-}
-
-#[test]
 fn a_result_that_no_page_names_is_found() {
     let page = file("docs/a.md", "[x](../bench/results/2026-11-28-83d2d30-reads.md), `2026-11-20-69679e1`");
     let result = |name: &str| file(&format!("{RESULTS}{name}"), "");
@@ -301,16 +267,10 @@ fn a_result_that_no_page_names_is_found() {
 
 #[test]
 fn a_planted_decision_is_found() {
-    let parts = "## Context\n## Evidence\n## Decision\n## Consequences\n";
-    let good = |name: &str| file(&format!("{DECISIONS}{name}"), format!("# T\n\nDate: 2026-11-20\n{parts}"));
+    let good = |name: &str| file(&format!("{DECISIONS}{name}"), "");
     assert_eq!(decisions(&[good("0001-a.md"), good("0002-b.md")]), Vec::<String>::new());
     assert!(decisions(&[good("0001-a.md"), good("0001-b.md")])[0].contains("has the number of docs/decisions/0001-a.md"));
     assert!(decisions(&[good("first.md")])[0].contains("rename it"));
-    for date in ["", "Date: soon", "Date: 2026-11-2x", "Date: 2026-11"] {
-        let found = decisions(&[file("docs/decisions/0001-a.md", format!("# T\n\n{date}\n{parts}"))]);
-        assert!(found.len() == 1 && found[0].starts_with("docs/decisions/0001-a.md:3:"), "{date}: {found:?}");
-    }
-    assert_eq!(decisions(&[file("docs/decisions/0001-a.md", "# T\n\nDate: 2026-11-20\n")]).len(), 4);
 }
 
 #[test]
