@@ -14,17 +14,17 @@ mod layout;
 pub use declared::{Volumes, configure, configure_volumes, find_node};
 pub use farshore_control::{Deployment, Directory, Error, ErrorKind, Location};
 pub use farshore_mirror::{MirrorConfig, witness};
+pub use farshore_primary_tokio::start;
 
 use declared::Declared;
 use farshore_primary::admin::Examiner;
 use farshore_primary::boot::BootError;
 use farshore_primary::grpc::{self, ServeError};
-use farshore_primary::{Node, NodeConfig, NodeParts, StartError};
+use farshore_primary::{Node, NodeConfig, StartError};
 use farshore_types::topology::AuditSpec;
 use farshore_wire::tls::Identity as TlsIdentity;
 use futures::future::BoxFuture;
 use groups::Groups;
-use openraft::TokioRuntime;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -74,15 +74,8 @@ pub enum RunError {
     Undeclared(String),
 }
 
-/// Starts a node on tokio.
-// Boxed and never inlined, so that consensus, which takes a minute, is compiled once, here, and not in each binary and its tests.
-#[inline(never)]
-pub fn start(parts: NodeParts) -> BoxFuture<'static, Result<Arc<Node>, StartError>> {
-    Box::pin(Node::start::<TokioRuntime>(parts))
-}
-
 /// Runs a node until `shutdown`, or until it cannot go on.
-// Boxed and never inlined for the same reason.
+// Boxed and never inlined, so that the code is compiled here and not in each crate that calls it.
 #[inline(never)]
 pub fn run(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'static, Result<(), RunError>> {
     Box::pin(serve(config, None, shutdown))

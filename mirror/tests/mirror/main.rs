@@ -1,4 +1,4 @@
-//! Whole nodes in this process. `farshore-node` starts them, because consensus takes a minute to compile.
+//! Whole nodes in this process. `farshore-primary-tokio` starts them, because consensus takes a minute to compile.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops here")]
 

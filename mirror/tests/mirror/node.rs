@@ -106,7 +106,7 @@ async fn start(cluster: u8, region: &str, log: MemoryLog, host: SharedHost) -> (
         transport: Arc::new(Silent),
         host,
     };
-    (farshore_node::start(parts).await.unwrap(), store)
+    (farshore_primary_tokio::start(parts).await.unwrap(), store)
 }
 
 /// Node 1 of the cluster of `us`, a member without entries. The empty log alone would be that of a node that lost its vote (law 24).

@@ -24,6 +24,7 @@ const TABLE: &[(&str, &[&str])] = &[
         "farshore-primary",
         &["farshore-syncer", "farshore-meta", "farshore-changelog", "farshore-wire", "farshore-disk", "farshore-types"],
     ),
+    ("farshore-primary-tokio", &["farshore-primary"]),
     (
         "farshore-mirror",
         &["farshore-primary", "farshore-syncer", "farshore-meta", "farshore-changelog", "farshore-wire", "farshore-types"],
@@ -36,6 +37,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "farshore-backup",
             "farshore-objects",
             "farshore-mirror",
+            "farshore-primary-tokio",
             "farshore-primary",
             "farshore-syncer",
             "farshore-meta",
@@ -106,6 +108,10 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-live", &["farshore-history", "farshore-wire", "farshore-types"]),
     ("farshore-clouds", &[]),
     ("farshore-mutate", &[]),
+    (
+        "farshore-features",
+        &["farshore-client", "farshore-codec", "farshore-objects", "farshore-primary", "farshore-clouds", "farshore-sim-node"],
+    ),
     ("farshore-ceiling", &[]),
     // Is a client like any other.
     ("farshore-bench", &["farshore-control", "farshore-client", "farshore-wire", "farshore-types"]),
@@ -250,6 +256,31 @@ fn a_feature_that_only_tests_turn_on_is_found() {
     );
 }
 
+/// Otherwise `cargo test -p` would compile most dependencies again for each crate.
+#[test]
+fn the_tests_of_every_crate_have_the_features_of_the_whole_workspace() {
+    let tree = |of: &[&str]| graph::tree_here(&root(), of);
+    let shared = tree(&["-p", "farshore", "-p", "farshore-features", "-e", "normal,build"]);
+    none_of(graph::unshared(&shared, &tree(&["--workspace", "-e", "normal,build,dev"])));
+    let lacks_it = |room: &&WorkspaceCrate| {
+        let manifest = std::fs::read_to_string(root().join(&room.manifest)).expect("a crate has a manifest");
+        room.name != "farshore-features" && !manifest.contains("\nfarshore-workspace-hack.workspace = true\n")
+    };
+    let sentence = |room: &WorkspaceCrate| format!("{}: add farshore-workspace-hack to [dev-dependencies]", room.manifest);
+    none_of(here().0.iter().filter(lacks_it).map(sentence).collect());
+}
+
+#[test]
+fn a_feature_that_only_one_crate_turns_on_is_found() {
+    let shared = "a v1|x\nb v2|\n";
+    assert_eq!(graph::unshared(shared, "a v1|x (*)\nfarshore-c v1 (/path)|y\n"), Vec::<String>::new());
+    let mend = "ask for it in chaos/workspace-hack/features/Cargo.toml";
+    assert_eq!(
+        graph::unshared(shared, "a v1|x,y\nd v1|\n"),
+        ["a v1|x,y", "d v1|"].map(|it| format!("only some tests have {it}: {mend}"))
+    );
+}
+
 /// The package `farshore` alone, with every feature of its own, is what `packaging/deb` builds.
 #[test]
 fn the_program_has_no_test_support_and_no_planted_faults() {
@@ -283,7 +314,7 @@ fn no_release_has_debug_assertions() {
     let manifest = std::fs::read_to_string(root().join("Cargo.toml")).expect("the workspace has a manifest");
     let manifest: toml::Table = manifest.parse().expect("a manifest is TOML");
     let profiles = manifest["profile"].as_table().expect("the manifest has profiles");
-    let released = ["release", "dist"].map(|name| toml::to_string(&profiles[name]).expect("a profile can be written"));
+    let released = ["release", "dist", "measure"].map(|name| toml::to_string(&profiles[name]).expect("a profile can be written"));
     assert!(released.iter().all(|profile| !profile.contains("debug-assertions")), "{released:?}");
 }
 

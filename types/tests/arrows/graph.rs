@@ -70,6 +70,19 @@ pub fn more_features(users: &BTreeMap<String, BTreeSet<String>>, tests: &BTreeMa
     users.iter().flat_map(|(package, own)| more(package, own)).collect()
 }
 
+/// Returns a complaint for each package that the tree `all` has with other features than the tree `shared`. One of our own crates may be absent
+/// from `shared`.
+pub fn unshared(shared: &str, all: &str) -> Vec<String> {
+    let lines = |tree: &str| -> BTreeSet<String> { tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect() };
+    let (shared, all) = (lines(shared), lines(all));
+    let counts = |line: &&String| {
+        let package = line.split('|').next().unwrap_or_default();
+        !line.is_empty() && (!package.starts_with("farshore") || shared.iter().any(|other| other.starts_with(package)))
+    };
+    let sentence = |line| format!("only some tests have {line}: ask for it in chaos/workspace-hack/features/Cargo.toml");
+    all.difference(&shared).filter(counts).map(sentence).collect()
+}
+
 /// The output of `cargo tree` for this repository, a line a package with its features.
 pub fn tree_here(root: &Path, of: &[&str]) -> String {
     cargo(root, &[&["tree", "--locked", "--offline", "--prefix", "none", "--format", "{p}|{f}"], of].concat())

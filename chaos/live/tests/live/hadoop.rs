@@ -4,7 +4,7 @@
 use crate::disaster::{WITHOUT_PROXIES, far_world, lose_the_primary, restore};
 use crate::encryption::encrypted_world;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{MountSpec, World, WorldOptions, fuse, pages, process, tree, wait_for};
+use farshore_live::{MountSpec, World, WorldOptions, binary, fuse, pages, process, tree, wait_for};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ const SKIPPED: [&str; 3] =
 
 /// Maven's output, once it has built the jar. A later run finds that up to date.
 static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
-    let output = library().ancestors().nth(3).unwrap().join("hadoop-tests");
+    let output = binary::target_directory().join("hadoop-tests");
     let mut maven = Command::new("mvn");
     maven.args(["--offline", "--batch-mode", "--quiet", "package", "--file"]).arg(repository("hadoop"));
     maven.arg(format!("-Dfarshore.library={}", library().display())).arg(format!("-Dfarshore.output={}", output.display()));
@@ -35,9 +35,9 @@ fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }
 
-/// cargo builds it beside these tests, because they depend on its crate.
 fn library() -> PathBuf {
-    std::env::current_exe().unwrap().with_file_name("libfarshore_capi.so")
+    static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| binary::build_library("farshore-capi"));
+    LIBRARY.clone()
 }
 
 /// Gives the world the page's `core-site.xml` with further properties, and the commands `farshore` and `hadoop fs`. The latter stands in for

@@ -1,21 +1,24 @@
 //! The Python package against real deployments. The cases are in `python/tests`, and operate their deployment by the program.
 //!
-//! The usual scenarios lay the package out around the extension module that cargo has built for them. The long check builds the wheel.
+//! The usual scenarios lay the package out around the extension module of the tests' build. The long check builds the wheel.
 
 use crate::disaster::{WITHOUT_PROXIES, far_world, lose_the_primary, restore};
 use crate::encryption::encrypted_world;
 use farshore_live::process::succeed;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{World, WorldOptions, pages};
+use farshore_live::{World, WorldOptions, binary, pages};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "1MiB" };
 /// An optimised build of the client and all SDKs.
 const BUILD_WITHIN: Duration = Duration::from_secs(2 * 60 * 60);
+
+static MODULE: LazyLock<PathBuf> = LazyLock::new(|| binary::build_library("farshore-python"));
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap()
@@ -42,8 +45,7 @@ impl Package {
         for source in fs::read_dir(repository().join("python/farshore")).unwrap().map(Result::unwrap) {
             symlink(source.path(), package.join(source.file_name())).unwrap();
         }
-        let module = std::env::current_exe().unwrap().with_file_name("libfarshore_python.so");
-        symlink(module, package.join("_native.abi3.so")).unwrap();
+        symlink(&*MODULE, package.join("_native.abi3.so")).unwrap();
         let project: toml::Table = fs::read_to_string(repository().join("python/pyproject.toml")).unwrap().parse().unwrap();
         let class = project["project"]["entry-points"]["fsspec.specs"]["farshore"].as_str().unwrap();
         fs::write(about.join("entry_points.txt"), format!("[fsspec.specs]\nfarshore = {class}\n")).unwrap();

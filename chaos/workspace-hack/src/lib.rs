@@ -1,0 +1,1 @@
+//! This library is empty. Its manifest says what it is for.
