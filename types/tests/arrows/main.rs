@@ -1,9 +1,11 @@
 //! Checks the repository itself: dependencies between crates (`arrows`), forbidden text and other rules for files (`tidy`),
-//! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), and tests that nobody runs (`unrun`).
+//! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), tests that nobody runs (`unrun`), and
+//! what `./verify --quick` chooses (`affected`).
 //!
 //! Each check is a function from file contents to a list of violations, so that a test can plant a violation and see that the
 //! check finds it. A violation is one sentence: the place, the broken rule and the correction.
 
+mod affected;
 mod arrows;
 mod graph;
 mod laws;
