@@ -5,6 +5,7 @@
 
 use crate::error::FsError;
 use crate::volume::{Permissions, Volume};
+use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NodeKind, RenameMode};
 use futures::stream::{self, StreamExt};
@@ -45,6 +46,7 @@ fn parts(path: &[u8]) -> impl DoubleEndedIterator<Item = Vec<u8>> + '_ {
 }
 
 /// Resolves `path` to an inode. Follows a symbolic link at its end only with `follow`.
+#[boxed]
 pub async fn resolve(volume: &Volume, path: &[u8], follow: bool) -> Result<Attr, PathError> {
     match walk(volume, path, follow, &|_| true).await {
         Ok(resolved) => resolved.found.map_err(at(path)),

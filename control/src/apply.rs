@@ -17,6 +17,7 @@ use crate::plan::Preview;
 use crate::progress::{Task, Unit};
 use crate::supervisor::Process;
 use crate::{Deployment, Error, io_error};
+use farshore_macros::boxed;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{BucketIdentity, RegionChange, RegionId, RegionRecord, Uuid};
 use farshore_wire::admin::AdminCall;
@@ -67,6 +68,7 @@ impl fmt::Display for Applied {
 
 impl Deployment {
     /// Carries out the steps of [`Deployment::plan`]. If the nodes run on their own hosts and have no volume yet, it bootstraps them.
+    #[boxed]
     pub async fn apply(&self, options: &ApplyOptions) -> Result<Applied, Error> {
         let mut deployment = self.clone();
         if hosts::adopt(&mut deployment).await? {
@@ -155,6 +157,7 @@ async fn check_relied_buckets(deployment: &Deployment, running: &Running, steps:
 
 impl Change {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
+    #[boxed]
     pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
         let running = Running::load(&deployment).await?;
@@ -187,6 +190,7 @@ impl Change {
     }
 
     /// Carries out the steps.
+    #[boxed]
     pub async fn make(mut self) -> Result<Applied, Error> {
         self.check_supervised()?;
         let context = self.deployment.context.clone();

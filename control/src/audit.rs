@@ -1,6 +1,7 @@
 //! Reads the audit logs of all nodes as one log, in the order of time.
 
 use crate::{Context, Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::rfc3339;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
@@ -68,6 +69,7 @@ impl Deployment {
 
 impl AuditReader {
     /// The oldest record that was not returned yet. `None` at the present end of the logs; a later call looks for new records.
+    #[boxed]
     pub async fn next(&mut self) -> Option<AuditEntry> {
         let fills: Vec<_> =
             self.sources.iter_mut().map(|source| source.fill(&self.client, &self.context, &self.options)).collect();

@@ -4,6 +4,7 @@ use crate::{Context, Deployment, connect};
 use bytes::Bytes;
 use farshore_client::{BlockRef, RegionBucket};
 use farshore_codec::{Codec, MAGIC, is_whole};
+use farshore_macros::boxed;
 use farshore_objects::{Bucket, BucketError, BucketUrl};
 use farshore_types::name::printable;
 use farshore_types::{BlockKey, BucketIdentity, VolumeRecord};
@@ -33,6 +34,7 @@ pub struct Buckets<'a> {
 }
 
 /// Whether the object of a block is whole, as far as that shows without its checksum in metadata.
+#[boxed]
 pub async fn is_stored_whole(bucket: &dyn Bucket, name: &str, block: BlockKey) -> Result<bool, BucketError> {
     let length = bucket.head(name).await?.size;
     let Some(from) = length.checked_sub(MAGIC.len() as u64).filter(|_| length != u64::from(block.size)) else {
@@ -92,6 +94,7 @@ impl<'a> Buckets<'a> {
     }
 
     /// Whether some bucket has a whole object with the name of this block.
+    #[boxed]
     pub async fn has(&self, block: BlockKey) -> bool {
         let name = self.object(&block.object_name());
         for source in self.sources().await {
@@ -108,6 +111,7 @@ impl<'a> Buckets<'a> {
     }
 
     /// Reads a block, verified against metadata (law 16).
+    #[boxed]
     pub async fn read(&self, BlockRef { key, crc32c, .. }: BlockRef) -> Option<Bytes> {
         let decode = |stored: Bytes| self.codec.decode(key, crc32c, &stored).ok().filter(|_| crc32c::crc32c(&stored) == crc32c);
         self.find(key, decode).await

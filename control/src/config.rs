@@ -5,11 +5,13 @@ use crate::deployment::record::Record;
 use crate::deployment::running::Running;
 use crate::doctor::Preflight;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::{BucketUrl, RegionChange, RegionRecord, RegionState, VolumeRecord};
 use farshore_wire::admin::AdminCall;
 
 impl Deployment {
     /// Creates a declared volume on nodes that run, unless it exists. Returns its record.
+    #[boxed]
     pub async fn create_volume(&self, volume: &str, preflight: Preflight) -> Result<VolumeRecord, Error> {
         self.volume(Some(volume))?;
         let mut record = Record::load(&self.dir)?.ok_or_else(|| {
@@ -28,12 +30,14 @@ impl Deployment {
     }
 
     /// Asks the primary for the volume's record, which has its settings and its regions.
+    #[boxed]
     pub async fn volume_record(&self) -> Result<VolumeRecord, Error> {
         Ok(Running::load(self).await?.volume)
     }
 
     /// Lets the clients of `region` write first to the bucket of another region, which `bucket` names by its name or its URL. The region's
     /// own bucket ends that. Returns the changed record.
+    #[boxed]
     pub async fn set_write_bucket(&self, region: &str, bucket: &str) -> Result<VolumeRecord, Error> {
         let mut running = Running::load(self).await?;
         let (from, to) = find(&running.volume, region, bucket)?;

@@ -13,6 +13,7 @@ use farshore_client::{
     ClientConfig, ClusterEndpoints, ConnectError, Consistency, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket,
     Volume,
 };
+use farshore_macros::boxed;
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::BucketKind;
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
@@ -42,11 +43,13 @@ pub struct GivenBucket {
 }
 
 /// The configuration of a client with these options. Asks the clusters which region is primary now.
+#[boxed]
 pub async fn config(deployment: &Deployment, volume: &VolumeSpec, options: &ClientOptions) -> Result<ClientConfig, Error> {
     config_with(deployment, volume, options, None).await
 }
 
 /// As [`config`]. If a consistency is given, the client has that one or is refused.
+#[boxed]
 pub async fn config_with(
     deployment: &Deployment,
     volume: &VolumeSpec,
@@ -184,6 +187,7 @@ impl KeySource for DeploymentKeys {
 
 /// Asks the clusters which region is primary now. Asks all nodes again until one knows it, because the deployment may still be
 /// starting. After `patience`, the error says why none does.
+#[boxed]
 pub async fn primary(deployment: &Deployment, volume: &VolumeSpec, patience: Duration) -> Result<String, Error> {
     Ok(discover(&deployment.for_volume(Some(&volume.name))?, volume, patience, None).await?.primary)
 }
@@ -203,6 +207,7 @@ async fn discover(
 }
 
 /// Connects; the error says what to look at.
+#[boxed]
 pub async fn connect(context: &Context, config: ClientConfig) -> Result<Arc<Volume>, Error> {
     connect_with(context, config, farshore_client::TransferLimits::default()).await
 }
@@ -217,6 +222,7 @@ pub async fn connect_with(
 }
 
 /// As [`connect_with`]. `on_progress` is that of [`Volume::connect_reporting`].
+#[boxed]
 pub async fn connect_reporting(
     context: &Context,
     config: ClientConfig,

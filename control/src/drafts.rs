@@ -5,6 +5,7 @@
 //! copies into the same directory.
 
 use farshore_client::Volume;
+use farshore_macros::boxed;
 use farshore_types::{Ino, Locked, Timestamp};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -68,6 +69,7 @@ impl Drafts {
     }
 
     /// Removes all drafts, at the end of a command that failed or was interrupted.
+    #[boxed]
     pub async fn remove(&self, volume: &Volume) {
         let here = std::mem::take(&mut *self.here.locked());
         for path in here {

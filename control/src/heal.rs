@@ -8,6 +8,7 @@ use crate::progress::{Task, Unit};
 use crate::text::bytes;
 use crate::{Context, Deployment, Error};
 use farshore_client::{ClientConfig, Worker, WorkerError, WorkerOptions};
+use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
@@ -56,6 +57,7 @@ impl Healed {
 
 impl Deployment {
     /// Starts the workers of a heal. `volume` may be left out if the topology has only one.
+    #[boxed]
     pub async fn begin_heal(&self, volume: Option<&str>) -> Result<Heal, Error> {
         let observer = self.observer(volume)?;
         let part = self.for_volume(volume)?;
@@ -71,6 +73,7 @@ impl Deployment {
 impl Heal {
     /// Syncs all regions at once, and waits for their repairs. A dry run only reports. If the future is dropped, the full syncs go on by
     /// themselves.
+    #[boxed]
     pub async fn run(&mut self, dry_run: bool) -> Healed {
         self.run_without(dry_run, &[]).await
     }
@@ -100,6 +103,7 @@ impl Heal {
     }
 
     /// Stops the workers, and waits until they have returned their leases, so that other workers need not wait for these to expire.
+    #[boxed]
     pub async fn stop_workers(&mut self, within: Duration) {
         self.stop.send_replace(true);
         if let Some(workers) = self.workers.take()

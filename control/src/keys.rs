@@ -5,6 +5,7 @@ use crate::observe::{CALL_DEADLINE, addresses};
 use crate::{Deployment, Error};
 use farshore_codec::{Codec, VolumeKey};
 pub use farshore_codec::{KeyError, KeyFile};
+use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Keyring, VolumeRecord, WrappedKey};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -102,12 +103,14 @@ impl Deployment {
     }
 
     /// Lists the keys of the volume of this name; `None` means the only one.
+    #[boxed]
     pub async fn keys(&self, volume: Option<&str>) -> Result<Keys, Error> {
         let part = self.for_volume(volume)?;
         part.compared(&part.keyring().await?).await
     }
 
     /// Lets `new` open the volume, and no other key unless `keep_old`. Rewrites no data, and can be repeated. Waits for the mirrors a while.
+    #[boxed]
     pub async fn rotate_key(&self, volume: Option<&str>, new: &KeyFile, keep_old: bool) -> Result<Keys, Error> {
         let (part, fingerprint) = (self.for_volume(volume)?, new.fingerprint()?);
         let (before, name) = (part.keyring().await?, &part.volume(None)?.name);

@@ -7,6 +7,7 @@ use crate::deployment::running::Running;
 pub use crate::deployment::steps::Step;
 use crate::text::{bytes, seconds};
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_types::topology::Topology;
 use farshore_wire::view::{SessionView, VolumeView};
@@ -126,6 +127,7 @@ pub struct Preview {
 
 impl Deployment {
     /// Compares the declared topology with what runs.
+    #[boxed]
     pub async fn plan(&self, options: &PlanOptions) -> Result<Comparison, Error> {
         let mut deployment = self.clone();
         if let Some(why) = absence(&mut deployment).await? {

@@ -3,6 +3,7 @@
 use crate::deployment::running::call_primary;
 use crate::{Deployment, Error};
 use farshore_client::{FsError, Volume};
+use farshore_macros::boxed;
 use farshore_types::quota::{Amount, QuotaChange, QuotaTarget, SPACE_UNIT};
 use farshore_types::{Attr, Ino, NodeKind, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -28,10 +29,12 @@ pub enum QuotaSubject {
 
 impl Deployment {
     /// All quotas of a volume. `None` means the only volume.
+    #[boxed]
     pub async fn quotas(&self, volume: Option<&str>) -> Result<QuotaList, Error> {
         self.for_volume(volume)?.quota_list().await
     }
 
+    #[boxed]
     pub async fn quota(&self, volume: Option<&str>, subject: &QuotaSubject) -> Result<QuotaView, Error> {
         let deployment = self.for_volume(volume)?;
         let target = deployment.quota_target(subject).await?;
@@ -40,6 +43,7 @@ impl Deployment {
 
     /// Creates or changes a quota. `None` leaves a limit as it is, and 0 lifts it. Returns when the quota is exact: usage is counted, and
     /// clients have committed what they kept back without a reservation from it.
+    #[boxed]
     pub async fn set_quota(
         &self,
         volume: Option<&str>,
@@ -78,6 +82,7 @@ impl Deployment {
     }
 
     /// Deletes a quota, and returns it as it was.
+    #[boxed]
     pub async fn delete_quota(&self, volume: Option<&str>, subject: &QuotaSubject) -> Result<QuotaView, Error> {
         let deployment = self.for_volume(volume)?;
         let target = deployment.quota_target(subject).await?;
@@ -140,6 +145,7 @@ impl Summary {
 }
 
 /// Asks the cluster for the totals, which it has while the volume has any quota. Otherwise walks the tree.
+#[boxed]
 pub async fn summary(volume: &Volume, top: &Attr) -> Result<Summary, FsError> {
     if top.kind != NodeKind::Directory {
         return Ok(Summary::EMPTY.with(top));

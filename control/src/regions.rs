@@ -11,6 +11,7 @@ use crate::doctor::Preflight;
 use crate::observe::{addresses, why_not_serving};
 use crate::plan::Preview;
 use crate::{Deployment, Error, silence};
+use farshore_macros::boxed;
 use farshore_types::topology::Topology;
 use farshore_types::{BucketUrl, ClusterId, Role};
 use farshore_wire::roles::RegionRole;
@@ -124,6 +125,7 @@ impl Checked {
 
 impl Deployment {
     /// Checks a change of a region, and returns its steps. Changes nothing.
+    #[boxed]
     pub async fn preview_region_change(&self, request: &RegionRequest) -> Result<Preview, Error> {
         match request.plan(self).await?.0 {
             Checked::One(change) => change.preview().await,
@@ -133,6 +135,7 @@ impl Deployment {
 
     /// Changes a region. When the change was found possible, it is written to the file from which [`crate::Location::declared`] has read the
     /// topology, and is then carried out as by [`Deployment::apply`]. `self` keeps the earlier topology.
+    #[boxed]
     pub async fn change_region(&self, request: &RegionRequest) -> Result<Applied, Error> {
         let (change, text) = request.plan(self).await?;
         if let Checked::One(change) = &change {
@@ -146,6 +149,7 @@ impl Deployment {
     }
 
     /// Lists the mirrors of a volume; `None` means the only one. It needs no primary, so that it works from any region that is left.
+    #[boxed]
     pub async fn mirrors(&self, volume: Option<&str>) -> Result<Mirrors, Error> {
         let observer = self.observer(volume)?;
         silence::note_refused_token(self, &observer).await;

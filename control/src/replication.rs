@@ -2,6 +2,7 @@
 
 use crate::text::bytes;
 use crate::{Context, Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_types::topology::units;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -130,6 +131,7 @@ impl fmt::Display for Steered {
 
 impl Deployment {
     /// Makes a change for the region `target`, or for all. A region that fails does not stop the others.
+    #[boxed]
     pub async fn steer(&self, volume: Option<&str>, target: Option<&str>, steering: &Steering) -> Result<Vec<Steered>, Error> {
         let part = self.for_volume(volume)?;
         let (regions, observer, mut outcomes) = (part.regions(target)?, self.observer(volume)?, vec![]);

@@ -3,6 +3,7 @@
 use crate::deployment::Deployment;
 use crate::error::Error;
 use crate::observe::Observer;
+use farshore_macros::boxed;
 use farshore_types::name::printable;
 use farshore_wire::admin::AdminCall;
 use farshore_wire::admin_client::AdminError;
@@ -13,6 +14,7 @@ pub struct Silence(Vec<(String, AdminError)>);
 
 impl Silence {
     /// Asks all clusters. `None` as soon as one answers.
+    #[boxed]
     pub async fn of(observer: &Observer) -> Option<Silence> {
         let clusters = observer.topology().clusters();
         let mut asked: FuturesUnordered<_> =
@@ -46,6 +48,7 @@ impl Silence {
 }
 
 /// The error for a command that cannot do without figures, and has got none.
+#[boxed]
 pub async fn cause(observer: &Observer) -> Error {
     let passed =
         || Error::unavailable("no cluster had figures of the volume a moment ago", "repeat the command; see `farshore status`");
@@ -53,6 +56,7 @@ pub async fn cause(observer: &Observer) -> Error {
 }
 
 /// For a command that prints also what is unknown: reports a note if the clusters refuse the token that it was given.
+#[boxed]
 pub async fn note_refused_token(deployment: &Deployment, observer: &Observer) {
     if deployment.token_file().is_ok_and(|file| file.is_some_and(|file| file.has_secret()))
         && let Some(refusal) = Silence::of(observer).await.and_then(|silence| silence.refusal())

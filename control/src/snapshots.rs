@@ -7,6 +7,7 @@ use crate::connect::{self, ClientOptions};
 use crate::deployment::running::call_primary;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::Volume;
+use farshore_macros::boxed;
 use farshore_types::snapshot::{
     MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
     SnapshotState, TreeSnapshot, is_valid_name, timed_name,
@@ -87,6 +88,7 @@ pub struct SnapshotRestored {
 
 impl Deployment {
     /// The snapshots and schedules of a volume. `None` means the only volume.
+    #[boxed]
     pub async fn snapshots(&self, volume: Option<&str>) -> Result<SnapshotList, Error> {
         let SnapshotCatalog { directory, snapshots, schedules } = catalog(&self.for_volume(volume)?).await?;
         let snapshots = snapshots.into_iter().map(|snapshot| describe(&directory, snapshot)).collect();
@@ -94,6 +96,7 @@ impl Deployment {
     }
 
     /// Takes a snapshot of a directory, and waits until it is complete. The cluster goes on if the caller does not wait.
+    #[boxed]
     pub async fn create_snapshot(&self, volume: Option<&str>, name: Option<&str>, path: &str) -> Result<SnapshotInfo, Error> {
         let name = name.map_or_else(|| timed_name("manual", now()), str::to_owned);
         check_name(&name)?;
@@ -118,6 +121,7 @@ impl Deployment {
     }
 
     /// Deletes a snapshot, also an unfinished one, and waits until its tree is gone.
+    #[boxed]
     pub async fn delete_snapshot(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
         let deployment = self.for_volume(volume)?;
         let known = catalog(&deployment).await?.snapshots;
@@ -131,6 +135,7 @@ impl Deployment {
     }
 
     /// Adds a schedule, or replaces that of the same name.
+    #[boxed]
     pub async fn schedule_snapshots(&self, volume: Option<&str>, rule: SnapshotRule) -> Result<(), Error> {
         check_name(&rule.name)?;
         names_of("--path", &rule.path)?;
@@ -145,6 +150,7 @@ impl Deployment {
     }
 
     /// Removes a schedule. Its snapshots stay.
+    #[boxed]
     pub async fn unschedule_snapshots(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
         let deployment = self.for_volume(volume)?;
         if !catalog(&deployment).await?.schedules.iter().any(|known| known.rule.name == name) {
@@ -154,6 +160,7 @@ impl Deployment {
     }
 
     /// Makes a writable copy of a snapshot's file or directory, with its owners, modes and times. It removes nothing.
+    #[boxed]
     pub async fn restore_snapshot(&self, volume: Option<&str>, restore: &SnapshotRestore) -> Result<SnapshotRestored, Error> {
         let deployment = self.for_volume(volume)?;
         let known = catalog(&deployment).await?.snapshots;

@@ -4,6 +4,7 @@ use crate::deployment::running::call_primary;
 use crate::deployment::{secrets, tls};
 use crate::observe::{CALL_DEADLINE, addresses};
 use crate::{Deployment, Error, io_error};
+use farshore_macros::boxed;
 use farshore_objects::Credentials;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
@@ -127,6 +128,7 @@ pub struct TokenChange {
 
 impl Deployment {
     /// Makes a token, and writes the file that has all that its clients need.
+    #[boxed]
     pub async fn create_token(&self, options: &TokenOptions) -> Result<TokenChange, Error> {
         let part = &self.for_volume(Some(&options.volume))?;
         if options.out.exists() && !TokenFile::read(&options.out).is_ok_and(|file| file.has_secret()) {
@@ -152,6 +154,7 @@ impl Deployment {
     }
 
     /// The tokens that the cluster of a region knows. `None` means the only volume, and the primary.
+    #[boxed]
     pub async fn tokens(&self, volume: Option<&str>, region: Option<&str>) -> Result<TokenList, Error> {
         let part = &self.for_volume(volume)?;
         let (tokens, age_seconds) = tokens(part, region).await?;
@@ -159,6 +162,7 @@ impl Deployment {
     }
 
     /// Revokes the token with this id. The credentials of buckets in its file work until the operator changes them.
+    #[boxed]
     pub async fn revoke_token(&self, volume: &str, id: &str) -> Result<TokenChange, Error> {
         let part = &self.for_volume(Some(volume))?;
         let (known, _) = tokens(part, None).await?;

@@ -9,6 +9,7 @@ use crate::deployment::running::call_primary;
 use crate::progress::Unit;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::{FsError, Volume};
+use farshore_macros::boxed;
 use farshore_types::name::{quoted, text};
 use farshore_types::trash::{MAX_TRASH_DAYS, TrashCursor, TrashEntry, TrashPage, hour_name, name_in_trash};
 use farshore_types::{ErrorKind, NodeKind, RenameMode, rfc3339};
@@ -82,6 +83,7 @@ pub struct TrashRestored {
 
 impl Deployment {
     /// Counts what the filter selects, and lists the newest `limit` of it.
+    #[boxed]
     pub async fn trash(&self, filter: &TrashFilter, limit: usize) -> Result<TrashList, Error> {
         let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
         let mut list = TrashList { trash_days: deployment.trash_days().await?, ..TrashList::default() };
@@ -102,6 +104,7 @@ impl Deployment {
 
     /// Moves the newest version of each selected path back into the directory that it was removed from, with the directories above it.
     /// Replaces nothing. Repeating it goes on where an interrupted one has stopped.
+    #[boxed]
     pub async fn restore_trash(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
         let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
         let plan = selection.plan(deployment.candidates(&selection).await?);
@@ -120,6 +123,7 @@ impl Deployment {
     }
 
     /// Removes for good what is in the trash now, and waits until that is done. The cluster goes on if the caller does not wait.
+    #[boxed]
     pub async fn empty_trash(&self, volume: Option<&str>) -> Result<(), Error> {
         let deployment = self.for_volume(volume)?;
         call_primary(&deployment, &AdminCall::TrashEmpty).await?;
@@ -133,6 +137,7 @@ impl Deployment {
     }
 
     /// Sets `trash_days` of a volume whose topology leaves it open. It also applies to what is in the trash already.
+    #[boxed]
     pub async fn set_trash_days(&self, volume: Option<&str>, days: u32) -> Result<(), Error> {
         if days > MAX_TRASH_DAYS {
             return Err(Error::invalid(format!("--trash-days: {days} is too long"), format!("write at most {MAX_TRASH_DAYS}")));

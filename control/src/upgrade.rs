@@ -5,6 +5,7 @@
 
 use crate::observe::{Observer, why_not_serving};
 use crate::{Deployment, Error, silence};
+use farshore_macros::boxed;
 use farshore_types::{Control, Features, MACHINE_VERSION, Setting, changes_of};
 use farshore_wire::admin::AdminCall;
 use farshore_wire::roles::NodeRole;
@@ -82,6 +83,7 @@ struct Survey {
 
 impl Deployment {
     /// Finds out what raising a volume to the newest version would do; `None` means the only volume. Changes nothing.
+    #[boxed]
     pub async fn plan_upgrade(&self, volume: Option<&str>) -> Result<Upgrade, Error> {
         let Survey { observer, status, volume, outage } = self.survey_volume(volume).await?;
         let (from, to) = (volume.machine, volume.machine.max(MACHINE_VERSION));
@@ -108,6 +110,7 @@ impl Deployment {
     }
 
     /// Raises the version as planned, and records that in `plan`. This cannot be undone.
+    #[boxed]
     pub async fn upgrade(&self, plan: &mut Upgrade) -> Result<(), Error> {
         plan.check()?;
         if plan.from < plan.to {
@@ -118,6 +121,7 @@ impl Deployment {
     }
 
     /// Finds out whom it would shut out if `feature` became `required`, or stopped being so. Changes nothing.
+    #[boxed]
     pub async fn plan_requirement(&self, volume: Option<&str>, feature: Features, required: bool) -> Result<Requirement, Error> {
         let Survey { observer, volume, outage, .. } = self.survey_volume(volume).await?;
         outage.map_or(Ok(()), Err)?;
@@ -133,6 +137,7 @@ impl Deployment {
     }
 
     /// Requires the feature or stops requiring it, as planned, and records that in `plan`.
+    #[boxed]
     pub async fn set_requirement(&self, plan: &mut Requirement) -> Result<(), Error> {
         if plan.required != plan.wanted {
             let call = AdminCall::RequireFeature { feature: plan.feature.clone(), required: plan.wanted };

@@ -4,6 +4,7 @@ use crate::foreign::{JuiceShards, Linked};
 use crate::limited::limited;
 use crate::sharded::Sharded;
 use crate::{Bucket, BucketError, BucketUrl, Credentials, LocalBucket};
+use farshore_macros::boxed;
 use farshore_types::{BucketKind, BucketLayout, Locked};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -51,11 +52,13 @@ fn opener(url: &BucketUrl) -> Result<Opener, BucketError> {
 /// later, so one region's outage does not keep a client from starting.
 ///
 /// Without `credentials`, the cloud SDK's own credential chain is used. All handles of a bucket in this process share its limits.
+#[boxed]
 pub async fn open(url: &BucketUrl, credentials: Option<Credentials>) -> Result<Arc<dyn Bucket>, BucketError> {
     open_with(url, credentials, Connections::default()).await
 }
 
 /// As [`open`], with custom connection settings.
+#[boxed]
 pub async fn open_with(
     url: &BucketUrl,
     credentials: Option<Credentials>,
@@ -67,6 +70,7 @@ pub async fn open_with(
 }
 
 /// As [`open`], for the objects that JuiceFS keeps in the bucket.
+#[boxed]
 pub async fn open_juicefs(url: &BucketUrl, credentials: Option<Credentials>) -> Result<JuiceShards, BucketError> {
     open_shards(url, credentials, Connections::default()).await.map(JuiceShards)
 }

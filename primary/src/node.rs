@@ -22,6 +22,7 @@ use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use crate::store::SharedStore;
 use crate::voting::VotingState;
+use farshore_macros::SendSync;
 use farshore_types::{Chain, ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame};
@@ -79,6 +80,7 @@ pub(crate) struct NodeDeps {
 }
 
 /// A running node. Ingress and the reconcile loop use its parts. A part knows only the others that it gets in [`Node::of`].
+#[derive(SendSync)]
 pub struct Node {
     pub config: Arc<NodeConfig>,
     pub consensus: Arc<dyn Consensus>,

@@ -8,6 +8,7 @@
 use crate::grpc::Routes;
 use crate::host::{Host, OsHost, SharedHost, Task, Work, Worker};
 use crate::node::Node;
+use farshore_macros::boxed;
 use farshore_types::{LocalTime, Locked};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -168,6 +169,7 @@ fn stride(heartbeat: Duration, lease: Duration) -> u32 {
 }
 
 /// The timer of all resting groups. `heartbeat` is the interval of Raft's heartbeats. Runs until it is aborted.
+#[boxed]
 pub async fn run(routes: Arc<Routes>, heartbeat: Duration) {
     let mut interval = tokio::time::interval(heartbeat);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -4,6 +4,7 @@
 //! rights, its audit log names the token, and a revocation takes effect as it does for a mount.
 
 use farshore_client::Volume;
+use farshore_macros::boxed;
 use farshore_types::Locked;
 use farshore_wire::token::TokenFile;
 use futures::future::{BoxFuture, join_all};
@@ -105,6 +106,7 @@ impl Accounts {
     }
 
     /// The client of an account whose secret a request has proven.
+    #[boxed]
     pub async fn volume(&self, account: &Account) -> Result<Arc<Volume>, AccountError> {
         let connect = || self.tokens.as_ref().expect("only the account of a token lacks its client").1(account.token.clone());
         account.volume.get_or_try_init(connect).await.cloned()
@@ -117,6 +119,7 @@ impl Accounts {
     }
 
     /// Ends the sessions of all clients.
+    #[boxed]
     pub async fn shutdown(&self) {
         let accounts: Vec<Arc<Account>> = self.known.locked().of_tokens.values().cloned().collect();
         let own = Account { secret: String::new(), token: PathBuf::new(), volume: self.own_volume.clone().into() };

@@ -4,6 +4,7 @@ use crate::names::{self, FILE_MODE, OWN_PREFIX};
 use crate::reader::{Opened, Reader};
 use bytes::Bytes;
 use farshore_client::{FsError, OpenFlags, Volume};
+use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, RenameMode, XattrMode};
 use futures::future::try_join_all;
 use std::ops::Range;
@@ -26,6 +27,7 @@ pub struct Draft {
 
 impl Draft {
     /// The file inherits its group and its ACL from `directory`, and counts in that one's quotas.
+    #[boxed]
     pub async fn create(volume: &Arc<Volume>, directory: Ino) -> Result<Draft, FsError> {
         let (handle, _) = volume.create_unnamed(directory, FILE_MODE, names::owner(), OpenFlags::READ_WRITE).await?;
         Ok(Draft { opened: Opened { volume: volume.clone(), handle }, aside: None })
@@ -35,11 +37,13 @@ impl Draft {
         self.opened.handle.ino()
     }
 
+    #[boxed]
     pub async fn write(&self, offset: u64, data: Bytes) -> Result<(), FsError> {
         self.opened.volume.write_at(&self.opened.handle, offset, data).await.map(drop)
     }
 
     /// Puts bytes of another file at `offset`. They share their blocks with it, unless the volume cannot do that.
+    #[boxed]
     pub async fn copy(&self, mut offset: u64, source: &Reader, mut range: Range<u64>) -> Result<(), FsError> {
         let (Opened { volume, handle }, mut may_share) = (&self.opened, true);
         while !range.is_empty() {
@@ -60,6 +64,7 @@ impl Draft {
     }
 
     /// Commits the content, and returns the attributes that the file then has.
+    #[boxed]
     pub async fn commit(&self) -> Result<Attr, FsError> {
         self.opened.volume.fsync(&self.opened.handle).await?;
         self.opened.volume.getattr(self.ino()).await
@@ -76,6 +81,7 @@ impl Draft {
 
     /// Gives the file its name in one step. Fails with [`ErrorKind::Changed`] if the name does not have what is expected; the call can then
     /// be repeated. [`Draft::close`] must follow in any case.
+    #[boxed]
     pub async fn publish(&mut self, parent: Ino, name: &[u8], expected: &Expected) -> Result<(), FsError> {
         let (volume, ino) = (self.opened.volume.clone(), self.ino());
         let mode = match expected {
@@ -102,6 +108,7 @@ impl Draft {
     }
 
     /// Removes what a [`Draft::publish`] that has failed may have left.
+    #[boxed]
     pub async fn close(self) {
         if let Some((directory, aside)) = &self.aside
             && let Err(error) = self.opened.volume.unlink(*directory, aside).await

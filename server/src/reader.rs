@@ -3,6 +3,7 @@
 use crate::names;
 use bytes::Bytes;
 use farshore_client::{FileHandle, FsError, FsErrorKind, OpenFlags, Volume};
+use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use futures::Stream;
 use std::ops::Range;
@@ -34,12 +35,14 @@ pub struct Reader {
 }
 
 impl Reader {
+    #[boxed]
     pub async fn open(volume: &Arc<Volume>, ino: Ino) -> Result<Reader, FsError> {
         let (handle, attr) = volume.open(ino, OpenFlags { read: true, ..OpenFlags::default() }).await?;
         Ok(Reader { opened: Opened { volume: volume.clone(), handle }, attr })
     }
 
     /// Opens the file that has a public name now. `None` if no file has it.
+    #[boxed]
     pub async fn find(volume: &Arc<Volume>, parent: Ino, name: &[u8]) -> Result<Option<Reader>, FsError> {
         let mut gone = None;
         loop {
@@ -59,6 +62,7 @@ impl Reader {
     }
 
     /// Some bytes from the beginning of a range that is not empty. Fails if the file ends before them.
+    #[boxed]
     pub async fn read(&self, range: Range<u64>) -> Result<Bytes, FsError> {
         let data = self.opened.volume.read(self.handle(), range.start, (range.end - range.start).min(PIECE_BYTES) as u32).await?;
         let cut = || FsError::new(FsErrorKind::Refused(ErrorKind::Changed), "read a file that another client has cut");

@@ -7,6 +7,7 @@ use crate::admin::{AdminAnswer, AdminCall, Health};
 use crate::dial::{Dialer, Obstacle, innermost};
 use crate::tls::Identity;
 use crate::{header, v1};
+use farshore_macros::boxed;
 use futures::stream::{FuturesUnordered, StreamExt};
 use std::time::Duration;
 
@@ -86,6 +87,7 @@ impl AdminClient {
     }
 
     /// Makes one call to one node.
+    #[boxed]
     pub async fn call(&self, address: &str, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
         let unreachable = |obstacle, detail| AdminError::Unreachable { address: address.to_owned(), obstacle, detail };
         let malformed = |detail: String| AdminError::Malformed { address: address.to_owned(), detail };
@@ -110,6 +112,7 @@ impl AdminClient {
     }
 
     /// Asks a node for its health.
+    #[boxed]
     pub async fn health(&self, address: &str) -> Result<Health, AdminError> {
         match self.call(address, &AdminCall::Health).await? {
             AdminAnswer::Health(health) => Ok(health),
@@ -118,6 +121,7 @@ impl AdminClient {
     }
 
     /// Asks all nodes for their health at the same time. Returns one result for each address, in order.
+    #[boxed]
     pub async fn health_of_all(&self, addresses: &[String]) -> Vec<Result<Health, AdminError>> {
         futures::future::join_all(addresses.iter().map(|address| self.health(address))).await
     }
@@ -144,6 +148,7 @@ impl AdminClient {
     }
 
     /// Calls the leader of the cluster whose nodes are `addresses`. Returns the leader's address with the answer.
+    #[boxed]
     pub async fn call_leader(&self, addresses: &[String], call: &AdminCall) -> Result<(String, AdminAnswer), AdminError> {
         let health = self.search_leader(addresses).await;
         let mut address = leader_among(addresses, &health).ok_or_else(|| no_leader(addresses, &health))?;

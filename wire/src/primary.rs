@@ -5,6 +5,7 @@
 
 use crate::admin::Health;
 use crate::admin_client::{AdminClient, AdminError, describe_failure};
+use farshore_macros::boxed;
 use farshore_types::{ClusterId, EpochId, Rank};
 use futures::stream::{FuturesUnordered, Stream, StreamExt};
 use std::time::Duration;
@@ -90,6 +91,7 @@ async fn gather(addresses: &[String], arriving: impl Stream<Item = Answer>, read
 impl AdminClient {
     /// The region that is primary now. `addresses` are the nodes of all regions. A client that only reads in one region names it
     /// as `reader`. If that is a mirror, it waits for no other region.
+    #[boxed]
     pub async fn primary(&self, addresses: &[String], reader: Option<&str>) -> Result<String, AdminError> {
         Ok(self.discover(addresses, reader).await?.primary)
     }
@@ -99,6 +101,7 @@ impl AdminClient {
     }
 
     /// As [`AdminClient::primary`], and also says which nodes answered.
+    #[boxed]
     pub async fn discover(&self, addresses: &[String], reader: Option<&str>) -> Result<Discovery, AdminError> {
         let asked: FuturesUnordered<_> = addresses.iter().map(|address| self.answer_of(address)).collect();
         let answers = gather(addresses, asked, reader).await;

@@ -1,6 +1,7 @@
 //! Asks nodes for a volume's regions, and decides which cluster and which nodes a client uses.
 
 use crate::config::{ClusterEndpoints, MetadataChoice};
+use farshore_macros::boxed;
 use farshore_types::VolumeRecord;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
@@ -8,6 +9,7 @@ use farshore_wire::primary::Discovery;
 use futures::stream::{FuturesUnordered, StreamExt};
 
 /// Returns the address of the first leader that is found through these nodes, and that leader's record of the volume.
+#[boxed]
 pub async fn any_volume(client: &AdminClient, nodes: &[String]) -> Result<(String, VolumeRecord), AdminError> {
     let mut answers: FuturesUnordered<_> = nodes.iter().map(|node| volume_through(client, node)).collect();
     let mut failure = AdminError::NoLeader { asked: "the nodes".to_owned(), detail: "no node was named".to_owned() };
@@ -31,6 +33,7 @@ async fn volume_through(client: &AdminClient, node: &str) -> Result<(String, Vol
 
 /// The volume's record, as [`any_volume`] finds it. A record lists the nodes with which each cluster began, so those of the cluster that
 /// has answered are replaced by its present members.
+#[boxed]
 pub async fn volume_record(client: &AdminClient, nodes: &[String]) -> Result<VolumeRecord, AdminError> {
     let (leader, mut record) = any_volume(client, nodes).await?;
     if let Ok(health) = client.health(&leader).await

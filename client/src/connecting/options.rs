@@ -8,6 +8,7 @@ use crate::group::CacheGroupOptions;
 use crate::streams::Consistency;
 use crate::volume::Volume;
 use farshore_codec::KeyFile;
+use farshore_macros::boxed;
 use farshore_objects::BucketUrl;
 use farshore_types::{Ino, RegionRecord, VolumeRecord};
 use farshore_wire::admin_client::{AdminClient, AdminError};
@@ -143,6 +144,7 @@ impl ConnectOptions {
     }
 
     /// Waits without a limit. `last` always says what it waits for.
+    #[boxed]
     async fn start(&self, url: &VolumeUrl, token: &Path, last: &mut String) -> Result<FileSystem, AccessError> {
         let access = TokenAccess::read(url, token)?;
         let client = AdminClient::new(access.identity.clone(), url.volume.as_str(), NODE_DEADLINE);

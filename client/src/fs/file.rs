@@ -5,6 +5,7 @@ use super::{Cause, FileStream, FileSystem, Metadata, Result};
 use crate::error::{FsError, FsErrorKind};
 use crate::volume::FileHandle;
 use bytes::Bytes;
+use farshore_macros::boxed;
 use farshore_types::SeekTarget;
 use std::path::Path;
 use std::sync::Arc;
@@ -38,11 +39,13 @@ impl File {
     }
 
     /// Reads `len` bytes from `offset` on. Returns fewer only at the end of the file, or if `len` is above [`READ_MAX`](crate::READ_MAX).
+    #[boxed]
     pub async fn read_at(&self, offset: u64, len: u32) -> Result<Bytes> {
         self.call("read_at").run(async { Ok(self.0.fs.volume.read(self.handle(), offset, len).await?) }).await
     }
 
     /// Finds out which blocks have the bytes at `offset`, and reads none. [`read_now`](Self::read_now) can then take them from a cache.
+    #[boxed]
     pub async fn locate(&self, offset: u64) -> Result<()> {
         self.call("locate").run(async { Ok(self.0.fs.volume.locate(self.handle(), offset).await?) }).await
     }
@@ -61,11 +64,13 @@ impl File {
     }
 
     /// The file's attributes. Its size includes what this client has written and not yet committed.
+    #[boxed]
     pub async fn metadata(&self) -> Result<Metadata> {
         self.start_metadata().await
     }
 
     /// Cuts the file off, or extends it with zeros. The file must be open for writing.
+    #[boxed]
     pub async fn set_len(&self, size: u64) -> Result<()> {
         let file = self.clone();
         let resized = self.0.fs.calls.spawn_write(self.call("set_len"), async move {
@@ -81,6 +86,7 @@ impl File {
 
     /// Makes `len` bytes from `offset` on a hole, which reads as zeros and takes no space. The file keeps its length, and must be open for
     /// writing. Earlier writes are committed first. Fails with `EOPNOTSUPP` on a volume of version 1.
+    #[boxed]
     pub async fn punch_hole(&self, offset: u64, len: u64) -> Result<()> {
         let file = self.clone();
         let punch = async move { Ok(file.0.fs.volume.punch(file.handle(), offset, len, false).await?) };
@@ -88,21 +94,25 @@ impl File {
     }
 
     /// The first byte of data at or after `offset`, as `SEEK_DATA` of lseek(2) finds it; `None` if only holes follow.
+    #[boxed]
     pub async fn seek_data(&self, offset: u64) -> Result<Option<u64>> {
         self.call("seek_data").run(async { Ok(self.0.fs.volume.seek(self.handle(), offset, SeekTarget::Data).await?) }).await
     }
 
     /// The first byte of a hole at or after `offset`, or else the end of the file; `None` if `offset` is not inside the file.
+    #[boxed]
     pub async fn seek_hole(&self, offset: u64) -> Result<Option<u64>> {
         self.call("seek_hole").run(async { Ok(self.0.fs.volume.seek(self.handle(), offset, SeekTarget::Hole).await?) }).await
     }
 
     /// Uploads and commits all written data, as fsync(2) does. It is durable when this returns `Ok`.
+    #[boxed]
     pub async fn sync_all(&self) -> Result<()> {
         self.start_sync().await
     }
 
     /// As [`sync_all`](Self::sync_all) for a file that is open for writing. Then releases the file, unless it has other clones.
+    #[boxed]
     pub async fn close(self) -> Result<()> {
         let (calls, call) = (self.0.fs.calls.clone(), self.call("close"));
         calls.spawn_write(call, async move { Ok(self.end().await?) }).await

@@ -1,6 +1,7 @@
 //! Advisory locks on open files, which exclude other programs and the programs on mounts.
 
 use super::{Cause, File, Result};
+use farshore_macros::boxed;
 use farshore_types::{ErrorKind, FileLock, LOCK_TO_END, LockFamily, LockMode};
 use std::ops::{Bound, RangeBounds};
 
@@ -15,26 +16,31 @@ use std::ops::{Bound, RangeBounds};
 /// files that are open for writing, and the client refuses every change with `EIO` until the lock is released or its file is closed.
 impl File {
     /// Takes an exclusive lock on the whole file, and waits for it however long others hold it.
+    #[boxed]
     pub async fn lock(&self) -> Result<()> {
         self.wait_for_lock("lock", self.whole(LockMode::Exclusive)).await
     }
 
     /// Takes a shared lock on the whole file, and waits for it however long others hold it.
+    #[boxed]
     pub async fn lock_shared(&self) -> Result<()> {
         self.wait_for_lock("lock_shared", self.whole(LockMode::Shared)).await
     }
 
     /// Takes an exclusive lock on the whole file if it is free, and returns whether it did.
+    #[boxed]
     pub async fn try_lock(&self) -> Result<bool> {
         self.lock_if_free("try_lock", self.whole(LockMode::Exclusive)).await
     }
 
     /// Takes a shared lock on the whole file if it is free, and returns whether it did.
+    #[boxed]
     pub async fn try_lock_shared(&self) -> Result<bool> {
         self.lock_if_free("try_lock_shared", self.whole(LockMode::Shared)).await
     }
 
     /// Commits written data, and releases the lock on the whole file, if this file holds it.
+    #[boxed]
     pub async fn unlock(&self) -> Result<()> {
         self.release_lock("unlock", self.whole(LockMode::Exclusive)).await
     }
@@ -75,14 +81,17 @@ impl File {
         Ok(FileLock { family: LockFamily::Record, start, end, ..self.whole(mode) })
     }
 
+    #[boxed]
     async fn wait_for_lock(&self, operation: &'static str, lock: FileLock) -> Result<()> {
         self.call(operation).run(async { Ok(self.volume().lock(self.handle(), lock).await?) }).await
     }
 
+    #[boxed]
     async fn lock_if_free(&self, operation: &'static str, lock: FileLock) -> Result<bool> {
         self.call(operation).run(async { Ok(self.volume().try_lock(self.handle(), lock).await?.is_none()) }).await
     }
 
+    #[boxed]
     async fn release_lock(&self, operation: &'static str, lock: FileLock) -> Result<()> {
         self.call(operation).run(async { Ok(self.volume().unlock(self.handle(), lock).await?) }).await
     }

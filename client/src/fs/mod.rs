@@ -58,6 +58,7 @@ use crate::paths::{self, Resolved, WalkError};
 use crate::volume::{Permissions, StatFs, Volume};
 use caller::SEARCH;
 use calls::{Call, Calls};
+use farshore_macros::boxed;
 use farshore_types::ErrorKind;
 use std::fmt;
 use std::os::unix::ffi::OsStrExt;
@@ -108,6 +109,7 @@ impl FileSystem {
     }
 
     /// The bytes and inodes that the volume uses.
+    #[boxed]
     pub async fn statfs(&self) -> Result<StatFs> {
         self.on_path("statfs", Path::new("/"), |fs, _| async move { Ok(fs.volume.statfs().await?) }).await
     }
@@ -115,6 +117,7 @@ impl FileSystem {
     /// Waits until the files that were dropped before this call are closed. Fails if written data could not be committed and no caller
     /// has heard of it, because its file was dropped or its call was cancelled. It returns the first such error since the last call; the
     /// log has all of them.
+    #[boxed]
     pub async fn wait_for_dropped_files(&self) -> Result<()> {
         self.calls.wait_for_writes().await;
         self.calls.take_unheard()
@@ -122,6 +125,7 @@ impl FileSystem {
 
     /// Commits all written data, also that of files that are still open, and ends the session of all clones. Fails if any data could not be
     /// committed, or for the reason that [`wait_for_dropped_files`](Self::wait_for_dropped_files) has.
+    #[boxed]
     pub async fn shutdown(&self) -> Result<()> {
         // When nothing moves any more, the volume's shutdown stages what is left, and says so.
         self.volume.while_moving(self.calls.wait_for_writes()).await;
@@ -143,6 +147,7 @@ impl FileSystem {
     }
 
     /// Resolves a path whose last name need not exist. The caller must be allowed to search each directory on the way.
+    #[boxed]
     async fn walk(&self, path: &Path, follow: bool) -> Step<Resolved> {
         if path.as_os_str().is_empty() {
             return Err(Cause::refused(ErrorKind::NotFound, "an empty path"));
@@ -169,6 +174,7 @@ impl FileSystem {
     }
 
     /// The inode at a path.
+    #[boxed]
     async fn find(&self, path: &Path, follow: bool) -> Step<Attr> {
         Ok(self.walk(path, follow || names_directory(path)).await?.found?)
     }

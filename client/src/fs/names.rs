@@ -5,6 +5,7 @@ use super::{Cause, FileSystem, Result, Step, bytes, names_directory};
 use crate::error::FsError;
 use crate::paths::{Entry, Resolved};
 use crate::streams::{Consistency, Source};
+use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, NewNode, NodeKind, RenameMode};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -85,6 +86,7 @@ impl FileSystem {
         self.on_path("rename", from.as_ref(), |fs, from| async move { fs.move_name(&from, &to, mode).await }).await
     }
 
+    #[boxed]
     async fn move_name(&self, from: &Path, to: &Path, mode: RenameMode) -> Step<()> {
         if let RenameMode::Whiteout { uid, gid, .. } = mode
             && self.caller.uid() != 0
@@ -111,6 +113,7 @@ impl FileSystem {
         Ok(self.volume.rename(old.directory.ino, &old.name, new.directory.ino, &new.name, mode).await?)
     }
 
+    #[boxed]
     async fn make(&self, path: &Path, node: NewNode) -> Step<()> {
         let Entry { directory, name } = self.vacant(path, node.kind()).await?;
         let mode = self.new_mode(ALL_PERMISSIONS, &directory).await?;
@@ -118,6 +121,7 @@ impl FileSystem {
         Ok(())
     }
 
+    #[boxed]
     async fn make_directories(&self, path: &Path) -> Step<()> {
         let mut missing = vec![];
         for ancestor in path.ancestors().filter(|ancestor| !ancestor.as_os_str().is_empty()).collect::<Vec<_>>() {
@@ -145,6 +149,7 @@ impl FileSystem {
     }
 
     /// The directory entry that a path names, and its inode if it exists.
+    #[boxed]
     async fn entry(&self, path: &Path) -> Step<(Entry, std::result::Result<Attr, FsError>)> {
         let Resolved { entry, found } = self.walk(path, false).await?;
         let last = bytes(path).rsplit(|byte| *byte == b'/').find(|part| !part.is_empty());
@@ -153,6 +158,7 @@ impl FileSystem {
     }
 
     /// An entry that exists, and that the caller may remove.
+    #[boxed]
     async fn removable(&self, path: &Path) -> Step<(Entry, Attr)> {
         let (entry, found) = self.entry(path).await?;
         let attr = found?;
@@ -161,6 +167,7 @@ impl FileSystem {
     }
 
     /// An entry that is not known to exist, and that the caller may create for an inode of this kind.
+    #[boxed]
     pub(super) async fn vacant(&self, path: &Path, kind: NodeKind) -> Step<Entry> {
         let (entry, missing) = match self.walk(path, false).await? {
             Resolved { entry: Some(entry), found: Err(missing) } => (entry, missing),

@@ -3,6 +3,7 @@
 use super::caller::{Caller, READ, SEARCH, WRITE};
 use super::{Cause, Step};
 use crate::volume::{Permissions, SetAttr, Volume};
+use farshore_macros::boxed;
 use farshore_types::{ErrorKind, Ino, NewNode, NodeKind, Op, RenameMode};
 
 /// What a request is about to do.
@@ -34,6 +35,7 @@ async fn permissions(volume: &Volume, ino: Ino) -> Step<Permissions> {
 }
 
 impl Caller {
+    #[boxed]
     pub(crate) async fn check_need(&self, volume: &Volume, need: Need) -> Step<()> {
         match need {
             Need::Search(ino) => self.check(SEARCH, &permissions(volume, ino).await?, "search the directory or execute the file"),

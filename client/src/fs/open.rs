@@ -7,6 +7,7 @@ use crate::error::FsError;
 use crate::paths::{Entry, Resolved};
 use crate::volume::{OpenFlags, Permissions, READ_MAX};
 use bytes::Bytes;
+use farshore_macros::boxed;
 use farshore_types::{ErrorKind, Ino, InodeFlags, NodeKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -142,6 +143,7 @@ impl FileSystem {
         written.await
     }
 
+    #[boxed]
     async fn open_file(&self, path: &Arc<Path>, options: OpenOptions) -> Step<File> {
         let flags = options.flags(self.caller.is_root())?;
         let mut retries = 0;

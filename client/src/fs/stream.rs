@@ -4,6 +4,7 @@ use super::calls::Running;
 use super::{Cause, File, Metadata, Result};
 use crate::volume::READ_MAX;
 use bytes::Bytes;
+use farshore_macros::boxed;
 use farshore_types::ErrorKind;
 use futures::future::BoxFuture;
 use std::fmt;
@@ -53,6 +54,7 @@ impl FileStream {
     }
 
     /// Finishes the last write, and [closes](File::close) the file.
+    #[boxed]
     pub async fn close(mut self) -> Result<()> {
         let written = std::future::poll_fn(|context| self.poll_idle(context)).await;
         written.and(self.file.close().await)

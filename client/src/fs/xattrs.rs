@@ -3,6 +3,7 @@
 use super::caller::{READ, STICKY, WRITE};
 use super::{Caller, Cause, FileSystem, Result, Step};
 use crate::volume::Permissions;
+use farshore_macros::boxed;
 use farshore_types::xattr::Namespace;
 use farshore_types::{ErrorKind, InodeFlags, NodeKind, XattrMode};
 use std::path::Path;
@@ -58,6 +59,7 @@ impl FileSystem {
         set.await
     }
 
+    #[boxed]
     async fn change_xattr(
         &self,
         operation: &'static str,

@@ -3,13 +3,17 @@
 //! Many requests need nothing but memory: the lookup of a new name, the attributes of an open file, the release of a file that was only
 //! read. Waking another thread for them costs more than their work (decision 0115).
 
+use futures::future::BoxFuture;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::{Context, Poll, Waker};
 use tokio::runtime::Handle;
 
 /// Runs `work` until it first waits, and the rest in a task. As in a task, a panic ends only the work.
 pub(super) fn spawn(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) {
-    let mut work = Box::pin(work);
+    start(runtime, Box::pin(work));
+}
+
+fn start(runtime: &Handle, mut work: BoxFuture<'static, ()>) {
     let _entered = runtime.enter();
     // No wake-up is lost, because the task begins with a poll that registers its own waker.
     let first = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(&mut Context::from_waker(Waker::noop()))));

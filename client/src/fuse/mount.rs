@@ -16,6 +16,7 @@ use super::settings::{AtimeMode, MountSettings};
 use super::shared::Shared;
 use super::{atime, open_cache, read};
 use crate::{InvalidationStream, Volume};
+use farshore_macros::boxed;
 use fuser::{Config, MountOption, Notifier, Session, SessionACL};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, RawFd};
@@ -279,6 +280,7 @@ impl Mounted {
     }
 
     /// Waits until the mount has ended for any reason, and its open files were committed as far as possible.
+    #[boxed]
     pub async fn wait(&self) {
         // It cannot fail, since `self` has a sender.
         let _ = self.ended.subscribe().wait_for(|ended| *ended).await;
@@ -305,6 +307,7 @@ impl Mounted {
 
     /// Writes back mapped pages, commits open files, unmounts, and waits until the session has ended. Files that are still open
     /// below the mount then fail with an error, in every mount namespace. May be called more than once.
+    #[boxed]
     pub async fn unmount(&self) {
         let _exclusive = self.exclusive.lock().await;
         let _ = tokio::time::timeout(atime::LAST_WITHIN, self.shared.send_accesses()).await;

@@ -26,6 +26,7 @@ use super::removed::Removed;
 use super::settings::MountSettings;
 use super::takeover::Takeover;
 use crate::{FsError, FsErrorKind, Volume};
+use farshore_macros::SendSync;
 use farshore_types::ErrorKind;
 use fuser::Errno;
 use fuser::{
@@ -44,6 +45,7 @@ pub(super) const IN_FLIGHT_MAX: usize = 1024;
 const QUEUED_MAX: usize = 65_536;
 
 /// The state that all requests of one mount share.
+#[derive(SendSync)]
 pub(super) struct Shared {
     pub volume: Arc<Volume>,
     pub runtime: Handle,

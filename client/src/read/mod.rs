@@ -45,6 +45,7 @@ use crate::stores::Stores;
 use budget::MemoryBudget;
 use bytes::Bytes;
 use farshore_codec::Codec;
+use farshore_macros::SendSync;
 use farshore_objects::parts::PartSums;
 use farshore_types::Compression;
 use parts::{Division, Parts};
@@ -120,6 +121,7 @@ pub(crate) enum CacheHit {
 }
 
 /// Reads blocks through the caches.
+#[derive(SendSync)]
 pub(crate) struct Blocks {
     pub codec: Codec,
     remote: Arc<Remote>,

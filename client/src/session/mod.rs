@@ -38,6 +38,7 @@ use crate::streams::QueryClass;
 use crate::{ClientConfig, ConnectError};
 use clock::ClusterClock;
 use contact::Contact;
+use farshore_macros::{SendSync, boxed};
 use farshore_types::{
     Access, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Grant, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply, Reply,
     VolumeRecord,
@@ -213,7 +214,7 @@ impl Shared {
 }
 
 /// A session. All clones of an `Arc` of it share one stream.
-#[derive(Debug)]
+#[derive(Debug, SendSync)]
 pub struct Session {
     ops: mpsc::Sender<OpRequest>,
     queries: mpsc::Sender<QueryRequest>,
@@ -259,6 +260,7 @@ impl Session {
     }
 
     /// Executes an operation exactly once, and waits for its answer.
+    #[boxed]
     pub async fn call(&self, op: Op) -> Result<(Reply, LogIndex), OpError> {
         let done = self.call_to(op, false).await?;
         Ok((done.reply, done.index))
@@ -293,11 +295,13 @@ impl Session {
     }
 
     /// Sends a query, again after every lost connection, and waits for the answer.
+    #[boxed]
     pub async fn query(&self, query: Query) -> Result<QueryReply, OpError> {
         self.query_at(query).await.map(|(reply, _)| reply)
     }
 
     /// As [`Session::query`], with the index of the state that answered.
+    #[boxed]
     pub async fn query_at(&self, query: Query) -> QueryAnswer {
         let is_open = self.shared.region.is_some() && query.subject().is_some_and(|ino| self.shared.opens().contains_key(&ino));
         let class = QueryClass::of(&query, is_open);
@@ -438,6 +442,7 @@ impl Session {
     }
 
     /// Ends the session. Waits until the driver has stopped, at most the call timeout.
+    #[boxed]
     pub async fn shutdown(&self) {
         self.close();
         let _ = tokio::time::timeout(self.call_timeout, self.closed.closed()).await;

@@ -6,11 +6,13 @@ use super::table::OpenInode;
 use crate::error::FsError;
 use crate::write::{FlushScope, WriteOffset};
 use bytes::Bytes;
+use farshore_macros::boxed;
 use std::sync::Arc;
 
 impl Volume {
     /// As [`Volume::write`] through a handle that was opened for appending. No other client's append overwrites the data. Up to 1 MiB
     /// stays in one piece.
+    #[boxed]
     pub async fn append(&self, handle: &FileHandle, data: Bytes) -> Result<usize, FsError> {
         self.check_write(handle, 0, data.len())?;
         let inode = handle.inode();

@@ -11,6 +11,7 @@ use crate::error::{FsError, FsErrorKind};
 use crate::layout::{BlockRead, BlockRef, Fragment, Segment, by_block, segments};
 use crate::read::{Access, BlockError, Retry};
 use bytes::{Bytes, BytesMut};
+use farshore_macros::boxed;
 use farshore_types::{CHUNK_SIZE, ExtentView, Locked, Query, QueryReply};
 use futures::StreamExt;
 use std::collections::BTreeSet;
@@ -25,6 +26,7 @@ pub const READ_MAX: u32 = 16 << 20;
 impl Volume {
     /// At most `len` bytes from `offset`; fewer only at the end of the file, or beyond [`READ_MAX`]. They may be part of a larger block,
     /// which stays in memory until they are dropped.
+    #[boxed]
     pub async fn read(&self, handle: &FileHandle, offset: u64, len: u32) -> Result<Bytes, FsError> {
         self.valid(handle)?;
         if !handle.flags().read {
@@ -81,6 +83,7 @@ impl Volume {
 
     /// Says that the caller has read these bytes, and does not need them again. The blocks that end among them leave the memory, unless another
     /// handle has the file open. So a long stream uses the same few buffers again, and evicts nothing.
+    #[boxed]
     pub async fn drop_behind(&self, handle: &FileHandle, offset: u64, len: u32) {
         if self.open.is_shared(handle.ino()) {
             return;

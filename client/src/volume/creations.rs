@@ -15,6 +15,7 @@ use super::observer::CacheObserver;
 use super::table::OpenInode;
 use crate::error::FsError;
 use crate::session::{Done, OpError, Session, while_awake};
+use farshore_macros::SendSync;
 use farshore_types::xattr::XATTRS_SINCE;
 use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, MAX_NAME, NewNode, NodeKind, Op, Query, Reply, Timestamp};
 use std::collections::BTreeMap;
@@ -84,6 +85,7 @@ pub(super) struct LocalFile {
 }
 
 /// All creations of one client.
+#[derive(SendSync)]
 pub(super) struct Creations {
     session: Arc<Session>,
     caches: Arc<CacheObserver>,

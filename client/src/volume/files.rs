@@ -13,6 +13,7 @@ use crate::error::{FsError, FsErrorKind};
 use crate::read::Readahead;
 use crate::write::{Committed, WriteOffset};
 use bytes::Bytes;
+use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, MAX_FILE_SIZE, NewNode, NodeKind, Op, Query, SeekTarget, Timestamp};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -109,6 +110,7 @@ impl FileHandle {
 
 impl Volume {
     /// Opens a file; asks the leader for its version (law 29).
+    #[boxed]
     pub async fn open(&self, ino: Ino, flags: OpenFlags) -> Result<(FileHandle, Attr), FsError> {
         if flags.write || flags.truncate {
             self.writable(|| format!("open {ino} for writing"))?;
@@ -179,6 +181,7 @@ impl Volume {
     }
 
     /// Creates a file and opens it, in one step. Fails with [`ErrorKind::Exists`] if the name exists.
+    #[boxed]
     pub async fn create(
         &self,
         parent: Ino,
@@ -203,11 +206,13 @@ impl Volume {
     }
 
     /// Writes all of `data`; returns its length. The data is buffered until flush, fsync or release, or for a few seconds.
+    #[boxed]
     pub async fn write(&self, handle: &FileHandle, offset: u64, data: Bytes) -> Result<usize, FsError> {
         if handle.flags().append { self.append(handle, data).await } else { self.write_at(handle, offset, data).await }
     }
 
     /// As [`Volume::write`], but at the offset even if the handle was opened for appending.
+    #[boxed]
     pub async fn write_at(&self, handle: &FileHandle, offset: u64, data: Bytes) -> Result<usize, FsError> {
         self.check_write(handle, offset, data.len())?;
         let inode = handle.inode();
@@ -244,6 +249,7 @@ impl Volume {
     }
 
     /// Sets a file's length. Commits earlier writes first.
+    #[boxed]
     pub async fn truncate(&self, ino: Ino, size: u64) -> Result<Attr, FsError> {
         let context = || format!("truncate {ino} to {size}");
         self.writable(context)?;
@@ -266,6 +272,7 @@ impl Volume {
 
     /// Makes a file at least `size` bytes long, for fallocate(2). The cluster decides whether it must grow, because another client may
     /// have appended to it. Reserves no space, since buckets have no limit.
+    #[boxed]
     pub async fn extend(&self, handle: &FileHandle, size: u64) -> Result<(), FsError> {
         let ino = handle.ino();
         let context = || format!("extend {ino} to {size}");
@@ -282,22 +289,26 @@ impl Volume {
     }
 
     /// Uploads and commits what was written; reports errors of earlier writes. For close(2). With write-back it waits only for the journal.
+    #[boxed]
     pub async fn flush(&self, handle: &FileHandle) -> Result<(), FsError> {
         commit(handle.inode(), &self.session).await
     }
 
     /// As [`Volume::flush`], for a caller that has not written the data: an error is kept for the next write or flush.
+    #[boxed]
     pub async fn flush_for_writer(&self, handle: &FileHandle) {
         commit_in_background(handle.inode(), &self.session).await;
     }
 
     /// As [`Volume::flush`], since committed data is durable. With write-back it also commits all that is kept back.
+    #[boxed]
     pub async fn fsync(&self, handle: &FileHandle) -> Result<(), FsError> {
         self.flush(handle).await?;
         self.commit_kept().await
     }
 
     /// Waits until all names that this client has created in a directory are durable. For fsync(2) of the directory.
+    #[boxed]
     pub async fn fsync_names(&self, dir: Ino) -> Result<(), FsError> {
         self.creations.wait_in(dir).await?;
         self.commit_kept().await
@@ -305,12 +316,14 @@ impl Volume {
 
     /// Flushes, and ends a handle. The end of an inode's last handle also tells the cluster. Changes that could not be
     /// committed are committed later; until then the inode stays open.
+    #[boxed]
     pub async fn release(&self, handle: FileHandle) -> Result<(), FsError> {
         self.end_handle(handle, false).await
     }
 
     /// As [`Volume::release`], for a caller that cannot report the result. The kernel ends a handle some time after close(2), and
     /// another handle may have written by then. An error is kept for that handle's next write or flush.
+    #[boxed]
     pub async fn release_unheard(&self, handle: FileHandle) -> Result<(), FsError> {
         let keeps_errors = handle.inode().has_other_writer(handle.0.flags.write);
         self.end_handle(handle, keeps_errors).await
@@ -348,6 +361,7 @@ impl Volume {
     }
 
     /// Commits everything, or stages what cannot be committed. Then stops the background tasks and ends the session.
+    #[boxed]
     pub async fn shutdown(&self) -> Result<(), FsError> {
         let mut committed = self.commit_all().await;
         if committed.is_ok() || self.kept_back().changes == 0 {

@@ -8,6 +8,7 @@ use super::table::{OpenInode, OpenInodes};
 use crate::error::FsError;
 use crate::session::Session;
 use crate::write::{FlushScope, Uploads};
+use farshore_macros::boxed;
 use farshore_types::Ino;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -106,6 +107,7 @@ pub(super) async fn end_use(open: &OpenInodes, session: &Session, inode: &OpenIn
 
 impl Volume {
     /// Commits everything. Gives up when progress stops; uncommitted data stays buffered.
+    #[boxed]
     pub async fn commit_all(&self) -> Result<(), FsError> {
         let dirty = self.open.dirty();
         let all = async {

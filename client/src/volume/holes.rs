@@ -4,11 +4,13 @@ use super::Volume;
 use super::files::FileHandle;
 use super::namespace::unexpected;
 use crate::error::FsError;
+use farshore_macros::boxed;
 use farshore_types::{Attr, Op, Query, QueryReply, SeekResult, SeekTarget};
 
 impl Volume {
     /// Makes `length` bytes from `offset` on a hole, after earlier writes were committed. With `extend`, a file that ends before them
     /// grows to their end. Fails with `Unsupported` on a volume of version 1.
+    #[boxed]
     pub async fn punch(&self, handle: &FileHandle, offset: u64, length: u64, extend: bool) -> Result<(), FsError> {
         let ino = handle.ino();
         self.check_write(handle, 0, 0)?;
@@ -18,6 +20,7 @@ impl Volume {
 
     /// The first byte of data, or of a hole, at or after `offset`. The end of the file counts as a hole. `None` if `offset` is not inside
     /// the file, or if no data follows it.
+    #[boxed]
     pub async fn seek(&self, handle: &FileHandle, offset: u64, target: SeekTarget) -> Result<Option<u64>, FsError> {
         self.valid(handle)?;
         // The buffer comes first and the journal second, because bytes may move on towards the cluster at any time.

@@ -73,6 +73,7 @@ use crate::streams::Source;
 use crate::write::Uploads;
 use cache::{CacheTime, MetadataCache};
 use creations::Creations;
+use farshore_macros::{SendSync, boxed};
 use farshore_types::{ErrorKind, Ino, VolumeRecord};
 use observer::CacheObserver;
 use stall_monitor::StallMonitor;
@@ -81,6 +82,7 @@ use std::time::{Duration, Instant};
 use table::OpenInodes;
 
 /// A connected volume.
+#[derive(SendSync)]
 pub struct Volume {
     config: ClientConfig,
     record: VolumeRecord,
@@ -103,17 +105,20 @@ pub struct Volume {
 
 impl Volume {
     /// Opens the buckets, checks their identity (law 12) and starts a session with the leader.
+    #[boxed]
     pub async fn connect(config: ClientConfig) -> Result<Arc<Volume>, ConnectError> {
         Volume::connect_with(config, TransferLimits::default()).await
     }
 
     /// As [`Volume::connect`], with limits on the traffic with the buckets.
+    #[boxed]
     pub async fn connect_with(config: ClientConfig, limits: TransferLimits) -> Result<Arc<Volume>, ConnectError> {
         Volume::connect_reporting(config, limits, &|| ()).await
     }
 
     /// As [`Volume::connect_with`]. A new client first commits the journals that others have left in its directories, which can take
     /// long. While they move, it calls `on_progress` about once a second.
+    #[boxed]
     pub async fn connect_reporting(
         config: ClientConfig,
         limits: TransferLimits,

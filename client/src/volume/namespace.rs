@@ -8,6 +8,7 @@ use crate::backoff;
 use crate::config::Durable;
 use crate::error::{FsError, FsErrorKind};
 use crate::session::{Done, OpError};
+use farshore_macros::boxed;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, Op, Query, QueryReply, RenameMode, Reply};
 use std::fmt;
 use std::time::Duration;
@@ -54,6 +55,7 @@ impl fmt::Display for Named<'_> {
 }
 
 impl Volume {
+    #[boxed]
     pub async fn lookup(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
         let is_reserved = parent == Ino::ROOT && !self.is_confined() && farshore_types::trash::is_reserved_name(name);
@@ -93,6 +95,7 @@ impl Volume {
 
     /// As [`Volume::lookup`], but reflects every change that was acknowledged in any region before the call, and none that this client
     /// keeps back. It is for servers whose protocols promise that. It costs a query, and in a mirror's region also what an open costs.
+    #[boxed]
     pub async fn lookup_current(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
         let ask = async || Ok::<_, FsError>(self.ask_attr_at(Query::Lookup { parent, name: name.to_vec() }, context).await?.0);
@@ -106,6 +109,7 @@ impl Volume {
         ask().await
     }
 
+    #[boxed]
     pub async fn getattr(&self, ino: Ino) -> Result<Attr, FsError> {
         if let Some(attr) = self.leased_attr(ino).await?.or_else(|| self.cache().attributes(ino, self.cache_time())) {
             return Ok(self.with_local(attr));
@@ -122,6 +126,7 @@ impl Volume {
     }
 
     /// Changes attributes. Commits written data first, since a later commit would replace the new times and mode.
+    #[boxed]
     pub async fn setattr(&self, ino: Ino, change: SetAttr) -> Result<Attr, FsError> {
         self.writable(|| format!("set attributes of {ino}"))?;
         let mut attr = None;
@@ -139,6 +144,7 @@ impl Volume {
     }
 
     /// Creates a name. The caller has already applied the umask to `mode`, unless the directory has a default ACL.
+    #[boxed]
     pub async fn make(&self, parent: Ino, name: &[u8], node: NewNode, mode: u16, uid: u32, gid: u32) -> Result<Attr, FsError> {
         self.make_node(parent, name, (node, mode, uid, gid), false).await.map(|created| created.attr)
     }
@@ -176,19 +182,23 @@ impl Volume {
         }
     }
 
+    #[boxed]
     pub async fn unlink(&self, parent: Ino, name: &[u8]) -> Result<(), FsError> {
         self.change_names(Op::Unlink { parent, name: name.to_vec() }).await.map(drop)
     }
 
     /// As [`Volume::unlink`], but fails with [`ErrorKind::Changed`] if the name has another inode than `ino`. It needs a volume of version 2.
+    #[boxed]
     pub async fn unlink_inode(&self, parent: Ino, name: &[u8], ino: Ino) -> Result<(), FsError> {
         self.change_names(Op::UnlinkInode { parent, name: name.to_vec(), ino }).await.map(drop)
     }
 
+    #[boxed]
     pub async fn rmdir(&self, parent: Ino, name: &[u8]) -> Result<(), FsError> {
         self.change_names(Op::Rmdir { parent, name: name.to_vec() }).await.map(drop)
     }
 
+    #[boxed]
     pub async fn rename(
         &self,
         parent: Ino,
@@ -219,6 +229,7 @@ impl Volume {
         }
     }
 
+    #[boxed]
     pub async fn link(&self, ino: Ino, new_parent: Ino, new_name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("link {ino} as {} in {new_parent}", Named(new_name));
         self.writable(context)?;
@@ -226,6 +237,7 @@ impl Volume {
         self.change_attr(Op::Link { ino, new_parent, new_name: new_name.to_vec() }, context).await
     }
 
+    #[boxed]
     pub async fn readlink(&self, ino: Ino) -> Result<Vec<u8>, FsError> {
         let context = || format!("read the link {ino}");
         if let Some(target) = self.leased_target(ino).await? {
@@ -239,6 +251,7 @@ impl Volume {
 
     /// Entries after the name `after` (exclusive), at most `limit`, in byte order of names, and whether more follow.
     /// `.` and `..` are not among them.
+    #[boxed]
     pub async fn readdir(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
         // The close of each file returns the error of its creation.
         let _ = self.creations.wait_in(ino).await;
@@ -267,6 +280,7 @@ impl Volume {
         }
     }
 
+    #[boxed]
     pub async fn statfs(&self) -> Result<StatFs, FsError> {
         match self.ask(Query::StatFs, || "figures of the volume".to_owned()).await? {
             QueryReply::StatFs { used_bytes, used_inodes, block_size } => Ok(StatFs { used_bytes, used_inodes, block_size }),
@@ -275,6 +289,7 @@ impl Volume {
     }
 
     /// The parent of a directory, or a directory that names another inode.
+    #[boxed]
     pub async fn parent(&self, ino: Ino) -> Result<Ino, FsError> {
         let context = || format!("parent of {ino}");
         if let Some(parent) = self.leased_parent(ino).await? {
@@ -287,6 +302,7 @@ impl Volume {
     }
 
     /// One path of an inode, for messages to people.
+    #[boxed]
     pub async fn path_of(&self, ino: Ino) -> Result<Option<String>, FsError> {
         let context = || format!("path of {ino}");
         match self.ask(Query::PathOf { ino }, context).await? {

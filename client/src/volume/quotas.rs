@@ -5,6 +5,7 @@
 
 use super::Volume;
 use crate::error::FsError;
+use farshore_macros::boxed;
 use farshore_types::quota::{QUOTAS_SINCE, SPACE_UNIT, UsageView};
 use farshore_types::{ErrorKind, Ino, Locked, Query, QueryReply};
 use std::collections::HashMap;
@@ -35,6 +36,7 @@ struct Known {
 
 impl Volume {
     /// The totals of a directory, and the limits that apply to an inode. Data that is not committed yet is not included.
+    #[boxed]
     pub async fn usage(&self, ino: Ino) -> Result<UsageView, FsError> {
         if !self.session.knows(QUOTAS_SINCE) {
             return Ok(UsageView::default());

@@ -16,6 +16,7 @@ use crate::session::{Observer, OpError};
 use crate::staged::{self, Directory, FileRecord, Rest, STRANDED, Sent, StagedFile, UNMATCHED, on, plan};
 use crate::{OpenFlags, backoff};
 use bytes::Bytes;
+use farshore_macros::boxed;
 use farshore_types::{
     Attr, ErrorKind, Ino, MAX_NAME, MAX_STAGED_TEXT, NewSlice, NodeKind, Op, Query, QueryReply, RenameMode, Reply, SliceId,
     StagedData, Uuid, file_offset,
@@ -89,6 +90,7 @@ const PART: &str = ".part";
 
 impl Volume {
     /// Uploads what clients that have ended have staged below `directory`, which was their cache directory.
+    #[boxed]
     pub async fn upload_staged(&self, directory: &Path) -> Result<Recovered, FsError> {
         self.recover(&staged::root(directory, self.record.uuid), true).await
     }

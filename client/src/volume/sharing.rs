@@ -5,6 +5,7 @@ use super::Volume;
 use super::attributes::commit_in_background;
 use super::files::FileHandle;
 use crate::error::{FsError, FsErrorKind};
+use farshore_macros::boxed;
 use farshore_types::{CHUNK_SIZE, ChunkRange, ErrorKind, ExtentView, InodeFlags, Op, SharedRange, SliceId, visible_spans};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -22,6 +23,7 @@ impl Volume {
     ///
     /// `None` means that nothing was shared, and that the caller must copy the bytes: the volume has version 1, a slice is shared too often,
     /// old clients could not open the copy, or the source is imported, cannot be committed or keeps changing.
+    #[boxed]
     pub async fn share_range(
         &self,
         (source, from): (&FileHandle, u64),

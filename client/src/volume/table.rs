@@ -11,6 +11,7 @@ use super::writeback::WriteBack;
 use crate::error::FsError;
 use crate::write::{Committed, Writer};
 use bytes::Bytes;
+use farshore_macros::SendSync;
 use farshore_types::{Attr, Ino, Locked, LogIndex, LogTime, NodeKind, Op};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -40,6 +41,7 @@ pub(super) struct Unsent {
 }
 
 /// An open inode.
+#[derive(SendSync)]
 pub(crate) struct OpenInode {
     pub ino: Ino,
     pub writer: Writer,
@@ -205,7 +207,7 @@ impl Committed for OpenInode {
 type MakeWriter = Box<dyn Fn(Ino) -> Writer + Send + Sync>;
 
 /// All open inodes, each with the number of its users.
-#[derive(Default)]
+#[derive(Default, SendSync)]
 pub(crate) struct OpenInodes {
     pub(super) cache: Arc<MetadataCache>,
     pub(super) locked: LockedFiles,

@@ -6,12 +6,14 @@ use super::files::{FileHandle, OpenFlags};
 use super::namespace::unexpected;
 use crate::error::FsError;
 use crate::session::Done;
+use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, Op, Reply};
 
 impl Volume {
     /// Creates a file without a name, and opens it. It inherits from the directory `parent` what a named file would. It is freed after
     /// its last close or with this client's session, unless [`Volume::link`] has given it a name. Fails with `Unsupported` on a volume of
     /// version 1.
+    #[boxed]
     pub async fn create_unnamed(
         &self,
         parent: Ino,

@@ -7,6 +7,7 @@ use super::Volume;
 use super::attributes::commit;
 use super::namespace::unexpected;
 use crate::error::FsError;
+use farshore_macros::boxed;
 use farshore_types::xattr::{ACCESS_ACL, IMPORT_XATTR, MAX_XATTR_VALUE, Namespace, XATTRS_SINCE};
 use farshore_types::{Acl, Attr, ErrorKind, Ino, InodeFlags, LogIndex, Op, Query, QueryReply, Xattr, XattrMode};
 use quick_cache::Weighter;
@@ -65,11 +66,13 @@ impl Volume {
     }
 
     /// All extended attributes of an inode, in byte order of names. They are at least as new as `attr`.
+    #[boxed]
     pub async fn xattrs(&self, attr: &Attr) -> Result<Arc<[Xattr]>, FsError> {
         if attr.flags.has_any(InodeFlags::XATTRS) { self.xattrs_since(attr.ino, attr.version).await } else { Ok(Arc::default()) }
     }
 
     /// The value of an extended attribute, if the inode has it. It is at least as new as `attr`.
+    #[boxed]
     pub async fn xattr(&self, attr: &Attr, name: &[u8]) -> Result<Option<Vec<u8>>, FsError> {
         if !attr.flags.has_any(InodeFlags::of_xattr(name)) {
             return Ok(None);
@@ -101,16 +104,19 @@ impl Volume {
     }
 
     /// Sets an extended attribute. An access ACL also sets the mode.
+    #[boxed]
     pub async fn set_xattr(&self, ino: Ino, name: &[u8], value: &[u8], mode: XattrMode) -> Result<Attr, FsError> {
         self.change_xattr(ino, (name, Some(value)), mode, false).await
     }
 
     /// Removes an extended attribute. Fails with [`ErrorKind::NoXattr`] if the inode lacks it, unless it is an ACL.
+    #[boxed]
     pub async fn remove_xattr(&self, ino: Ino, name: &[u8]) -> Result<Attr, FsError> {
         self.change_xattr(ino, (name, None), XattrMode::Set, false).await
     }
 
     /// Gives an inode these extended attributes, and removes those others for which `is_replaced` holds.
+    #[boxed]
     pub async fn replace_xattrs(&self, attr: &Attr, wanted: &[Xattr], is_replaced: fn(&[u8]) -> bool) -> Result<(), FsError> {
         let present = self.xattrs(attr).await?;
         for old in present.iter() {
@@ -146,6 +152,7 @@ impl Volume {
     }
 
     /// Replaces the immutable and the append-only flag of a file or a directory.
+    #[boxed]
     pub async fn set_flags(&self, ino: Ino, flags: InodeFlags) -> Result<Attr, FsError> {
         self.change_committed(ino, Op::SetFlags { ino, flags }, || format!("set the flags of {ino}")).await
     }

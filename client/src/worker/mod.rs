@@ -24,6 +24,7 @@ use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::health::{self, Watched};
 use crate::stores::Stores;
+use farshore_macros::boxed;
 use farshore_objects::Bandwidth;
 use farshore_types::{ClusterId, RegionRecord, SessionInfo, VolumeRecord};
 use std::collections::BTreeMap;
@@ -71,6 +72,7 @@ pub struct Worker;
 
 impl Worker {
     /// Runs until `shutdown` is true, or an operator has drained it. Keeps trying clusters that it cannot reach, which does not delay the others.
+    #[boxed]
     pub async fn run(config: ClientConfig, options: WorkerOptions, shutdown: watch::Receiver<bool>) -> Result<(), WorkerError> {
         let counters = Arc::new(Counters::new(&config.region));
         Worker::run_counted(counters, None, config, options, shutdown).await

@@ -22,6 +22,7 @@ use crate::staged::{self, Staging};
 use crate::stores::Stores;
 use bytes::Bytes;
 use farshore_codec::{CodecError, Encoding};
+use farshore_macros::SendSync;
 use farshore_objects::BucketError;
 use farshore_types::{BlockKey, CODECS_SINCE, Compression, Locked, SliceId, join_checksums};
 use futures::FutureExt;
@@ -134,6 +135,7 @@ impl SliceUpload {
 }
 
 /// The state that all writers of a client share.
+#[derive(SendSync)]
 pub(crate) struct Uploads {
     stores: Arc<Stores>,
     cache: Arc<Blocks>,

@@ -3,6 +3,7 @@
 use crate::deployment::bootstrap::{bucket_error, open_bucket};
 use crate::{Context, Deployment, Error};
 use farshore_backup::{Catalogue, Window};
+use farshore_macros::boxed;
 use farshore_objects::Bucket;
 use farshore_types::rfc3339;
 use farshore_types::topology::RegionSpec;
@@ -39,6 +40,7 @@ pub struct BackupWindow {
 
 impl Deployment {
     /// Lists the moments that the buckets can restore. The topology need not declare the volume; `None` means its only one.
+    #[boxed]
     pub async fn backups(&self, volume: Option<&str>) -> Result<BackupList, Error> {
         let (found, is_complete) = find(self, volume.unwrap_or(&self.volume(None)?.name), None).await?;
         let mut windows = vec![];

@@ -14,6 +14,7 @@ use crate::progress::Unit;
 use crate::{Context, Deployment, Error, volume_error};
 use farshore_backup::{Catalogue, Window};
 use farshore_client::Durable;
+use farshore_macros::boxed;
 use farshore_meta::kv::{StorageError, Store};
 use farshore_types::{Attr, BlockKey, Ino, NodeKind, Query, QueryReply, SliceId, VolumeRecord, blocks_of, rfc3339};
 use futures::future::join_all;
@@ -77,11 +78,13 @@ impl Deployment {
     /// Restores a moment of a backup as a new volume, and copies every block. It reads only buckets, and changes nothing of the old
     /// volume. After a break, a call with the same options goes on. A restore of the root also brings back the snapshots with their
     /// schedules, the trash and the quotas.
+    #[boxed]
     pub async fn restore(&self, options: &RestoreOptions, launcher: &dyn Launcher) -> Result<Restored, Error> {
         self.restore_with(options, launcher, false).await
     }
 
     /// Like [`Deployment::restore`], but restores only the tree.
+    #[boxed]
     pub async fn restore_files(&self, options: &RestoreOptions, launcher: &dyn Launcher) -> Result<Restored, Error> {
         self.restore_with(options, launcher, true).await
     }

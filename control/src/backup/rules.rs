@@ -5,6 +5,7 @@
 use super::copy::{TreeCopy, read};
 use crate::deployment::running::call_primary;
 use crate::{Deployment, Error, volume_error};
+use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::quota::{Limits, QuotaChange, QuotaTarget};
 use farshore_types::{ErrorKind, Ino, InodeFlags, NodeKind};
@@ -17,6 +18,7 @@ const COUNT_WITHIN: Duration = Duration::from_secs(24 * 3600);
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Sets the backup's `trash_days`, unless the topology declares its own. Returns whether the volume has a trash.
+#[boxed]
 pub async fn set_trash_days(tree: &TreeCopy<'_>, target: &Deployment) -> Result<bool, Error> {
     let (old, present) = (tree.buckets.record.trash_days, tree.to.record().trash_days);
     if target.volume(None)?.declares_trash_days {

@@ -6,6 +6,7 @@ use super::{SILENT_MAX, not_compared, recount, repair};
 use crate::observe::Observer;
 use crate::progress::Unit;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{HeldBytes, LogIndex};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -57,6 +58,7 @@ pub struct RegionGarbage {
 
 impl Deployment {
     /// Finds what could be freed, and what holds it. With `delete` it also frees what nothing holds, and waits for that.
+    #[boxed]
     pub async fn gc(&self, volume: Option<&str>, delete: bool) -> Result<Collected, Error> {
         let observer = self.observer(volume)?;
         let (run, first) = recount(&self.context, &observer).await?;

@@ -11,6 +11,7 @@ use crate::heal::Healed;
 use crate::observe::Observer;
 use crate::progress::Unit;
 use crate::{Context, Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::{FaultKind, Recount, Uuid};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
@@ -65,6 +66,7 @@ impl Checked {
 
 impl Deployment {
     /// Recounts links, references, usage and quotas from the rows, and compares every bucket with the metadata.
+    #[boxed]
     pub async fn fsck(&self, options: &FsckOptions) -> Result<Checked, Error> {
         let observer = self.observer(options.volume.as_deref())?;
         let (run, metadata) = recount(&self.context, &observer).await?;

@@ -9,6 +9,7 @@ use crate::deployment::Deployment;
 use crate::observe::{self, addresses};
 use crate::{Error, ErrorKind};
 use bytes::Bytes;
+use farshore_macros::boxed;
 use farshore_objects::foreign::JuiceShards;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
@@ -26,6 +27,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Runs all steps for these regions that are not done yet. Returns when their clusters are ready. For a region that has only a bucket, the
 /// only step is to mark the bucket.
+#[boxed]
 pub async fn bootstrap(deployment: &Deployment, record: &mut Record, regions: &[&RegionSpec]) -> Result<(), Error> {
     for volume in deployment.topology.volumes() {
         let mut own: Vec<&RegionSpec> = regions.iter().copied().filter(|region| volume.uses(&region.name)).collect();
@@ -161,18 +163,21 @@ pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: b
 }
 
 /// Opens the bucket that is declared for a region.
+#[boxed]
 pub async fn open_bucket(dir: &Directory, topology: &Topology, region: &RegionSpec) -> Result<Arc<dyn Bucket>, Error> {
     let keys = secrets::of_region(dir, topology, region)?;
     farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
 }
 
 /// Opens the same bucket as JuiceFS sees it.
+#[boxed]
 pub async fn open_juicefs(dir: &Directory, topology: &Topology, region: &RegionSpec) -> Result<JuiceShards, Error> {
     let keys = secrets::of_region(dir, topology, region)?;
     farshore_objects::open_juicefs(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
 }
 
 /// Opens the bucket of the witness, without a request to it.
+#[boxed]
 pub async fn open_witness(dir: &Directory, topology: &Topology, bucket: &BucketSpec) -> Result<Arc<dyn Bucket>, String> {
     let keys = secrets::of_bucket(dir, topology, "the witness", bucket).map_err(|error| error.what)?;
     farshore_objects::open(&bucket.url, Some(keys)).await.map_err(|error| error.to_string())
@@ -241,6 +246,7 @@ pub async fn mark_bucket(
 }
 
 /// The identity that a region's bucket carries; `None` if it has none.
+#[boxed]
 pub async fn read_identity(
     bucket: &dyn Bucket,
     region: &RegionSpec,
@@ -283,6 +289,7 @@ pub fn check_owner(
 }
 
 /// Writes the first entry of the volume. Leaves a cluster alone that already has one (law 23).
+#[boxed]
 pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &VolumeRecord) -> Result<(), Error> {
     let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
     let primary = topology.region(&volume.initial_primary).expect("the topology was checked");
@@ -308,6 +315,7 @@ pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &Volum
 }
 
 /// Makes the mirror follow the volume, and adds it to the present primary's roster, so that deletions wait for it (law 14).
+#[boxed]
 pub async fn follow(deployment: &Deployment, region: &str, record: &VolumeRecord) -> Result<(), Error> {
     let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
     let mirror = topology.region(region).expect("the topology was checked");
@@ -329,6 +337,7 @@ pub async fn follow(deployment: &Deployment, region: &str, record: &VolumeRecord
     .await
 }
 
+#[boxed]
 pub async fn ready(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
     let client = &deployment.admin(CALL_DEADLINE)?;
     let addresses = addresses(region);

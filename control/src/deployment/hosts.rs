@@ -9,6 +9,7 @@ use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
 use crate::error::Error;
 use farshore_client::connecting::any_volume;
+use farshore_macros::boxed;
 use farshore_types::Uuid;
 use farshore_types::topology::{NodeInRegion, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -28,6 +29,7 @@ pub fn has_hosts(deployment: &Deployment) -> Result<bool, Error> {
 }
 
 /// Updates this host's record from the running deployment. Returns `false` if the deployment is not founded yet.
+#[boxed]
 pub async fn adopt(deployment: &mut Deployment) -> Result<bool, Error> {
     adopt_without(deployment, None).await
 }
@@ -82,6 +84,7 @@ pub(crate) async fn adopt_without(deployment: &mut Deployment, skipped: Option<&
 }
 
 /// Creates the clusters and the volume on nodes that run already. It can be repeated on the same machine.
+#[boxed]
 pub async fn bootstrap(deployment: &Deployment) -> Result<(), Error> {
     let regions = deployment.regions(None)?;
     // Ids that are in a bucket already must stay.
@@ -98,6 +101,7 @@ pub async fn bootstrap(deployment: &Deployment) -> Result<(), Error> {
 }
 
 /// Stores the topology in the volume as the last applied one.
+#[boxed]
 pub async fn publish(deployment: &Deployment) -> Result<(), Error> {
     let call = AdminCall::TopologyApplied { text: deployment.topology.text.clone() };
     for part in deployment.created_volumes(None)? {
@@ -117,6 +121,7 @@ pub async fn publish_nodes(deployment: &Deployment) -> Result<(), Error> {
 
 /// Gives the clusters their numbers before a node starts (law 23): those of this host's record, else of the volume, and in a deployment that is
 /// not founded yet those of the file. A new mirror's node waits until `farshore apply` has added its cluster.
+#[boxed]
 pub async fn number_clusters(deployment: &mut Deployment, region: &str) -> Result<(), Error> {
     let known = Record::load(&deployment.dir)?;
     let has_own = known.as_ref().is_some_and(|record| record.cluster_of(region).is_some());

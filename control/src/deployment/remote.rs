@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::observe::CALL_DEADLINE;
 use farshore_client::AccessError;
 use farshore_client::connecting::{TokenAccess, VolumeUrl, volume_record};
+use farshore_macros::boxed;
 use farshore_types::topology::Topology;
 use farshore_wire::admin_client::AdminClient;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use std::time::Duration;
 impl Location {
     /// The deployment of a client of `volume`, which is a name or a URL, and the volume's name. With a client's token, asks the clusters for the
     /// regions, for at most `patience`. Otherwise uses [`Location::running`].
+    #[boxed]
     pub async fn of_client(&self, volume: &str, patience: Duration) -> Result<(Deployment, String), Error> {
         let url = VolumeUrl::parse(volume)?;
         let (path, access) = match self.token.as_deref().map(|path| (path, TokenAccess::read(&url, path))) {

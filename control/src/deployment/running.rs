@@ -6,6 +6,7 @@ use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
 use crate::observe::{self, addresses};
 use crate::{Context, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Role, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus};
@@ -31,6 +32,7 @@ pub struct Running {
 
 impl Running {
     /// Reads the record in the declared deployment's directory, and asks the primary for the volume's record.
+    #[boxed]
     pub async fn load(declared: &Deployment) -> Result<Running, Error> {
         let dir = &declared.dir;
         let record = Record::load(dir)?.ok_or_else(|| {
@@ -83,11 +85,13 @@ impl Running {
     }
 
     /// Makes a call to the primary once.
+    #[boxed]
     pub async fn ask(&self, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
         ask_primary(&self.client, &self.topology, call).await
     }
 
     /// Sends an idempotent call to the primary, and retries until it is answered.
+    #[boxed]
     pub async fn call(&self, call: &AdminCall) -> Result<AdminAnswer, Error> {
         patiently(&self.context, || self.ask(call)).await
     }
@@ -104,6 +108,7 @@ impl Running {
     }
 
     /// Asks the primary's leader for the status of the volume and its clients.
+    #[boxed]
     pub async fn status(&self) -> Result<ClusterStatus, Error> {
         match self.call(&AdminCall::Status).await? {
             AdminAnswer::Status(status) => Ok(status),
@@ -128,6 +133,7 @@ async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t
 }
 
 /// The primary's region, and the volume's record there.
+#[boxed]
 pub async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String, VolumeRecord), AdminError> {
     let primary = primary(client, topology).await?;
     match client.call_leader(&addresses(primary), &AdminCall::Volume).await? {

@@ -4,6 +4,7 @@ use super::{Report, bucket, machine, volume};
 use crate::deployment::hosts;
 use crate::deployment::record::Record;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
@@ -51,6 +52,7 @@ struct Local<'a> {
 
 impl Deployment {
     /// Checks the buckets, the nodes, the disks and the volume. What does not run yet is checked from this machine alone.
+    #[boxed]
     pub async fn doctor(&self, options: &DoctorOptions) -> Result<Diagnosis, Error> {
         options.bucket.iter().try_for_each(|region| self.region(region).map(drop))?;
         let mut all = Diagnosis { passed: true, findings: vec![] };
@@ -94,6 +96,7 @@ impl Deployment {
     }
 
     /// Makes the checks with which a node answers [`Deployment::doctor`]. It must be called on the machine of that node.
+    #[boxed]
     pub async fn examine_machine(&self, node: &str) -> Result<Vec<Finding>, Error> {
         let record = Record::load(&self.dir)?;
         let region = self.topology.node(node).map(|member| member.region.name.as_str());

@@ -2,6 +2,7 @@
 
 use super::Report;
 use crate::text::bytes;
+use farshore_macros::boxed;
 use farshore_types::topology::NodeSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
@@ -73,6 +74,7 @@ fn check_flushes(report: &mut Report, mut times: Vec<Duration>) {
 }
 
 /// Whether a node answers this machine, and what its clock says.
+#[boxed]
 pub async fn node(client: &AdminClient, node: &NodeSpec) -> Vec<Finding> {
     let mut report = Report::about(format!("node {}", node.name));
     let (address, now) = (node.address(), || UNIX_EPOCH.elapsed().unwrap_or_default());

@@ -5,6 +5,7 @@ use super::failover::{Failover, FailoverOptions};
 use super::preview::FailoverPreview;
 use crate::text::Table;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::counted;
 use futures::stream::{FuturesOrdered, StreamExt};
 use serde::Serialize;
@@ -43,6 +44,7 @@ enum Outcome {
 
 impl Deployment {
     /// Moves to `options.to` each volume whose primary is in a region of `options.confirm_dead`. It can be repeated.
+    #[boxed]
     pub async fn failover_all(&self, options: &FailoverOptions, dry_run: bool) -> Result<Failovers, Error> {
         if options.confirm_dead.is_empty() {
             return Err(Error::invalid("--all needs the lost region", "name it with --confirm-dead REGION"));

@@ -11,6 +11,7 @@ use super::switchover::{self, Switchover, SwitchoverOptions};
 use crate::buckets::Buckets;
 use crate::text::bytes;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Lineage, LogIndex, counted};
 use farshore_wire::handover::{HandoverCall, Standing};
@@ -84,6 +85,7 @@ impl fmt::Display for Failback {
 impl Deployment {
     /// Brings a region back after a failover. The region records what only it has, goes back to the last common entry, copies the
     /// difference, and takes over by a switchover. Each step is reported when it is done, since a later one may fail.
+    #[boxed]
     pub async fn failback(&self, options: &FailbackOptions) -> Result<Failback, Error> {
         let clusters = Clusters::of(self, options.volume.as_deref())?;
         let to = clusters.region(&options.to)?;

@@ -11,6 +11,7 @@ use super::survey::Survey;
 use crate::buckets::Buckets;
 use crate::text::seconds;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Lineage, Role};
 use farshore_wire::handover::{At, Failover as Order, HandoverCall, Standing};
@@ -98,6 +99,7 @@ impl fmt::Display for Failover {
 impl Deployment {
     /// Makes a mirror the primary without the old primary, which cannot be undone. Reports the promotion as a finished step, and then reads
     /// what was lost. Only the target's region has to answer.
+    #[boxed]
     pub async fn failover(&self, options: &FailoverOptions) -> Result<Failover, Error> {
         Box::pin(execute(&Clusters::of(self, options.volume.as_deref())?, options)).await
     }

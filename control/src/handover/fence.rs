@@ -2,6 +2,7 @@
 
 use super::clusters::{Clusters, NEEDED, USUAL};
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::Role;
 use serde::Serialize;
 use std::fmt;
@@ -49,6 +50,7 @@ impl fmt::Display for Fence {
 
 impl Deployment {
     /// Tells an old primary of the newest epoch, so that it stops serving. This machine must reach both that region and one that knows the epoch.
+    #[boxed]
     pub async fn fence(&self, options: &FenceOptions) -> Result<Fence, Error> {
         let (clusters, name, dry_run) = (Clusters::of(self, options.volume.as_deref())?, options.region.clone(), options.dry_run);
         let region = clusters.region(&name)?;

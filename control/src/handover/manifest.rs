@@ -6,6 +6,7 @@ use super::lines::Summary;
 use super::losses::{Losses, Reading};
 use crate::buckets::Buckets;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_wire::handover::HandoverCall;
 use serde::Serialize;
 use std::fmt;
@@ -62,6 +63,7 @@ impl fmt::Display for Dismissal {
 
 impl Deployment {
     /// Reads the loss manifest from all clusters that answer. This tells them the newest epoch, and so fences an old primary.
+    #[boxed]
     pub async fn losses(&self, options: &ManifestOptions) -> Result<Losses, Error> {
         let mut losses = read(&Clusters::of(self, options.volume.as_deref())?, Reading::USUAL).await?;
         if let Some(epoch) = options.epoch {
@@ -71,6 +73,7 @@ impl Deployment {
     }
 
     /// Reads the loss manifest as [`Deployment::losses`] does, and saves it and the contents of the lost files.
+    #[boxed]
     pub async fn export_losses(&self, options: &ManifestOptions, outputs: &Outputs) -> Result<Export, Error> {
         let losses = self.losses(options).await?;
         outputs.check()?;
@@ -79,6 +82,7 @@ impl Deployment {
     }
 
     /// Forgets the losses, and lets their blocks be deleted. This cannot be undone.
+    #[boxed]
     pub async fn dismiss_losses(&self, options: &DismissOptions) -> Result<Dismissal, Error> {
         let clusters = Clusters::of(self, options.volume.as_deref())?;
         // This must not fence: a fence reveals further losses, which would be dismissed before anybody has seen them.

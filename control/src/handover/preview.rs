@@ -9,6 +9,7 @@ use super::survey::Survey;
 use crate::buckets::Buckets;
 use crate::text::{Table, bytes, known, seconds};
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::LogIndex;
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::unexpected;
@@ -66,6 +67,7 @@ impl fmt::Display for FailoverPreview {
 impl Deployment {
     /// Shows what a failover would lose at each value of [`At`], and changes nothing. Of the options it uses only `volume`, `to`, `force` and
     /// `patience`.
+    #[boxed]
     pub async fn preview_failover(&self, options: &FailoverOptions) -> Result<FailoverPreview, Error> {
         let (clusters, force) = (&Clusters::of(self, options.volume.as_deref())?, options.force);
         let to = clusters.region(&options.to)?;

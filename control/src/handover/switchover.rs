@@ -8,6 +8,7 @@ use super::kept;
 use super::survey::Survey;
 use crate::text::seconds;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Freeze, Lineage, LogIndex, Role};
 use farshore_wire::admin::AdminCall;
@@ -86,6 +87,7 @@ impl Deployment {
     /// Makes a mirror the primary without losing anything. The primary freezes only when the target can have the rest in about a second.
     /// Before that, clients with write-back commit what they keep back. If nobody copies blocks to the target, a worker runs in this
     /// process meanwhile.
+    #[boxed]
     pub async fn switchover(&self, options: &SwitchoverOptions) -> Result<Switchover, Error> {
         let clusters = Clusters::of(self, options.volume.as_deref())?;
         let mut copier = Copier::default();

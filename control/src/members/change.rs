@@ -7,6 +7,7 @@ use crate::observe::addresses;
 use crate::progress::{Task, Unit};
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_types::topology::{NodeInRegion, RegionSpec, StandbyKind, nearest};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView, NewMember};
@@ -43,17 +44,20 @@ pub struct MembersChanged {
 impl Deployment {
     /// Adds a node that the topology declares to its region's cluster, and returns when it votes. A hot standby node joins without a
     /// vote.
+    #[boxed]
     pub async fn add_node(&self, name: &str) -> Result<MembersChanged, Error> {
         majority::needed(self, name, async { add(&self.adopted().await?, name).await }).await
     }
 
     /// Removes a node from its cluster for good. The topology need not declare it any more.
+    #[boxed]
     pub async fn remove_node(&self, name: &str) -> Result<MembersChanged, Error> {
         majority::needed(self, name, async { remove(&self.adopted().await?, name).await }).await
     }
 
     /// Puts the declared node `new` in the place of `old`. A node that has lost its directory replaces itself. If `new` is a
     /// standby node, it also gets the place of `old` in the file from which [`crate::Location::declared`] has read the topology.
+    #[boxed]
     pub async fn replace_node(&self, old: &str, new: &str) -> Result<MembersChanged, Error> {
         majority::needed(self, new, async { replace(&self.adopted().await?, old, new).await }).await
     }

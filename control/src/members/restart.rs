@@ -5,6 +5,7 @@ use crate::deployment::hosts;
 use crate::observe::addresses;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, StandbyKind};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView};
 use serde::Serialize;
@@ -40,6 +41,7 @@ impl fmt::Display for Restarted {
 
 impl Deployment {
     /// Restarts the nodes with these names in this order; `None` means all. Each restart is reported as a step that is done.
+    #[boxed]
     pub async fn restart_nodes(&self, names: Option<&[String]>) -> Result<Restarts, Error> {
         if hosts::has_hosts(self)? {
             let fix =

@@ -6,11 +6,13 @@
 use super::change;
 use crate::deployment::hosts;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, RegionSpec, Topology};
 use toml_edit::{Array, DocumentMut, TableLike, value};
 
 impl Deployment {
     /// Makes the hot standby nodes of these regions members of their clusters, which must exist. Does not wait until they have caught up.
+    #[boxed]
     pub async fn add_standby_nodes(&self, regions: &[&RegionSpec]) -> Result<(), Error> {
         let names: Vec<String> = regions.iter().flat_map(|region| region.hot_standby()).map(|node| node.name.clone()).collect();
         for name in &names {

@@ -17,6 +17,7 @@ pub use lag::{HEARD_SECONDS_MAX, LagAnswer, merge_lag};
 pub use status::{Member, RegionProbe, merge_status};
 pub use verdict::{is_broken, overall, region_verdicts, why_not_serving};
 
+use farshore_macros::boxed;
 use farshore_types::Locked;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
@@ -132,6 +133,7 @@ impl Observer {
     }
 
     /// Asks all clusters for the lag. A cluster that does not answer keeps its last figures.
+    #[boxed]
     pub async fn poll_lag(&self) -> LagView {
         let asked = self.topology.clusters().map(|region| async move { (region, self.ask_lag(region).await) });
         // All answers get the same time, so that a slow cluster does not make the others' answers old.
@@ -143,6 +145,7 @@ impl Observer {
     }
 
     /// Asks a cluster's leader for the lag. If that fails, the answers of its nodes explain why.
+    #[boxed]
     pub async fn ask_lag(&self, region: &RegionSpec) -> Result<LagView, Outage> {
         let addresses = self.addresses(region);
         let asked = async {
@@ -187,6 +190,7 @@ impl Observer {
     }
 
     /// Sends a read-only call to the leader of a region's cluster. Searches for the leader only if the last known one does not answer.
+    #[boxed]
     pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
         let known = self.leaders.locked().get(&region.name).cloned();
         if let Some(address) = known {
@@ -201,6 +205,7 @@ impl Observer {
     }
 
     /// The region that is primary now, according to all clusters.
+    #[boxed]
     pub async fn primary(&self) -> Result<&RegionSpec, AdminError> {
         let nodes: Vec<String> = self.topology.clusters().flat_map(|region| self.addresses(region)).collect();
         primary(&self.client, &self.topology, &nodes).await
@@ -232,6 +237,7 @@ impl Observer {
     }
 
     /// Asks about the ledger of each region. Each answer lists at most `limit` owed blocks.
+    #[boxed]
     pub async fn replication(&self, limit: u32) -> ReplicationStatus {
         let primary = self.primary().shared();
         let asked = self.topology.regions().iter().map(|region| {
@@ -247,6 +253,7 @@ impl Observer {
     }
 
     /// Asks the cluster of `keeper` about one region's ledger.
+    #[boxed]
     pub async fn replication_of(&self, region: &RegionSpec, keeper: &RegionSpec, limit: u32) -> RegionReplication {
         let call = AdminCall::ReplicationStatus { limit, region: region.nodes.is_empty().then(|| region.name.clone()) };
         match self.ask(keeper, &call).await {
@@ -257,6 +264,7 @@ impl Observer {
     }
 
     /// The sessions of each cluster, or the error of the call.
+    #[boxed]
     pub async fn sessions(&self) -> Vec<(&RegionSpec, Result<Vec<SessionView>, AdminError>)> {
         let ask = |region| async move {
             let sessions = self.ask(region, &AdminCall::Sessions).await.and_then(|answer| match answer {
@@ -289,6 +297,7 @@ impl Observer {
         Ok((health, offset))
     }
 
+    #[boxed]
     pub async fn probe(&self, region: &RegionSpec) -> RegionProbe {
         let addresses = self.addresses(region);
         // Asks concurrently, because a node that hangs costs a whole timeout.
@@ -335,6 +344,7 @@ pub fn addresses(region: &RegionSpec) -> Vec<String> {
 }
 
 /// The region that is primary now, according to `nodes`, which are those of all clusters.
+#[boxed]
 pub async fn primary<'t>(client: &AdminClient, topology: &'t Topology, nodes: &[String]) -> Result<&'t RegionSpec, AdminError> {
     let name = client.primary(nodes, None).await?;
     topology.region(&name).ok_or_else(|| AdminError::Failed {

@@ -2,6 +2,7 @@
 
 use super::Observer;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::Locked;
 use farshore_types::topology::StandbyKind;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -10,6 +11,7 @@ use farshore_wire::node_log::NodeLog;
 
 impl Deployment {
     /// The last lines that a running node has logged; at most [`farshore_wire::node_log::LINES_MAX`].
+    #[boxed]
     pub async fn node_log(&self, name: &str, lines: u32) -> Result<NodeLog, Error> {
         // A call is routed by its volume, so it names one that this node runs.
         let volume = self.topology.volumes_in(&self.node(name)?.region.name).next();
@@ -19,6 +21,7 @@ impl Deployment {
 
 impl Observer {
     /// Like [`Deployment::node_log`], and also for a member that its cluster has reported and the topology lacks.
+    #[boxed]
     pub async fn node_log(&self, name: &str, lines: u32) -> Result<NodeLog, Error> {
         let address = self.address_of(name)?;
         match self.client.call(&address, &AdminCall::NodeLog { lines }).await {

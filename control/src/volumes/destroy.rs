@@ -10,6 +10,7 @@ use crate::deployment::{bootstrap, hosts};
 use crate::progress::Unit;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_objects::foreign::Link;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{RegionSpec, Topology};
@@ -80,6 +81,7 @@ impl Deployment {
 
     /// Deletes a volume's metadata on all nodes, and its blocks and backups in all buckets. That cannot be undone. The volume is also
     /// removed from the file from which [`crate::Location::declared`] has read the topology.
+    #[boxed]
     pub async fn destroy_volume(&self, options: &DestroyOptions) -> Result<Destroyed, Error> {
         let (name, dir) = (&options.volume, &self.dir);
         if options.confirm != *name {

@@ -15,6 +15,7 @@ use crate::deployment::record::Record;
 use crate::deployment::steps::Step;
 use crate::doctor::Preflight;
 use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::{Topology, nearest};
 use farshore_types::{Keyring, VolumeRecord};
 use std::path::PathBuf;
@@ -79,11 +80,13 @@ fn edited(before: &Topology, volume: &str, table: Option<Table>) -> Result<Topol
 impl Deployment {
     /// Declares a volume in the file from which [`crate::Location::declared`] has read the topology, and creates it on the nodes that run.
     /// The other volumes go on meanwhile. It can be repeated. Returns the volume's record.
+    #[boxed]
     pub async fn add_volume(&self, new: &NewVolume) -> Result<VolumeRecord, Error> {
         self.add_volume_with(new, &BlockOptions::default()).await
     }
 
     /// As [`Deployment::add_volume`], for a volume that is compressed or encrypted.
+    #[boxed]
     pub async fn add_volume_with(&self, new: &NewVolume, blocks: &BlockOptions) -> Result<VolumeRecord, Error> {
         self.add_volume_as(new, self.with_new_volume(new, blocks)?, None).await
     }
@@ -98,6 +101,7 @@ impl Deployment {
 
     /// Adds the volume as `topology` declares it. An encrypted one gets this keyring, or else a new one.
     #[doc(hidden)]
+    #[boxed]
     pub async fn add_volume_as(
         &self,
         new: &NewVolume,

@@ -6,6 +6,7 @@ use crate::ingress::refused;
 use crate::node::Node;
 use crate::raft::{APPENDS_UNDER_WAY, PeerCall};
 use crate::{access, audit};
+use farshore_macros::boxed;
 use farshore_types::LogTime;
 use farshore_wire::accept::Caller;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -15,6 +16,7 @@ use farshore_wire::check_header;
 use farshore_wire::listen::{Listener, ServeError, Tokens};
 use farshore_wire::tls::{Holder, Identity};
 use farshore_wire::v1::{self, admin_server, changelog_server, peer_server, raft_request::Kind, session_server};
+use futures::future::BoxFuture;
 use std::future::Future;
 use std::io::{self, Read};
 use std::net::SocketAddr;
@@ -63,7 +65,12 @@ impl BoundNode {
         identity: Identity,
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ServeError> {
-        self.0.serve_groups(identity.clone(), NodeService { routes, control, identity }, shutdown).await
+        self.serve_until(NodeService { routes, control, identity }, Box::pin(shutdown)).await
+    }
+
+    #[boxed]
+    async fn serve_until(self, service: NodeService, shutdown: BoxFuture<'_, ()>) -> Result<(), ServeError> {
+        self.0.serve_groups(service.identity.clone(), service, shutdown).await
     }
 }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A crate, and the crates that its product build may use.
 const TABLE: &[(&str, &[&str])] = &[
     ("farshore-types", &[]),
+    ("farshore-macros", &[]),
     ("farshore-disk", &[]),
     ("farshore-meta", &["farshore-types"]),
     ("farshore-changelog", &["farshore-types"]),
@@ -131,6 +132,9 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// Every crate may use the macros, which link nothing.
+const FOR_ALL: &str = "farshore-macros";
+
 const ALL: &[&str] = &[
     "farshore-types",
     "farshore-disk",
@@ -190,7 +194,7 @@ fn violations(rooms: &[WorkspaceCrate], locked: &BTreeMap<String, BTreeSet<Strin
             continue;
         };
         for used in room.uses.iter().filter(|used| rooms.iter().any(|room| room.name == **used)) {
-            if !allowed.contains(&used.as_str()) {
+            if !allowed.contains(&used.as_str()) && used != FOR_ALL {
                 found.push(format!(
                     "{}: `{}` may not use `{used}`; move what both need into a crate for both, or reverse the dependency",
                     room.manifest, room.name

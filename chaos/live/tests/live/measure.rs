@@ -58,7 +58,8 @@ fn every_script_of_the_benchmarks_refuses_the_build_of_the_tests() {
     assert!(scripts.len() >= 18, "{scripts:?}");
     let program = Path::new(env!("CARGO_BIN_EXE_farshore"));
     for script in scripts {
-        for (variable, value) in [("FARSHORE_BIN", program), ("FARSHORE_BASELINE", program), ("BENCH_PROFILE", Path::new("dev"))] {
+        for (variable, value) in [("FARSHORE_BIN", program), ("FARSHORE_BASELINE", program), ("BENCH_PROFILE", Path::new("dev"))]
+        {
             let ended = process::run(Command::new(&script).env(variable, value), SOON);
             assert!(ended.status.code() == Some(2) && ended.stderr.contains("is the tests' build"), "{script:?}: {ended:?}");
         }

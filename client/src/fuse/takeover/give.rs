@@ -8,6 +8,7 @@ use super::{FORMAT, POLL_EVERY, STEP_WITHIN, TakeoverError, readers};
 use crate::fuse::adapter::Adapter;
 use crate::fuse::shared::Shared;
 use crate::fuse::{Mounted, atime, kernel};
+use farshore_macros::boxed;
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ impl Mounted {
     ///
     /// After an error the mount goes on. After success it has ended here: [`Mounted::wait`] returns, nothing unmounts it any more, and the
     /// volume can only be shut down. The threads that read its requests sleep until this process exits.
+    #[boxed]
     pub async fn give_to(&self, stream: UnixStream) -> Result<(), TakeoverError> {
         let mut channel = Channel::new(stream)?;
         channel.send(&FORMAT).await?;

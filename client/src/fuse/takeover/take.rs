@@ -12,6 +12,7 @@ use crate::fuse::connection::Connection;
 use crate::fuse::mount::{self, Setup};
 use crate::fuse::shared::Shared;
 use crate::fuse::{MountError, MountFlags, MountOptions, MountSettings, Mounted};
+use farshore_macros::boxed;
 use farshore_types::Ino;
 use std::io;
 use std::os::fd::AsFd;
@@ -26,6 +27,7 @@ use tokio::time::timeout;
 ///
 /// `volume` must have nothing open. It gives up its own session for that of the mount, so after an error it can only be shut down.
 /// The caller must not drop the future: once the old process has let go, only this one can serve the mount.
+#[boxed]
 pub async fn take_over(
     volume: Arc<Volume>,
     dir: &Path,

@@ -18,6 +18,7 @@ use super::Volume;
 use super::files::FileHandle;
 use crate::error::FsError;
 use crate::session::{OpError, while_awake};
+use farshore_macros::boxed;
 use farshore_types::{FileLock, Ino, LockAction, LockMode, LogIndex};
 use request::LockRequest;
 use std::time::Duration;
@@ -79,22 +80,26 @@ impl LockCall {
 impl Volume {
     /// Takes a lock, and waits for it however long others hold it. The lock lasts until [`Volume::unlock`], or until the handle through
     /// which its owner last took a lock is released. A caller that drops the future leaves the queue, but may have got the lock just then.
+    #[boxed]
     pub async fn lock(&self, handle: &FileHandle, lock: FileLock) -> Result<(), FsError> {
         self.start_lock(handle, lock, LockAction::Wait).outcome().await.map(drop)
     }
 
     /// As [`Volume::lock`], but does not wait for other holders. Returns a lock that is in the way, or `None` if the lock was taken.
+    #[boxed]
     pub async fn try_lock(&self, handle: &FileHandle, lock: FileLock) -> Result<Option<FileLock>, FsError> {
         self.start_lock(handle, lock, LockAction::Try).in_the_way().await
     }
 
     /// Returns a held lock that conflicts with this one. Takes nothing.
+    #[boxed]
     pub async fn test_lock(&self, handle: &FileHandle, lock: FileLock) -> Result<Option<FileLock>, FsError> {
         self.start_lock(handle, lock, LockAction::Test).in_the_way().await
     }
 
     /// Commits the file's changes, and then releases what the lock's owner holds in the lock's range. If the commit fails, so does this
     /// call, and the client releases the lock as soon as the commit has succeeded. Asks no cluster if the owner holds nothing there.
+    #[boxed]
     pub async fn unlock(&self, handle: &FileHandle, lock: FileLock) -> Result<(), FsError> {
         if self.held_mode(handle, &lock).is_none() {
             return Ok(());

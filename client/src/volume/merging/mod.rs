@@ -21,6 +21,7 @@ use crate::session::OpError;
 use crate::stores::Stores;
 use crate::write::{Committed, SliceStream, Uploads};
 use bytes::{Bytes, BytesMut};
+use farshore_macros::boxed;
 use farshore_types::{ChunkRange, CrowdedChunk, ErrorKind, ExtentView, Ino, Merge, Op, Query, QueryReply, Reply, SliceId};
 use futures::{StreamExt, TryStreamExt};
 use quota::Quota;
@@ -102,12 +103,14 @@ impl Uploader {
 
 impl Volume {
     /// Salvages now what mounts would salvage in the background. Returns the number of bytes that it has saved.
+    #[boxed]
     pub async fn salvage_slices(&self) -> Result<u64, FsError> {
         self.salvage_all(&mut Uploader::default(), &mut Attempts::default()).await
     }
 
     /// Merges now what mounts would merge in the background, until no chunk is left or a writer comes in between. It also ends while
     /// writers keep making new work, which is then left to the mounts. Returns the number of merges.
+    #[boxed]
     pub async fn merge_chunks(&self) -> Result<u64, FsError> {
         let (mut uploader, mut merges, mut quota) = (Uploader::default(), 0, None);
         while let Some(chunk) = self.next_merge().await? {

@@ -14,6 +14,7 @@ use crate::volume::table::{OpenInode, OpenInodes};
 use crate::volume::{Recovered, Volume};
 use crate::write::Uploads;
 use crate::writeback::WriteBackState;
+use farshore_macros::{SendSync, boxed};
 use farshore_types::{Change, Ino, JOURNALS_SINCE, JournalAction, KeptBack, Locked, Op, Reply, Uuid};
 use farshore_wire::boot_us;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ use tokio::sync::{Semaphore, watch};
 /// Interval between searches for the journals of clients that have ended.
 const SCAN_EVERY: Duration = Duration::from_secs(60);
 
+#[derive(SendSync)]
 pub(in crate::volume) struct Journals {
     pub(super) session: Arc<Session>,
     pub(super) uploads: Arc<Uploads>,
@@ -189,6 +191,7 @@ impl Volume {
     }
 
     /// Commits the journals that clients which have ended have left below `directory`, which was their cache directory.
+    #[boxed]
     pub async fn upload_journals(&self, directory: &Path) -> Result<Recovered, FsError> {
         self.writable(|| "upload journals".to_owned())?;
         self.journals.adopt_abandoned(journals_root(directory, self.record.uuid)).await
@@ -196,6 +199,7 @@ impl Volume {
 
     /// As [`Volume::upload_journals`] for one journal, even if its directory is locked, as it stays when a host hangs. If its client still
     /// runs, that is fenced, and saves what it has not seen committed in a conflict directory.
+    #[boxed]
     pub async fn adopt_journal(&self, directory: &Path, journal: Uuid) -> Result<Recovered, FsError> {
         self.writable(|| format!("adopt the journal {journal}"))?;
         let (root, mut all) = (journals_root(directory, self.record.uuid), Recovered::default());
@@ -206,6 +210,7 @@ impl Volume {
 
     /// Removes a journal and its leases from the cluster, because its disk is gone. If the disk is found later, all its records go to a
     /// conflict directory.
+    #[boxed]
     pub async fn dismiss_journal(&self, journal: Uuid) -> Result<(), FsError> {
         let failed = |error| FsError::of_op(error, format!("dismiss the journal {journal}"));
         loop {

@@ -11,6 +11,7 @@ use crate::volume::attributes::commit;
 use crate::volume::table::OpenInode;
 use crate::writeback::WriteBackOptions;
 use bytes::Bytes;
+use farshore_macros::boxed;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, JOURNALS_SINCE, Locked, NodeKind, Op, Reply};
 use std::ops::Range;
 use std::sync::Arc;
@@ -60,6 +61,7 @@ impl Volume {
     }
 
     /// Waits until all that write-back keeps back now is committed. Fails if some of it went to a conflict directory instead.
+    #[boxed]
     pub async fn commit_kept(&self) -> Result<(), FsError> {
         let Some(writeback) = self.writeback() else { return Ok(()) };
         writeback.commit(self.config.call_timeout).await

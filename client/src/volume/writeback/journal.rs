@@ -7,6 +7,7 @@ use crate::staged::{Directory, Segments, Stored};
 use crate::streams::Consistency;
 use crate::writeback::{Plan, Record, WriteBackOptions, WriteBackState};
 use bytes::Bytes;
+use farshore_macros::SendSync;
 use farshore_types::{JournalAction, Locked, LogTime, MAX_STAGED_TEXT, Op, Reply, Uuid};
 use farshore_wire::boot_us;
 use std::collections::BTreeMap;
@@ -43,6 +44,7 @@ pub(super) struct Conflict {
     pub directory: Option<String>,
 }
 
+#[derive(SendSync)]
 pub(super) struct Journal {
     pub id: Uuid,
     pub path: PathBuf,

@@ -22,6 +22,7 @@ use crate::invalidation::Invalidation;
 use crate::session::while_awake;
 use crate::writeback::{Plan, WriteBackOptions, WriteBackState};
 use bytes::Bytes;
+use farshore_macros::SendSync;
 use farshore_types::{Attr, Ino, Locked, LogTime, NodeKind, Op, Outcome};
 use farshore_wire::boot_us;
 use journal::{Attempt, Journal};
@@ -50,6 +51,7 @@ struct Barred {
     avoided: HashMap<Ino, Instant>,
 }
 
+#[derive(SendSync)]
 pub(super) struct WriteBack {
     journals: Arc<Journals>,
     root: PathBuf,

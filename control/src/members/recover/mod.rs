@@ -13,6 +13,7 @@ use crate::progress::Unit;
 use crate::supervisor::Process;
 use crate::{Context, Deployment, Error};
 use claims::Claims;
+use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, RegionSpec};
 use farshore_types::{LogIndex, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -72,6 +73,7 @@ pub struct Recovery {
 impl Deployment {
     /// Makes a node the only member of its cluster, and its region the primary. This cannot be undone, so begin with a dry run. Even a dry
     /// run starts the node, if it belongs to this machine and there is a supervisor.
+    #[boxed]
     pub async fn recover(&self, options: &RecoverOptions) -> Result<Recovery, Error> {
         if self.topology.volumes().len() > 1 {
             return Err(Error::invalid(

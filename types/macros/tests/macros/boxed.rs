@@ -1,6 +1,6 @@
 //! A boxed function behaves like the async function that it was, and its future does not hold the body.
 
-use farshore_boxed::boxed;
+use farshore_macros::boxed;
 use futures::FutureExt;
 use std::cell::Cell;
 

@@ -1,27 +1,15 @@
-//! The attribute [`macro@boxed`], which has an async function compiled once, in its own crate.
-//!
-//! rustc compiles the body of an async function in every crate that awaits it, together with all that the body awaits or spawns. Behind a
-//! `dyn Future` that an ordinary function returns, the body is compiled only where that function is. Decision 0039 has the figures.
+//! Expands `#[boxed]`.
 
 use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{ToTokens, format_ident, quote};
 use syn::visit_mut::{self, VisitMut};
 use syn::{FnArg, Ident, ImplItemFn, Lifetime, Pat, Receiver, ReceiverKind, ReturnType, Signature, parse_quote};
 
-/// Moves the body of an async function or method into a box, at the cost of one allocation for each call. The signature stays as it is, so
-/// callers and the manual see no difference.
-///
-/// The function must have no type parameters, and its future must be `Send`. The crate must depend on `sync_wrapper`, which keeps the future
-/// `Sync` if its arguments are.
-#[proc_macro_attribute]
-pub fn boxed(_: proc_macro::TokenStream, item: proc_macro::TokenStream) -> proc_macro::TokenStream {
-    syn::parse(item).and_then(expand).unwrap_or_else(syn::Error::into_compile_error).into()
-}
-
 /// Makes three functions of one: the first awaits the box, the second makes it, and the third has the body.
-fn expand(function: ImplItemFn) -> syn::Result<TokenStream> {
+pub fn expand(function: ImplItemFn) -> syn::Result<TokenStream> {
     let ImplItemFn { attrs, vis, sig, block, .. } = &function;
-    let is_generic = sig.generics.lifetimes().count() < sig.generics.params.len() || mentions(sig.inputs.to_token_stream(), "impl");
+    let is_generic =
+        sig.generics.lifetimes().count() < sig.generics.params.len() || mentions(sig.inputs.to_token_stream(), "impl");
     if sig.asyncness.is_none() || is_generic {
         let rule = "only an async function without type parameters is compiled once; box a function that this one calls";
         return Err(syn::Error::new_spanned(sig, rule));
@@ -65,7 +53,8 @@ fn with_plain_arguments(signature: &Signature) -> (Signature, Vec<Ident>) {
             Ident::new("self", receiver.self_token.span)
         }
         FnArg::Typed(typed) => {
-            let name = if let Pat::Ident(named) = &*typed.pat { named.ident.clone() } else { format_ident!("argument_{position}") };
+            let name =
+                if let Pat::Ident(named) = &*typed.pat { named.ident.clone() } else { format_ident!("argument_{position}") };
             *typed.pat = parse_quote!(#name);
             name
         }
@@ -85,7 +74,8 @@ fn returning_a_box(signature: &Signature) -> Signature {
     let declared = signature.generics.params.iter();
     boxing.generics.params = parse_quote!('boxed, #(#declared,)* #(#elided: 'boxed),*);
     let output = if let ReturnType::Type(_, output) = &signature.output { output.to_token_stream() } else { quote!(()) };
-    boxing.output = parse_quote!(-> ::std::pin::Pin<::std::boxed::Box<dyn ::std::future::Future<Output = #output> + Send + 'boxed>>);
+    boxing.output =
+        parse_quote!(-> ::std::pin::Pin<::std::boxed::Box<dyn ::std::future::Future<Output = #output> + Send + 'boxed>>);
     boxing
 }
 
