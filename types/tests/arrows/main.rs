@@ -1,12 +1,13 @@
 //! Checks the repository itself: dependencies between crates (`arrows`), forbidden text and other rules for files (`tidy`),
-//! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), tests that nobody runs (`unrun`), and
-//! what `./verify --quick` chooses (`affected`).
+//! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), tests that nobody runs (`unrun`), the
+//! programs that are never edited (`frozen`), and what `./verify --quick` chooses (`affected`).
 //!
 //! Each check is a function from file contents to a list of violations, so that a test can plant a violation and see that the
 //! check finds it. A violation is one sentence: the place, the broken rule and the correction.
 
 mod affected;
 mod arrows;
+mod frozen;
 mod graph;
 mod laws;
 mod reference;
