@@ -205,7 +205,6 @@ impl Observer {
     }
 
     /// The region that is primary now, according to all clusters.
-    #[boxed]
     pub async fn primary(&self) -> Result<&RegionSpec, AdminError> {
         let nodes: Vec<String> = self.topology.clusters().flat_map(|region| self.addresses(region)).collect();
         primary(&self.client, &self.topology, &nodes).await
@@ -264,7 +263,6 @@ impl Observer {
     }
 
     /// The sessions of each cluster, or the error of the call.
-    #[boxed]
     pub async fn sessions(&self) -> Vec<(&RegionSpec, Result<Vec<SessionView>, AdminError>)> {
         let ask = |region| async move {
             let sessions = self.ask(region, &AdminCall::Sessions).await.and_then(|answer| match answer {
