@@ -27,6 +27,7 @@ pub struct MountSpec<'a> {
 
 /// A mount. It is unmounted when dropped.
 pub struct Mount {
+    volume: String,
     point: PathBuf,
     child: Option<Child>,
     connection: u64,
@@ -34,9 +35,9 @@ pub struct Mount {
 }
 
 impl Mount {
-    fn command(world: &World, spec: MountSpec<'_>, point: &Path) -> Command {
+    fn command(world: &World, volume: &str, spec: MountSpec<'_>, point: &Path) -> Command {
         let cache = world.scratch(&format!("cache-{}", spec.name));
-        let mut command = world.command_in(spec.region.unwrap_or(PRIMARY), &["mount", "demo"]);
+        let mut command = world.command_in(spec.region.unwrap_or(PRIMARY), &["mount", volume]);
         command.arg(point);
         if !spec.flags.contains(&"--cache-dir") {
             command.arg("--cache-dir").arg(&cache);
@@ -50,10 +51,10 @@ impl Mount {
         command
     }
 
-    pub(crate) fn start(world: &World, spec: MountSpec<'_>) -> Mount {
+    pub(crate) fn start(world: &World, volume: &str, spec: MountSpec<'_>) -> Mount {
         fuse::require_fuse();
         let point = world.scratch(&format!("mount-{}", spec.name));
-        let mut child = Mount::command(world, spec, &point).spawn().expect("the program can be started");
+        let mut child = Mount::command(world, volume, spec, &point).spawn().expect("the program can be started");
         let mounted = wait_for(&format!("the mount {}", spec.name), SOON, || {
             if let Some(status) = child.try_wait().expect("a child can be asked") {
                 panic!("`farshore mount` ended at once ({status}):\n{}", world.client_logs());
@@ -63,12 +64,12 @@ impl Mount {
         let watchdog = Watchdog::over(mounted.connection, spec.within.unwrap_or(WATCHDOG));
         // The kernel lists the mount before it serves requests, so wait for the first answer.
         std::fs::metadata(&point).unwrap_or_else(|error| panic!("{} does not serve: {error}", point.display()));
-        Mount { point, child: Some(child), connection: mounted.connection, watchdog }
+        Mount { volume: volume.to_owned(), point, child: Some(child), connection: mounted.connection, watchdog }
     }
 
     /// Lets a new process with these options take the mount over, and waits until the old one has exited with 0.
     pub fn take_over(&mut self, world: &World, spec: MountSpec<'_>) {
-        let mut command = Mount::command(world, spec, &self.point);
+        let mut command = Mount::command(world, &self.volume, spec, &self.point);
         let mut new = command.arg("--takeover").stdout(Stdio::piped()).spawn().expect("the program can be started");
         let mut said = String::new();
         BufReader::new(new.stdout.take().expect("it was asked for")).read_line(&mut said).expect("a pipe can be read");

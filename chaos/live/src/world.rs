@@ -381,9 +381,14 @@ impl World {
         }
     }
 
-    /// Mounts the volume, and waits until the mount serves requests.
+    /// Mounts the volume `demo`, and waits until the mount serves requests.
     pub fn mount(&self, spec: MountSpec<'_>) -> Mount {
-        Mount::start(self, spec)
+        self.mount_volume("demo", spec)
+    }
+
+    /// The same for any volume.
+    pub fn mount_volume(&self, volume: &str, spec: MountSpec<'_>) -> Mount {
+        Mount::start(self, volume, spec)
     }
 
     /// Opens a log file for a process that the harness starts itself.
