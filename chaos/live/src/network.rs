@@ -23,6 +23,8 @@ const EVERYWHERE: &str = "*";
 pub(crate) struct Network {
     /// The topology of clients.
     clients: PathBuf,
+    /// The home directory of all commands, by which a stored topology can name files of the world.
+    home: Option<PathBuf>,
     /// `None` if all processes share the harness's own network.
     line: Option<Line>,
     buckets: BTreeMap<&'static str, BucketProxy>,
@@ -50,7 +52,13 @@ impl Network {
     /// Puts the whole world into one namespace, in which every port is free.
     pub fn private(root: &Path) -> Network {
         let namespaces = [(EVERYWHERE, Namespace::create())].into();
-        Network { clients: root.join("topology.toml"), line: None, buckets: BTreeMap::new(), namespaces }
+        Network {
+            clients: root.join("topology.toml"),
+            home: Some(root.to_owned()),
+            line: None,
+            buckets: BTreeMap::new(),
+            namespaces,
+        }
     }
 
     fn make(
@@ -73,12 +81,12 @@ impl Network {
         };
         let buckets = REGIONS.map(bucket).into();
         let line = line(&servers, &topology, &namespaces);
-        Network { clients, line, buckets, namespaces }
+        Network { clients, home: None, line, buckets, namespaces }
     }
 
     /// Makes a client's command run in a region.
     pub fn place(&self, region: &str, command: &mut Command) {
-        command.env("FARSHORE_TOPOLOGY", &self.clients);
+        command.env("FARSHORE_TOPOLOGY", &self.clients).envs(self.home.iter().map(|home| ("HOME", home)));
         self.namespace(region).enter(command);
     }
 

@@ -3,16 +3,25 @@
 use crate::network::Network;
 use crate::world::{Preloaded, SOON};
 use crate::{World, process};
+use serde_json::Value;
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The fields of a listing that a restore does not keep.
-pub const NEW_AFTER_RESTORE: [&str; 2] = ["ctime=", "inode="];
+pub const NEW_AFTER_RESTORE: [&str; 3] = ["ctime=", "inode=", "birth="];
 
 /// A path below `chaos/samples`, for example `5e5fe75/listing.txt`.
 pub fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../samples").join(name)
+}
+
+/// The text of a file below `chaos/samples`, which must not be empty.
+pub fn read(name: &str) -> String {
+    let text = fs::read_to_string(path(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
+    assert!(!text.is_empty(), "{name} is empty");
+    text
 }
 
 fn output(command: &mut Command) -> String {
@@ -31,7 +40,7 @@ impl World {
         let mut world = World::empty(|_| Preloaded::Nothing);
         let root = world.scratch("");
         unpack(archive, &root);
-        std::fs::copy(path(topology), &world.topology).unwrap_or_else(|error| panic!("{topology}: {error}"));
+        fs::write(&world.topology, read(topology)).unwrap();
         world.network = Some(Network::private(&root));
         world
     }
@@ -42,11 +51,41 @@ impl World {
         world.up();
         world
     }
+
+    /// Starts a sample so that the nodes in `upgraded` use their stored state, as after an upgrade, and those in `rebooted` their checkpoints.
+    pub fn start_sample_both_ways(archive: &str, topology: &str, upgraded: &[&str], rebooted: &[&str]) -> World {
+        let world = World::start_sample(archive, topology);
+        // A node trusts its state only with the mark of the present boot, which the first start has written.
+        let marks: Vec<_> = upgraded.iter().flat_map(|node| marks(&world.dir().join("nodes").join(node))).collect();
+        let this_boot = fs::read(&marks[0]).unwrap();
+        world.kill_all();
+        fs::remove_dir_all(world.dir()).unwrap();
+        unpack(archive, &world.scratch(""));
+        marks.iter().for_each(|mark| fs::write(mark, &this_boot).unwrap());
+        world.up();
+        for node in [upgraded, rebooted].concat() {
+            let log = fs::read_to_string(world.dir().join(format!("logs/{node}.log"))).unwrap();
+            assert_eq!(log.contains("rebuilt from a checkpoint"), rebooted.contains(&node), "{node}");
+        }
+        world
+    }
+}
+
+/// The marks of the boot in a node's directory, one for each volume.
+fn marks(node: &Path) -> Vec<PathBuf> {
+    let further = fs::read_dir(node.join("volumes")).into_iter().flatten().map(|entry| entry.unwrap().path());
+    further.chain([node.to_owned()]).map(|directory| directory.join("state.mark")).collect()
 }
 
 /// Writes the samples' tree into a directory.
 pub fn write_tree(root: &Path) {
     output(Command::new(path("tree")).arg(root));
+}
+
+/// Writes the same tree, and in its directory `more` what needs version 2.
+pub fn write_tree_of_version_2(root: &Path) {
+    write_tree(root);
+    output(Command::new(path("e34e12a9/more")).arg(root.join("more")));
 }
 
 /// One line for each name below a directory, with its attributes and a checksum of its content.
@@ -58,10 +97,37 @@ pub fn list(root: &Path) -> String {
 /// one of `except` are not compared.
 #[track_caller]
 pub fn assert_listed(listing: &str, root: &Path, except: &[&str]) {
-    let stored = std::fs::read_to_string(path(listing)).unwrap_or_else(|error| panic!("{listing}: {error}"));
-    assert!(!stored.is_empty(), "{listing} is empty");
-    let different = differences(&stored, &list(root), except);
+    assert_no_differences(listing, root, &list(root), except);
+}
+
+/// The lines of [`list`], and a second one for each name with the attributes that version 2 has added.
+pub fn describe(root: &Path) -> String {
+    list(root) + &output(Command::new(path("attributes")).arg(root))
+}
+
+/// The same as [`assert_listed`] for a listing that has the lines of [`describe`].
+#[track_caller]
+pub fn assert_described(listing: &str, root: &Path, except: &[&str]) {
+    assert_no_differences(listing, root, &describe(root), except);
+}
+
+#[track_caller]
+fn assert_no_differences(listing: &str, root: &Path, found: &str, except: &[&str]) {
+    let different = differences(&read(listing), found, except);
     assert!(different.is_empty(), "{} differs from {listing}:\n{}", root.display(), different.join("\n"));
+}
+
+/// Whether a command's answer has all that a release's answer had. Only further keys are allowed, because later releases add some.
+pub fn agrees(stored: &Value, found: &Value) -> bool {
+    match (stored, found) {
+        (Value::Object(stored), Value::Object(found)) => {
+            stored.iter().all(|(key, stored)| found.get(key).is_some_and(|found| agrees(stored, found)))
+        }
+        (Value::Array(stored), Value::Array(found)) => {
+            stored.len() == found.len() && stored.iter().zip(found).all(|(stored, found)| agrees(stored, found))
+        }
+        _ => stored == found,
+    }
 }
 
 /// The lines that only one of two listings has.
@@ -78,20 +144,30 @@ pub fn differences(stored: &str, found: &str, except: &[&str]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_answer_may_only_gain_keys() {
+        let stored = json!({ "all": [{ "a": 1, "b": null }] });
+        assert!(agrees(&stored, &json!({ "all": [{ "a": 1, "b": null, "c": 3 }], "more": 4 })));
+        for all in [json!([{ "a": 2, "b": null }]), json!([{ "a": 1 }]), json!([]), json!([{ "a": 1, "b": null }, {}])] {
+            assert!(!agrees(&stored, &json!({ "all": all })), "{all}");
+        }
+    }
 
     #[test]
     fn a_changed_byte_and_a_missing_name_are_found() {
         let root = tempfile::tempdir().unwrap();
         let listing = || list(root.path());
         let times = ["mtime=", "atime=", "ctime="];
-        std::fs::write(root.path().join("a"), "one").unwrap();
-        std::fs::write(root.path().join("b\nc"), "").unwrap();
+        fs::write(root.path().join("a"), "one").unwrap();
+        fs::write(root.path().join("b\nc"), "").unwrap();
         let stored = listing();
         assert_eq!(differences(&stored, &listing(), &times), Vec::<String>::new());
-        std::fs::write(root.path().join("a"), "onE").unwrap();
+        fs::write(root.path().join("a"), "onE").unwrap();
         assert_eq!(differences(&stored, &listing(), &times).len(), 2);
-        std::fs::write(root.path().join("a"), "one").unwrap();
-        std::fs::remove_file(root.path().join("b\nc")).unwrap();
+        fs::write(root.path().join("a"), "one").unwrap();
+        fs::remove_file(root.path().join("b\nc")).unwrap();
         let found = differences(&stored, &listing(), &times);
         assert!(found.len() == 1 && found[0].starts_with(r"stored: $'./b\nc' mode=-rw"), "{found:?}");
     }

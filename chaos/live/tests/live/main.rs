@@ -62,6 +62,7 @@ mod rewind;
 mod rolling_upgrade;
 mod sample_5e5fe75;
 mod sample_7dc3be6;
+mod sample_e34e12a9;
 mod servers;
 mod sessions;
 mod set_id;

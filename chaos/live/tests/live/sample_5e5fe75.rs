@@ -18,23 +18,6 @@ fn mount(world: &World, name: &str, region: &str) -> Mount {
     world.mount(MountSpec { name, region: Some(region), flags, within: None })
 }
 
-/// Starts the sample so that two nodes use their stored state, as after an upgrade, and two their checkpoints, as after a reboot.
-fn start() -> World {
-    let world = World::start_sample(ARCHIVE, "5e5fe75/topology.toml");
-    // A node trusts its state only with the mark of the present boot, which the first start has written.
-    let mark = |node: &str| world.dir().join("nodes").join(node).join("state.mark");
-    let this_boot = fs::read(mark("use-a")).unwrap();
-    world.kill_all();
-    fs::remove_dir_all(world.dir()).unwrap();
-    sample::unpack(ARCHIVE, &world.scratch(""));
-    ["use-a", "use-b"].iter().for_each(|node| fs::write(mark(node), &this_boot).unwrap());
-    world.up();
-    let log = |node| fs::read_to_string(world.dir().join(format!("logs/{node}.log"))).unwrap();
-    let rebuilt = ["use-a", "use-b", "use-c", "euw-a"].map(|node| log(node).contains("rebuilt from a checkpoint"));
-    assert_eq!(rebuilt, [false, false, true, true]);
-    world
-}
-
 /// Compares every file in both regions and in a restored backup, and uploads the staging directory with the number of the volume's version.
 fn assert_whole(world: &World, version: u32) {
     assert_eq!(world.status()["volumes"][0]["machine"], version);
@@ -102,7 +85,7 @@ fn both_regions_write(world: &World, near: &Mount, far: &Mount, source: &str) {
 #[test]
 fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised() {
     fuse::require_fuse();
-    let world = start();
+    let world = World::start_sample_both_ways(ARCHIVE, "5e5fe75/topology.toml", &["use-a", "use-b"], &["use-c", "euw-a"]);
     assert!(world.lag_of(MIRROR)["blocks_behind"].as_u64() > Some(0), "the sample owes blocks");
     assert!(
         world.operate(PRIMARY, "audit --since 2026-01-01T00:00:00Z --path /tree/late").done().text().contains("/tree/late/fifo")

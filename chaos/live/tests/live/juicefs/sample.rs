@@ -9,7 +9,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, PermissionsExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const BLOCK: usize = 64 << 10;
@@ -95,7 +95,18 @@ impl<'a> Sample<'a> {
         sample.dump = json!({ "Setting": setting, "Counters": counters, "Quotas": quotas, "FSTree": tree, "Trash": trash });
         sample.write("old.json", &sample.dump);
         sample.upload();
+        if let Some(directory) = std::env::var_os("FARSHORE_JUICEFS_COPY") {
+            sample.copy_to(directory.as_ref());
+        }
         sample
+    }
+
+    /// Saves the objects, the dump, the key and the expected tree for the scripts in `chaos/samples`.
+    fn copy_to(&self, directory: &Path) {
+        fs::create_dir_all(directory).unwrap();
+        let mut command = Command::new("cp");
+        command.args(["-a", "old.json", "expected"]).args(self.format.is_encrypted.then_some("key.pem"));
+        succeed(command.arg(self.world.bucket_dir(PRIMARY).join("old")).arg(directory).current_dir(self.world.scratch("")));
     }
 
     pub fn write(&self, name: &str, dump: &Value) {
