@@ -5,14 +5,14 @@
 
 use crate::line::End;
 use crate::namespace::Namespace;
-use crate::process::{self, Ended};
+use crate::process::{self, Ended, Running};
 use crate::world::SOON;
 use crate::{Line, LineSpec, binary, fuse};
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 /// Where root's mounts log on a machine without a world. The hosts share it with the test machine.
 pub const MOUNT_LOGS: &str = "/var/log/farshore";
@@ -92,15 +92,27 @@ impl Hosts {
         &self.hosts.iter().find(|((name, ..), _)| *name == host).expect("it is one of the hosts").1
     }
 
-    /// Runs a script on a host, until its first command that fails.
-    pub fn try_run(&self, host: &str, script: &str) -> Ended {
+    fn command(&self, host: &str, script: &str) -> Command {
         eprintln!("{host}$ {script}");
         let mut command = Command::new("sh");
         let path = format!("{}/bin:{}/bin:/usr/bin:/bin", self.dir(host).display(), self.root.path().display());
         command.args(["-ec", script]).current_dir(self.dir(host)).env_clear();
         command.env("PATH", path).env("ROOT", self.root.path()).env("TMPDIR", self.dir(host));
         self.namespace(host).enter(&mut command);
-        process::run(&mut command, 3 * SOON)
+        command
+    }
+
+    /// Starts a script on a host, with its output in the host's file `NAME.log`. Only the shell is killed in the end, so a program that
+    /// serves needs `exec`.
+    pub fn spawn(&self, host: &str, name: &str, script: &str) -> Running {
+        let log = fs::File::create(self.dir(host).join(format!("{name}.log"))).unwrap();
+        let mut command = self.command(host, script);
+        Running(command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
+    }
+
+    /// Runs a script on a host, until its first command that fails.
+    pub fn try_run(&self, host: &str, script: &str) -> Ended {
+        process::run(&mut self.command(host, script), 3 * SOON)
     }
 
     /// The same for a script that must succeed. Returns what it has printed.

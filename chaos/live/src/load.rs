@@ -39,6 +39,11 @@ impl Load {
         Load::with_pause(root, 1, Duration::from_millis(30), false)
     }
 
+    /// Starts one writer that makes only a few files in a second.
+    pub fn slow(root: &Path) -> Load {
+        Load::with_pause(root, 1, Duration::from_millis(300), false)
+    }
+
     /// Starts one slow writer that also calls `fsync`, so that a commit which fails is a call that fails.
     pub fn durable(root: &Path) -> Load {
         Load::with_pause(root, 1, Duration::from_millis(300), true)

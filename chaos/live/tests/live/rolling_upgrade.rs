@@ -1,11 +1,15 @@
-//! A deployment that the release 5e5fe75 has made is upgraded node by node, while a mount and workers of that release go on.
+//! A deployment that an earlier release has made is upgraded node by node, while the clients of that release go on.
+
+mod servers;
 
 use crate::hosts::{HOSTS, buckets, json, readme, wait_back, wait_complete};
 use farshore_live::hosts::Hosts;
 use farshore_live::load::{Load, write_durably};
 use farshore_live::world::{SOON, stand};
 use farshore_live::{LineSpec, binary, fuse, sample, wait_for};
+use farshore_types::MACHINE_VERSION;
 use serde_json::Value;
+use servers::Servers;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -20,6 +24,8 @@ const CHUNK: u64 = 64 << 20;
 struct Deployment {
     hosts: Hosts,
     old_program: PathBuf,
+    /// The version of the old program's volumes.
+    old_version: u32,
     old_mount: PathBuf,
     load: Load,
 }
@@ -28,7 +34,7 @@ struct Deployment {
 #[ignore = "needs the program of 5e5fe75: run `./verify --all upgrade`"]
 fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clients() {
     fuse::require_fuse();
-    let deployment = Deployment::found();
+    let deployment = Deployment::found("5e5fe75", 1);
     let Deployment { hosts, old_program, old_mount, .. } = &deployment;
     let watchdog = watch(old_mount);
     sample::write_tree(&old_mount.join("trees/before"));
@@ -53,8 +59,79 @@ fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clien
     let written = load.finish();
     let trees = sample::list(&old_mount.join("trees"));
     assert_eq!(before.lines().find(|line| !trees.contains(line)), None, "the first tree has changed");
-    ["virginia", "europe"].iter().for_each(|region| wait_complete(&hosts, region));
-    let compared = json(&hosts, "office", "heal files --dry-run");
+    assert_in_both_regions(&hosts, |new_mount| {
+        written.assert_in(new_mount);
+        assert_shortened(&new_mount.join("large-before"));
+        assert!(!new_mount.join("large-after").exists());
+        assert_eq!(sample::differences(&trees, &sample::list(&new_mount.join("trees")), &[]), [""; 0]);
+    });
+    a_required_feature_shuts_old_clients_out(&hosts, &old_mount);
+    assert!(!watchdog.has_fired());
+}
+
+/// While the release has the newest version, only the programs are exchanged. From version 3 on, this also raises the volume.
+#[test]
+#[ignore = "needs the program of e34e12a9: run `./verify --all upgrade`"]
+fn law_26_a_deployment_of_e34e12a9_is_upgraded_under_load_and_keeps_its_mounts_gateway_and_cache_members() {
+    fuse::require_fuse();
+    let deployment = Deployment::found("e34e12a9", 2);
+    let Deployment { hosts, old_program, old_version, old_mount, .. } = &deployment;
+    let (watchdog, is_raised) = (watch(old_mount), *old_version < MACHINE_VERSION);
+    let servers = Servers::start(hosts);
+    let write_tree = |name: &str| sample::write_tree_of_version_2(&old_mount.join("trees").join(name));
+    write_tree("before");
+    hosts.run("office", "farshore quota set files --path /trees --inodes 100000; farshore snapshot create files before");
+    let before = sample::describe(&old_mount.join("trees"));
+    write_large(&old_mount.join("large-before"));
+
+    hosts.install("office", binary::farshore());
+    let restart = |node: &&str, program: &Path| {
+        deployment.restart(node, program);
+        servers.go_on(hosts);
+    };
+    PRIMARY_NODES.iter().for_each(|node| restart(node, binary::farshore()));
+    // The way back is open. The old program must read all that the new one has stored meanwhile.
+    write_tree("meanwhile");
+    hosts.run("office", "farshore clone -p files:/trees/before files:/trees/clone; farshore snapshot create files meanwhile");
+    restart(&"va1", old_program);
+    if is_raised {
+        deployment.assert_not_raised(&["va1", "eu1", "eu2", "eu3"]);
+    }
+    ["va1"].iter().chain(&MIRROR_NODES).for_each(|node| restart(node, binary::farshore()));
+
+    if is_raised {
+        deployment.raise();
+    } else {
+        assert_eq!(json(hosts, "office", "upgrade --yes")["raised"], false);
+    }
+    servers.go_on(hosts);
+    deployment.old_clients_go_on();
+    servers.go_on(hosts);
+    if is_raised {
+        deployment.old_program_refuses_to_be_a_node();
+    }
+    let assert_served = servers.meet_new_clients(hosts);
+    let trees = sample::describe(&old_mount.join("trees"));
+    assert_eq!(before.lines().find(|line| !trees.contains(line)), None, "the first tree has changed");
+
+    hosts.run("office", &format!("{} --takeover", readme().lines().last().unwrap()));
+    deployment.load.wait_for_more(3, SOON);
+    let Deployment { hosts, load, .. } = deployment;
+    let written = load.finish();
+    assert_in_both_regions(&hosts, |new_mount| {
+        written.assert_in(new_mount);
+        assert_served(new_mount);
+        assert_shortened(&new_mount.join("large-before"));
+        assert_eq!(sample::differences(&trees, &sample::describe(&new_mount.join("trees")), &[]), [""; 0]);
+    });
+    hosts.run("office", "farshore fsck files");
+    assert!(!watchdog.has_fired());
+}
+
+/// Waits until both regions have everything, and checks a mount of today's program in each.
+fn assert_in_both_regions(hosts: &Hosts, check: impl Fn(&Path)) {
+    ["virginia", "europe"].iter().for_each(|region| wait_complete(hosts, region));
+    let compared = json(hosts, "office", "heal files --dry-run");
     assert!((0..2).all(|region| compared["regions"][region]["missing"] == 0), "{compared}");
     for region in ["virginia", "europe"] {
         hosts.run(
@@ -63,26 +140,22 @@ fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clien
         );
         let new_mount = hosts.dir("office").join(region);
         let _watchdog = watch(&new_mount);
-        written.assert_in(&new_mount);
-        assert_shortened(&new_mount.join("large-before"));
-        assert!(!new_mount.join("large-after").exists());
-        assert_eq!(sample::differences(&trees, &sample::list(&new_mount.join("trees")), &[]), [""; 0]);
+        check(&new_mount);
         hosts.run("office", &format!("farshore umount {region}"));
     }
-    wait_one_digest(&hosts);
-    a_required_feature_shuts_old_clients_out(&hosts, &old_mount);
-    assert!(!watchdog.has_fired());
+    wait_one_digest(hosts);
 }
 
 impl Deployment {
     /// Follows the README with the old program. Only workers copy blocks, so that the old ones must.
-    fn found() -> Deployment {
+    fn found(release: &str, old_version: u32) -> Deployment {
         let old_program = std::env::var_os("FARSHORE_BEFORE").and_then(|path| fs::canonicalize(path).ok());
-        let old_program = old_program.expect("$FARSHORE_BEFORE must name the program of 5e5fe75: run `./verify --all upgrade`");
+        let old_program = old_program
+            .unwrap_or_else(|| panic!("$FARSHORE_BEFORE must name the program of {release}: run `./verify --all upgrade`"));
         let specs: Vec<_> = HOSTS.into_iter().filter(|(name, ..)| !["va4", "ap1"].contains(name)).collect();
         let hosts = Hosts::start(&specs, LineSpec::default());
         specs.iter().for_each(|(name, ..)| hosts.install(name, &old_program));
-        // The old program does not create a mount's directory.
+        // The program of 5e5fe75 does not create a mount's directory.
         hosts.run("office", "mkdir near");
         hosts.run("office", &(buckets(&hosts) + &readme().replace("--background", "--background --no-bgjob")));
         hosts.run("office", "cp app.token ../branch");
@@ -90,7 +163,7 @@ impl Deployment {
             hosts.run(host, &format!("farshore worker files --region {region} --token app.token >log 2>&1 & echo $! >pid"));
         }
         let old_mount = hosts.dir("office").join("near");
-        Deployment { load: Load::durable(&old_mount), hosts, old_program, old_mount }
+        Deployment { load: Load::durable(&old_mount), hosts, old_program, old_version, old_mount }
     }
 
     fn systemctl(&self, verb: &str, node: &str) {
@@ -123,7 +196,7 @@ impl Deployment {
         assert!(!refused.status.success() && nodes.iter().all(|node| said.contains(node)), "{said}");
         let report = json(&self.hosts, "office", "upgrade --yes");
         assert!(report["raised"] == false && report["old_nodes"].as_array().unwrap().len() == nodes.len(), "{report}");
-        assert_eq!(self.version(), 1);
+        assert_eq!(self.version(), self.old_version);
     }
 
     fn raise(&self) {
@@ -133,11 +206,11 @@ impl Deployment {
         self.systemctl("enable --now", "eu3");
         self.wait_well("eu3");
         self.hosts.run("office", "farshore upgrade --dry-run");
-        assert_eq!(self.version(), 1);
+        assert_eq!(self.version(), self.old_version);
         let report = json(&self.hosts, "office", "upgrade --yes");
-        assert!(report["from"] == 1 && report["to"] == 2 && report["raised"] == true, "{report}");
+        assert!(report["from"] == self.old_version && report["to"] == MACHINE_VERSION && report["raised"] == true, "{report}");
         self.wait_well("eu3");
-        assert_eq!(self.version(), 2);
+        assert_eq!(self.version(), MACHINE_VERSION);
         let mount = self.old_mount.to_str().unwrap();
         wait_for("the status to list the mount and a worker as old", SOON, || {
             let status = json(&self.hosts, "office", "status");
