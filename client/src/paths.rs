@@ -1,7 +1,7 @@
 //! Operations on paths of a volume, for the commands that need no mount: `ls cat cp rm stat` on `VOLUME:/PATH`. [`crate::fs`] uses the
 //! same resolver.
 //!
-//! Paths are bytes, and absolute on the volume. Symbolic links are followed, at most [`LINKS_MAX`].
+//! Paths are bytes, and absolute on the volume. Symbolic links are followed, at most `LINKS_MAX`.
 
 use crate::error::FsError;
 use crate::volume::{Permissions, Volume};

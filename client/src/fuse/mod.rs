@@ -8,9 +8,9 @@
 //!
 //! Rules:
 //! - A thread that reads requests never waits for the network or a disk. It answers what needs only memory. Work that has to wait moves
-//!   to tokio with the owned reply ([`eager`]; [`read`] has one exception). At most [`shared::IN_FLIGHT_MAX`] requests run at a time (law 27).
-//! - Threads that answer no requests send invalidations to the kernel (law 29); see [`notify`].
-//! - The kernel checks permissions (`default_permissions`). The mount clears set-id bits; see [`set_id`].
+//!   to tokio with the owned reply (`eager`; `read` has one exception). At most `shared::IN_FLIGHT_MAX` requests run at a time (law 27).
+//! - Threads that answer no requests send invalidations to the kernel (law 29); see `notify`.
+//! - The kernel checks permissions (`default_permissions`). The mount clears set-id bits; see `set_id`.
 //! - The mount does not accept atomic `O_TRUNC`. So the kernel sends a separate truncation.
 //! - The kernel's write-back cache is off, so the size and mtime of a file always come from the volume.
 //!

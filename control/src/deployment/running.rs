@@ -142,7 +142,7 @@ pub async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String
     }
 }
 
-/// Asks again while the deployment has no primary that answers, usually for [`SILENT_MAX`].
+/// Asks again while the deployment has no primary that answers, usually for `SILENT_MAX`.
 pub async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(context: &Context, ask: impl Fn() -> F) -> Result<T, Error> {
     Ok(context.wait_for_answer("the primary", SILENT_MAX).retry(ask).await?)
 }
