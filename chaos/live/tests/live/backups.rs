@@ -178,8 +178,9 @@ fn a_moment_is_not_listed_while_a_block_of_it_is_written_off() {
 fn a_moment_with_a_written_off_block_is_not_listed_after_its_file_is_removed() {
     let (world, failing_us, _) = with_a_written_off_block();
     world.operate(PRIMARY, "rm demo:/failing").done();
-    let (_, later_us) = write(&world, "later");
-    wait_busy(&world, "a later moment to be listed", || is_listed(&world, later_us));
+    // The next window begins when the file is purged, which is some seconds after its removal.
+    let (_, removed_us) = now();
+    wait_busy(&world, "a later window", || windows(&world).iter().any(|(from_us, _)| *from_us > removed_us));
     assert!(!is_listed(&world, failing_us));
 }
 
