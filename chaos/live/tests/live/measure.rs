@@ -4,6 +4,7 @@
 use farshore_live::world::SOON;
 use farshore_live::{MountSpec, World, WorldOptions, fuse, process};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -54,7 +55,7 @@ fn by_sessions_and_by_a_mount_every_operation_is_measured_and_nothing_is_left() 
 #[test]
 fn every_script_of_the_benchmarks_refuses_the_build_of_the_tests() {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench")).unwrap().map(|it| it.unwrap().path());
-    let scripts: Vec<_> = entries.filter(|path| path.is_file() && path.extension().is_none()).collect();
+    let scripts: Vec<_> = entries.filter(|path| path.is_file() && path.metadata().unwrap().mode() & 0o100 != 0).collect();
     assert!(scripts.len() >= 18, "{scripts:?}");
     let program = Path::new(env!("CARGO_BIN_EXE_farshore"));
     for script in scripts {
