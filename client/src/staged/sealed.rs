@@ -70,10 +70,13 @@ fn open_record<R: Record>(key: &VolumeKey, Sealed { salt, mut record }: Sealed) 
     Ok((record, cipher))
 }
 
-/// The record of a damaged file, and each run of intact pages with its offset in the data. Their tags verify them.
-pub(super) fn salvage<R: Record>(key: &VolumeKey, file: &Bytes) -> io::Result<(R, Vec<(u64, Vec<u8>)>)> {
+/// Adjacent pages, and their offset in the data.
+type Run = (u64, Vec<u8>);
+
+/// The record of a damaged file, and each run of intact pages. Their tags verify them.
+pub(super) fn salvage<R: Record>(key: &VolumeKey, file: &Bytes) -> io::Result<(R, Vec<Run>)> {
     let (sealed, pages) = format::decode_unverified(file)?;
-    let ((record, cipher), mut runs) = (open_record(key, sealed)?, Vec::<(u64, Vec<u8>)>::new());
+    let ((record, cipher), mut runs) = (open_record(key, sealed)?, Vec::<Run>::new());
     for (number, page) in (0..).zip(pages.chunks(SEALED_PAGE_BYTES as usize)) {
         let Ok(data) = open_pages(&cipher, number, page.to_vec()) else { continue };
         match runs.last_mut() {

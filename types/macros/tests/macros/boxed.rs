@@ -13,7 +13,7 @@ impl Counter {
     }
 
     #[boxed]
-    async fn count(&mut self, (left, right): (&str, &str), counts: &(dyn Fn(&str) -> bool + Sync)) -> &usize {
+    async fn count<'a>(&'a mut self, (left, right): (&str, &str), counts: &(dyn Fn(&str) -> bool + Sync)) -> &'a usize {
         self.0 += [left, right].into_iter().filter(|word| counts(word)).count();
         &self.0
     }
