@@ -271,12 +271,19 @@ fn the_tests_of_every_crate_have_the_features_of_the_whole_workspace() {
     let tree = |of: &[&str]| graph::tree_here(&root(), of);
     let shared = tree(&["-p", "farshore", "-p", "farshore-features", "-e", "normal,build"]);
     none_of(graph::unshared(&shared, &tree(&["--workspace", "-e", "normal,build,dev"])));
-    let lacks_it = |room: &&WorkspaceCrate| {
+    let complaint = |room: &WorkspaceCrate| {
         let manifest = std::fs::read_to_string(root().join(&room.manifest)).expect("a crate has a manifest");
-        room.name != "farshore-features" && !manifest.contains("\nfarshore-workspace-hack.workspace = true\n")
+        let (is_right, mend) = if manifest.contains("\nproc-macro = true\n") {
+            (
+                !manifest.contains("[dev-dependencies]"),
+                "these change the features of build scripts; move its tests to another crate",
+            )
+        } else {
+            (manifest.contains("\nfarshore-workspace-hack.workspace = true\n"), "add farshore-workspace-hack")
+        };
+        (!is_right && room.name != "farshore-features").then(|| format!("{}: [dev-dependencies]: {mend}", room.manifest))
     };
-    let sentence = |room: &WorkspaceCrate| format!("{}: add farshore-workspace-hack to [dev-dependencies]", room.manifest);
-    none_of(here().0.iter().filter(lacks_it).map(sentence).collect());
+    none_of(here().0.iter().filter_map(complaint).collect());
 }
 
 #[test]
