@@ -253,9 +253,14 @@ impl Cluster {
             workers_in: Default::default(),
             one_at_a_time: Default::default(),
         });
-        state.apply(SharedBody::Control(Control::Format(record)));
+        // A volume can compress only once its version is raised.
+        let compression = record.compression;
+        state.apply(SharedBody::Control(Control::Format(VolumeRecord { compression: Compression::None, ..record })));
         start_epoch(&state, 0);
         state.apply(SharedBody::Control(Control::Version(MACHINE_VERSION)));
+        if compression != Compression::None {
+            state.apply(SharedBody::Control(Control::Compression(compression)));
+        }
         Cluster::serve(state).await
     }
 
