@@ -21,6 +21,20 @@ fn draw(seed: u64, block: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
+/// The highest draw in a class, and the position of its member. Of equal draws the last one wins.
+// A test makes billions of draws without optimisation, where a chain of iterators takes several times as long as this loop.
+fn highest_draw(mut class: &[(u64, usize)], block: u64, except: Option<usize>) -> Option<(u64, usize)> {
+    let (mut highest, mut winner) = (0, None);
+    while let [(seed, at), rest @ ..] = class {
+        let drawn = draw(*seed, block);
+        if drawn >= highest && Some(*at) != except {
+            (highest, winner) = (drawn, Some(*at));
+        }
+        class = rest;
+    }
+    winner.map(|at| (highest, at))
+}
+
 /// A member wins with a probability that is proportional to its weight.
 fn score(weight: u32, draw: u64) -> f64 {
     let uniform = ((draw >> 12) as f64 + 0.5) / (1u64 << 52) as f64;
@@ -40,10 +54,10 @@ impl Placement {
     /// The position of the member that has the block, or that would have it without the member at `except`.
     pub fn member(&self, block: &BlockKey, except: Option<usize>) -> Option<usize> {
         let block = xxh3_64(&(u128::from(block.slice.0) << 32 | u128::from(block.index)).to_le_bytes());
-        let best = self.0.iter().filter_map(|(weight, class)| {
-            let draws = class.iter().filter(|(_, at)| Some(*at) != except).map(|(seed, at)| (draw(*seed, block), *at));
-            draws.max_by_key(|(draw, _)| *draw).map(|(draw, at)| (score(*weight, draw), at))
-        });
+        let best = self
+            .0
+            .iter()
+            .filter_map(|(weight, class)| highest_draw(class, block, except).map(|(draw, at)| (score(*weight, draw), at)));
         best.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, at)| at)
     }
 }
