@@ -7,9 +7,7 @@ many=256
 # begin_deployment VARIANT: starts a new deployment with what the variant turns on, and nothing else.
 begin_deployment() {
   local edits=''
-  mkdir -p "$bin"
-  ln -s "${binary[$1]:-${binary[farshore]}}" "$bin/farshore"
-  ln -s "$tools/farshore-bench" "$bin/farshore-bench"
+  link_programs "$bin" "${binary[$1]:-${binary[farshore]}}"
   [ "$nodes" = 6 ] || edits+='/^\[region.eu-west\]/,/^$/d; /^mirrors/d;'
   [ "$nodes" != 1 ] || edits+='/"use-[bc]"/d;'
   [ "$1" != trash ] || edits+='s/^# trash_days = 1/trash_days = 1/;'

@@ -21,6 +21,14 @@ require_programs() {
   done
 }
 
+# link_programs DIRECTORY [PROGRAM]: makes the directory `$bin`, from which the other libraries take the program and the tools.
+link_programs() {
+  bin=$1
+  mkdir -p "$bin"
+  ln -s "${2:-$farshore}" "$bin/farshore"
+  ln -s "$tools"/farshore-{bench,ceiling,engine} "$bin"
+}
+
 # build_programs PACKAGE...: unless BENCH_NO_BUILD is set.
 build_programs() {
   [ -n "${BENCH_NO_BUILD:-}" ] || cargo build --profile "$profile" "${@/#/--package=}"
