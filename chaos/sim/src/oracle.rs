@@ -155,7 +155,7 @@ impl Oracle {
             return;
         }
         let checked = self.extend_history().and_then(|()| {
-            let floors = [(US, self.floor(US)?), (EU, self.floor(EU)?)];
+            let floors = [(US, self.promised_floor(US)?), (EU, self.promised_floor(EU)?)];
             invariants::deletion::check(&self.model(), block, &floors)
         });
         if let Err(what) = checked {
@@ -163,7 +163,13 @@ impl Oracle {
         }
     }
 
-    /// The highest floor that any node of a cluster has committed.
+    /// The highest floor that a cluster has ever had. Its logs keep that floor while all its nodes have lost their states.
+    fn promised_floor(&self, cluster: ClusterId) -> Read<LogIndex> {
+        let present = self.floor(cluster)?;
+        Ok(present.max(self.promised.locked().get(&cluster).copied().unwrap_or_default()))
+    }
+
+    /// The highest floor that the state of any node of a cluster has.
     pub fn floor(&self, cluster: ClusterId) -> Read<LogIndex> {
         let mut highest = LogIndex(0);
         for storage in self.storages().iter().filter(|storage| storage.cluster == cluster) {
