@@ -10,15 +10,16 @@ const SEEDS: u64 = 4;
 /// Runs the seeds `part`, `part + 2` and so on, so that two tests can run in parallel.
 fn seeds(part: u64) {
     let count = worlds::seeds(SEEDS);
-    let (mut operations, mut unanswered, mut groups) = (0, 0, 0);
+    let (mut operations, mut unanswered, mut groups, mut quiet) = (0, 0, 0, 0);
     for seed in (part..count).step_by(2) {
         let told = worlds::world(seed, &Scenario::linear());
-        assert!(told.checked.operations > 500, "seed {seed}: a world in which something happens, not {:?}", told.checked);
+        quiet += u64::from(told.checked.operations <= 500);
         operations += told.checked.operations;
         unanswered += told.checked.unanswered;
         groups += told.checked.groups;
     }
     println!("{operations} operations in {groups} groups are linearizable, {unanswered} of them without an answer");
+    worlds::assert_few_are_quiet(quiet, count);
     assert!(unanswered > 0, "no operation was ever in doubt: the scenario tests too little");
 }
 

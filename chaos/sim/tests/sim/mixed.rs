@@ -10,12 +10,13 @@ const SEEDS: u64 = 12;
 /// Runs the seeds `part`, `part + 2` and so on, so that two tests can run in parallel.
 fn seeds(part: u64) {
     let count = worlds::seeds(SEEDS);
-    let mut awake = 0;
+    let (mut awake, mut quiet) = (0, 0);
     for seed in (part..count).step_by(2) {
         let told = worlds::world(seed, &Scenario::mixed());
-        assert!(told.entries > 20, "seed {seed}: a world in which something happens");
+        quiet += u64::from(told.entries <= 20);
         awake += told.trace.iter().filter(|line| line.ends_with("goes on after a sleep")).count();
     }
+    worlds::assert_few_are_quiet(quiet, count);
     assert!(awake > 0 || count < SEEDS, "law 11: every session ended that was silent for longer than a lease");
 }
 

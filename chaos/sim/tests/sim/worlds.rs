@@ -16,6 +16,11 @@ pub fn world(seed: u64, scenario: &Scenario) -> Report {
     run(seed, scenario).unwrap_or_else(|broken| panic!("{broken}"))
 }
 
+/// A few seeds draw faults that leave the primary without a majority nearly all the time. If more do, the scenario tests too little.
+pub fn assert_few_are_quiet(quiet: u64, seeds: u64) {
+    assert!(quiet <= seeds / 50, "hardly anything has happened in {quiet} worlds");
+}
+
 /// Runs `test` on every `step`th seed from `first` on. It covers the usual number of seeds and then continues, below
 /// `most`, until `test` returns `true` because the expected events have occurred. Which world has which events changes with
 /// every change of the protocol.
