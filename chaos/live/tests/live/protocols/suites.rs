@@ -47,7 +47,7 @@ fn versitygw_fails_only_as_the_page_says() {
     let world = World::start_apart(ONE_NODE, LineSpec::default());
     let (server, mount) = (
         Server::start(&world, "gateway", PRIMARY, &["--multi-buckets"]),
-        world.mount(MountSpec { name: "a", ..MountSpec::default() }),
+        world.mount(MountSpec { name: "a", within: Some(30 * SOON), ..MountSpec::default() }),
     );
     let help = succeed(&world, client(&world, "versitygw").args(["test", "--help"]));
     let names: BTreeSet<&str> =
