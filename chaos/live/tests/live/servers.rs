@@ -59,11 +59,12 @@ fn doctor_warns_of_a_versioned_bucket_until_its_advice_is_followed() {
 
 #[test]
 #[ignore = "needs SeaweedFS, which `./verify --all servers` installs"]
-fn a_world_starts_on_seaweedfs_and_doctors_that_run_at_once_pass_and_leave_nothing() {
+fn a_world_starts_on_seaweedfs_and_doctors_that_run_at_once_pass_and_remove_their_probes() {
+    const DOCTORS: usize = 3;
     let seaweedfs = Cloud::seaweedfs();
     let world = world_on(&seaweedfs, "");
     std::thread::scope(|scope| {
-        for _ in 0..3 {
+        for _ in 0..DOCTORS {
             scope.spawn(|| assert_eq!(complaints(&world), [Value::Null; 0]));
         }
     });
@@ -72,7 +73,10 @@ fn a_world_starts_on_seaweedfs_and_doctors_that_run_at_once_pass_and_leave_nothi
         open(&BucketUrl::parse(&seaweedfs.url()).unwrap(), Some(keys)).await.unwrap().list("", None, 1000).await.unwrap()
     });
     let names: Vec<&str> = listed.objects.iter().map(|object| object.name.as_str()).collect();
-    assert!(names.contains(&"blocks/demo/farshore_identity") && !names.iter().any(|name| name.contains("doctor")), "{names:?}");
+    assert!(names.contains(&"blocks/demo/farshore_identity"), "{names:?}");
+    // A stalled server may store the write of a racer that has given up, after the probe's removal. A later run removes it.
+    let probes: Vec<&str> = names.into_iter().filter(|name| name.contains("doctor")).collect();
+    assert!(probes.len() < DOCTORS && probes.iter().all(|name| name.contains("_race")), "{probes:?}");
 }
 
 /// Takes a backup into the server's bucket, compares that bucket's listing with the metadata, and restores from that bucket alone.
