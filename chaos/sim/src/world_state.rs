@@ -43,7 +43,7 @@ pub struct WorldState<'a> {
     pub model: &'a Model,
     pub buckets: &'a BTreeMap<ClusterId, Bucket>,
     pub answers: Vec<Answered>,
-    /// The highest floor of each cluster in any check so far. A floor stays promised even if the node that applied it is gone
+    /// The highest floor of each cluster in any check so far, this one included. A floor stays promised even if the node that applied it is gone
     /// and its followers have not applied it yet.
     pub promised: BTreeMap<ClusterId, LogIndex>,
 }

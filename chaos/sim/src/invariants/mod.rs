@@ -97,7 +97,8 @@ pub(crate) mod fixture {
     ) -> WorldState<'a> {
         let mut nodes = vec![node("us-1", US), node("eu-1", EU)];
         nodes.iter_mut().filter(|node| node.cluster == which).for_each(bend);
-        WorldState { primary: US, nodes, model, buckets, answers: vec![], promised: BTreeMap::new() }
+        let promised = nodes.iter().map(|node| (node.cluster, node.floor)).collect();
+        WorldState { primary: US, nodes, model, buckets, answers: vec![], promised }
     }
 }
 

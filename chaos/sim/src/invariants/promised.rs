@@ -25,7 +25,7 @@ pub fn check(state: &WorldState<'_>) -> Result<(), String> {
             return Err(format!("{}: the floor is {}, where {block} lives, which its bucket lacks", node.name, node.floor));
         }
         for (other, known) in &node.known_floors {
-            let floor = state.promised.get(other).copied().unwrap_or_default().max(state.floor(*other));
+            let floor = state.promised.get(other).copied().unwrap_or_default();
             if *known > floor {
                 return Err(format!("{}: believes that cluster {other} promised {known}, which has promised {floor}", node.name));
             }

@@ -9,17 +9,17 @@ const SEEDS: u64 = 4;
 
 /// Runs the seeds `part`, `part + 2` and so on, so that two tests can run in parallel.
 fn seeds(part: u64) {
-    let count = worlds::seeds(SEEDS);
+    let seeds: Vec<u64> = (part..worlds::seeds(SEEDS)).step_by(2).collect();
     let (mut operations, mut unanswered, mut groups, mut quiet) = (0, 0, 0, 0);
-    for seed in (part..count).step_by(2) {
+    for &seed in &seeds {
         let told = worlds::world(seed, &Scenario::linear());
-        quiet += u64::from(told.checked.operations <= 500);
+        quiet += usize::from(told.checked.operations <= 500);
         operations += told.checked.operations;
         unanswered += told.checked.unanswered;
         groups += told.checked.groups;
     }
     println!("{operations} operations in {groups} groups are linearizable, {unanswered} of them without an answer");
-    worlds::assert_few_are_quiet(quiet, count);
+    worlds::assert_few_are_quiet(quiet, seeds.len());
     assert!(unanswered > 0, "no operation was ever in doubt: the scenario tests too little");
 }
 

@@ -10,13 +10,14 @@ const SEEDS: u64 = 12;
 /// Runs the seeds `part`, `part + 2` and so on, so that two tests can run in parallel.
 fn seeds(part: u64) {
     let count = worlds::seeds(SEEDS);
+    let seeds: Vec<u64> = (part..count).step_by(2).collect();
     let (mut awake, mut quiet) = (0, 0);
-    for seed in (part..count).step_by(2) {
+    for &seed in &seeds {
         let told = worlds::world(seed, &Scenario::mixed());
-        quiet += u64::from(told.entries <= 20);
+        quiet += usize::from(told.entries <= 20);
         awake += told.trace.iter().filter(|line| line.ends_with("goes on after a sleep")).count();
     }
-    worlds::assert_few_are_quiet(quiet, count);
+    worlds::assert_few_are_quiet(quiet, seeds.len());
     assert!(awake > 0 || count < SEEDS, "law 11: every session ended that was silent for longer than a lease");
 }
 

@@ -16,9 +16,9 @@ pub fn world(seed: u64, scenario: &Scenario) -> Report {
     run(seed, scenario).unwrap_or_else(|broken| panic!("{broken}"))
 }
 
-/// A few seeds draw faults that leave the primary without a majority nearly all the time. If more do, the scenario tests too little.
-pub fn assert_few_are_quiet(quiet: u64, seeds: u64) {
-    assert!(quiet <= seeds / 50, "hardly anything has happened in {quiet} worlds");
+/// A few seeds draw faults that leave the primary without a majority nearly all the time. If more than one in 25 do, the scenario tests too little.
+pub fn assert_few_are_quiet(quiet: usize, worlds: usize) {
+    assert!(quiet <= worlds / 25, "hardly anything has happened in {quiet} of {worlds} worlds");
 }
 
 /// Runs `test` on every `step`th seed from `first` on. It covers the usual number of seeds and then continues, below
