@@ -39,9 +39,9 @@ fn plain_files_cost_no_query(world: &World) {
     crate::backups::write(world, "unseen");
     let flags = &["-o", "allow_other", "--attr-cache", "1h", "--entry-cache", "1h", "--dir-entry-cache", "1h", "--no-bgjob"];
     let mount = world.mount(MountSpec { name: "counted", flags, ..MountSpec::default() });
+    // A mount's first write makes it ask for slice ids in the background, which the close waits for.
+    fs::write(mount.join("first"), "line\n").unwrap();
     let mut file = fs::File::create(mount.join("plain")).unwrap();
-    // A mount's first write makes it ask for slice ids in the background, which the sync waits for.
-    file.write_all(b"first\n").and_then(|()| file.sync_all()).unwrap();
     let of_writes = queries(&mount, || (0..200).for_each(|_| file.write_all(b"line\n").unwrap()));
     drop(file);
     run(mount.path(), "stat plain .");
