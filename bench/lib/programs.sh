@@ -29,9 +29,11 @@ link_programs() {
   ln -s "$tools"/farshore-{bench,ceiling,engine} "$bin"
 }
 
-# build_programs PACKAGE...: unless BENCH_NO_BUILD is set.
+# build_programs PACKAGE...: unless BENCH_NO_BUILD is set. It leaves out the program itself if FARSHORE_BIN names one.
 build_programs() {
-  [ -n "${BENCH_NO_BUILD:-}" ] || cargo build --profile "$profile" "${@/#/--package=}"
+  local package packages=()
+  for package; do [[ $package = farshore && -n ${FARSHORE_BIN:-} ]] || packages+=("--package=$package"); done
+  [ -n "${BENCH_NO_BUILD:-}" ] || cargo build --profile "$profile" "${packages[@]}"
 }
 
 require_programs ${FARSHORE_BIN:+"$farshore"} ${FARSHORE_BASELINE:+"$FARSHORE_BASELINE"}
