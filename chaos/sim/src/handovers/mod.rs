@@ -78,7 +78,7 @@ impl Report {
 
 /// Runs the world of a seed.
 pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
-    run_world(World::new(seed, fault), seed)
+    run_world(World::new(seed, fault), seed, "handovers")
 }
 
 /// Runs the mixed world of a seed. It has the newest version, and adds merges, salvages, backups, tokens, pauses, and a region that
@@ -86,17 +86,18 @@ pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
 pub fn run_mixed(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
     let mut world = World::new(seed, fault);
     (world.is_mixed, world.has_slow_data_region) = (true, seed.is_multiple_of(2));
-    run_world(world, seed)
+    run_world(world, seed, "upkeep")
 }
 
 /// Runs a mixed world that also has clones of trees, snapshots, quotas that refuse, and repairs.
 pub fn run_with_trees(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
     let mut world = World::new(seed, fault);
     (world.is_mixed, world.has_trees, world.has_heavy_tree) = (true, true, seed.is_multiple_of(12));
-    run_world(world, seed)
+    run_world(world, seed, "trees")
 }
 
-fn run_world(mut world: World, seed: u64) -> Result<Report, Box<Failure>> {
+/// `scenario` is the module whose test `replay` repeats the world.
+fn run_world(mut world: World, seed: u64, scenario: &'static str) -> Result<Report, Box<Failure>> {
     let fault = world.fault;
     farshore_primary::plant::set_fence_ignored(fault == Some(Fault::FenceIgnored));
     panics::watch();
@@ -105,6 +106,6 @@ fn run_world(mut world: World, seed: u64) -> Result<Report, Box<Failure>> {
     farshore_primary::plant::set_fence_ignored(false);
     match lived {
         Ok(()) => Ok(world.report),
-        Err(what) => Err(Box::new(Failure { seed, scenario: "handovers", what: what.to_string(), trace: world.report.trace })),
+        Err(what) => Err(Box::new(Failure { seed, scenario, what: what.to_string(), trace: world.report.trace })),
     }
 }

@@ -2,7 +2,8 @@
 //! one and prints its whole trace.
 
 use crate::worlds;
-use farshore_sim::handovers::{Fault, repeat_and_expire, run};
+use farshore_sim::Failure;
+use farshore_sim::handovers::{Fault, Report, repeat_and_expire, run};
 use std::collections::BTreeMap;
 
 /// The number of seeds in an ordinary run, and within which a planted fault must be found.
@@ -85,8 +86,8 @@ fn odd_seeds_hold() {
     seeds(1);
 }
 
-#[test]
-fn replay() {
+/// Runs the world of `FARSHORE_SEED` and prints its whole trace. Without the variable, runs seed 0, which must pass.
+pub fn replay_with(run: impl Fn(u64, Option<Fault>) -> Result<Report, Box<Failure>>) {
     let asked = worlds::from_env("FARSHORE_SEED");
     match run(asked.unwrap_or(0), None) {
         Ok(report) if asked.is_some() => println!("{}", report.trace.join("\n")),
@@ -96,6 +97,11 @@ fn replay() {
             panic!("{failure}");
         }
     }
+}
+
+#[test]
+fn replay() {
+    replay_with(run);
 }
 
 #[test]

@@ -37,14 +37,18 @@ const EVENTS: &[&str] = &[
 fn law_20_clones_snapshots_quotas_and_repairs_hold_through_handovers() {
     let count = worlds::seeds(SEEDS);
     let mut seen = BTreeMap::<&str, u64>::new();
-    for seed in worlds::from_env("FARSHORE_SEED").map_or(0..count, |seed| seed..seed + 1) {
+    for seed in 0..count {
         let report = run_with_trees(seed, None).unwrap_or_else(|failure| panic!("{failure}"));
         report.events.into_iter().for_each(|event| *seen.entry(event).or_default() += 1);
     }
     println!("worlds with each event: {seen:#?}");
     let missing: Vec<_> = EVENTS.iter().filter(|event| !seen.contains_key(**event)).collect();
-    let is_ordinary = count >= SEEDS && worlds::from_env("FARSHORE_SEED").is_none();
-    assert!(missing.is_empty() || !is_ordinary, "no world had {missing:?}");
+    assert!(missing.is_empty() || count < SEEDS, "no world had {missing:?}");
+}
+
+#[test]
+fn replay() {
+    crate::handovers::replay_with(run_with_trees);
 }
 
 #[test]
