@@ -87,7 +87,9 @@ pub fn deletion_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
                 _ => tail.through,
             };
             let kept = farshore_meta::header(kv)?.lineage.reach(shared, &tail.lineage);
-            if tail.files > 0 && kept < tail.through {
+            // Another cluster may list files of the entries that this one could not read, and this bucket may have their only copy.
+            let has_unread = tail.read_after > tail.after.max(kept);
+            if has_unread || (tail.files > 0 && kept < tail.through) {
                 limit = limit.min(kept);
             }
         }

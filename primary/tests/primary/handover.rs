@@ -226,6 +226,18 @@ fn law_22_lost_files_hold_deletions_until_they_are_dismissed() {
 }
 
 #[test]
+fn law_14_lost_entries_that_a_cluster_cannot_read_hold_its_deletions() {
+    let (mut us, eu) = failed_over();
+    us.hear(&eu);
+    let mut recorder = us.read(|kv| Recorder::new(kv, COMMON, None));
+    assert_eq!(us.read(|kv| recorder.read(kv, &[])), []);
+    recorder.proposals(vec![LossRecord::Tail(recorder.finish())]).iter().for_each(|proposal| us.accepts(proposal));
+    us.accepts(&Proposal::Rejoin { chain: us.position().1 });
+    us.catch_up(&eu);
+    assert_eq!(us.read(losses::deletion_limit), COMMON);
+}
+
+#[test]
 fn law_21_a_primary_freezes_only_if_the_rest_fits_into_the_stall() {
     let near = || RegionFigures {
         data_synced: Some(1),
