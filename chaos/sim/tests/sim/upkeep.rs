@@ -46,6 +46,14 @@ fn law_32_mixed_worlds_hold() {
     assert!(missing.is_empty() || count < SEEDS, "no world had {missing:?}");
 }
 
+/// In this world a mirror has lost entries only from a snapshot, and its bucket has the only copy of a lost file's block.
+#[test]
+fn law_14_a_cluster_that_cannot_read_its_lost_entries_keeps_their_blocks() {
+    if let Err(failure) = run_mixed(3568, None) {
+        panic!("{failure}");
+    }
+}
+
 #[test]
 fn replay() {
     crate::handovers::replay_with(run_mixed);
