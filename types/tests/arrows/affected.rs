@@ -32,6 +32,8 @@ fn a_source_affects_its_crate_and_all_that_link_it() {
 #[test]
 fn a_test_affects_only_itself() {
     assert_eq!(after_a_change_of("meta/tests/meta/model.rs"), ["crate farshore-meta"]);
+    // The tests of `migrate` include this folder.
+    assert_eq!(after_a_change_of("meta/tests/meta/support/random.rs"), ["crate farshore-meta", "crate farshore-migrate"]);
     expect("chaos/live/tests/live/handovers/mod.rs", &["scenario handovers::"], &["crate farshore-live"]);
 }
 
@@ -40,5 +42,6 @@ fn another_file_affects_the_tests_that_read_it() {
     assert_eq!(after_a_change_of("docs/PYTHON.md"), ["scenario python::"]);
     expect("interface/routes.txt", &["crate farshore-console", "scenario interface::"], &["crate farshore-client"]);
     expect("python/farshore/_files.py", &["part python", "scenario python::"], &["part java"]);
+    expect("chaos/live/tests/live/protocols/support.py", &["part python", "scenario protocols::"], &[]);
     expect("hadoop/pom.xml", &["part java", "scenario hadoop::"], &["part python"]);
 }
