@@ -49,11 +49,14 @@ const EVENTS: &[&str] = &[
     "incomplete after healing",
 ];
 
-/// Runs the seeds `part`, `part + 2` and so on, so that two tests can run in parallel.
-fn seeds(part: u64) {
-    let count = worlds::seeds(SEEDS);
+/// Runs the world of a seed, perhaps with a planted fault.
+type Run = fn(u64, Option<Fault>) -> Result<Report, Box<Failure>>;
+
+/// Runs the chosen ones of the first `usual` seeds, or of as many as `FARSHORE_SEEDS` asks for. Together they must show all `events`.
+pub fn hold(run: Run, usual: u64, is_chosen: fn(&u64) -> bool, events: &[&str]) {
+    let count = worlds::seeds(usual);
     let (mut seen, mut failures) = (BTreeMap::<&str, u64>::new(), vec![]);
-    for seed in (part..count).step_by(2) {
+    for seed in (0..count).filter(is_chosen) {
         match run(seed, None) {
             Ok(report) => report.events.into_iter().for_each(|event| *seen.entry(event).or_default() += 1),
             Err(failure) => {
@@ -64,8 +67,8 @@ fn seeds(part: u64) {
     }
     println!("worlds with each event: {seen:#?}");
     assert!(failures.is_empty(), "{} worlds failed, first:\n{}", failures.len(), failures[0]);
-    let missing: Vec<_> = EVENTS.iter().filter(|event| !seen.contains_key(**event)).collect();
-    assert!(missing.is_empty() || count < SEEDS, "no world had {missing:?}");
+    let missing: Vec<_> = events.iter().filter(|event| !seen.contains_key(**event)).collect();
+    assert!(missing.is_empty() || count < usual, "no world had {missing:?}");
 }
 
 /// In this world a rival failover continues entries whose loss the winner has dismissed.
@@ -78,16 +81,16 @@ fn law_22_a_dismissed_loss_is_not_listed_again() {
 
 #[test]
 fn even_seeds_hold() {
-    seeds(0);
+    hold(run, SEEDS, |seed| seed % 2 == 0, EVENTS);
 }
 
 #[test]
 fn odd_seeds_hold() {
-    seeds(1);
+    hold(run, SEEDS, |seed| seed % 2 == 1, EVENTS);
 }
 
 /// Runs the world of `FARSHORE_SEED` and prints its whole trace. Without the variable, runs seed 0, which must pass.
-pub fn replay_with(run: impl Fn(u64, Option<Fault>) -> Result<Report, Box<Failure>>) {
+pub fn replay_with(run: Run) {
     let asked = worlds::from_env("FARSHORE_SEED");
     match run(asked.unwrap_or(0), None) {
         Ok(report) if asked.is_some() => println!("{}", report.trace.join("\n")),

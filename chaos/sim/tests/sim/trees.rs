@@ -1,9 +1,8 @@
 //! Mixed worlds that also have clones of trees, snapshots, quotas that refuse, and repairs. `FARSHORE_SEEDS` and `FARSHORE_SEED` work as
 //! in `handovers.rs`.
 
-use crate::worlds;
+use crate::handovers::{hold, replay_with};
 use farshore_sim::handovers::{Fault, run_with_trees};
-use std::collections::BTreeMap;
 
 /// The number of seeds in an ordinary run, and within which a planted fault must be found.
 const SEEDS: u64 = 120;
@@ -35,20 +34,12 @@ const EVENTS: &[&str] = &[
 
 #[test]
 fn law_20_clones_snapshots_quotas_and_repairs_hold_through_handovers() {
-    let count = worlds::seeds(SEEDS);
-    let mut seen = BTreeMap::<&str, u64>::new();
-    for seed in 0..count {
-        let report = run_with_trees(seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-        report.events.into_iter().for_each(|event| *seen.entry(event).or_default() += 1);
-    }
-    println!("worlds with each event: {seen:#?}");
-    let missing: Vec<_> = EVENTS.iter().filter(|event| !seen.contains_key(**event)).collect();
-    assert!(missing.is_empty() || count < SEEDS, "no world had {missing:?}");
+    hold(run_with_trees, SEEDS, |_| true, EVENTS);
 }
 
 #[test]
 fn replay() {
-    crate::handovers::replay_with(run_with_trees);
+    replay_with(run_with_trees);
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! Worlds that mix handovers with merges, appends, salvages, backups, restores, tokens, pauses, and a region that comes and goes.
 //! `FARSHORE_SEEDS` and `FARSHORE_SEED` work as in `handovers.rs`.
 
-use crate::worlds;
+use crate::handovers::{hold, replay_with};
 use farshore_sim::handovers::{Fault, run_mixed};
-use std::collections::BTreeMap;
 
 /// The number of seeds in an ordinary run, and within which a planted fault must be found.
 const SEEDS: u64 = 300;
@@ -35,15 +34,7 @@ const EVENTS: &[&str] = &[
 
 #[test]
 fn law_32_mixed_worlds_hold() {
-    let count = worlds::seeds(SEEDS);
-    let mut seen = BTreeMap::<&str, u64>::new();
-    for seed in 0..count {
-        let report = run_mixed(seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-        report.events.into_iter().for_each(|event| *seen.entry(event).or_default() += 1);
-    }
-    println!("worlds with each event: {seen:#?}");
-    let missing: Vec<_> = EVENTS.iter().filter(|event| !seen.contains_key(**event)).collect();
-    assert!(missing.is_empty() || count < SEEDS, "no world had {missing:?}");
+    hold(run_mixed, SEEDS, |_| true, EVENTS);
 }
 
 /// In this world a mirror has lost entries only from a snapshot, and its bucket has the only copy of a lost file's block.
@@ -56,7 +47,7 @@ fn law_14_a_cluster_that_cannot_read_its_lost_entries_keeps_their_blocks() {
 
 #[test]
 fn replay() {
-    crate::handovers::replay_with(run_mixed);
+    replay_with(run_mixed);
 }
 
 /// Some world must fail with this symptom, and hold without the fault.
