@@ -56,8 +56,13 @@ impl Cluster {
 
     /// Records the entries above `after`.
     fn record(&mut self, after: LogIndex) {
+        self.record_from(after, after.0 as usize);
+    }
+
+    /// The same, with a log whose first `purged` entries are gone.
+    fn record_from(&mut self, after: LogIndex, purged: usize) {
         let mut recorder = self.read(|kv| Recorder::new(kv, after, None));
-        let mut records = self.read(|kv| recorder.read(kv, &self.log[after.0 as usize..]));
+        let mut records = self.read(|kv| recorder.read(kv, &self.log[purged..]));
         records.push(LossRecord::Tail(recorder.finish()));
         for proposal in recorder.proposals(records) {
             self.accepts(&proposal);
@@ -204,16 +209,13 @@ fn law_19_only_a_lineage_that_continues_this_volume_is_news() {
     assert!(!is_news(&us, &epochs), "a removed cluster fences nobody");
 }
 
-#[test]
-fn law_22_lost_files_hold_deletions_until_they_are_dismissed() {
-    let (mut us, mut eu) = failed_over();
-    us.hear(&eu);
-    us.record(COMMON);
+/// The former primary has recorded `rows` rows of losses. It rejoins, and they hold its deletions until no failover can lose their dismissal.
+fn holds_deletions_until_the_dismissal(mut us: Cluster, mut eu: Cluster, rows: usize) {
     us.accepts(&Proposal::Rejoin { chain: us.position().1 });
     us.catch_up(&eu);
     let held = |us: &Cluster| (us.read(losses::deletion_limit), us.read(|kv| losses::page(kv, &[])).0.len());
     us.accepts(&Proposal::ForgetLosses);
-    assert_eq!(held(&us), (COMMON, 3), "a chunk, an operation and the tail");
+    assert_eq!(held(&us), (COMMON, rows));
     eu.shared(SharedBody::Control(Control::DismissLosses));
     us.catch_up(&eu);
     let (floor, .., lineage) = us.position();
@@ -226,15 +228,20 @@ fn law_22_lost_files_hold_deletions_until_they_are_dismissed() {
 }
 
 #[test]
+fn law_22_lost_files_hold_deletions_until_they_are_dismissed() {
+    let (mut us, eu) = failed_over();
+    us.hear(&eu);
+    us.record(COMMON);
+    // The rows are a chunk, an operation and the tail.
+    holds_deletions_until_the_dismissal(us, eu, 3);
+}
+
+#[test]
 fn law_14_lost_entries_that_a_cluster_cannot_read_hold_its_deletions() {
     let (mut us, eu) = failed_over();
     us.hear(&eu);
-    let mut recorder = us.read(|kv| Recorder::new(kv, COMMON, None));
-    assert_eq!(us.read(|kv| recorder.read(kv, &[])), []);
-    recorder.proposals(vec![LossRecord::Tail(recorder.finish())]).iter().for_each(|proposal| us.accepts(proposal));
-    us.accepts(&Proposal::Rejoin { chain: us.position().1 });
-    us.catch_up(&eu);
-    assert_eq!(us.read(losses::deletion_limit), COMMON);
+    us.record_from(COMMON, us.log.len());
+    holds_deletions_until_the_dismissal(us, eu, 1);
 }
 
 #[test]
