@@ -1,4 +1,5 @@
 //! The locks of WebDAV. A server writes a new lock first and looks for conflicts then, so of two that conflict, at least one sees the other.
+//! If each sees the other, both are taken back, and the one with the lower token is tried again.
 
 use crate::guard::{Names, names_of};
 use crate::lock_table::{self, LockRecord, now};
@@ -6,21 +7,24 @@ use crate::refusal::Refusal;
 use crate::visit::Visit;
 use dav_server::davpath::DavPath;
 use dav_server::ls::{DavLock, DavLockSystem, LsFuture};
+use farshore_client::{FsError, Volume};
 use farshore_server::names::is_missing;
 use farshore_types::{ErrorKind, XattrMode};
 use futures::FutureExt;
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use xmltree::Element;
 
 /// The life of a lock whose client asks for no end. No lock outlives its client for good.
 const USUAL_LIFE: Duration = Duration::from_secs(600);
 /// A longer description of a lock's owner is not kept.
 const OWNER_BYTES_MAX: usize = 1024;
-/// How often a lock is tried that has met another new one, and the longest pause before that, in milliseconds.
-const ATTEMPTS: u32 = 4;
-const PAUSE_MILLIS_MAX: u64 = 200;
+/// How often a lock is tried that has met another new one.
+const ATTEMPTS: u32 = 8;
+/// How long it waits for that one to be taken back, which a lock that was granted is not, and the pause between two looks.
+const RIVAL_WITHIN: Duration = Duration::from_secs(5);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 fn encoded(path: &[Vec<u8>]) -> String {
     let names: Vec<String> = path.iter().map(|name| percent_encode(name, NON_ALPHANUMERIC).to_string()).collect();
@@ -67,6 +71,23 @@ fn shown(record: &LockRecord, top: &[Vec<u8>]) -> DavLock {
     }
 }
 
+/// The lowest token among the locks that conflict with this one.
+async fn lowest_rival(volume: &Volume, record: &LockRecord) -> Result<Option<String>, FsError> {
+    Ok(lock_table::read(volume).await?.into_iter().filter(|lock| lock.conflicts_with(record)).map(|lock| lock.token).min())
+}
+
+/// Whether the locks that conflict with this one are taken back in time.
+async fn outlasts_rivals(volume: &Volume, record: &LockRecord) -> Result<bool, FsError> {
+    let began = Instant::now();
+    while lowest_rival(volume, record).await?.is_some() {
+        if began.elapsed() > RIVAL_WITHIN {
+            return Ok(false);
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    Ok(true)
+}
+
 impl Visit {
     async fn read_locks(&self) -> Result<(Names, Vec<LockRecord>), Refusal> {
         let (own, mut top) = (self.flocks.volume(), Names::new());
@@ -91,23 +112,20 @@ impl Visit {
     async fn take(&self, path: Names, mut record: LockRecord) -> Result<DavLock, Refusal> {
         let ((top, path, known), own) = (self.locks_for(path).await?, self.flocks.volume());
         record.path = encoded(&path);
-        let is_free = |locks: &[LockRecord]| !locks.iter().any(|lock| lock.conflicts_with(&record));
-        if !is_free(known) {
+        if known.iter().any(|lock| lock.conflicts_with(&record)) {
             return Err(locked());
         }
         lock_table::remove_ended(own).await?;
         for _ in 0..ATTEMPTS {
             record.write(own, XattrMode::Set).await?;
-            let is_alone = lock_table::read(own).await.map(|locks| is_free(&locks));
-            let is_taken = if matches!(is_alone, Ok(true)) { self.flocks.take(&record).await } else { Ok(false) };
+            let rival = lowest_rival(own, &record).await;
+            let is_taken = if matches!(rival, Ok(None)) { self.flocks.take(&record).await } else { Ok(false) };
             if matches!(is_taken, Ok(true)) {
                 return Ok(shown(&record, top));
             }
             // Also after an error, because no client would know the token of this lock.
             record.remove(own).await?;
-            let is_alone = is_taken.and(is_alone)?;
-            tokio::time::sleep(Duration::from_millis(rand::random_range(0..PAUSE_MILLIS_MAX))).await;
-            if is_alone || !is_free(&lock_table::read(own).await?) {
+            if is_taken.and(rival)?.is_none_or(|rival| rival < record.token) || !outlasts_rivals(own, &record).await? {
                 break;
             }
         }

@@ -74,7 +74,9 @@ class Share(unittest.TestCase):
         self.assertEqual(status("PUT", "/kept", b"old"), 201)
         (MOUNT / "kept").chmod(0o600)
         self.assertEqual(status("PROPPATCH", "/kept", update('<colour xmlns="urn:a">red</colour>')), 207)
-        self.assertIn(b">red<", os.getxattr(MOUNT / "kept", "user.webdav.{urn:a}colour"))
+        # Only an open is sure to see another client's change.
+        with open(MOUNT / "kept") as file:
+            self.assertIn(b">red<", os.getxattr(file.fileno(), "user.webdav.{urn:a}colour"))
         self.assertEqual(status("PUT", "/kept", data, THERE), 204)
         self.assertEqual(status("PUT", "/kept", b"new", Content_Range="bytes 5-7/*"), 204)
         self.assertEqual(ask("GET", "/kept", Range="bytes=3-9").body, data[3:5] + b"new" + data[8:10])
