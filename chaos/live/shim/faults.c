@@ -3,6 +3,8 @@
    flush-PID      The next fdatasync or fsync of a file of PID's log fails with EIO, and removes the request. The bytes are
                   not flushed, and later flushes succeed, as after a failed write-back of the kernel.
    stop-PID-disk  While the file exists, each fdatasync and fsync of PID hangs.
+   dead-PID       While the file exists, PID can neither read, write nor flush the files below the directory that it names.
+   clock-PID      While the file exists, PID's wall clock is ahead by the number of seconds in it.
    cut-PID-PORT   While the file exists, PID is cut off from the listener on PORT: sent bytes are lost, nothing is received,
                   and new connections are refused. A connection that lost bytes is reset after the file is removed.
 
@@ -10,12 +12,14 @@
    nodes, while all others still reach both. */
 #include "shim.h"
 #include <arpa/inet.h>
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
+#include <time.h>
 
 #define DESCRIPTORS 65536
 
@@ -28,6 +32,32 @@ static void name_of(char *to, const char *kind, int port) {
         snprintf(to, PATH_MAX, "%s/%s-%d", directory ? directory : "", kind, (int)getpid());
     else
         snprintf(to, PATH_MAX, "%s/%s-%d-%d", directory ? directory : "", kind, (int)getpid(), port);
+}
+
+/* Writes the text of a request to `text`, which has PATH_MAX bytes. Returns its length, or 0 if there is no such request. */
+static size_t requested(const char *kind, char *text) {
+    int kept = errno;
+    name_of(text, kind, -1);
+    int fd = open(text, O_RDONLY | O_CLOEXEC);
+    ssize_t length = fd < 0 ? 0 : REAL(read)(fd, text, PATH_MAX - 1);
+    if (fd >= 0)
+        REAL(close)(fd);
+    errno = kept;
+    text[length < 0 ? 0 : length] = 0;
+    return strlen(text);
+}
+
+/* Whether a file lies on a dead disk. Sets errno if so. */
+static int is_dead(int fd) {
+    char directory[PATH_MAX], path[PATH_MAX + 1];
+    size_t length = requested("dead", directory);
+    if (length == 0)
+        return 0;
+    path_of(fd, path);
+    if (strncmp(path, directory, length) != 0)
+        return 0;
+    errno = EIO;
+    return 1;
 }
 
 static int flush_fails(int fd) {
@@ -83,7 +113,7 @@ static int vanishes(int fd, ssize_t length, ssize_t *answer) {
 }
 
 int fdatasync(int fd) {
-    if (flush_fails(fd)) {
+    if (flush_fails(fd) || is_dead(fd)) {
         errno = EIO;
         return -1;
     }
@@ -91,7 +121,7 @@ int fdatasync(int fd) {
 }
 
 int fsync(int fd) {
-    if (flush_fails(fd)) {
+    if (flush_fails(fd) || is_dead(fd)) {
         errno = EIO;
         return -1;
     }
@@ -119,6 +149,8 @@ ssize_t send(int fd, const void *bytes, size_t length, int flags) {
 
 ssize_t writev(int fd, const struct iovec *parts, int count) {
     ssize_t length = 0, answer;
+    if (is_dead(fd))
+        return -1;
     for (int at = 0; at < count; at++)
         length += (ssize_t)parts[at].iov_len;
     return vanishes(fd, length, &answer) ? answer : REAL(writev)(fd, parts, count);
@@ -130,4 +162,27 @@ ssize_t recv(int fd, void *bytes, size_t length, int flags) {
 
 ssize_t readv(int fd, const struct iovec *parts, int count) {
     return hears_nothing(fd) ? -1 : REAL(readv)(fd, parts, count);
+}
+
+ssize_t write(int fd, const void *bytes, size_t length) {
+    return is_dead(fd) ? -1 : REAL(write)(fd, bytes, length);
+}
+
+ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
+    return is_dead(fd) ? -1 : REAL(pwrite64)(fd, bytes, length, offset);
+}
+
+ssize_t pread64(int fd, void *bytes, size_t length, off64_t offset) {
+    return is_dead(fd) ? -1 : REAL(pread64)(fd, bytes, length, offset);
+}
+
+int clock_gettime(clockid_t clock, struct timespec *now) {
+    static typeof(&clock_gettime) real;
+    char seconds[PATH_MAX];
+    if (!real)
+        real = REAL(clock_gettime);
+    int failed = real(clock, now);
+    if (!failed && clock == CLOCK_REALTIME && requested("clock", seconds))
+        now->tv_sec += atol(seconds);
+    return failed;
 }

@@ -1,7 +1,8 @@
-//! Injects faults that otherwise only the kernel could cause: a flush that fails once, and two nodes that cannot reach each
-//! other while all others reach both. A library intercepts libc calls in the nodes' processes. It is written in C, and the
-//! machine's C compiler builds it.
+//! Injects faults that otherwise only the kernel could cause: a flush that fails once, a dead disk, a wrong clock, and two nodes
+//! that cannot reach each other while all others reach both. A library intercepts libc calls in the world's processes. It is written
+//! in C, and the machine's C compiler builds it.
 
+use crate::World;
 use farshore_wire::parts::Part;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -61,7 +62,23 @@ impl Faults {
     }
 
     fn ask(&self, name: &str) {
-        std::fs::write(self.directory.join(name), "").expect("the temporary directory can be written");
+        self.ask_with(name, b"");
+    }
+
+    fn ask_with(&self, name: &str, text: &[u8]) {
+        std::fs::write(self.directory.join(name), text).expect("the temporary directory can be written");
+    }
+}
+
+impl World {
+    /// Puts the wall clock of one process ahead or back. 0 makes it right again.
+    pub fn shift_clock(&self, pid: u32, seconds: i64) {
+        self.faults().ask_with(&format!("clock-{pid}"), seconds.to_string().as_bytes());
+    }
+
+    /// From now on, a process gets EIO for the files below a directory.
+    pub fn kill_disk(&self, pid: u32, directory: &Path) {
+        self.faults().ask_with(&format!("dead-{pid}"), directory.join("").as_os_str().as_encoded_bytes());
     }
 }
 

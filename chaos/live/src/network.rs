@@ -5,6 +5,7 @@
 //! the first one.
 
 use crate::bucket_proxy::BucketProxy;
+use crate::faults::Faults;
 use crate::line::{End, Line, LineSpec};
 use crate::namespace::Namespace;
 use crate::world::{MIRROR, PRIMARY, Preloaded, UP_WITHIN};
@@ -140,6 +141,12 @@ impl World {
         World::begin_in(topology, |_| Preloaded::Nothing, network)
     }
 
+    /// Starts the world of a topology in which tests can cause faults. With a line its regions are apart.
+    pub fn start_faulty(topology: impl Fn() -> String, line: Option<LineSpec>) -> World {
+        let network = |text: &str, root: &Path| line.map(|line| Network::apart(text, root, line));
+        World::begin_in(topology, |root| Preloaded::Faults(Faults::build(root)), network)
+    }
+
     /// Starts an ordinary world with a proxy in front of each bucket, for [`World::bucket_answers`] and [`World::bucket_line`].
     pub fn start_with_bucket_proxies(options: WorldOptions) -> World {
         World::start_with_bucket_proxies_and(options, "")
@@ -175,12 +182,15 @@ impl World {
 
     /// Makes any command run in a region.
     pub fn enter(&self, region: &str, command: &mut Command) {
-        self.network().namespace(region).enter(command);
+        self.network.iter().for_each(|network| network.namespace(region).enter(command));
     }
 
     /// Runs `work` on a thread in a region, so that it reaches the processes there.
     pub fn inside<T: Send>(&self, region: &str, work: impl FnOnce() -> T + Send) -> T {
-        self.network().namespace(region).run(work)
+        match &self.network {
+            Some(network) => network.namespace(region).run(work),
+            None => work(),
+        }
     }
 
     /// The line between a region's bucket and its clients, in a world that was started with proxies. Its ends are `clients` and `bucket`. It

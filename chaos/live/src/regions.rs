@@ -147,7 +147,7 @@ impl World {
             let client = AdminClient::new(self.identity(), "demo", ANSWER_WITHIN);
             runtime.block_on(client.call_leader(&nodes, &call)).map(|(_, answer)| answer)
         };
-        if self.network.is_some() { self.inside(region, ask) } else { ask() }
+        self.inside(region, ask)
     }
 
     /// Where a region's cluster stands. Unlike a command, this tells it nothing, and so never fences it.

@@ -12,7 +12,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-fn make_key(path: &Path, more: &[&str]) {
+pub fn make_key(path: &Path, more: &[&str]) {
     let mut command = Command::new("openssl");
     command.args(["genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out"]).arg(path).args(more);
     assert!(process::run(&mut command, SOON).status.success());

@@ -47,6 +47,7 @@ mod measure;
 mod members;
 mod mirror;
 mod mishaps;
+mod mixed;
 mod mount_end;
 mod mount_host;
 mod mount_options;

@@ -135,7 +135,7 @@ fn the_backups_and_the_dump_come_back(world: &World) {
 }
 
 /// The texts of the XML elements of this name.
-fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
+pub fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
     xml.split(&format!("<{name}>")).skip(1).filter_map(|rest| rest.split('<').next()).collect()
 }
 

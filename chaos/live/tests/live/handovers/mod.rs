@@ -62,7 +62,7 @@ fn wait_role(world: &World, region: &str, role: Role) {
 }
 
 /// Waits until a region is a mirror that has all the entries that the primary has now.
-fn wait_follows(world: &World, region: &str, primary: &str) {
+pub fn wait_follows(world: &World, region: &str, primary: &str) {
     let goal = world.standing(primary);
     wait_until(
         &format!("{region} to follow {primary} to {}", goal.applied),
@@ -123,11 +123,11 @@ fn assert_has(world: &World, region: &str, name: &str) {
 }
 
 /// A file that another process is writing, so that no `close` of this one commits it or waits for it.
-struct Upload(Child);
+pub struct Upload(Child);
 
 impl Upload {
     /// Returns when the mount has taken the first part.
-    fn begin(path: &Path, first: &[u8]) -> Upload {
+    pub fn begin(path: &Path, first: &[u8]) -> Upload {
         let mut command = Command::new("dd");
         command.arg(format!("of={}", path.display())).args(["bs=64K", "conv=fsync", "status=none"]).env("LC_ALL", "C");
         let mut upload = Upload(command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
@@ -138,7 +138,7 @@ impl Upload {
     }
 
     /// Writes the rest. Returns the program's complaint unless the file was acknowledged.
-    fn finish(mut self, rest: &[u8]) -> Result<(), String> {
+    pub fn finish(mut self, rest: &[u8]) -> Result<(), String> {
         let fed = self.0.stdin.take().unwrap().write_all(rest);
         wait_for("the upload to end", SOON, || self.0.try_wait().unwrap());
         let ended = self.0.wait_with_output().unwrap();

@@ -1,0 +1,215 @@
+//! What operators do to a healthy deployment. None of it may cost a client a change, or give it an error.
+
+use super::Event;
+use super::features::Feature::*;
+use super::journal::Journal;
+use super::past::assert_same;
+use super::run::{Run, Stage, TENANTS, read_tenants};
+use super::tree;
+use crate::encryption::make_key;
+use std::collections::BTreeSet;
+use std::fs;
+
+pub const COMMANDS: &[Event] = &[
+    Event::under_load("switchover", switch_over).weight(3),
+    Event::under_load("pause and limit", steer_copies),
+    Event::under_load("revocation", revoke_token),
+    Event::under_load("key rotation", rotate_key).needs(&[Encryption]),
+    Event::under_load("quota", change_quota).weight(2),
+    Event::under_load("emptied trash", empty_trash).needs(&[Trash]),
+    Event::under_load("gc, heal and repair", clean_up),
+    Event::under_load("snapshot schedule", change_schedule),
+    Event::under_load("guest region", change_guest).needs(&[Close]),
+    Event::under_load("other compression", change_compression).needs(&[Close]),
+    Event::under_load("rolling restart", restart_nodes).needs(&[Close, ThreeNodes]),
+    Event::under_load("second volume behind", let_second_volume_lag).needs(&[SecondVolume]),
+    Event::whole("snapshot", take_snapshot).weight(2),
+    Event::whole("restore in place", restore_in_place).weight(2),
+    Event::whole("restore from the trash", restore_from_trash).needs(&[Trash]).weight(2),
+    Event::whole("clone", clone_tenants),
+];
+
+fn switch_over(stage: &mut Stage) {
+    stage.site.run(&format!("switchover demo --to {} --timeout 2m", stage.site.mirror()));
+    stage.site.exchange_roles();
+    stage.let_pass(500, 1500);
+}
+
+fn steer_copies(stage: &mut Stage) {
+    stage.site.run("replication pause demo");
+    stage.let_pass(500, 1500);
+    for line in ["limit demo --bandwidth 1MiB/s", "resume demo", "retry demo", "limit demo --bandwidth none"] {
+        stage.site.run(&format!("replication {line}"));
+    }
+}
+
+pub fn revoke_token(stage: &mut Stage) {
+    let file = stage.site.fresh("revoked") + ".token";
+    let made = stage.site.json(&format!("token create demo --read-write --out {file}"));
+    stage.site.run(&format!("token revoke demo {}", made["id"].as_str().unwrap()));
+    stage.past.revoked.push(file);
+}
+
+/// The operator destroys the old key as soon as no command says that a region is behind. Until then both keys open the volume.
+pub fn rotate_key(stage: &mut Stage) {
+    let site = stage.site;
+    let (new, old) = (site.key(&site.fresh("new")), site.fresh("key"));
+    make_key(&new, &[]);
+    let rotate = |flag: &str| site.json(&format!("key rotate demo --new-key {}{flag}", new.display()));
+    let is_everywhere = || {
+        (0..10).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(300));
+            site.json("key list demo")["behind"].as_array().unwrap().is_empty()
+        })
+    };
+    rotate(" --keep-old");
+    if is_everywhere() {
+        fs::copy(site.key("key.pem"), site.key(&old)).unwrap();
+        fs::copy(&new, site.key("next.pem")).and_then(|_| fs::rename(site.key("next.pem"), site.key("key.pem"))).unwrap();
+        rotate("");
+        stage.past.retired_keys.extend(is_everywhere().then_some(old));
+    }
+}
+
+fn change_quota(stage: &mut Stage) {
+    let name = *stage.random.pick(&TENANTS);
+    if stage.past.quotas.insert(name) {
+        stage.site.run(&format!("quota set demo --path /tenants/{name} --capacity 1GiB --inodes 10000"));
+    } else if stage.chance(5) {
+        stage.past.quotas.remove(name);
+        stage.site.run(&format!("quota delete demo --path /tenants/{name}"));
+    }
+    stage.site.expect("quota check demo");
+}
+
+pub fn empty_trash(stage: &mut Stage) {
+    stage.site.run("trash empty demo --yes");
+    stage.past.trashed = None;
+}
+
+fn clean_up(stage: &mut Stage) {
+    stage.site.expect(stage.random.pick::<&str>(&["gc demo --delete", "heal demo", "fsck demo --repair"]));
+}
+
+fn change_schedule(stage: &mut Stage) {
+    stage.past.has_schedule ^= true;
+    stage.site.run(match stage.past.has_schedule {
+        true => "snapshot schedule demo often --every 60s --keep 2 --path /tenants",
+        false => "snapshot unschedule demo often",
+    });
+}
+
+fn change_guest(stage: &mut Stage) {
+    let site = stage.site;
+    stage.past.has_guest ^= true;
+    if stage.past.has_guest {
+        let bucket = site.world.scratch(&site.fresh("guest"));
+        site.run(&format!("replication enable demo --region guest --bucket file://{} --wait", bucket.display()));
+    } else {
+        site.run("replication disable demo --region guest");
+    }
+}
+
+fn change_compression(stage: &mut Stage) {
+    let line = format!("compression = {:?}", stage.random.pick(&["none", "lz4", "zstd"]));
+    let edit = |old: &str| format!("{}\n", if old.starts_with("compression") { &line } else { old });
+    stage.site.world.edit_topology(|text| text.lines().map(edit).collect());
+    stage.site.run("apply");
+}
+
+fn restart_nodes(stage: &mut Stage) {
+    stage.site.run("node restart --all");
+}
+
+fn let_second_volume_lag(stage: &mut Stage) {
+    let site = stage.site;
+    // No client of that volume stays to copy this file.
+    fs::write(site.world.scratch("").join("probe"), "text").unwrap();
+    site.run("replication pause other");
+    site.run(&format!("cp probe other:/{}", site.fresh("late")));
+    stage.let_pass(4000, 4001);
+    if !site.attempt("lag other --check").status.success() && site.attempt("lag --check").status.success() {
+        site.find("`lag --check` passes while the second volume is behind");
+    }
+    site.run("replication resume other");
+}
+
+/// A snapshot has all that was acknowledged before it began.
+fn take_snapshot(run: &mut Run) {
+    let name = run.site.fresh("snapshot");
+    let before = run.under_load(|stage| {
+        let before = stage.acknowledged();
+        stage.site.run(&format!("snapshot create demo {name} --path /tenants"));
+        before
+    });
+    let trees = read_tenants(&run.site.inspect().join(format!(".snapshots/{name}/tenants")));
+    for ((tenant, found), before) in run.tenants.iter().zip(&trees).zip(before) {
+        if !tenant.journal.explain(found).iter().any(|it| it.kept >= before) {
+            let (door, how) = (tenant.client.as_ref().unwrap().door, tenant.journal.describe(found));
+            run.site.find(format_args!("{name} lacks some of the first {before} changes that {door:?} acknowledged: {how}"));
+        }
+    }
+    run.past.snapshots.push((name, trees));
+    if run.past.snapshots.len() > 2 {
+        run.site.run(&format!("snapshot delete demo {}", run.past.snapshots.remove(0).0));
+    }
+}
+
+/// Lets the tenants make some changes, and waits until the volume has them.
+fn work_and_rest(run: &mut Run) {
+    run.under_load(|stage| stage.let_pass(500, 1500));
+    run.compare(Journal::acknowledged);
+}
+
+fn restore_in_place(run: &mut Run) {
+    take_snapshot(run);
+    work_and_rest(run);
+    let (site, which) = (&run.site, run.random.below(TENANTS.len() as u64) as usize);
+    let ((name, trees), tenant) = (run.random.pick(&run.past.snapshots), &mut run.tenants[which]);
+    let done = site.json(&format!("snapshot restore demo {name} --path /{} --replace", tenant.home()));
+    site.run(&format!("rm -r demo:{}", done["replaced"].as_str().unwrap()));
+    tenant.journal = Journal::after(trees[which].clone());
+
+    let listed = site.attempt(&format!("ls demo:/ --token {}", tenant.token()));
+    let top: BTreeSet<&str> = trees[which].keys().filter(|path| !path.contains('/')).map(String::as_str).collect();
+    let text = listed.text();
+    let seen: BTreeSet<&str> =
+        text.lines().map(|name| name.trim_end_matches('/')).filter(|name| !name.starts_with('.')).collect();
+    if !listed.status.success() || seen != top {
+        site.find(format_args!(
+            "after the restore, the token of {} sees {seen:?} in place of {top:?}. {}",
+            tenant.name, listed.stderr
+        ));
+        tenant.client = None;
+        fs::remove_file(site.world.scratch("").join(tenant.token())).unwrap();
+        site.run(&format!("token create demo --read-write --subdir /{} --out {}", tenant.home(), tenant.token()));
+    }
+    run.past.check_quotas(site);
+}
+
+fn restore_from_trash(run: &mut Run) {
+    work_and_rest(run);
+    let tenant = run.random.pick(&run.tenants);
+    run.site.run(&format!("rm -r demo:/{}", tenant.home()));
+    run.site.expect(&format!("trash restore demo:/{}", tenant.home()));
+    let differences = tree::differences(tenant.journal.tree(), &tree::read(&run.site.inspect().join(tenant.home())).unwrap());
+    if !differences.is_empty() {
+        run.site.find(format_args!(
+            "the tree of {} comes back from the trash as it never was: {}",
+            tenant.name,
+            differences.join("; ")
+        ));
+        run.begin_anew();
+    }
+    run.past.check_quotas(&run.site);
+}
+
+fn clone_tenants(run: &mut Run) {
+    work_and_rest(run);
+    let name = run.site.fresh("clone");
+    run.site.run(&format!("clone --preserve demo:/tenants demo:/{name}"));
+    let before = run.trees();
+    run.under_load(|stage| stage.let_pass(500, 1500));
+    assert_same(&run.site, "a clone", &before, &read_tenants(&run.site.inspect().join(&name)));
+    run.site.run(&format!("rm -r demo:/{name}"));
+}

@@ -1,0 +1,63 @@
+//! The features that a run draws for its volume, and the topology that has them.
+
+use farshore_live::{Random, WorldOptions, topology};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feature {
+    ThreeNodes,
+    /// The regions are apart, with a slow line between them.
+    Distant,
+    /// All processes share one network, so that one command can start and stop each of them.
+    Close,
+    SmallBlocks,
+    Trash,
+    Compression,
+    Encryption,
+    Backups,
+    Audit,
+    SecondVolume,
+}
+
+/// The features that are drawn one by one, each with its chance in tenths.
+const CHANCES: [(Feature, u64); 9] = [
+    (Feature::ThreeNodes, 3),
+    (Feature::Distant, 5),
+    (Feature::SmallBlocks, 6),
+    (Feature::Trash, 8),
+    (Feature::Compression, 4),
+    (Feature::Encryption, 5),
+    (Feature::Backups, 6),
+    (Feature::Audit, 3),
+    (Feature::SecondVolume, 3),
+];
+
+pub type Features = BTreeSet<Feature>;
+
+pub fn all() -> Features {
+    CHANCES.into_iter().map(|(feature, _)| feature).chain([Feature::Close]).collect()
+}
+
+pub fn draw(random: &mut Random) -> Features {
+    let mut drawn: Features = CHANCES.into_iter().filter(|(_, tenths)| random.below(10) < *tenths).map(|(it, _)| it).collect();
+    drawn.extend((!drawn.contains(&Feature::Distant)).then_some(Feature::Close));
+    drawn
+}
+
+/// Only the times differ from those that users get, so that a run meets many events.
+pub fn topology(features: &Features, key: &Path) -> String {
+    let has = |feature| features.contains(&feature);
+    let when = |feature, text: &str| if has(feature) { format!("{text}\n") } else { String::new() };
+    let nodes = if has(Feature::ThreeNodes) { 3 } else { 1 };
+    let mut text = topology::made(WorldOptions { nodes, block_size: if has(Feature::SmallBlocks) { "64KiB" } else { "4MiB" } });
+    text = text.replace("trash_days = 0\n", "");
+    text += if has(Feature::Trash) { "" } else { "trash_days = 0\n" };
+    text += if has(Feature::Compression) { "compression = \"zstd\"\n" } else { "compression = \"none\"\n" };
+    text += &when(Feature::Encryption, &format!("encryption = {{ key = {{ file = {key:?} }} }}"));
+    text += &when(Feature::Backups, r#"backup = { every = "20s", keep = "1d", to = ["us-east", "eu-west"] }"#);
+    text += &when(Feature::Audit, r#"audit = { keep = "1d", limit = "64MiB", reads = true }"#);
+    text += &when(Feature::SecondVolume, "[volume.other]\ninitial_primary = \"us-east\"");
+    text += &when(Feature::SecondVolume, r#"mirrors = { eu-west = { rpo_metadata = "1s", rpo_data = "2s" } }"#);
+    text + "[clients]\nsession_lease = \"5s\"\n"
+}

@@ -1,0 +1,111 @@
+//! The mixed run. A seed draws a volume's features, and then one event after the other: an operator's command or a disaster. Meanwhile
+//! three tenants change their directories through drawn doors, and keep journals outside the volume. After each event the volume is compared
+//! with these, and after each disaster also all that an operator relies on. The timing of real processes is not part of the seed.
+
+mod change;
+mod client;
+mod commands;
+mod coverage;
+mod disasters;
+mod features;
+mod journal;
+mod past;
+mod region;
+mod run;
+mod site;
+mod tree;
+
+use coverage::Pairs;
+use farshore_live::fuse;
+use farshore_types::Locked;
+use features::Feature;
+use run::{Run, Stage};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::{Duration, Instant};
+
+/// The events of one run.
+const EVENTS: usize = 8;
+
+enum Play {
+    /// It is played while the tenants make changes, and loses none of them.
+    UnderLoad(fn(&mut Stage)),
+    /// It has several phases, or allows a loss, and so directs the tenants itself.
+    Whole(fn(&mut Run)),
+}
+
+pub struct Event {
+    name: &'static str,
+    play: Play,
+    /// How often it is drawn, compared with the others.
+    weight: usize,
+    needs: &'static [Feature],
+    is_disaster: bool,
+}
+
+impl Event {
+    const fn under_load(name: &'static str, play: fn(&mut Stage)) -> Event {
+        Event { name, play: Play::UnderLoad(play), weight: 1, needs: &[], is_disaster: false }
+    }
+
+    const fn whole(name: &'static str, play: fn(&mut Run)) -> Event {
+        Event { name, play: Play::Whole(play), weight: 1, needs: &[], is_disaster: false }
+    }
+
+    const fn weight(self, weight: usize) -> Event {
+        Event { weight, ..self }
+    }
+
+    const fn needs(self, needs: &'static [Feature]) -> Event {
+        Event { needs, ..self }
+    }
+
+    const fn disaster(self) -> Event {
+        Event { is_disaster: true, ..self }
+    }
+}
+
+fn events() -> impl Iterator<Item = &'static Event> {
+    commands::COMMANDS.iter().chain(disasters::DISASTERS)
+}
+
+/// Returns the findings of one seed. A run ends early if it cannot go on, which is a finding too.
+fn findings_of(seed: u64, pairs: &mut Pairs) -> Vec<String> {
+    let mut run = Run::start(seed);
+    let wanted = std::env::var("FARSHORE_EVENTS").unwrap_or_default();
+    let is_wanted = |event: &&Event| wanted.split('|').any(|part| event.name.contains(part));
+    let possible = events().filter(is_wanted).filter(|event| event.needs.iter().all(|feature| run.site.has(*feature)));
+    let lots: Vec<&Event> = possible.flat_map(|event| vec![event; event.weight]).collect();
+    // The choice of events does not depend on how many numbers each of them draws.
+    let drawn: Vec<&Event> = (0..EVENTS).map(|_| *run.random.pick(&lots)).collect();
+    let ended = catch_unwind(AssertUnwindSafe(|| drawn.iter().for_each(|event| run.play(event, pairs))));
+    let mut findings = run.site.findings.locked().clone();
+    findings
+        .extend(ended.err().map(|panic| format!("the run cannot go on: {}", panic.downcast_ref::<String>().map_or("", |it| it))));
+    run.site.tell(format_args!(
+        "FARSHORE_SEED={seed} ends with {} findings, and has restored {} backups",
+        findings.len(),
+        run.past.restores
+    ));
+    findings.iter().map(|finding| format!("FARSHORE_SEED={seed}: {}", finding.lines().next().unwrap_or_default())).collect()
+}
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("${variable} must be a number")))
+}
+
+/// `FARSHORE_SEED` is the first seed, and `FARSHORE_MIXED_SECONDS` the time in which further ones begin. `FARSHORE_EVENTS='region|clock'`
+/// draws only the events whose names have one of these parts.
+#[test]
+fn nothing_is_lost_unnamed_and_no_access_widens_where_features_meet() {
+    fuse::require_fuse();
+    let end = Instant::now() + Duration::from_secs(number("FARSHORE_MIXED_SECONDS").unwrap_or(0));
+    let (mut pairs, mut findings) = (Pairs::default(), vec![]);
+    for seed in number("FARSHORE_SEED").unwrap_or(1).. {
+        findings.extend(findings_of(seed, &mut pairs));
+        if Instant::now() >= end {
+            break;
+        }
+    }
+    pairs.print();
+    assert!(findings.is_empty(), "{}", findings.join("\n"));
+}

@@ -1,0 +1,248 @@
+//! One run: its tenants, the load that they make, and the comparison of their journals with the volume.
+
+use super::change::Change;
+use super::client::{Client, DOORS, Door, shell};
+use super::coverage::Pairs;
+use super::features;
+use super::journal::{Entry, Journal};
+use super::past::Past;
+use super::site::Site;
+use super::tree::{self, Tree};
+use super::{Event, Play};
+use farshore_live::world::SOON;
+use farshore_live::{Random, process, wait_for};
+use serde_json::Value;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::sleep;
+use std::time::Duration;
+
+pub const TENANTS: [&str; 3] = ["a", "b", "c"];
+/// Most changes of one tenant during one event. Each pause is longer than the last, so that they span a long event too.
+const CHANGES_MAX: u32 = 60;
+const PAUSE_GROWS_BY: Duration = Duration::from_millis(20);
+
+/// The owner of one directory, which it changes through one door at a time.
+pub struct Tenant {
+    pub name: &'static str,
+    pub client: Option<Client>,
+    pub journal: Journal,
+    random: Random,
+    files: u64,
+}
+
+impl Tenant {
+    pub fn home(&self) -> String {
+        format!("tenants/{}", self.name)
+    }
+
+    /// The file of a token that reaches only this directory.
+    pub fn token(&self) -> String {
+        format!("{}.token", self.name)
+    }
+}
+
+pub struct Run {
+    // The clients end before the deployment does.
+    pub tenants: Vec<Tenant>,
+    pub site: Site,
+    pub random: Random,
+    pub past: Past,
+}
+
+/// What an event can use while the tenants make changes.
+pub struct Stage<'a> {
+    pub site: &'a Site,
+    pub random: &'a mut Random,
+    pub past: &'a mut Past,
+    pub clients: Vec<&'a Client>,
+    acknowledged: &'a [AtomicUsize],
+    is_over: &'a AtomicBool,
+}
+
+impl Stage<'_> {
+    pub fn chance(&mut self, tenths: u64) -> bool {
+        self.random.below(10) < tenths
+    }
+
+    /// Lets the tenants go on for a drawn time in this range of milliseconds.
+    pub fn let_pass(&mut self, least: u64, most: u64) {
+        sleep(Duration::from_millis(least + self.random.below(most - least)));
+    }
+
+    /// How many changes of each tenant have been acknowledged.
+    pub fn acknowledged(&self) -> Vec<usize> {
+        self.acknowledged.iter().map(|count| count.load(Ordering::SeqCst)).collect()
+    }
+
+    /// No tenant begins another change.
+    pub fn end_load(&self) {
+        self.is_over.store(true, Ordering::SeqCst);
+    }
+
+    pub fn kill(&self, client: &Client) {
+        let Some(pid) = client.pid() else { return };
+        self.site.tell(format_args!("the client {:?} in {} is killed", client.door, client.region));
+        process::signal(pid, libc::SIGKILL);
+        process::wait_gone(pid, SOON);
+    }
+}
+
+impl Drop for Stage<'_> {
+    fn drop(&mut self) {
+        self.end_load();
+    }
+}
+
+impl Run {
+    pub fn start(seed: u64) -> Run {
+        let mut random = Random::new(seed);
+        let site = Site::start(features::draw(&mut random));
+        site.tell(format_args!("FARSHORE_SEED={seed}: {:?}", site.features));
+        shell(site.inspect().path(), &format!("mkdir tenants; cd tenants; mkdir {}", TENANTS.join(" "))).unwrap();
+        site.run("token create demo --read-write --out library.token");
+        let tenant = |name| {
+            let (journal, random) = (Journal::after(Tree::new()), Random::new(random.draw()));
+            let tenant = Tenant { name, client: None, journal, random, files: 0 };
+            site.run(&format!("token create demo --read-write --subdir /{} --out {}", tenant.home(), tenant.token()));
+            tenant
+        };
+        let tenants = TENANTS.map(tenant).into();
+        let mut past = Past::default();
+        past.fill_trash(&site);
+        Run { tenants, site, random, past }
+    }
+
+    /// Plays an event from a state that both regions have, and checks what it has left.
+    pub fn play(&mut self, event: &Event, pairs: &mut Pairs) {
+        self.site.wait_recoverable();
+        self.draw_clients();
+        let clients: Vec<_> =
+            self.tenants.iter().flat_map(|it| &it.client).map(|it| (it.door, it.region != self.site.primary())).collect();
+        self.site.tell(format_args!("EVENT: {}; the doors, and whether they are far: {clients:?}", event.name));
+        pairs.meet(event, &self.site.features, &clients);
+        match event.play {
+            Play::UnderLoad(play) => self.under_load(play),
+            Play::Whole(play) => play(self),
+        }
+        if event.is_disaster {
+            self.collect_leftovers();
+        } else if let Some(tenant) = self.tenants.iter().find(|tenant| tenant.journal.error().is_some()) {
+            let last = tenant.journal.entries().last().unwrap();
+            self.site.find(format_args!("a change of {} has failed without a disaster: {last:?}", tenant.name));
+        }
+        self.compare(Journal::acknowledged);
+        self.past.note_moment(&self.site, self.trees());
+        if event.is_disaster {
+            self.site.wait_recoverable();
+            self.past.check(&self.site, &mut self.random);
+        }
+    }
+
+    fn draw_clients(&mut self) {
+        for tenant in &mut self.tenants {
+            let (is_new, door) = (self.random.below(5) < 2, *self.random.pick(&DOORS));
+            let region = if self.random.below(5) < 2 { self.site.mirror() } else { self.site.primary() };
+            if is_new || tenant.client.is_none() {
+                tenant.client = None;
+                tenant.client = Some(Client::start(&self.site, door, region, &tenant.home(), &tenant.token()));
+            }
+        }
+    }
+
+    /// Lets each tenant make changes while `act` runs, or until one of its changes fails.
+    pub fn under_load<T>(&mut self, act: impl FnOnce(&mut Stage) -> T) -> T {
+        let (site, is_over) = (&self.site, &AtomicBool::new(false));
+        let acknowledged = &TENANTS.map(|_| AtomicUsize::new(0));
+        std::thread::scope(|scope| {
+            let mut clients = vec![];
+            for (Tenant { name, client, journal, random, files }, count) in self.tenants.iter_mut().zip(acknowledged) {
+                let Some(client) = client.as_ref() else { continue };
+                clients.push(client);
+                scope.spawn(move || {
+                    for made in 0..CHANGES_MAX {
+                        if is_over.load(Ordering::SeqCst) || journal.error().is_some() {
+                            break;
+                        }
+                        *files += 1;
+                        let kind = *random.pick(client.door.kinds());
+                        let Some(change) = Change::draw(kind, journal.tree(), &format!("{name}{files}"), random) else {
+                            continue;
+                        };
+                        let sync = matches!(change, Change::Create { .. } | Change::Write { .. }) && random.below(4) == 0;
+                        let error = client.make(site, &change, sync).err();
+                        journal.record(Entry { change, error, is_durable: sync || client.door != Door::WriteBack });
+                        count.store(journal.acknowledged(), Ordering::SeqCst);
+                        sleep(made * PAUSE_GROWS_BY);
+                    }
+                });
+            }
+            let mut stage = Stage { site, random: &mut self.random, past: &mut self.past, clients, acknowledged, is_over };
+            stage.let_pass(500, 1500);
+            act(&mut stage)
+        })
+    }
+
+    /// The tenants' trees by their journals.
+    pub fn trees(&self) -> Vec<Tree> {
+        self.tenants.iter().map(|tenant| tenant.journal.tree().clone()).collect()
+    }
+
+    /// Finds each tree that lacks one of the first `kept` changes of its journal. New journals then begin at the trees as they are.
+    pub fn compare(&mut self, kept: impl Fn(&Journal) -> usize) {
+        let trees = read_tenants(&self.site.inspect().join("tenants"));
+        for (tenant, found) in self.tenants.iter_mut().zip(trees) {
+            let (journal, kept) = (&tenant.journal, kept(&tenant.journal));
+            let is_explained = journal.explain(&found).iter().any(|it| it.kept >= kept);
+            if !is_explained || !tree::unreadable(&found).is_empty() {
+                let door = tenant.client.as_ref().map(|client| client.door);
+                self.site.find(format_args!("{} has not what {door:?} acknowledged: {}", tenant.name, journal.describe(&found)));
+            }
+            tenant.journal = Journal::after(found);
+        }
+    }
+
+    /// Takes the trees as they are, after a finding has described them.
+    pub fn begin_anew(&mut self) {
+        let trees = read_tenants(&self.site.inspect().join("tenants"));
+        self.tenants.iter_mut().zip(trees).for_each(|(tenant, found)| tenant.journal = Journal::after(found));
+    }
+
+    /// Follows the runbook for lost clients. Returns all that the lists of staged data and the conflict directories have said.
+    pub fn collect_leftovers(&mut self) -> String {
+        let site = &self.site;
+        for tenant in &mut self.tenants {
+            let has_died = |client: &mut Client| client.pid().is_some_and(|pid| !process::is_alive(pid));
+            let Some(Client { door, cache, way, .. }) = tenant.client.take_if(has_died) else { continue };
+            drop(way);
+            let token = if door == Door::Confined { format!(" --token {}", tenant.token()) } else { String::new() };
+            if cache.exists() {
+                site.expect(&format!("staged upload demo --cache-dir {}{token}", cache.display()));
+            }
+        }
+        let list = |flag: &str| site.json(&format!("staged list demo{flag}")).as_array().unwrap().clone();
+        let is_at_work =
+            |journal: &Value| ["active", "stalled"].contains(&journal["state"].as_str().unwrap()) && journal["changes"] != 0;
+        let journals = wait_for("the journals to be committed", SOON, || {
+            Some(list(" --journals")).filter(|all| !all.iter().any(is_at_work))
+        });
+        let left: Vec<Value> = journals.into_iter().filter(|journal| journal["state"] != "active").chain(list("")).collect();
+        let inspector = site.inspect();
+        let conflicts = tree_of_conflicts(inspector.path());
+        shell(inspector.path(), "rm -rf conflict-*; find tenants -name '*.conflict-*' -delete").unwrap();
+        for entry in &left {
+            site.attempt(&format!("staged dismiss demo {}", entry["id"].as_str().unwrap()));
+        }
+        format!("{}\n{conflicts}", Value::from(left))
+    }
+}
+
+fn tree_of_conflicts(root: &Path) -> String {
+    process::succeed(std::process::Command::new("find").arg(root).args(["-path", "*conflict-*", "-printf", "%P\n"]), SOON)
+}
+
+/// The tenants' trees below a directory.
+pub fn read_tenants(directory: &Path) -> Vec<Tree> {
+    let read = |name| tree::read(&directory.join(name)).unwrap_or_else(|error| panic!("{}/{name}: {error}", directory.display()));
+    TENANTS.map(read).into()
+}
