@@ -1,8 +1,10 @@
 //! The catalogue of a volume's backup in one bucket, built from the names of its objects alone.
 
 use crate::listing::Listing;
+use crate::misdated::are_right;
 use crate::spans::{Span, Spans, joined};
 use farshore_objects::{Bucket, BucketError};
+use farshore_types::is_far_ahead;
 use std::collections::BTreeSet;
 
 const COMPLETE: &str = "complete";
@@ -51,6 +53,8 @@ pub struct Catalogue {
     /// The parts of all checkpoints, including those of interrupted uploads.
     parts: BTreeSet<(Checkpoint, u32)>,
     segments: BTreeSet<Segment>,
+    /// The checkpoints and segments whose times a wrong clock has made. No moment is restored from them, except the last of all.
+    misdated: (BTreeSet<Checkpoint>, BTreeSet<Segment>),
     spans: Spans,
     pub bytes: u64,
 }
@@ -63,7 +67,48 @@ impl Catalogue {
         while let Some(object) = listing.next().await? {
             catalogue.bytes += object.name.strip_prefix(&prefix).and_then(|name| catalogue.add(name)).map_or(0, |()| object.size);
         }
+        catalogue.find_misdated(None);
         Ok(catalogue)
+    }
+
+    /// Also compares the newest objects with the reader's clock. They have no later ones yet that could show their times to be wrong.
+    pub fn read_at(mut self, now_us: u64) -> Catalogue {
+        self.find_misdated(Some(now_us));
+        self
+    }
+
+    fn find_misdated(&mut self, now_us: Option<u64>) {
+        self.misdated = Default::default();
+        let newest = self.checkpoints.last().map(|checkpoint| checkpoint.failovers);
+        for failovers in self.checkpoints.iter().map(|checkpoint| checkpoint.failovers).collect::<BTreeSet<_>>() {
+            let mut segments: Vec<Segment> = self.segments.iter().filter(|it| it.failovers == failovers).copied().collect();
+            segments.sort_by_key(|segment| segment.last);
+            let mut times: Vec<u64> = segments.iter().map(|segment| segment.time_us).collect();
+            let last_us = times.last().copied().unwrap_or(0);
+            times.extend(now_us.filter(|now_us| newest == Some(failovers) || is_far_ahead(last_us, *now_us)));
+            let (right, wrong): (Vec<_>, Vec<_>) =
+                segments.into_iter().zip(are_right(&times)).partition(|(_, is_right)| *is_right);
+            self.misdated.1.extend(wrong.into_iter().map(|(segment, _)| segment));
+            let mut next_us = now_us.unwrap_or(u64::MAX);
+            for checkpoint in self.checkpoints.iter().rev().filter(|checkpoint| checkpoint.failovers == failovers) {
+                let last = right[..right.partition_point(|(segment, _)| segment.last <= checkpoint.index)].last();
+                let is_early = last.is_some_and(|(segment, _)| is_far_ahead(segment.time_us, checkpoint.time_us));
+                if is_early || is_far_ahead(checkpoint.time_us, next_us) {
+                    self.misdated.0.insert(*checkpoint);
+                } else {
+                    next_us = checkpoint.time_us;
+                }
+            }
+        }
+    }
+
+    fn dated_checkpoints(&self) -> impl DoubleEndedIterator<Item = Checkpoint> + Clone {
+        self.checkpoints.iter().filter(|checkpoint| !self.misdated.0.contains(checkpoint)).copied()
+    }
+
+    /// As [`Catalogue::after`], up to the first segment whose times a wrong clock has made.
+    pub fn dated_after(&self, checkpoint: Checkpoint) -> Vec<Segment> {
+        self.after(checkpoint).into_iter().take_while(|segment| !self.misdated.1.contains(segment)).collect()
     }
 
     /// Adds an object by its name. Returns `None` if the name is not that of a backup object.
@@ -100,9 +145,12 @@ impl Catalogue {
         Some(self.after(newest).last().map_or(newest.index, |last| last.last))
     }
 
-    /// The checkpoint from which a moment is restored.
+    /// The checkpoint from which a moment is restored. `u64::MAX` stands for the last moment.
     pub fn before(&self, time_us: u64) -> Option<Checkpoint> {
-        self.checkpoints.iter().rfind(|checkpoint| checkpoint.time_us <= time_us).copied()
+        if time_us == u64::MAX {
+            return self.checkpoints.last().copied();
+        }
+        self.dated_checkpoints().rfind(|checkpoint| checkpoint.time_us <= time_us)
     }
 
     /// Whether the backup's writer has recorded which moments have their blocks in the bucket.
@@ -131,9 +179,10 @@ impl Catalogue {
 
     /// The moments whose states lie in a span, as far as the names of the objects tell.
     fn times(&self, Span { failovers, first, last }: Span) -> Option<Window> {
-        let segments = self.segments.iter().filter(|segment| segment.failovers == failovers);
+        let segments =
+            self.segments.iter().filter(|segment| segment.failovers == failovers && !self.misdated.1.contains(segment));
         let segments = segments.map(|segment| (segment.last, segment.time_us));
-        let checkpoints = self.checkpoints.iter().filter(|checkpoint| checkpoint.failovers == failovers);
+        let checkpoints = self.dated_checkpoints().filter(|checkpoint| checkpoint.failovers == failovers);
         let all = segments.clone().chain(checkpoints.map(|checkpoint| (checkpoint.index, checkpoint.time_us)));
         let from_us = all.clone().filter(|(index, _)| *index >= first).map(|(_, time_us)| time_us).min()?;
         // A checkpoint's time is no end, because entries after its index may be earlier than that.
@@ -143,22 +192,23 @@ impl Catalogue {
             segments.filter(|(index, _)| *index <= last).map(|(_, time_us)| time_us).max()?
         };
         // A moment is restored from the latest history that has begun by then.
-        let next = self.checkpoints.iter().find(|checkpoint| checkpoint.failovers > failovers);
+        let next = self.dated_checkpoints().find(|checkpoint| checkpoint.failovers > failovers);
         Some(Window { failovers, from_us, until_us: next.map_or(until_us, |next| until_us.min(next.time_us.saturating_sub(1))) })
     }
 
     /// The time spans for which the bucket has the metadata, oldest first.
     pub fn windows(&self) -> Vec<Window> {
         let (mut windows, mut reached) = (Vec::<Window>::new(), None);
-        for checkpoint in &self.checkpoints {
+        for checkpoint in self.dated_checkpoints() {
             let is_reached =
                 reached.is_some_and(|(failovers, index)| failovers == checkpoint.failovers && index >= checkpoint.index);
             if let Some(window) = windows.last_mut().filter(|_| is_reached) {
                 window.until_us = window.until_us.max(checkpoint.time_us);
                 continue;
             }
-            let (index, time_us) = self.after(*checkpoint).last().map_or((checkpoint.index, 0), |last| (last.last, last.time_us));
-            let Checkpoint { failovers, time_us: from_us, .. } = *checkpoint;
+            let (index, time_us) =
+                self.dated_after(checkpoint).last().map_or((checkpoint.index, 0), |last| (last.last, last.time_us));
+            let Checkpoint { failovers, time_us: from_us, .. } = checkpoint;
             windows.push(Window { failovers, from_us, until_us: time_us.max(from_us) });
             reached = Some((checkpoint.failovers, index));
         }
@@ -187,8 +237,11 @@ mod tests {
     fn catalogue(names: &str) -> Catalogue {
         let mut catalogue = Catalogue::default();
         names.split_whitespace().for_each(|name| catalogue.add(name).unwrap());
+        catalogue.find_misdated(None);
         catalogue
     }
+
+    const MINUTE: u64 = 60_000_000;
 
     /// Entry N is of the time 10 N. The entries 31 to 39 are missing, the upload at 25 was broken off, and a failover went back to 42.
     const NAMES: &str = "0/state/10-100/0 0/state/10-100/complete 0/log/5-12-120 0/log/13-20-200 0/log/13-22-220 0/log/21-30-300
@@ -204,6 +257,30 @@ mod tests {
             [99, 199, 260, 999].map(|time| catalogue.before(time).map(|found| found.index)),
             [None, Some(10), Some(20), Some(43)]
         );
+    }
+
+    #[test]
+    fn law_6_the_moments_of_a_wrong_clock_are_left_out_and_those_around_them_stay() {
+        for wrong in [900, 100] {
+            let names = format!(
+                "0/state/10-500/complete 0/log/11-20-501 0/log/21-21-{wrong} 0/state/21-{wrong}/complete 0/log/22-30-{}
+                 0/log/31-31-504 0/state/31-505/complete 0/log/32-40-506",
+                wrong + 1
+            );
+            let in_minutes = |name: &str| {
+                let (head, rest) = name.rsplit_once('-').unwrap();
+                let (minutes, end) = rest.split_at(3);
+                format!("{head}-{}{end} ", minutes.parse::<u64>().unwrap() * MINUTE)
+            };
+            let first = |count| catalogue(&names.split_whitespace().take(count).map(in_minutes).collect::<String>());
+            let windows =
+                |of: &Catalogue| Vec::from_iter(of.windows().iter().map(|it| (it.from_us / MINUTE, it.until_us / MINUTE)));
+            assert_eq!(windows(&first(5).read_at(504 * MINUTE)), [(500, 501)], "before any later object");
+            let catalogue = first(8);
+            assert_eq!(windows(&catalogue), [(500, 501), (505, 506)]);
+            let indexes = [499, 503, 505, 999].map(|minute| catalogue.before(minute * MINUTE).map(|found| found.index));
+            assert_eq!(indexes, [None, Some(10), Some(31), Some(31)]);
+        }
     }
 
     #[test]

@@ -10,18 +10,16 @@
 //! object is later.
 
 mod catalogue;
+mod keyring;
 mod listing;
+mod misdated;
 mod schedule;
 mod segment;
 mod spans;
 
 pub use catalogue::{Catalogue, Checkpoint, Segment, Window};
+pub use keyring::{StoredKeyring, keyring_object};
 pub use listing::Listing;
 pub use schedule::is_checkpoint_due;
 pub use segment::Entries;
 pub use spans::{Span, Spans, joined};
-
-/// The name of the object that has an encrypted volume's keyring, as JSON. The checkpoints and segments of such a volume are encrypted.
-pub fn keyring_object(volume: &str) -> String {
-    format!("{volume}/backup/keyring")
-}

@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 47] = [
+const WAITING: [&str; 48] = [
     "adopt",
     "backup",
     "cat",
@@ -23,6 +23,7 @@ const WAITING: [&str; 47] = [
     "fsck",
     "gc",
     "heal",
+    "key rotate",
     "load",
     "ls",
     "manifest dismiss",

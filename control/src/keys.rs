@@ -1,6 +1,7 @@
 //! Finds the RSA key of an encrypted volume on this machine, and rotates it.
 
 use crate::deployment::running::call_primary;
+use crate::handover::KEY_ROTATE;
 use crate::observe::{CALL_DEADLINE, addresses};
 use crate::{Deployment, Error};
 use farshore_codec::{Codec, VolumeKey};
@@ -10,6 +11,7 @@ use farshore_types::topology::RegionSpec;
 use farshore_types::{Keyring, VolumeRecord, WrappedKey};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
+use farshore_wire::handover::HandoverCall;
 use futures::future::join_all;
 use serde::Serialize;
 use std::time::Duration;
@@ -26,7 +28,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 pub struct Keys {
     /// For each key, the SHA-256 of its public part in DER, in hexadecimal.
     pub fingerprints: Vec<String>,
-    /// The regions whose clusters have other keys, or do not answer. A failover to them may need an earlier key.
+    /// The regions to which a failover may need an earlier key: they have other keys, can be recovered only to a state with others, or
+    /// do not answer.
     pub behind: Vec<String>,
 }
 
@@ -97,9 +100,22 @@ impl Deployment {
     }
 
     async fn compared(&self, keyring: &Keyring) -> Result<Keys, Error> {
-        let behind = self.keyrings().await?.into_iter().filter(|(_, own)| own.as_ref() != Some(keyring));
-        let fingerprints = keyring.wrapped.iter().map(|key| WrappedKey::hex(&key.fingerprint)).collect();
-        Ok(Keys { fingerprints, behind: behind.map(|(region, _)| region.name.clone()).collect() })
+        let mut behind = vec![];
+        for (region, own) in self.keyrings().await? {
+            if own.as_ref() != Some(keyring) || !self.keeps_keyring(region).await? {
+                behind.push(region.name.clone());
+            }
+        }
+        Ok(Keys { fingerprints: keyring.wrapped.iter().map(|key| WrappedKey::hex(&key.fingerprint)).collect(), behind })
+    }
+
+    /// Whether it is known that a failover to a region's recoverable state undoes no rotation (law 37).
+    async fn keeps_keyring(&self, region: &RegionSpec) -> Result<bool, Error> {
+        let call = AdminCall::Handover { step: HandoverCall::Preview };
+        let Ok((_, AdminAnswer::Preview(lost))) = self.admin(CALL_DEADLINE)?.call_leader(&addresses(region), &call).await else {
+            return Ok(false);
+        };
+        Ok(!lost.at_least && lost.changes.iter().all(|change| change.action != KEY_ROTATE))
     }
 
     /// Lists the keys of the volume of this name; `None` means the only one.

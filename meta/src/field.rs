@@ -37,6 +37,8 @@ pub(crate) enum Field {
     Unnamed(Unnamed),
     /// Of a reference that is the copy of a merged extent.
     Ranges(Vec<farshore_types::ChunkRange>),
+    /// Of an inode that was changed after the volume's time went back: the microseconds from its ctime to its birth time.
+    BornAfterCtime(u64),
 }
 
 impl Field {
@@ -48,6 +50,7 @@ impl Field {
             Field::Ranges(_) => 2,
             Field::Session(field) => field.since(),
             Field::BornAtAtime | Field::BornBeforeCtime(_) => farshore_types::xattr::XATTRS_SINCE,
+            Field::BornAfterCtime(_) => farshore_types::SET_TIME_SINCE,
         }
     }
 }

@@ -69,6 +69,16 @@ pub(crate) struct Inode {
     pub unnamed: Option<Unnamed>,
 }
 
+/// When a change is made, and by which entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stamp {
+    /// The client's time of the change, or else the volume's.
+    pub time: Timestamp,
+    pub version: LogIndex,
+    /// The volume's time, if that can have gone back.
+    pub clock: Option<Timestamp>,
+}
+
 impl Inode {
     /// Whether a truncation or a punch has cut this extent off the file, although it still has its row.
     pub fn has_cut_off(&self, key: ExtentKey, extent: &Extent) -> bool {
@@ -111,23 +121,25 @@ impl Inode {
         self.mtime = (mtime != ctime).then_some(mtime);
     }
 
-    /// The time of a change at `now`, never before the last change: clients know the cluster's clock only roughly.
-    pub fn time_of_change(&self, now: Timestamp) -> Timestamp {
-        now.max(self.ctime)
+    /// The time of a change. It is never before the last change, because clients know the cluster's clock only roughly, unless a wrong
+    /// clock has given that its time.
+    pub fn time_of_change(&self, stamp: Stamp) -> Timestamp {
+        let is_misdated = stamp.clock.is_some_and(|clock| self.ctime.is_far_ahead_of(clock));
+        if is_misdated { stamp.time } else { stamp.time.max(self.ctime) }
     }
 
-    /// Records a change of attributes, but not of content, at `now`.
-    pub fn changed(&mut self, now: Timestamp, version: LogIndex) {
-        let now = self.time_of_change(now);
+    /// Records a change of attributes, but not of content.
+    pub fn changed(&mut self, stamp: Stamp) {
+        let now = self.time_of_change(stamp);
         self.set_times(self.atime(), self.mtime(), now);
-        self.version = version;
+        self.version = stamp.version;
     }
 
-    /// Records a change of content at `now`.
-    pub fn modified(&mut self, now: Timestamp, version: LogIndex) {
-        let now = self.time_of_change(now);
+    /// Records a change of content.
+    pub fn modified(&mut self, stamp: Stamp) {
+        let now = self.time_of_change(stamp);
         self.set_times(self.atime(), now, now);
-        self.version = version;
+        self.version = stamp.version;
     }
 
     pub fn attr(&self, ino: Ino) -> Attr {
@@ -266,6 +278,9 @@ impl Value for Inode {
             (Field::BornBeforeCtime(micros), _) => {
                 self.btime = Some(Timestamp::from_log_time(LogTime(self.ctime.to_log_time()?.0.checked_sub(micros)?)));
             }
+            (Field::BornAfterCtime(micros @ 1..), _) => {
+                self.btime = Some(Timestamp::from_log_time(LogTime(self.ctime.to_log_time()?.0.checked_add(micros)?)));
+            }
             (Field::Cuts(cuts), Body::File { .. }) => self.cuts = cuts,
             (Field::Holes(holes), Body::File { size, .. }) if holes <= *size => self.holes = holes,
             (Field::Unnamed(unnamed), Body::File { .. }) => self.unnamed = Some(unnamed),
@@ -380,7 +395,8 @@ impl Inode {
         if btime == self.atime() {
             return Some(Field::BornAtAtime);
         }
-        Some(Field::BornBeforeCtime(self.ctime.to_log_time()?.0.checked_sub(btime.to_log_time()?.0)?))
+        let (changed, born) = (self.ctime.to_log_time()?.0, btime.to_log_time()?.0);
+        Some(changed.checked_sub(born).map_or_else(|| Field::BornAfterCtime(born - changed), Field::BornBeforeCtime))
     }
 
     /// Appends the slice's id; its length, entry and time, each only if it differs from the file's; its origin and checksums.

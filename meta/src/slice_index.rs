@@ -280,7 +280,7 @@ pub(crate) fn at_location(
     }
 }
 
-/// The files that have a slice, each with the chunks that do, in order. There are at most [`crate::MAX_REFERENCES`] and one.
+/// The files that have a slice, each with the chunks that do, in order. [`crate::MAX_REFERENCES`] bounds their number.
 pub fn slice_owners(kv: &dyn KvRead, id: SliceId) -> Result<Vec<(Ino, u32)>, StorageError> {
     let Some(SliceLocation { ino, row, sharing }) = location(&kv, id)? else { return Ok(Vec::new()) };
     let mut owners = Vec::from_iter((!sharing.is_detached).then_some((ino, row.map_or(0, |row| row.chunk))));

@@ -75,6 +75,10 @@ pub async fn adopt(deployment: &Deployment, volume: &str) -> Result<Adopted> {
             ));
         }
     }
+    if !link.juicefs.is_adopted {
+        // Until then a failover would need JuiceFS's volume for another load.
+        deployment.wait_until_safe(Some(volume), None).await?;
+    }
     let own = Adopter { volume: volume.to_owned(), uuid: record.uuid.to_string() };
     let (name, own) =
         (adopter_object(&juicefs), bytes::Bytes::from(serde_json::to_vec(&own).expect("plain data always serialises")));

@@ -4,6 +4,7 @@ use crate::{RunConfig, RunError, layout, start};
 use farshore_mirror::GrpcUpstream;
 use farshore_primary::audit::AuditLog;
 use farshore_primary::boot::{self, BootError, Footprint, Identity, OnDisk};
+use farshore_primary::clock::ClockHistory;
 use farshore_primary::grpc::{Group, GrpcTransport, SharedCalls};
 use farshore_primary::host::{Host, OsHost};
 use farshore_primary::rest::GroupHost;
@@ -20,6 +21,8 @@ const WATCH: Duration = Duration::from_millis(100);
 const MEASURE: Duration = Duration::from_millis(900);
 /// The same for a group that rests.
 const MEASURE_RESTING: Duration = Duration::from_secs(5);
+/// Interval at which the clock's history is saved. A crash delays what expires by at most so long.
+const SAVE_CLOCK: Duration = Duration::from_secs(600);
 
 /// A group that runs.
 pub struct Running {
@@ -69,6 +72,9 @@ impl Running {
             host: host.clone(),
         };
         let node = start(parts).await?;
+        if let Some(history) = std::fs::read(directory.join(layout::CLOCK)).ok().as_deref().and_then(ClockHistory::decode) {
+            *node.observations.clock() = history;
+        }
         node.peers.ask_on_return(&node.host);
         if let Some(examiner) = examiner {
             node.set_examiner(examiner);
@@ -81,16 +87,27 @@ impl Running {
         Ok(Running { group: Group { node, host, settings: settings.into() }, directory, companion })
     }
 
-    /// Keeps the group's metrics and audit log up to date. Returns when the group cannot go on, with the reason.
+    async fn save_clock(&self) {
+        let (path, bytes) = (self.directory.join(layout::CLOCK), self.group.node.observations.clock().encode());
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || farshore_disk::write_durably(&path, &bytes, 0o644)).await {
+            tracing::debug!(%error, "the clock's history was not saved, so a restart delays what expires");
+        }
+    }
+
+    /// Keeps the group's metrics, audit log and clock's history up to date. Returns when the group cannot go on, with the reason.
     pub async fn watch(&self) -> String {
-        let (node, mut measured) = (&self.group.node, None);
+        let (node, mut measured, mut saved) = (&self.group.node, None, Instant::now());
         loop {
             let interval = if node.host.is_resting() { MEASURE_RESTING } else { MEASURE };
             if measured.is_none_or(|at: Instant| at.elapsed() >= interval) {
                 node.update_metrics(&self.directory);
                 measured = Some(Instant::now());
             }
-            node.audit_log().inspect(|log| log.prune(node.host.wall_us()));
+            node.audit_log().inspect(|log| log.prune(&node.observations, node.host.wall_us()));
+            if saved.elapsed() >= SAVE_CLOCK {
+                self.save_clock().await;
+                saved = Instant::now();
+            }
             node.host.pause(WATCH).await;
             if let Some(why) = node.registry.stop_reason() {
                 return why;
@@ -115,6 +132,9 @@ impl Running {
         self.companion.iter().for_each(JoinHandle::abort);
         self.group.node.shutdown().await;
         self.group.host.wake();
+        if failure.is_none() {
+            self.save_clock().await;
+        }
         let Some(why) = failure.filter(|_| !self.group.node.peers.is_removed()) else { return Ok(()) };
         boot::distrust(&self.directory);
         Err(RunError::Stopped { why, directory: self.directory.clone() })

@@ -17,6 +17,8 @@ const FURTHER: &str = "volumes";
 const REMOVED: &str = "node.removed";
 /// The directory of a group's audit log.
 pub const AUDIT: &str = "audit";
+/// The file of a group's [`farshore_primary::clock::ClockHistory`].
+pub const CLOCK: &str = "clock";
 
 /// The directory of a volume that is not the first of the node at `root`.
 pub fn further(root: &Path, volume: &str) -> PathBuf {
@@ -58,7 +60,7 @@ pub fn finish_removal(directory: &Path) -> io::Result<()> {
 }
 
 fn clear(directory: &Path) -> io::Result<()> {
-    for path in PARTS.into_iter().chain([AUDIT]).map(|part| directory.join(part)) {
+    for path in PARTS.into_iter().chain([AUDIT, CLOCK]).map(|part| directory.join(part)) {
         unless_gone(if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) })?;
     }
     fs::File::open(directory)?.sync_all()?;

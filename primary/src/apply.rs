@@ -7,12 +7,12 @@ use crate::handover::{history, losses};
 use crate::local::{self, Position};
 use crate::proposal::{Proposal, ProposalError};
 use crate::raft::types::{LocalAnswer, Refusal, Response};
-use crate::{reset, revocations};
+use crate::{keyring, reset, revocations};
 use farshore_changelog::{Offer, Verdict, extend, judge};
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
 use farshore_meta::{Applied, Changes, Event, Stamped};
 use farshore_syncer::{self as syncer, Home, LocalOutcome, LocalTxn, RegionLedgers};
-use farshore_types::{ClusterId, Control, Lineage, LogIndex, RaftIndex, SharedBody, SharedEntry, VolumeRecord};
+use farshore_types::{ClusterId, Control, Lineage, LogIndex, RaftIndex, Setting, SharedBody, SharedEntry, VolumeRecord};
 
 /// An error that stops the node: its storage failed, or it does not understand an entry of the log (laws 4, 5).
 #[derive(Debug, thiserror::Error)]
@@ -201,6 +201,7 @@ fn apply_control_locally(kv: &mut dyn KvWrite, own: ApplyContext, entry: &Shared
         }
         SharedBody::Control(Control::Format(volume)) => init_home_region(kv, own, volume),
         SharedBody::Control(Control::RevokeToken { id }) => revocations::remember(kv, *id),
+        SharedBody::Control(Control::Set(Setting::Keyring(_))) => keyring::committed(kv),
         // An operator has removed this cluster as destroyed.
         SharedBody::Control(Control::Region(_)) if farshore_meta::volume(kv)?.is_some_and(|it| it.is_retired(own.cluster)) => {
             local::set_retired(kv)

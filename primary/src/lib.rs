@@ -12,6 +12,7 @@ pub mod audit;
 mod backup;
 pub mod boot;
 mod cache_groups;
+pub mod clock;
 mod dispatch;
 #[cfg(test)]
 mod fake;
@@ -22,6 +23,7 @@ mod heal;
 mod heartbeats;
 pub mod host;
 pub mod ingress;
+pub mod keyring;
 mod ledgers;
 mod listing;
 pub mod local;

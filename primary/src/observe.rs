@@ -2,6 +2,7 @@
 //! observer and the time (law 28).
 
 use crate::ages::EntryAges;
+use crate::clock::ClockHistory;
 use crate::dispatch::{self, Dispatch};
 use crate::heartbeats::Heartbeats;
 use crate::host::SharedHost;
@@ -65,6 +66,7 @@ pub struct Observations {
     upstream: Mutex<Option<UpstreamStatus>>,
     catch_up: Mutex<Option<CatchUpView>>,
     ages: Mutex<EntryAges>,
+    clock: Mutex<ClockHistory>,
     handover: Mutex<crate::handover::HandoverState>,
     failover_request: Mutex<crate::handover::FailoverRequest>,
     backup_troubles: Mutex<BTreeMap<String, String>>,
@@ -88,6 +90,11 @@ impl Observations {
 
     pub(crate) fn grace(&self) -> MutexGuard<'_, Grace> {
         self.grace.lock().expect("no one panics while holding the observations")
+    }
+
+    /// Unlike the other observations, the process that runs the node carries this one over a restart.
+    pub fn clock(&self) -> MutexGuard<'_, ClockHistory> {
+        self.clock.lock().expect("no one panics while holding the observations")
     }
 
     pub fn upstream(&self) -> MutexGuard<'_, Option<UpstreamStatus>> {

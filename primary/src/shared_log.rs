@@ -8,7 +8,7 @@ use crate::raft::types::Response;
 use crate::raft::{Consensus, Pending, ProposeError};
 use crate::state::State;
 use farshore_meta::Header;
-use farshore_types::{ClusterId, LogTime, SharedBody, SharedEntry};
+use farshore_types::{ClusterId, LogTime, SET_TIME_SINCE, SharedBody, SharedEntry, is_far_ahead};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,10 +28,10 @@ impl SharedLog {
         SharedLog { own, consensus: deps.consensus.clone(), state: deps.state.clone(), host: deps.host.clone(), last_time }
     }
 
-    /// An entry of the present epoch, with a time that never goes back.
+    /// An entry of the present epoch. Its time goes back only if the last one is far ahead of the clock (law 6).
     fn entry(&self, header: &Header, body: SharedBody) -> SharedEntry {
-        let floor = self.last_time.load(Ordering::Relaxed).max(header.time.0) + 1;
-        let time = floor.max(self.host.wall_us());
+        let (floor, wall) = (self.last_time.load(Ordering::Relaxed).max(header.time.0) + 1, self.host.wall_us());
+        let time = if header.version >= SET_TIME_SINCE && is_far_ahead(floor, wall) { wall } else { floor.max(wall) };
         self.last_time.store(time, Ordering::Relaxed);
         SharedEntry { epoch: header.lineage.head_id(), time: LogTime(time), body }
     }

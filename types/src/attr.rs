@@ -20,6 +20,16 @@ impl Timestamp {
         Timestamp { secs: (time.0 / 1_000_000) as i64, nanos: (time.0 % 1_000_000) as u32 * 1000 }
     }
 
+    /// The time of a change that is made now, to an inode that was last changed at `last`. It is not before that, unless a clock was wrong.
+    pub fn not_before(self, last: Timestamp) -> Timestamp {
+        if last.is_far_ahead_of(self) { self } else { self.max(last) }
+    }
+
+    /// As [`crate::is_far_ahead`], to the second.
+    pub fn is_far_ahead_of(self, now: Timestamp) -> bool {
+        self.secs.saturating_sub(now.secs) > (crate::CLOCK_JUMP_US / 1_000_000) as i64
+    }
+
     /// `None` for a time that the machine cannot express.
     pub fn to_system_time(self) -> Option<SystemTime> {
         let seconds = Duration::from_secs(self.secs.unsigned_abs());

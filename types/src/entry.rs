@@ -148,6 +148,8 @@ pub enum Control {
     Compression(crate::Compression),
     /// Fills an empty volume with the records of a dump.
     Load(crate::load::LoadStep),
+    /// The leader's clock shows this time, after a jump or behind the volume's. If the volume's time is far ahead, it goes back (law 6).
+    SetTime(LogTime),
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].

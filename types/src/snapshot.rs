@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The version that introduced snapshots.
 pub const SNAPSHOTS_SINCE: u32 = 2;
+/// The version from which on the limit of a slice's references does not keep a snapshot from being restored.
+pub const RESTORES_UNLIMITED_SINCE: u32 = 3;
 /// Most snapshots of one volume, inclusive. Each adds a reference to every slice that it shows.
 pub const MAX_SNAPSHOTS: usize = 1024;
 /// Most schedules of one volume, inclusive.
@@ -78,10 +80,11 @@ pub struct SnapshotSchedule {
 }
 
 impl SnapshotSchedule {
-    /// Periods count from 1970, so runs do not drift, and missed ones are not made up for.
+    /// Periods count from 1970, so runs do not drift, and missed ones are not made up for. A run that a wrong clock has dated ahead
+    /// holds none back.
     pub fn is_due(&self, now: LogTime) -> bool {
         let period = |time: LogTime| time.0 / 1_000_000 / self.rule.every_seconds.max(1);
-        self.last.is_none_or(|last| period(last) < period(now))
+        self.last.is_none_or(|last| period(last) < period(now) || crate::is_far_ahead(last.0, now.0))
     }
 }
 

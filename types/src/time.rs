@@ -1,10 +1,18 @@
-//! Formats times for people.
+//! Compares readings of wall clocks, and formats them for people.
 
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, date};
 
 /// A civil time, since jiff's timestamps stop a day before the year 9999 does. A certificate that never expires has its last second.
 const UNIX_EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
+
+/// Readings of wall clocks that differ by more microseconds mean that a clock is wrong, or has jumped. Apply depends on it (law 4).
+pub const CLOCK_JUMP_US: u64 = 10_000_000;
+
+/// Whether a time that came before `now_us` is so much later than it that a wrong clock has made one of the two.
+pub fn is_far_ahead(earlier_us: u64, now_us: u64) -> bool {
+    earlier_us.saturating_sub(now_us) > CLOCK_JUMP_US
+}
 
 /// Microseconds since 1970 in UTC, to the second: `2026-11-20T14:02:31Z`. A time after the year 9999 is printed as that year's last second.
 pub fn rfc3339(us: u64) -> String {

@@ -15,7 +15,9 @@ use crate::{Control, ErrorKind, JobId, Op, Query, SessionField, Setting};
 /// The version of the empty history, and the oldest one that a node reads.
 pub const FIRST_VERSION: u32 = 1;
 /// The highest version that this build knows.
-pub const MACHINE_VERSION: u32 = 2;
+pub const MACHINE_VERSION: u32 = 3;
+/// The version from which on the volume's time follows a clock that is set back (law 6).
+pub const SET_TIME_SINCE: u32 = 3;
 
 /// What a version brings, as a sentence for operators; `None` for a version that no volume is raised to.
 pub fn changes_of(version: u32) -> Option<&'static str> {
@@ -26,6 +28,10 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              Removed files can be kept in a trash, and blocks can be compressed. \
              Merges and appends lose no copied data at a failover, and space that is cut off or overwritten comes back. \
              Mounts can keep changes back with --writeback, and those that write in a mirror's region read metadata there.",
+        ),
+        3 => Some(
+            "The volume's time becomes right again after a clock that was ahead. A failover keeps the newest keys that its region has got. \
+             A snapshot can be restored however often its files were copied.",
         ),
         _ => None,
     }
@@ -103,6 +109,7 @@ impl Control {
             Control::ForgetSources { .. } => 2,
             Control::Snapshot(_) => crate::snapshot::SNAPSHOTS_SINCE,
             Control::TrashDays(_) | Control::ExpireTrash { .. } | Control::EmptyTrash => crate::trash::TRASH_SINCE,
+            Control::SetTime(_) => SET_TIME_SINCE,
         }
     }
 }

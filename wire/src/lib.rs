@@ -37,7 +37,7 @@ pub mod usage;
 pub mod view;
 
 pub use batch::BatchError;
-pub use clock::{boot_us, wall_us};
+pub use clock::{JumpWatch, boot_us, wall_us};
 pub use codec::{CodecError, MAX_MESSAGE_BYTES, PROTOCOL, PROTOCOLS, check_header, common_protocol, decode, encode, header};
 
 /// Generated from `proto/farshore.proto`.

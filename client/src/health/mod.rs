@@ -13,6 +13,7 @@ pub(crate) use probe::{Watched, watch};
 pub(crate) use reports::Reports;
 
 use farshore_types::{BlockKey, Locked};
+use farshore_wire::{JumpWatch, boot_us, wall_us};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
@@ -153,6 +154,8 @@ struct HealthStats {
     problem: String,
     /// Regions whose buckets the client cannot open.
     lacking: Vec<String>,
+    /// The jumps of this machine's clock.
+    clock: JumpWatch,
 }
 
 impl HealthStats {
@@ -160,7 +163,13 @@ impl HealthStats {
         let lacking = self.lacking.join(", ");
         let lacking = (!lacking.is_empty())
             .then(|| format!("no credentials for the bucket of {lacking}: this client copies no blocks to it"));
-        lacking.into_iter().chain(Some(self.problem.clone()).filter(|text| !text.is_empty())).collect::<Vec<_>>().join("; ")
+        let jump = self.clock.told(boot_us()).map(|jump| format!("its clock {jump}"));
+        lacking
+            .into_iter()
+            .chain(jump)
+            .chain(Some(self.problem.clone()).filter(|text| !text.is_empty()))
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 }
 
@@ -187,6 +196,16 @@ impl Health {
 
     fn report_soon(&self) {
         self.news.send_modify(|news| *news += 1);
+    }
+
+    /// Reads this machine's clock, and reports a jump.
+    fn read_clock(&self) {
+        let mut stats = self.stats();
+        let before = stats.clock.jumps();
+        stats.clock.read(wall_us(), boot_us());
+        if stats.clock.jumps() > before {
+            self.report_soon();
+        }
     }
 
     /// Counts a request to the bucket of `region`.

@@ -36,6 +36,7 @@ async fn run(stores: Weak<Stores>, identity: String, watched: Watched) {
     for round in 0u64.. {
         let Some(stores) = stores.upgrade() else { return };
         let health = &stores.counters().health;
+        health.read_clock();
         let all = watched == Watched::All && round.is_multiple_of(HEALTHY_EVERY);
         stores.open_lacking().await;
         let sites = stores.in_order();

@@ -3,9 +3,9 @@
 //!
 //! Every frame carries its send time on the leader's clock. The leader's clock shows that time or a later one when the frame arrives.
 //! So the estimate is behind the leader's clock by the shortest delay of the last frames. It is never ahead of that clock, and
-//! never behind an answer that has arrived.
+//! never behind an answer that has arrived. When that clock goes far back, the estimate begins anew (law 6).
 
-use farshore_types::{Locked, LogTime, Timestamp};
+use farshore_types::{Locked, LogTime, Timestamp, is_far_ahead};
 use std::sync::Mutex;
 
 /// Length of a sampling period, in microseconds. A frame's sample counts for one to two periods. Two clocks drift apart by some
@@ -23,6 +23,24 @@ struct State {
     began_us: u64,
     /// The latest timestamp that this clock has issued or observed.
     last: u64,
+    /// The time of the last frame.
+    leader_us: u64,
+}
+
+impl State {
+    fn follow(&mut self, leader_us: u64) {
+        if leader_us == 0 {
+            return;
+        }
+        if is_far_ahead(self.leader_us, leader_us) {
+            *self = State { began_us: self.began_us, ..State::default() };
+        }
+        self.leader_us = leader_us;
+    }
+
+    fn estimate(&self, boot_us: u64) -> Option<u64> {
+        self.now.max(self.before).map(|difference| boot_us.saturating_add_signed(difference))
+    }
 }
 
 /// The estimate of the leader's clock. Callers pass the current boot clock time.
@@ -33,12 +51,14 @@ impl ClusterClock {
     /// Begins a connection, whose leader may have another clock than the last one.
     pub fn begin(&self, leader_us: u64, boot_us: u64) {
         let mut state = self.0.locked();
+        state.follow(leader_us);
         (state.now, state.before, state.began_us) = (difference(leader_us, boot_us), None, boot_us);
     }
 
     /// Records the timestamp of a frame that has just arrived.
     pub fn on_frame(&self, leader_us: u64, boot_us: u64) {
         let mut state = self.0.locked();
+        state.follow(leader_us);
         if boot_us.saturating_sub(state.began_us) >= PERIOD_US {
             (state.before, state.now, state.began_us) = (state.now, None, boot_us);
         }
@@ -56,9 +76,9 @@ impl ClusterClock {
     /// The time of a change that is made now. Results increase strictly.
     pub fn now(&self, boot_us: u64) -> LogTime {
         let mut state = self.0.locked();
-        let estimate = state.now.max(state.before).map(|difference| boot_us.saturating_add_signed(difference));
         // Nothing can be changed before the first frame, so the wall clock is never asked.
-        state.last = estimate.unwrap_or_else(farshore_wire::wall_us).max(state.last + 1);
+        let estimate = state.estimate(boot_us).unwrap_or_else(farshore_wire::wall_us);
+        state.last = if is_far_ahead(state.last, estimate) { estimate } else { estimate.max(state.last + 1) };
         LogTime(state.last)
     }
 }
@@ -106,10 +126,21 @@ mod tests {
         let clock = ClusterClock::default();
         clock.begin(LEADER, 0);
         let before = clock.now(SECOND);
-        clock.begin(LEADER - 9 * SECOND, SECOND);
+        clock.begin(LEADER - 3 * SECOND, SECOND);
         assert_eq!(clock.now(SECOND).0, before.0 + 1);
         clock.observe(Timestamp::from_log_time(LogTime(LEADER + 5 * SECOND)));
         clock.observe(Timestamp { secs: -1, nanos: 1 });
         assert_eq!(clock.now(SECOND).0, LEADER + 5 * SECOND + 1);
+    }
+
+    #[test]
+    fn law_6_times_are_right_again_when_the_leader_s_clock_is() {
+        let (clock, ahead) = (ClusterClock::default(), LEADER + 2_592_000 * SECOND);
+        clock.begin(LEADER, 0);
+        clock.on_frame(ahead, SECOND);
+        assert_eq!(clock.now(SECOND).0, ahead);
+        clock.on_frame(LEADER + 2 * SECOND, 2 * SECOND);
+        clock.observe(Timestamp::from_log_time(LogTime(ahead)));
+        assert_eq!(clock.now(3 * SECOND).0, LEADER + 3 * SECOND);
     }
 }

@@ -66,7 +66,7 @@ fn change(tree: &Tree, op: &Op, at: LogTime, number: Option<Ino>) -> Result<Chan
             Change::Link { ino, new_parent, new_name }
         }
         Op::SetAttr { ino, mode, uid, gid, atime, mtime } => {
-            let now = Timestamp::from_log_time(at).max(held(tree, ino)?.attr.ctime);
+            let now = Timestamp::from_log_time(at).not_before(held(tree, ino)?.attr.ctime);
             let resolve = |change: TimeChange| if let TimeChange::At(time) = change { time } else { now };
             let (atime, mtime) = (atime.map(resolve), mtime.map(resolve));
             require([atime, mtime].iter().flatten().all(|time| time.nanos < NANOS))?;

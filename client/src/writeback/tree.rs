@@ -185,7 +185,7 @@ impl Tree {
         let node =
             self.nodes.get_mut(&ino).expect("the plan has found the lease, and none is released before the record is kept");
         (node.last, node.used_us) = (stamp.sequence, stamp.now_us);
-        node.attr.ctime = node.attr.ctime.max(stamp.time);
+        node.attr.ctime = stamp.time.not_before(node.attr.ctime);
         node
     }
 

@@ -68,6 +68,7 @@ async fn open_backup<'a>(deployment: &Deployment, volume: &str, region: &'a Regi
         .map_err(silent)?;
     first.map_err(|error| bucket_error(region, &error))?;
     let catalogue = Catalogue::of(&*bucket, volume).await.map_err(|error| bucket_error(region, &error))?;
+    let catalogue = catalogue.read_at(farshore_wire::wall_us());
     Ok(RegionBackup { region, bucket, catalogue })
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{Deployment, Error};
 use bytes::Bytes;
-use farshore_backup::{Catalogue, Checkpoint, Entries, keyring_object};
+use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, keyring_object};
 use farshore_changelog::extend;
 use farshore_codec::Codec;
 use farshore_meta::kv::{KvWrite, Lmdb, Store};
@@ -78,10 +78,19 @@ pub async fn moment(
         ))
     };
     let checkpoint = catalogue.before(at_us).ok_or_else(none)?;
-    let moment = replay((bucket, codec(deployment, bucket, volume).await?), catalogue, volume, checkpoint, until).await;
+    let (all, dated) = (catalogue.after(checkpoint), catalogue.dated_after(checkpoint));
+    let meets_wrong_clock = matches!(until, Until::Time(time_us) if time_us < u64::MAX) && dated.len() < all.len();
+    let known_us = dated.iter().map(|segment| segment.time_us).fold(checkpoint.time_us, u64::max);
+    if meets_wrong_clock && known_us < at_us {
+        let known = rfc3339(known_us);
+        return Err(failed(format!("a clock was wrong after {known}, so it is not known which changes came before this moment")));
+    }
+    let segments = if meets_wrong_clock { dated } else { all };
+    let moment = replay((bucket, codec(deployment, bucket, volume).await?), &segments, volume, checkpoint, until).await;
     let moment = moment.map_err(|error| failed(format!("cannot restore from {}: {error}", bucket.url())))?;
     let next = catalogue.checkpoints.range(checkpoint..).nth(1).filter(|next| next.failovers == checkpoint.failovers);
     match next {
+        _ if meets_wrong_clock => Ok(Moment { is_exact: true, ..moment }),
         Some(next) if !moment.is_exact && next.index > moment.header.index.0 => Err(failed(format!(
             "{} has no log between {} and {}",
             bucket.url(),
@@ -94,7 +103,7 @@ pub async fn moment(
 
 async fn replay(
     (bucket, codec): (&dyn Bucket, Codec),
-    catalogue: &Catalogue,
+    segments: &[Segment],
     volume: &str,
     checkpoint: Checkpoint,
     until: Until,
@@ -111,7 +120,7 @@ async fn replay(
     dump.rewind()?;
     farshore_meta::load_into(&store, &mut BufReader::new(dump))?;
     let mut is_exact = false;
-    for segment in catalogue.after(checkpoint) {
+    for segment in segments {
         let name = segment.name(volume);
         let entries = Entries::decode(get(bucket, &codec, &name).await?).ok_or_else(|| format!("{name} is damaged"))?;
         let mut kv = store.write()?;

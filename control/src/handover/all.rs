@@ -108,6 +108,9 @@ impl fmt::Display for Failovers {
             }
             writeln!(f, "{}`farshore manifest show VOLUME` lists what each has lost", table.render())?;
         }
+        for Failover { volume, undone, .. } in self.moved.iter().filter(|moved| !moved.undone.is_empty()) {
+            write!(f, "volume {volume}, {undone}")?;
+        }
         for FailedVolume { volume, error } in &self.failed {
             writeln!(f, "{volume}: {error}")?;
         }

@@ -6,6 +6,9 @@ use farshore_types::name::printable;
 use farshore_types::{LogIndex, rfc3339};
 use serde::Serialize;
 
+/// The action of a change of the keyring.
+pub(crate) const KEY_ROTATE: &str = "key rotate";
+
 /// A change of regions, tokens or settings that a failover undoes. Scripts rely on these names.
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
@@ -30,11 +33,14 @@ pub fn table(heading: &str, changes: &[Change], all: &str) -> String {
         return String::new();
     }
     let row = |change: &Change| vec![change.time.clone(), change.action.clone(), printable(&change.detail)];
-    let revokes = changes.iter().any(|change| change.action == "token revoke");
-    let note = if revokes {
-        "from version 2 on, a volume repeats revocations by itself; `farshore token list` shows the result\n"
-    } else {
-        ""
-    };
+    let repeated = [
+        ("token revoke", "from version 2 on, a volume repeats revocations by itself; `farshore token list` shows the result\n"),
+        (
+            KEY_ROTATE,
+            "from version 3 on, the new primary keeps the rotations that it had got; `farshore key list` shows the result\n",
+        ),
+    ];
+    let is_undone = |action: &str| changes.iter().any(|change| change.action == action);
+    let note: String = repeated.into_iter().filter_map(|(action, note)| is_undone(action).then_some(note)).collect();
     format!("{heading}:\n{}{note}", bounded(&["TIME", "CHANGE", "DETAIL"], changes, all, row))
 }

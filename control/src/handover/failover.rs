@@ -82,6 +82,9 @@ pub struct Failover {
     /// The losses as text.
     #[serde(skip)]
     losses: String,
+    /// The part of that text which has the undone changes of regions, tokens and settings.
+    #[serde(skip)]
+    pub(super) undone: String,
 }
 
 impl fmt::Display for Failover {
@@ -143,6 +146,7 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
         at,
         changed,
         seconds: took,
+        undone: losses.changes_table(),
         absent: losses.absent,
         manifest,
         journals,

@@ -26,12 +26,14 @@ mod losses;
 mod manifest;
 mod manifest_file;
 mod preview;
+mod safety;
 mod survey;
 mod switchover;
 
 pub use absent::Gaps;
 pub use all::{FailedVolume, Failovers};
 pub use changes::Change;
+pub(crate) use changes::KEY_ROTATE;
 pub use clusters::Mount;
 pub use export::{Exported, Outputs};
 pub use failback::{Failback, FailbackOptions};

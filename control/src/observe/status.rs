@@ -1,7 +1,7 @@
 //! Merges the answers of nodes and leaders into one status view. Pure.
 
 use farshore_types::topology::{RegionSpec, StandbyKind, Topology, bucket_process};
-use farshore_types::{counted, rfc3339};
+use farshore_types::{CLOCK_JUMP_US, counted, rfc3339};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
 use farshore_wire::roles::NodeRole;
@@ -55,8 +55,10 @@ pub fn merge_status(
     let leaders =
         probes.iter().filter_map(|probe| probe.health.values().filter(|node| node.is_leader).max_by_key(|node| node.applied));
     let more = probes.iter().filter_map(|probe| probe.status.as_ref()).map(|status| status.more_sessions).max();
-    let notices =
-        leaders.flat_map(|leader| leader.notices.clone()).chain(ending_certificates(&nodes, now_us / 1_000_000)).collect();
+    // A node that does not lead tells only of its clock.
+    let followers = probes.iter().flat_map(|probe| probe.health.values()).filter(|node| !node.is_leader);
+    let told = leaders.chain(followers).flat_map(|node| node.notices.clone());
+    let notices = told.chain(ending_certificates(&nodes, now_us / 1_000_000)).chain(wrong_clocks(&nodes)).collect();
     StatusView {
         nodes,
         buckets: buckets.collect(),
@@ -96,6 +98,15 @@ pub(super) fn ending_certificates(nodes: &[NodeView], now: u64) -> Vec<String> {
         Some(format!("the certificate of {} {end}; replace its files, for example by `farshore certificate node`", node.name))
     };
     nodes.iter().filter_map(notice).collect()
+}
+
+/// Names the nodes whose clocks differ much from the observer's, also if nobody has seen them jump (law 6).
+fn wrong_clocks(nodes: &[NodeView]) -> impl Iterator<Item = String> {
+    nodes.iter().filter_map(|node| {
+        let offset = node.clock_offset_seconds.filter(|offset| offset.abs() * 1e6 > CLOCK_JUMP_US as f64)?;
+        let (far, direction) = (crate::text::seconds(offset.abs()), if offset > 0.0 { "ahead of" } else { "behind" });
+        Some(format!("the clock of {} is {far} {direction} this machine's; check the time services of both", node.name))
+    })
 }
 
 /// The topology's voters and standby nodes, then cluster members that the topology does not declare. A declared voter that neither

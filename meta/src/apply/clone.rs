@@ -129,7 +129,7 @@ impl Apply<'_> {
         self.txn.delete(&key::entry(clone, TOP))?;
         self.put_entry(parent, name, top)?;
         inode.parent = parent;
-        inode.changed(self.now, self.index);
+        inode.changed(self.stamp());
         self.put_inode(top.ino, &inode)?;
         self.touch(Touched::Inode(top.ino));
         dir.nlink += u32::from(inode.is_directory());

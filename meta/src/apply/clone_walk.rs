@@ -15,6 +15,7 @@ use crate::kv::StorageError;
 use crate::query::{MAX_PATH_DEPTH, chunk_views};
 use crate::row::{Dentry, decode, encode, key_id};
 use crate::txn::SharedRead;
+use farshore_types::snapshot::RESTORES_UNLIMITED_SINCE;
 use farshore_types::xattr::{ACCESS_ACL, Namespace};
 use farshore_types::{Acl, CHUNK_SIZE, Cloner, ErrorKind, ExtentView, Ino, InodeFlags, NodeKind, SET_GID, Xattr};
 
@@ -149,7 +150,7 @@ impl Apply<'_> {
         let mut xattrs = crate::xattrs::all(&self.txn, source, &original)?;
         check_readable(&row.cloner, source, &original, &xattrs)?;
         let views = if original.size() > 0 { chunk_views(&self.txn, source, &original, 0)? } else { Vec::new() };
-        self.check_references(&views)?;
+        self.check_copyable(&row.cloner, &original, &views)?;
         let mut copy = self.copied_inode(&original, parent);
         let Cloner { uid, umask, preserve, .. } = row.cloner;
         let keeps_owner = preserve && uid == 0;
@@ -170,6 +171,12 @@ impl Apply<'_> {
             });
         }
         Ok(PlannedCopy { source, original, copy, xattrs, views })
+    }
+
+    /// Refuses a copy of slices that are shared too often. A snapshot is taken without that check, so root can also restore it without.
+    fn check_copyable(&self, cloner: &Cloner, source: &Inode, views: &[ExtentView]) -> Result<(), Fail> {
+        let is_restore = cloner.uid == 0 && source.flags.has_any(InodeFlags::SNAPSHOT);
+        if is_restore && self.header.version >= RESTORES_UNLIMITED_SINCE { Ok(()) } else { self.check_references(views) }
     }
 
     /// Stores a planned copy under a free name, and records what remains to be copied of it.
@@ -210,7 +217,7 @@ impl Apply<'_> {
             return Err(ErrorKind::Changed.into());
         }
         let views = chunk_views(&self.txn, file.source, &source, file.chunk)?;
-        self.check_references(&views)?;
+        self.check_copyable(&row.cloner, &source, &views)?;
         self.copy_extents(file.copy, file.chunk, &views)?;
         // The count of holes must never be too high, and that of a changed source says nothing about the chunks that were copied before.
         let is_same = source.version == file.version && source.size() == copy.size();

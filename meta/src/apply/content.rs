@@ -56,7 +56,7 @@ impl Apply<'_> {
         let mut inode = self.inode(ino)?;
         let sets_a_time = [atime, mtime].iter().any(|time| matches!(time, Some(TimeChange::At(_))));
         inode.check_change(mode.is_none() && uid.is_none() && gid.is_none() && !sets_a_time)?;
-        let now = inode.time_of_change(self.now);
+        let now = inode.time_of_change(self.stamp());
         let atime = changed_time(atime, inode.atime(), now)?;
         let mtime = changed_time(mtime, inode.mtime(), now)?;
         if (uid.is_some() || gid.is_some()) && !inode.is_directory() {
@@ -145,7 +145,7 @@ impl Apply<'_> {
             clear_set_id_bits(&mut inode);
         }
         self.clear_capability(ino, &mut inode)?;
-        inode.modified(self.now, self.index);
+        inode.modified(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         Ok(Reply::Attr(inode.attr(ino)))

@@ -11,7 +11,7 @@ use crate::txn::SharedRead;
 use farshore_types::trash::{MAX_TRASH_DAYS, TRASH_SINCE};
 use farshore_types::{
     BucketId, ClusterId, Control, ControlTime, ErrorKind, Ino, InodeFlags, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE, RegionState, Reply,
-    SessionField, SessionId, SessionInfo, Setting, VolumeRecord,
+    SessionField, SessionId, SessionInfo, Setting, VolumeRecord, is_far_ahead,
 };
 
 /// Most open sessions of one volume. At this bound, opening another fails with `Busy`.
@@ -62,6 +62,8 @@ impl Apply<'_> {
             Control::Topology(text) => self.set_topology(text)?,
             Control::Repair(repair) => self.repair(repair)?,
             Control::Load(step) => self.load(step)?,
+            Control::SetTime(time) if is_far_ahead(self.header.time.0, time.0) => self.header.time = *time,
+            Control::SetTime(_) => {}
             Control::CloseSession { session } => self.end_session(*session)?,
             Control::Expire { session } => self.expire(*session)?,
             Control::Purge { inos } => {

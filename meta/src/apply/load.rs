@@ -22,7 +22,7 @@ use farshore_types::quota::QuotaChange;
 use farshore_types::xattr::{IMPORT_XATTR, MAX_XATTR_VALUE, Namespace};
 use farshore_types::{
     Acl, CHUNK_SIZE, COUNTER_BITS, Control, ErrorKind, ExtentOrder, ExtentView, Features, Ino, InodeFlags, LogIndex, LogTime,
-    MAX_FILE_SIZE, NewSlice, RESERVED_SLOT, SliceId, Uuid, Xattr, file_offset,
+    MAX_FILE_SIZE, NewSlice, RESERVED_SLOT, SET_TIME_SINCE, SliceId, Timestamp, Uuid, Xattr, file_offset,
 };
 
 const _: () = assert!(MAX_STEP_RECORDS <= u16::MAX as usize, "a u16 numbers the extents of an entry");
@@ -120,7 +120,8 @@ impl Apply<'_> {
         let has_times = [atime, mtime, ctime].iter().all(|time| time.nanos < 1_000_000_000);
         require(has_times && size <= MAX_FILE_SIZE && holes <= size && is_below(ino.0, plan.next_ino))?;
         // A row can only express a birth time relative to a ctime of whole microseconds.
-        let btime = record.btime.filter(|btime| *btime <= ctime && btime.to_log_time().and(ctime.to_log_time()).is_some());
+        let is_in_order = |btime: Timestamp| btime <= ctime || self.header.version >= SET_TIME_SINCE;
+        let btime = record.btime.filter(|btime| is_in_order(*btime) && btime.to_log_time().and(ctime.to_log_time()).is_some());
         let mut inode = Inode {
             body,
             mode: mode & MODE_BITS,

@@ -48,13 +48,13 @@ mod xattrs;
 
 use crate::change::{Applied, Changes, Event, Scope, Touched};
 use crate::header::{Header, header};
-use crate::inode::Inode;
+use crate::inode::{Inode, Stamp};
 use crate::key::{self, Key};
 use crate::kv::{KvWrite, Space, StorageError};
 use crate::row::{Usage, encode};
 use crate::txn::{SharedRead, SharedTxn};
 use farshore_types::{
-    Chain, ErrorKind, Grant, Ino, LogIndex, Outcome, SessionId, SharedBody, SharedEntry, Timestamp, VolumeRecord,
+    Chain, ErrorKind, Grant, Ino, LogIndex, Outcome, SET_TIME_SINCE, SessionId, SharedBody, SharedEntry, Timestamp, VolumeRecord,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -164,7 +164,7 @@ pub(crate) struct Apply<'a> {
     pub usage: Usage,
     pub volume: Option<VolumeRecord>,
     pub index: LogIndex,
-    /// The timestamp for the present request's changes: the client's time, or else the entry's, which never goes backwards.
+    /// The timestamp for the present request's changes: the client's time, or else the volume's, which goes back only by an entry.
     pub now: Timestamp,
     /// The session whose request is being applied; `None` for a control entry.
     pub session: Option<SessionId>,
@@ -240,6 +240,12 @@ impl<'a> Apply<'a> {
         let (bytes, inodes) = bytes.zip(inodes).ok_or_else(miscounted)?;
         self.usage = Usage { bytes, inodes };
         Ok(())
+    }
+
+    /// The stamp for the present request's changes.
+    pub fn stamp(&self) -> Stamp {
+        let clock = (self.header.version >= SET_TIME_SINCE).then(|| Timestamp::from_log_time(self.header.time));
+        Stamp { time: self.now, version: self.index, clock }
     }
 
     pub fn touch(&mut self, what: Touched) {

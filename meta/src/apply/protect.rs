@@ -35,7 +35,7 @@ impl Apply<'_> {
         }
         inode.flags.set(InodeFlags::PROTECTIONS, false);
         inode.flags.set(flags, true);
-        inode.changed(self.now, self.index);
+        inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         Ok(Reply::Attr(inode.attr(ino)))

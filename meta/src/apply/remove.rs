@@ -38,7 +38,7 @@ impl Apply<'_> {
         if let Some(grant) = self.grant.filter(|grant| grant.is_confined() && inode.nlink == 0) {
             self.reparent(ino, &mut inode, grant.root);
         }
-        inode.changed(self.now, self.index);
+        inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         if inode.nlink == 0 {

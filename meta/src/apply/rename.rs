@@ -170,7 +170,7 @@ impl Apply<'_> {
             self.count_link(ino, from, false)?;
             self.count_link(ino, to, true)?;
         }
-        inode.changed(self.now, self.index);
+        inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         Ok(())

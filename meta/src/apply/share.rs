@@ -17,7 +17,7 @@ use farshore_types::{
 };
 use std::collections::BTreeMap;
 
-/// Most references to one slice, inclusive. A list of the files that a lost block damages names them all.
+/// Most references to one slice, inclusive, besides those that snapshots and their restores add. A list of the files that a lost block damages names them all.
 pub const MAX_REFERENCES: u32 = 4096;
 
 fn start_of(shared: &SharedRange) -> u64 {

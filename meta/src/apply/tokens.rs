@@ -9,7 +9,9 @@ use crate::key::{self, Key};
 use crate::kv::StorageError;
 use crate::row::{decode, encode};
 use crate::txn::SharedRead;
-use farshore_types::{Access, ErrorKind, Grant, Op, SessionField, SessionId, SessionInfo, TimeChange, Token, TokenId};
+use farshore_types::{
+    Access, ErrorKind, Grant, Op, SET_TIME_SINCE, SessionField, SessionId, SessionInfo, TimeChange, Token, TokenId,
+};
 
 /// Most tokens of one volume that have not expired. At this bound, adding another fails with `Busy`.
 pub const MAX_TOKENS: usize = 10_000;
@@ -19,7 +21,8 @@ const MAX_TOKEN_BYTES: usize = 8 << 10;
 pub const MAX_TOPOLOGY_BYTES: usize = 64 << 10;
 
 impl Apply<'_> {
-    /// Adds a token, and deletes those that have expired.
+    /// Adds a token, and deletes those that have expired. A volume whose time can go back keeps them until it needs their room, because
+    /// a wrong clock may have let them expire (law 6).
     pub(super) fn add_token(&mut self, token: &Token) -> Result<(), Fail> {
         let (key, row) = (key::token(token.id), encode(token));
         if row.len() > MAX_TOKEN_BYTES {
@@ -39,7 +42,8 @@ impl Apply<'_> {
         if valid.len() >= MAX_TOKENS {
             return Err(ErrorKind::Busy.into());
         }
-        for Token { id, .. } in expired {
+        let has_room = self.header.version >= SET_TIME_SINCE && valid.len() + expired.len() < MAX_TOKENS;
+        for Token { id, .. } in expired.into_iter().filter(|_| !has_room) {
             self.txn.delete(&key::token(id))?;
         }
         Ok(self.txn.put(&key, row)?)

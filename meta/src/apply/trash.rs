@@ -14,7 +14,7 @@ use crate::row::{Dentry, encode};
 use crate::trash::{HOUR_AFTER_BINS_US, Origin, origin, origin_key, queue, queue_key};
 use crate::txn::SharedRead;
 use farshore_types::trash::{HOUR_US, MAX_TRASH_DAYS, TrashCursor, hour_name, hour_of, name_in_trash};
-use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JobId, LogTime, NodeKind};
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JobId, LogTime, NodeKind, SET_TIME_SINCE};
 
 /// The levels of the trash's directories: the top, an hour and a bin.
 const LEVELS: u32 = 3;
@@ -60,7 +60,7 @@ impl Apply<'_> {
             // The holder forgets the lease of a directory that it removes, and would never release it.
             *lease = None;
         }
-        inode.changed(self.now, self.index);
+        inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         Ok(inode.attr(ino))
@@ -197,7 +197,27 @@ impl Apply<'_> {
     pub(super) fn empty_trash(&mut self) -> Result<(), StorageError> {
         let job = key::job(JobId::EmptyTrash);
         let Some(through) = self.txn.row::<LogTime>(&job)? else { return Ok(()) };
-        if self.expire_trash(through)? { self.txn.delete(&job) } else { Ok(()) }
+        if self.expire_trash(through)? && self.evict_misdated()? { self.txn.delete(&job) } else { Ok(()) }
+    }
+
+    /// Evicts what was removed while a clock was ahead, until the budget is spent. Returns whether nothing of it is left.
+    fn evict_misdated(&mut self) -> Result<bool, StorageError> {
+        if self.header.version < SET_TIME_SINCE {
+            return Ok(true);
+        }
+        let mut from = TrashCursor { time: LogTime(self.header.time.0.saturating_add(1)), ino: Ino(0) };
+        while let Some(queued) = queue(&self.txn, from, 1)?.pop() {
+            from = TrashCursor { ino: Ino(queued.ino.0 + 1), ..queued };
+            // The directories of the trash are queued ahead of their time, and go with their content.
+            if self.named_inode(queued.ino)?.is_trashed() {
+                if self.budget == 0 {
+                    return Ok(false);
+                }
+                self.evict(queued.ino)?;
+                self.spend(EVICTION_WORK);
+            }
+        }
+        Ok(true)
     }
 
     /// Makes an inode of the trash an orphan, and then each directory below the top that this leaves empty.

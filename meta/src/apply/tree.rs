@@ -174,7 +174,7 @@ impl Apply<'_> {
             self.count_link(ino, new_parent, true)?;
         }
         inode.nlink += 1;
-        inode.changed(self.now, self.index);
+        inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         self.put_new_entry(new_parent, new_name, Dentry { ino, kind: inode.kind() })?;
@@ -213,7 +213,7 @@ impl Apply<'_> {
     /// Stores a directory whose names changed.
     pub(super) fn put_modified(&mut self, ino: Ino, mut dir: Inode) -> Result<(), StorageError> {
         assert!(dir.nlink >= 2, "a directory that has a name and an own entry has two links");
-        dir.modified(self.now, self.index);
+        dir.modified(self.stamp());
         self.put_inode(ino, &dir)?;
         self.touch(Touched::Inode(ino));
         Ok(())

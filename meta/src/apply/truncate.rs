@@ -49,7 +49,7 @@ impl Apply<'_> {
             inode.flags.set(InodeFlags::PARTIAL_SLICES, false);
         }
         self.clear_capability(ino, &mut inode)?;
-        inode.modified(self.now, self.index);
+        inode.modified(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         Ok(Reply::Attr(inode.attr(ino)))

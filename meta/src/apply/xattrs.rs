@@ -78,7 +78,7 @@ impl Apply<'_> {
             Some(value) => self.put_xattr(ino, &mut inode, name, value)?,
             None => self.txn.delete(&key)?,
         }
-        inode.changed(self.now, self.index);
+        inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         Ok(Reply::Attr(inode.attr(ino)))

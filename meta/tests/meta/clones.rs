@@ -369,6 +369,14 @@ fn law_27_a_clone_exceeds_the_references_of_no_slice() {
         h.op(share(file, other, (first..first + 128).map(|position| shared(position, 1, id, 0)).collect())).unwrap();
     }
     assert_eq!(begin(&mut h, ALICE, file, root()), Err(ErrorKind::TooManyLinks));
+
+    h.control(Control::Snapshot(snapshot::SnapshotChange::Create { name: "s".into(), path: "/".into(), nonce: 1 })).unwrap();
+    settle(&mut h);
+    let top = farshore_meta::snapshot_catalog(&*h.store.read().unwrap()).unwrap().snapshots[0].top;
+    let kept = entries(&h, top)[0].attr.ino;
+    assert_eq!(begin(&mut h, ALICE, kept, Cloner { uid: 7, ..root() }), Err(ErrorKind::TooManyLinks));
+    let restored = clone_as(&mut h, top, "restored", root()).unwrap();
+    assert_eq!(entries(&h, restored).len(), 2, "root can restore whatever snapshot was taken");
 }
 
 #[test]

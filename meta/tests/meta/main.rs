@@ -4,6 +4,7 @@
 
 mod admission;
 mod atime;
+mod clock;
 mod clones;
 mod codecs;
 mod determinism;

@@ -168,9 +168,18 @@ fn a_token_ends_with_its_revocation_or_its_time_and_a_session_stays_with_its_tok
         ["in time", "late"].map(|name| bob(&mut h, make(home, name, NewNode::File)).err()),
         [None, Some(ErrorKind::Denied)]
     );
-    let next = Token { id: TokenId([3; 8]), ..token(Access::ReadOnly, home) };
-    h.control(Control::AddToken(next.clone())).unwrap();
-    assert_eq!(tokens(&*h.store.read().unwrap()).unwrap(), [next], "law 27: what has expired goes");
+}
+
+#[test]
+fn law_27_an_expired_token_goes_with_the_next_one_but_stays_at_version_3_while_there_is_room() {
+    for (version, count) in [(2, 1), (3, 2)] {
+        let mut h = History::in_memory();
+        h.control(Control::Version(version)).unwrap();
+        let (expires, first) = (Some(LogTime(h.header().time.0 + 1500)), token(Access::ReadOnly, Ino::ROOT));
+        h.control(Control::AddToken(Token { expires, ..first.clone() })).unwrap();
+        h.control(Control::AddToken(Token { id: TokenId([3; 8]), ..first })).unwrap();
+        assert_eq!(tokens(&*h.store.read().unwrap()).unwrap().len(), count);
+    }
 }
 
 #[test]

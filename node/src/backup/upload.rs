@@ -3,16 +3,16 @@
 
 use super::confirm::Confirmer;
 use bytes::Bytes;
-use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, Spans, is_checkpoint_due, keyring_object};
+use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, Spans, StoredKeyring, is_checkpoint_due, keyring_object};
 use farshore_codec::seal_backup;
 use farshore_control::Deployment;
 use farshore_control::deployment::bootstrap::open_bucket;
-use farshore_objects::Bucket;
+use farshore_objects::{Bucket, BucketError};
 use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_types::topology::{BackupSpec, Topology};
-use farshore_types::{Control, Keyring, Locked, LogIndex, Role, SharedBody};
-use farshore_wire::wall_us;
+use farshore_types::{Control, Keyring, Locked, LogIndex, Role, SharedBody, SharedEntry, is_far_ahead};
+use farshore_wire::{boot_us, wall_us};
 use futures::future::{join_all, try_join3};
 use std::convert::Infallible;
 use std::io::Read;
@@ -90,6 +90,22 @@ async fn keep_blocks(
         node.propose_shared(SharedBody::Control(Control::KeepBlocks { from })).await?;
     }
     Ok(node.state.read(farshore_meta::blocks_kept_from)?)
+}
+
+/// Ends a segment where the time leaps, and around an entry that sets the time. So no segment has both right and wrong times, and their names
+/// show each jump of a clock. Returns the segment's time, and whether it is such an entry.
+fn cut_at_jump(entries: &mut Entries) -> Result<(u64, bool), Failure> {
+    let mut time_us = 0;
+    for (at, canonical) in entries.canonical.iter().enumerate() {
+        let SharedEntry { time, body, .. } = farshore_meta::decode_entry(canonical)?;
+        let leaps = at > 0 && (is_far_ahead(time.0, time_us) || is_far_ahead(time_us, time.0));
+        if leaps || matches!(body, SharedBody::Control(Control::SetTime(_))) {
+            entries.canonical.truncate(at.max(1));
+            return Ok(if at == 0 { (time.0, true) } else { (time_us, false) });
+        }
+        time_us = time_us.max(time.0);
+    }
+    Ok((time_us, false))
 }
 
 struct Backup<'a> {
@@ -176,14 +192,13 @@ impl Backup<'_> {
             self.put_keyring(bucket, &mut keyring).await?;
             let (began_us, applied) = (wall_us(), self.node.state.header()?.index);
             while cursor < applied {
-                let Some(entries) = self.read(cursor, applied).await else {
+                let Some(mut entries) = self.read(cursor, applied).await else {
                     tracing::warn!(region, "the log after {cursor} is gone, so the backup has a gap and needs a checkpoint");
                     cursor = self.node.state.header()?.index;
                     marks.needed.store(cursor.0, Relaxed);
                     break;
                 };
-                let times = entries.canonical.iter().map(|entry| farshore_meta::decode_entry(entry).map(|entry| entry.time.0));
-                let time_us = times.collect::<Result<Vec<_>, _>>()?.into_iter().max().unwrap_or_default();
+                let (time_us, has_jumped) = cut_at_jump(&mut entries)?;
                 let segment = Segment {
                     failovers: self.failovers,
                     first: cursor.0 + 1,
@@ -193,6 +208,10 @@ impl Backup<'_> {
                 let label = super::older_copy::label(&entries, self.failovers);
                 self.put_sealed(bucket, &segment.name(self.volume()), &label, entries.encode()).await?;
                 cursor = LogIndex(segment.last);
+                if has_jumped {
+                    // No restore passes the entries of a wrong clock.
+                    marks.needed.fetch_max(cursor.0, Relaxed);
+                }
             }
             marks.uploaded.store(cursor.0, Relaxed);
             if marks.needed.load(Relaxed) == 0 {
@@ -217,13 +236,20 @@ impl Backup<'_> {
     }
 
     fn keyring(&self) -> Result<Option<Keyring>, Failure> {
-        Ok(self.node.state.read(farshore_meta::settings)?.keyring)
+        Ok(self.node.state.read(farshore_primary::keyring::newest)?)
     }
 
     /// Stores the keyring of an encrypted volume unless it is the `stored` one, because a restore may have no cluster to ask.
     async fn put_keyring(&self, bucket: &dyn Bucket, stored: &mut Option<Keyring>) -> Result<(), Failure> {
         if let Some(keyring) = self.keyring()?.filter(|keyring| stored.as_ref() != Some(keyring)) {
-            bucket.put_replace(&keyring_object(self.volume()), serde_json::to_vec(&keyring)?.into()).await?;
+            let (name, header) = (keyring_object(self.volume()), self.node.state.header()?);
+            let found = match bucket.get(&name).await {
+                Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => None,
+                found => serde_json::from_slice(&found?.0).ok(),
+            };
+            if let Some(next) = StoredKeyring::next(found.as_ref(), &keyring, &header.lineage, header.index) {
+                bucket.put_replace(&name, serde_json::to_vec(&next)?.into()).await?;
+            }
             *stored = Some(keyring);
         }
         Ok(())
@@ -253,7 +279,7 @@ impl Backup<'_> {
         mut newest: Option<Checkpoint>,
         marks: &Marks,
     ) -> Result<Infallible, Failure> {
-        let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, wall_us());
+        let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, boot_us());
         loop {
             let (least, applied) = (marks.needed.load(Relaxed), self.node.state.header()?.index.0);
             if is_checkpoint_due(newest, least, applied, every_us, wall_us()) {
@@ -263,8 +289,8 @@ impl Backup<'_> {
                     newest = Some(uploaded);
                 }
             }
-            if newest.is_some() && pruned_us + every_us <= wall_us() {
-                pruned_us = wall_us();
+            if newest.is_some() && pruned_us + every_us <= boot_us() {
+                pruned_us = boot_us();
                 self.prune(bucket, &Catalogue::of(bucket, self.volume()).await?, target).await?;
             }
             sleep(POLL_EVERY).await;
@@ -274,7 +300,8 @@ impl Backup<'_> {
     /// Reuses a recent checkpoint, or takes a new one. Its index is at least `least`, unless the stored state is still behind that.
     async fn checkpoint(&self, least: u64) -> Result<(Checkpoint, SnapshotBody), Failure> {
         let (mut taken, every_us) = (self.taken.lock().await, self.spec.every.as_micros() as u64);
-        if let Some(recent) = taken.clone().filter(|(taken, _)| taken.index >= least && wall_us() < taken.time_us + every_us) {
+        let is_recent = |time_us: u64| wall_us() < time_us + every_us && !is_far_ahead(time_us, wall_us());
+        if let Some(recent) = taken.clone().filter(|(taken, _)| taken.index >= least && is_recent(taken.time_us)) {
             return Ok(recent);
         }
         let node = self.node.clone();
@@ -310,7 +337,7 @@ impl Backup<'_> {
     /// Deletes the objects that no moment within `keep` needs, but keeps the last confirmed moment. Then releases the blocks that no
     /// bucket's backup needs.
     async fn prune(&self, bucket: &dyn Bucket, catalogue: &Catalogue, target: usize) -> Result<(), Failure> {
-        let from_us = wall_us().saturating_sub(self.spec.keep.as_micros() as u64);
+        let from_us = self.node.observations.clock().expired_before(self.spec.keep, wall_us());
         let from_us = catalogue.confirmed().last().map_or(from_us, |last| from_us.min(last.until_us));
         let Some((lowest, surplus)) = catalogue.surplus(self.volume(), from_us) else { return Ok(()) };
         for name in surplus {

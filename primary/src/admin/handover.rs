@@ -9,7 +9,8 @@ use crate::observe::SILENT_US;
 use crate::proposal::Proposal;
 use farshore_types::loss::LossRecord;
 use farshore_types::{
-    ClusterId, Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord,
+    ClusterId, Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SET_TIME_SINCE, SharedBody, SharedEntry, VolumeRecord,
+    is_far_ahead, rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::handover::{At, Failover, HandoverCall, LeaderStanding, Preview, Standing};
@@ -121,8 +122,16 @@ impl Admin {
     }
 
     pub(super) fn notices(&self, volume: Option<&VolumeRecord>) -> Result<Vec<String>, Failure> {
-        let Some(volume) = volume.filter(|_| self.consensus.is_leader()) else { return Ok(vec![]) };
-        let mut notices = notices::of(&self.standing()?, volume, &self.observations.handover(), self.host.boot_us());
+        let jump = self.observations.clock().watch.told(self.host.boot_us());
+        let mut notices = Vec::from_iter(jump.map(|jump| format!("the clock of {} {jump}", self.config.name)));
+        let Some(volume) = volume.filter(|_| self.consensus.is_leader()) else { return Ok(notices) };
+        let (here, header) = (self.standing()?, self.state.header()?);
+        notices.extend(notices::of(&here, volume, &self.observations.handover(), self.host.boot_us()));
+        if here.role == Role::Primary && header.version < SET_TIME_SINCE && is_far_ahead(header.time.0, self.host.wall_us()) {
+            let (name, time) = (&volume.name, rfc3339(header.time.0));
+            notices
+                .push(format!("a clock was ahead, and the time of {name} stands at {time}; `farshore upgrade` lets it go back"));
+        }
         notices.extend(self.observations.backup_troubles().values().cloned());
         notices.extend(self.audit.get().and_then(|log| log.notice(&self.config.name)));
         Ok(notices)

@@ -45,6 +45,7 @@ impl Admin {
         let owed = self.state.read(|kv| ledgers::read(kv, region.id, |ledger| owed_blocks(ledger, limit.min(OWED_MAX))))?;
         let (mut owed, more) = owed.unwrap_or_default();
         self.add_failures(region.id, &mut owed);
+        let (owed, more) = self.state.read(|kv| with_files(kv, owed, more, limit.min(OWED_MAX)))?;
         let figures = self.figures.of(&region)?;
         let mut workers = if limit > 0 { self.workers(region.id) } else { vec![] };
         let mut full_sync = self.full_sync.view(&region)?;
@@ -77,6 +78,7 @@ impl Admin {
         let found = self.state.read(|kv| ledgers::read(kv, region, |ledger| failing_blocks(ledger, &failed, limit)))?;
         let (mut blocks, more) = found.unwrap_or_default();
         self.add_failures(region, &mut blocks);
+        let (blocks, more) = self.state.read(|kv| with_files(kv, blocks, more, limit))?;
         Ok(AdminAnswer::Blocks { blocks, more })
     }
 
@@ -196,26 +198,51 @@ fn failing_blocks(kv: &dyn KvRead, failed: &[BlockKey], limit: usize) -> Result<
     Ok((views(kv, rows, limit)?, more))
 }
 
-/// At most `limit` blocks with their files: first the owed blocks in `rows`, then damaged blocks.
+/// At most `limit` blocks: first the owed blocks in `rows`, then damaged blocks.
 fn views(kv: &dyn KvRead, rows: Vec<(LogIndex, BlockKey, OwedRow)>, limit: usize) -> Result<Vec<OwedBlock>, StorageError> {
     let mut owed = vec![];
-    let view = |block: BlockKey| -> Result<OwedBlock, StorageError> {
-        let inode = farshore_meta::slice_record(kv, block.slice)?.map(|record| record.ino.0);
-        Ok(OwedBlock { block: block.object_name(), inode, bytes: u64::from(block.size), ..OwedBlock::default() })
-    };
+    let view = |block: BlockKey| OwedBlock { block: block.object_name(), bytes: u64::from(block.size), ..OwedBlock::default() };
     for (added, block, row) in rows.into_iter().take(limit) {
         let class = format!("{:?}", row.class).to_lowercase();
         let reason = row.reason.map(|reason| reason.label().to_owned());
-        owed.push(OwedBlock { added: added.0, class, reason, tries: row.tries, ..view(block)? });
+        owed.push(OwedBlock { added: added.0, class, reason, tries: row.tries, ..view(block) });
     }
     for (block, row) in farshore_syncer::damage_after(kv, None, limit.saturating_sub(owed.len()))? {
         let reason = Some(row.reason.map_or("damaged", |reason| reason.label()).to_owned());
-        owed.push(OwedBlock { class: "repair".to_owned(), reason, tries: row.tries, ..view(block)? });
+        owed.push(OwedBlock { class: "repair".to_owned(), reason, tries: row.tries, ..view(block) });
     }
+    Ok(owed)
+}
+
+/// Gives each block its file. One that fails or is damaged is listed for each file that has it. Also returns whether there are more than `limit` lines.
+fn with_files(
+    kv: &dyn KvRead,
+    blocks: Vec<OwedBlock>,
+    mut more: bool,
+    limit: usize,
+) -> Result<(Vec<OwedBlock>, bool), StorageError> {
+    let mut owed = vec![];
+    for view in blocks {
+        if owed.len() > limit {
+            break;
+        }
+        let Ok(BlockKey { slice, .. }) = BlockKey::parse(&view.block) else { continue };
+        let mut files = match view.reason {
+            Some(_) => farshore_meta::slice_owners(kv, slice)?.into_iter().map(|(ino, _)| Some(ino.0)).collect(),
+            None => vec![],
+        };
+        files.dedup();
+        if files.is_empty() {
+            files.push(farshore_meta::slice_record(kv, slice)?.map(|record| record.ino.0));
+        }
+        owed.extend(files.into_iter().map(|inode| OwedBlock { inode, ..view.clone() }));
+    }
+    more |= owed.len() > limit;
+    owed.truncate(limit);
     let files: BTreeSet<Ino> = owed.iter().filter_map(|view| view.inode.map(Ino)).collect();
     let paths = farshore_meta::paths_of(kv, &files, (files.len() * MAX_PATH_NAMES).min(NAMES_MAX))?;
     for view in &mut owed {
         view.path = view.inode.and_then(|ino| paths.get(&Ino(ino))).map(|path| farshore_types::name::text(path));
     }
-    Ok(owed)
+    Ok((owed, more))
 }

@@ -4,7 +4,7 @@
 use super::{ApplyContext, ApplyError, Effect, apply_rewind};
 use crate::handover::{fork, history, losses};
 use crate::raft::types::Refusal;
-use crate::{local, reset};
+use crate::{keyring, local, reset};
 use farshore_meta::Header;
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
 use farshore_types::{Chain, Epoch, EpochId, LogIndex, Role, SLOT_STRIPES, Slot};
@@ -23,6 +23,7 @@ pub fn start(
     if !is_fresh(kv, own, epoch, slot)? || (rewinds && !may_rewind(kv, &header, epoch)?) {
         return Ok(Effect::refused(Refusal::StaleStart, header.index));
     }
+    let newest_keyring = keyring::newest(kv)?;
     if rewinds {
         apply_rewind(kv, epoch.start, &header.lineage)?;
     }
@@ -34,6 +35,7 @@ pub fn start(
         local::set_counters(kv, &counters)?;
         local::store_first_start(kv, epoch.id.number)?;
         history::promoted(kv, (header.lineage.rank(), header.index))?;
+        keyring::started(kv, header.version, newest_keyring)?;
     }
     Ok(effect)
 }

@@ -1,6 +1,7 @@
 //! The audit log on a node's disk: files of JSON lines, each named by the time at which it was begun. They are not flushed, so a power cut
 //! may take the last lines. A line that is torn is skipped.
 
+use farshore_types::is_far_ahead;
 use farshore_types::topology::AuditSpec;
 use farshore_wire::audit::{AuditCursor, AuditPage, AuditRecord};
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ pub struct Files {
     lengths: BTreeMap<u64, u64>,
     /// The last file, if this process has begun it and no write to it has failed.
     open: Option<File>,
-    /// The latest timestamp so far. Timestamps never fall below it, so records stay in order when the clock is set back.
+    /// The latest timestamp so far. Timestamps never fall below it, so records stay in order when the clock is set back a little.
     newest_us: u64,
 }
 
@@ -48,7 +49,7 @@ impl Files {
 
     /// The time for the next records.
     pub fn stamp(&mut self, now_us: u64) -> u64 {
-        self.newest_us = self.newest_us.max(now_us);
+        self.newest_us = if is_far_ahead(self.newest_us, now_us) { now_us } else { self.newest_us.max(now_us) };
         self.newest_us
     }
 
@@ -69,10 +70,10 @@ impl Files {
         Ok(())
     }
 
-    /// Removes the files that are too old or too many.
-    pub fn prune(&mut self, now_us: u64) -> io::Result<()> {
+    /// Removes the files whose records are all from before `expired_us`, and those that are too many.
+    pub fn prune(&mut self, expired_us: u64) -> io::Result<()> {
         while let Some((&name, _)) = self.lengths.first_key_value() {
-            let is_old = (name + self.keep_us() / SHARES).saturating_add(self.keep_us()) < now_us;
+            let is_old = name.saturating_add(self.keep_us() / SHARES) < expired_us;
             if !is_old && self.lengths.values().sum::<u64>() <= self.spec.limit.0 {
                 break;
             }
@@ -152,13 +153,14 @@ mod tests {
         let mut files = Files::open(&directory, spec).unwrap();
         add(&mut files, 121);
         assert_eq!(seconds(&files, &mut follower, 101), [121]);
-        files.prune(265 * SECOND).unwrap();
+        files.prune(105 * SECOND).unwrap();
         assert_eq!(seconds(&files, &mut AuditCursor::default(), 0), [100, 105, 105, 120, 121]);
-        files.prune(275 * SECOND).unwrap();
+        files.prune(115 * SECOND).unwrap();
         assert_eq!(seconds(&files, &mut AuditCursor::default(), 0), [120, 121]);
         files.spec.limit = ByteCount(100);
-        files.prune(275 * SECOND).unwrap();
+        files.prune(115 * SECOND).unwrap();
         assert_eq!((seconds(&files, &mut AuditCursor::default(), 0), fs::read_dir(&directory).unwrap().count()), (vec![121], 1));
+        assert_eq!([9000, 122].map(|second| files.stamp(second * SECOND) / SECOND), [9000, 122], "the clock was wrong");
         fs::remove_dir_all(&directory).unwrap();
     }
 }

@@ -4,6 +4,7 @@ mod events;
 mod files;
 mod reads;
 
+use crate::observe::Observations;
 use crate::state::State;
 use events::Intent;
 use farshore_meta::Paths;
@@ -31,6 +32,7 @@ pub struct AuditLog {
     pub(crate) volume: String,
     /// Whether opens and listings are recorded.
     has_reads: bool,
+    keep: std::time::Duration,
     /// How many records could not be written since the node's start, and why the last one could not.
     lost: Mutex<(usize, String)>,
 }
@@ -58,7 +60,14 @@ impl AuditLog {
     /// Makes the directory if it is missing.
     pub fn open(directory: &Path, spec: AuditSpec) -> io::Result<AuditLog> {
         let files = Mutex::new(Files::open(directory, spec)?);
-        Ok(AuditLog { files, paths: Mutex::default(), volume: String::new(), has_reads: spec.reads, lost: Mutex::default() })
+        Ok(AuditLog {
+            files,
+            paths: Mutex::default(),
+            volume: String::new(),
+            has_reads: spec.reads,
+            keep: spec.keep,
+            lost: Mutex::default(),
+        })
     }
 
     /// Writes records. A failed write does not stop the node; `status` reports the lost records.
@@ -101,8 +110,9 @@ impl AuditLog {
     }
 
     /// Removes the files beyond the age or size limit. To be called every second or so.
-    pub fn prune(&self, now_us: u64) {
-        if let Err(error) = self.files.locked().prune(now_us) {
+    pub fn prune(&self, observations: &Observations, now_us: u64) {
+        let expired_us = observations.clock().expired_before(self.keep, now_us);
+        if let Err(error) = self.files.locked().prune(expired_us) {
             tracing::debug!(%error, "an old file of the audit log was not removed");
         }
     }

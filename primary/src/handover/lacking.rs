@@ -5,12 +5,30 @@ use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::WriteOffState;
 use farshore_types::loss::ByteRange;
-use farshore_types::{BlockKey, ExtentView, Ino, LogIndex, Query, QueryReply, Span, file_offset, visible_spans};
+use farshore_types::{BlockKey, ExtentView, Ino, LogIndex, Query, QueryReply, Reason, Span, file_offset, visible_spans};
 use farshore_wire::handover::{LackingBlock, LackingCursor};
 use std::ops::Range;
 
 /// Most blocks that one page examines. A block counts once for each chunk that has it, but a page has at least one block.
 const PAGE: usize = 512;
+
+impl crate::Node {
+    /// Whether some files may have blocks that no bucket has: this cluster's bucket has lost some, or still lacks some from before a
+    /// failover, or a worker has found one nowhere (law 35).
+    pub(crate) fn may_lack_blocks(&self) -> Result<bool, crate::Stopped> {
+        let is_missed = |status: &crate::MirrorStatus| status.figures.failing.contains_key(Reason::NoSource.label());
+        if self.observations.mirrors().values().any(is_missed) {
+            return Ok(true);
+        }
+        self.state.read(|kv| {
+            let header = farshore_meta::header(kv)?;
+            let marks = farshore_syncer::watermarks(kv, header.index, &header.lineage)?;
+            let failover = header.lineage.0.iter().rfind(|epoch| !epoch.planned && epoch.failovers > 0);
+            let owes_older = marks.oldest_owed.zip(failover).is_some_and(|((added, _), failover)| added <= failover.start);
+            Ok(owes_older || marks.damaged > 0 || marks.written_off > 0)
+        })
+    }
+}
 
 /// A page of owed blocks, then of damaged ones, then of those that are written off, and where the next one begins. A block that several
 /// files share is listed for each of them.

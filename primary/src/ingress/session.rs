@@ -176,7 +176,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         nodes: node.consensus.member_addresses(),
         machine: header.version,
         grant: Some(principal.grant).filter(|grant| *grant != Grant::ALL).map(|grant| encode(&grant)).unwrap_or_default(),
-        keyring: node.state.read(farshore_meta::settings)?.keyring.map(|keyring| encode(&keyring)).unwrap_or_default(),
+        keyring: node.state.read(crate::keyring::newest)?.map(|keyring| encode(&keyring)).unwrap_or_default(),
+        lacks_blocks: node.may_lack_blocks()?,
     };
     node.registry.send(session, Out::Welcome(welcome));
     route::begin(node, session, connection, route)?;

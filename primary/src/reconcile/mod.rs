@@ -1,6 +1,7 @@
 //! The reconcile loop of a node. Every round reads the state, asks [`plan`] and [`disk`] which commands are due, and runs them. A
 //! command that fails is due again in the next round.
 
+mod dates;
 mod disk;
 mod pace;
 mod plan;
@@ -21,7 +22,7 @@ use crate::telemetry;
 use disk::{Disk, LogTask};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    ClusterId, Control, ControlTime, Features, Ino, LocalTime, RegionId, RegionRecord, Role, SessionId, SharedBody,
+    ClusterId, Control, ControlTime, Features, Ino, LocalTime, LogTime, RegionId, RegionRecord, Role, SessionId, SharedBody,
 };
 use farshore_wire::encode;
 use farshore_wire::parts::Part;
@@ -50,6 +51,8 @@ struct LeaderState {
     announced: Option<v1::Nodes>,
     /// The required features that the connected clients were last checked for.
     required: Features,
+    /// How many jumps of this node's clock the log shows, or need not show.
+    jumps: u64,
 }
 
 impl Clients for ClientRegistry {
@@ -95,6 +98,8 @@ async fn run(node: Weak<Node>) {
 
 async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeError> {
     node.state.check()?;
+    let jumps = node.observations.clock().watch.jumps();
+    read_clock(node)?;
     maintain_log(node, memory).await?;
     let now = node.host.boot_us();
     node.peers.poll_members(now, node.host.is_resting()).await;
@@ -128,8 +133,16 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     if memory.lead.is_none() {
         *node.observations.leads_since() = Some((tenure, now));
     }
-    let begins = || LeaderState { tenure, plan, regions: BTreeMap::new(), announced: None, required: Features::NONE };
+    let begins = || LeaderState { tenure, plan, regions: BTreeMap::new(), announced: None, required: Features::NONE, jumps };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
+}
+
+/// Adds a reading to the clock's history. Returns the wall clock's time, and the number of its jumps so far.
+fn read_clock(node: &Node) -> Result<(LogTime, u64), ProposeError> {
+    let (log, wall_us) = (node.state.header()?.time, node.host.wall_us());
+    let mut clock = node.observations.clock();
+    clock.read(wall_us, node.host.boot_us(), log);
+    Ok((LogTime(wall_us), clock.watch.jumps()))
 }
 
 /// A leader's part of the round.
@@ -170,16 +183,11 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
         lead.plan.recalled.extend(node.registry.take_recalled());
         // Reads the clock again, because the earlier commands may have waited for a quorum.
         run_reconcilers(node, own, &plan::PRIMARY, &mut lead.plan, node.host.boot_us()).await?;
-        // The hours of the trash are those of the wall clock, and pass also while no entry advances the log's time.
-        let wall = farshore_types::LogTime(node.host.wall_us());
-        let expired = node.state.read(|kv| farshore_meta::expired_trash(kv, wall))?;
-        if let Some(through) = expired {
-            propose_control(node, Control::ExpireTrash { through }).await?;
+        let (wall, jumps) = read_clock(node)?;
+        for control in node.state.read(|kv| dates::due(kv, &node.observations.clock(), wall, jumps > lead.jumps))? {
+            propose_control(node, control).await?;
         }
-        let due = node.state.read(|kv| farshore_meta::due_snapshot(kv, wall))?;
-        if let Some(change) = due {
-            propose_control(node, Control::Snapshot(change)).await?;
-        }
+        lead.jumps = jumps;
     }
     Ok(())
 }
@@ -262,10 +270,12 @@ async fn finish_change(node: &Node, lead: &mut LeaderState, now: LocalTime) {
 
 /// Sends new addresses, a new version and a changed record of the volume to the connected clients. Clients need the addresses to find the
 /// cluster after all earlier nodes were replaced, the version to use new features, and the record to use the buckets of new regions.
+/// They also learn whether blocks may be lost.
 fn announce_to_clients(node: &Node, lead: &mut LeaderState) -> Result<(), ProposeError> {
     let volume = node.state.read(local::known_volume)?.map(|volume| encode(&volume));
     let addresses = node.consensus.member_addresses();
-    let now = v1::Nodes { addresses, machine: node.state.header()?.version, volume: volume.unwrap_or_default() };
+    let (machine, lacks_blocks) = (node.state.header()?.version, node.may_lack_blocks()?);
+    let now = v1::Nodes { addresses, machine, volume: volume.unwrap_or_default(), lacks_blocks };
     if lead.announced.as_ref() == Some(&now) {
         return Ok(());
     }

@@ -12,7 +12,9 @@ use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::fullsync::{self, Report};
 use farshore_syncer::plant::{self, Plant};
 use farshore_syncer::{DeletionDelay, DeletionWindow, HISTORY_PAGE_MAX, LocalOp};
-use farshore_types::{ClusterId, Control, ControlTime, Ino, JobId, LocalTime, LogIndex, RaftIndex, RegionChange, SessionId};
+use farshore_types::{
+    ClusterId, Control, ControlTime, Ino, JobId, LocalTime, LogIndex, RaftIndex, RegionChange, SessionId, Setting,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -151,8 +153,8 @@ pub type Reconciler = fn(&dyn KvRead, &Observed<'_>, &mut PlanState) -> Result<V
 /// The reconcilers that every cluster's leader runs for its own region. They run in this order, and each sees the changes of the one before it.
 pub const REGION: [Reconciler; 6] = [tick, owe_history, commit_floor, allow_deletions, trim, full_sync];
 /// The reconcilers that the primary's leader runs after [`REGION`], in the same way.
-pub const PRIMARY: [Reconciler; 7] =
-    [mark_roster, expire_sessions, purge_orphans, run_jobs, forget_sources, forget_former_buckets, sweep_ledgers];
+pub const PRIMARY: [Reconciler; 8] =
+    [repeat_keyring, mark_roster, expire_sessions, purge_orphans, run_jobs, forget_sources, forget_former_buckets, sweep_ledgers];
 
 /// Advances control time, by no more than this leader measured on its own clock (law 6).
 pub fn tick(_: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
@@ -225,6 +227,12 @@ pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanStat
     let was_out_of_sight = observed.full_sync.is_none() && std::mem::take(&mut memory.sight.needs_listing);
     let due = begin > LogIndex(0) && (was_out_of_sight || fullsync::is_due(kv, farshore_syncer::control_time(kv)?)?);
     Ok(if due && observed.full_sync.is_none() { vec![start] } else { vec![] })
+}
+
+/// Commits the keyring again that this cluster's promotion has undone (law 20).
+pub fn repeat_keyring(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
+    let undone = crate::keyring::undone(kv)?;
+    Ok(undone.into_iter().map(|keyring| Command::Control(Control::Set(Setting::Keyring(keyring)))).collect())
 }
 
 /// Lets apply work on the unfinished jobs, by one entry a round. Each entry begins with the job after the one that the last began with, so

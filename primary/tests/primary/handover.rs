@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, EU, FREEZE, US, history, primary, refusal, reset};
 use farshore_primary::handover::losses::{self, Recorder};
 use farshore_primary::handover::steps::{self, DRAIN_US, FITS_US, Start, Step, StepInputs};
 use farshore_primary::raft::types::Refusal;
-use farshore_primary::{Proposal, handover, local, newest_lineage, role};
+use farshore_primary::{Proposal, handover, keyring, local, newest_lineage, role};
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LossRecord;
 use farshore_types::*;
@@ -171,6 +171,36 @@ fn laws_14_and_22_a_start_rewinds_only_what_is_recorded_and_not_below_the_floor(
     let mut eu = recorded(COMMON);
     eu.accepts(&eu.start_entry(FAILOVER));
     assert_eq!(eu.rows(), failed_over().1.rows(), "as if it had never had the entry");
+}
+
+#[test]
+fn law_20_a_promoted_cluster_keeps_the_newest_keyring_and_a_returning_one_does_not() {
+    let keyring = |key: u8| {
+        let wrapped = vec![WrappedKey { fingerprint: [key; 32], bytes: vec![key] }];
+        Keyring { backup_key: [1; 32], wrapped, foreign_key: vec![] }
+    };
+    let set = |key| SharedBody::Control(Control::Set(Setting::Keyring(keyring(key))));
+    for (version, kept) in [(2, 1), (3, 2)] {
+        let (mut us, mut eu) = (Cluster::new(US), Cluster::new(EU));
+        us.start(1, Slot::of(US, 0).unwrap());
+        us.shared(SharedBody::Control(Control::Version(version)));
+        us.shared(set(1));
+        us.shared(SharedBody::Control(Control::Format(VolumeRecord { encrypted: true, ..crate::cluster::volume() })));
+        assert_eq!(us.position().0, COMMON);
+        us.shared(set(2));
+        eu.catch_up(&us);
+        eu.record(COMMON);
+        eu.accepts(&eu.start_entry(FAILOVER));
+        assert_eq!(eu.read(keyring::newest), Some(keyring(kept)));
+        assert_eq!(eu.read(keyring::undone).is_some(), version == 3, "law 4");
+
+        us.hear(&eu);
+        us.record(COMMON);
+        us.accepts(&Proposal::Rejoin { chain: us.position().1 });
+        assert_eq!(us.read(keyring::newest), Some(keyring(1)));
+        eu.shared(set(3));
+        assert_eq!(eu.read(keyring::newest), Some(keyring(3)), "a later rotation is not undone");
+    }
 }
 
 #[test]

@@ -36,6 +36,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "farshore-control",
             "farshore-codec",
             "farshore-backup",
+            "farshore-disk",
             "farshore-objects",
             "farshore-mirror",
             "farshore-primary-tokio",

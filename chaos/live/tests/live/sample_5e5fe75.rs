@@ -19,20 +19,20 @@ fn mount(world: &World, name: &str, region: &str) -> Mount {
 }
 
 /// Compares every file in both regions and in a restored backup, and uploads the staging directory with the number of the volume's version.
-fn assert_whole(world: &World, version: u32) {
+fn assert_whole(world: &World, round: u32, version: u32) {
     assert_eq!(world.status()["volumes"][0]["machine"], version);
-    world.operate(PRIMARY, &format!("staged upload demo --cache-dir staging-{version} --token app.token")).done();
-    let near = mount(world, &format!("near-{version}"), PRIMARY);
+    world.operate(PRIMARY, &format!("staged upload demo --cache-dir staging-{round} --token app.token")).done();
+    let near = mount(world, &format!("near-{round}"), PRIMARY);
     sample::assert_listed(LISTING, &near.join("tree"), &[]);
-    write_durably(&near.join(format!("new-{version}")), b"new").unwrap();
+    write_durably(&near.join(format!("new-{round}")), b"new").unwrap();
     // The mount copies the blocks that the release still owed to the mirror.
     world.wait_recoverable();
     near.unmount();
 
     world.kill_bucket(PRIMARY);
-    let far = mount(world, &format!("far-{version}"), MIRROR);
+    let far = mount(world, &format!("far-{round}"), MIRROR);
     sample::assert_listed(LISTING, &far.join("tree"), &[]);
-    for number in 1..=version {
+    for number in 1..=round {
         let read = |name: &str| fs::read_to_string(far.join(format!("{name}-{number}"))).unwrap();
         assert_eq!([read("staged"), read("new")], [&format!("committed, and staged by mount {number}\n"), "new"]);
     }
@@ -44,7 +44,7 @@ fn assert_whole(world: &World, version: u32) {
         (stand(&status, PRIMARY, 3)? == stand(&status, MIRROR, 1)?).then_some(())
     });
 
-    let (name, moment) = (format!("restored-{version}"), fs::read_to_string(world.scratch("").join("moment")).unwrap());
+    let (name, moment) = (format!("restored-{round}"), fs::read_to_string(world.scratch("").join("moment")).unwrap());
     let restored = Beside(world, world.scratch("").join(&name));
     world.operate(PRIMARY, &format!("restore demo --at {moment} --path /tree --as {name}")).done();
     let (point, _watchdog) = restored.mount(&name);
@@ -90,7 +90,7 @@ fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised(
     assert!(
         world.operate(PRIMARY, "audit --since 2026-01-01T00:00:00Z --path /tree/late").done().text().contains("/tree/late/fifo")
     );
-    assert_whole(&world, 1);
+    assert_whole(&world, 1, 1);
     let across = mount(&world, "across", PRIMARY);
     a_mount_of_version_1_has_nothing_new(&across);
     let far = world.mount(MountSpec { name: "writer", region: Some(MIRROR), flags: &["--token", "app.token"], within: None });
@@ -106,5 +106,5 @@ fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised(
     // The nodes must also start from what both versions have written.
     world.down();
     world.up();
-    assert_whole(&world, 2);
+    assert_whole(&world, 2, farshore_types::MACHINE_VERSION);
 }

@@ -168,6 +168,6 @@ impl Directories {
 
 /// The directory's attributes after a file was created or removed in it.
 fn with_times(dir: &Attr, file: &Attr) -> Attr {
-    let time = file.ctime.max(dir.ctime);
+    let time = file.ctime.not_before(dir.ctime);
     Attr { mtime: time, ctime: time, ..dir.clone() }
 }

@@ -129,8 +129,8 @@ pub fn server() -> Named {
         ("renewed", Frame::Renewed(v1::Renewed {})),
         ("position", Frame::Position(v1::Position { applied: 5, age_ms: Some(0) })),
         ("alive", Frame::Alive(v1::Alive {})),
-        ("nodes", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], machine: 0, volume: Default::default() })),
-        ("nodes_of_a_version", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], machine: 7, volume: Default::default() })),
+        ("nodes", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], ..Default::default() })),
+        ("nodes_of_a_version", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], machine: 7, ..Default::default() })),
         ("welcome_of_a_version", Frame::Welcome(v1::Welcome { machine: 7, ..Default::default() })),
     ];
     frames.into_iter().map(|(name, frame)| (name, v1::ServerFrame { frame: Some(frame), now_us: 0 }.encode_to_vec())).collect()

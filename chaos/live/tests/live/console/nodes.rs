@@ -5,6 +5,7 @@ use super::{ONE, browser, go, log_in};
 use crate::standby::with_standby;
 use farshore_live::world::PRIMARY;
 use farshore_live::{World, topology};
+use farshore_types::MACHINE_VERSION;
 
 #[test]
 fn standby_roles_are_shown_to_all_and_a_node_s_log_only_to_operators() {
@@ -40,11 +41,11 @@ fn raise_the_version(world: &World) {
     assert_eq!(unplanned.0, 409, "{}", unplanned.1);
     log_in(&mut page, world, &["--operator"]);
     go(&mut page, "page=clusters");
-    page.shows("#upgrade", &["The volume is at version 1.", "Ready: every node knows version 2."]);
+    page.shows("#upgrade", &["The volume is at version 1.", &format!("Ready: every node knows version {MACHINE_VERSION}.")]);
     page.evaluate("document.querySelector('#upgrade button').click()");
-    page.shows("#dialog", &["would be raised to version 2", "This was a dry run"]);
+    page.shows("#dialog", &[&format!("would be raised to version {MACHINE_VERSION}"), "This was a dry run"]);
     assert_eq!(world.status()["volumes"][0]["machine"], 1);
     page.evaluate("document.getElementById('confirm').click()");
-    page.shows("#dialog", &["is at version 2 now"]);
-    assert_eq!(world.status()["volumes"][0]["machine"], 2);
+    page.shows("#dialog", &[&format!("is at version {MACHINE_VERSION} now")]);
+    assert_eq!(world.status()["volumes"][0]["machine"], MACHINE_VERSION);
 }
