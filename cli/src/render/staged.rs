@@ -4,7 +4,7 @@ use crate::output::{Table, bytes};
 use farshore_wire::view::StagedView;
 
 /// What a journal's conflict directory is.
-pub const NOT_REPLAYED: &str = "it has the files of a journal that could not be committed in their places";
+pub const NOT_REPLAYED: &str = "it has the files of a journal that could not be committed, and not-applied.txt lists its changes";
 
 /// A table of the staged data, and the conflict copies; empty if there is neither.
 pub fn staged(reports: &[StagedView]) -> String {

@@ -116,7 +116,7 @@ impl Journals {
         self.caches.invalidated(vec![Invalidation::Reset]);
         finished?;
         match journal.conflict.get() {
-            Some(conflict) => all.conflicts.extend(conflict.directory.clone()),
+            Some(conflict) => all.conflicts.push(conflict.directory.clone()),
             None => (all.files, all.bytes) = (all.files + files, all.bytes + bytes),
         }
         Ok(())

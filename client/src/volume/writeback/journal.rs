@@ -40,8 +40,8 @@ pub(super) struct Conflict {
     pub reason: String,
     /// The sequence of the first record that was not applied.
     pub first: u64,
-    /// The path of the conflict directory; `None` if the records made and wrote nothing.
-    pub directory: Option<String>,
+    /// The path of the conflict directory.
+    pub directory: String,
 }
 
 #[derive(SendSync)]
@@ -305,8 +305,9 @@ impl Journal {
 
 impl Conflict {
     pub fn error(&self) -> FsError {
-        let rest =
-            self.directory.as_ref().map_or(String::new(), |directory| format!("; their files and data are in {directory}"));
-        FsError::io(format!("changes that were kept back could not be applied, because {}{rest}", self.reason))
+        let Conflict { reason, directory, .. } = self;
+        FsError::io(format!(
+            "changes that were kept back could not be applied, because {reason}; {directory} lists them, and has their data"
+        ))
     }
 }

@@ -12,6 +12,7 @@ mod calls;
 mod drain;
 mod journal;
 mod rescue;
+mod unapplied;
 mod upkeep;
 
 pub(super) use adopt::{Journals, adopt_all, adopt_later};

@@ -1,16 +1,21 @@
 //! Saves the records of a journal in a conflict directory, once the cluster has refused one of them.
 //!
-//! Only new names and written data are saved. No removal, rename, link or change of attributes is replayed. An inode that the records do
-//! not make appears at the top as `INODE-NAME`: a directory with its new names, and a file with the written ranges only. Every step can
-//! be repeated after a crash.
+//! Only new names and written data are saved. No removal, rename, link or change of attributes is replayed, but a list names them all.
+//! An inode that the records do not make appears at the top as `INODE-NAME`: a directory with its new names, and a file with the
+//! written ranges only. Every step can be repeated after a crash.
 
 use super::drain::Stop;
 use super::journal::{Conflict, Journal};
+use super::unapplied;
 use crate::invalidation::Invalidation;
 use crate::session::{Observer, OpError};
 use crate::staged::Segments;
+use crate::write::SliceStream;
 use crate::writeback::Record;
-use farshore_types::{Change, ErrorKind, Ino, Locked, MAX_NAME, NewNode, Op, Query, QueryReply, Reply, StagedData};
+use bytes::Bytes;
+use farshore_types::{
+    CHUNK_SIZE, Change, ErrorKind, Ino, Locked, MAX_NAME, NewNode, NewSlice, Op, Query, QueryReply, Reply, StagedData,
+};
 use farshore_wire::boot_us;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,6 +83,7 @@ impl Journal {
             }))
         };
         let Ok(records) = self.exclusively(false, take).await else { return };
+        let Some(last) = records.last().map(|record| record.sequence) else { return };
         let directory = loop {
             match self.save(&records).await {
                 Ok(directory) => break directory,
@@ -88,7 +94,6 @@ impl Journal {
                 }
             }
         };
-        let Some(last) = records.last().map(|record| record.sequence) else { return };
         let error = self.conflict.get_or_init(|| Conflict { reason, first: records[0].sequence, directory }).error();
         tracing::error!(journal = %self.id, changes = records.len(), "{error}");
         for record in &records {
@@ -102,15 +107,12 @@ impl Journal {
         self.journals.caches.invalidated(vec![Invalidation::Reset]);
     }
 
-    /// Returns the path of the conflict directory, if there is anything to save.
-    async fn save(&self, records: &[Record]) -> Result<Option<String>, Stop> {
+    /// Returns the path of the conflict directory.
+    async fn save(&self, records: &[Record]) -> Result<String, Stop> {
         // SAFETY: both calls take no arguments, and cannot fail.
         let user = unsafe { (libc::geteuid(), libc::getegid()) };
         let (directories, files): (Vec<Saved>, Vec<Saved>) =
             saved_of(records, user).into_iter().partition(|saved| saved.node == NewNode::Directory);
-        if directories.is_empty() && files.is_empty() {
-            return Ok(None);
-        }
         let name = format!("conflict-{}", &self.id.to_string()[..8]);
         let direct = self.journals.leave_root(self.id).await?;
         let top = self.make((Ino::ROOT, name.clone().into_bytes()), NewNode::Directory, PRIVATE_DIRECTORY, user).await?;
@@ -127,9 +129,10 @@ impl Journal {
             }
             futures::future::try_join_all(saves).await?;
         }
+        self.save_list(top, user, records).await?;
         let data = Some(StagedData { conflicts: vec![format!("/{name}")], ..StagedData::default() });
         match self.journals.session.call(Op::ReportStaged { staging: self.id, data }).await {
-            Ok(_) | Err(OpError::Refused(_)) => Ok(Some(format!("/{name}"))),
+            Ok(_) | Err(OpError::Refused(_)) => Ok(format!("/{name}")),
             Err(error) => Err(error.into()),
         }
     }
@@ -154,13 +157,33 @@ impl Journal {
                 Err(Stop::Conflict(_)) => continue,
                 uploaded => uploaded?,
             };
-            let committed = session.call(Op::CommitSlices { ino, slices, clear_set_id: false }).await;
-            if matches!(committed, Err(OpError::Refused(ErrorKind::SliceConflict | ErrorKind::SliceOfOlderEpoch))) {
-                self.journals.uploads.discard_ids().await;
-            }
-            committed?;
+            self.commit_saved(ino, slices).await?;
         }
         Ok(ino)
+    }
+
+    async fn save_list(&self, top: Ino, user: (u32, u32), records: &[Record]) -> Result<(), Stop> {
+        let (session, block_size) = (&self.journals.session, self.journals.block_size as usize);
+        let list = Bytes::from(unapplied::list(session, records).await);
+        let ino = self.make((top, unapplied::NAME.into()), NewNode::File, PRIVATE_FILE, user).await?;
+        // An earlier attempt may have written a longer list.
+        session.call(Op::Truncate { ino, size: 0 }).await?;
+        for (chunk, part) in (0..).zip(list.chunks(CHUNK_SIZE as usize)) {
+            let mut stream = SliceStream::new(self.journals.uploads.clone());
+            stream.push_all(part.chunks(block_size).map(|block| list.slice_ref(block)).collect()).await?;
+            let (issued, checksums) = stream.finish().expect("the slice has a block");
+            self.commit_saved(ino, vec![NewSlice { chunk, position: 0, id: issued.id, size: part.len() as u32, checksums }])
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn commit_saved(&self, ino: Ino, slices: Vec<NewSlice>) -> Result<(), Stop> {
+        let committed = self.journals.session.call(Op::CommitSlices { ino, slices, clear_set_id: false }).await;
+        if matches!(committed, Err(OpError::Refused(ErrorKind::SliceConflict | ErrorKind::SliceOfOlderEpoch))) {
+            self.journals.uploads.discard_ids().await;
+        }
+        Ok(committed.map(drop)?)
     }
 
     /// Makes a name, or finds the one that an earlier attempt has made.

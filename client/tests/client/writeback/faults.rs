@@ -143,6 +143,26 @@ async fn law_10_a_failover_leaves_a_prefix_and_the_rest_goes_to_a_conflict_direc
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn law_10_renames_and_removals_that_a_failover_undoes_are_listed_by_name() {
+    let world = World::start().await;
+    let (state, volume) = (&world.cluster.state, keeping(&world, WriteBackOptions::default()).await);
+    let top = mkdir(&volume, ROOT, "top").await;
+    unpack(&volume, top, "config.tmp", b"new").await;
+    unpack(&volume, top, "se\tcret", b"old").await;
+    volume.commit_kept().await.unwrap();
+    *state.faults.deaf_to.lock().unwrap() = Some(state.only_session());
+    volume.rename(top, b"config.tmp", top, b"config", farshore_types::RenameMode::Replace).await.unwrap();
+    volume.unlink(top, b"se\tcret").await.unwrap();
+    let left = crash(&world, volume);
+    start_epoch(state, 1);
+    let next = world.client("us-east").await;
+    assert_eq!(next.upload_journals(&left).await.unwrap().conflicts, [only_conflict(&world)]);
+    let list = String::from_utf8(content(&next, &format!("{}/not-applied.txt", only_conflict(&world))).await).unwrap();
+    let changes: Vec<&str> = list.lines().map(|line| line.split_once('\t').unwrap().1).collect();
+    assert_eq!(changes, ["rename\t/top/config.tmp\t/top/config", "remove\t/top/se\\011cret"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_shutdown_that_cannot_drain_names_its_journal_and_leaves_it_to_the_next_client() {
     let world = World::start().await;
     let volume = impatient(&world).await;
