@@ -222,6 +222,11 @@ impl Site {
         self.probe(&object_name(&self.volume, key)).await;
     }
 
+    /// Whether the bucket answers that it has a block. A silent one is not asked.
+    pub async fn has(&self, key: &BlockKey) -> bool {
+        !self.is_silent() && self.bucket.head(&object_name(&self.volume, key)).await.is_ok()
+    }
+
     /// Whether a bucket that a reader has skipped answers again. Concurrent readers share one probe.
     pub async fn is_back(&self, key: &BlockKey) -> bool {
         let asked = Instant::now();

@@ -183,6 +183,16 @@ impl Blocks {
         (block.stored_length != block.key.size && !block.key.slice.is_imported()) || self.codec.is_encrypted()
     }
 
+    pub async fn is_in_first_bucket(&self, block: &BlockRef) -> bool {
+        let Some(first) = self.remote.stores.in_order().first().cloned() else { return false };
+        first.has(&block.key).await
+    }
+
+    /// Fetches a block from any bucket, past all caches.
+    pub async fn fetch_uncached(&self, block: &BlockRef) -> Result<Bytes, BlockError> {
+        self.remote.block(block).await
+    }
+
     /// Drops a block from memory. The disk cache keeps it.
     pub fn drop_from_memory(&self, block: &BlockRef) {
         self.memory.remove(block);

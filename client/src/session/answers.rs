@@ -24,6 +24,7 @@ impl Driver {
             Recv::Nodes(nodes) => {
                 self.finder.learn(&nodes.addresses);
                 self.shared.learn_machine(nodes.machine);
+                self.shared.learn_losses(nodes.lacks_blocks, false);
                 self.tell_streams(|streams| streams.upgraded(nodes.machine));
                 self.config.stores.on_volume_record(self.rank, &nodes.volume, &mut self.config.reports);
                 None

@@ -439,6 +439,7 @@ impl Driver {
         self.welcomed_at = (welcome.log_index, welcome.chain.clone());
         // A failover may have gone back to before the version was raised.
         self.shared.machine.store(welcome.machine, Ordering::Release);
+        self.shared.learn_losses(welcome.lacks_blocks, true);
         self.config.stores.on_volume_record(rank, &welcome.volume, &mut self.config.reports);
         let first = !self.opened;
         self.opened = true;

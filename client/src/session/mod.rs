@@ -48,7 +48,7 @@ use farshore_wire::v1;
 use futures::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -154,6 +154,9 @@ pub(crate) struct Shared {
     highest_index: AtomicU64,
     /// The highest version of the volume's state machine that this client knows of.
     machine: AtomicU32,
+    /// Whether the cluster has said last that blocks may be lost, and how often it has begun to say so (law 35).
+    lacks_blocks: AtomicBool,
+    warnings: AtomicU64,
     /// The bucket that a new session registers (law 12); `None` for a reader.
     bucket: Mutex<Option<BucketId>>,
     /// The rights of the last welcome.
@@ -190,6 +193,12 @@ impl Shared {
 
     fn learn_machine(&self, machine: u32) {
         self.machine.fetch_max(machine, Ordering::AcqRel);
+    }
+
+    /// A new connection may be to another primary, whose losses are others.
+    fn learn_losses(&self, lacks_blocks: bool, is_new_connection: bool) {
+        let was_known = self.lacks_blocks.swap(lacks_blocks, Ordering::AcqRel) && !is_new_connection;
+        self.warnings.fetch_add(u64::from(lacks_blocks && !was_known), Ordering::AcqRel);
     }
 
     fn count_open(&self, ino: Ino) -> u64 {
@@ -246,6 +255,8 @@ impl Session {
             connections: AtomicU64::new(0),
             highest_index: AtomicU64::new(0),
             machine: AtomicU32::new(0),
+            lacks_blocks: AtomicBool::new(false),
+            warnings: AtomicU64::new(0),
             bucket: config.info.bucket.into(),
             grant: Mutex::new(Grant::ALL),
             orders: Default::default(),
@@ -363,6 +374,15 @@ impl Session {
     /// Whether the volume has reached the version `since` of the state machine, which introduced an operation or a query.
     pub(crate) fn knows(&self, since: u32) -> bool {
         self.shared.machine.load(Ordering::Acquire) >= since
+    }
+
+    pub(crate) fn may_lack_blocks(&self) -> bool {
+        self.shared.lacks_blocks.load(Ordering::Acquire)
+    }
+
+    /// How often the cluster has begun to say that blocks may be lost.
+    pub(crate) fn warnings(&self) -> u64 {
+        self.shared.warnings.load(Ordering::Acquire)
     }
 
     /// Refuses a request that needs a version which the volume has not reached. An older node could not decode the request (law 4).

@@ -18,7 +18,9 @@ impl Volume {
         let inode = handle.inode();
         let size = self.attr_of(inode).await?.size;
         self.check_write(handle, size, data.len())?;
-        self.check_room(inode.ino, size.max(inode.writer.dirty_end()) + data.len() as u64).await?;
+        let start = size.max(inode.writer.dirty_end());
+        self.check_room(inode.ino, start + data.len() as u64).await?;
+        inode.unsynced.add(start..start + data.len() as u64, &self.session);
         inode.writer.write(WriteOffset::End, data, !handle.flags().keep_set_id, inode.as_ref()).await
     }
 

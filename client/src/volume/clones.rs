@@ -18,7 +18,7 @@ impl Volume {
     /// has what was committed: this client's buffered writes to open files are not in it.
     ///
     /// The cluster removes an unfinished copy after an error, at the end of the session, and a minute after this future was dropped. Fails
-    /// with `Unsupported` on a volume of version 1.
+    /// with `Unsupported` on a volume of version 1, and with `Unreadable` if a file has lost a block, unless it lies in a snapshot.
     pub async fn clone_tree(
         &self,
         source: Ino,
@@ -39,6 +39,7 @@ impl Volume {
             Err(error) => return Err(error),
         }
         self.wait_for_kept().await?;
+        self.vouch_for_tree(source).await?;
         let begun = self.clone_step(&begin, &context).await?;
         let clone = begun.clone;
         let done = match self.complete_clone(begun, &mut report, &context).await {

@@ -217,6 +217,7 @@ impl Volume {
         self.check_write(handle, offset, data.len())?;
         let inode = handle.inode();
         self.check_room(inode.ino, offset + data.len() as u64).await?;
+        inode.unsynced.add(offset..offset + data.len() as u64, &self.session);
         inode.writer.write(WriteOffset::At(offset), data, !handle.flags().keep_set_id, inode.as_ref()).await
     }
 
@@ -231,6 +232,7 @@ impl Volume {
             at = WriteOffset::End;
         }
         self.has_known_room(inode.ino, start + data.len() as u64).then_some(())?;
+        inode.unsynced.add(start..start + data.len() as u64, &self.session);
         inode.writer.write_now(at, data, !handle.flags().keep_set_id, inode.as_ref()).then_some(data.len())
     }
 
@@ -291,7 +293,8 @@ impl Volume {
     /// Uploads and commits what was written; reports errors of earlier writes. For close(2). With write-back it waits only for the journal.
     #[boxed]
     pub async fn flush(&self, handle: &FileHandle) -> Result<(), FsError> {
-        commit(handle.inode(), &self.session).await
+        commit(handle.inode(), &self.session).await?;
+        if self.keeps_data(handle.ino()) { Ok(()) } else { self.vouch_for_writes(handle).await }
     }
 
     /// As [`Volume::flush`], for a caller that has not written the data: an error is kept for the next write or flush.
@@ -303,8 +306,12 @@ impl Volume {
     /// As [`Volume::flush`], since committed data is durable. With write-back it also commits all that is kept back.
     #[boxed]
     pub async fn fsync(&self, handle: &FileHandle) -> Result<(), FsError> {
-        self.flush(handle).await?;
-        self.commit_kept().await
+        let written = handle.inode().unsynced.count();
+        commit(handle.inode(), &self.session).await?;
+        self.commit_kept().await?;
+        self.vouch_for_writes(handle).await?;
+        handle.inode().unsynced.forget(written);
+        Ok(())
     }
 
     /// Waits until all names that this client has created in a directory are durable. For fsync(2) of the directory.
@@ -318,7 +325,8 @@ impl Volume {
     /// committed are committed later; until then the inode stays open.
     #[boxed]
     pub async fn release(&self, handle: FileHandle) -> Result<(), FsError> {
-        self.end_handle(handle, false).await
+        let vouched = if handle.inode().unsynced.is_in_doubt(&self.session) { self.flush(&handle).await } else { Ok(()) };
+        vouched.and(self.end_handle(handle, false).await)
     }
 
     /// As [`Volume::release`], for a caller that cannot report the result. The kernel ends a handle some time after close(2), and
@@ -392,12 +400,12 @@ impl Volume {
             attr.size = attr.size.max(end);
             let counts_holes = self.session.knows(Query::Seek { ino: attr.ino, offset: 0, target: SeekTarget::Hole }.since());
             attr.holes = if counts_holes { attr.size.saturating_sub(allocated) } else { 0 };
-            attr.ctime = attr.ctime.max(Timestamp::from_log_time(modified));
+            attr.ctime = Timestamp::from_log_time(modified).not_before(attr.ctime);
             attr.mtime = attr.ctime;
         }
         if let Some(Unsent { change, at, .. }) = dirty {
             change.over(&mut attr);
-            attr.ctime = attr.ctime.max(Timestamp::from_log_time(at));
+            attr.ctime = Timestamp::from_log_time(at).not_before(attr.ctime);
         }
         attr
     }

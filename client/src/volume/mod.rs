@@ -12,7 +12,7 @@
 //! `locks` has the locks on files, and `appends` the writes at the end of a file. `xattrs` has extended attributes and flags.
 //! `reading` says at which cluster the client reads. `takeover` passes the session and the open files to another process.
 //! `writeback` keeps changes back in a journal. `clones` and `sharing` copy trees and ranges as metadata.
-//! `imports` has the files that show objects of other programs.
+//! `imports` has the files that show objects of other programs. `vouching` looks for lost blocks before a copy or an fsync succeeds.
 
 mod appends;
 mod at_once;
@@ -45,6 +45,7 @@ mod table;
 #[cfg(feature = "fuse")]
 mod takeover;
 mod unnamed;
+mod vouching;
 mod writeback;
 mod xattrs;
 
@@ -155,6 +156,11 @@ impl Volume {
     /// reset (law 29).
     pub fn subscribe(&self) -> InvalidationStream {
         self.caches.subscribe()
+    }
+
+    /// How many failovers the volume has had, as far as this client has heard.
+    pub fn failovers(&self) -> u32 {
+        self.session.failovers()
     }
 
     /// The session, for callers that need log indices.

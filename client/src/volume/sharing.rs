@@ -22,7 +22,7 @@ impl Volume {
     /// the end of the source, beyond 1 GiB, and if an error follows them. The change is committed when the call returns.
     ///
     /// `None` means that nothing was shared, and that the caller must copy the bytes: the volume has version 1, a slice is shared too often,
-    /// old clients could not open the copy, or the source is imported, cannot be committed or keeps changing.
+    /// old clients could not open the copy, or the source is imported, cannot be committed, keeps changing, or may have lost blocks.
     #[boxed]
     pub async fn share_range(
         &self,
@@ -84,7 +84,8 @@ impl Volume {
         self.valid(target)?;
         let wanted = (range.start - start) as u32..(range.end - start).min(CHUNK_SIZE) as u32;
         let context = || format!("share a range of {} with {}", source.ino(), target.ino());
-        let (ranges, bytes) = plan(&views, wanted, to).ok_or_else(|| FsError::refused(ErrorKind::TooManyLinks, context()))?;
+        let planned = if self.may_share(&views, wanted.clone()).await? { plan(&views, wanted, to) } else { None };
+        let (ranges, bytes) = planned.ok_or_else(|| FsError::refused(ErrorKind::TooManyLinks, context()))?;
         self.resize(target.inode(), share(source, target, ranges), context).await?;
         Ok(bytes)
     }

@@ -7,6 +7,7 @@ use super::cache::MetadataCache;
 use super::creations::Creation;
 use super::locks::{InodeLocks, LockedFiles};
 use super::stranded::Stranded;
+use super::vouching::Unsynced;
 use super::writeback::WriteBack;
 use crate::error::FsError;
 use crate::write::{Committed, Writer};
@@ -46,6 +47,7 @@ pub(crate) struct OpenInode {
     pub ino: Ino,
     pub writer: Writer,
     pub(super) locks: InodeLocks,
+    pub(super) unsynced: Unsynced,
     cache: Arc<MetadataCache>,
     writeback: Option<Arc<WriteBack>>,
     dirty_attributes: Mutex<DirtyAttributes>,
@@ -244,6 +246,7 @@ impl OpenInodes {
                 ino,
                 writer,
                 locks,
+                unsynced: Unsynced::default(),
                 cache,
                 writeback,
                 dirty_attributes,
