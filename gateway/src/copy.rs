@@ -62,7 +62,7 @@ pub(crate) async fn copy(buckets: &Buckets, request: S3Request<CopyObjectInput>)
         (true, 0) => bucket.put_directory(&key, &description).await.map(|()| attr)?,
         (true, _) => return Err(s3_error!(InvalidRequest, "a key that ends in a slash is a directory, which takes no content")),
         (false, size) => {
-            let upload = bucket.begin(&key, &conditions).await?;
+            let upload = bucket.begin(&key, &conditions, reader.as_ref().map(|_| &attr).as_slice()).await?;
             if let Some(reader) = &reader {
                 upload.draft.copy(0, reader, 0..size).await.or_s3()?;
             }

@@ -10,7 +10,7 @@ use crate::listing::{Asked, page_size};
 use crate::place::Bucket;
 use crate::uploads::{Multipart, UploadRecord, no_such_upload, part_name};
 use farshore_client::FsError;
-use farshore_server::names::{is_missing, system_time};
+use farshore_server::names::{FILE_MODE, is_missing, system_time};
 use farshore_server::{Draft, Expected, Reader};
 use farshore_types::Attr;
 use futures::future::try_join_all;
@@ -57,12 +57,12 @@ pub(crate) async fn create(
     })
 }
 
-async fn begin_part(bucket: &Bucket, key: &str, id: &str, number: i32) -> S3Result<(Multipart, Draft)> {
+async fn begin_part(bucket: &Bucket, key: &str, id: &str, number: i32, sources: &[&Attr]) -> S3Result<(Multipart, Draft)> {
     if !(1..=PARTS_MAX).contains(&number) {
         return Err(s3_error!(InvalidArgument, "a part's number is from 1 to {PARTS_MAX}"));
     }
     let upload = Multipart::find(bucket, key, id).await?;
-    let draft = unless_ended(Draft::create(&bucket.volume, upload.attr.ino).await)?;
+    let draft = unless_ended(Draft::create_copy(&bucket.volume, upload.attr.ino, sources).await)?;
     Ok((upload, draft))
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn put_part(bucket: &Bucket, mut request: S3Request<UploadPartI
     let checksum = Checksum::take(checksum_fields!(request.input))?;
     let mut claims = Claims::of(&request, request.input.content_length, request.input.content_md5.as_deref(), checksum)?;
     let input = request.input;
-    let (upload, draft) = begin_part(bucket, &input.key, &input.upload_id, input.part_number).await?;
+    let (upload, draft) = begin_part(bucket, &input.key, &input.upload_id, input.part_number, &[]).await?;
     if claims.algorithm.zip(upload.record.algorithm).is_some_and(|(own, of_upload)| own != of_upload) {
         return Err(s3_error!(InvalidRequest, "the upload was begun with another checksum algorithm"));
     }
@@ -92,8 +92,8 @@ pub(crate) async fn put_part(bucket: &Bucket, mut request: S3Request<UploadPartI
 
 pub(crate) async fn copy_part(buckets: &Buckets, request: S3Request<UploadPartCopyInput>) -> S3Result<UploadPartCopyOutput> {
     let (bucket, input) = (buckets.open(&request.input.bucket).await?, request.input);
-    let (upload, draft) = begin_part(&bucket, &input.key, &input.upload_id, input.part_number).await?;
     let (attr, xattrs, reader) = crate::copy::source(buckets, &input.copy_source, &request.headers).await?;
+    let (upload, draft) = begin_part(&bucket, &input.key, &input.upload_id, input.part_number, &[&attr]).await?;
     let range = match input.copy_source_range.as_deref().map(Range::parse) {
         None => 0..attr.size,
         Some(Ok(Range::Int { first, last: Some(last) })) if last < attr.size => first..last + 1,
@@ -198,7 +198,9 @@ pub(crate) async fn complete(
             if claims_whole.is_some_and(|it| it != (upload.record.is_of_whole || upload.record.algorithm.is_none())) {
                 return Err(s3_error!(InvalidRequest, "the upload was begun with another type of checksum"));
             }
-            let object = bucket.begin(&key, &conditions).await?;
+            // The parts that were copied from private files have narrower modes.
+            let private: Vec<&Attr> = parts.iter().map(|(attr, _)| attr).filter(|attr| attr.mode != FILE_MODE).collect();
+            let object = bucket.begin(&key, &conditions, &private).await?;
             join(bucket, &object.draft, &parts).await?;
             let checksum = match upload.record.algorithm {
                 Some(algorithm) if !upload.record.is_of_whole => Some(composite(algorithm, &parts)),

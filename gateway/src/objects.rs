@@ -35,7 +35,7 @@ pub(crate) async fn put(bucket: &Bucket, mut request: S3Request<PutObjectInput>)
         bucket.put_directory(&key, &description).await?;
         digests
     } else {
-        let upload = bucket.begin(&key, &conditions).await?;
+        let upload = bucket.begin(&key, &conditions, &[]).await?;
         let digests = receive(Some(&upload.draft), input.body, claims).await?;
         bucket.publish(upload, &key, (&description, &digests), &conditions).await?;
         digests

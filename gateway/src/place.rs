@@ -100,8 +100,8 @@ impl Bucket {
         Ok((reader.attr.clone(), self.volume.xattrs(&reader.attr).await.or_s3()?, Some(reader)))
     }
 
-    /// Begins an object. Refuses at once if the conditions do not hold now.
-    pub async fn begin(&self, key: &Key<'_>, conditions: &Conditions) -> S3Result<Upload> {
+    /// Begins an object, whose content comes from `sources` if it is a copy. Refuses at once if the conditions do not hold now.
+    pub async fn begin(&self, key: &Key<'_>, conditions: &Conditions, sources: &[&Attr]) -> S3Result<Upload> {
         for _ in 0..ATTEMPTS_MAX {
             let above = names::directories(&self.volume, self.top, &key.parents).await.or_s3()?;
             let nearest = above.last().map_or(self.top, |attr| attr.ino);
@@ -110,7 +110,7 @@ impl Bucket {
                 Some(parent) => self.expected(parent, key.name, conditions).await.map(|_| ())?,
                 None => conditions.check_write(None)?,
             }
-            match Draft::create(&self.volume, nearest).await {
+            match Draft::create_copy(&self.volume, nearest, sources).await {
                 Err(error) if is_missing(&error) && above.is_empty() => return Err(crate::buckets::no_such_bucket()),
                 Err(error) if is_missing(&error) => {}
                 draft => return Ok(Upload { draft: draft.or_s3()?, parent }),
@@ -164,7 +164,7 @@ impl Bucket {
                 Some(parent) => parent,
                 None => self.make_directories(&key.parents).await?,
             };
-            match draft.publish(parent, key.name.as_bytes(), &self.expected(parent, key.name, conditions).await?).await {
+            match draft.overwrite(parent, key.name.as_bytes(), &self.expected(parent, key.name, conditions).await?).await {
                 Err(error) if error.is(ErrorKind::Changed) || is_missing(&error) => {}
                 published => return published.or_s3(),
             }

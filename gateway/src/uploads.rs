@@ -1,7 +1,8 @@
 //! Where multipart uploads are kept, so that any gateway can go on with them (law 26).
 //!
 //! An upload is the directory `.farshore-uploads/ID` in the root that its token sees. Its attribute `user.s3.upload` has an
-//! [`UploadRecord`] as JSON. Each part is a file in it, whose name is the part's number in five digits.
+//! [`UploadRecord`] as JSON. Each part is a file in it, whose name is the part's number in five digits. Its attribute `user.s3.idle` has an
+//! [`Idle`] as JSON.
 
 use crate::checksum::Algorithm;
 use crate::description::{Description, json};
@@ -9,16 +10,20 @@ use crate::error::OrS3;
 use crate::place::Bucket;
 use farshore_client::{FsError, Volume};
 use farshore_server::{Accounts, names};
-use farshore_types::{Attr, DirEntry, Ino, XattrMode};
+use farshore_types::{Attr, DirEntry, Ino, NewNode, Timestamp, XattrMode};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use s3s::{S3Error, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
 use std::convert::Infallible;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 const TOP: &[u8] = b".farshore-uploads";
 const RECORD: &[u8] = b"user.s3.upload";
+const IDLE: &[u8] = b"user.s3.idle";
+/// Parts may be those of a private file, so only the gateway's user enters an upload.
+const UPLOAD_MODE: u16 = 0o700;
 /// Most uploads that are read at once, and most parts that are removed at once.
 const AT_ONCE: usize = 1000;
 /// Longest interval between two searches for expired uploads.
@@ -64,7 +69,8 @@ impl Multipart {
         let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
         let id = format!("{micros:016x}{:032x}", rand::random::<u128>());
         let (top, _) = names::ensure_directory(volume, Ino::ROOT, TOP).await?;
-        let made = names::make_directory(volume, top.ino, id.as_bytes()).await?;
+        let (uid, gid) = names::owner();
+        let made = volume.make(top.ino, id.as_bytes(), NewNode::Directory, UPLOAD_MODE, uid, gid).await?;
         volume.set_xattr(made.ino, RECORD, json(record).as_bytes(), XattrMode::Set).await.map(|_| id)
     }
 
@@ -118,11 +124,36 @@ async fn remove(volume: &Volume, parent: Ino, name: &[u8], ino: Ino) -> Result<(
     volume.rmdir(parent, name).await.or_else(unless_gone)
 }
 
-async fn expire_in(volume: &Volume, expiry: Duration) -> Result<(), FsError> {
+/// For how long some gateway has seen an upload without a new part. A date would not do, because a clock may jump (law 6).
+#[derive(Serialize, Deserialize)]
+struct Idle {
+    /// The upload's last change.
+    since: Timestamp,
+    millis: u64,
+}
+
+/// For each upload with its last change: when this gateway first saw it, and for how long it was idle by then.
+type Sightings = HashMap<(Ino, Timestamp), (Instant, Duration)>;
+
+/// Moves the sightings that still hold from `before` to `now`.
+async fn expire_in(volume: &Volume, expiry: Duration, before: &Sightings, now: &mut Sightings) -> Result<(), FsError> {
     let Some(top) = names::entry(volume, Ino::ROOT, TOP).await? else { return Ok(()) };
     for DirEntry { name, attr } in entries(volume, top.ino).await? {
-        if names::system_time(attr.mtime).elapsed().is_ok_and(|age| age > expiry) {
+        let key = (attr.ino, attr.mtime);
+        let Some(&(first, earlier)) = before.get(&key) else {
+            let stored = volume.xattr(&attr, IDLE).await.ok().flatten().and_then(|json| serde_json::from_slice(&json).ok());
+            let millis = stored.filter(|idle: &Idle| idle.since == attr.mtime).map_or(0, |idle| idle.millis);
+            now.insert(key, (Instant::now(), Duration::from_millis(millis)));
+            continue;
+        };
+        now.insert(key, (first, earlier));
+        let idle = earlier.saturating_add(first.elapsed());
+        if idle >= expiry {
             remove(volume, top.ino, &name, attr.ino).await?;
+        } else {
+            // If this fails, the next gateway only waits longer.
+            let idle = json(&Idle { since: attr.mtime, millis: idle.as_millis() as u64 });
+            let _ = volume.set_xattr(attr.ino, IDLE, idle.as_bytes(), XattrMode::Set).await;
         }
     }
     Ok(())
@@ -130,12 +161,25 @@ async fn expire_in(volume: &Volume, expiry: Duration) -> Result<(), FsError> {
 
 /// Removes the uploads that have got no part for `expiry`, in the roots of all accounts that were used.
 pub(crate) async fn expire(accounts: &Accounts, expiry: Duration) -> Infallible {
+    let mut seen = Sightings::new();
     loop {
+        let before = std::mem::take(&mut seen);
         for volume in accounts.volumes().iter().filter(|volume| !volume.is_read_only()) {
-            if let Err(error) = expire_in(volume, expiry).await {
+            if let Err(error) = expire_in(volume, expiry, &before, &mut seen).await {
                 tracing::warn!("expired multipart uploads stay for now: {error}");
             }
         }
         tokio::time::sleep(expiry.min(EXPIRE_EVERY)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn law_26_the_idle_time_has_a_golden_form() {
+        let idle = Idle { since: Timestamp { secs: 1, nanos: 2 }, millis: 3 };
+        assert_eq!(json(&idle), r#"{"since":{"secs":1,"nanos":2},"millis":3}"#);
     }
 }

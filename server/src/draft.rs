@@ -3,12 +3,16 @@
 use crate::names::{self, FILE_MODE, OWN_PREFIX};
 use crate::reader::{Opened, Reader};
 use bytes::Bytes;
-use farshore_client::{FsError, OpenFlags, Volume};
+use farshore_client::{FsError, OpenFlags, SetAttr, Volume};
 use farshore_macros::boxed;
-use farshore_types::{Attr, ErrorKind, Ino, RenameMode, XattrMode};
+use farshore_types::xattr::ACCESS_ACL;
+use farshore_types::{Attr, ErrorKind, Ino, NodeKind, RenameMode, SET_GID, XattrMode};
 use futures::future::try_join_all;
 use std::ops::Range;
 use std::sync::Arc;
+
+/// The bits of a mode without the set-id bits, which new content never gets.
+const PERMISSION_BITS: u16 = 0o777;
 
 /// What a name must have for a draft to take it.
 #[derive(Clone, Debug)]
@@ -29,7 +33,22 @@ impl Draft {
     /// The file inherits its group and its ACL from `directory`, and counts in that one's quotas.
     #[boxed]
     pub async fn create(volume: &Arc<Volume>, directory: Ino) -> Result<Draft, FsError> {
-        let (handle, _) = volume.create_unnamed(directory, FILE_MODE, names::owner(), OpenFlags::READ_WRITE).await?;
+        Draft::create_copy(volume, directory, &[]).await
+    }
+
+    /// As [`Draft::create`], for content of `sources`. The file allows its group and others no more than each of these does (law 36).
+    #[boxed]
+    pub async fn create_copy(volume: &Arc<Volume>, directory: Ino, sources: &[&Attr]) -> Result<Draft, FsError> {
+        let ((uid, mut gid), mut mode) = (names::owner(), FILE_MODE);
+        if !sources.is_empty() {
+            gid = Some(volume.getattr(directory).await?).filter(|attr| attr.mode & SET_GID != 0).map_or(gid, |attr| attr.gid);
+        }
+        for source in sources {
+            let allowed = source.mode_without_acl();
+            let of_group = if source.gid == gid { allowed & 0o070 } else { (allowed & 0o007) << 3 };
+            mode &= 0o700 | of_group | allowed & 0o007;
+        }
+        let (handle, _) = volume.create_unnamed(directory, mode, (uid, gid), OpenFlags::READ_WRITE).await?;
         Ok(Draft { opened: Opened { volume: volume.clone(), handle }, aside: None })
     }
 
@@ -77,6 +96,40 @@ impl Draft {
             .map(|(name, value)| volume.set_xattr(self.ino(), name.as_ref(), value.as_ref(), XattrMode::Set))
             .collect();
         try_join_all(sets).await.map(drop)
+    }
+
+    /// Gives the file the owner, the group, the permission bits and the ACL of the one that it replaces (law 36).
+    #[boxed]
+    pub async fn inherit(&self, old: &Attr) -> Result<(), FsError> {
+        let volume = &self.opened.volume;
+        let (mode, acl): (_, Vec<_>) = match volume.xattrs(old).await {
+            // Another client has replaced it meanwhile. Without its ACL, its group's bits would allow too much.
+            Err(error) if names::is_missing(&error) => (old.mode_without_acl(), vec![]),
+            xattrs => (old.mode, xattrs?.iter().filter(|xattr| xattr.name == ACCESS_ACL).cloned().collect()),
+        };
+        let (mut new, mode) = (volume.getattr(self.ino()).await?, mode & PERMISSION_BITS);
+        if (mode, old.uid, old.gid) != (new.mode, new.uid, new.gid) {
+            let change = SetAttr { mode: Some(mode), uid: Some(old.uid), gid: Some(old.gid), ..SetAttr::default() };
+            new = volume.setattr(new.ino, change).await?;
+        }
+        volume.replace_xattrs(&new, &acl, |name| name == ACCESS_ACL).await
+    }
+
+    /// As [`Draft::publish`], and [inherits](Draft::inherit) from the file that has the name.
+    #[boxed]
+    pub async fn overwrite(&mut self, parent: Ino, name: &[u8], expected: &Expected) -> Result<(), FsError> {
+        let old = match expected {
+            Expected::Nothing => None,
+            Expected::Version(old) => Some(old.clone()),
+            Expected::Anything => match self.publish(parent, name, &Expected::Nothing).await {
+                Err(error) if error.is(ErrorKind::Changed) => names::entry(&self.opened.volume, parent, name).await?,
+                published => return published,
+            },
+        };
+        if let Some(old) = old.filter(|old| old.kind == NodeKind::File) {
+            self.inherit(&old).await?;
+        }
+        self.publish(parent, name, expected).await
     }
 
     /// Gives the file its name in one step. Fails with [`ErrorKind::Changed`] if the name does not have what is expected; the call can then

@@ -9,7 +9,7 @@ use crate::{Attributes, Content, Entry, Error, ErrorKind, Kind, Listing, Missing
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_control::drafts::{DRAFT, draft_name, is_abandoned};
-use farshore_objects::{BucketError, BucketUrl, Credentials, Multipart, ObjectMeta, PinnedError, PlainBucket, Tag};
+use farshore_objects::{BucketError, BucketUrl, Credentials, Multipart, ObjectMeta, PinnedError, PlainBucket, Tag, Verifier};
 use farshore_types::Timestamp;
 use farshore_types::name::quoted;
 use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
@@ -237,5 +237,21 @@ impl Reader for Object {
             PinnedError::Bucket(error) => failed(error),
             changed => Error::new(ErrorKind::Entry, format!("{changed}; repeat the command")),
         })
+    }
+
+    async fn verifier(&self) -> Result<Option<Verifier>, Error> {
+        self.objects.verifier(&self.version).await.map_err(failed)
+    }
+
+    async fn verify(&self, verifier: Verifier) -> Result<(), Error> {
+        if self.objects.verify(&self.version, verifier).await.map_err(failed)? {
+            return Ok(());
+        }
+        let (bucket, key) = (self.objects.url(), quoted(&self.entry.key));
+        let fix = "repeat the command, and if that fails too, the object is damaged";
+        Err(Error::new(
+            ErrorKind::Again,
+            format!("{bucket}: the bytes read of {key} lack the checksum that the service has; {fix}"),
+        ))
     }
 }

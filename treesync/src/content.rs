@@ -3,6 +3,7 @@
 //! A file reserves memory for its parts in their order, and a part's memory is free once it is written. So the part that a destination
 //! waits for never waits for a later one.
 
+use crate::check::Check;
 use crate::{Error, Event, Monitor, Options, Reader};
 use bytes::Bytes;
 use farshore_objects::Pace;
@@ -88,14 +89,20 @@ impl Budget {
     }
 
     /// A file system takes parts of any size, one after another. Fewer and smaller ones are faster, because they touch less memory.
-    pub fn content(self: &Arc<Self>, reader: Arc<dyn Reader>, is_for_file_system: bool) -> Content {
-        let size = reader.entry().size;
+    pub async fn content(self: &Arc<Self>, reader: Arc<dyn Reader>, is_for_file_system: bool) -> Result<Content, Error> {
+        let (size, check) = (reader.entry().size, Check::begin(reader.clone()).await?);
         let cut = match (is_for_file_system, reader.is_local()) {
             (true, true) => Cut { size, step: MIB, ahead: PARTS_PER_THREAD as usize },
             (true, false) if size > PART_BYTES => Cut { size, step: PART_BYTES / 2, ahead: self.threads.div_ceil(2) },
             _ => self.cut(size),
         };
-        Content { size, parts: self.parts(cut, 1, move |range| reader.clone().read(range)).boxed() }
+        let parts = self.parts(cut, 1, move |range| reader.clone().read(range)).boxed();
+        let checked = stream::try_unfold((parts, check), |(mut parts, mut check)| async move {
+            let Some(part) = parts.try_next().await? else { return Ok(None) };
+            check.add(part.offset, &part.data).await?;
+            Ok(Some((part, (parts, check))))
+        });
+        Ok(Content { size, parts: checked.boxed() })
     }
 
     /// Whether both have the same bytes.

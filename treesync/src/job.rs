@@ -4,7 +4,8 @@ use crate::content::Budget;
 use crate::entry::broken_rule;
 use crate::options::Action;
 use crate::stack::Stack;
-use crate::{Attributes, Entry, Error, ErrorKind, Event, Kind, Monitor, Options, Store};
+use crate::store::TOP;
+use crate::{Attributes, Entry, Error, ErrorKind, Event, Kind, Monitor, Options, Replace, Store};
 use farshore_types::name::quoted;
 use std::sync::Arc;
 use std::time::Duration;
@@ -151,21 +152,42 @@ impl Job {
         let (key, wanted) = (&source.key, self.attributes(source));
         match source.kind {
             _ if self.options.dry => {}
-            Kind::Directory => {
-                self.destination.make_directory(key).await?;
-                if let Some(mode) = wanted.mode {
-                    let closed = Attributes { mode: Some(mode | OWNER_BITS), ..Attributes::default() };
-                    self.destination.set_attributes(key, closed).await?;
-                }
-            }
+            Kind::Directory => self.make_directory(source).await?,
             Kind::Link => self.destination.make_link(key, &self.source.read_link(key).await?, wanted.owner).await?,
             _ => return self.copy_file(source, there).await,
         }
         Ok(source.clone())
     }
 
+    /// With `--perms`, the directory is closed to others before it gets any entry (law 36).
+    async fn make_directory(&self, source: &Entry) -> Result<(), Error> {
+        if source.key != TOP {
+            self.destination.make_directory(&source.key).await?;
+        }
+        let Some(mode) = self.attributes(source).mode else { return Ok(()) };
+        self.destination.set_attributes(&source.key, Attributes { mode: Some(mode | OWNER_BITS), ..Attributes::default() }).await
+    }
+
+    /// Gives a directory the permissions of its source, before anything in it is copied. `is_due` says that they must also be set at the end.
+    pub async fn enter_directory(&self, source: &Entry, there: Option<&Entry>, is_due: bool) -> Result<(), Error> {
+        let is_open = source.permissions.is_none_or(|it| it.mode & OWNER_BITS == OWNER_BITS);
+        let is_never = self.options.replace == Replace::Never;
+        let is_kept = there.is_some_and(|there| if there.permissions == source.permissions { is_open } else { is_never });
+        if is_kept || self.options.dry || (source.key != TOP && self.check_key(source, "copied").is_err()) {
+            return Ok(());
+        }
+        if is_due {
+            self.postponed.directories.push(source)?;
+        }
+        // Any other failure is reported with the directory's entries, or at the end.
+        self.make_directory(source).await.or_else(|error| if error.kind == ErrorKind::General { Err(error) } else { Ok(()) })
+    }
+
     fn attributes(&self, source: &Entry) -> Attributes {
-        Attributes { modified: Some(source.modified), ..Attributes::of(source.permissions.filter(|_| self.options.perms)) }
+        Attributes {
+            modified: Some(source.modified).filter(|_| source.key != TOP),
+            ..Attributes::of(source.permissions.filter(|_| self.options.perms))
+        }
     }
 
     async fn copy_file(&self, source: &Entry, there: Option<&Entry>) -> Result<Entry, Error> {
@@ -173,7 +195,7 @@ impl Job {
         let (key, wanted) = (&source.key, self.attributes(reader.entry()));
         let kept =
             there.filter(|there| there.kind == Kind::File).and_then(|there| there.permissions).map(|it| it.mode & MODE_KEPT);
-        let content = self.budget.content(reader.clone(), self.destination.is_file_system());
+        let content = self.budget.content(reader.clone(), self.destination.is_file_system()).await?;
         self.destination.write(key, content, Attributes { mode: wanted.mode.or(kept), ..wanted }).await?;
         if self.options.check_all || self.options.check_new {
             let is_equal = match self.destination.stat(key, false).await? {

@@ -7,6 +7,7 @@
 //! This crate has nothing to do with `syncer`, which tracks the blocks that a region's bucket lacks.
 
 mod bucket;
+mod check;
 mod content;
 mod directory;
 mod entry;

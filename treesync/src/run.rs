@@ -4,6 +4,7 @@ use crate::content::Budget;
 use crate::job::{Deletions, Job, Postponed};
 use crate::merge::{Merge, Pair};
 use crate::options::Action;
+use crate::store::TOP;
 use crate::{Attributes, Content, Entry, Error, ErrorKind, Event, Kind, Missing, Monitor, Options, Scan, Store};
 use farshore_control::drafts::draft_name;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ pub async fn sync(
     }
     let budget = Budget::new(&options, monitor.clone());
     let job = Arc::new(Job { source, destination, options, monitor, budget, postponed: Postponed::default() });
-    let mut run = Run { job: job.clone(), tasks: JoinSet::new(), shadows: Vec::new(), taken: 0 };
+    let mut run = Run { job: job.clone(), tasks: JoinSet::new(), shadows: Vec::new(), unentered: Vec::new(), taken: 0 };
     if let Err(error) = run.phases().await {
         job.monitor.end(error);
     }
@@ -78,6 +79,8 @@ struct Run {
     tasks: JoinSet<()>,
     /// Those that the merge has not passed yet. Each one's name is a prefix of the next one's.
     shadows: Vec<Shadow>,
+    /// With `--perms`: the directories above the present key in which nothing was copied yet, each with the destination's.
+    unentered: Vec<(Entry, Option<Entry>)>,
     /// Entries that count towards the limit.
     taken: u64,
 }
@@ -86,6 +89,11 @@ impl Run {
     async fn phases(&mut self) -> Result<(), Error> {
         let job = self.job.clone();
         let postponed = &job.postponed;
+        if job.options.perms
+            && let Some(top) = job.source.stat(TOP, false).await?
+        {
+            job.enter_directory(&top, job.destination.stat(TOP, false).await?.as_ref(), true).await?;
+        }
         let is_complete = self.compare().await?;
         self.drain().await?;
         if is_complete {
@@ -141,6 +149,10 @@ impl Run {
             self.shadows.retain(|shadow| shadow.prefix > source.key);
             self.shadows.push(Shadow { prefix: [&source.key[..], b"/"].concat(), is_copied: is_selected && !is_ignored });
         }
+        self.unentered.retain(|(directory, _)| source.key.starts_with(&directory.key));
+        if source.kind == Kind::Directory && options.perms {
+            self.unentered.push((source.clone(), there.clone()));
+        }
         if source.kind == Kind::Directory && !options.dirs {
             return Ok(());
         } else if !is_selected {
@@ -151,9 +163,15 @@ impl Run {
             return Ok(());
         }
         self.taken += 1;
+        let action = options.decide(&source, there.as_ref());
+        if action != Action::Skip {
+            for (directory, there) in self.unentered.drain(..) {
+                self.job.enter_directory(&directory, there.as_ref(), directory.key != source.key).await?;
+            }
+        }
         // What `start` runs ends in any order, and a directory must follow its entries.
         self.job.postpone_directory(&source, there.as_ref())?;
-        match options.decide(&source, there.as_ref()) {
+        match action {
             Action::Skip => monitor.count(|counts| counts.skipped += 1),
             action => self.start(move |job| async move { job.bring(action, &source, there.as_ref()).await }).await?,
         }

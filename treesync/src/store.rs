@@ -3,6 +3,7 @@
 use crate::{Content, Entry, Error, Permissions, Selection};
 use async_trait::async_trait;
 use bytes::Bytes;
+use farshore_objects::Verifier;
 use farshore_types::Timestamp;
 use futures::stream::BoxStream;
 use std::ops::Range;
@@ -10,6 +11,9 @@ use std::sync::Arc;
 
 /// Entries in the byte order of their keys. After an error that is not general, it goes on behind what could not be listed.
 pub type Listing = BoxStream<'static, Result<Entry, Error>>;
+
+/// The key by which [`Store::stat`] and [`Store::set_attributes`] of a file system reach its top directory.
+pub(crate) const TOP: &[u8] = b"./";
 
 /// What to do if a store's top directory does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +59,16 @@ pub trait Reader: Send + Sync {
 
     /// Exactly these bytes. Fails if the content has changed.
     async fn read(self: Arc<Self>, range: Range<u64>) -> Result<Bytes, Error>;
+
+    /// Begins a comparison with the store's checksum of the whole content; `None` if it has none, or if reads are verified anyway.
+    async fn verifier(&self) -> Result<Option<Verifier>, Error> {
+        Ok(None)
+    }
+
+    /// Fails unless the verifier has taken the content.
+    async fn verify(&self, _: Verifier) -> Result<(), Error> {
+        Ok(())
+    }
 }
 
 /// A tree of files or objects. No change follows a symbolic link, and each creates the directories above its key. The caller checks keys.
@@ -90,7 +104,7 @@ pub trait Store: Send + Sync {
     /// Says whether the entry is gone now. A directory that is not empty stays.
     async fn remove(&self, key: &[u8]) -> Result<bool, Error>;
 
-    /// Returns when all that was written would survive a loss of power.
+    /// Returns when all that was written would survive a loss of power, or of a region.
     async fn persist(&self) -> Result<(), Error> {
         Ok(())
     }

@@ -2,16 +2,18 @@
 
 use crate::content::is_hole;
 use crate::entry::{is_own, split};
+use crate::store::TOP;
 use crate::walk::{self, Child, Identity, PAGE, Tree};
 use crate::{Attributes, Content, Entry, Error, ErrorKind, Kind, Listing, Missing, Permissions, Reader, Scan, Store};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_client::paths::{self, PathError};
 use farshore_client::{FsError, SetAttr, Volume};
+use farshore_control::Deployment;
 use farshore_control::drafts::draft_name;
 use farshore_server::{Draft, Expected, names};
 use farshore_types::name::quoted;
-use farshore_types::{Attr, DirEntry, ErrorKind as Refusal, Ino, NewNode, NodeKind, RenameMode, TimeChange};
+use farshore_types::{Attr, DirEntry, ErrorKind as Refusal, Ino, NewNode, NodeKind, Query, RenameMode, TimeChange};
 use futures::TryStreamExt;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -26,13 +28,28 @@ pub struct VolumeDirectory {
     path: Arc<[u8]>,
     /// Unset while the directory does not exist.
     top: Arc<OnceLock<Ino>>,
+    deployment: Option<Arc<Deployment>>,
+    /// The volume's failovers before anything was written.
+    failovers: u32,
 }
 
 impl VolumeDirectory {
     /// `path` has the names from the root of the volume `name`, none of which is `.` or `..`. The directory need not exist.
     pub fn new(volume: Arc<Volume>, name: &str, path: &[Vec<u8>]) -> VolumeDirectory {
         let path = path.iter().fold(b"/".to_vec(), |path, name| [&path[..], name, b"/"].concat());
-        VolumeDirectory { volume, name: name.into(), path: path.into(), top: Arc::default() }
+        VolumeDirectory {
+            failovers: volume.failovers(),
+            volume,
+            name: name.into(),
+            path: path.into(),
+            top: Arc::default(),
+            deployment: None,
+        }
+    }
+
+    /// With the volume's deployment, sources are deleted only when no failover can undo their copies.
+    pub fn of_deployment(self, deployment: Deployment) -> VolumeDirectory {
+        VolumeDirectory { deployment: Some(Arc::new(deployment)), ..self }
     }
 
     pub(crate) fn shown(&self, key: &[u8]) -> String {
@@ -86,6 +103,9 @@ impl VolumeDirectory {
     }
 
     async fn find(&self, key: &[u8], follows_links: bool) -> Result<Attr, FsError> {
+        if key == TOP {
+            return self.resolve(&self.path).await;
+        }
         if follows_links {
             return self.resolve(&[&self.path, key].concat()).await;
         }
@@ -200,7 +220,10 @@ impl Store for VolumeDirectory {
             self.volume.truncate(draft.ino(), content.size).await.map_err(failed)?;
         }
         self.volume.setattr(draft.ino(), change_of(attributes)).await.map_err(failed)?;
-        let published = draft.publish(parent, name, &Expected::Anything).await;
+        let published = match attributes.owner {
+            Some(_) => draft.publish(parent, name, &Expected::Anything).await,
+            None => draft.overwrite(parent, name, &Expected::Anything).await,
+        };
         draft.close().await;
         published.map_err(failed)
     }
@@ -250,6 +273,21 @@ impl Store for VolumeDirectory {
             Err(error) if !names::is_missing(&error) => Err(self.failed(key, &error)),
             _ => Ok(true),
         }
+    }
+
+    async fn persist(&self) -> Result<(), Error> {
+        let unsafe_yet =
+            |why: String| Error::new(ErrorKind::General, format!("nothing was deleted from the source, because {why}"));
+        if let Some(deployment) = &self.deployment {
+            let waited = deployment.wait_until_safe(Some(&self.name), Some(self.failovers)).await;
+            waited.map_err(|error| unsafe_yet(error.to_string()))?;
+        }
+        // Only an answer shows that the client has heard of all failovers.
+        self.volume.session().query(Query::GetAttr { ino: Ino::ROOT }).await.map_err(|error| unsafe_yet(error.to_string()))?;
+        if self.volume.failovers() != self.failovers {
+            return Err(unsafe_yet("a failover may have undone the copies; repeat the command".to_owned()));
+        }
+        Ok(())
     }
 }
 

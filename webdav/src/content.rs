@@ -7,7 +7,7 @@ use crate::refusal::Refusal;
 use crate::visit::Visit;
 use bytes::{Buf, Bytes};
 use dav_server::fs::{DavFile, DavMetaData, FsError as DavError, FsFuture, FsResult, OpenOptions};
-use farshore_client::{FsError, SetAttr, Volume};
+use farshore_client::{FsError, Volume};
 use farshore_server::{Draft, Expected, Reader, names};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use futures::FutureExt;
@@ -126,7 +126,7 @@ impl Upload {
         let prepared = async {
             let new = draft.commit().await?;
             match names::find(volume, *parent, name).await? {
-                Some(old) if old.kind == NodeKind::File => inherit(volume, &old, &new).await,
+                Some(old) if old.kind == NodeKind::File => keep_properties(volume, &old, &new).await,
                 _ => Ok(()),
             }
         };
@@ -135,14 +135,10 @@ impl Upload {
     }
 }
 
-/// Gives a file the owner, the mode, the ACL and the users' attributes of the one that it replaces.
-async fn inherit(volume: &Volume, old: &Attr, new: &Attr) -> Result<(), FsError> {
+/// Gives a file the users' attributes of the one that it replaces.
+async fn keep_properties(volume: &Volume, old: &Attr, new: &Attr) -> Result<(), FsError> {
     fn is_kept(name: &[u8]) -> bool {
-        name.starts_with(b"user.") || name == b"system.posix_acl_access"
-    }
-    if (old.mode, old.uid, old.gid) != (new.mode, new.uid, new.gid) {
-        let change = SetAttr { mode: Some(old.mode & 0o777), uid: Some(old.uid), gid: Some(old.gid), ..SetAttr::default() };
-        volume.setattr(new.ino, change).await?;
+        name.starts_with(b"user.")
     }
     let kept: Vec<_> = match volume.xattrs(old).await {
         // Another client has replaced it meanwhile.
@@ -153,7 +149,7 @@ async fn inherit(volume: &Volume, old: &Attr, new: &Attr) -> Result<(), FsError>
 }
 
 async fn publish(mut draft: Draft, (parent, name): (Ino, &[u8]), expected: &Expected) -> Result<(), FsError> {
-    let published = draft.publish(parent, name, expected).await;
+    let published = draft.overwrite(parent, name, expected).await;
     draft.close().await;
     published
 }
@@ -204,7 +200,7 @@ impl DavFile for Upload {
 pub(crate) async fn copy(visit: &Visit, from: Names, to: Names) -> FsResult<()> {
     let (source, (parent, name)) = (open(visit, &from).await?, visit.place(&to).await?);
     let copied = async {
-        let draft = Draft::create(&visit.volume, parent).await?;
+        let draft = Draft::create_copy(&visit.volume, parent, &[&source.attr]).await?;
         draft.copy(0, &source, 0..source.attr.size).await?;
         properties::copy(&visit.volume, &source.attr, &draft.commit().await?).await?;
         publish(draft, (parent, name), if visit.asked.overwrites { &Expected::Anything } else { &Expected::Nothing }).await

@@ -130,6 +130,16 @@ pub async fn with_client<T>(
 
 /// Connects a client without a mount and without background work.
 pub async fn connect(at: &Where, key: Option<&KeyArgs>, volume: &str, writes: bool) -> Result<Arc<Volume>, CliError> {
+    Ok(connect_in_deployment(at, key, volume, writes).await?.1)
+}
+
+/// As [`connect`], and also returns the deployment.
+pub async fn connect_in_deployment(
+    at: &Where,
+    key: Option<&KeyArgs>,
+    volume: &str,
+    writes: bool,
+) -> Result<(farshore_control::Deployment, Arc<Volume>), CliError> {
     let (world, _) = at.world.location().of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let world = world.with_encryption_key(key.and_then(KeyArgs::file));
     let volume = world.volume(Some(volume))?;
@@ -138,7 +148,8 @@ pub async fn connect(at: &Where, key: Option<&KeyArgs>, volume: &str, writes: bo
     config.background_jobs = false;
     // A copy counts a file as done only at its close, so the file need not be durable earlier.
     config.durable = Durable::AtClose;
-    Ok(connect::connect(&world.context, if key.is_some() { config } else { connect::without_key(config) }).await?)
+    let client = connect::connect(&world.context, if key.is_some() { config } else { connect::without_key(config) }).await?;
+    Ok((world, client))
 }
 
 /// Parses paths, which must be in one volume. Returns its name with them.

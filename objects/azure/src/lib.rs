@@ -20,7 +20,7 @@ use azure_storage_blob::models::{
 use azure_storage_blob::{BlobClient, BlobContainerClient, BlobContainerClientOptions};
 use bytes::Bytes;
 use farshore_objects::remote::{
-    self, Condition, Failure, Http, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole,
+    self, Condition, Failure, Http, Listed, Listing, OwnSum, Service, SumKind, SumNames, Target, Upload, size_of_whole,
 };
 use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use farshore_types::BucketKind;
@@ -118,6 +118,13 @@ impl Service for Azure {
     async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
         let answer = self.blob(target).get_properties(None).await.map_err(self.failed(target))?;
         Ok(meta(target, answer.headers()))
+    }
+
+    async fn own_sum(&self, target: Target<'_>) -> Result<Option<OwnSum>, Failure> {
+        let answer = self.blob(target).get_properties(None).await.map_err(self.failed(target))?;
+        let md5 = answer.headers().get_optional_str(&HeaderName::from_static("content-md5"));
+        let stored = meta(target, answer.headers()).crc32c.map(OwnSum::of_crc32c);
+        Ok(stored.or_else(|| OwnSum::of_base64(SumKind::Md5, md5.filter(|text| !text.is_empty())?)))
     }
 
     async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure> {

@@ -13,7 +13,9 @@ mod progress;
 use async_trait::async_trait;
 use bytes::Bytes;
 use failure::failed;
-use farshore_objects::remote::{self, Condition, Download, Failure, Listed, Listing, Service, SumNames, Target, Upload, causes};
+use farshore_objects::remote::{
+    self, Condition, Download, Failure, Listed, Listing, OwnSum, Service, SumNames, Target, Upload, causes,
+};
 use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use farshore_types::{BucketKind, Locked};
 use google_cloud_auth::credentials::Credentials as Identity;
@@ -136,6 +138,12 @@ impl Service for Google {
 
     async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
         self.attributes(target, LATEST).await
+    }
+
+    async fn own_sum(&self, target: Target<'_>) -> Result<Option<OwnSum>, Failure> {
+        let request = self.control(target).await?.get_object().set_bucket(&self.bucket).set_object(target.key());
+        let found = request.send().await.map_err(failed(target))?;
+        Ok(found.checksums.and_then(|sums| sums.crc32c).map(OwnSum::of_crc32c))
     }
 
     async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure> {

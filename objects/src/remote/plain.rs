@@ -5,7 +5,7 @@
 //! condition that a service might ignore.
 
 use super::operations::RemoteBucket;
-use super::{Condition, Failure, Listing, Service, Target, Upload};
+use super::{Condition, Failure, Listing, OwnSum, Service, Target, Upload, Verifier};
 use crate::bucket::check_data;
 use crate::limited::Limiter;
 use crate::parts::PartSums;
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use farshore_types::{BucketLayout, Locked};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
@@ -47,6 +48,8 @@ pub struct Multipart {
 pub struct PlainBucket {
     pub(super) remote: Arc<RemoteBucket>,
     pub(crate) limiter: Option<Arc<Limiter>>,
+    /// Set once an ETag has turned out to be no MD5, although it has that form.
+    pub(super) etags_mislead: Arc<AtomicBool>,
 }
 
 impl PlainBucket {
@@ -147,6 +150,41 @@ impl PlainBucket {
             check_data(self.url(), name, &data, crc32c)?;
         }
         Ok(data)
+    }
+
+    async fn own_sum(&self, name: &str) -> Result<Option<OwnSum>, BucketError> {
+        let target = self.remote.target(name);
+        let sum = self.send(name, |service| async move {
+            match service.own_sum(target).await {
+                // A read says better what has become of the object.
+                Err(Failure::Bare404(_) | Failure::Final(BucketError::NotFound { .. })) => Ok(None),
+                found => found,
+            }
+        });
+        sum.await
+    }
+
+    /// Begins to compare a copy of an object with the service's checksum; `None` if it has none. An ETag that seems to be an MD5 saves a request.
+    pub async fn verifier(&self, object: &ObjectMeta) -> Result<Option<Verifier>, BucketError> {
+        let seeming = object.tag.as_ref().and_then(|Tag(tag)| OwnSum::of_etag(tag));
+        Ok(match seeming.filter(|_| !self.etags_mislead.load(Ordering::Relaxed)) {
+            Some(seeming) => Some(Verifier::new(seeming, true)),
+            None if object.size > 0 => self.own_sum(&object.name).await?.map(|sum| Verifier::new(sum, false)),
+            None => None,
+        })
+    }
+
+    /// Whether the bytes that a verifier has taken count as those of the object. They do not if the service has a checksum that they
+    /// lack, or that they were not compared with. The next verifier then has the right one.
+    pub async fn verify(&self, object: &ObjectMeta, verifier: Verifier) -> Result<bool, BucketError> {
+        let is_guess = verifier.is_guess;
+        let Some(missed) = verifier.missed() else { return Ok(true) };
+        if !is_guess {
+            return Ok(false);
+        }
+        let own = self.own_sum(&object.name).await?;
+        self.etags_mislead.fetch_or(own != Some(missed), Ordering::Relaxed);
+        Ok(own.is_none())
     }
 
     /// Stores an object in one request, and replaces an existing one.

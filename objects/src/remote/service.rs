@@ -1,6 +1,6 @@
 //! The trait that each SDK implements, and the values that pass through it.
 
-use super::{Failure, Target};
+use super::{Failure, OwnSum, Target};
 use crate::parts::PartSums;
 use crate::{Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use async_trait::async_trait;
@@ -20,6 +20,11 @@ pub trait Service: Send + Sync + 'static {
     async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure>;
 
     async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure>;
+
+    /// A checksum of the whole object, if the service has one. The default is the one that Farshore stores with its own objects.
+    async fn own_sum(&self, target: Target<'_>) -> Result<Option<OwnSum>, Failure> {
+        Ok(self.head(target).await?.crc32c.map(OwnSum::of_crc32c))
+    }
 
     /// Writes the object in one request. Fails with [`Failure::Unmet`] if the condition does not hold.
     async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure>;

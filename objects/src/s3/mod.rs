@@ -15,7 +15,9 @@ mod multipart;
 mod transport;
 
 use crate::remote::paced::Paced;
-use crate::remote::{self, Condition, Download, Failure, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole};
+use crate::remote::{
+    self, Condition, Download, Failure, Listed, Listing, OwnSum, Service, SumNames, Target, Upload, size_of_whole,
+};
 use crate::{
     Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer, percent,
 };
@@ -26,7 +28,7 @@ use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::SdkError;
 use aws_sdk_s3::operation::put_object::{PutObjectError, PutObjectOutput};
 use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
-use aws_sdk_s3::types::{EncodingType, ServerSideEncryption, StorageClass};
+use aws_sdk_s3::types::{ChecksumMode, EncodingType, ServerSideEncryption, StorageClass};
 use bytes::Bytes;
 use checksum::Checksums;
 use std::collections::HashMap;
@@ -124,6 +126,13 @@ impl Service for S3 {
         let request = self.client.head_object().bucket(self.url.bucket()).key(target.key());
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
         Ok(meta(target.object, bytes(answer.content_length()), answer.metadata(), answer.last_modified(), answer.e_tag()))
+    }
+
+    async fn own_sum(&self, target: Target<'_>) -> Result<Option<OwnSum>, Failure> {
+        let request = self.client.head_object().bucket(self.url.bucket()).key(target.key()).checksum_mode(ChecksumMode::Enabled);
+        let answer = request.send().await.map_err(|error| target.failure(&error))?;
+        let stored = meta(target.object, bytes(answer.content_length()), answer.metadata(), None, None).crc32c;
+        Ok(checksum::of_whole(&answer).or(stored.map(OwnSum::of_crc32c)))
     }
 
     async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure> {

@@ -1,13 +1,14 @@
 //! Imports, replaces or removes one file. A file appears whole under its name, and only one that this URL and key have made is ever touched.
 
 use super::{Options, Outcome};
+use crate::check::Check;
 use crate::entry::broken_rule;
 use crate::{Bucket, Entry, Error, ErrorKind, PART_BYTES, Store, VolumeDirectory};
 use farshore_client::imported::Reference;
 use farshore_client::{FsError, SetAttr};
 use farshore_objects::BucketUrl;
 use farshore_server::{Draft, Expected, names};
-use farshore_types::xattr::{ACCESS_ACL, IMPORT_XATTR};
+use farshore_types::xattr::IMPORT_XATTR;
 use farshore_types::{Attr, ErrorKind as Refusal, InodeFlags, TimeChange};
 use futures::{StreamExt, TryStreamExt, stream};
 
@@ -117,7 +118,9 @@ impl Importer {
             async |start: u64| Ok::<_, Error>((start, reader.clone().read(start..object.size.min(start + PART_BYTES)).await?));
         let parts = stream::iter((0..object.size).step_by(PART_BYTES as usize)).map(read).buffered(PARTS_AT_ONCE);
         let mut parts = std::pin::pin!(parts);
+        let mut check = Check::begin(reader.clone()).await?;
         while let Some((start, data)) = parts.try_next().await? {
+            check.add(start, &data).await?;
             draft.write(start, data).await.map_err(failed)?;
         }
         draft.commit().await.map(drop).map_err(failed)
@@ -131,19 +134,12 @@ impl Importer {
         old: Option<&Attr>,
     ) -> Result<(), FsError> {
         let volume = &self.destination.volume;
-        let mut xattrs = vec![(if self.options.copy { COPIED_XATTR } else { IMPORT_XATTR }, reference.to_bytes())];
+        draft.set_xattrs(&[(if self.options.copy { COPIED_XATTR } else { IMPORT_XATTR }, reference.to_bytes())]).await?;
         if let Some(old) = old {
-            match volume.xattr(old, ACCESS_ACL).await? {
-                Some(acl) => xattrs.push((ACCESS_ACL, acl)),
-                // The draft may have inherited one.
-                None => volume.remove_xattr(draft.ino(), ACCESS_ACL).await.map(drop)?,
-            }
+            draft.inherit(old).await?;
         }
-        draft.set_xattrs(&xattrs).await?;
-        let ((uid, gid), mode) = (old.map(|old| (old.uid, old.gid)).unzip(), old.map_or(self.options.mode, |old| old.mode));
-        // New content gets no set-id bits, as after a write.
-        let (mode, mtime) = (Some(mode & 0o777), Some(TimeChange::At(object.modified)));
-        volume.setattr(draft.ino(), SetAttr { mode, uid, gid, mtime, ..SetAttr::default() }).await.map(drop)
+        let (mode, mtime) = (old.is_none().then_some(self.options.mode & 0o777), Some(TimeChange::At(object.modified)));
+        volume.setattr(draft.ino(), SetAttr { mode, mtime, ..SetAttr::default() }).await.map(drop)
     }
 
     /// Removes the file of an object that is gone, and the directories that this empties. Any other file stays, and so does a copy.

@@ -8,6 +8,7 @@ use farshore_treesync::{Bucket, Content, Error, ErrorKind, PART_BYTES};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::fs;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 async fn listed(objects: &PlainBucket) -> Vec<ObjectMeta> {
     objects.list("", None).try_collect().await.unwrap()
@@ -86,5 +87,40 @@ async fn a_second_page_that_is_refused_cut_short_or_out_of_order_deletes_nothing
         let source = Arc::new(Bucket::open(&url(address, ""), keys()).await.unwrap());
         let outcome = run(source, destination.store(), |it| it.delete_dst = true).await;
         assert_eq!((destination.words().as_str(), outcome.ended.is_ok()), (left, left == "m=x n=x"), "{:?}", outcome.ended);
+    }
+}
+
+#[tokio::test]
+async fn law_36_bytes_that_lack_the_checksum_of_the_service_are_not_copied_and_their_source_stays() {
+    /// The MD5 and the CRC-32 of `123456789`. The ETag of an upload in parts is no MD5, nor is that of an object under a key of the customer's.
+    const SUMS: [(&str, &str); 3] = [
+        ("25f9e794323b453885f5181f1b624d0b", ""),
+        ("0123456789abcdef0123456789abcdef-2", "x-amz-checksum-crc32: y/Q5Jg==\r\nx-amz-checksum-type: FULL_OBJECT\r\n"),
+        ("0123456789abcdef0123456789abcdef", "x-amz-checksum-crc32: y/Q5Jg==\r\nx-amz-server-side-encryption: aws:kms\r\n"),
+    ];
+    for ((etag, sum), body) in SUMS.into_iter().flat_map(|sum| [(sum, "123456789"), (sum, "123456780")]) {
+        let is_deleted = Arc::new(AtomicBool::new(false));
+        let deleted = is_deleted.clone();
+        let address = serve(move |head| {
+            let listed = format!("<Contents><Key>o</Key><Size>9</Size><ETag>\"{etag}\"</ETag></Contents>");
+            let headers = format!("etag: \"{etag}\"\r\n");
+            match head.split(' ').next() {
+                _ if head.contains("list-type") => {
+                    answer("200 OK", "", &format!("<ListBucketResult>{listed}</ListBucketResult>"))
+                }
+                Some("GET") => answer("206 Partial Content", &format!("{headers}content-range: bytes 0-8/9\r\n"), body),
+                Some("HEAD") => answer("200 OK", &format!("{headers}{sum}"), body),
+                _ => {
+                    deleted.store(true, Ordering::SeqCst);
+                    answer("204 No Content", "", "")
+                }
+            }
+        });
+        let (source, destination) = (Arc::new(Bucket::open(&url(address.await, ""), keys()).await.unwrap()), Tree::of(""));
+        let outcome = run(source, destination.store(), |it| it.delete_src_after = true).await;
+        let expected = if body == "123456789" { ("o=123456789", true, false) } else { ("", false, true) };
+        let words = destination.words();
+        let found = (&*words, is_deleted.load(Ordering::SeqCst), outcome.failures.contains("checksum"));
+        assert_eq!(found, expected, "{etag} {body}: {}", outcome.failures);
     }
 }

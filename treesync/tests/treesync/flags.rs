@@ -108,6 +108,28 @@ async fn times_are_always_copied_and_modes_with_perms() {
 }
 
 #[tokio::test]
+async fn law_36_perms_keeps_the_modes_of_all_directories_and_of_the_top() {
+    const MODES: [(&str, u32); 3] = [("", 0o710), ("team", 0o700), ("team/deep", 0o550)];
+    for dirs in [false, true] {
+        let (source, destination) = (Tree::of("team/deep/file=s"), Tree::of(""));
+        MODES.iter().for_each(|(name, mode)| fs::set_permissions(source.path(name), fs::Permissions::from_mode(*mode)).unwrap());
+        run(source.store(), destination.below("new"), |it| (it.perms, it.dirs) = (true, dirs)).await.done();
+        let mode = |name| fs::metadata(destination.path("new").join(name)).unwrap().mode() & 0o7777;
+        assert_eq!(MODES.map(|(name, _)| (name, mode(name))), MODES, "{dirs}");
+
+        // Root could write into a closed directory, so the test looks at the mode during the copy.
+        fs::write(source.path("team/deep/file"), "longer").unwrap();
+        let deep = destination.path("new/team/deep");
+        let watched = Planted::content(destination.below("new"), move |content| {
+            assert_eq!(fs::metadata(&deep).unwrap().mode() & 0o777, 0o750);
+            content
+        });
+        assert_eq!(run(source.store(), watched, |it| (it.perms, it.dirs) = (true, dirs)).await.done().copied, 1);
+        assert_eq!(MODES.map(|(name, _)| (name, mode(name))), MODES, "{dirs}");
+    }
+}
+
+#[tokio::test]
 async fn links_are_followed_or_with_links_copied() {
     let source = Tree::of("d/f=s d/up>.. file>d/f tree>d unmounted>nowhere");
     let destination = Tree::of("unmounted/kept=d");

@@ -64,9 +64,9 @@ impl Side {
             Side::Directory(path) => Arc::new(Directory::new(&path).map_err(super::failed)?),
             Side::Bucket(url, credentials) => Arc::new(Bucket::open(&url, credentials).await.map_err(super::failed)?),
             Side::Volume(path) => {
-                let volume = paths::connect(&args.at, Some(&args.key), &path.volume, writes).await?;
+                let (deployment, volume) = paths::connect_in_deployment(&args.at, Some(&args.key), &path.volume, writes).await?;
                 clients.push(volume.clone());
-                Arc::new(VolumeDirectory::new(volume, &path.volume, &path.parts))
+                Arc::new(VolumeDirectory::new(volume, &path.volume, &path.parts).of_deployment(deployment))
             }
         })
     }
