@@ -2,6 +2,8 @@
 //!
 //! A restore is a clone by an ordinary client. So it respects leases and quotas, appears whole, and is listed in a loss manifest.
 
+mod in_place;
+
 use crate::clones::clone_tree;
 use crate::connect::{self, ClientOptions};
 use crate::deployment::running::call_primary;
@@ -12,7 +14,7 @@ use farshore_types::snapshot::{
     MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
     SnapshotState, TreeSnapshot, is_valid_name, timed_name,
 };
-use farshore_types::{Cloner, ErrorKind, Ino, LogIndex, LogTime, RenameMode, rfc3339};
+use farshore_types::{Cloner, ErrorKind, Ino, LogIndex, LogTime, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use serde::Serialize;
@@ -202,7 +204,7 @@ async fn copy_back(
     if is_taken && !restore.replace {
         return Err(Error::refused(format!("{to} exists"), "name another place with --to, or move it aside with --replace"));
     }
-    // The copy is made under the name that the present tree gets, and one exchange puts both into their places.
+    // The copy is made under the name that the present tree gets, and an exchange puts both into their places.
     let made = if is_taken { timed_name(&format!("{name}.replaced"), now()) } else { name.to_owned() };
     let made_path: String =
         way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
@@ -214,7 +216,7 @@ async fn copy_back(
         return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
     }
     if is_taken {
-        let exchanged = client.rename(parent, made.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await;
+        let exchanged = in_place::exchange(client, &in_place::anchors(deployment).await?, parent, name, &made).await;
         exchanged.map_err(|error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error))?;
     }
     let replaced = is_taken.then_some(made_path);

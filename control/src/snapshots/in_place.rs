@@ -1,0 +1,163 @@
+//! Exchanges a tree with its restored copy, so that its directories keep their tokens and quotas.
+//!
+//! Tokens and quotas name a directory by its inode. Such an *anchor* therefore stays where it is, with the directories above it, and
+//! exchanges its entries and its attributes with its copy. Mounts that are confined to it go on. A tree without anchors takes one rename.
+
+use crate::deployment::running::call_primary;
+use crate::{Deployment, Error};
+use farshore_client::{FsError, SetAttr, Volume};
+use farshore_types::quota::QuotaTarget;
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode, TimeChange, Xattr};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Entries that are listed at once, and renames that are under way at once.
+const AT_ONCE: usize = 256;
+
+/// The directories that have a token or a quota.
+pub(super) async fn anchors(deployment: &Deployment) -> Result<Vec<Ino>, Error> {
+    match (call_primary(deployment, &AdminCall::Tokens).await?, call_primary(deployment, &AdminCall::Quotas).await?) {
+        (AdminAnswer::Tokens { tokens, .. }, AdminAnswer::Quotas(list)) => {
+            let limited = list.quotas.iter().filter(|quota| quota.is_of(QuotaTarget::Directory(Ino(quota.id))));
+            Ok(tokens.iter().map(|token| token.grant.root).chain(limited.map(|quota| Ino(quota.id))).collect())
+        }
+        (other, _) => Err(unexpected("the primary", &other).into()),
+    }
+}
+
+/// A name that goes from one directory to another.
+struct Move {
+    from: Ino,
+    to: Ino,
+    name: Vec<u8>,
+    mode: RenameMode,
+}
+
+/// A directory with its extended attributes.
+type Described = (Attr, Arc<[Xattr]>);
+
+/// Exchanges the entries `name` and `copy` of a directory. After a refusal, such as by a quota, both trees are as they were.
+pub(super) async fn exchange(client: &Volume, anchors: &[Ino], parent: Ino, name: &str, copy: &str) -> Result<(), FsError> {
+    let staying = with_ancestors(client, anchors).await?;
+    let (present, restored) = (client.lookup(parent, name.as_bytes()).await?, client.lookup(parent, copy.as_bytes()).await?);
+    let stays = |present: &Attr, restored: &Attr| staying.contains(&present.ino) && restored.kind == NodeKind::Directory;
+    if !stays(&present, &restored) {
+        return client.rename(parent, copy.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await;
+    }
+    let (mut open, mut pairs) = (vec![(present, restored)], vec![]);
+    let (mut leaving, mut exchanged, mut coming, mut protected) = (vec![], vec![], vec![], BTreeMap::new());
+    while let Some((present, restored)) = open.pop() {
+        let (here, there) = (present.ino, restored.ino);
+        let (owns, mut others) = (entries(client, here).await?, entries(client, there).await?);
+        let flags =
+            owns.values().chain(others.values()).chain([&present, &restored]).map(|attr| (attr.ino, attr.flags.protections()));
+        protected.extend(flags.filter(|(_, flags)| !flags.is_empty()));
+        for (name, own) in owns {
+            match others.remove(&name) {
+                Some(other) if stays(&own, &other) => open.push((own, other)),
+                Some(_) => exchanged.push(Move { from: here, to: there, name, mode: RenameMode::Exchange }),
+                None => leaving.push(Move { from: here, to: there, name, mode: RenameMode::NoReplace }),
+            }
+        }
+        coming.extend(others.into_keys().map(|name| Move { from: there, to: here, name, mode: RenameMode::NoReplace }));
+        pairs.push((describe(client, present).await?, describe(client, restored).await?));
+    }
+    // What frees room in a quota comes first.
+    let moves = [leaving, exchanged, coming].into_iter().flatten().collect();
+    let mut twins = BTreeMap::new();
+    let outcome = async {
+        // No immutable or append-only inode can be renamed.
+        for ino in protected.keys() {
+            client.set_flags(*ino, InodeFlags::default()).await?;
+        }
+        make_all(client, moves).await?;
+        for (present, restored) in pairs.iter().rev() {
+            take_attributes(client, present.0.ino, restored).await?;
+            take_attributes(client, restored.0.ino, present).await?;
+            twins.extend([(present.0.ino, restored.0.ino), (restored.0.ino, present.0.ino)]);
+        }
+        Ok(())
+    };
+    let mut outcome = outcome.await;
+    for (ino, flags) in protected {
+        outcome = outcome.and(client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await.map(drop));
+    }
+    outcome
+}
+
+async fn with_ancestors(client: &Volume, anchors: &[Ino]) -> Result<BTreeSet<Ino>, FsError> {
+    let mut all = BTreeSet::from([Ino::ROOT]);
+    for mut at in anchors.iter().copied() {
+        while all.insert(at) {
+            match client.parent(at).await {
+                Err(error) if error.is(ErrorKind::Stale) || error.is(ErrorKind::NotFound) => break,
+                parent => at = parent?,
+            }
+        }
+    }
+    Ok(all)
+}
+
+async fn entries(client: &Volume, directory: Ino) -> Result<BTreeMap<Vec<u8>, Attr>, FsError> {
+    let mut all = BTreeMap::<Vec<u8>, Attr>::new();
+    loop {
+        let (page, more) = client.readdir(directory, all.keys().next_back().cloned(), AT_ONCE as u32).await?;
+        all.extend(page.into_iter().map(|entry| (entry.name, entry.attr)));
+        if !more {
+            return Ok(all);
+        }
+    }
+}
+
+async fn describe(client: &Volume, attr: Attr) -> Result<Described, FsError> {
+    let xattrs = client.xattrs(&attr).await?;
+    Ok((attr, xattrs))
+}
+
+async fn take_attributes(client: &Volume, ino: Ino, (attr, xattrs): &Described) -> Result<(), FsError> {
+    let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));
+    let change = SetAttr { mode: Some(attr.mode), uid: Some(attr.uid), gid: Some(attr.gid), atime, mtime, size: None };
+    client.replace_xattrs(&client.setattr(ino, change).await?, xattrs, |_| true).await
+}
+
+/// Makes the moves in their order. Those that a quota refuses are repeated as long as others free room.
+async fn make_all(client: &Volume, mut moves: Vec<Move>) -> Result<(), FsError> {
+    let mut made = vec![];
+    while !moves.is_empty() {
+        let (before, mut refusal) = (made.len(), None);
+        let outcomes = make(client, &moves).await;
+        for (step, outcome) in std::mem::take(&mut moves).into_iter().zip(outcomes) {
+            match outcome {
+                Ok(()) => made.push(step),
+                Err(error) => {
+                    refusal = refusal.filter(|known: &FsError| !known.is(ErrorKind::QuotaExceeded)).or(Some(error));
+                    moves.push(step);
+                }
+            }
+        }
+        if let Some(error) = refusal.filter(|error| !error.is(ErrorKind::QuotaExceeded) || made.len() == before) {
+            let back: Vec<Move> = made.into_iter().rev().map(|step| Move { from: step.to, to: step.from, ..step }).collect();
+            return match make(client, &back).await.into_iter().find_map(Result::err) {
+                None => Err(error),
+                Some(_) => Err(FsError::new(
+                    error.kind,
+                    format!("the trees stay mixed until the command is repeated: {}", error.context),
+                )),
+            };
+        }
+    }
+    Ok(())
+}
+
+async fn make(client: &Volume, moves: &[Move]) -> Vec<Result<(), FsError>> {
+    let mut outcomes = Vec::with_capacity(moves.len());
+    for batch in moves.chunks(AT_ONCE) {
+        let renames: Vec<_> =
+            batch.iter().map(|Move { from, to, name, mode }| client.rename(*from, name, *to, name, *mode)).collect();
+        outcomes.extend(join_all(renames).await);
+    }
+    outcomes
+}
