@@ -2,19 +2,23 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
-use crate::output::{CLEAR, print, print_json};
+use crate::output::{CLEAR, note, print, print_json};
 use crate::render;
-use farshore_control::observe::{overall, why_not_serving};
+use farshore_control::Deployment;
+use farshore_control::observe::{Observer, overall, why_not_serving};
 use farshore_wire::health::Level;
 use farshore_wire::view::LagView;
+use futures::future::join_all;
 use std::time::Duration;
 
 /// Pause between two refreshes of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
+/// Volumes whose clusters a check asks at once.
+const VOLUMES_AT_ONCE: usize = 32;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one; --check then covers all]
     pub volume: Option<String>,
     #[command(flatten)]
     pub world: DeploymentArgs,
@@ -42,7 +46,8 @@ pub async fn run(args: Args) -> Done {
             (false, false) => print(&render::lag(&view)),
         }
         if !args.watch {
-            return Ok(exit_code(&view, args.check));
+            let code = exit_code(&view, args.check);
+            return if args.check && args.volume.is_none() { with_further_volumes(&world, code).await } else { Ok(code) };
         }
         tokio::time::sleep(WATCH_EVERY).await;
     }
@@ -54,6 +59,28 @@ fn exit_code(view: &LagView, check: bool) -> u8 {
         false if why_not_serving(view).is_some() => EXIT_FAILED,
         false => EXIT_DONE,
     }
+}
+
+/// Extends a check of the first volume, which has ended with `code`, to all others, and names those that are not well. One that is known to
+/// be late outweighs one that is unknown. A token sees only its own volume.
+pub(super) async fn with_further_volumes(world: &Deployment, code: u8) -> Done {
+    let is_confined = world.token_file()?.is_some_and(|file| file.has_secret());
+    let further = world.topology.volumes().iter().skip(1).filter(|_| !is_confined);
+    let observers = further.map(|volume| world.observer(Some(&volume.name))).collect::<Result<Vec<_>, _>>()?;
+    let mut codes = vec![code];
+    for observers in observers.chunks(VOLUMES_AT_ONCE) {
+        for view in join_all(observers.iter().map(Observer::poll_lag)).await {
+            let (level, name) = (overall(&view), &view.volume);
+            if level != Level::Well {
+                let mut concerns =
+                    view.verdicts.iter().filter_map(|it| Some(format!("{} {}", it.region, it.concerns.first()?.text)));
+                let why = why_not_serving(&view).or_else(|| concerns.next()).unwrap_or_else(|| level.word().to_owned());
+                note(&format!("volume {name}: {why}; see `farshore lag {name}`"));
+            }
+            codes.push(checked(level));
+        }
+    }
+    Ok([EXIT_LATE, EXIT_UNKNOWN].into_iter().find(|code| codes.contains(code)).unwrap_or(code))
 }
 
 /// The exit code of `--check`.

@@ -12,7 +12,7 @@ use farshore_wire::view::NodeView;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one; --check then covers all]
     pub volume: Option<String>,
     #[command(flatten)]
     pub world: DeploymentArgs,
@@ -55,5 +55,6 @@ pub async fn run(args: Args) -> Done {
         return Ok(if broken { EXIT_FAILED } else { EXIT_DONE });
     }
     // While the primary does not answer, more may be broken than is known, so the result is "unknown".
-    Ok(if (broken || silence.is_some()) && !lag.stale { EXIT_LATE } else { super::lag::checked(overall(&lag)) })
+    let code = if (broken || silence.is_some()) && !lag.stale { EXIT_LATE } else { super::lag::checked(overall(&lag)) };
+    if args.volume.is_none() { super::lag::with_further_volumes(&world, code).await } else { Ok(code) }
 }

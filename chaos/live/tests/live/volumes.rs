@@ -154,3 +154,22 @@ fn a_second_volume_has_backups_of_its_own() {
     assert_eq!(back.run("cat back:/name").stdout, b"more");
     assert!(!world.cli(&["backup", "demo"]).status.success(), "the first volume has none");
 }
+
+#[test]
+fn a_check_without_a_name_covers_all_volumes() {
+    let more =
+        "[volume.more]\ninitial_primary = \"us-east\"\nmirrors = { eu-west = { rpo_metadata = \"1s\", rpo_data = \"1s\" } }\n";
+    let world = World::start_with(SMALL, more);
+    world.worker(PRIMARY);
+    // No worker copies the blocks of the second volume.
+    sign(&world, "more");
+    let code = |line: &str| world.operate(PRIMARY, line).status.code();
+    wait_for("only the second volume to be late", SOON, || {
+        ([code("lag demo --check"), code("lag more --check")] == [Some(0), Some(3)]).then_some(())
+    });
+    for verb in ["lag", "status"] {
+        let checked = world.operate(PRIMARY, &format!("{verb} --check"));
+        assert!(checked.status.code() == Some(3) && checked.stderr.contains("volume more: "), "{checked:?}");
+    }
+    assert_eq!(world.lag()["volume"], "demo");
+}
