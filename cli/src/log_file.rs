@@ -19,14 +19,27 @@ const SYSTEM_DIR: &str = "/var/log/farshore";
 
 /// Makes the directory for this user's logs on a machine without a world. No other user can prepare a name in it.
 pub fn own_dir() -> io::Result<PathBuf> {
-    // SAFETY: geteuid has no preconditions.
-    let usual = usual_dir(unsafe { libc::geteuid() } == 0, |name| std::env::var_os(name).map(PathBuf::from));
+    let usual = usual_dir(is_root(), variable);
     let is_usable = |dir: &PathBuf| {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).is_ok() && tempfile::tempfile_in(dir).is_ok()
     };
     // A container may have neither a home nor a writable /var.
     let fresh = || tempfile::Builder::new().prefix("farshore-logs-").permissions(fs::Permissions::from_mode(0o700)).tempdir();
     usual.filter(is_usable).map_or_else(|| Ok(fresh()?.keep()), Ok)
+}
+
+/// The directory for what an ordinary user's processes keep; `None` for root, and for a user without a home.
+pub fn user_state_dir() -> Option<PathBuf> {
+    usual_dir(false, variable).filter(|_| !is_root())
+}
+
+fn is_root() -> bool {
+    // SAFETY: geteuid has no preconditions.
+    unsafe { libc::geteuid() == 0 }
+}
+
+fn variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).map(PathBuf::from)
 }
 
 /// Users' logs lie where the XDG Base Directory Specification says. Root's ignore the environment, which `sudo` may pass on from a user.

@@ -115,9 +115,19 @@ pub async fn run(args: Args) -> Done {
     }
 }
 
-/// Where a mount without `--cache-dir` keeps staged data.
+/// Where a mount without `--cache-dir` keeps staged data. A user who may not write to the machine's directory gets another one.
 pub fn default_dir(world: &Deployment) -> PathBuf {
-    if world.dir.exists() { world.dir.root().join("mounts") } else { PathBuf::from(SYSTEM_DIR) }
+    let shared = if world.dir.exists() { world.dir.root().join("mounts") } else { PathBuf::from(SYSTEM_DIR) };
+    let own = crate::log_file::user_state_dir().filter(|_| !may_write(&shared));
+    own.map_or(shared, |own| own.join("mounts"))
+}
+
+/// Whether this user can write to a directory, or can make it.
+pub fn may_write(directory: &Path) -> bool {
+    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let Ok(path) = std::ffi::CString::new(existing.as_os_str().as_encoded_bytes()) else { return false };
+    // SAFETY: the path ends with a NUL, and outlives the call.
+    unsafe { libc::access(path.as_ptr(), libc::W_OK | libc::X_OK) == 0 }
 }
 
 async fn status(world: &Deployment, volume: Option<&str>) -> Result<StatusView, CliError> {

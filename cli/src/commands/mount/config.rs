@@ -37,7 +37,13 @@ pub(super) async fn config(world: &Deployment, name: &str, args: &Args) -> Resul
     config.cache_writes = args.cache_writes;
     config.buffer_size = args.tuning.buffer_size.unwrap_or(config.buffer_size);
     let named = config.cache_dirs.first().filter(|_| args.cache.cache_dir.is_some()).cloned();
-    config.staging_dir = Some(named.unwrap_or_else(|| staged::default_dir(world)));
+    let staging_dir = config.staging_dir.insert(named.unwrap_or_else(|| staged::default_dir(world)));
+    if !config.read_only && !staged::may_write(staging_dir) {
+        let directory = staging_dir.display();
+        tracing::warn!(
+            "{directory} cannot be written, so written data is lost if the mount ends in an outage; give it a --cache-dir"
+        );
+    }
     config.call_timeout = match &args.soft {
         None => HARD,
         Some(text) => crate::moment::positive_wait(text)
