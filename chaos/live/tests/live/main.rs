@@ -44,6 +44,7 @@ mod lines;
 mod local;
 mod locks;
 mod measure;
+mod meeting;
 mod members;
 mod mirror;
 mod mishaps;

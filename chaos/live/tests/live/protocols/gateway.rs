@@ -58,6 +58,21 @@ fn a_killed_gateway_a_killed_leader_and_a_switchover_lose_no_acknowledged_object
 }
 
 #[test]
+fn law_35_an_upload_whose_part_a_failover_has_lost_replaces_nothing() {
+    let world = World::start(ONE_NODE);
+    crate::backups::write(&world, "kept");
+    world.worker(MIRROR);
+    world.wait_recoverable();
+    world.operate(PRIMARY, "replication pause demo").done();
+    cases(&world, CASES, "PartWithoutCopy", &[&Server::start(&world, "gateway", PRIMARY, &[])]);
+    crate::handovers::wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+    world.operate(MIRROR, "config demo --bucket us-east=eu-west").done();
+    cases(&world, CASES, "PartIsLost", &[&Server::start(&world, "gateway", MIRROR, &[])]);
+}
+
+#[test]
 fn the_example_of_the_page_runs() {
     run_example("GATEWAY.md", "9000");
 }

@@ -5,6 +5,7 @@ import hashlib
 import http.client
 import os
 import signal
+import struct
 import unittest
 import zlib
 from pathlib import Path
@@ -169,6 +170,37 @@ class Objects(unittest.TestCase):
         self.assertEqual(code(other.put_object, Key="sums", Body=b"new"), "NotImplemented")
         self.assertEqual(get("sums"), b"old")
 
+    def test_law_36_an_overwritten_file_keeps_its_access_and_no_set_id_bit(self):
+        path = MOUNT / "private"
+        path.write_bytes(b"old")
+        os.chown(path, 1000, 1001)
+        rules = [(1, 6, -1), (2, 4, 1002), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
+        acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *rule) for rule in rules)
+        os.setxattr(path, "system.posix_acl_access", acl)
+        path.chmod(0o6640)
+        where = {**B, "Key": "private"}
+
+        def in_parts():
+            upload = {**where, "UploadId": s3.create_multipart_upload(**where)["UploadId"]}
+            tag = s3.upload_part(**upload, PartNumber=1, Body=b"parts")["ETag"]
+            s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": tag}]})
+
+        for overwrite, data in [
+            (lambda: s3.put_object(**where, Body=b"new"), b"new"),
+            (lambda: s3.copy_object(**where, CopySource=where, MetadataDirective="REPLACE", Metadata={"mtime": "1"}), b"new"),
+            (in_parts, b"parts"),
+        ]:
+            overwrite()
+            with path.open("rb") as file:
+                found = os.fstat(file.fileno())
+                self.assertEqual((file.read(), found.st_mode & 0o7777, found.st_uid, found.st_gid), (data, 0o640, 1000, 1001))
+                self.assertEqual(os.getxattr(file.fileno(), "system.posix_acl_access"), acl)
+        s3.copy_object(**B, Key="private-copy", CopySource=where)
+        upload = {**B, "Key": "private-parts", "UploadId": s3.create_multipart_upload(**B, Key="private-parts")["UploadId"]}
+        tag = s3.upload_part_copy(**upload, PartNumber=1, CopySource=where)["CopyPartResult"]["ETag"]
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": tag}]})
+        self.assertEqual([(MOUNT / name).stat().st_mode & 0o777 for name in ["private-copy", "private-parts"]], [0o600, 0o600])
+
     def test_a_presigned_url_allows_only_what_was_signed(self):
         self.assertEqual(plain("PUT", presigned("put_object", "signed"), b"data")[0], 200)
         self.assertEqual(plain("GET", presigned("get_object", "signed")), (200, b"data"))
@@ -311,6 +343,22 @@ class BeforeTheLoss(unittest.TestCase):
 class AfterTheLoss(unittest.TestCase):
     def test_the_same_gateway_and_the_same_keys_go_on(self):
         finish_what_was_begun(self, connect(keys=keys_of("team")))
+
+
+class PartWithoutCopy(unittest.TestCase):
+    def test_an_upload_over_an_object_begins(self):
+        where = {**B, "Key": "kept"}
+        s3.upload_part(**where, UploadId=s3.create_multipart_upload(**where)["UploadId"], PartNumber=1, Body=content("part", 5 * MIB))
+
+
+class PartIsLost(unittest.TestCase):
+    def test_law_35_the_upload_is_not_completed_and_the_object_stays(self):
+        upload = {**B, "Key": "kept", "UploadId": s3.list_multipart_uploads(**B)["Uploads"][0]["UploadId"]}
+        s3.upload_part(**upload, PartNumber=2, Body=b"the end")
+        parts = [{"PartNumber": part["PartNumber"], "ETag": part["ETag"]} for part in s3.list_parts(**upload)["Parts"]]
+        self.assertEqual(len(parts), 2)
+        self.assertIsNotNone(code(s3.complete_multipart_upload, **upload, MultipartUpload={"Parts": parts}))
+        self.assertEqual(get("kept"), b"kept")
 
 
 class Restored(unittest.TestCase):

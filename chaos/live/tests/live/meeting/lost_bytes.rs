@@ -1,0 +1,73 @@
+//! No copy and no fsync vouches for bytes that are lost, and each file that shows them is named (law 35).
+
+use super::SINGLE;
+use crate::handovers::{Upload, wait_follows};
+use farshore_live::load::write_durably;
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{MountSpec, World, fuse, process, topology, wait_for};
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+
+#[test]
+fn law_35_after_a_failover_at_metadata_no_copy_and_no_fsync_vouches_for_an_absent_block() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let flags = &["--cache-size", "0"];
+    let mount = world.mount(MountSpec { name: "near", region: None, flags, within: Some(15 * SOON) });
+    write_durably(&mount.join("whole"), b"whole").unwrap();
+    world.wait_recoverable();
+    world.operate(PRIMARY, "replication pause demo").done();
+    write_durably(&mount.join("lost"), b"lost").unwrap();
+    let open = Upload::begin(&mount.join("open"), &[7; 1000]);
+    wait_for("the mount to commit the open file by itself", SOON, || {
+        (world.operate(PRIMARY, "cat demo:/open").stdout.len() == 1000).then_some(())
+    });
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+    world.operate(MIRROR, "config demo --bucket us-east=eu-west").done();
+
+    let copy =
+        |name: &str| process::run(Command::new("cp").arg(mount.join(name)).arg(mount.join(format!("{name}.copy"))), 4 * SOON);
+    wait_for("the mount to write again", SOON, || write_durably(&mount.join("probe"), b"").ok());
+    let complaint = open.finish(b"the end").unwrap_err();
+    assert!(complaint.contains("Input/output error"), "{complaint}");
+    assert_eq!(["lost", "whole"].map(|name| copy(name).status.success()), [false, true]);
+    let cloned = world.operate(MIRROR, "clone demo:/lost demo:/twin");
+    assert!(!cloned.status.success() && cloned.stderr.contains("is lost"), "{cloned:?}");
+
+    world.operate(MIRROR, "snapshot create demo damaged").done();
+    write_durably(&mount.join("open"), b"new").unwrap();
+    fs::remove_file(mount.join("lost")).unwrap();
+}
+
+/// The steps are those of the runbook `block-failing`, on a volume that has the default trash.
+#[test]
+fn law_35_every_file_that_shows_a_lost_block_is_named_and_recoverable_moves_when_they_are_gone() {
+    let world = World::start_from(|| topology::made(SINGLE).replace("trash_days = 0\n", ""));
+    world.operate(PRIMARY, "replication pause demo").done();
+    crate::backups::write(&world, "first");
+    world.operate(PRIMARY, "clone demo:/first demo:/second").done();
+    world.operate(PRIMARY, "snapshot create demo kept").done();
+    world.blocks(PRIMARY).into_values().for_each(|file| fs::remove_file(file).unwrap());
+    world.operate(PRIMARY, "replication resume demo").done();
+    world.worker(MIRROR);
+    let named = |is_there: fn(&BTreeSet<String>) -> bool| {
+        wait_for("the failing block to be listed", SOON, || {
+            let status = world.operate(PRIMARY, &format!("replication status demo --target {MIRROR} --json")).json();
+            let owed = status["regions"].as_array()?.iter().find(|region| region["region"] == MIRROR)?["owed"].as_array()?;
+            let failing = owed.iter().filter(|block| block["reason"].is_string());
+            Some(failing.filter_map(|block| block["path"].as_str().map(str::to_owned)).collect()).filter(is_there)
+        })
+    };
+    let all = named(|paths| !paths.is_empty());
+    assert_eq!(Vec::from_iter(&all), ["/.snapshots/kept/first", "/.snapshots/kept/second", "/first", "/second"]);
+
+    world.operate(PRIMARY, "rm demo:/first demo:/second").done();
+    world.operate(PRIMARY, "snapshot delete demo kept").done();
+    for path in named(|paths| paths.len() == 2 && paths.iter().all(|path| path.starts_with("/.trash/"))) {
+        world.operate(PRIMARY, &format!("rm demo:{path}")).done();
+    }
+    world.wait_recoverable();
+}

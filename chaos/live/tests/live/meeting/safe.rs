@@ -1,0 +1,62 @@
+//! Nothing is called safe, or destroyed, while a failover can still undo what replaces it (law 37).
+
+use super::SINGLE;
+use crate::backups::{backup_to, is_listed, objects, wait_busy, write};
+use crate::encryption::encrypted_world;
+use crate::handovers::wait_follows;
+use crate::keeping::Beside;
+use farshore_live::World;
+use farshore_live::world::{MIRROR, PRIMARY};
+use serde_json::json;
+use std::fs;
+
+#[test]
+fn law_37_a_rotation_that_a_failover_undoes_is_not_called_safe_and_its_key_opens_the_volume_and_the_backups() {
+    let (world, keys) = encrypted_world(&backup_to(MIRROR));
+    let [key, other, old] = ["key.pem", "other.pem", "old.pem"].map(|name| keys.path().join(name));
+    world.worker(MIRROR);
+    wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    let (at, at_us) = write(&world, "early");
+    wait_busy(&world, "the moment to be listed", || is_listed(&world, at_us));
+    world.wait_recoverable();
+
+    world.stop_workers();
+    world.operate(PRIMARY, "replication pause demo").done();
+    write(&world, "late");
+    let rotated = world.operate(PRIMARY, &format!("key rotate --new-key {} --timeout 2s --json", other.display()));
+    wait_follows(&world, MIRROR, PRIMARY);
+    for said in [rotated, world.operate(PRIMARY, "key list --json")] {
+        assert_eq!((said.status.code(), &said.json()["behind"]), (Some(1), &json!([MIRROR])), "{}", said.stderr);
+    }
+
+    // The operator destroys the old key all the same.
+    fs::rename(&key, &old).and_then(|()| fs::rename(&other, &key)).unwrap();
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
+    assert_eq!(world.operate(MIRROR, "cat demo:/early").done().text(), "early");
+    let with_old = world.operate(MIRROR, &format!("cat demo:/early --encrypt-rsa-key {}", old.display()));
+    assert!(with_old.stderr.contains("is not a key of this volume"), "{with_old:?}");
+    wait_busy(&world, "the new primary to write the backup", || !objects(&world, "/backup/0000000001/").is_empty());
+    let copy = Beside(&world, world.scratch("").join("copy"));
+    world.operate(MIRROR, &format!("restore demo --at {at} --as copy")).done();
+    assert_eq!(copy.run("cat copy:/early").stdout, b"early");
+}
+
+#[test]
+fn law_37_a_sync_deletes_its_source_only_when_the_mirror_has_the_copy() {
+    let world = World::start(SINGLE);
+    let source = world.scratch("moved").join("file");
+    fs::write(&source, "text").unwrap();
+    world.operate(PRIMARY, "replication pause demo").done();
+    let paused = world.operate(PRIMARY, "sync moved demo:/in --delete-src-after");
+    assert!(!paused.status.success() && paused.stderr.contains("copying to eu-west is paused"), "{paused:?}");
+    assert!(source.exists());
+
+    // No worker runs, so the command copies the block itself.
+    world.operate(PRIMARY, "replication resume demo").done();
+    world.operate(PRIMARY, "sync moved demo:/in --delete-src-after").done();
+    world.kill_region(PRIMARY);
+    assert!(!source.exists());
+    world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
+    assert_eq!(world.operate(MIRROR, "cat demo:/in/file").done().text(), "text");
+}
