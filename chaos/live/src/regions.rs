@@ -89,7 +89,16 @@ impl World {
 
     /// The same for a primary that may refuse to serve. `up` then fails, and leaves the processes running.
     pub fn try_start_region(&self, region: &str) -> Output {
-        let mut command = self.command_in(region, &["up", "--region", region]);
+        self.up_region(region, &[])
+    }
+
+    /// Starts the processes of a region, and does not wait until it serves.
+    pub fn launch_region(&self, region: &str) {
+        self.up_region(region, &["--timeout", "3s"]);
+    }
+
+    fn up_region(&self, region: &str, flags: &[&str]) -> Output {
+        let mut command = self.command_in(region, &[&["up", "--region", region], flags].concat());
         self.run(command.env("FARSHORE_TOPOLOGY", &self.topology), crate::world::UP_WITHIN)
     }
 

@@ -21,8 +21,8 @@ pub enum Kind {
     Link,
     Remove,
     MakeDirectory,
-    ChangeMode,
-    ChangeOwner,
+    Chmod,
+    Chown,
     SetAcl,
     Bring,
 }
@@ -66,11 +66,11 @@ pub enum Change {
     MakeDirectory {
         path: String,
     },
-    ChangeMode {
+    Chmod {
         path: String,
         mode: u32,
     },
-    ChangeOwner {
+    Chown {
         path: String,
     },
     /// Lets [`ACL_USER`] read.
@@ -132,8 +132,8 @@ impl Change {
             Kind::Link => Change::Link { from: old(random)?.0, to: new(random)? },
             Kind::Remove => Change::Remove { path: old(random)?.0 },
             Kind::MakeDirectory if directories.len() < 2 => Change::MakeDirectory { path: fresh.to_owned() },
-            Kind::ChangeMode => Change::ChangeMode { path: old(random)?.0, mode: *random.pick(&[0o600, 0o640, 0o400]) },
-            Kind::ChangeOwner => Change::ChangeOwner { path: old(random)?.0 },
+            Kind::Chmod => Change::Chmod { path: old(random)?.0, mode: *random.pick(&[0o600, 0o640, 0o400]) },
+            Kind::Chown => Change::Chown { path: old(random)?.0 },
             Kind::SetAcl => Change::SetAcl { path: old(random)?.0 },
             Kind::Bring if directories.len() < 5 => {
                 Change::Bring { directory: format!("{fresh}d"), path: format!("{fresh}d/{fresh}"), data: data(random) }
@@ -154,8 +154,8 @@ impl Change {
             | Change::Put { path, .. }
             | Change::Remove { path }
             | Change::MakeDirectory { path }
-            | Change::ChangeMode { path, .. }
-            | Change::ChangeOwner { path }
+            | Change::Chmod { path, .. }
+            | Change::Chown { path }
             | Change::SetAcl { path } => vec![path],
         }
     }
@@ -195,8 +195,8 @@ impl Change {
                 old[*offset..end].copy_from_slice(bytes(data));
             }),
             Change::Truncate { path, length } => rewrite(&mut after, path, |old| old.resize(*length, 0)),
-            Change::ChangeMode { path, mode } => edit(&mut after, path, |node| node.access.mode = *mode),
-            Change::ChangeOwner { path } => edit(&mut after, path, |node| node.access.owner = USER),
+            Change::Chmod { path, mode } => edit(&mut after, path, |node| node.access.mode = *mode),
+            Change::Chown { path } => edit(&mut after, path, |node| node.access.owner = USER),
             Change::SetAcl { path } => edit(&mut after, path, |node| {
                 node.access = Access { mode: node.access.mode & !0o070 | 0o040, has_acl: true, ..node.access };
             }),

@@ -5,6 +5,7 @@ use super::change::{ACL_USER, Change, Kind, USER, bytes};
 use super::features::Feature;
 use super::site::{MOUNTED_MAX, Site};
 use super::tree::Content;
+use crate::disaster::WITHOUT_PROXIES;
 use farshore_client::fs::{Caller, FileSystem, OpenOptions};
 use farshore_client::{ConnectOptions, KeyFile};
 use farshore_live::world::SOON;
@@ -45,24 +46,10 @@ impl Door {
             Door::Gateway => &[Put, Put, Put, Remove],
             Door::WebDav => &[Put, Put, Rename, Remove],
             Door::Sync => &[Bring, Remove],
-            Door::Library => {
-                &[Create, Create, Write, Truncate, Copy, Rename, Link, Remove, MakeDirectory, ChangeMode, ChangeOwner]
+            Door::Library => &[Create, Create, Write, Truncate, Copy, Rename, Link, Remove, MakeDirectory, Chmod, Chown],
+            Door::Mount | Door::DurableClose | Door::WriteBack | Door::Confined => {
+                &[Create, Create, Write, Write, Truncate, Copy, Rename, Link, Remove, MakeDirectory, Chmod, Chown, SetAcl]
             }
-            Door::Mount | Door::DurableClose | Door::WriteBack | Door::Confined => &[
-                Create,
-                Create,
-                Write,
-                Write,
-                Truncate,
-                Copy,
-                Rename,
-                Link,
-                Remove,
-                MakeDirectory,
-                ChangeMode,
-                ChangeOwner,
-                SetAcl,
-            ],
         }
     }
 }
@@ -101,7 +88,10 @@ impl Client {
             Door::Mount => mount(&[]),
             Door::DurableClose => mount(&["--durable", "close"]),
             Door::WriteBack => mount(&["--writeback"]),
-            Door::Confined => mount(&["--token", token]),
+            Door::Confined if site.has(Feature::Encryption) => {
+                mount(&["--token", token, WITHOUT_PROXIES, "--encrypt-rsa-key", site.key("key.pem").to_str().unwrap()])
+            }
+            Door::Confined => mount(&["--token", token, WITHOUT_PROXIES]),
             Door::Gateway => serve("gateway"),
             Door::WebDav => serve("webdav"),
             Door::Library => site.world.inside(region, || link(site, region)),
@@ -214,8 +204,8 @@ async fn through_library(fs: &FileSystem, home: &Path, change: &Change) -> farsh
         Change::Link { from, to } => fs.hard_link(home.join(from), home.join(to)).await,
         Change::Remove { path } => fs.remove_file(home.join(path)).await,
         Change::MakeDirectory { path } => fs.create_dir(home.join(path)).await,
-        Change::ChangeMode { path, mode } => fs.set_permissions(home.join(path), *mode as u16).await,
-        Change::ChangeOwner { path } => fs.set_owner(home.join(path), Some(USER), None).await,
+        Change::Chmod { path, mode } => fs.set_permissions(home.join(path), *mode as u16).await,
+        Change::Chown { path } => fs.set_owner(home.join(path), Some(USER), None).await,
         other => panic!("the library is not asked for {other:?}"),
     }
 }
@@ -236,8 +226,8 @@ fn through_mount(home: &Path, change: &Change, sync: bool) -> Result<(), String>
         Change::Link { from, to } => format!("ln {from} {to}"),
         Change::Remove { path } => format!("rm {path}"),
         Change::MakeDirectory { path } => format!("mkdir {path}"),
-        Change::ChangeMode { path, mode } => format!("chmod {mode:o} {path}"),
-        Change::ChangeOwner { path } => format!("chown {USER} {path}"),
+        Change::Chmod { path, mode } => format!("chmod {mode:o} {path}"),
+        Change::Chown { path } => format!("chown {USER} {path}"),
         Change::SetAcl { path } => format!("setfacl -m u:{ACL_USER}:r,m::r {path}"),
         other => panic!("no mount is asked for {other:?}"),
     };

@@ -7,12 +7,15 @@ use super::past::assert_same;
 use super::run::{Run, Stage, TENANTS, read_tenants};
 use super::tree;
 use crate::encryption::make_key;
+use farshore_live::wait_for;
+use farshore_live::world::SOON;
 use std::collections::BTreeSet;
 use std::fs;
 
 pub const COMMANDS: &[Event] = &[
     Event::under_load("switchover", switch_over).weight(3),
     Event::under_load("pause and limit", steer_copies),
+    Event::under_load("drained mounts", drain_mounts),
     Event::under_load("revocation", revoke_token),
     Event::under_load("key rotation", rotate_key).needs(&[Encryption]),
     Event::under_load("quota", change_quota).weight(2),
@@ -43,6 +46,15 @@ fn steer_copies(stage: &mut Stage) {
     }
 }
 
+fn drain_mounts(stage: &mut Stage) {
+    let listed = stage.site.json("worker list demo");
+    let workers = listed.as_object().unwrap().values().flat_map(|of_region| of_region.as_array().unwrap());
+    let is_of_tenant = |pid: &serde_json::Value| stage.clients.iter().any(|client| client.pid().is_some_and(|own| *pid == own));
+    for worker in workers.filter(|worker| is_of_tenant(&worker["pid"])) {
+        stage.site.expect(&format!("worker drain demo {}:{}", worker["host"].as_str().unwrap(), worker["pid"]));
+    }
+}
+
 pub fn revoke_token(stage: &mut Stage) {
     let file = stage.site.fresh("revoked") + ".token";
     let made = stage.site.json(&format!("token create demo --read-write --out {file}"));
@@ -55,11 +67,13 @@ pub fn rotate_key(stage: &mut Stage) {
     let site = stage.site;
     let (new, old) = (site.key(&site.fresh("new")), site.fresh("key"));
     make_key(&new, &[]);
-    let rotate = |flag: &str| site.json(&format!("key rotate demo --new-key {}{flag}", new.display()));
+    // Both commands exit with 1 while a region is behind.
+    let rotate =
+        |flag: &str| site.attempt(&format!("key rotate demo --new-key {}{flag} --timeout 1s --json", new.display())).json();
     let is_everywhere = || {
         (0..10).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(300));
-            site.json("key list demo")["behind"].as_array().unwrap().is_empty()
+            site.attempt("key list demo --json").json()["behind"].as_array().unwrap().is_empty()
         })
     };
     rotate(" --keep-old");
@@ -125,13 +139,11 @@ fn let_second_volume_lag(stage: &mut Stage) {
     let site = stage.site;
     // No client of that volume stays to copy this file.
     fs::write(site.world.scratch("").join("probe"), "text").unwrap();
-    site.run("replication pause other");
     site.run(&format!("cp probe other:/{}", site.fresh("late")));
-    stage.let_pass(4000, 4001);
-    if !site.attempt("lag other --check").status.success() && site.attempt("lag --check").status.success() {
+    wait_for("the second volume to be late", SOON, || (site.attempt("lag other --check").status.code() == Some(3)).then_some(()));
+    if site.attempt("lag --check").status.success() {
         site.find("`lag --check` passes while the second volume is behind");
     }
-    site.run("replication resume other");
 }
 
 /// A snapshot has all that was acknowledged before it began.

@@ -54,10 +54,12 @@ pub const DRAWN: &[&str] = &[
     "trash empty",
     "trash list",
     "trash restore",
+    "worker drain",
+    "worker list",
 ];
 
 /// The verbs that the harness and the doors start themselves.
-const STARTED: &[&str] = &["up", "down", "node run", "console", "mount", "gateway", "webdav", "sync", "worker"];
+const STARTED: &[&str] = &["up", "down", "bucket", "node run", "console", "mount", "gateway", "webdav", "sync", "worker"];
 
 /// Verbs and settings that are not drawn, by their reasons.
 const EXCUSED: &[(&str, &[&str])] = &[
@@ -73,6 +75,7 @@ const EXCUSED: &[(&str, &[&str])] = &[
             "events",
             "locate",
             "manifest export",
+            "manual",
             "mirror list",
             "node logs",
             "plan",
@@ -90,13 +93,33 @@ const EXCUSED: &[(&str, &[&str])] = &[
             "top",
             "wait",
             "warmup",
-            "worker list",
         ],
     ),
-    ("It is a client like those that are drawn.", &["bench", "mdtest", "csi", "umount"]),
+    ("It is a client like those that are drawn.", &["bench", "history", "mdtest", "csi", "umount"]),
     (
         "It makes or ends a deployment, a volume or a certificate, before or after all that a run does.",
         &["demo", "format", "load", "destroy", "certificate init", "certificate node", "certificate client", "delete_protection"],
+    ),
+    (
+        "It needs what no run has: a third cluster, a spare node, a witness, a cache group or the objects of another program.",
+        &[
+            "adopt",
+            "automatic_failover",
+            "automatic_failover_at",
+            "cache",
+            "fencing",
+            "import",
+            "mirror add",
+            "mirror remove",
+            "node add",
+            "node remove",
+            "node replace",
+            "witness",
+        ],
+    ),
+    (
+        "It gives up data or a guarantee on purpose, which the journals cannot express.",
+        &["consistency", "fence", "node recover", "replication write-off", "session evict"],
     ),
     ("It needs an older program, which `./verify --all upgrade` builds.", &["upgrade"]),
     ("It only decides when `lag` complains or a heal begins, and a run starts heals itself.", &["full_sync", "targets"]),

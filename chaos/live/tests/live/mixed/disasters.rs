@@ -5,7 +5,10 @@ use super::features::Feature::*;
 use super::journal::Journal;
 use super::run::{Run, Stage};
 use super::{Event, region};
+use crate::handovers::wait_follows;
+use farshore_live::wait_for;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use std::collections::BTreeSet;
 use std::fs;
 
 const MONTH: i64 = 30 * 24 * 3600;
@@ -157,11 +160,17 @@ fn lose_block(run: &mut Run) {
         .unwrap();
     site.run("replication resume demo");
 
-    let named = site.run("replication status demo --limit 1000").text();
+    let list = || site.run("replication status demo --limit 1000").text();
+    let named = wait_for("the block to fail", SOON, || Some(list()).filter(|text| text.contains("no_source")));
     if let Some(name) = ["first", "second"].into_iter().find(|name| !named.contains(&format!("{directory}/{name}"))) {
         site.find(format_args!("{name} has lost its block, and is not named: {named}"));
     }
     site.run(&format!("rm -r demo:/{directory}"));
+    wait_follows(&site.world, site.mirror(), site.primary());
+    let listed = list();
+    for path in listed.split_whitespace().filter(|word| word.starts_with("/.trash/")).collect::<BTreeSet<_>>() {
+        site.run(&format!("rm demo:{path}"));
+    }
     if !site.becomes_recoverable(SOON / 2) {
         site.find("`recoverable` stands still although the files with the lost block are removed");
         site.run("trash empty demo --yes");

@@ -12,16 +12,15 @@ mod journal;
 mod past;
 mod region;
 mod run;
+mod seeds;
 mod site;
 mod tree;
 
 use coverage::Pairs;
-use farshore_live::fuse;
 use farshore_types::Locked;
 use features::Feature;
 use run::{Run, Stage};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
 
 /// The events of one run.
 const EVENTS: usize = 8;
@@ -87,25 +86,4 @@ fn findings_of(seed: u64, pairs: &mut Pairs) -> Vec<String> {
         run.past.restores
     ));
     findings.iter().map(|finding| format!("FARSHORE_SEED={seed}: {}", finding.lines().next().unwrap_or_default())).collect()
-}
-
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("${variable} must be a number")))
-}
-
-/// `FARSHORE_SEED` is the first seed, and `FARSHORE_MIXED_SECONDS` the time in which further ones begin. `FARSHORE_EVENTS='region|clock'`
-/// draws only the events whose names have one of these parts.
-#[test]
-fn nothing_is_lost_unnamed_and_no_access_widens_where_features_meet() {
-    fuse::require_fuse();
-    let end = Instant::now() + Duration::from_secs(number("FARSHORE_MIXED_SECONDS").unwrap_or(0));
-    let (mut pairs, mut findings) = (Pairs::default(), vec![]);
-    for seed in number("FARSHORE_SEED").unwrap_or(1).. {
-        findings.extend(findings_of(seed, &mut pairs));
-        if Instant::now() >= end {
-            break;
-        }
-    }
-    pairs.print();
-    assert!(findings.is_empty(), "{}", findings.join("\n"));
 }

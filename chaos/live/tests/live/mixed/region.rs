@@ -116,7 +116,7 @@ fn strike(stage: &mut Stage, at: &str) -> (Value, Vec<Unfinished>) {
         site.run("replication pause demo");
         stage.let_pass(500, 1500);
     }
-    let commands: [(Option<Feature>, fn(&mut Stage)); 3] = [
+    let commands: [(_, fn(&mut Stage)); 3] = [
         (None, commands::revoke_token),
         (Some(Feature::Encryption), commands::rotate_key),
         (Some(Feature::Trash), commands::empty_trash),

@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::client::{Client, DOORS, Door, shell};
 use super::coverage::Pairs;
-use super::features;
+use super::features::{self, Feature};
 use super::journal::{Entry, Journal};
 use super::past::Past;
 use super::site::Site;
@@ -216,8 +216,9 @@ impl Run {
             let Some(Client { door, cache, way, .. }) = tenant.client.take_if(has_died) else { continue };
             drop(way);
             let token = if door == Door::Confined { format!(" --token {}", tenant.token()) } else { String::new() };
+            let key = site.has(Feature::Encryption).then(|| format!(" --encrypt-rsa-key {}", site.key("key.pem").display()));
             if cache.exists() {
-                site.expect(&format!("staged upload demo --cache-dir {}{token}", cache.display()));
+                site.expect(&format!("staged upload demo --cache-dir {}{token}{}", cache.display(), key.unwrap_or_default()));
             }
         }
         let list = |flag: &str| site.json(&format!("staged list demo{flag}")).as_array().unwrap().clone();
@@ -238,7 +239,8 @@ impl Run {
 }
 
 fn tree_of_conflicts(root: &Path) -> String {
-    process::succeed(std::process::Command::new("find").arg(root).args(["-path", "*conflict-*", "-printf", "%P\n"]), SOON)
+    let words = "-path *conflict-* -printf %P\\n -name not-applied.txt -exec cat {} +".split(' ');
+    process::succeed(std::process::Command::new("find").arg(root).args(words), SOON)
 }
 
 /// The tenants' trees below a directory.

@@ -2,6 +2,7 @@
 
 use super::coverage;
 use super::features::{self, Feature, Features};
+use crate::disaster::WITHOUT_PROXIES;
 use crate::encryption::make_key;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{LineSpec, Mount, MountSpec, Output, World};
@@ -82,7 +83,8 @@ impl Site {
     pub fn attempt(&self, line: &str) -> Output {
         self.verbs.locked().insert(coverage::drawn_verb(line));
         self.tell(format_args!("{}$ farshore {line}", self.primary()));
-        self.world.cli_in(self.primary(), &line.split(' ').collect::<Vec<_>>())
+        let has_token = line.starts_with("token create") || line.contains(" --token ");
+        self.world.cli_in(self.primary(), &line.split(' ').chain(has_token.then_some(WITHOUT_PROXIES)).collect::<Vec<_>>())
     }
 
     /// Runs a command without which the run cannot go on.
@@ -117,16 +119,13 @@ impl Site {
         self.world.pids().into_iter().filter(|(name, _)| name.starts_with(prefix)).collect()
     }
 
-    /// Starts what is missing in both regions. A region's `up` may wait for the other, so they run side by side.
+    /// Starts what is missing in both regions. A region's `up` may wait for the other.
     pub fn start_all(&self) {
         if self.has(Feature::Close) {
             return drop(self.world.up());
         }
-        std::thread::scope(|scope| {
-            for region in [PRIMARY, MIRROR] {
-                scope.spawn(move || self.world.start_region(region));
-            }
-        });
+        self.world.launch_region(self.mirror());
+        [self.primary(), self.mirror()].into_iter().for_each(|region| self.world.start_region(region));
     }
 
     /// Whether the mirror gets all that the primary has now, with its data.
