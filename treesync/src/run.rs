@@ -166,7 +166,9 @@ impl Run {
         let action = options.decide(&source, there.as_ref());
         if action != Action::Skip {
             for (directory, there) in self.unentered.drain(..) {
-                self.job.enter_directory(&directory, there.as_ref(), directory.key != source.key).await?;
+                self.job
+                    .enter_directory(&directory, there.as_ref(), directory.key != source.key || action != Action::Copy)
+                    .await?;
             }
         }
         // What `start` runs ends in any order, and a directory must follow its entries.

@@ -108,7 +108,8 @@ async fn law_36_bytes_that_lack_the_checksum_of_the_service_are_not_copied_and_t
                 _ if head.contains("list-type") => {
                     answer("200 OK", "", &format!("<ListBucketResult>{listed}</ListBucketResult>"))
                 }
-                Some("GET") => answer("206 Partial Content", &format!("{headers}content-range: bytes 0-8/9\r\n"), body),
+                _ if !head.contains(" /shore/o") => answer("404 Not Found", "", ""),
+                Some("GET") => answer("200 OK", &headers, body),
                 Some("HEAD") => answer("200 OK", &format!("{headers}{sum}"), body),
                 _ => {
                     deleted.store(true, Ordering::SeqCst);
@@ -121,6 +122,6 @@ async fn law_36_bytes_that_lack_the_checksum_of_the_service_are_not_copied_and_t
         let expected = if body == "123456789" { ("o=123456789", true, false) } else { ("", false, true) };
         let words = destination.words();
         let found = (&*words, is_deleted.load(Ordering::SeqCst), outcome.failures.contains("checksum"));
-        assert_eq!(found, expected, "{etag} {body}: {}", outcome.failures);
+        assert_eq!(found, expected, "{etag} {body}: {:?} {}", outcome.ended, outcome.failures);
     }
 }

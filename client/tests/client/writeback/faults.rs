@@ -159,7 +159,7 @@ async fn law_10_renames_and_removals_that_a_failover_undoes_are_listed_by_name()
     assert_eq!(next.upload_journals(&left).await.unwrap().conflicts, [only_conflict(&world)]);
     let list = String::from_utf8(content(&next, &format!("{}/not-applied.txt", only_conflict(&world))).await).unwrap();
     let changes: Vec<&str> = list.lines().map(|line| line.split_once('\t').unwrap().1).collect();
-    assert_eq!(changes, ["rename\t/top/config.tmp\t/top/config", "remove\t/top/se\\011cret"]);
+    assert_eq!(changes, ["rename\t/top/config.tmp\t/top/config", "remove\t/top/se\\tcret"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
