@@ -92,14 +92,16 @@ fn cost(mount: &Mount, work: impl Fn()) -> [u64; 3] {
     };
     work();
     work();
-    // A mount counts a request after it has answered it, so the last one of a round may be counted in the next.
-    let mut last = None;
-    wait_for("two rounds of the same cost", SOON, || {
-        let before = counts();
+    // A mount counts a request after it has answered it, so the last one of a round may be counted in the next. The rounds leave no
+    // gap, in which that one would be counted for neither.
+    let (mut before, mut costs) = (counts(), vec![]);
+    wait_for("three rounds of the same cost", SOON, || {
         (0..10).for_each(|_| work());
         let after = counts();
         let cost = [0, 1, 2].map(|at| after[at] - before[at]);
-        last.replace(cost).filter(|last| *last == cost)
+        before = after;
+        costs.push(cost);
+        costs.ends_with(&[cost; 3]).then_some(cost)
     })
 }
 
