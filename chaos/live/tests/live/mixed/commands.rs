@@ -67,15 +67,10 @@ pub fn rotate_key(stage: &mut Stage) {
     let site = stage.site;
     let (new, old) = (site.key(&site.fresh("new")), site.fresh("key"));
     make_key(&new, &[]);
-    // Both commands exit with 1 while a region is behind.
+    // A rotation waits for the mirror itself. Both commands exit with 1 while a region is behind.
     let rotate =
-        |flag: &str| site.attempt(&format!("key rotate demo --new-key {}{flag} --timeout 1s --json", new.display())).json();
-    let is_everywhere = || {
-        (0..10).any(|_| {
-            std::thread::sleep(std::time::Duration::from_millis(300));
-            site.attempt("key list demo --json").json()["behind"].as_array().unwrap().is_empty()
-        })
-    };
+        |flag: &str| site.attempt(&format!("key rotate demo --new-key {}{flag} --timeout 5s --json", new.display())).json();
+    let is_everywhere = || site.attempt("key list demo --json").json()["behind"].as_array().unwrap().is_empty();
     rotate(" --keep-old");
     if is_everywhere() {
         fs::copy(site.key("key.pem"), site.key(&old)).unwrap();

@@ -125,10 +125,10 @@ const EXCUSED: &[(&str, &[&str])] = &[
     ("It only decides when `lag` complains or a heal begins, and a run starts heals itself.", &["full_sync", "targets"]),
 ];
 
-/// The longest verb with which a command begins.
-pub fn drawn_verb(line: &str) -> &'static str {
-    let begins = |verb: &&&str| line.strip_prefix(**verb).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
-    DRAWN.iter().find(begins).unwrap_or_else(|| panic!("`{line}` is missing in the list of drawn verbs"))
+/// Fails unless a command begins with one of the drawn verbs.
+pub fn assert_drawn(line: &str) {
+    let begins = |verb: &&str| line.strip_prefix(*verb).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
+    assert!(DRAWN.iter().any(begins), "`{line}` is missing in the list of drawn verbs");
 }
 
 /// Pairs of an event, and a feature or a door that was in use.

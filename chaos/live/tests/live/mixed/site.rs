@@ -8,7 +8,6 @@ use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{LineSpec, Mount, MountSpec, Output, World};
 use farshore_types::Locked;
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -28,7 +27,6 @@ pub struct Site {
     serial: AtomicU64,
     began: Instant,
     pub findings: Mutex<Vec<String>>,
-    pub verbs: Mutex<BTreeSet<&'static str>>,
 }
 
 impl Site {
@@ -39,8 +37,8 @@ impl Site {
         let world =
             World::start_faulty(|| features::topology(&features, &key), features.contains(&Feature::Distant).then_some(LINE));
         [PRIMARY, MIRROR].into_iter().for_each(|region| world.worker(region));
-        let (is_moved, serial, findings, verbs) = Default::default();
-        Site { world, features, keys, is_moved, serial, began: Instant::now(), findings, verbs }
+        let (is_moved, serial, findings) = Default::default();
+        Site { world, features, keys, is_moved, serial, began: Instant::now(), findings }
     }
 
     pub fn has(&self, feature: Feature) -> bool {
@@ -81,7 +79,7 @@ impl Site {
 
     /// Runs a command in the primary's region.
     pub fn attempt(&self, line: &str) -> Output {
-        self.verbs.locked().insert(coverage::drawn_verb(line));
+        coverage::assert_drawn(line);
         self.tell(format_args!("{}$ farshore {line}", self.primary()));
         let has_token = line.starts_with("token create") || line.contains(" --token ");
         self.world.cli_in(self.primary(), &line.split(' ').chain(has_token.then_some(WITHOUT_PROXIES)).collect::<Vec<_>>())
