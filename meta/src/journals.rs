@@ -7,7 +7,7 @@ use crate::key::{self, Key};
 use crate::kv::{KvRead, Space, StorageError};
 use crate::row::{InoRange, decode};
 use crate::txn::SharedRead;
-use farshore_types::{ErrorKind, Ino, KeptBack, Query, QueryReply, SessionId, Uuid};
+use farshore_types::{Attr, ErrorKind, Ino, KeptBack, NodeKind, Query, QueryReply, SessionId, Uuid, Withheld};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,14 +55,26 @@ pub struct JournalRecord {
     pub is_stalled: bool,
 }
 
+impl JournalRecord {
+    /// `None` if its client is known to keep nothing back.
+    pub fn withheld(&self) -> Option<Withheld> {
+        let JournalRecord { host, mount, kept, is_owner_open, .. } = self;
+        (kept.changes > 0 || !is_owner_open).then(|| Withheld { host: host.clone(), mount: mount.clone(), changes: kept.changes })
+    }
+}
+
 /// All journals, in order of ids.
 pub fn journals(kv: &dyn KvRead) -> Result<Vec<JournalRecord>, StorageError> {
+    records(&kv)
+}
+
+pub(crate) fn records(shared: &impl SharedRead) -> Result<Vec<JournalRecord>, StorageError> {
     let (all, mut found) = (Key::tag(key::JOURNAL_TAG), Vec::new());
-    for row in SharedRead::rows(&kv, &all, &all.end())? {
+    for row in shared.rows(&all, &all.end())? {
         let (key, value) = row?;
         let id = key[1..].try_into().map_err(|_| StorageError::damaged(Space::Shared, key, "the key names no journal"))?;
         let JournalRow { owner, applied, kept, is_stalled, host, mount, directory, .. } = decode(key, value)?;
-        let is_owner_open = is_open(&kv, owner)?;
+        let is_owner_open = is_open(shared, owner)?;
         found.push(JournalRecord { id: Uuid(id), owner, is_owner_open, host, mount, directory, applied, kept, is_stalled });
     }
     Ok(found)
@@ -76,13 +88,22 @@ pub fn lease_holder(kv: &dyn KvRead, ino: Ino) -> Result<Option<SessionId>, Stor
     }
 }
 
-/// The inodes that make this answer to a session's query unreliable, because other sessions may keep changes of them back.
+/// A lease that makes an answer unreliable, because its holder may keep changes of the inode back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseInTheWay {
+    pub ino: Ino,
+    /// Whether only the attributes of a directory depend on it, and no name or content. Every path through the directory needs these.
+    pub is_on_the_path: bool,
+}
+
+/// The leases of other sessions that are in the way of this answer to a session's query. A journal removes or moves a name only with
+/// leases on both the directory and the inode, so an inode without a lease still has the name under which it was found.
 pub fn leases_in_the_way(
     kv: &dyn KvRead,
     session: SessionId,
     query: &Query,
     answer: &Result<QueryReply, ErrorKind>,
-) -> Result<Vec<Ino>, StorageError> {
+) -> Result<Vec<LeaseInTheWay>, StorageError> {
     let (Query::Lookup { parent: subject, .. }
     | Query::GetAttr { ino: subject }
     | Query::Open { ino: subject }
@@ -94,16 +115,18 @@ pub fn leases_in_the_way(
     if *answer == Err(ErrorKind::Stale) || SharedRead::rows(&kv, &all, &all.end())?.next().transpose()?.is_none() {
         return Ok(Vec::new());
     }
-    let mut inos = vec![*subject];
-    match answer {
-        Ok(QueryReply::Attr(attr)) if attr.ino != *subject => inos.push(attr.ino),
-        Ok(QueryReply::Entries { entries, .. }) => inos.extend(entries.iter().map(|entry| entry.attr.ino)),
-        _ => {}
-    }
-    let mut leased = Vec::new();
-    for ino in inos {
-        if lease_holder(kv, ino)?.is_some_and(|holder| holder != session) {
-            leased.push(ino);
+    let is_leased = |ino| Ok::<_, StorageError>(lease_holder(kv, ino)?.is_some_and(|holder| holder != session));
+    let (found, needs_subject): (Vec<&Attr>, bool) = match (query, answer) {
+        (Query::Lookup { .. }, Ok(QueryReply::Attr(attr))) => (vec![attr], is_leased(attr.ino)?),
+        (_, Ok(QueryReply::Attr(attr))) => (vec![attr], false),
+        (_, Ok(QueryReply::Entries { entries, .. })) => (entries.iter().map(|entry| &entry.attr).collect(), true),
+        _ => (Vec::new(), true),
+    };
+    let may_lack_names = needs_subject && is_leased(*subject)?;
+    let mut leased = Vec::from_iter(may_lack_names.then_some(LeaseInTheWay { ino: *subject, is_on_the_path: false }));
+    for Attr { ino, kind, .. } in found {
+        if is_leased(*ino)? {
+            leased.push(LeaseInTheWay { ino: *ino, is_on_the_path: *kind == NodeKind::Directory && !may_lack_names });
         }
     }
     Ok(leased)

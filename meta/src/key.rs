@@ -28,9 +28,12 @@
 //! | `X` | inode number of the top of the trash |
 //! | `X` time ino | an inode in the trash, in the order of expiry |
 //! | `w` ino | where an inode in the trash comes from |
+//! | `M` 0 time ino number | a name that was removed while its inode had another, in the order of expiry |
+//! | `M` 1 ino | how many such names of an inode are remembered |
 //! | `P` | inode number of the directory of snapshots |
 //! | `P` 0 index | a snapshot |
 //! | `P` 1 name | a schedule of snapshots |
+//! | `?` index | the clients whose changes a snapshot lacks |
 //! | `b` key | the value that a row had when the unfinished snapshot began |
 //! | `n` 0 copy | an inode of that snapshot whose entries or extents are not all copied |
 //! | `n` 1 source | its copy of an inode with several links |
@@ -56,6 +59,9 @@
 //! | `U` kind id | the usage of the volume, a directory, a user or a group, while the volume has quotas |
 //! | `V` | how far usage is counted, and what journals have reserved |
 //! | `V` journal | the reservation of a journal |
+//! | `%` 0 journal | the quotas from which that reservation is taken, unless it is taken from all |
+//! | `%` 1 kind id | the sum of such reservations from a quota |
+//! | `%` 2 session | the quotas under which the session's last journal has worked |
 //! | `J` journal | a journal in which a client keeps changes back: its owner, and its last applied record |
 //! | `O` ino | the journal that has the lease on an inode |
 //! | `Q` journal ino | one of the inodes on which a journal has the lease |
@@ -126,6 +132,9 @@ pub(crate) const SOURCES_TAG: u8 = b'p';
 pub(crate) const SNAPSHOT_TAG: u8 = b'P';
 pub(crate) const KEPT_TAG: u8 = b'b';
 pub(crate) const SNAPSHOT_WORK_TAG: u8 = b'n';
+pub(crate) const REMOVED_LINK_TAG: u8 = b'M';
+pub(crate) const WITHHELD_TAG: u8 = b'?';
+pub(crate) const SCOPE_TAG: u8 = b'%';
 
 /// The byte that stands for [`JobId::Reclaim`] in a job's key.
 const RECLAIM: u8 = 0;
@@ -155,6 +164,9 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&(XATTR_TAG | IMPORTED_TAG)) => XATTRS_SINCE,
         Some(&REPAIRED_TAG) => 2,
         Some(&LOAD_TAG) => farshore_types::load::LOADS_SINCE,
+        Some(&REMOVED_LINK_TAG) => farshore_types::trash::REMOVED_LINKS_SINCE,
+        Some(&WITHHELD_TAG) => farshore_types::WITHHELD_SINCE,
+        Some(&SCOPE_TAG) => farshore_types::quota::SCOPES_SINCE,
         _ => FIRST_VERSION,
     }
 }

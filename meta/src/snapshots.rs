@@ -4,10 +4,10 @@ use crate::key::{self, Key};
 use crate::kv::{KvRead, StorageError};
 use crate::packed;
 use crate::reserved;
-use crate::row::{Value, decode};
+use crate::row::{Value, decode, key_id};
 use crate::txn::{SharedRead, SharedTxn};
 use farshore_types::snapshot::{SnapshotCatalog, SnapshotChange, SnapshotSchedule, TreeSnapshot};
-use farshore_types::{Ino, JobId, LogIndex, LogTime};
+use farshore_types::{Ino, JobId, LogIndex, LogTime, Withheld};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const RECORDS: [u8; 2] = [key::SNAPSHOT_TAG, 0];
@@ -21,6 +21,10 @@ pub(crate) fn prefix([tag, kind]: [u8; 2]) -> Key {
 
 pub(crate) fn record_key(index: LogIndex) -> Key {
     prefix(RECORDS).with(&packed::id(index.0))
+}
+
+pub(crate) fn withheld_key(index: LogIndex) -> Key {
+    Key::tag(key::WITHHELD_TAG).with(&packed::id(index.0))
 }
 
 /// The caller has checked the name's length.
@@ -70,6 +74,13 @@ pub(crate) fn all<T: Value>(shared: &impl SharedRead, kind: [u8; 2]) -> Result<V
 pub fn snapshot_catalog(kv: &dyn KvRead) -> Result<SnapshotCatalog, StorageError> {
     let directory = reserved::SNAPSHOTS.name(&kv)?.to_owned();
     Ok(SnapshotCatalog { directory, snapshots: all::<TreeSnapshot>(&kv, RECORDS)?, schedules: all(&kv, SCHEDULES)? })
+}
+
+/// The snapshots that lack changes which clients kept back, each by its index.
+pub fn withheld(kv: &dyn KvRead) -> Result<Vec<(LogIndex, Vec<Withheld>)>, StorageError> {
+    let all = Key::tag(key::WITHHELD_TAG);
+    let rows = SharedRead::rows(&kv, &all, &all.end())?;
+    rows.map(|row| row.and_then(|(key, value)| Ok((LogIndex(key_id(key, 1)?), decode(key, value)?)))).collect()
 }
 
 /// The record that the snapshot of index `snapshot` had before the entry at `entry` changed it; `None` if that entry has left it alone,

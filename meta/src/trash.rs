@@ -4,6 +4,7 @@
 //! the flag `TRASH_DIRECTORY`; that of one owner in one hour is a *bin*. A removed inode has the flag `TRASHED`, and its entry in a bin is its
 //! only name. Every inode below the top has an [`Origin`], and a row in the *queue*, which is in the order of expiry.
 
+use crate::access::within;
 use crate::header::volume;
 use crate::inode::Inode;
 use crate::key::{self, Key};
@@ -20,6 +21,8 @@ use std::collections::BTreeSet;
 
 /// Most rows of the queue that one page reads.
 pub const TRASH_PAGE: usize = 1024;
+/// Most inodes that one entry evicts.
+pub const MAX_EVICTED: usize = 256;
 /// A page ends when its paths have so many bytes.
 const PAGE_PATH_BYTES: usize = 256 << 10;
 /// Most names that the search for the paths of one page reads.
@@ -86,44 +89,79 @@ pub(crate) fn home(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> Result<
 
 /// The time up to which the trash has expired at `now`, if anything in it is that old. An hour expires `trash_days` after its end.
 pub fn expired_trash(kv: &dyn KvRead, now: LogTime) -> Result<Option<LogTime>, StorageError> {
-    let Some(oldest) = queue(&kv, TrashCursor::default(), 1)?.pop() else { return Ok(None) };
+    let (inode, link) = (queue(&kv, TrashCursor::default(), 1)?.pop(), crate::removed_links::oldest(&kv)?);
+    let Some(oldest) = inode.into_iter().chain(link).map(|queued| queued.time).min() else { return Ok(None) };
     let kept_us = volume(kv)?.map_or(0, |volume| u64::from(volume.trash_days)).saturating_mul(24 * HOUR_US);
     let is_loading = crate::is_loading(kv)?;
     let through = hour_of(now).0.checked_sub(kept_us).map(|end| LogTime(end + HOUR_AFTER_BINS_US));
-    Ok(through.filter(|through| oldest.time <= *through && !is_loading))
+    Ok(through.filter(|through| oldest <= *through && !is_loading))
 }
 
 /// The removed inodes among at most `limit` rows of the queue, from `from` on (inclusive). A larger limit is cut to [`TRASH_PAGE`].
 pub fn trash_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<TrashPage, StorageError> {
-    let limit = limit.min(TRASH_PAGE);
-    let mut queued = queue(&kv, from, limit + 1)?;
-    let next = if queued.len() > limit { queued.pop() } else { None };
+    let (queued, next) = queue_page(kv, from, limit.min(TRASH_PAGE))?;
     let is_emptying = kv.bytes(&key::job(JobId::EmptyTrash))?.is_some();
-    let mut page = TrashPage { top: reserved::TRASH.name(&kv)?.to_owned(), entries: Vec::new(), next, is_emptying };
-    let mut found = Vec::new();
+    let mut entries = Vec::new();
     for TrashCursor { time, ino } in queued {
         let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(Inode::is_trashed) else { continue };
         let Origin { parent, name, .. } = origin(&kv, ino)?;
         let uid = kv.row::<Inode>(&key::inode(inode.parent))?.map_or(inode.uid, |bin| bin.uid);
-        let way = way_from(kv, parent, &name)?;
         let (kind, size, bin) = (inode.kind(), inode.size(), inode.parent);
-        found.push((TrashEntry { ino, kind, size, uid, removed: time, bin, parent, name, path: None }, way));
+        entries.push(TrashEntry { ino, kind, size, uid, removed: time, bin, parent, name, path: None });
     }
-    let anchors: BTreeSet<Ino> = found.iter().filter_map(|(_, way)| way.as_ref().map(|(anchor, _)| *anchor)).collect();
-    let (paths, mut bytes) = (paths_of(kv, &anchors, PAGE_PATH_NAMES)?, 0);
-    for (mut entry, way) in found {
-        if bytes >= PAGE_PATH_BYTES {
-            page.next = Some(TrashCursor { time: entry.removed, ino: entry.ino });
-            break;
+    let next = find_paths(kv, &mut entries)?.or(next);
+    Ok(TrashPage { top: reserved::TRASH.name(&kv)?.to_owned(), entries, next, is_emptying })
+}
+
+/// At most `limit` rows of the queue, and the one after them.
+fn queue_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<(Vec<TrashCursor>, Option<TrashCursor>), StorageError> {
+    let mut queued = queue(&kv, from, limit + 1)?;
+    let next = if queued.len() > limit { queued.pop() } else { None };
+    Ok((queued, next))
+}
+
+/// Gives the entries their paths. If these are too long for a page, it removes the last entries, and returns where they begin.
+pub(crate) fn find_paths(kv: &dyn KvRead, entries: &mut Vec<TrashEntry>) -> Result<Option<TrashCursor>, StorageError> {
+    let ways = entries.iter().map(|entry| way_from(kv, entry.parent, &entry.name)).collect::<Result<Vec<_>, _>>()?;
+    let anchors: BTreeSet<Ino> = ways.iter().flatten().map(|(anchor, _)| *anchor).collect();
+    let (paths, mut bytes, mut last) = (paths_of(kv, &anchors, PAGE_PATH_NAMES)?, 0, None);
+    for (at, way) in ways.into_iter().enumerate() {
+        let entry = &mut entries[at];
+        let cursor = Some(TrashCursor { time: entry.removed, ino: entry.ino });
+        if bytes >= PAGE_PATH_BYTES && cursor != last {
+            entries.truncate(at);
+            return Ok(cursor);
         }
         if let Some((anchor, below)) = way {
             entry.path =
                 if anchor == Ino::ROOT { Some(below) } else { paths.get(&anchor).map(|at| [&at[..], &below[..]].concat()) };
         }
-        bytes += entry.name.len() + entry.path.as_ref().map_or(0, Vec::len);
-        page.entries.push(entry);
+        (bytes, last) = (bytes + entry.name.len() + entry.path.as_ref().map_or(0, Vec::len), cursor);
     }
-    Ok(page)
+    Ok(None)
+}
+
+/// The part of a page of the trash that was removed from one tree.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrashWithin {
+    pub entries: Vec<TrashCursor>,
+    /// The sum of the files' lengths.
+    pub bytes: u64,
+    pub next: Option<TrashCursor>,
+}
+
+/// What was removed below `root`, among [`MAX_EVICTED`] rows of the queue from `from` on (inclusive).
+pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, root: Ino) -> Result<TrashWithin, StorageError> {
+    let (queued, next) = queue_page(kv, from, MAX_EVICTED)?;
+    let mut found = TrashWithin { next, ..TrashWithin::default() };
+    for cursor in queued {
+        let Some(inode) = kv.row::<Inode>(&key::inode(cursor.ino))?.filter(Inode::is_trashed) else { continue };
+        if within(&kv, cursor.ino, root)? || within(&kv, origin(&kv, cursor.ino)?.parent, root)? {
+            found.entries.push(cursor);
+            found.bytes = found.bytes.saturating_add(inode.size());
+        }
+    }
+    Ok(found)
 }
 
 /// The nearest directory at or above `parent` that was not removed, and the path from it to `name`, with a leading slash.

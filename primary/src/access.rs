@@ -2,9 +2,10 @@
 
 use crate::revocations;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Grant, LogTime, Token, TokenId, rfc3339};
+use farshore_types::{Access, Grant, LogTime, Token, TokenId, rfc3339};
 use farshore_wire::accept::Caller;
-use farshore_wire::admin::AdminCall;
+use farshore_wire::admin::{AdminCall, ExtendedCall};
+use farshore_wire::admin_client::FOR_OPERATORS;
 use farshore_wire::tls::Holder;
 use farshore_wire::token;
 
@@ -65,7 +66,17 @@ pub fn objection(principal: Result<Principal, String>, call: &AdminCall) -> Opti
         (Ok(Principal { token: Some(_), .. }), AdminCall::NodeLog { .. }) => {
             Some("a node's log is not for the token of a volume: use the token file of the deployment's operator".to_owned())
         }
-        (Ok(principal), _) if principal.grant.is_operator => None,
-        (Ok(_), _) => Some("this is for operators: use an operator's token file, or a token made with --operator".to_owned()),
+        (Ok(principal), _) => (!principal.grant.is_operator).then(for_operators),
     }
+}
+
+/// The rights with which a caller may make a call, or why it may not.
+pub fn permit(principal: Result<Principal, String>, call: &ExtendedCall) -> Result<Grant, String> {
+    let Principal { grant, .. } = principal?;
+    let is_its_own = matches!(call, ExtendedCall::TrashEvict { .. }) && grant.is_confined() && grant.access == Access::ReadWrite;
+    if grant.is_operator || is_its_own { Ok(grant) } else { Err(for_operators()) }
+}
+
+fn for_operators() -> String {
+    format!("{FOR_OPERATORS}: use an operator's token file, or a token made with --operator")
 }

@@ -2,6 +2,7 @@
 
 mod cache;
 mod codecs;
+mod extended;
 mod files;
 mod format;
 mod garbage;

@@ -272,7 +272,11 @@ impl Dispatch {
             scheduler.applied(worker, &blocks, rejected);
             answer.lowest_owed.into_iter().for_each(|lowest| scheduler.dispatcher.owed_again(lowest));
         }
+        let revoked = inner.schedulers.get_mut(&region).map(|scheduler| scheduler.dispatcher.take_revoked());
         drop(inner);
+        for (slower, task) in revoked.into_iter().flatten() {
+            self.registry.send(slower, Frame::Revoked(v1::Revoked { tasks: vec![task.0.to_vec().into()] }));
+        }
         self.registry.work.notify_one();
     }
 

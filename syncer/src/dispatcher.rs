@@ -1,6 +1,6 @@
 //! The dispatcher decides which worker copies what next. It lives in the leader's memory; losing it costs only duplicate copies.
 //!
-//! Order: blocks that readers wait for, owed blocks by add index (which advances the watermark), damaged blocks, deletions,
+//! Order: slow copies of other workers (`stragglers`), blocks that readers wait for, owed blocks by add index (which advances the watermark), damaged blocks, deletions,
 //! and then the listing. A cursor remembers which owed rows were handed out, so a lease costs O(log n) and never scans the
 //! backlog. A block behind the cursor that needs a new lease (because its lease expired, or its backoff is over) waits in
 //! `ready`. A block that keeps failing waits in `backoff`, and the others go on. While the bucket is down, only one task at a
@@ -9,6 +9,7 @@
 //! While a new bucket is backfilled with its history, new writes are copied first, because the backfill may take weeks.
 
 mod steering;
+mod stragglers;
 
 use crate::backoff::{BACKOFF_MIN_US, Backoff};
 use crate::cursor::{Cursor, PAGE};
@@ -23,7 +24,7 @@ use crate::ledger::owed::{OwedRow, owed, owed_since};
 use crate::limit::{TokenBucket, limit};
 use crate::local::{self, LocalOp};
 use crate::outage::Outage;
-use crate::workers::Workers;
+use crate::workers::{Pace, Workers};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{AdaptiveLimit, BlockKey, BucketId, LocalTime, LogIndex, Reason, SessionId, TaskId};
 use std::collections::{BTreeSet, VecDeque};
@@ -46,6 +47,7 @@ pub struct Dispatcher {
     workers: Workers,
     lease_table: LeaseTable,
     expired: u64,
+    revoked: Vec<(SessionId, TaskId)>,
     rate_limiter: TokenBucket,
     /// The limit on concurrent copies; `None`, and so unlimited, before the first [`Dispatcher::look`].
     copies: Option<AdaptiveLimit>,
@@ -83,6 +85,7 @@ impl Dispatcher {
             workers: Workers::default(),
             lease_table: LeaseTable::default(),
             expired: 0,
+            revoked: Vec::new(),
             rate_limiter: TokenBucket::default(),
             copies: None,
             was_full: false,
@@ -200,6 +203,9 @@ impl Dispatcher {
         }
         if let TaskKind::Copy { block, .. } = lease.kind {
             self.backoff.succeeded(block);
+            if let Some(grant) = self.lease_table.get(lease.task) {
+                self.workers.set_pace(grant.worker, Pace { bytes: block.size, took_us: now.saturating_sub(began) });
+            }
         }
         self.done(lease.task);
     }
@@ -223,7 +229,7 @@ impl Dispatcher {
 
     /// Ends the leases of a block after a result for it was applied (copied, absent, deleted or rejected).
     pub fn release(&mut self, block: BlockKey) {
-        let copy = self.lease_table.release(LeaseTarget::Copy(block));
+        let copy = self.release_copies(block);
         self.lease_table.release(LeaseTarget::Delete(block));
         self.backoff.forget(block);
         if let Some(grant) = copy {
@@ -296,7 +302,9 @@ impl Dispatcher {
                 continue;
             }
             self.workers.wait(worker);
-            let Some((kind, target, added)) = self.next_task(kv, is_identity_due, now)? else { break };
+            let second = if is_identity_due { None } else { self.second_copy(kv, worker, now)? };
+            let next = if second.is_some() { second } else { self.next_task(kv, is_identity_due, now)? };
+            let Some((kind, target, added)) = next else { break };
             if let LeaseTarget::Copy(block) = target {
                 self.rate_limiter.spend(block.size);
             }
@@ -318,7 +326,7 @@ impl Dispatcher {
         let deadline = now.saturating_add(self.lease_us);
         for _ in 0..DRAWS_MAX {
             let task = random();
-            if self.lease_table.grant(task, Grant { worker, target, added, deadline, answered: false }) {
+            if self.lease_table.grant(task, Grant { worker, target, added, began: now, deadline, answered: false }) {
                 return Lease { task, kind, bucket, deadline_us: deadline };
             }
         }
@@ -453,8 +461,8 @@ impl Dispatcher {
             }
         }
         while let Some(block) = self.deletions.pop_front() {
-            let free =
-                !self.lease_table.is_leased(LeaseTarget::Delete(block)) && !self.lease_table.is_leased(LeaseTarget::Copy(block));
+            let tasks = [LeaseTarget::Delete(block), LeaseTarget::Copy(block), LeaseTarget::Straggler(block)];
+            let free = !tasks.into_iter().any(|task| self.lease_table.is_leased(task));
             // A rewind may have moved the drop beyond the deletion horizon since the page was read.
             if free && pending_deletion(kv, block)?.is_some_and(|dropped| dropped <= self.window.horizon) {
                 return Ok(Some(block));

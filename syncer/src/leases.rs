@@ -35,6 +35,8 @@ pub struct Lease {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LeaseTarget {
     Copy(BlockKey),
+    /// A slow copy whose block was given to a second worker.
+    Straggler(BlockKey),
     Delete(BlockKey),
     List,
     Identity,
@@ -46,6 +48,7 @@ pub(crate) struct Grant {
     pub target: LeaseTarget,
     /// The add index of an owed block, by which copies are ordered; 0 for other tasks.
     pub added: LogIndex,
+    pub began: LocalTime,
     pub deadline: LocalTime,
     /// The worker has answered, so its slot is free. The block stays leased until the answer is applied or the lease expires.
     pub answered: bool,
@@ -63,6 +66,9 @@ pub(crate) struct LeaseTable {
     grants: BTreeMap<TaskId, Grant>,
     by_target: BTreeMap<LeaseTarget, TaskId>,
     deadlines: BTreeSet<(LocalTime, TaskId)>,
+    /// The unanswered copies of owed blocks that no other worker makes too, by their beginning.
+    lone: BTreeSet<(LocalTime, TaskId)>,
+    stragglers: usize,
     /// The workers that hold leases.
     holders: BTreeMap<SessionId, Holder>,
     /// The number of unanswered copies of all workers, and of their unanswered tasks other than a listing.
@@ -116,6 +122,10 @@ impl LeaseTable {
         }
         self.by_target.insert(grant.target, task);
         self.deadlines.insert((grant.deadline, task));
+        if matches!(grant.target, LeaseTarget::Copy(block) if grant.added.0 > 0 && !self.is_leased(LeaseTarget::Straggler(block)))
+        {
+            self.lone.insert((grant.began, task));
+        }
         let holder = self.holders.entry(grant.worker).or_default();
         holder.tasks.insert(task);
         holder.unanswered += 1;
@@ -125,7 +135,27 @@ impl LeaseTable {
         true
     }
 
-    fn close(&mut self, grant: &Grant) {
+    /// The copies that could be given to a second worker, the oldest first.
+    pub fn lone_copies(&self) -> impl Iterator<Item = (TaskId, &Grant)> {
+        self.lone.iter().map(|(_, task)| (*task, &self.grants[task]))
+    }
+
+    pub fn has_stragglers(&self) -> bool {
+        self.stragglers > 0
+    }
+
+    /// Lets one of the [`LeaseTable::lone_copies`] go on, and frees its block for a second lease.
+    pub fn set_aside(&mut self, task: TaskId) {
+        let Some(grant) = self.grants.get_mut(&task).filter(|grant| self.lone.remove(&(grant.began, task))) else { return };
+        let LeaseTarget::Copy(block) = grant.target else { unreachable!("only copies are lone") };
+        self.by_target.remove(&grant.target);
+        grant.target = LeaseTarget::Straggler(block);
+        self.by_target.insert(grant.target, task);
+        (self.copies, self.stragglers) = (self.copies - 1, self.stragglers + 1);
+    }
+
+    fn close(&mut self, task: TaskId, grant: &Grant) {
+        self.lone.remove(&(grant.began, task));
         self.holders.get_mut(&grant.worker).expect("a worker with a lease is counted").unanswered -= 1;
         self.freed.insert(grant.worker);
         self.tasks -= u32::from(grant.target != LeaseTarget::List);
@@ -138,7 +168,7 @@ impl LeaseTable {
         let grant = self.grants.get_mut(&task).filter(|grant| !grant.answered)?;
         grant.answered = true;
         let grant = *grant;
-        self.close(&grant);
+        self.close(task, &grant);
         Some(grant)
     }
 
@@ -155,8 +185,9 @@ impl LeaseTable {
         let grant = self.grants.remove(&task)?;
         self.by_target.remove(&grant.target);
         self.deadlines.remove(&(grant.deadline, task));
+        self.stragglers -= usize::from(matches!(grant.target, LeaseTarget::Straggler(_)));
         if !grant.answered {
-            self.close(&grant);
+            self.close(task, &grant);
         }
         let holder = self.holders.get_mut(&grant.worker).expect("a worker with a lease is counted");
         holder.tasks.remove(&task);
@@ -167,9 +198,9 @@ impl LeaseTable {
     }
 
     /// Ends the lease of this target.
-    pub fn release(&mut self, target: LeaseTarget) -> Option<Grant> {
+    pub fn release(&mut self, target: LeaseTarget) -> Option<(TaskId, Grant)> {
         let task = *self.by_target.get(&target)?;
-        self.end(task)
+        Some((task, self.end(task)?))
     }
 
     /// Ends one expired lease.

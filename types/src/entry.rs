@@ -150,6 +150,8 @@ pub enum Control {
     Load(crate::load::LoadStep),
     /// The leader's clock shows this time, after a jump or behind the volume's. If the volume's time is far ahead, it goes back (law 6).
     SetTime(LogTime),
+    /// Evicts those of these entries that are still in the trash.
+    EvictTrash(Vec<crate::trash::TrashCursor>),
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].

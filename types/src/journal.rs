@@ -8,6 +8,8 @@ use std::borrow::Cow;
 
 /// The version that introduced journals.
 pub const JOURNALS_SINCE: u32 = 2;
+/// The version from which on a snapshot records what is [`Withheld`].
+pub const WITHHELD_SINCE: u32 = 3;
 /// Most inodes of one [`JournalAction::Release`], and most leases that one [`JournalAction::Close`] ends, inclusive.
 pub const MAX_RELEASED_INODES: usize = 1024;
 
@@ -21,7 +23,8 @@ pub enum JournalAction {
     /// Issues `count` (1..=65536) consecutive inode numbers to the journal, which uses all its numbers in ascending order.
     AllocInos { count: u32 },
     /// Gives the journal the lease on an inode, and answers with the inode. Fails with `Leased` if another client has one, and with
-    /// `Protected` for an inode whose flags or ACLs only the cluster can apply.
+    /// `Protected` for an inode whose flags or ACLs only the cluster can apply. Fails with `QuotaExceeded` if a quota of the inode
+    /// has no room to reserve, and with `Changed` if it has room only for the next journal.
     Lease { ino: Ino },
     /// Ends the journal's leases on these inodes. Does nothing for a session that does not own the journal.
     Release { inos: Vec<Ino> },
@@ -43,6 +46,15 @@ pub struct KeptBack {
     pub bytes: u64,
     /// When the oldest change was made, on the cluster's clock.
     pub oldest: Option<LogTime>,
+}
+
+/// A client whose changes a snapshot lacks, because it kept them back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Withheld {
+    pub host: String,
+    pub mount: String,
+    /// By its last report. A client that was lost may have had more.
+    pub changes: u64,
 }
 
 /// A change that a client can keep back. [`Change::op`] says what it means.

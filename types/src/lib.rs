@@ -69,7 +69,7 @@ pub use file_lock::{
 };
 pub use holes::{SeekResult, SeekTarget};
 pub use ids::*;
-pub use journal::{Change, JOURNALS_SINCE, JournalAction, KeptBack, MAX_RELEASED_INODES};
+pub use journal::{Change, JOURNALS_SINCE, JournalAction, KeptBack, MAX_RELEASED_INODES, WITHHELD_SINCE, Withheld};
 pub use keyring::{CODECS_SINCE, Keyring, MAX_KEYS, WrappedKey};
 pub use limit::{AdaptiveLimit, TRANSFER_COST};
 pub use locked::Locked;

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The version that introduced quotas.
 pub const QUOTAS_SINCE: u32 = 2;
+/// The version from which on a journal reserves room only from the quotas that apply to its leases.
+pub const SCOPES_SINCE: u32 = 3;
 /// Space is counted in units of this many bytes.
 pub const SPACE_UNIT: u64 = 4096;
 /// The number of no inode. A recall of its lease asks a client to end its journal.

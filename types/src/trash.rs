@@ -1,6 +1,6 @@
 //! The vocabulary of the trash: its names, its hours, and its entries as operators see them (decision 0123).
 
-use crate::{Ino, LogTime, MAX_NAME, NodeKind, rfc3339};
+use crate::{Ino, LogTime, MAX_NAME, NodeKind, Timestamp, rfc3339};
 use serde::{Deserialize, Serialize};
 
 /// The names in the root that lead to the trash, and to the snapshots. The second of each does if the root has an entry with the first.
@@ -14,6 +14,10 @@ pub fn is_reserved_name(name: &[u8]) -> bool {
 
 /// The version that introduced the trash.
 pub const TRASH_SINCE: u32 = 2;
+/// The version from which on the trash remembers the removed names of files that have others.
+pub const REMOVED_LINKS_SINCE: u32 = 3;
+/// The version from which on chosen entries of the trash can be evicted.
+pub const EVICTIONS_SINCE: u32 = 3;
 /// The `trash_days` of a new volume whose topology has no such key.
 pub const DEFAULT_TRASH_DAYS: u32 = 1;
 /// The highest `trash_days`, inclusive.
@@ -78,9 +82,41 @@ pub struct TrashPage {
     pub is_emptying: bool,
 }
 
+/// A name that was removed while its inode had another one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedLink {
+    /// It lies in no `bin`.
+    pub entry: TrashEntry,
+    /// The `ctime` that the removal gave the inode.
+    pub changed: Timestamp,
+}
+
+/// The last nanosecond of a microsecond. The cluster's own times are whole microseconds.
+const MARK_NANOS: u32 = 999;
+
+/// The access time by which a client marks a directory that it removes: entries that were removed up to `time` had left the directory
+/// before its removal began (decision 0123).
+pub fn removal_mark(time: LogTime) -> Timestamp {
+    let whole = Timestamp::from_log_time(time);
+    Timestamp { nanos: whole.nanos + MARK_NANOS, ..whole }
+}
+
+/// Whether a directory's access time is a [`removal_mark`].
+pub fn is_removal_mark(atime: Timestamp) -> bool {
+    atime.nanos % (MARK_NANOS + 1) == MARK_NANOS
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mark_lies_between_two_times_of_the_cluster_and_is_neither() {
+        let (before, after) = (LogTime(1_999_999), LogTime(2_000_000));
+        let [before, mark, after] = [Timestamp::from_log_time(before), removal_mark(before), Timestamp::from_log_time(after)];
+        assert!(before < mark && mark < after);
+        assert_eq!([before, mark, after].map(is_removal_mark), [false, true, false]);
+    }
 
     #[test]
     fn an_hour_is_named_in_utc_and_a_long_name_is_cut_behind_its_numbers() {

@@ -31,7 +31,8 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
         ),
         3 => Some(
             "The volume's time becomes right again after a clock that was ahead. A failover keeps the newest keys that its region has got. \
-             A snapshot can be restored however often its files were copied.",
+             A snapshot can be restored however often its files were copied, and names the clients whose changes it lacks. \
+             The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies.",
         ),
         _ => None,
     }
@@ -110,6 +111,7 @@ impl Control {
             Control::Snapshot(_) => crate::snapshot::SNAPSHOTS_SINCE,
             Control::TrashDays(_) | Control::ExpireTrash { .. } | Control::EmptyTrash => crate::trash::TRASH_SINCE,
             Control::SetTime(_) => SET_TIME_SINCE,
+            Control::EvictTrash(_) => crate::trash::EVICTIONS_SINCE,
         }
     }
 }

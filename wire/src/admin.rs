@@ -1,9 +1,11 @@
 //! The calls that operators' tools make to a node, and their answers. They travel as JSON, so that an older tool understands a
 //! newer node.
 
+mod extended;
 mod members;
 mod status;
 
+pub use extended::{ExtendedAnswer, ExtendedCall};
 pub use members::{MemberView, MembersView, NewMember};
 pub use status::{CallView, ClusterStatus, Health};
 

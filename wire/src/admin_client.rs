@@ -3,7 +3,7 @@
 //! Every call has a deadline, which this client measures (law 6). After a timeout it is unknown whether the call took effect. The
 //! client does not retry a failed call. It only follows redirects to the leader, at most [`HOPS_MAX`] times.
 
-use crate::admin::{AdminAnswer, AdminCall, Health};
+use crate::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall, Health};
 use crate::dial::{Dialer, Obstacle, innermost};
 use crate::tls::Identity;
 use crate::{header, v1};
@@ -16,6 +16,9 @@ pub const HOPS_MAX: usize = 3;
 
 /// How a node's refusal of a call that it cannot decode begins. It is the same in all releases.
 pub const UNKNOWN_CALL: &str = "this node does not know the call";
+
+/// How a node's refusal of a caller who is no operator begins. It is the same in all releases.
+pub const FOR_OPERATORS: &str = "this is for operators";
 
 /// How long other nodes may take to contradict a node that claims to lead. So a hung node does not stall the call.
 const CONTRADICTION: Duration = Duration::from_millis(500);
@@ -50,6 +53,11 @@ impl AdminError {
     /// Whether the node is of a release that does not have the call.
     pub fn is_unknown_call(&self) -> bool {
         matches!(self, AdminError::Failed { message, .. } if message.starts_with(UNKNOWN_CALL))
+    }
+
+    /// Whether the call was refused because the caller's token is valid, but no operator's.
+    pub fn is_for_operators(&self) -> bool {
+        matches!(self, AdminError::Failed { message, .. } if message.starts_with(FOR_OPERATORS))
     }
 
     /// Whether the same call may succeed later, unchanged.
@@ -89,25 +97,28 @@ impl AdminClient {
     /// Makes one call to one node.
     #[boxed]
     pub async fn call(&self, address: &str, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+        let answer = self.exchange(address, body_of(call)).await?;
+        successful(address, &answer)
+    }
+
+    #[boxed]
+    async fn call_extended(&self, address: &str, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
+        let answer = self.exchange(address, body_of(call)).await?;
+        serde_json::from_slice(&answer).or_else(|_| Err(unexpected(address, &successful(address, &answer)?)))
+    }
+
+    async fn exchange(&self, address: &str, body: Vec<u8>) -> Result<bytes::Bytes, AdminError> {
         let unreachable = |obstacle, detail| AdminError::Unreachable { address: address.to_owned(), obstacle, detail };
-        let malformed = |detail: String| AdminError::Malformed { address: address.to_owned(), detail };
         let mut client = self.dialer.admin(address).map_err(|error| unreachable(Obstacle::Other, error.to_string()))?;
-        let body = serde_json::to_vec(call).map_err(|error| malformed(error.to_string()))?;
         let header = v1::Header { token: self.dialer.identity().token(), ..header(&self.volume, self.group) };
         let request = v1::AdminRequest { header: Some(header), call: body.into() };
-        let reply = match tokio::time::timeout(self.deadline, client.call(crate::dial::request(self.identity(), request))).await {
-            Err(_) => return Err(unreachable(Obstacle::Other, format!("no answer within {:?}", self.deadline))),
-            Ok(Ok(reply)) => reply.into_inner(),
+        match tokio::time::timeout(self.deadline, client.call(crate::dial::request(self.identity(), request))).await {
+            Err(_) => Err(unreachable(Obstacle::Other, format!("no answer within {:?}", self.deadline))),
+            Ok(Ok(reply)) => Ok(reply.into_inner().answer),
             Ok(Err(status)) if is_refusal(&status) => {
-                return Err(AdminError::Failed { address: address.to_owned(), message: status.message().to_owned() });
+                Err(AdminError::Failed { address: address.to_owned(), message: status.message().to_owned() })
             }
-            Ok(Err(status)) => return Err(unreachable(Obstacle::of(&status), text_of(&status))),
-        };
-        match serde_json::from_slice(&reply.answer).map_err(|error| malformed(error.to_string()))? {
-            AdminAnswer::Failed { message } => Err(AdminError::Failed { address: address.to_owned(), message }),
-            AdminAnswer::NotYet { message } => Err(AdminError::NotYet { address: address.to_owned(), message }),
-            AdminAnswer::NotLeader { leader } => Err(AdminError::NotLeader { address: address.to_owned(), leader }),
-            answer => Ok(answer),
+            Ok(Err(status)) => Err(unreachable(Obstacle::of(&status), text_of(&status))),
         }
     }
 
@@ -150,16 +161,45 @@ impl AdminClient {
     /// Calls the leader of the cluster whose nodes are `addresses`. Returns the leader's address with the answer.
     #[boxed]
     pub async fn call_leader(&self, addresses: &[String], call: &AdminCall) -> Result<(String, AdminAnswer), AdminError> {
+        self.at_leader(addresses, |address| async move { self.call(&address, call).await }).await
+    }
+
+    /// As [`AdminClient::call_leader`].
+    #[boxed]
+    pub async fn call_leader_extended(&self, addresses: &[String], call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
+        Ok(self.at_leader(addresses, |address| async move { self.call_extended(&address, call).await }).await?.1)
+    }
+
+    async fn at_leader<T, F>(&self, addresses: &[String], call: impl Fn(String) -> F) -> Result<(String, T), AdminError>
+    where
+        F: Future<Output = Result<T, AdminError>>,
+    {
         let health = self.search_leader(addresses).await;
         let mut address = leader_among(addresses, &health).ok_or_else(|| no_leader(addresses, &health))?;
         for _ in 0..HOPS_MAX {
-            match self.call(&address, call).await {
+            match call(address.clone()).await {
                 Ok(answer) => return Ok((address, answer)),
                 Err(AdminError::NotLeader { leader: Some(leader), .. }) if leader != address => address = leader,
                 Err(error) => return Err(error),
             }
         }
         Err(AdminError::NoLeader { asked: addresses.join(", "), detail: "each node names another one as leader".to_owned() })
+    }
+}
+
+fn body_of(call: &impl serde::Serialize) -> Vec<u8> {
+    serde_json::to_vec(call).expect("a call is plain data")
+}
+
+/// Decodes an answer, unless it says that the call has not succeeded.
+fn successful(address: &str, answer: &[u8]) -> Result<AdminAnswer, AdminError> {
+    let address = address.to_owned();
+    match serde_json::from_slice(answer) {
+        Err(error) => Err(AdminError::Malformed { address, detail: error.to_string() }),
+        Ok(AdminAnswer::Failed { message }) => Err(AdminError::Failed { address, message }),
+        Ok(AdminAnswer::NotYet { message }) => Err(AdminError::NotYet { address, message }),
+        Ok(AdminAnswer::NotLeader { leader }) => Err(AdminError::NotLeader { address, leader }),
+        Ok(answer) => Ok(answer),
     }
 }
 

@@ -59,7 +59,7 @@ pub struct QuotaList {
     pub quotas: Vec<QuotaView>,
     /// Whether usage is still being counted, so that the figures are too low.
     pub is_counting: bool,
-    /// What clients with write-back have reserved from each quota.
+    /// The most that clients with write-back have reserved from one quota.
     pub reserved_bytes: u64,
     pub reserved_inodes: u64,
     /// Clients with write-back that were asked to commit what they keep back, and have not finished.

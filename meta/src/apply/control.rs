@@ -53,6 +53,7 @@ impl Apply<'_> {
             Control::TrashDays(days) => self.set_trash_days(*days)?,
             Control::ExpireTrash { through } => self.expire_trash(*through).map(drop)?,
             Control::EmptyTrash => self.begin_emptying_trash()?,
+            Control::EvictTrash(entries) => self.evict_chosen(entries)?,
             Control::Quota(change) => self.change_quota(change)?,
             Control::Snapshot(change) => self.change_snapshots(change)?,
             Control::AddToken(token) => self.add_token(token)?,
@@ -177,6 +178,7 @@ impl Apply<'_> {
         self.delete_all(key::issued_all(session))?;
         self.txn.delete(&key::ino_range(session))?;
         self.release_locks(session)?;
+        self.forget_wanted_quotas(session)?;
         self.header.sessions -= 1;
         self.event(Event::SessionEnded(session));
         Ok(())

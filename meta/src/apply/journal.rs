@@ -44,7 +44,7 @@ impl Apply<'_> {
                 let is_new = row.is_none();
                 let row = self.open_journal(session, row, (*claim, *adopt), directory)?;
                 if is_new {
-                    self.reserve(id)?;
+                    self.reserve(id, session)?;
                 }
                 let (applied, room) = (row.applied, self.reservation(id)?.map(|reservation| reservation.left));
                 (row, room.map_or(Reply::Journal { applied }, |room| Reply::Reserved { applied, room }))
@@ -179,6 +179,7 @@ impl Apply<'_> {
             return Err(ErrorKind::Protected.into());
         }
         self.check_holder(&mut inode)?;
+        self.cover_lease(id, ino, &inode)?;
         if let Some(former) = self.lease(ino)?.filter(|lease| lease.journal != id) {
             self.check_unleased(ino, None)?;
             self.end_lease(former.journal, ino)?;
@@ -217,7 +218,8 @@ impl Apply<'_> {
             self.check_unleased(ino, Some(session))?;
         }
         for ino in op.subjects().filter(|_| op.waits_for_leases()) {
-            if self.lease(ino)?.is_some() && self.knows_journals(session)? {
+            // An older client does not repeat a change of an inode that was refused with `Leased`.
+            if self.lease(ino)?.is_some() && self.client_version(session)? >= JOURNALS_SINCE {
                 self.check_unleased(ino, Some(session))?;
             }
         }
@@ -229,10 +231,10 @@ impl Apply<'_> {
         Ok(reply)
     }
 
-    /// Whether the session's client repeats a change of an inode that was refused with `Leased`.
-    fn knows_journals(&self, session: SessionId) -> Result<bool, StorageError> {
+    /// The version that a session's client knows; 0 if the session does not say.
+    pub(super) fn client_version(&self, session: SessionId) -> Result<u32, StorageError> {
         let fields = self.session_row(session)?.fields;
-        Ok(fields.iter().any(|SessionField::Capabilities(client)| client.version >= JOURNALS_SINCE))
+        Ok(fields.iter().map(|SessionField::Capabilities(client)| client.version).max().unwrap_or(0))
     }
 
     /// The directories in which an operation changes names, and the inodes that have these names now.

@@ -36,7 +36,7 @@ impl Apply<'_> {
         }
     }
 
-    fn is_open(&self, session: SessionId) -> Result<bool, StorageError> {
+    pub(super) fn is_open(&self, session: SessionId) -> Result<bool, StorageError> {
         Ok(self.txn.bytes(&key::window(session))?.is_some())
     }
 

@@ -51,7 +51,10 @@ impl Apply<'_> {
     pub(super) fn check_not_loading(&self, control: &Control) -> Result<(), Fail> {
         use Control as C;
         let opens = matches!(control, C::OpenSession { .. } | C::OpenSessionBy { .. } | C::OpenSessionWith { .. });
-        let changes = matches!(control, C::ExpireTrash { .. } | C::EmptyTrash | C::Repair(_) | C::Quota(_) | C::Snapshot(_));
+        let changes = matches!(
+            control,
+            C::ExpireTrash { .. } | C::EmptyTrash | C::EvictTrash(_) | C::Repair(_) | C::Quota(_) | C::Snapshot(_)
+        );
         if (opens || changes) && self.txn.row::<LoadState>(key::LOAD)?.is_some_and(|state| !state.is_finished()) {
             return Err(ErrorKind::Busy.into());
         }

@@ -86,7 +86,7 @@ impl Apply<'_> {
             self.changes.scopes.truncate(scopes);
             self.changes.events.truncate(events);
             // The room that is missing may be reserved, and then the next attempt can have it.
-            self.recall_reservations()?;
+            self.recall_reservations(target)?;
             return Err(target.refusal().into());
         }
         self.store_usage(&deltas)?;
@@ -107,8 +107,7 @@ impl Apply<'_> {
     /// The first quota that has no room for these changes. If there is none, it takes them from the journal's reservation, or recalls
     /// the reservations if room gets short.
     fn exceeded(&mut self, deltas: &Deltas, check: Check) -> Result<Option<QuotaTarget>, StorageError> {
-        let reserved = self.meter.accounting.map_or(Amount::ZERO, |accounting| accounting.reserved);
-        let (mut most, mut exceeded, mut is_short) = (Amount::ZERO, None, false);
+        let (mut most, mut exceeded, mut short) = (Amount::ZERO, None, Vec::new());
         for (target, delta) in deltas.changed() {
             let growth = delta.growth();
             if growth == Amount::ZERO {
@@ -116,7 +115,7 @@ impl Apply<'_> {
             }
             let Some(limits) = self.txn.row::<Limits>(&quota_key(target))? else { continue };
             most = Amount { bytes: most.bytes.max(growth.bytes), inodes: most.inodes.max(growth.inodes) };
-            let after = used(&self.txn, target)?.amount().plus(growth);
+            let (after, reserved) = (used(&self.txn, target)?.amount().plus(growth), self.reserved(target)?);
             let parts = [
                 (limits.bytes, growth.bytes, after.bytes, reserved.bytes),
                 (limits.inodes, growth.inodes, after.inodes, reserved.inodes),
@@ -124,7 +123,7 @@ impl Apply<'_> {
             for (limit, growth, after, reserved) in parts {
                 let Some(limit) = limit.filter(|_| growth > 0) else { continue };
                 exceeded = exceeded.or((after.saturating_add(reserved) > limit).then_some(target));
-                is_short |= after.saturating_add(reserved.saturating_mul(RECALL_FACTOR)) > limit;
+                short.extend((after.saturating_add(reserved.saturating_mul(RECALL_FACTOR)) > limit).then_some(target));
             }
         }
         if let Some(journal) = check.journal
@@ -132,8 +131,8 @@ impl Apply<'_> {
         {
             return Ok(None);
         }
-        if is_short && exceeded.is_none() {
-            self.recall_reservations()?;
+        for target in short.into_iter().filter(|_| exceeded.is_none()) {
+            self.recall_reservations(target)?;
         }
         Ok(exceeded)
     }

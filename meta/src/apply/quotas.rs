@@ -1,29 +1,21 @@
-//! Sets and deletes quotas, counts usage in a job, and reserves room for journals (decision 0124).
+//! Sets and deletes quotas, and counts usage in a job (decision 0124).
 //!
 //! The job [`JobId::CountUsage`] passes the inodes in order of their numbers. Changes of the inodes that it has passed are counted as
 //! they happen, and it finds the others as they are when it arrives. So writers go on, and the result is exact.
 
 use super::{Apply, Fail};
-use crate::change::Event;
 use crate::inode::Inode;
-use crate::journals::holder;
 use crate::key::{self, Key};
 use crate::kv::StorageError;
 use crate::quotas::delta::Deltas;
-use crate::quotas::{ACCOUNTING, Accounting, Phase, Reservation, journal_ids, quota_key, records, reservation_key};
+use crate::quotas::{ACCOUNTING, Accounting, Phase, journal_ids, quota_key};
 use crate::row::{decode, encode, key_id};
 use crate::txn::SharedRead;
-use farshore_types::quota::{Amount, Limits, QuotaChange, QuotaTarget, WHOLE_JOURNAL};
-use farshore_types::{ErrorKind, Ino, JobId, Uuid};
+use farshore_types::quota::{Amount, Limits, QuotaChange, QuotaTarget};
+use farshore_types::{ErrorKind, Ino, JobId};
 
 /// Most quotas of one volume, inclusive. At this bound, a new one fails with `NoSpace`.
 pub const MAX_QUOTAS: usize = 10_000;
-/// A journal gets this part of the room that the fullest quota has left.
-const RESERVED_PART: u64 = 8;
-/// The largest reservation.
-const RESERVED_MAX: Amount = Amount { bytes: 16 << 30, inodes: 1 << 20 };
-/// A journal that would get less gets nothing, and its client writes through.
-const RESERVED_MIN: Amount = Amount { bytes: 1 << 20, inodes: 16 };
 
 /// Quotas.
 impl Apply<'_> {
@@ -62,7 +54,7 @@ impl Apply<'_> {
             self.count_usage()?;
         }
         if limits != former {
-            self.mark_recalled()?;
+            self.recall_all_reservations()?;
         }
         Ok(self.notify_recalled()?)
     }
@@ -82,11 +74,11 @@ impl Apply<'_> {
         Ok(true)
     }
 
-    fn has_quotas(&self) -> Result<bool, StorageError> {
+    pub(super) fn has_quotas(&self) -> Result<bool, StorageError> {
         Ok(self.meter.accounting.is_some() && !self.has_none(&Key::tag(key::QUOTA_TAG))?)
     }
 
-    fn put_accounting(&mut self, accounting: Accounting) -> Result<(), StorageError> {
+    pub(super) fn put_accounting(&mut self, accounting: Accounting) -> Result<(), StorageError> {
         if self.meter.accounting.replace(accounting).is_none() {
             self.txn.remember_writes(true);
         }
@@ -146,88 +138,5 @@ impl Apply<'_> {
         deltas.include(&self.txn, &inodes)?;
         self.store_usage(&deltas)?;
         self.enter_phase(phase)
-    }
-}
-
-/// Reservations. One is taken from every quota, so it holds wherever the journal's files are moved, and whoever gets them.
-impl Apply<'_> {
-    /// Gives a new journal its reservation, if the volume has quotas.
-    pub(super) fn reserve(&mut self, journal: Uuid) -> Result<(), StorageError> {
-        self.settle_usage()?;
-        let has_quotas = self.has_quotas()?;
-        let Some(accounting) = self.meter.accounting.filter(|_| has_quotas) else { return Ok(()) };
-        let mut left = RESERVED_MAX;
-        for quota in records(&self.txn, accounting.phase)? {
-            let taken = quota.used.plus(accounting.reserved);
-            let part =
-                |limit: Option<u64>, taken: u64| limit.map_or(u64::MAX, |limit| limit.saturating_sub(taken) / RESERVED_PART);
-            left.bytes = left.bytes.min(part(quota.limits.bytes, taken.bytes));
-            left.inodes = left.inodes.min(part(quota.limits.inodes, taken.inodes));
-        }
-        if accounting.phase != Phase::Complete || !left.covers(RESERVED_MIN) {
-            left = Amount::ZERO;
-        }
-        self.txn.put(&reservation_key(journal), encode(&Reservation { left, is_recalled: false }))?;
-        self.put_accounting(Accounting { reserved: accounting.reserved.plus(left), has_unrecalled: true, ..accounting })
-    }
-
-    pub(super) fn reservation(&self, journal: Uuid) -> Result<Option<Reservation>, StorageError> {
-        if self.meter.accounting.is_none() { Ok(None) } else { self.txn.row(&reservation_key(journal)) }
-    }
-
-    /// Whether a journal must end, because it began before the present quotas, or because room is short.
-    pub(super) fn is_journal_recalled(&self, journal: Uuid) -> Result<bool, StorageError> {
-        Ok(self.has_quotas()? && self.reservation(journal)?.is_none_or(|reservation| reservation.is_recalled))
-    }
-
-    /// Returns whether a change of the journal was promised this growth. A journal that is older than all quotas was promised any.
-    pub(super) fn use_reservation(&mut self, journal: Uuid, growth: Amount) -> Result<bool, StorageError> {
-        let Some(reservation) = self.reservation(journal)? else { return Ok(true) };
-        if !reservation.left.covers(growth) {
-            return Ok(false);
-        }
-        self.txn.put(&reservation_key(journal), encode(&Reservation { left: reservation.left.minus(growth), ..reservation }))?;
-        self.unreserve(growth).map(|()| true)
-    }
-
-    pub(super) fn release_reservation(&mut self, journal: Uuid) -> Result<(), StorageError> {
-        let Some(reservation) = self.reservation(journal)? else { return Ok(()) };
-        self.txn.delete(&reservation_key(journal))?;
-        self.unreserve(reservation.left)
-    }
-
-    fn unreserve(&mut self, amount: Amount) -> Result<(), StorageError> {
-        let Some(accounting) = self.meter.accounting else { return Ok(()) };
-        self.put_accounting(Accounting { reserved: accounting.reserved.minus(amount), ..accounting })
-    }
-
-    /// Asks all journals to end, unless they were asked before or hold no room.
-    pub(super) fn recall_reservations(&mut self) -> Result<(), StorageError> {
-        if self.meter.accounting.is_some_and(|accounting| accounting.has_unrecalled && accounting.reserved != Amount::ZERO) {
-            self.mark_recalled()?;
-            self.notify_recalled()?;
-        }
-        Ok(())
-    }
-
-    fn mark_recalled(&mut self) -> Result<(), StorageError> {
-        let Some(accounting) = self.meter.accounting else { return Ok(()) };
-        for journal in journal_ids(&self.txn)? {
-            if let Some(reservation) = self.reservation(journal)? {
-                self.txn.put(&reservation_key(journal), encode(&Reservation { is_recalled: true, ..reservation }))?;
-            }
-        }
-        self.put_accounting(Accounting { has_unrecalled: false, ..accounting })
-    }
-
-    fn notify_recalled(&mut self) -> Result<(), StorageError> {
-        for journal in journal_ids(&self.txn)? {
-            if self.is_journal_recalled(journal)?
-                && let Some(holder) = holder(&self.txn, journal)?
-            {
-                self.event(Event::Recalled { holder, directory: WHOLE_JOURNAL });
-            }
-        }
-        Ok(())
     }
 }

@@ -106,11 +106,13 @@ impl Apply<'_> {
         if moves_directory && !drops_directory && old.0 != new.0 && parents.to().nlink >= MAX_LINKS {
             return Err(ErrorKind::TooManyLinks.into());
         }
+        self.cover_moved(source, old.0, new.0)?;
         self.delete_entry(old.0, old.1)?;
         let removed = target.map(|target| self.remove_name(target, new.0, new.1)).transpose()?;
         if parents.from.is_trash_directory() {
             // The target may have gone into the very bin that the source leaves.
             parents.from = self.named_inode(old.0)?;
+            self.remember_last_name(source.ino, new)?;
         }
         self.put_entry(new.0, new.1, source)?;
         self.relink(source.ino, old.0, new.0)?;
@@ -139,6 +141,8 @@ impl Apply<'_> {
                 return Err(ErrorKind::TooManyLinks.into());
             }
         }
+        self.cover_moved(source, old.0, new.0)?;
+        self.cover_moved(target, new.0, old.0)?;
         self.put_entry(old.0, old.1, target)?;
         self.put_entry(new.0, new.1, source)?;
         self.relink(source.ino, old.0, new.0)?;

@@ -6,20 +6,24 @@
 use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::inode::{Body, Inode};
+use crate::journals::{JournalRecord, records};
 use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::reserved;
 use crate::row::{Dentry, encode};
-use crate::snapshots::{RECORDS, SCHEDULES, Taking, Task, all, record_key, schedule_key, task_key};
+use crate::snapshots::{RECORDS, SCHEDULES, Taking, Task, all, record_key, schedule_key, task_key, withheld_key};
 use crate::txn::SharedRead;
 use farshore_types::snapshot::{
     MAX_SCHEDULES, MAX_SNAPSHOT_PATH, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotChange, SnapshotRule, SnapshotSchedule,
     SnapshotState, TreeSnapshot, is_valid_name, timed_name,
 };
-use farshore_types::{ErrorKind, Ino, InodeFlags, JobId, LogIndex, NodeKind};
+use farshore_types::{ErrorKind, Ino, InodeFlags, JobId, LogIndex, NodeKind, WITHHELD_SINCE, Withheld};
 
 /// Everybody may list the snapshots. Each tree has the permissions of its source.
 const DIRECTORY_MODE: u16 = 0o555;
+/// Most clients that a snapshot names, and most bytes of a host's name and of a mount point.
+const WITHHELD_MAX: usize = 8;
+const WITHHELD_TEXT: usize = 128;
 
 /// The names of the directories that lead from the root to a path.
 pub(super) fn names_of(path: &str) -> impl Iterator<Item = &[u8]> {
@@ -135,7 +139,18 @@ impl Apply<'_> {
         let task = Task { source: Ino::ROOT, copy: top, depth: 0, from: key::entries(Ino::ROOT).to_vec() };
         self.txn.put(&task_key(top), encode(&task))?;
         self.txn.put(&record_key(index), encode(&snapshot))?;
+        self.record_withheld()?;
         Ok(self.txn.put(&key::job(JobId::TakeSnapshot), encode(&Taking { index, holder: Some(holder) }))?)
+    }
+
+    /// Records the clients that keep changes back at the beginning of a snapshot, those with the oldest changes first.
+    fn record_withheld(&mut self) -> Result<(), StorageError> {
+        let mut journals = if self.header.version < WITHHELD_SINCE { Vec::new() } else { records(&self.txn)? };
+        journals.sort_by_key(|journal| journal.kept.oldest);
+        let cut = |text: &str| text[..text.floor_char_boundary(WITHHELD_TEXT)].to_owned();
+        let short = |it: Withheld| Withheld { host: cut(&it.host), mount: cut(&it.mount), ..it };
+        let clients: Vec<Withheld> = journals.iter().filter_map(JournalRecord::withheld).take(WITHHELD_MAX).map(short).collect();
+        if clients.is_empty() { Ok(()) } else { self.txn.put(&withheld_key(self.index), encode(&clients)) }
     }
 
     fn make_snapshots_directory(&mut self, root: &Inode) -> Result<Ino, StorageError> {
@@ -238,6 +253,7 @@ impl Apply<'_> {
                     let directory = self.named_inode(at)?.parent;
                     self.remove_from_snapshot(directory, &entry_name(&snapshot), Dentry { ino: at, kind: NodeKind::Directory })?;
                     self.txn.delete(&record_key(index))?;
+                    self.delete_all(withheld_key(index))?;
                     return self.txn.delete(&job);
                 }
                 None => at = self.named_inode(at)?.parent,

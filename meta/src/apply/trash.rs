@@ -9,9 +9,10 @@ use crate::change::Touched;
 use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::StorageError;
+use crate::removed_links::LinkRow;
 use crate::reserved;
 use crate::row::{Dentry, encode};
-use crate::trash::{HOUR_AFTER_BINS_US, Origin, origin, origin_key, queue, queue_key};
+use crate::trash::{HOUR_AFTER_BINS_US, MAX_EVICTED, Origin, origin, origin_key, queue, queue_key};
 use crate::txn::SharedRead;
 use farshore_types::trash::{HOUR_US, MAX_TRASH_DAYS, TrashCursor, hour_name, hour_of, name_in_trash};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JobId, LogTime, NodeKind, SET_TIME_SINCE};
@@ -51,7 +52,12 @@ impl Apply<'_> {
         let is_last = inode.is_directory() || inode.nlink == 1;
         // One more number is left for the whiteout of a rename.
         let has_numbers = outcome(self.first_id(self.header.next_ino, LEVELS + 1, LEVELS + 1))?.is_ok();
-        if !is_last || !has_numbers || inode.flags.has_any(InodeFlags::TRASH) {
+        if !is_last {
+            let attr = self.drop_name(dentry, parent)?;
+            self.remember_link(TrashCursor { time, ino }, &LinkRow { parent, name: name.to_vec(), changed: attr.ctime })?;
+            return Ok(attr);
+        }
+        if !has_numbers || inode.flags.has_any(InodeFlags::TRASH) {
             return self.drop_name(dentry, parent);
         }
         let home = self.grant.filter(|grant| grant.is_confined()).map_or(parent, |grant| grant.root);
@@ -184,7 +190,20 @@ impl Apply<'_> {
             self.evict(queued.ino)?;
             self.spend(EVICTION_WORK);
         }
-        Ok(due.len() < limit)
+        Ok(self.forget_links(LogTime(0)..=through)? && due.len() < limit)
+    }
+
+    pub(super) fn evict_chosen(&mut self, entries: &[TrashCursor]) -> Result<(), Fail> {
+        if entries.len() > MAX_EVICTED {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        for TrashCursor { time, ino } in entries {
+            // An inode that was restored meanwhile has no such row, also if it was removed once more.
+            if self.txn.bytes(&queue_key(*time, *ino))?.is_some() && self.named_inode(*ino)?.is_trashed() {
+                self.evict(*ino)?;
+            }
+        }
+        Ok(())
     }
 
     /// Records the job that evicts all that was removed so far, and begins it.
@@ -205,7 +224,8 @@ impl Apply<'_> {
         if self.header.version < SET_TIME_SINCE {
             return Ok(true);
         }
-        let mut from = TrashCursor { time: LogTime(self.header.time.0.saturating_add(1)), ino: Ino(0) };
+        let ahead = LogTime(self.header.time.0.saturating_add(1));
+        let mut from = TrashCursor { time: ahead, ino: Ino(0) };
         while let Some(queued) = queue(&self.txn, from, 1)?.pop() {
             from = TrashCursor { ino: Ino(queued.ino.0 + 1), ..queued };
             // The directories of the trash are queued ahead of their time, and go with their content.
@@ -217,7 +237,7 @@ impl Apply<'_> {
                 self.spend(EVICTION_WORK);
             }
         }
-        Ok(true)
+        self.forget_links(ahead..=LogTime(u64::MAX))
     }
 
     /// Makes an inode of the trash an orphan, and then each directory below the top that this leaves empty.

@@ -1,10 +1,11 @@
-//! The rows of quotas, and what can be read from them (decision 0124). `apply/quotas.rs` and `apply/meter.rs` change them.
+//! The rows of quotas, and what can be read from them (decision 0124). `apply/quotas.rs`, `apply/reservations.rs` and `apply/meter.rs` change them.
 //!
 //! While a volume has any quota, it keeps the usage of every [`QuotaTarget`]: of itself, of each owner and group, and of the tree below
 //! each directory. A target that uses nothing has no row. A volume without a quota has none of these rows.
 
 pub(crate) mod delta;
 mod recount;
+pub(crate) mod scopes;
 
 pub use recount::{Miscount, miscounts};
 
@@ -47,9 +48,9 @@ impl Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Accounting {
     pub phase: Phase,
-    /// The sum of all reservations. Each of them is taken from every quota.
+    /// The sum of the reservations without a scope. Each of them is taken from every quota.
     pub reserved: Amount,
-    /// Whether a reservation was made since the last recall of all.
+    /// Whether such a reservation was made since their last recall.
     pub has_unrecalled: bool,
 }
 
@@ -75,22 +76,22 @@ impl Used {
     }
 }
 
-fn target_key(tag: u8, target: QuotaTarget) -> Key {
+fn with_target(prefix: Key, target: QuotaTarget) -> Key {
     let (kind, id) = match target {
         QuotaTarget::Volume => (0, 0),
         QuotaTarget::Directory(ino) => (1, ino.0),
         QuotaTarget::User(uid) => (2, u64::from(uid)),
         QuotaTarget::Group(gid) => (3, u64::from(gid)),
     };
-    Key::tag(tag).with(&[kind]).with(&crate::packed::id(id))
+    prefix.with(&[kind]).with(&crate::packed::id(id))
 }
 
 pub(crate) fn quota_key(target: QuotaTarget) -> Key {
-    target_key(key::QUOTA_TAG, target)
+    with_target(Key::tag(key::QUOTA_TAG), target)
 }
 
 pub(crate) fn used_key(target: QuotaTarget) -> Key {
-    target_key(key::USED_TAG, target)
+    with_target(Key::tag(key::USED_TAG), target)
 }
 
 pub(crate) fn reservation_key(journal: Uuid) -> Key {
@@ -129,7 +130,7 @@ pub struct Quotas {
     pub quotas: Vec<QuotaRecord>,
     /// Whether usage is still being counted, so that the figures are too low.
     pub is_counting: bool,
-    /// What journals have reserved from each quota.
+    /// The most that journals have reserved from one quota.
     pub reserved: Amount,
     /// How many journals were recalled and have not ended yet, although their clients are at work.
     pub recalled_journals: u64,
@@ -146,7 +147,13 @@ pub fn quotas(kv: &dyn KvRead) -> Result<Quotas, StorageError> {
         let is_recalled = kv.row::<Reservation>(&reservation_key(journal))?.is_none_or(|row| row.is_recalled);
         recalled_journals += u64::from(is_recalled && holder(&kv, journal)?.is_some());
     }
-    Ok(Quotas { quotas, is_counting: accounting.phase != Phase::Complete, reserved: accounting.reserved, recalled_journals })
+    let mut most = Amount::ZERO;
+    for quota in &quotas {
+        let Amount { bytes, inodes } = scopes::reserved_from(&kv, quota.target)?;
+        most = Amount { bytes: most.bytes.max(bytes), inodes: most.inodes.max(inodes) };
+    }
+    let reserved = accounting.reserved.plus(most);
+    Ok(Quotas { quotas, is_counting: accounting.phase != Phase::Complete, reserved, recalled_journals })
 }
 
 pub(crate) fn records(shared: &impl SharedRead, phase: Phase) -> Result<Vec<QuotaRecord>, StorageError> {
@@ -170,6 +177,18 @@ pub(crate) fn journal_ids(shared: &impl SharedRead) -> Result<Vec<Uuid>, Storage
     Ok(found)
 }
 
+/// The targets that count an inode, or what is made in it, and how often each does.
+pub(crate) fn counting(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> Result<BTreeMap<QuotaTarget, u64>, StorageError> {
+    let mut targets: BTreeMap<QuotaTarget, u64> = delta::owners(inode).into_iter().map(|target| (target, 1)).collect();
+    let directories = if inode.is_directory() { BTreeMap::from([(ino, 1)]) } else { delta::names(shared, ino, inode)? };
+    for (directory, names) in directories {
+        for above in delta::ancestry(shared, &BTreeMap::new(), directory)? {
+            *targets.entry(QuotaTarget::Directory(above)).or_default() += u64::from(names);
+        }
+    }
+    Ok(targets)
+}
+
 /// What the quotas mean for an inode.
 pub(crate) fn usage_view(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> Result<UsageView, StorageError> {
     let Some(Accounting { phase, .. }) = shared.row::<Accounting>(ACCOUNTING)? else { return Ok(UsageView::default()) };
@@ -180,15 +199,7 @@ pub(crate) fn usage_view(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> R
     if inode.is_directory() && phase == Phase::Complete && !inode.flags.has_any(InodeFlags::SNAPSHOT) {
         view.tree = Some(used(shared, QuotaTarget::Directory(ino))?.amount());
     }
-    // How often each target counts the inode.
-    let mut targets: BTreeMap<QuotaTarget, u64> = delta::owners(inode).into_iter().map(|target| (target, 1)).collect();
-    let directories = if inode.is_directory() { BTreeMap::from([(ino, 1)]) } else { delta::names(shared, ino, inode)? };
-    for (directory, names) in directories {
-        for above in delta::ancestry(shared, &BTreeMap::new(), directory)? {
-            *targets.entry(QuotaTarget::Directory(above)).or_default() += u64::from(names);
-        }
-    }
-    for (target, times) in targets {
+    for (target, times) in counting(shared, ino, inode)? {
         let Some(limits) = shared.row::<Limits>(&quota_key(target))? else { continue };
         let used = used(shared, target)?.amount();
         let space = limits.bytes.map(|limit| Gauge { limit, used: used.bytes });

@@ -74,7 +74,8 @@ fn a_lease_stops_changes_of_names_and_queries_and_no_commit_of_an_older_client()
     let in_the_way = |h: &History<Memory>, session| {
         let query = Query::Lookup { parent: Ino::ROOT, name: b"a".to_vec() };
         let answer = h.query(query.clone());
-        leases_in_the_way(&*h.store.read().unwrap(), session, &query, &answer).unwrap()
+        let leases = leases_in_the_way(&*h.store.read().unwrap(), session, &query, &answer).unwrap();
+        leases.iter().map(|lease| lease.ino).collect::<Vec<_>>()
     };
     assert_eq!((in_the_way(&h, BOB), in_the_way(&h, ALICE)), (vec![Ino::ROOT, ino], vec![]));
     let refused = h.apply_op(BOB, make(Ino::ROOT, "b", NewNode::File));
@@ -187,4 +188,49 @@ fn a_lease_stops_every_change_by_a_client_that_knows_journals() {
         }
         assert_eq!(h.attr(ino).size, 9);
     }
+}
+
+#[test]
+fn law_39_a_path_through_a_leased_directory_needs_at_most_its_attributes() {
+    let (mut h, ino) = with_journal();
+    let [free, leased] = ["free", "leased"].map(|name| h.make(Ino::ROOT, name, NewNode::Directory));
+    let below = h.make(free, "below", NewNode::Directory);
+    for ino in [Ino::ROOT, leased, below] {
+        h.op(lease(ino)).unwrap();
+    }
+    h.op(step(1, new_file(Ino::ROOT, "file", ino))).unwrap();
+    let in_the_way = |query: Query| {
+        let answer = h.query(query.clone());
+        let leases = leases_in_the_way(&*h.store.read().unwrap(), BOB, &query, &answer).unwrap();
+        leases.iter().map(|lease| (lease.ino, lease.is_on_the_path)).collect::<Vec<_>>()
+    };
+    let lookup = |parent, name: &str| in_the_way(Query::Lookup { parent, name: name.into() });
+    assert_eq!(lookup(Ino::ROOT, "free"), []);
+    assert_eq!(
+        (in_the_way(Query::GetAttr { ino: Ino::ROOT }), lookup(free, "below")),
+        (vec![(Ino::ROOT, true)], vec![(below, true)])
+    );
+    assert_eq!(lookup(Ino::ROOT, "leased"), [(Ino::ROOT, false), (leased, false)], "the journal may have moved it");
+    assert_eq!(lookup(Ino::ROOT, "missing"), [(Ino::ROOT, false)], "the journal may have made it");
+    assert_eq!(in_the_way(Query::Open { ino }), [(ino, false)]);
+}
+
+#[test]
+fn law_38_a_snapshot_names_the_clients_whose_changes_it_lacks_until_it_is_deleted() {
+    use farshore_types::snapshot::SnapshotChange;
+    let (mut h, _) = with_journal();
+    let take = |h: &mut History<Memory>, name: &str| {
+        h.control(Control::Snapshot(SnapshotChange::Create { name: name.into(), path: "/".into(), nonce: 1 })).unwrap();
+        let index = h.header().index;
+        while h.run_jobs().is_some() {}
+        index
+    };
+    let withheld = |h: &History<Memory>| farshore_meta::withheld(&*h.store.read().unwrap()).unwrap();
+    take(&mut h, "whole");
+    h.op(of_journal(JournalAction::Report { kept: KeptBack { changes: 3, ..KeptBack::default() }, is_stalled: false })).unwrap();
+    let index = take(&mut h, "lacking");
+    assert_eq!(withheld(&h), [(index, vec![Withheld { host: info().host, mount: info().mount, changes: 3 }])]);
+    h.control(Control::Snapshot(SnapshotChange::Delete { index })).unwrap();
+    while h.run_jobs().is_some() {}
+    assert_eq!(withheld(&h), []);
 }

@@ -1,6 +1,7 @@
 //! Quotas: what they count, what they refuse, and that usage always equals a recount.
 
 mod removed;
+mod scopes;
 
 use crate::support::random::{Play, step};
 use crate::support::*;

@@ -1,5 +1,6 @@
 //! The trash: what goes into it, who reaches it, and how things leave it.
 
+mod links;
 mod model;
 
 use crate::support::*;
@@ -257,4 +258,24 @@ fn law_26_the_rows_of_the_trash_have_these_bytes() {
     assert!(all.contains(&(queued, vec![0x10])));
     let origin = [vec![0x10], postcard::to_stdvec(&time).unwrap(), vec![1, 1, b'f', 1]].concat();
     assert!(all.iter().any(|(key, value)| key[0] == b'w' && *value == origin));
+}
+
+#[test]
+fn law_39_only_what_was_removed_from_one_tree_is_evicted_for_its_token() {
+    let mut h = with_trash();
+    let [own, other] = ["own", "other"].map(|name| h.make(Ino::ROOT, name, NewNode::Directory));
+    let below = h.make(own, "below", NewNode::Directory);
+    for (parent, name) in [(below, "a"), (other, "b"), (own, "restored")] {
+        h.make(parent, name, NewNode::File);
+        h.op(unlink(parent, name)).unwrap();
+    }
+    h.op(rmdir(own, "below")).unwrap();
+    let found = farshore_meta::trash_within(&*h.store.read().unwrap(), TrashCursor::default(), own).unwrap();
+    assert_eq!((found.entries.len(), found.next), (3, None));
+    h.op(restore(&listed(&h)[2], RenameMode::NoReplace)).unwrap();
+    h.control(Control::EvictTrash(found.entries)).unwrap();
+    assert!(paths(&h) == ["/other/b"] && find(&h, "/own/restored").is_ok());
+    let entry = Control::EvictTrash(vec![TrashCursor { time: LogTime(2), ino: Ino(3) }]);
+    let entry = SharedEntry { epoch: EpochId::default(), time: LogTime(1), body: SharedBody::Control(entry) };
+    assert_eq!(farshore_meta::encode_entry(&entry), [0, 0, 1, 1, 34, 1, 2, 3], "law 26");
 }

@@ -4,8 +4,9 @@ use super::{Admin, Failure, accepted};
 use crate::dispatch;
 use crate::local;
 use crate::proposal::Proposal;
+use farshore_meta::SessionRecord;
 use farshore_types::{
-    ClusterId, Control, Incarnation, LogIndex, RegionChange, RegionId, RegionRecord, RegionState, SharedBody, Uuid, VolumeRecord,
+    ClusterId, Control, Incarnation, LogIndex, RegionChange, RegionRecord, RegionState, SharedBody, Uuid, VolumeRecord,
 };
 use farshore_wire::admin::AdminAnswer;
 
@@ -62,11 +63,8 @@ impl Admin {
             self.change_region(RegionChange::Release { region: region.id }).await?;
             return Err(Failure::NotYet(format!("{name} gets no new writers")));
         }
-        if let Some(writer) = self.writers_of(region.id).await? {
-            return Err(Failure::NotYet(format!(
-                "{writer} still writes to the bucket of {name} first. It goes elsewhere by itself, unless its machine has no credentials for another \
-                 bucket or it was mounted with --bucket"
-            )));
+        if let Some(writer) = self.writer_of(&region)? {
+            return Err(Failure::NotYet(writer));
         }
         // Damage does not hold a floor back (law 15).
         let damaged = self.state.read(farshore_syncer::counters)?.damaged.blocks;
@@ -88,18 +86,23 @@ impl Admin {
         self.change_region(RegionChange::Remove { region: region.id, horizon }).await
     }
 
-    /// Ends the silent sessions that write to a region's bucket. Returns a writer that is still active, if there is one.
-    async fn writers_of(&self, region: RegionId) -> Result<Option<String>, Failure> {
-        let lease_us = self.config.session_lease.as_micros() as u64;
-        let sessions = self.state.read(farshore_meta::sessions)?;
-        for session in sessions.into_iter().filter(|session| session.info.bucket.is_some_and(|bucket| bucket.region == region)) {
-            let silent_us = self.registry.last_heard(session.id).map(|heard| self.host.boot_us().saturating_sub(heard));
-            if silent_us.is_none_or(|silent| silent <= lease_us) {
-                return Ok(Some(format!("{}:{}", session.info.host, session.info.mount)));
+    /// Has the sessions that write to a region's bucket end once they are silent. Says why one of them is still there, if one is.
+    fn writer_of(&self, region: &RegionRecord) -> Result<Option<String>, Failure> {
+        let mut writers = self.state.read(farshore_meta::sessions)?;
+        writers.retain(|session| session.info.bucket.is_some_and(|bucket| bucket.region == region.id));
+        writers.iter().for_each(|session| self.registry.needs_end_of(session.id));
+        let is_connected = |session: &SessionRecord| self.registry.connection(session.id).is_some();
+        Ok(writers.iter().max_by_key(|session| is_connected(session)).map(|session| {
+            let (SessionRecord { id, info, .. }, name, lease) = (session, &region.name, self.config.session_lease.as_secs());
+            let (host, mount) = (&info.host, &info.mount);
+            if is_connected(session) {
+                let unless = "its machine has no credentials for another bucket or it was mounted with --bucket";
+                format!("{host}:{mount} still writes to the bucket of {name} first. It goes elsewhere by itself, unless {unless}")
+            } else {
+                let end = format!("Its session ends after {lease} s of silence, or by `farshore session evict {id}`");
+                format!("{host}:{mount} has written to the bucket of {name}, and is silent. {end}")
             }
-            self.shared_log.propose(SharedBody::Control(Control::Expire { session: session.id })).await?;
-        }
-        Ok(None)
+        }))
     }
 
     /// The highest index whose blocks are all in the bucket of each cluster on the roster (law 14), and the regions that are below `index`.

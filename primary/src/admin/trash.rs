@@ -1,9 +1,10 @@
 //! Answers the calls about the trash. A restore needs none of its own: it renames, as any client does.
 
 use super::{Admin, Failure, accepted};
-use farshore_types::trash::{MAX_TRASH_DAYS, TRASH_SINCE, TrashCursor};
-use farshore_types::{Control, SharedBody};
-use farshore_wire::admin::AdminAnswer;
+use farshore_meta::TrashWithin;
+use farshore_types::trash::{EVICTIONS_SINCE, MAX_TRASH_DAYS, TRASH_SINCE, TrashCursor};
+use farshore_types::{Control, Ino, SharedBody};
+use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 
 impl Admin {
     pub(super) fn trash(&self, from: TrashCursor) -> Result<AdminAnswer, Failure> {
@@ -24,6 +25,25 @@ impl Admin {
             return Ok(AdminAnswer::Done);
         }
         accepted(self.shared_log.propose(SharedBody::Control(Control::EmptyTrash)).await?)
+    }
+
+    pub(super) fn removed_links(&self, from: TrashCursor) -> Result<ExtendedAnswer, Failure> {
+        let (links, next) = self.state.read(|kv| farshore_meta::removed_links(kv, from))?;
+        Ok(ExtendedAnswer::RemovedLinks { links, next })
+    }
+
+    /// Evicts what a page of the trash has from below `root`.
+    pub(super) async fn evict_trash(&self, from: TrashCursor, root: Ino) -> Result<ExtendedAnswer, Failure> {
+        if self.state.header()?.version < EVICTIONS_SINCE {
+            let what = format!("a token for a directory can empty its trash from version {EVICTIONS_SINCE} of the volume on");
+            return Err(Failure::Message(format!("{what}; an operator raises it with `farshore upgrade`")));
+        }
+        let TrashWithin { entries, bytes, next } = self.state.read(|kv| farshore_meta::trash_within(kv, from, root))?;
+        let count = entries.len() as u64;
+        if count > 0 {
+            accepted(self.shared_log.propose(SharedBody::Control(Control::EvictTrash(entries))).await?)?;
+        }
+        Ok(ExtendedAnswer::Evicted { count, bytes, next })
     }
 
     /// Refuses a value that the volume cannot honour at its present version.

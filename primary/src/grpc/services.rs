@@ -2,14 +2,15 @@
 
 use super::routes::{Group, GroupControl, OneGroup, Routes};
 use super::shared_calls::CALLS_MAX;
+use crate::access::{self, Principal};
+use crate::audit;
 use crate::ingress::refused;
 use crate::node::Node;
 use crate::raft::{APPENDS_UNDER_WAY, PeerCall};
-use crate::{access, audit};
 use farshore_macros::boxed;
 use farshore_types::LogTime;
 use farshore_wire::accept::Caller;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::UNKNOWN_CALL;
 use farshore_wire::audit::{Actor, AuditEvent};
 use farshore_wire::check_header;
@@ -363,28 +364,63 @@ impl changelog_server::Changelog for NodeService {
 impl admin_server::Admin for NodeService {
     async fn call(&self, request: Request<v1::AdminRequest>) -> Result<Response<v1::AdminReply>, Status> {
         let (caller, request) = (Caller::of(&request)?, request.into_inner());
-        let call: AdminCall = serde_json::from_slice(&request.call)
-            .map_err(|error| Status::invalid_argument(format!("{UNKNOWN_CALL}: {error}")))?;
-        let answer = match call {
-            AdminCall::Groups | AdminCall::GroupStart | AdminCall::GroupRemove { .. } => {
-                self.answer_about_groups(caller, request.header.unwrap_or_default(), call).await?
+        let answer = match serde_json::from_slice(&request.call) {
+            Ok(call @ (AdminCall::Groups | AdminCall::GroupStart | AdminCall::GroupRemove { .. })) => {
+                serde_json::to_vec(&self.answer_about_groups(caller, request.header.unwrap_or_default(), call).await?)
             }
-            call => self.answer_in_group(caller, request.header, call).await?,
+            Ok(call) => serde_json::to_vec(&self.answer_in_group(caller, request.header, call).await?),
+            Err(error) => {
+                let unknown = |_| Status::invalid_argument(format!("{UNKNOWN_CALL}: {error}"));
+                let call = serde_json::from_slice(&request.call).map_err(unknown)?;
+                match self.answer_extended(caller, request.header, call).await? {
+                    Ok(answer) => serde_json::to_vec(&answer),
+                    Err(failure) => serde_json::to_vec(&failure),
+                }
+            }
         };
-        let answer = serde_json::to_vec(&answer).map_err(|error| Status::internal(error.to_string()))?;
+        let answer = answer.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(v1::AdminReply { answer: answer.into() }))
     }
 }
 
 impl NodeService {
-    async fn answer_in_group(&self, caller: Caller, header: Option<v1::Header>, call: AdminCall) -> Result<AdminAnswer, Status> {
-        let Group { node, host, settings } = self.routes.find(header.as_ref())?;
+    /// The group that a call is for, and who the caller is there.
+    fn authenticate(&self, caller: Caller, header: Option<&v1::Header>) -> Result<(Group, Result<Principal, String>), Status> {
+        let group = self.routes.find(header)?;
+        let Group { node, .. } = &group;
         let volume = node.state.read(crate::local::known_volume).map_err(|stopped| Status::unavailable(stopped.to_string()))?;
-        check_header(header.as_ref(), &node.config.volume, volume.map_or(0, |volume| volume.group.0))
+        check_header(header, &node.config.volume, volume.map_or(0, |volume| volume.group.0))
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
-        let (secret, now) = (header.unwrap_or_default().token, LogTime(node.host.wall_us()));
-        let principal = node.state.read(|kv| access::authenticate(kv, caller, &secret, now));
-        let principal = principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?;
+        let (secret, now) = (header.map_or(&[][..], |header| &header.token), LogTime(node.host.wall_us()));
+        let principal = node.state.read(|kv| access::authenticate(kv, caller, secret, now));
+        Ok((group, principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?))
+    }
+
+    async fn answer_extended(
+        &self,
+        caller: Caller,
+        header: Option<v1::Header>,
+        call: ExtendedCall,
+    ) -> Result<Result<ExtendedAnswer, AdminAnswer>, Status> {
+        let (Group { node, host, .. }, principal) = self.authenticate(caller, header.as_ref())?;
+        let grant = access::permit(principal, &call).map_err(Status::permission_denied)?;
+        host.wake();
+        // In a task of its own, so that a caller who hangs up does not prevent the record.
+        let task = tokio::spawn(async move {
+            let answer = node.admin.answer_extended(call, grant).await;
+            if let (Some(log), Ok(ExtendedAnswer::Evicted { count: count @ 1.., .. })) = (node.audit_log(), &answer) {
+                let (action, detail) = ("trash empty".to_owned(), farshore_types::counted(*count, "entry"));
+                let actor = audit::actor(caller, &header.unwrap_or_default().token, None);
+                log.record(node.host.wall_us(), [(&actor, AuditEvent { action, detail, ..AuditEvent::default() })]);
+            }
+            answer
+        });
+        task.await.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    async fn answer_in_group(&self, caller: Caller, header: Option<v1::Header>, call: AdminCall) -> Result<AdminAnswer, Status> {
+        let (Group { node, host, settings }, principal) = self.authenticate(caller, header.as_ref())?;
+        let secret = header.unwrap_or_default().token;
         if let AdminCall::Cache { step } = call {
             return Ok(node.admin.answer_cache(step, principal.map_err(Status::permission_denied)?).await);
         }

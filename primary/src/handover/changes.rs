@@ -70,6 +70,7 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::Compression(compression) => ("compression", compression.name().to_owned()),
         Control::Set(Setting::Keyring(keyring)) => ("key rotate", keyring.described()),
         Control::EmptyTrash => ("trash empty", "what was in it is back".to_owned()),
+        Control::EvictTrash(entries) => ("trash empty", format!("{} back", farshore_types::counted(entries.len(), "entry"))),
         Control::Repair(repair) => ("fsck repair", farshore_types::counted(repair.corrections.len(), "correction")),
         Control::Load(LoadStep::Begin(_)) => ("load", "the same command loads the dump again".to_owned()),
         Control::Quota(change) => change.described(),

@@ -1,13 +1,14 @@
 //! Holds a query back while other clients keep changes of its inodes in their journals, and recalls their leases (decision 0118).
 //!
 //! The leader does this for the client, so that it also works for readers, which send no operations, and for older programs. A query
-//! waits once, for the leases that it first met: they cover all that was closed before it arrived.
+//! waits once, for the leases that it first met: they cover all that was closed before it arrived. For the attributes of a directory it
+//! waits only while the holder is heard, or a dead holder would stop every path through the directory.
 
 use super::reader::QueuedQuery;
 use crate::node::Node;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_meta::{lease_holder, leases_in_the_way};
-use farshore_types::{ErrorKind, Ino, QueryReply};
+use farshore_meta::{LeaseInTheWay, lease_holder, leases_in_the_way};
+use farshore_types::{ErrorKind, LocalTime, QueryReply, SessionId};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,6 +19,10 @@ const PAUSE_FIRST: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Most leases that one look recalls.
 const RECALLED_MAX: usize = 256;
+/// A holder has so long to answer a recall, or to connect again.
+const ANSWER_US: LocalTime = 1_000_000;
+/// A holder whose connection is open must also have been silent for so long. One that commits its changes sends something more often.
+const SILENT_US: LocalTime = 5_000_000;
 
 /// Returns the query if it can be answered now, for which `result` may have been replaced. Otherwise it comes into the queue again later.
 pub(super) fn hold_back(
@@ -51,8 +56,8 @@ pub(super) fn hold_back(
     Ok(None)
 }
 
-async fn wait(node: Weak<Node>, asked: QueuedQuery, connection: Option<u64>, mut leased: Vec<Ino>) {
-    let mut pause = PAUSE_FIRST;
+async fn wait(node: Weak<Node>, asked: QueuedQuery, connection: Option<u64>, mut leased: Vec<LeaseInTheWay>) {
+    let (mut pause, mut began) = (PAUSE_FIRST, None);
     loop {
         // A client that has connected again asks again.
         let Some(node) =
@@ -61,12 +66,14 @@ async fn wait(node: Weak<Node>, asked: QueuedQuery, connection: Option<u64>, mut
             return;
         };
         let Ok(index) = node.state.header().map(|header| header.index) else { return };
-        let mut held = Vec::new();
+        let (mut held, began) = (Vec::new(), *began.get_or_insert_with(|| node.host.boot_us()));
         let looked = node.state.read(|kv| {
             while held.len() < RECALLED_MAX
-                && let Some(ino) = leased.pop()
+                && let Some(lease) = leased.pop()
             {
-                held.extend(lease_holder(kv, ino)?.filter(|holder| *holder != asked.session).map(|holder| (holder, ino)));
+                let is_awaited =
+                    |holder: &SessionId| *holder != asked.session && (!lease.is_on_the_path || is_heard(&node, *holder, began));
+                held.extend(lease_holder(kv, lease.ino)?.filter(is_awaited).map(|holder| (holder, lease)));
             }
             Ok(())
         });
@@ -78,13 +85,20 @@ async fn wait(node: Weak<Node>, asked: QueuedQuery, connection: Option<u64>, mut
             let _ = node.ingress.queries.send(QueuedQuery { has_waited: true, ..asked }).await;
             return;
         }
-        for (holder, ino) in held {
-            node.registry.recall(holder, ino, index);
-            leased.push(ino);
+        for (holder, lease) in held {
+            node.registry.recall(holder, lease.ino, index);
+            leased.push(lease);
         }
         let sleep = node.host.sleep(pause);
         drop(node);
         sleep.await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
+}
+
+/// Whether a holder may still answer the recall that began at `began`.
+fn is_heard(node: &Node, holder: SessionId, began: LocalTime) -> bool {
+    let now = node.host.boot_us();
+    let (waited, silent) = (now.saturating_sub(began), now.saturating_sub(node.registry.last_heard(holder).unwrap_or(began)));
+    if node.registry.connection(holder).is_some() { waited < ANSWER_US || silent < SILENT_US } else { silent < ANSWER_US }
 }

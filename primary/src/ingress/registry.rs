@@ -346,12 +346,17 @@ impl ClientRegistry {
 
     /// Recalls a journal's lease on an inode, for a query that waits.
     pub(super) fn recall(&self, holder: SessionId, ino: Ino, index: LogIndex) {
+        self.needs_end_of(holder);
+        if let Some(client) = self.inner().clients.get_mut(&holder) {
+            client.touched(Touched::Inode(ino), index);
+        }
+    }
+
+    /// Records that somebody needs what a session holds, so that it expires if it has been silent for a lease (law 11).
+    pub fn needs_end_of(&self, session: SessionId) {
         let mut inner = self.inner();
         if inner.recalled.len() < RECALLED_MAX {
-            inner.recalled.insert(holder);
-        }
-        if let Some(client) = inner.clients.get_mut(&holder) {
-            client.touched(Touched::Inode(ino), index);
+            inner.recalled.insert(session);
         }
     }
 

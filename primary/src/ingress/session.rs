@@ -102,8 +102,14 @@ fn decode_part<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Refuse
 }
 
 fn unsupported(error: CodecError) -> Refused {
-    let kind = if matches!(error, CodecError::Protocol { .. }) { Why::Unsupported } else { Why::Invalid };
-    refused(kind, error.to_string())
+    match error {
+        CodecError::Protocol { .. } => refused(Why::Unsupported, error.to_string()),
+        // After a denial, clients of every version fail their calls instead of waiting.
+        CodecError::Group { .. } => {
+            refused(Why::Denied, "the volume was destroyed, and another one has its name now: mount that one")
+        }
+        _ => refused(Why::Invalid, error.to_string()),
+    }
 }
 
 async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Sender<ServerFrame>) -> Result<Admitted, Refused> {

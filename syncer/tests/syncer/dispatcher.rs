@@ -1,5 +1,7 @@
 //! The dispatcher's decisions, over real rows of the ledger.
 
+mod stragglers;
+
 use crate::fixture::*;
 use farshore_syncer::*;
 use farshore_types::*;
@@ -331,7 +333,7 @@ fn copies_after_a_minute(bytes_per_second: impl Fn(u64) -> u64) -> usize {
 
 #[test]
 fn fifty_workers_together_get_as_many_copies_as_their_line_is_worth() {
-    assert_eq!(copies_after_a_minute(|_| 64 << 10), 4, "it was full with two, and two more were tried");
+    assert_eq!(copies_after_a_minute(|_| 64 << 10), 4 + 1, "it was full with two; two more and one second copy were tried");
     assert_eq!(copies_after_a_minute(|copies| copies * (64 << 10)), 100, "each moves as much as if it were alone");
 }
 

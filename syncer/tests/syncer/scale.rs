@@ -154,6 +154,7 @@ fn ten_thousand_workers_stay_busy_while_some_die_and_some_hang() {
                 waited[kind] = waited[kind].max(now - since);
             }
             workers.get_mut(&id).unwrap().blocks.push(slice);
+            orphaned[1] += u64::from(workers[&id].hangs_until > now);
             // A copy takes 0.5 to 1.5 s.
             due.entry(now + SECOND / 2 + u64::from(lease.task.0[0]) * 100 / 256 * TICK)
                 .or_default()

@@ -2,7 +2,7 @@
 
 use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{echo, error_at};
-use super::{CONSOLE_PROCESS, Listener, RegionSpec, Topology, VolumeSpec, bucket_process, nearest};
+use super::{CONSOLE_PROCESS, Listener, RegionSpec, Topology, VolumeSpec, bucket_process, nearest, worker_process};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn check(topology: &Topology) -> Result<(), TopologyError> {
@@ -184,6 +184,7 @@ impl Check<'_> {
         for region in &self.topology.regions {
             taken.insert(bucket_process(&region.name), format!("region.{}.bucket", region.name));
         }
+        taken.extend(self.topology.workers.iter().map(|region| (worker_process(region), format!("region.{region}.worker"))));
         for region in &self.topology.regions {
             for (key, node) in region.keyed_nodes() {
                 let key = format!("{key}.name");

@@ -71,6 +71,8 @@ pub struct Topology {
     /// In the order of the file.
     regions: Vec<RegionSpec>,
     volumes: Vec<VolumeSpec>,
+    /// The regions that have `worker = true`.
+    workers: Vec<String>,
 }
 
 /// The files of PEM on each node's host, relative to the topology's directory.
@@ -302,6 +304,11 @@ impl Topology {
         self.regions.iter().find(|region| region.name == name)
     }
 
+    /// Whether a worker is to run in this region, whatever is mounted there.
+    pub fn has_worker(&self, region: &str) -> bool {
+        self.workers.iter().any(|name| name == region)
+    }
+
     pub fn volumes(&self) -> &[VolumeSpec] {
         &self.volumes
     }
@@ -408,6 +415,11 @@ pub fn is_address(text: &str) -> bool {
 /// The name of the process that serves a region's embedded bucket.
 pub fn bucket_process(region: &str) -> String {
     format!("bucket-{region}")
+}
+
+/// The name of the process that is a region's declared worker.
+pub fn worker_process(region: &str) -> String {
+    format!("worker-{region}")
 }
 
 /// The name of the console's process.

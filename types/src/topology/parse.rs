@@ -23,7 +23,7 @@ const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"] };
 const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"] };
 const CLIENTS: Keys = Keys { known: &["session_lease"] };
 const ELECTION: Keys = Keys { known: &["min", "max"] };
-const REGION: Keys = Keys { known: &["nodes", "standby", "bucket", "workers_from"] };
+const REGION: Keys = Keys { known: &["nodes", "standby", "bucket", "worker", "workers_from"] };
 const NODE: Keys = Keys { known: &["name", "listen", "advertise", "metrics"] };
 const VOLUME: Keys = Keys {
     known: &[
@@ -99,6 +99,7 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
         session_lease: session_lease(&top)?,
         regions: regions(&top)?,
         volumes: volumes(&top, defaults)?,
+        workers: workers(&top)?,
     })
 }
 
@@ -239,6 +240,16 @@ fn region(regions: &Section, name: &str) -> Result<RegionSpec, TopologyError> {
     }
     let standby = super::standby::specs(&section, &nodes)?;
     Ok(RegionSpec { name: name.to_owned(), cluster: None, nodes, standby, bucket, workers_from: workers_from(&section)? })
+}
+
+/// The names of the regions that ask for a worker.
+fn workers(top: &Section) -> Result<Vec<String>, TopologyError> {
+    let (regions, mut asking) = (top.named("region")?.expect("the regions are checked"), Vec::new());
+    for name in regions.names() {
+        let region = regions.section(name, &REGION)?.expect("the name came from the table");
+        asking.extend(region.boolean("worker")?.unwrap_or(false).then(|| name.to_owned()));
+    }
+    Ok(asking)
 }
 
 /// `check` compares the names with the declared regions.

@@ -56,6 +56,7 @@ impl Topology {
             session_lease: parse::SESSION_LEASE,
             regions: volume.present().map(region).collect::<Result<_, _>>()?,
             volumes: vec![spec],
+            workers: vec![],
         })
     }
 }

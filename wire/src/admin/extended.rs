@@ -1,0 +1,40 @@
+//! The calls that came after [`super::AdminCall`], which can gain no variant (docs/UPGRADING.md). They travel in the same way. A node of an
+//! earlier release refuses them as unknown, and a call that fails gets the answer that an `AdminCall` would get.
+
+use farshore_types::trash::{RemovedLink, TrashCursor};
+use farshore_types::{LogIndex, Withheld};
+use serde::{Deserialize, Serialize};
+
+/// A call to a cluster's leader.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "call", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ExtendedCall {
+    /// Returns a page of the hard links that the trash remembers.
+    RemovedLinks { from: TrashCursor },
+    /// Evicts what was removed from the directory of the caller's token, among a page of the trash. A read-write token for a subdirectory
+    /// may make this call, at the primary; repeating it is no error.
+    TrashEvict { from: TrashCursor },
+    /// Lists the clients whose changes the snapshots lack.
+    Withheld,
+}
+
+/// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "answer", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ExtendedAnswer {
+    RemovedLinks {
+        links: Vec<RemovedLink>,
+        next: Option<TrashCursor>,
+    },
+    Evicted {
+        count: u64,
+        bytes: u64,
+        next: Option<TrashCursor>,
+    },
+    /// By the index of the snapshot.
+    Withheld {
+        snapshots: Vec<(LogIndex, Vec<Withheld>)>,
+    },
+}
