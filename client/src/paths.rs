@@ -236,6 +236,9 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
         let volume = self.volume;
         let level = self.here();
         let ino = level.ino;
+        if level.after.is_none() && level.passes == 1 {
+            volume.forget_listings(ino);
+        }
         let page = volume.readdir(ino, level.after.take(), PAGE).await;
         let (entries, more) = match page {
             Ok(page) => page,

@@ -8,6 +8,7 @@ use crate::proto::{StageRequest, VolumeAt};
 use crate::{claims, kernel};
 use std::fs::{self, File};
 use std::io::{Read, Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::Stdio;
 use tokio::process::Command;
@@ -19,7 +20,7 @@ pub struct MountOptions {
     pub program: PathBuf,
     pub volume: String,
     pub region: String,
-    /// Where the token and the log of each mount lie.
+    /// Where the token, the options and the log of each mount lie.
     pub directory: PathBuf,
     /// Options as in `/etc/fstab`, which come before those of a claim.
     pub options: Vec<String>,
@@ -67,22 +68,42 @@ impl MountOptions {
         let mut file = tempfile::NamedTempFile::new_in(&self.directory).map_err(internal)?;
         file.write_all(token.as_bytes()).map_err(internal)?;
         file.persist(self.file(&staging_path, "token")).map_err(internal)?;
-        let mut command = Command::new(&self.program);
-        command.args(["mount", "--background", "--allow-other", "--region", &self.region]);
-        command.arg("--token").arg(self.file(&staging_path, "token")).arg("--log").arg(self.file(&staging_path, "log"));
         let of_claim = used.and_then(|used| used.file_system).map(|it| it.options).unwrap_or_default();
-        let options = [&self.options[..], &of_claim].concat();
-        command.args((!options.is_empty()).then(|| ["-o".to_owned(), options.join(",")]).into_iter().flatten());
-        run(command.args(["--", &self.volume, &staging_path])).await
+        let options = [&self.options[..], &of_claim].concat().join(",");
+        self.start(&staging_path, &options).await?;
+        let kept = File::options().write(true).create(true).truncate(true).mode(0o600).open(self.file(&staging_path, "options"));
+        kept.and_then(|mut kept| kept.write_all(options.as_bytes())).map_err(internal)
     }
 
-    /// Fails unless the mount has committed everything.
+    async fn start(&self, path: &str, options: &str) -> Result<(), Status> {
+        let mut command = Command::new(&self.program);
+        command.args(["mount", "--background", "--allow-other", "--region", &self.region]);
+        command.arg("--token").arg(self.file(path, "token")).arg("--log").arg(self.file(path, "log"));
+        command.args((!options.is_empty()).then_some(["-o", options]).into_iter().flatten());
+        run(command.args(["--", &self.volume, path])).await
+    }
+
+    /// Fails unless the mount has committed everything. A mount that has ended before that is started again, and commits what it has left.
     async fn unmount(&self, path: &str) -> Result<(), Status> {
-        if kernel::at(path, kernel::is_served).await? {
+        let (kept, mut is_served) = (self.file(path, "options"), kernel::at(path, kernel::is_served).await?);
+        if !is_served && let Ok(options) = fs::read_to_string(&kept) {
+            match self.start(path, &options).await {
+                Ok(()) => is_served = true,
+                // The claim's token is revoked when it is detached by force. What such a mount has staged stays listed in `farshore staged`.
+                Err(_) if !options.split(',').any(|option| option == "writeback") => {}
+                Err(refusal) => {
+                    let (why, kept) = (refusal.message(), kept.display());
+                    return Err(internal(format!(
+                        "the claim's mount may have left changes: {why}; to give them up, remove {kept}"
+                    )));
+                }
+            }
+        }
+        if is_served {
             run(Command::new(&self.program).args(["umount", "--", path])).await?;
         }
         // A file that is missing was removed by an earlier call.
-        ["token", "log"].iter().for_each(|extension| drop(fs::remove_file(self.file(path, extension))));
+        ["options", "token", "log"].iter().for_each(|extension| drop(fs::remove_file(self.file(path, extension))));
         Ok(())
     }
 }

@@ -48,7 +48,7 @@ impl Buckets {
             |name: &&str| crate::is_bucket_name(name) && name.starts_with(input.prefix.as_deref().unwrap_or_default());
         let mut found = Vec::new();
         let mut entries =
-            names::entries(self.volume.clone(), Ino::ROOT, input.continuation_token.map(String::into_bytes)).boxed();
+            Volume::entries(self.volume.clone(), Ino::ROOT, input.continuation_token.map(String::into_bytes)).boxed();
         if !self.are_directories && is_wanted(&self.volume.record().name.as_str()) {
             found.push(listed(&self.volume.record().name, &self.volume.getattr(Ino::ROOT).await.or_s3()?));
         }

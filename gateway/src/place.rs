@@ -262,5 +262,7 @@ pub(crate) async fn remove_directory(volume: &Volume, parent: Ino, name: &str, i
     for entry in entries {
         volume.unlink(ino, &entry.name).await?;
     }
+    // Its objects were deleted by their keys, perhaps through other gateways, so no listing here says when its removal began.
+    volume.forget_listings(ino);
     volume.rmdir(parent, name.as_bytes()).await
 }

@@ -57,7 +57,7 @@ pub(crate) fn part_name(number: i32) -> String {
 
 /// A directory that another gateway has removed has no entries.
 async fn entries(volume: &Volume, directory: Ino) -> Result<Vec<DirEntry>, FsError> {
-    match names::entries(volume, directory, None).boxed().try_collect().await {
+    match Volume::entries(volume, directory, None).boxed().try_collect().await {
         Err(error) if names::is_missing(&error) => Ok(Vec::new()),
         all => all,
     }

@@ -4,17 +4,13 @@
 //! because clients of HTTP expect to find at one server what they have just written at another.
 
 use farshore_client::{FsError, Volume};
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, MAX_NAME, NewNode, NodeKind, Timestamp};
-use futures::{Stream, TryStreamExt};
-use std::ops::Deref;
+use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NewNode, NodeKind, Timestamp};
 use std::time::{Duration, SystemTime};
 
 /// The beginning of the names that the servers keep for themselves.
 pub const OWN_PREFIX: &str = ".farshore-";
 pub const FILE_MODE: u16 = 0o644;
 const DIRECTORY_MODE: u16 = 0o755;
-/// Most entries of a directory that are asked for at once.
-const PAGE: u32 = 1000;
 /// The end of the year 9999, after which HTTP has no dates.
 const LAST_SECOND: i64 = 253_402_300_799;
 
@@ -48,23 +44,6 @@ pub async fn entry(volume: &Volume, parent: Ino, name: &[u8]) -> Result<Option<A
 pub async fn find(volume: &Volume, parent: Ino, name: &[u8]) -> Result<Option<Attr>, FsError> {
     let found = if is_public(parent, name) { entry(volume, parent, name).await? } else { None };
     Ok(found.filter(|attr| matches!(attr.kind, NodeKind::File | NodeKind::Directory)))
-}
-
-/// The entries of a directory under any names after `after`, in their order. A page is read when the one before is used up.
-pub fn entries(
-    volume: impl Deref<Target = Volume> + Send + Sync,
-    directory: Ino,
-    after: Option<Vec<u8>>,
-) -> impl Stream<Item = Result<DirEntry, FsError>> + Send {
-    let pages = futures::stream::try_unfold((volume, after, true), move |(volume, after, more)| async move {
-        if !more {
-            return Ok::<_, FsError>(None);
-        }
-        let (page, more) = volume.readdir(directory, after, PAGE).await?;
-        let last = page.last().map(|entry| entry.name.clone());
-        Ok(Some((futures::stream::iter(page.into_iter().map(Ok)), (volume, last, more))))
-    });
-    pages.try_flatten()
 }
 
 /// The directories that these names lead through from `top`, as far as they exist.

@@ -9,7 +9,7 @@ use dav_server::fs::{
     DavDirEntry, DavFile, DavFileSystem, DavMetaData, DavProp, FsError as DavError, FsFuture, FsResult, FsStream, OpenOptions,
     ReadDirMeta,
 };
-use farshore_client::StatFs;
+use farshore_client::{StatFs, Volume};
 use farshore_server::names::{self, system_time};
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, Locked, NodeKind, RenameMode};
 use futures::future::{BoxFuture, ready};
@@ -77,7 +77,7 @@ fn is_shown(parent: Ino, entry: &DirEntry) -> bool {
 impl Visit {
     fn entries(&self, directory: Ino) -> FsStream<DirEntry> {
         let visit = self.clone();
-        names::entries(self.volume.clone(), directory, None).map(move |entry| visit.of(entry)).boxed()
+        Volume::entries(self.volume.clone(), directory, None).map(move |entry| visit.of(entry)).boxed()
     }
 
     async fn list(&self, path: Names) -> FsResult<FsStream<Box<dyn DavDirEntry>>> {

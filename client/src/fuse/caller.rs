@@ -4,6 +4,8 @@
 //! request at the first signal, but does not say which one it is, and sends no second interrupt. So from then on this module polls
 //! `/proc` for the thread's pending signals. The kernel sends no interrupt at all for a read ahead, or for a process that exits.
 //!
+//! A thread outside this process's PID namespace has no entry in `/proc`. Any signal counts as asking it to end, once the request is late.
+//!
 //! Only `/proc/ID/status` is read, and not on a thread that serves requests: the kernel lets readers of `/proc/ID/stat` wait while a
 //! thread of that process is blocked in a request, so that the mount would wait for itself.
 
@@ -80,12 +82,9 @@ impl Caller {
 
     /// Returns when a signal asks the thread to end, or its process exits. Calls `late` after [`LATE_AFTER`], and keeps the returned guard.
     pub async fn gives_up<T>(self, interrupts: &Interrupts, late: impl FnOnce() -> T) {
-        if self.thread.0 == 0 {
-            return std::future::pending().await;
-        }
         let interrupt = interrupts.listen(self.request);
         let is_signalled = async {
-            if self.is_read {
+            if self.is_read && self.thread.is_seen() {
                 tokio::time::sleep(FIRST_CHECK).await
             } else {
                 interrupt.arrived().await
@@ -110,18 +109,26 @@ impl Caller {
 
     /// Returns when a pending signal kills the thread, or asks it to end.
     pub async fn ends(self) {
-        // If the status cannot be read, the thread is gone, or in a namespace that this process does not see. The request goes on.
+        if !self.thread.is_seen() {
+            return tokio::time::sleep(LATE_AFTER).await;
+        }
+        // If the status cannot be read, the thread is gone. The request goes on.
         while !self.thread.status().await.is_some_and(|status| !is_exiting(&status) && is_asked_to_end(&status)) {
             tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 }
 
-/// The id of a thread; 0 for requests that the kernel makes for itself, such as writing back pages.
+/// The id of a thread. It is 0 for one outside this process's PID namespace, and for requests that the kernel makes for itself, such as
+/// writing back pages. Those are never interrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) struct Thread(pub u32);
 
 impl Thread {
+    pub fn is_seen(self) -> bool {
+        self.0 != 0
+    }
+
     /// Whether all writers are living threads of other processes. A thread that has ended may have been of the caller's process.
     pub async fn is_bystander_of(self, writers: &Writers) -> bool {
         let Some(writers) = writers.all().filter(|writers| !writers.contains(&self)) else { return false };
@@ -130,12 +137,12 @@ impl Thread {
     }
 
     /// The id of the thread's process; `None` if the thread has ended.
-    fn process(self) -> Option<u32> {
+    pub fn process(self) -> Option<u32> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0)).ok()?;
         status.lines().find_map(|line| line.strip_prefix("Tgid:"))?.trim().parse().ok()
     }
 
-    async fn status(self) -> Option<String> {
+    pub async fn status(self) -> Option<String> {
         tokio::task::spawn_blocking(move || std::fs::read_to_string(format!("/proc/{}/status", self.0))).await.ok()?.ok()
     }
 }

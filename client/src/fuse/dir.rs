@@ -1,7 +1,7 @@
 //! Open directories: the kernel's requests on top of [`Cursor`].
 
 use super::attr::{GENERATION, file_attr, file_type};
-use super::caller::Caller;
+use super::caller::{Caller, Thread};
 use super::cursor::{At, Cursor, DOTS, PageRequest};
 use super::shared::{Answer, Shared, errno_of_names};
 use crate::Volume;
@@ -57,8 +57,8 @@ fn dot(name: &[u8], ino: Ino) -> DirEntry {
 }
 
 /// Reads one page for a cursor.
-async fn read_page(volume: &Volume, ino: Ino, cursor: &mut Cursor, wanted: PageRequest) -> Result<(), Errno> {
-    let (entries, more) = volume.readdir(ino, wanted.after.clone(), wanted.limit).await.map_err(errno_of_names)?;
+async fn read_page(volume: &Volume, (thread, ino): (Thread, Ino), cursor: &mut Cursor, wanted: PageRequest) -> Result<(), Errno> {
+    let (entries, more) = volume.readdir_for(thread.0, ino, wanted.after.clone(), wanted.limit).await.map_err(errno_of_names)?;
     cursor.take(&wanted, entries, more);
     Ok(())
 }
@@ -79,7 +79,7 @@ impl Shared {
             let fill = async {
                 permit.check().await?;
                 shared.accessed(ino, None);
-                shared.fill(ino, handle, offset, &mut reply).await
+                shared.fill((caller.thread, ino), handle, offset, &mut reply).await
             };
             let filled = shared.wait_for(caller, fill).await;
             match filled {
@@ -90,7 +90,13 @@ impl Shared {
     }
 
     /// Fills a reply from a position on, until it is full, or the next entry would have to be read.
-    async fn fill<R: Listing>(&self, ino: Ino, handle: FileHandle, offset: u64, reply: &mut R) -> Result<(), Errno> {
+    async fn fill<R: Listing>(
+        &self,
+        (thread, ino): (Thread, Ino),
+        handle: FileHandle,
+        offset: u64,
+        reply: &mut R,
+    ) -> Result<(), Errno> {
         let directory = self.dirs.get(handle.0).ok_or(Errno::EBADF)?;
         let mut cursor = directory.lock().await;
         if offset < DOTS {
@@ -102,7 +108,7 @@ impl Shared {
                     return Ok(());
                 }
                 cursor.rewind();
-                read_page(&self.volume, ino, &mut cursor, PageRequest::first()).await
+                read_page(&self.volume, (thread, ino), &mut cursor, PageRequest::first()).await
             };
             let (parent, ()) = tokio::try_join!(parent, first)?;
             if offset == 0 && reply.add(self, &dot(b".", ino), 1) {
@@ -127,7 +133,7 @@ impl Shared {
                 At::Read(_) if !is_empty => return Ok(()),
                 At::Read(wanted) => wanted,
             };
-            read_page(&self.volume, ino, &mut cursor, wanted).await?;
+            read_page(&self.volume, (thread, ino), &mut cursor, wanted).await?;
         }
     }
 }

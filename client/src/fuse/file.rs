@@ -5,11 +5,12 @@
 //! sent, the mount invalidates those before it answers.
 //!
 //! A name that the kernel has cached may lead to an inode that is gone. The mount then answers ESTALE, so that the
-//! kernel looks the name up again and repeats the call.
+//! kernel looks the name up again and repeats the call, which [`super::retries`] helps.
 
 use super::ROOT_UID;
 use super::attr::{GENERATION, file_attr};
 use super::caller::{Caller, Thread, Writers};
+use super::retries::{CHANGES_MAX, Retry};
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
 use bytes::Bytes;
@@ -28,6 +29,8 @@ const FMODE_EXEC: i32 = 0x20;
 
 /// How long close(2) waits for the commit if only other living processes have written to the file.
 const BYSTANDER_WAITS: Duration = Duration::from_millis(100);
+/// How long close(2) waits while nothing moves, if the caller is in a PID namespace that this process does not see.
+const UNSEEN_CLOSE_WAITS: Duration = Duration::from_secs(30);
 
 /// A file that is open through this mount.
 #[derive(Debug)]
@@ -74,16 +77,17 @@ const REOPENS_MAX: usize = 4096;
 pub(super) struct Reopens(pub Mutex<VecDeque<(Thread, Ino)>>);
 
 impl Reopens {
-    /// Whether this thread's last such open was of this inode, and was refused. If not, the caller must refuse this one.
-    fn is_repeated(&self, caller: Thread, ino: Ino) -> bool {
+    /// Whether this thread's last such open was of this inode. If not, the caller must refuse this one. A file in the trash stays known,
+    /// because the kernel opens it once more for an ioctl, and repeats that open never.
+    fn is_repeated(&self, caller: Thread, attr: &Attr) -> bool {
         let mut refused = self.0.locked();
         let last = refused.iter().position(|(thread, _)| *thread == caller).and_then(|at| refused.remove(at));
-        if last == Some((caller, ino)) {
-            return true;
+        let is_repeated = last == Some((caller, attr.ino));
+        if !is_repeated || !attr.is_orphan() {
+            refused.truncate(REOPENS_MAX - 1);
+            refused.push_front((caller, attr.ino));
         }
-        refused.truncate(REOPENS_MAX - 1);
-        refused.push_front((caller, ino));
-        false
+        is_repeated
     }
 }
 
@@ -144,15 +148,12 @@ impl Shared {
             _ => Need::Search(ino),
         });
         let work = async move {
-            permit.check().await?;
-            let (handle, attr) = shared.open_file(ino, wanted).await.map_err(gone)?;
-            // A file in the trash has 0 links too. It is meant only if the kernel finds it again after resolving the path anew.
-            let may_reopen = !attr.is_orphan() || shared.kernel.is_open(ino);
-            if attr.nlink == 0 && !(may_reopen && shared.reopens.is_repeated(caller.thread, ino)) {
-                // Another client replaced or removed the file while the kernel had its name cached.
-                let _ = shared.volume.release(handle).await;
-                return Err(Errno::ESTALE);
-            }
+            let retry = shared.retries.take(caller.thread);
+            let opened = async {
+                permit.check().await?;
+                shared.open_named(caller.thread, ino, wanted, retry.as_ref()).await
+            };
+            let (handle, attr) = opened.await.inspect_err(|errno| shared.expect_retry(caller.thread, *errno, retry.as_ref()))?;
             shared.kernel.summaries.learn(&attr);
             if wanted.write && !attr.flags.allow_write(flags.0 & libc::O_APPEND != 0) {
                 let _ = shared.volume.release(handle).await;
@@ -183,6 +184,56 @@ impl Shared {
         self.answer_or(request, reply, work, done, move |(number, _)| shared.release_abandoned(number));
     }
 
+    /// Opens an inode. Fails with ESTALE if another client has replaced or removed it while the kernel had its name cached.
+    async fn open_named(
+        &self,
+        thread: Thread,
+        ino: Ino,
+        wanted: crate::OpenFlags,
+        retry: Option<&Retry>,
+    ) -> Result<(crate::FileHandle, Attr), Errno> {
+        let (handle, attr) = self.open_file(ino, wanted).await.map_err(gone)?;
+        // A file in the trash has 0 links too. It is meant only if the kernel finds it again after resolving the path anew.
+        let may_reopen = || (!attr.is_orphan() || self.kernel.is_open(ino)) && self.reopens.is_repeated(thread, &attr);
+        if attr.nlink > 0 || retry.is_some_and(|retry| retry.has_found(ino)) || may_reopen() {
+            return Ok((handle, attr));
+        }
+        let _ = self.volume.release(handle).await;
+        Err(Errno::ESTALE)
+    }
+
+    fn expect_retry(&self, thread: Thread, answer: Errno, retry: Option<&Retry>) {
+        if answer.code() == libc::ESTALE && retry.is_none() {
+            self.retries.begin(thread);
+        }
+    }
+
+    /// Creates a name, which another client may have made after the kernel had looked it up. Without `O_EXCL` the kernel must then look it
+    /// up again, and open that file with the permission checks that this needs.
+    async fn create_named(
+        &self,
+        (thread, ids): (Thread, (u32, u32)),
+        (parent, name): (Ino, &[u8]),
+        (mode, flags, wanted): (u16, OpenFlags, crate::OpenFlags),
+    ) -> Result<(crate::FileHandle, Attr), Errno> {
+        let retry = self.retries.take(thread);
+        for _ in 0..CHANGES_MAX {
+            match self.volume.create(parent, name, mode, ids, wanted).await {
+                Err(error) if error.is(ErrorKind::Exists) && flags.0 & libc::O_EXCL == 0 => {}
+                made => return made.map_err(errno_of_names),
+            }
+            if retry.is_none() {
+                break;
+            }
+            let wanted = crate::OpenFlags { truncate: flags.0 & libc::O_TRUNC != 0, ..wanted };
+            if let Some(opened) = Box::pin(self.open_taken((thread, ids), (parent, name), wanted)).await? {
+                return Ok(opened);
+            }
+        }
+        self.expect_retry(thread, Errno::ESTALE, retry.as_ref());
+        Err(Errno::ESTALE)
+    }
+
     /// Without a name, it creates a file for `O_TMPFILE`.
     pub(super) fn create(
         self: &Arc<Self>,
@@ -194,21 +245,16 @@ impl Shared {
         reply: ReplyCreate,
     ) {
         let shared = self.clone();
-        let (uid, gid) = self.ids(request);
+        let (thread, (uid, gid)) = (Thread(request.pid()), self.ids(request));
         let (wanted, appends_here) = open_flags(flags, uid);
         let permit = self.permit(request, || Need::Make(parent, NewNode::File));
         let work = async move {
             permit.check().await?;
             let mode = shared.new_mode(parent, mode_and_umask).await?;
-            let made = match name {
-                Some(name) => shared.volume.create(parent, &name, mode, (uid, gid), wanted).await,
-                None => shared.volume.create_unnamed(parent, mode, (uid, gid), wanted).await,
+            let (handle, attr) = match name {
+                Some(name) => shared.create_named((thread, (uid, gid)), (parent, &name), (mode, flags, wanted)).await?,
+                None => shared.volume.create_unnamed(parent, mode, (uid, gid), wanted).await.map_err(errno_of_names)?,
             };
-            let (handle, attr) = made.map_err(|error| {
-                // Another client created the name after the kernel had looked it up. Without O_EXCL the kernel must
-                // look it up again and open the existing file, with the permission checks that this needs.
-                if error.is(ErrorKind::Exists) && flags.0 & libc::O_EXCL == 0 { Errno::ESTALE } else { errno_of_names(error) }
-            })?;
             shared.kernel.open(attr.ino, attr.version);
             let number = shared.number(OpenFile::new(handle, appends_here, &attr)).await?;
             Ok((shared, number, attr))
@@ -334,7 +380,18 @@ impl Shared {
             let _ = tokio::time::timeout(BYSTANDER_WAITS, flush).await;
             Ok(())
         };
-        self.answer(request, reply, work, |reply, ()| reply.ok());
+        if caller.thread.is_seen() {
+            return self.answer(request, reply, work, |reply, ()| reply.ok());
+        }
+        // The caller may be a killed process, which nothing else could free. The commit goes on.
+        let (shared, work) = (self.clone(), self.runtime.spawn(work));
+        let bounded = async move {
+            tokio::select! {
+                done = work => done.unwrap_or(Err(Errno::EIO)),
+                () = shared.volume.stalled(UNSEEN_CLOSE_WAITS) => Err(Errno::EIO),
+            }
+        };
+        self.answer(request, reply, bounded, |reply, ()| reply.ok());
     }
 
     pub(super) fn fsync(self: &Arc<Self>, request: &Request, handle: FileHandle, reply: ReplyEmpty) {

@@ -58,6 +58,7 @@ mod open_cache;
 mod profile;
 mod read;
 mod removed;
+mod retries;
 mod root;
 mod set_id;
 mod settings;

@@ -1,10 +1,12 @@
 //! Names and attributes: lookup, getattr, setattr, make, remove, rename, link, readlink, statfs.
 
 use super::attr::{Changes, GENERATION, file_attr, statx_attr};
+use super::caller::Thread;
 use super::file::gone;
 use super::removed::Removed;
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
+use crate::volume::Remover;
 use crate::{FsError, SetAttr, StatFs};
 use farshore_types::{Attr, Ino, MAX_NAME, NewNode, Op, RenameMode};
 use fuser::{Errno, FileHandle, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyStatx, Request};
@@ -81,10 +83,13 @@ impl Shared {
         if name.len() > MAX_NAME {
             return reply.fail(Errno::ENAMETOOLONG);
         }
-        let (volume, permit) = (self.volume.clone(), self.permit(request, || Need::Search(parent)));
+        let (shared, thread, permit) = (self.clone(), Thread(request.pid()), self.permit(request, || Need::Search(parent)));
         self.entry(request, reply, async move {
             permit.check().await?;
-            volume.lookup(parent, &name).await.map_err(errno_of_names)
+            if shared.retries.is_resolving(thread) {
+                return Box::pin(shared.look_up_again(thread, parent, &name)).await.map_err(errno_of_names);
+            }
+            shared.volume.lookup(parent, &name).await.map_err(errno_of_names)
         });
     }
 
@@ -210,9 +215,10 @@ impl Shared {
     /// Removes or moves a name.
     fn change_names(self: &Arc<Self>, request: &Request, op: Op, reply: ReplyEmpty) {
         let (shared, permit) = (self.clone(), self.permit(request, || Need::Names(op.clone())));
+        let remover = Remover { thread: request.pid(), process_of: |thread| Thread(thread).process() };
         let work = async move {
             permit.check().await?;
-            shared.volume.change_names(op).await.map_err(errno_of_names)
+            shared.volume.change_names(op, remover).await.map_err(errno_of_names)
         };
         let shared = self.clone();
         self.answer(request, reply, work, move |reply, removed| {

@@ -23,6 +23,7 @@ use super::open_cache::OpenCache;
 use super::profile::{self, Profile, Timing};
 use super::read::{PendingReads, Read};
 use super::removed::Removed;
+use super::retries::Retries;
 use super::settings::MountSettings;
 use super::takeover::Takeover;
 use crate::{FsError, FsErrorKind, Volume};
@@ -60,6 +61,7 @@ pub(super) struct Shared {
     pub kernel: Arc<KernelCache>,
     pub removed: Removed,
     pub reopens: Reopens,
+    pub retries: Retries,
     pub interrupts: Interrupts,
     /// Empty until the mount is set up. No open arrives before that.
     pub attributes: OnceLock<Attributes>,
@@ -158,6 +160,7 @@ impl Shared {
             accesses: Accesses::default(),
             files: Table::default(),
             reopens: Reopens::default(),
+            retries: Retries::default(),
             interrupts: Interrupts::default(),
             dirs: Table::default(),
             disk_reads: PendingReads::default(),

@@ -3,8 +3,12 @@
 
 use super::OpError;
 use super::driver::Driver;
+use super::link::{Link, LinkError};
 use crate::streams::Streams;
 use farshore_types::{Grant, Locked};
+use farshore_wire::v1;
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Pause between two attempts with a token that was denied.
@@ -15,6 +19,18 @@ impl Driver {
     pub(super) fn granted(&mut self, grant: Grant) {
         (self.grant, self.is_denied) = (grant, false);
         *self.shared.grant.locked() = grant;
+    }
+
+    /// Takes a node's answer to a hello. Returns whether the last answer of each node was that it has no such volume. `strangers` are
+    /// the nodes that have said so. A mirror's reader goes to the primary instead.
+    pub(super) fn is_destroyed(&self, strangers: &mut BTreeSet<String>, node: &str, answer: &Result<Link, LinkError>) -> bool {
+        if matches!(answer, Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Invalid) {
+            strangers.insert(node.to_owned());
+        } else {
+            strangers.remove(node);
+        }
+        let has_served = self.shared.connections.load(Ordering::Acquire) > 0;
+        has_served && self.config.mirror.is_none() && self.finder.nodes().iter().all(|node| strangers.contains(node))
     }
 
     /// Ends the session, and refuses all calls for a while.

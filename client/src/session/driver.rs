@@ -238,6 +238,7 @@ impl Driver {
 
     /// Returns `None` if the cluster that a reader has chosen is fenced.
     async fn connect(&mut self) -> Option<Link> {
+        let mut strangers = BTreeSet::new();
         loop {
             self.expire_caches(boot_us());
             let node = self.finder.node();
@@ -245,6 +246,9 @@ impl Driver {
             self.prepare_hello();
             let opened = self.open(&node).await;
             self.tried.send_replace(String::new());
+            if self.is_destroyed(&mut strangers, &node, &opened) {
+                self.denied("no node has the volume any more, so it was destroyed: unmount it").await;
+            }
             match opened {
                 Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Fenced && self.config.mirror.is_some() => {
                     return None;

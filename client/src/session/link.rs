@@ -182,6 +182,10 @@ impl Finder {
         (self.hint, self.hints, self.failures) = (Some(node), 0, 0);
     }
 
+    pub fn nodes(&self) -> &[String] {
+        &self.nodes
+    }
+
     /// The node to try now.
     pub fn node(&self) -> String {
         self.hint.clone().unwrap_or_else(|| self.nodes[self.at].clone())

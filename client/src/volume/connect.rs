@@ -153,6 +153,7 @@ pub(super) async fn connect(
         sources: Default::default(),
         xattrs: Default::default(),
         quotas: Default::default(),
+        removals: Default::default(),
         background,
     };
     let volume = Arc::new(volume);

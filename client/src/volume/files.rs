@@ -195,6 +195,7 @@ impl Volume {
             && let Some(file) = self.creations.create(parent, name, (mode, uid, gid), |ino| self.open.enter(ino)).await
         {
             file.inode.made_as.get_or_init(|| (parent, name.to_vec()));
+            self.removals.created_in(parent);
             return Ok((FileHandle::new(file.inode, flags, file.history), file.attr));
         }
         let Created { attr, index, opened } = self.make_node(parent, name, (NewNode::File, mode, uid, gid), true).await?;

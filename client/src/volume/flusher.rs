@@ -119,6 +119,12 @@ impl Volume {
         self.commit_kept_while_moving().await.and(flushed)
     }
 
+    /// Returns when written data has made no progress for `patience`.
+    #[cfg(feature = "fuse")]
+    pub(crate) async fn stalled(&self, patience: Duration) {
+        self.uploads.progress.during(patience, std::future::pending::<()>()).await;
+    }
+
     /// Runs one step of the shutdown. Returns `None` if written data stops making progress.
     pub(crate) async fn while_moving<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         self.stall_monitor.while_moving(work).await

@@ -37,6 +37,7 @@ mod observer;
 mod quotas;
 mod reading;
 mod recover;
+mod removals;
 mod sharing;
 mod sources;
 mod stall_monitor;
@@ -59,6 +60,8 @@ pub(crate) use locks::LockOutcome;
 pub use namespace::StatFs;
 pub use reading::Reading;
 pub use recover::Recovered;
+#[cfg(feature = "fuse")]
+pub(crate) use removals::Remover;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{Adoption, VolumeState};
 pub(crate) use xattrs::Permissions;
@@ -101,6 +104,7 @@ pub struct Volume {
     sources: sources::KnownSources,
     xattrs: xattrs::CachedXattrs,
     quotas: quotas::KnownQuotas,
+    removals: removals::Removals,
     background: connect::Background,
 }
 

@@ -3,6 +3,7 @@
 use super::Volume;
 use super::attributes::SetAttr;
 use super::cache::Outcome;
+use super::removals::Remover;
 use super::writeback::Way;
 use crate::backoff;
 use crate::config::Durable;
@@ -10,7 +11,9 @@ use crate::error::{FsError, FsErrorKind};
 use crate::session::{Done, OpError};
 use farshore_macros::boxed;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, Op, Query, QueryReply, RenameMode, Reply};
+use futures::{Stream, TryStreamExt};
 use std::fmt;
+use std::ops::Deref;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -167,6 +170,7 @@ impl Volume {
         };
         let lease = node == NewNode::Directory && self.config.durable == Durable::AtClose && self.session.knows(op(true).since());
         let op = op(lease);
+        self.removals.created_in(parent);
         let _direct = match self.way_of(&op, context).await? {
             Way::Kept(Reply::Attr(attr)) => return Ok(Created { index: attr.version, attr, opened: None }),
             Way::Kept(other) => return Err(unexpected(&other, context())),
@@ -184,18 +188,18 @@ impl Volume {
 
     #[boxed]
     pub async fn unlink(&self, parent: Ino, name: &[u8]) -> Result<(), FsError> {
-        self.change_names(Op::Unlink { parent, name: name.to_vec() }).await.map(drop)
+        self.change_names(Op::Unlink { parent, name: name.to_vec() }, Remover::OWN).await.map(drop)
     }
 
     /// As [`Volume::unlink`], but fails with [`ErrorKind::Changed`] if the name has another inode than `ino`. It needs a volume of version 2.
     #[boxed]
     pub async fn unlink_inode(&self, parent: Ino, name: &[u8], ino: Ino) -> Result<(), FsError> {
-        self.change_names(Op::UnlinkInode { parent, name: name.to_vec(), ino }).await.map(drop)
+        self.change_names(Op::UnlinkInode { parent, name: name.to_vec(), ino }, Remover::OWN).await.map(drop)
     }
 
     #[boxed]
     pub async fn rmdir(&self, parent: Ino, name: &[u8]) -> Result<(), FsError> {
-        self.change_names(Op::Rmdir { parent, name: name.to_vec() }).await.map(drop)
+        self.change_names(Op::Rmdir { parent, name: name.to_vec() }, Remover::OWN).await.map(drop)
     }
 
     #[boxed]
@@ -207,13 +211,12 @@ impl Volume {
         new_name: &[u8],
         mode: RenameMode,
     ) -> Result<(), FsError> {
-        self.change_names(Op::Rename { parent, name: name.to_vec(), new_parent, new_name: new_name.to_vec(), mode })
-            .await
-            .map(drop)
+        let op = Op::Rename { parent, name: name.to_vec(), new_parent, new_name: new_name.to_vec(), mode };
+        self.change_names(op, Remover::OWN).await.map(drop)
     }
 
     /// Unlinks, removes a directory or renames. Returns the inode that lost its last name by this, if one did.
-    pub(crate) async fn change_names(&self, op: Op) -> Result<Option<Attr>, FsError> {
+    pub(crate) async fn change_names(&self, op: Op, remover: Remover) -> Result<Option<Attr>, FsError> {
         let context = || match &op {
             Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => format!("unlink {} in {parent}", Named(name)),
             Op::Rmdir { parent, name } => format!("remove the directory {} in {parent}", Named(name)),
@@ -223,10 +226,16 @@ impl Volume {
             other => format!("{other:?}"),
         };
         self.writable(context)?;
-        match self.change(&op, context).await? {
-            Reply::Removed(attr) if attr.nlink == 0 => Ok(Some(attr)),
-            _ => Ok(None),
+        if let Op::Rmdir { parent, name } = &op {
+            Box::pin(self.mark_before_removal(*parent, name, remover)).await;
         }
+        let reply = self.change(&op, context).await?;
+        self.removals.changed(&op, &reply, remover.thread);
+        let Reply::Removed(attr @ Attr { nlink: 0, .. }) = reply else { return Ok(None) };
+        if matches!(op, Op::Rmdir { .. }) {
+            Box::pin(self.mark_removal(&attr, remover)).await;
+        }
+        Ok(Some(attr))
     }
 
     #[boxed]
@@ -234,6 +243,7 @@ impl Volume {
         let context = || format!("link {ino} as {} in {new_parent}", Named(new_name));
         self.writable(context)?;
         self.commit_unnamed(ino).await?;
+        self.removals.created_in(new_parent);
         self.change_attr(Op::Link { ino, new_parent, new_name: new_name.to_vec() }, context).await
     }
 
@@ -253,6 +263,36 @@ impl Volume {
     /// `.` and `..` are not among them.
     #[boxed]
     pub async fn readdir(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
+        self.readdir_for(Remover::OWN.thread, ino, after, limit).await
+    }
+
+    /// All entries after the name `after`, as [`Volume::readdir`] gives them. A page is read when the one before is used up. `volume` is a
+    /// reference or an `Arc`.
+    pub fn entries(
+        volume: impl Deref<Target = Volume> + Send + Sync,
+        directory: Ino,
+        after: Option<Vec<u8>>,
+    ) -> impl Stream<Item = Result<DirEntry, FsError>> + Send {
+        let pages = futures::stream::try_unfold((volume, after, true), move |(volume, after, more)| async move {
+            if !more {
+                return Ok::<_, FsError>(None);
+            }
+            let (page, more) = volume.readdir(directory, after, crate::paths::PAGE).await?;
+            let last = page.last().map(|entry| entry.name.clone());
+            Ok(Some((futures::stream::iter(page.into_iter().map(Ok)), (volume, last, more))))
+        });
+        pages.try_flatten()
+    }
+
+    /// As [`Volume::readdir`], for this thread of a program.
+    pub(crate) async fn readdir_for(
+        &self,
+        thread: u32,
+        ino: Ino,
+        after: Option<Vec<u8>>,
+        limit: u32,
+    ) -> Result<(Vec<DirEntry>, bool), FsError> {
+        let is_first = after.is_none();
         // The close of each file returns the error of its creation.
         let _ = self.creations.wait_in(ino).await;
         let leased = self.leased_entries(ino, after.as_deref(), limit).await?;
@@ -262,6 +302,9 @@ impl Volume {
         };
         for entry in &mut entries {
             entry.attr = self.with_local(entry.attr.clone());
+        }
+        if is_first && self.has_trash() {
+            self.removals.listed(ino, thread, entries.is_empty() && !more);
         }
         Ok((entries, more))
     }

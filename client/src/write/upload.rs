@@ -339,6 +339,10 @@ impl Uploads {
         Ok(encoded.map_err(|error| UploadError::Stopped(error.to_string()))??)
     }
 
+    pub fn stores(&self) -> &Stores {
+        &self.stores
+    }
+
     /// The key of staged data and journals. Fails if the volume is encrypted and the client lacks its key.
     pub fn disk_key(&self) -> Result<staged::Key, FsError> {
         Ok(self.cache.codec.key().map_err(|error| FsError::io(error.to_string()))?.cloned())

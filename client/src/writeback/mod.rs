@@ -52,7 +52,7 @@ pub use backlog::{Record, Step, WriteBackOptions};
 pub use plan::Plan;
 
 use backlog::Backlog;
-use farshore_types::quota::{Amount, WHOLE_JOURNAL};
+use farshore_types::quota::{Amount, QuotaTarget, WHOLE_JOURNAL};
 use farshore_types::{
     Attr, Change, DirEntry, ErrorKind, Ino, KeptBack, LogTime, MAX_NAME, MAX_RELEASED_INODES, NodeKind, Op, Reply,
 };
@@ -91,6 +91,8 @@ pub struct WriteBackState {
     numbers: VecDeque<Range<u64>>,
     /// What is left of the journal's reservation; `None` if the volume had no quota when it began.
     room: Option<Amount>,
+    /// The users and groups of the inodes on which it has got leases.
+    owners: BTreeSet<QuotaTarget>,
     used_us: u64,
     is_ending: bool,
     is_adopted: bool,
@@ -111,6 +113,7 @@ impl WriteBackState {
             wanted_us,
             numbers,
             room: None,
+            owners: BTreeSet::new(),
             used_us: now_us,
             is_ending,
             is_adopted,
@@ -173,7 +176,7 @@ impl WriteBackState {
 
     /// Decides how to carry out an operation that a program makes at this time of the cluster's clock.
     pub fn plan(&self, op: &Op, at: LogTime) -> Plan {
-        if self.is_ending || self.room == Some(Amount::ZERO) {
+        if self.is_ending || self.has_no_room() {
             return Plan::Direct;
         }
         match plan::plan(&self.tree, op, at, self.numbers.front().map(|numbers| Ino(numbers.start))) {
@@ -359,6 +362,7 @@ impl WriteBackState {
     pub fn granted(&mut self, attr: Attr, names: Option<BTreeMap<Vec<u8>, Ino>>, now_us: u64) {
         let ino = attr.ino;
         let Some(is_recalled) = self.asked.remove(&ino) else { return };
+        self.owners.extend([QuotaTarget::User(attr.uid), QuotaTarget::Group(attr.gid)]);
         let goes_back = is_recalled || names.is_none();
         self.tree.insert(Node::new(attr, names.unwrap_or_default(), now_us));
         if goes_back {

@@ -1,8 +1,8 @@
 //! What a change may take of the quotas, so that a journal keeps back only what it has reserved (decision 0124).
 
 use super::WriteBackState;
-use farshore_types::quota::{Amount, space_of};
-use farshore_types::{Change, Ino, NewSlice, Op};
+use farshore_types::quota::{Amount, QuotaTarget, space_of};
+use farshore_types::{Change, Ino, NewSlice, Op, SET_GID};
 
 /// A journal that has less room left ends, so that the next one reserves anew.
 const ROOM_LOW: Amount = Amount { bytes: 256 << 10, inodes: 1 };
@@ -33,7 +33,25 @@ impl WriteBackState {
     }
 
     pub(super) fn fits(&self, change: &Change) -> bool {
-        self.room.is_none_or(|room| room.covers(self.cost(change)))
+        self.room.is_none_or(|room| room.covers(self.cost(change)) && self.knows_owners(change))
+    }
+
+    /// The reservation holds for the quota of a user or a group only once the cluster has granted a lease on one of their inodes.
+    fn knows_owners(&self, change: &Change) -> bool {
+        let (uid, gid) = match change {
+            Change::Make { parent, uid, gid, .. } => {
+                let inherits = self.tree.get(*parent).is_some_and(|node| node.attr.mode & SET_GID != 0);
+                (Some(*uid), Some(*gid).filter(|_| !inherits))
+            }
+            Change::SetAttr { uid, gid, .. } => (*uid, *gid),
+            _ => (None, None),
+        };
+        uid.map(QuotaTarget::User).into_iter().chain(gid.map(QuotaTarget::Group)).all(|owner| self.owners.contains(&owner))
+    }
+
+    /// Whether the cluster had no room to reserve.
+    pub(crate) fn has_no_room(&self) -> bool {
+        self.room == Some(Amount::ZERO)
     }
 
     /// Takes a change off the room, before the tree has it. Returns whether the journal should end.

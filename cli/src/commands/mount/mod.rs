@@ -132,6 +132,9 @@ async fn end(mounted: &Mounted, volume: &Volume) -> Done {
         tracing::info!("committing {} ({}) that this mount has kept back", counted(kept.changes, "change"), bytes(kept.bytes));
     }
     let uncommitted = volume.shutdown().await.err().map(|error| error.to_string());
+    let inherited = Some(volume.kept_back().changes).filter(|changes| *changes > 0);
+    let uncommitted =
+        uncommitted.or(inherited.map(|changes| format!("an earlier mount's journal still has {}", counted(changes, "change"))));
     let reasons: Vec<String> = mounted.loss().map(|loss| loss.to_string()).into_iter().chain(uncommitted).collect();
     if reasons.is_empty() {
         return Ok(EXIT_DONE);

@@ -40,6 +40,8 @@ pub(in crate::volume) struct Journals {
     /// One permit for each byte that is read from a journal for an upload.
     pub(super) upload_memory: Semaphore,
     running: Mutex<Vec<Weak<Journal>>>,
+    /// What those journals have that this client will adopt when the cluster answers.
+    waiting: Mutex<BTreeMap<Uuid, KeptBack>>,
 }
 
 impl Journals {
@@ -51,8 +53,19 @@ impl Journals {
         open: &Arc<OpenInodes>,
     ) -> Arc<Journals> {
         let (open, call_timeout, stalled_after) = (Arc::downgrade(open), config.call_timeout, config.stalled_after);
-        let (upload_memory, running) = (Semaphore::new(UPLOAD_BYTES_MAX as usize), Mutex::default());
-        Arc::new(Journals { session, uploads, caches, open, block_size, call_timeout, stalled_after, upload_memory, running })
+        let (upload_memory, (running, waiting)) = (Semaphore::new(UPLOAD_BYTES_MAX as usize), Default::default());
+        Arc::new(Journals {
+            session,
+            uploads,
+            caches,
+            open,
+            block_size,
+            call_timeout,
+            stalled_after,
+            upload_memory,
+            running,
+            waiting,
+        })
     }
 
     pub(super) fn add(&self, journal: &Arc<Journal>) {
@@ -102,7 +115,12 @@ impl Journals {
         }
         let journal = Journal::new(self, place, segments, (WriteBackState::adopted(records, boot_us()), stored));
         let opened = while_awake(self.stalled_after, journal.open(true, journal.generation)).await;
-        let applied = opened.unwrap_or(Err(OpError::Unknown)).map_err(|error| match error {
+        let opened = opened.unwrap_or(Err(OpError::Unknown));
+        match opened {
+            Ok(_) | Err(OpError::Refused(_)) => self.waiting.locked().remove(&journal.id),
+            Err(_) => self.waiting.locked().insert(journal.id, journal.state().kept()),
+        };
+        let applied = opened.map_err(|error| match error {
             OpError::Refused(farshore_types::ErrorKind::Denied) => {
                 FsError::of_op(error, format!("{context}, which needs a read-write token for the same directory as its writer's"))
             }
@@ -183,7 +201,8 @@ impl Volume {
     /// What this client has acknowledged to programs and not committed yet, with the journals that it has adopted.
     pub fn kept_back(&self) -> KeptBack {
         let running: Vec<Arc<Journal>> = self.journals.running.locked().iter().filter_map(Weak::upgrade).collect();
-        running.iter().map(|journal| journal.state().kept()).fold(KeptBack::default(), |all, one| KeptBack {
+        let waiting: Vec<KeptBack> = self.journals.waiting.locked().values().copied().collect();
+        running.iter().map(|journal| journal.state().kept()).chain(waiting).fold(KeptBack::default(), |all, one| KeptBack {
             changes: all.changes + one.changes,
             bytes: all.bytes + one.bytes,
             oldest: all.oldest.into_iter().chain(one.oldest).min(),

@@ -16,7 +16,8 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesOrdered;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 /// Most steps whose data is being uploaded, or whose answers are awaited. It leaves room in the session's window for other requests.
 const WINDOW: usize = 896;
@@ -27,11 +28,15 @@ const READ_BYTES_MAX: u32 = 8 << 20;
 /// First and longest delay after a failure.
 const AGAIN_FIRST: Duration = Duration::from_millis(10);
 const AGAIN_MAX: Duration = Duration::from_secs(5);
+/// A disk that has failed every attempt for so long counts as dead.
+const DISK_DEAD_AFTER: Duration = Duration::from_secs(3);
 
 /// Why commits cannot go on.
 pub(super) enum Stop {
     /// Another attempt may succeed.
     Again(String),
+    /// The journal's disk fails.
+    Disk(String),
     /// The oldest record will never be applied.
     Conflict(String),
 }
@@ -54,7 +59,11 @@ impl From<io::Error> for Stop {
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 Stop::Conflict(format!("the journal is damaged: {error}"))
             }
-            _ => Stop::Again(format!("the journal's disk: {error}")),
+            // The machine lacks something for the moment.
+            _ if matches!(error.raw_os_error(), None | Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EINTR)) => {
+                Stop::Again(format!("the journal's disk: {error}"))
+            }
+            _ => Stop::Disk(format!("the journal's disk has failed: {error}")),
         }
     }
 }
@@ -62,15 +71,27 @@ impl From<io::Error> for Stop {
 impl Journal {
     /// Returns when the journal is finished and removed.
     pub async fn drain(self: &Arc<Self>) {
-        let mut failures = 0;
+        let (mut failures, mut failing_since) = (0, None);
         loop {
-            match self.attempt(&mut failures).await {
-                Ok(()) => return,
-                Err(Stop::Conflict(reason)) => self.rescue(reason).await,
-                Err(Stop::Again(reason)) => {
+            let stop = self.attempt(&mut failures).await.err();
+            let is_disk = matches!(stop, Some(Stop::Disk(_)));
+            failing_since = failing_since.filter(|_| failures > 0).or(Some(Instant::now())).filter(|_| is_disk);
+            match stop {
+                None => return,
+                Some(Stop::Disk(reason)) if failing_since.is_some_and(|since| since.elapsed() >= DISK_DEAD_AFTER) => {
+                    tracing::error!(
+                        "{}: {reason}; changes are written through until a journal can be begun",
+                        self.path.display()
+                    );
+                    self.has_lost_disk.store(true, Ordering::Release);
+                    self.rescue(reason).await;
+                }
+                Some(Stop::Conflict(reason)) => self.rescue(reason).await,
+                Some(Stop::Again(reason) | Stop::Disk(reason)) => {
                     tracing::debug!(journal = %self.id, "commits begin again: {reason}");
                     *self.failure.locked() = Some(reason);
-                    tokio::time::sleep(backoff::delay(AGAIN_FIRST, AGAIN_MAX, failures)).await;
+                    let longest = if is_disk { DISK_DEAD_AFTER / 4 } else { AGAIN_MAX };
+                    tokio::time::sleep(backoff::delay(AGAIN_FIRST, longest, failures)).await;
                     failures = failures.saturating_add(1);
                 }
             }
@@ -104,12 +125,14 @@ impl Journal {
             Err(error) => return Err(error.into()),
         }
         self.send_steps(generation, failures).await?;
-        // Without its row in the cluster, a record that was found again would be taken for a conflict.
-        self.exclusively(false, |_, segments| segments.clear()).await?;
+        // Without its row in the cluster, a record that was found again would be taken for a conflict. That is right for a disk that has
+        // failed: if it returns, the conflict directory gets the data that it lacks.
+        let has_disk = !self.has_lost_disk.load(Ordering::Acquire);
+        self.exclusively(false, move |_, segments| if has_disk { segments.clear() } else { Ok(()) }).await?;
         while self.call(JournalAction::Close, generation).await? != Reply::Done {
             self.journals.uploads.progress.moved();
         }
-        Ok(self.exclusively(false, |_, segments| segments.discard()).await?)
+        Ok(self.exclusively(false, move |_, segments| if has_disk { segments.discard() } else { Ok(()) }).await?)
     }
 
     /// Returns when the journal is finished.

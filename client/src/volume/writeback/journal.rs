@@ -69,6 +69,8 @@ pub(super) struct Journal {
     /// Why the last attempt to commit has failed.
     pub failure: Mutex<Option<String>>,
     pub conflict: OnceLock<Conflict>,
+    /// Whether the disk has failed, so that the journal's files must stay.
+    pub has_lost_disk: AtomicBool,
     has_warned: AtomicBool,
     is_gone: AtomicBool,
 }
@@ -86,7 +88,8 @@ impl Journal {
         segments: Segments,
         (state, stored): (WriteBackState, BTreeMap<u64, Stored>),
     ) -> Arc<Journal> {
-        let (changed, to_commit, to_release, numbering, failure, conflict, has_warned, is_gone) = Default::default();
+        let (changed, to_commit, to_release, numbering, failure, conflict, has_lost_disk, has_warned, is_gone) =
+            Default::default();
         Arc::new(Journal {
             id,
             path,
@@ -103,6 +106,7 @@ impl Journal {
             numbering,
             failure,
             conflict,
+            has_lost_disk,
             has_warned,
             is_gone,
         })
@@ -251,7 +255,8 @@ impl Journal {
     pub fn cannot_write(&self, error: &io::Error) {
         if !self.has_warned.swap(true, Ordering::AcqRel) {
             let path = self.path.display();
-            tracing::warn!("{path} takes no more, so changes are committed before their calls return; make room there: {error}");
+            let fix = if error.raw_os_error() == Some(libc::EIO) { "the journal's disk has failed" } else { "make room there" };
+            tracing::warn!("{path} takes no more, so changes are committed before their calls return; {fix}: {error}");
         }
     }
 
@@ -307,7 +312,7 @@ impl Conflict {
     pub fn error(&self) -> FsError {
         let Conflict { reason, directory, .. } = self;
         FsError::io(format!(
-            "changes that were kept back could not be applied, because {reason}; {directory} lists them, and has their data"
+            "changes that were kept back could not be applied, because {reason}; {directory} lists them, and has what can be read of their data"
         ))
     }
 }

@@ -12,6 +12,7 @@ mod calls;
 mod drain;
 mod journal;
 mod rescue;
+mod through;
 mod unapplied;
 mod upkeep;
 
@@ -31,6 +32,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
+use through::{Explanations, Unleased};
 use tokio::time::Instant;
 
 /// How long the client asks for no lease on an inode after it had to give one back, or got none.
@@ -39,8 +41,8 @@ const AVOID_FOR: Duration = Duration::from_secs(2);
 const AVOID_LARGE_FOR: Duration = Duration::from_secs(60);
 /// Most inodes that are avoided. At this bound all are forgotten.
 const AVOIDED_MAX: usize = 4096;
-/// Most plans for one operation. A rename may need four leases, and a full disk one more attempt.
-const PLANS_MAX: usize = 8;
+/// Most plans for one operation. A rename may need four leases, a quota all of them again, and a full disk one more attempt.
+const PLANS_MAX: usize = 12;
 /// How much of the disk cache makes room at least when the journal's disk is full, in bytes.
 const FREED_MIN: u64 = 64 << 20;
 
@@ -63,6 +65,7 @@ pub(super) struct WriteBack {
     beginning: tokio::sync::Mutex<()>,
     /// Locked before a journal's state, if both are.
     barred: Mutex<Barred>,
+    explanations: Explanations,
 }
 
 /// An operation that goes directly to the cluster. Its inodes get no lease while this exists.
@@ -83,8 +86,8 @@ impl Drop for Direct {
 
 impl WriteBack {
     fn new(journals: Arc<Journals>, root: PathBuf, options: WriteBackOptions) -> WriteBack {
-        let (current, beginning, barred) = Default::default();
-        WriteBack { journals, root, options, current, beginning, barred }
+        let (current, beginning, barred, explanations) = Default::default();
+        WriteBack { journals, root, options, current, beginning, barred, explanations }
     }
 
     fn current(&self) -> Option<Arc<Journal>> {
@@ -142,7 +145,7 @@ impl WriteBack {
         matches!(while_awake(self.journals.call_timeout, tokio::spawn(request)).await, Some(Ok(true)))
     }
 
-    /// Asks for a lease, and returns whether the journal has it.
+    /// Asks for a lease, and returns whether another plan may keep the change back.
     async fn lease(self: Arc<Self>, ino: Ino, is_flushing: bool) -> bool {
         if self.barred.locked().avoided.get(&ino).is_some_and(|until| Instant::now() < *until) {
             return false;
@@ -165,12 +168,18 @@ impl WriteBack {
             journal.change(|state| state.refused(ino));
             return false;
         }
-        let is_too_large = journal.lease(ino).await;
-        let is_held = journal.state().is_held(ino);
-        if !is_held {
-            self.avoid(ino, if is_too_large { AVOID_LARGE_FOR } else { AVOID_FOR });
+        let reason = match journal.lease(ino).await {
+            Ok(()) if !journal.state().has_no_room() => return true,
+            Ok(()) => Unleased::Quota,
+            Err(reason) => reason,
+        };
+        if reason == Unleased::NeedsNextJournal {
+            journal.change(WriteBackState::end);
+            return journal.finished(self.journals.stalled_after).await.is_ok();
         }
-        is_held
+        self.avoid(ino, if reason == Unleased::Large { AVOID_LARGE_FOR } else { AVOID_FOR });
+        self.explanations.give(&self.journals.session, ino, reason).await;
+        false
     }
 
     /// The present journal. Begins one if there is none.

@@ -19,6 +19,7 @@ use farshore_types::{
 use farshore_wire::boot_us;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The delay between attempts. It is longer than the holder of a recalled directory lease may take.
@@ -87,7 +88,7 @@ impl Journal {
         let directory = loop {
             match self.save(&records).await {
                 Ok(directory) => break directory,
-                Err(Stop::Again(why) | Stop::Conflict(why)) => {
+                Err(Stop::Again(why) | Stop::Disk(why) | Stop::Conflict(why)) => {
                     tracing::warn!(journal = %self.id, "a conflict directory cannot be made yet: {why}");
                     *self.failure.locked() = Some(why);
                     tokio::time::sleep(AGAIN_AFTER).await;
@@ -117,9 +118,9 @@ impl Journal {
         let direct = self.journals.leave_root(self.id).await?;
         let top = self.make((Ino::ROOT, name.clone().into_bytes()), NewNode::Directory, PRIVATE_DIRECTORY, user).await?;
         drop(direct);
-        let mut copies = BTreeMap::new();
+        let (mut copies, mut unreadable) = (BTreeMap::new(), BTreeSet::new());
         for directory in &directories {
-            let copy = self.save_one(directory, top, &copies).await?;
+            let (copy, _) = self.save_one(directory, top, &copies).await?;
             copies.insert(directory.ino, copy);
         }
         for files in files.chunks(PARALLEL_MAX) {
@@ -127,9 +128,9 @@ impl Journal {
             for file in files {
                 saves.push(self.save_one(file, top, &copies));
             }
-            futures::future::try_join_all(saves).await?;
+            unreadable.extend(futures::future::try_join_all(saves).await?.into_iter().flat_map(|(_, lacking)| lacking));
         }
-        self.save_list(top, user, records).await?;
+        self.save_list(top, user, unapplied::list(&self.journals.session, records, &unreadable).await).await?;
         let data = Some(StagedData { conflicts: vec![format!("/{name}")], ..StagedData::default() });
         match self.journals.session.call(Op::ReportStaged { staging: self.id, data }).await {
             Ok(_) | Err(OpError::Refused(_)) => Ok(format!("/{name}")),
@@ -137,8 +138,8 @@ impl Journal {
         }
     }
 
-    /// `copies` has the copy of each directory.
-    async fn save_one(&self, saved: &Saved<'_>, top: Ino, copies: &BTreeMap<Ino, Ino>) -> Result<Ino, Stop> {
+    /// `copies` has the copy of each directory. Returns the new inode, and the sequences of the writes whose data cannot be read.
+    async fn save_one(&self, saved: &Saved<'_>, top: Ino, copies: &BTreeMap<Ino, Ino>) -> Result<(Ino, Vec<u64>), Stop> {
         let session = &self.journals.session;
         let place = match &saved.place {
             Some((parent, name)) => (copies.get(parent).copied().unwrap_or(top), name.clone()),
@@ -151,20 +152,24 @@ impl Journal {
             }
         };
         let ino = self.make(place, saved.node.clone(), saved.mode, saved.owner).await?;
+        let mut unreadable = Vec::new();
         for record in &saved.writes {
-            let (slices, _issued) = match self.upload(record).await {
+            match self.upload(record).await {
+                Ok((slices, _issued)) => self.commit_saved(ino, slices).await?,
                 // The damaged segment stays on the disk.
-                Err(Stop::Conflict(_)) => continue,
-                uploaded => uploaded?,
-            };
-            self.commit_saved(ino, slices).await?;
+                Err(Stop::Conflict(_)) => unreadable.push(record.sequence),
+                Err(Stop::Disk(_)) => {
+                    self.has_lost_disk.store(true, Ordering::Release);
+                    unreadable.push(record.sequence);
+                }
+                Err(again) => return Err(again),
+            }
         }
-        Ok(ino)
+        Ok((ino, unreadable))
     }
 
-    async fn save_list(&self, top: Ino, user: (u32, u32), records: &[Record]) -> Result<(), Stop> {
-        let (session, block_size) = (&self.journals.session, self.journals.block_size as usize);
-        let list = Bytes::from(unapplied::list(session, records).await);
+    async fn save_list(&self, top: Ino, user: (u32, u32), list: String) -> Result<(), Stop> {
+        let (session, block_size, list) = (&self.journals.session, self.journals.block_size as usize, Bytes::from(list));
         let ino = self.make((top, unapplied::NAME.into()), NewNode::File, PRIVATE_FILE, user).await?;
         // An earlier attempt may have written a longer list.
         session.call(Op::Truncate { ino, size: 0 }).await?;

@@ -4,7 +4,7 @@ use crate::session::Session;
 use crate::writeback::Record;
 use farshore_types::name::{printable, text};
 use farshore_types::{Change, Ino, Query, QueryReply, rfc3339};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of the list. Every other entry at the top of a conflict directory begins with a number.
 pub(super) const NAME: &[u8] = b"not-applied.txt";
@@ -33,9 +33,10 @@ impl Paths<'_> {
 }
 
 /// One line for each change, with tabs between its time, its kind and its paths. Changes in a row that read alike share a line.
-pub(super) async fn list(session: &Session, records: &[Record]) -> String {
+/// `unreadable` has the sequences of the writes whose data is not saved.
+pub(super) async fn list(session: &Session, records: &[Record], unreadable: &BTreeSet<u64>) -> String {
     let (mut paths, mut list, mut last) = (Paths { session, known: BTreeMap::new() }, String::new(), String::new());
-    for Record { at, change, .. } in records {
+    for Record { sequence, at, change, .. } in records {
         let line = match change {
             Change::Make { parent, name, ino, .. } => {
                 let path = paths.of_entry(*parent, name).await;
@@ -52,6 +53,7 @@ pub(super) async fn list(session: &Session, records: &[Record]) -> String {
                 format!("link\t{}\t{}", paths.of(*ino).await, paths.of_entry(*new_parent, new_name).await)
             }
             Change::SetAttr { ino, .. } => format!("setattr\t{}", paths.of(*ino).await),
+            Change::Write { ino, .. } if unreadable.contains(sequence) => format!("lost write\t{}", paths.of(*ino).await),
             Change::Write { ino, .. } => format!("write\t{}", paths.of(*ino).await),
         };
         if line != last {

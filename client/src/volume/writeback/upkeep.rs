@@ -2,10 +2,11 @@
 //! durable and few.
 
 use super::journal::{Journal, TICK, blocking};
+use super::through::Unleased;
 use crate::invalidation::Invalidation;
 use crate::session::OpError;
 use crate::writeback::WriteBackState;
-use farshore_types::{Ino, JournalAction, KeptBack, NodeKind, Query, QueryReply, Reply};
+use farshore_types::{ErrorKind, Ino, JournalAction, KeptBack, NodeKind, Query, QueryReply, Reply};
 use farshore_wire::boot_us;
 use std::collections::BTreeMap;
 use std::io;
@@ -22,23 +23,34 @@ const PAGE: u32 = 4096;
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 impl Journal {
-    /// Gets a lease that the state has allowed to ask for. Returns whether it is a directory with too many names to use it.
-    pub async fn lease(&self, ino: Ino) -> bool {
+    /// Gets a lease that the state has allowed to ask for.
+    pub async fn lease(&self, ino: Ino) -> Result<(), Unleased> {
         match self.call(JournalAction::Lease { ino }, self.generation).await {
             Ok(Reply::Attr(attr)) if attr.ino == ino => {
                 let names = if attr.kind == NodeKind::Directory { self.names(ino).await } else { Ok(Some(BTreeMap::new())) };
-                let is_too_large = matches!(names, Ok(None));
-                self.change(|state| state.granted(attr, names.ok().flatten(), boot_us()));
-                return is_too_large;
+                let reason = if matches!(names, Ok(None)) { Unleased::Large } else { Unleased::Passing };
+                self.change(|state| {
+                    state.granted(attr, names.ok().flatten(), boot_us());
+                    state.is_held(ino).then_some(()).ok_or(reason)
+                })
             }
-            Err(OpError::Refused(_)) => self.change(|state| state.refused(ino)),
+            Err(OpError::Refused(kind)) => self.change(|state| {
+                state.refused(ino);
+                Err(match kind {
+                    ErrorKind::QuotaExceeded => Unleased::Quota,
+                    ErrorKind::Changed => Unleased::NeedsNextJournal,
+                    // A journal that is recalled gets this answer too.
+                    ErrorKind::Protected if !state.is_ending() => Unleased::Protected,
+                    _ => Unleased::Passing,
+                })
+            }),
             // The journal may have the lease, and only its end is certain to release it.
             Ok(_) | Err(_) => self.change(|state| {
                 state.refused(ino);
                 state.end();
+                Err(Unleased::Passing)
             }),
         }
-        false
     }
 
     /// All names of a directory; `None` if there are too many.
