@@ -3,7 +3,7 @@ from collections.abc import Iterator, Mapping
 from typing import IO, Any, Literal, TypeAlias, overload
 
 from _typeshed import OpenBinaryMode, OpenTextMode
-from fsspec.spec import AbstractFileSystem
+from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
 
 from farshore._files import FarshoreFile
 
@@ -13,6 +13,10 @@ _Details: TypeAlias = dict[str, dict[str, Any]]
 
 # Options that few callers pass by position are declared as keywords.
 # mypy: disable-error-code="override"
+
+class BaseFile(AbstractBufferedFile):
+    def __init__(self, fs: Base, path: str, *, block_size: int | str, cache_type: str, size: int) -> None: ...
+    def close(self) -> None: ...
 
 class Base(AbstractFileSystem):
     def __init__(self) -> None: ...

@@ -8,6 +8,7 @@ import os
 from typing import TYPE_CHECKING, Any, Self
 
 from farshore import _connections, _native
+from farshore._base import BaseFile
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
@@ -61,14 +62,19 @@ class RawFile(io.RawIOBase):
         self._position = offset
         return offset
 
+    def _read_handle(self) -> _native.Handle:
+        if not self.readable():
+            raise io.UnsupportedOperation("read")
+        return self._own_handle()
+
     def readinto(self, buffer: WriteableBuffer, /) -> int:
         with memoryview(buffer) as view, view.cast("B") as target:
-            count = self._own_handle().readinto(self._position, target)
+            count = self._read_handle().readinto(self._position, target)
         self._position += count
         return count
 
     def readall(self) -> bytes:
-        handle, size = self._own_handle(), self.attributes.size
+        handle, size = self._read_handle(), self.attributes.size
         # Most files keep the length that they had at the open, and a read at their end is faster than a question for the length.
         if self.writable() or size - self._position > UNASKED_MAX or handle.read(size, 1):
             size = self.size()
@@ -168,6 +174,21 @@ def _unpickle(fs: FarshoreFileSystem, name: str, ino: int, position: int) -> Rea
     return file
 
 
+class BlockReader(BaseFile):
+    """A file that reads through one of fsspec's caches, which ``blockcache::`` puts into it."""
+
+    def __init__(self, raw: RawFile, block_size: int | None) -> None:
+        self._raw = raw
+        super().__init__(raw.fs, raw.name, block_size=block_size or "default", cache_type="none", size=raw.attributes.size)
+
+    def _fetch_range(self, start: int, end: int) -> bytes:
+        return self._raw._own_handle().read(start, max(end - start, 0))
+
+    def close(self) -> None:
+        super().close()
+        self._raw.close()
+
+
 class Writable(FarshoreFile):
     """What the files that can be written share. In a transaction such a file has a hidden name until ``commit``."""
 
@@ -190,8 +211,18 @@ class Writable(FarshoreFile):
             self.target = None
 
 
-class Writer(Writable, io.BufferedWriter):
+class Writer(Writable, io.BufferedRandom):
+    """It is no ``BufferedWriter``, because pandas takes the name of one for a local path, and writes there instead."""
+
     raw: RawFile
+
+    def __init__(self, raw: RawFile, buffer_size: int) -> None:
+        # The base class accepts only a readable file.
+        mode, raw.mode = raw.mode, "r+b"
+        try:
+            super().__init__(raw, buffer_size)
+        finally:
+            raw.mode = mode
 
 
 class Updater(Writable, io.BufferedRandom):

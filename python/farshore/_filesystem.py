@@ -41,6 +41,8 @@ class FarshoreFileSystem(Base):
     background_jobs: whether the process also copies blocks between regions, as a mount does. Child processes never do.
     connect_timeout: the seconds that connecting may take.
     call_timeout: the seconds for which a call waits without progress. ``math.inf`` sets no limit.
+    asynchronous, use_listings_cache, listings_expiry_time, max_paths: options that libraries pass to every file system of fsspec. This
+        one is synchronous and keeps no listings, whatever they say.
     """
 
     protocol = "farshore"
@@ -60,6 +62,10 @@ class FarshoreFileSystem(Base):
         background_jobs: bool = True,
         connect_timeout: float = 60,
         call_timeout: float = 60,
+        asynchronous: bool = False,
+        use_listings_cache: bool = False,
+        listings_expiry_time: float | None = None,
+        max_paths: int | None = None,
     ) -> None:
         super().__init__()
         token = token or os.environ.get("FARSHORE_TOKEN")
@@ -329,7 +335,7 @@ class FarshoreFileSystem(Base):
 
     def _open(
         self, path: Path, mode: str = "rb", block_size: int | None = None, autocommit: bool = True, cache_options: Any = None, **kwargs: Any
-    ) -> _files.FarshoreFile:
+    ) -> _files.FarshoreFile | _files.BlockReader:
         """``block_size`` is the size of Python's buffer. The options of fsspec's caches have no effect, since the client has its own."""
         if (known := MODES.get("".join(sorted(mode)))) is None:
             raise ValueError(f"the mode is {mode!r}; it must have one of r, w, x and a, and may have +")
@@ -340,7 +346,11 @@ class FarshoreFileSystem(Base):
             name, target = _aside(self._locate(name)[0], name), name
         volume, inside = self._locate(name)
         opened = volume.open(inside, known) if known[0] == "r" else self._with_parents(name, lambda: volume.open(inside, known))
-        return _files.buffered(_files.RawFile(self, name, known, opened), block_size, target)
+        raw = _files.RawFile(self, name, known, opened)
+        # This is how fsspec's `blockcache` asks for a file into which it can put its cache.
+        if known == "rb" and kwargs.get("cache_type") == "none" and "size" in kwargs:
+            return _files.BlockReader(raw, block_size)
+        return _files.buffered(raw, block_size, target)
 
     def cat_file(self, path: Path, start: int | None = None, end: int | None = None, **kwargs: Any) -> bytes:
         """Returns a file's bytes from ``start`` to before ``end``, which count as in a slice."""

@@ -1,10 +1,16 @@
-"""pandas and pyarrow. The examples of the page use them too."""
+"""pandas, pyarrow, zarr and fsspec's own caches. The examples of the page use some of them too."""
 
+import io
+import os
+import pathlib
+
+import fsspec
 import pandas
 import pyarrow
 import pyarrow.dataset
 import pyarrow.parquet
 import pytest
+import zarr
 from support import operate
 
 from farshore import FarshoreFileSystem
@@ -51,3 +57,34 @@ def test_pyarrow_reads_one_row_group(fs: FarshoreFileSystem, top: str) -> None:
     pyarrow.parquet.write_table(pyarrow.Table.from_pandas(FRAME), f"{top}/t", filesystem=fs, row_group_size=50_000)
     with pyarrow.parquet.ParquetFile(f"{top}/t", filesystem=fs) as file:
         assert file.read_row_group(4, columns=["id"])["id"].to_pylist() == list(range(200_000, 250_000))
+
+
+def test_pandas_writes_into_an_open_file_and_not_to_the_local_disk(fs: FarshoreFileSystem, top: str) -> None:
+    os.makedirs(top)
+    with fs.open(f"{top}/table.parquet", "wb") as file:
+        assert file.name == f"{top}/table.parquet"
+        assert not isinstance(file, io.BufferedWriter), "pandas 2.3 and 3.0 would open its name as a local path"
+        assert isinstance(file.name, str) and not file.readable()
+        with pytest.raises(io.UnsupportedOperation):
+            file.read()
+        FRAME.to_parquet(file)
+    with fs.open(file.name) as written:
+        assert pandas.read_parquet(written).equals(FRAME)
+    assert os.listdir(top) == []
+
+
+def test_zarr_writes_and_reads_an_array(token: str, top: str) -> None:
+    url, options = f"farshore://{top}/array", {"token": token}
+    zarr.open(url, mode="w", shape=(100,), chunks=(30,), dtype="i4", storage_options=options)[:] = range(100)
+    assert list(zarr.open(url, mode="r", storage_options=options)[25:35]) == list(range(25, 35))
+
+
+@pytest.mark.parametrize("cache", ["blockcache", "filecache", "simplecache"])
+def test_the_caches_of_fsspec_read_a_file(fs: FarshoreFileSystem, token: str, top: str, cache: str, tmp_path: pathlib.Path) -> None:
+    data, options = os.urandom(6 << 20), {"farshore": {"token": token}, cache: {"cache_storage": str(tmp_path / cache)}}
+    fs.pipe_file(f"{top}/file", data)
+    for start in (5 << 20, 3):
+        with fsspec.open(f"{cache}::farshore://{top}/file", **options) as file:
+            file.seek(start)
+            assert file.read(1 << 20) == data[start : start + (1 << 20)]
+    assert len(os.listdir(tmp_path / cache)) > 0
