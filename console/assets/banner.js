@@ -101,6 +101,14 @@ function factsOfNodes(view, regions) {
   ].filter(Boolean);
 }
 
+/** A token's view has no other volumes. */
+function factsOfOtherVolumes(view) {
+  return view.volumes.filter(it => it.name !== view.lag.volume && it.level !== "well").map(({ name, level, concern, outage }) => {
+    const [kind, tone, says] = outage ? ["outage", "bad", "does not serve"] : level === "late" ? ["late", "late", "needs attention"] : ["unknown", "grey", "is not known to be well"];
+    return { kind, tone, headline: `The volume ${name} ${says}`, cause: `${outage || concern || "It has no recent figures"}.`, volume: name };
+  });
+}
+
 function allIsWell(view, regions) {
   const others = regions.filter(region => !region.isPrimary), serves = `${view.lag.primary} serves the volume.`;
   const cause = others.length ? `${serves} ${some(others)} ${others.length > 1 ? "are within their" : "is within its"} objectives.` : `${serves} It has no other region.`;
@@ -113,12 +121,12 @@ export function factsOf(view, stale) {
   const regions = regionsOf(view).toSorted((one, other) => other.isPrimary - one.isPrimary);
   // A graver concern says why a region is not heard.
   const concerns = region => region.verdict.concerns.filter(it => it.concern !== "unheard" || !has(region, "no_leader", "untrusted"));
-  const facts = [...regions.flatMap(region => concerns(region).map(it => factOfConcern(region, it, regions, view.notices))), ...factsOfNodes(view, regions)];
+  const facts = [...regions.flatMap(region => concerns(region).map(it => factOfConcern(region, it, regions, view.notices))), ...factsOfNodes(view, regions), ...factsOfOtherVolumes(view)];
   return facts.length ? facts.sort((one, other) => ORDER.indexOf(one.kind) - ORDER.indexOf(other.kind)) : [allIsWell(view, regions)];
 }
 
 export function banner(view, facts) {
-  const [{ tone, headline, cause, runbook, actions = [] }] = facts;
+  const [{ tone, headline, cause, runbook, volume, actions = [] }] = facts;
   const others = [...new Set(facts.map(fact => fact.headline))].slice(1), more = others.length - 2;
   return h("section", { id: "banner", class: `is-${tone}`, "aria-labelledby": "headline" },
     h("span", { class: "sign", "aria-hidden": "true" }, SIGNS[tone]),
@@ -127,6 +135,7 @@ export function banner(view, facts) {
       others.length > 0 && h("p", { class: "also" }, `Also: ${others.slice(0, 2).join(". ")}.${more > 0 ? ` And ${plural(more, "more fact")}.` : ""}`),
       view.notices.length > 0 && h("ul", { id: "notices" }, view.notices.map(notice => h("li", null, prose(notice))))),
     h("div", { class: "tools" },
+      volume && h("a", { href: `/?volume=${volume}` }, `Show ${volume}`),
       runbook && link({ page: "runbook", name: runbook }, `${runbook.startsWith("docs/") ? "Guide" : "Runbook"}: ${runbook.match(/\/(.*)\.md/)[1].toLowerCase()}`),
       actions.map(([request, label]) => button(view, request, label))));
 }

@@ -38,8 +38,10 @@ export function lagPage(view, latest) {
 
 function promotionAnswer(view, regions) {
   const those = promotion => regions.filter(region => region.verdict.promotion === promotion);
+  const unwatched = those("unknown").find(region => region.isHeard && region.verdict.doubt);
   return those("lossless").length ? ["ok", `Yes: ${some(those("lossless"))} would lose nothing.`]
     : those("lossy").length ? ["late", `With loss: ${some(those("lossy"))} ${view.lag.stale ? "may lack" : "would lack"} the last changes.`]
+    : unwatched ? ["grey", `Probably: ${unwatched.name} has everything by its ledger, but ${unwatched.verdict.doubt}.`]
     : those("unknown").length ? ["grey", "Unknown: no mirror that could be promoted is heard."]
     : ["bad", "No: there is no mirror that may be promoted."];
 }

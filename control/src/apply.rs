@@ -211,6 +211,7 @@ impl Change {
         }
         self.running.record.end_change();
         self.running.record.save(&self.deployment.dir)?;
+        self.deployment.run_declared_workers().await?;
         self.lock = None;
         let changed: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         if self.options.wait {

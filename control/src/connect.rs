@@ -5,7 +5,7 @@ use crate::bucket_name::url_of;
 use crate::deployment::Deployment;
 use crate::deployment::record::Record;
 use crate::deployment::{Directory, secrets};
-use crate::observe::{CALL_DEADLINE, addresses};
+use crate::observe::{CALL_DEADLINE, member_addresses};
 use crate::{Context, Error};
 pub use farshore_client::connecting::hostname;
 use farshore_client::connecting::{self, responsive_first, token_credentials};
@@ -139,8 +139,10 @@ fn with_buckets(
     given: Vec<RegionBucket>,
     first_bucket: Option<(BucketUrl, Option<Credentials>)>,
 ) -> Result<ClientConfig, Error> {
-    let clusters =
-        deployment.topology.clusters().map(|region| ClusterEndpoints { region: region.name.clone(), nodes: addresses(region) });
+    let clusters = deployment
+        .topology
+        .clusters()
+        .map(|region| ClusterEndpoints { region: region.name.clone(), nodes: member_addresses(region) });
     let mut buckets = given.clone();
     for region in deployment.topology.regions().iter().filter(|region| given.iter().all(|given| given.region != region.name)) {
         let (name, url) = (region.name.clone(), region.bucket.url.clone());
@@ -200,7 +202,7 @@ async fn discover(
     reader: Option<&str>,
 ) -> Result<Discovery, Error> {
     let client = AdminClient::new(deployment.identity()?, volume.name.clone(), CALL_DEADLINE);
-    let nodes: Vec<String> = deployment.topology.nodes().map(|member| member.node.address()).collect();
+    let nodes = crate::observe::all_addresses(&deployment.topology);
     let found = deployment.context.wait_for_answer("the primary", patience).retry(|| client.discover(&nodes, reader)).await?;
     deployment.region(&found.primary)?;
     Ok(found)
@@ -477,7 +479,7 @@ mod tests {
         deployment.topology = closed.unwrap();
         drop(held);
         let error = primary(&deployment, deployment.volume(None).unwrap(), Duration::ZERO).await.unwrap_err();
-        let nodes = deployment.topology.nodes().map(|member| member.node.address()).collect::<Vec<_>>().join(", ");
+        let nodes = crate::observe::all_addresses(&deployment.topology).join(", ");
         assert!(error.kind == crate::ErrorKind::Unavailable && error.what.contains(&nodes), "{error}");
         assert!(error.fix.contains("farshore up"), "{error}");
     }

@@ -13,7 +13,7 @@ use std::sync::{Mutex, OnceLock};
 
 /// How the names of all drafts begin.
 pub const DRAFT: &str = ".farshore-cp-";
-/// After so long without a change a draft is abandoned, wherever its command runs. The clocks of two machines may differ by hours.
+/// After so long without a change a draft of another machine is abandoned. The clocks of two machines may differ by hours.
 const ABANDONED_SECONDS: i64 = 24 * 3600;
 
 /// The unfinished files of one command.
@@ -46,9 +46,10 @@ pub fn is_abandoned(name: &[u8], changed: Timestamp) -> bool {
     let mut words = words.split('-');
     let here = words.next().and_then(|word| u64::from_str_radix(word, 16).ok()) == Some(machine());
     let process = words.next().and_then(|word| word.parse::<u32>().ok());
-    let has_ended = here && process.is_some_and(|process| !Path::new(&format!("/proc/{process}")).exists());
-    let now = (farshore_wire::wall_us() / 1_000_000) as i64;
-    has_ended || now.saturating_sub(changed.secs) >= ABANDONED_SECONDS
+    match process.filter(|_| here) {
+        Some(process) => !Path::new(&format!("/proc/{process}")).exists(),
+        None => ((farshore_wire::wall_us() / 1_000_000) as i64).saturating_sub(changed.secs) >= ABANDONED_SECONDS,
+    }
 }
 
 impl Drafts {
@@ -98,6 +99,7 @@ mod tests {
         assert!(!is_abandoned(elsewhere.as_bytes(), now), "it may run on another machine");
         let yesterday = Timestamp { secs: now.secs - ABANDONED_SECONDS, nanos: 0 };
         assert!(is_abandoned(elsewhere.as_bytes(), yesterday));
+        assert!(!is_abandoned(mine.as_bytes(), yesterday), "its process runs, whatever a clock says");
         assert!(!is_abandoned(b"thesis.txt", yesterday));
     }
 }

@@ -3,8 +3,9 @@
 
 use crate::connect::{self, ClientOptions};
 use crate::deployment::secrets;
-use crate::observe::Observer;
+use crate::observe::{Observer, halt};
 use crate::progress::{Task, Unit};
+use crate::replication::check_unpaused;
 use crate::text::bytes;
 use crate::{Context, Deployment, Error};
 use farshore_client::{ClientConfig, Worker, WorkerError, WorkerOptions};
@@ -24,6 +25,8 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 const SILENT_MAX: Duration = Duration::from_secs(60);
 /// How long a sync may make no progress before the operation checks the bucket.
 const STILL_MAX: Duration = Duration::from_secs(5);
+/// The longest pause of copying that a sync waits out.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long repairs may make no progress. Then the operation leaves the rest to the clients that copy.
 const REPAIRS_STILL_MAX: Duration = Duration::from_secs(30);
 /// How long the operation's workers may take to return their leases.
@@ -60,6 +63,12 @@ impl Deployment {
     #[boxed]
     pub async fn begin_heal(&self, volume: Option<&str>) -> Result<Heal, Error> {
         let observer = self.observer(volume)?;
+        if let Ok(primary) = observer.primary().await
+            && let Ok(AdminAnswer::Health(health)) = observer.ask(primary, &AdminCall::Health).await
+            && let Some(notice) = halt(&health)
+        {
+            return Err(Error::refused(notice.clone(), "repeat the command after the failover"));
+        }
         let part = self.for_volume(volume)?;
         let config = connect::without_key(connect::config(&part, part.volume(None)?, &ClientOptions::default()).await?);
         let writer = ClientConfig { options: "heal".to_owned(), ..config };
@@ -226,6 +235,8 @@ impl<'a> FullSync<'a> {
                 moved = (now.listed, Instant::now());
             } else if moved.1.elapsed() >= STILL_MAX {
                 self.check_bucket().await?;
+                let figures = self.patiently(|| self.replication()).await?.figures;
+                check_unpaused(self.observer.volume(), &self.region.name, &figures, PAUSE_MAX)?;
                 moved.1 = Instant::now();
             }
             tokio::time::sleep(POLL_EVERY).await;

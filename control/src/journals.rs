@@ -1,7 +1,7 @@
 //! The clients' journals as text, for all commands that show them.
 
 use crate::text::{Table, bytes, known, or_dash, seconds};
-use farshore_types::counted;
+use farshore_types::{Withheld, counted};
 use farshore_wire::journal::JournalView;
 
 /// The page that says what to do about a client that does not commit its changes.
@@ -45,6 +45,18 @@ pub fn summary<'a>(journals: impl IntoIterator<Item = &'a JournalView>) -> Strin
     let mut clients: Vec<String> = journals.iter().take(NAMED_MAX).map(|journal| journal.client()).collect();
     clients.extend((journals.len() > NAMED_MAX).then(|| format!("and {} more", journals.len() - NAMED_MAX)));
     format!("{} ({}{age}) on {}", counted(sum(|it| it.changes), "change"), bytes(sum(|it| it.bytes)), clients.join(", "))
+}
+
+/// `12 changes of gpu-1:/data`, by the client's last report.
+pub(crate) fn withheld(Withheld { host, mount, changes }: &Withheld) -> String {
+    let client = JournalView { host: host.clone(), mount: mount.clone(), ..JournalView::default() }.client();
+    let changes = if *changes == 0 { "the last changes".to_owned() } else { counted(*changes, "change") };
+    farshore_types::name::printable(&format!("{changes} of {client}"))
+}
+
+/// The note for a restored state that lacks these changes.
+pub(crate) fn lacking(state: &str, lacks: &[String]) -> Option<String> {
+    (!lacks.is_empty()).then(|| format!("{state} may lack what clients with write-back kept back then: {}", lacks.join(", ")))
 }
 
 #[cfg(test)]

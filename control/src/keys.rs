@@ -2,7 +2,7 @@
 
 use crate::deployment::running::call_primary;
 use crate::handover::KEY_ROTATE;
-use crate::observe::{CALL_DEADLINE, addresses};
+use crate::observe::{CALL_DEADLINE, member_addresses};
 use crate::{Deployment, Error};
 use farshore_codec::{Codec, VolumeKey};
 pub use farshore_codec::{KeyError, KeyFile};
@@ -82,7 +82,7 @@ impl Deployment {
     async fn keyrings(&self) -> Result<Vec<(&RegionSpec, Option<Keyring>)>, Error> {
         let client = &self.admin(CALL_DEADLINE)?;
         let ask = |region| async move {
-            match client.call_leader(&addresses(region), &AdminCall::Keyring).await {
+            match client.call_leader(&member_addresses(region), &AdminCall::Keyring).await {
                 Ok((_, AdminAnswer::Keyring { keyring })) => (region, keyring),
                 _ => (region, None),
             }
@@ -112,7 +112,8 @@ impl Deployment {
     /// Whether it is known that a failover to a region's recoverable state undoes no rotation (law 37).
     async fn keeps_keyring(&self, region: &RegionSpec) -> Result<bool, Error> {
         let call = AdminCall::Handover { step: HandoverCall::Preview };
-        let Ok((_, AdminAnswer::Preview(lost))) = self.admin(CALL_DEADLINE)?.call_leader(&addresses(region), &call).await else {
+        let Ok((_, AdminAnswer::Preview(lost))) = self.admin(CALL_DEADLINE)?.call_leader(&member_addresses(region), &call).await
+        else {
             return Ok(false);
         };
         Ok(!lost.at_least && lost.changes.iter().all(|change| change.action != KEY_ROTATE))

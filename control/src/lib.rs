@@ -55,6 +55,7 @@ pub mod upgrade;
 mod volume_error;
 pub mod volumes;
 pub mod wait;
+pub mod workers;
 
 #[doc(hidden)]
 pub use buckets::is_stored_whole;

@@ -276,8 +276,12 @@ impl RegionRequest {
         if topology.region(&self.region).is_none() && volume.regions.iter().all(|region| region.name != self.region) {
             before.region(&self.region)?;
         }
-        // With the same settings, the nodes restart only because a bucket of the backup changes.
-        let backup_of = |topology: &Topology| topology.volume(&volume.name).map(|volume| volume.backup.clone());
+        // With the same settings, the nodes restart only because a bucket of the backup changes or goes.
+        let backup_of = |topology: &Topology| {
+            let mut backup = topology.volume(&volume.name)?.backup.clone()?;
+            backup.to.retain(|region| *region != self.region);
+            Some(backup)
+        };
         let has_same_backup = backup_of(running) == backup_of(&topology);
         let is_destroyed = matches!(self.edit, RegionEdit::RemoveMirror { destroyed: true, .. });
         let (text, destroyed) = (topology.text.clone(), Vec::from_iter(is_destroyed.then(|| self.region.clone())));

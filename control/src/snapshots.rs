@@ -6,8 +6,8 @@ mod in_place;
 
 use crate::clones::clone_tree;
 use crate::connect::{self, ClientOptions};
-use crate::deployment::running::call_primary;
-use crate::{Deployment, Error, volume_error};
+use crate::deployment::running::{call_primary, call_primary_extended};
+use crate::{Deployment, Error, journals, volume_error};
 use farshore_client::Volume;
 use farshore_macros::boxed;
 use farshore_types::snapshot::{
@@ -15,9 +15,10 @@ use farshore_types::snapshot::{
     SnapshotState, TreeSnapshot, is_valid_name, timed_name,
 };
 use farshore_types::{Cloner, ErrorKind, Ino, LogIndex, LogTime, rfc3339};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::unexpected;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long taking or deleting a snapshot may usually last.
@@ -42,6 +43,8 @@ pub struct SnapshotInfo {
     pub inodes: u64,
     /// The sum of its files' lengths.
     pub bytes: u64,
+    /// What clients with write-back kept back when it was taken, such as `12 changes of gpu-1:/data`.
+    pub lacks: Vec<String>,
 }
 
 /// A schedule.
@@ -92,18 +95,22 @@ impl Deployment {
     /// The snapshots and schedules of a volume. `None` means the only volume.
     #[boxed]
     pub async fn snapshots(&self, volume: Option<&str>) -> Result<SnapshotList, Error> {
-        let SnapshotCatalog { directory, snapshots, schedules } = catalog(&self.for_volume(volume)?).await?;
-        let snapshots = snapshots.into_iter().map(|snapshot| describe(&directory, snapshot)).collect();
+        let deployment = self.for_volume(volume)?;
+        let SnapshotCatalog { directory, snapshots, schedules } = catalog(&deployment).await?;
+        let mut lacks = lacks(&deployment).await?;
+        let snapshots = snapshots.into_iter().map(|snapshot| describe(&directory, snapshot, &mut lacks)).collect();
         Ok(SnapshotList { snapshots, schedules: schedules.into_iter().map(describe_schedule).collect() })
     }
 
-    /// Takes a snapshot of a directory, and waits until it is complete. The cluster goes on if the caller does not wait.
+    /// Takes a snapshot of a directory after [`Deployment::wait_for_journals`], and waits until it is complete. The cluster goes on if
+    /// the caller does not wait.
     #[boxed]
     pub async fn create_snapshot(&self, volume: Option<&str>, name: Option<&str>, path: &str) -> Result<SnapshotInfo, Error> {
         let name = name.map_or_else(|| timed_name("manual", now()), str::to_owned);
         check_name(&name)?;
         names_of("--path", path)?;
         let (deployment, nonce) = (self.for_volume(volume)?, rand::random::<u32>());
+        deployment.wait_for_journals(None, "the snapshot").await?;
         let wait = self.context.wait("the snapshot to be complete", self.context.limit(JOB_WITHIN));
         while catalog(&deployment).await?.snapshots.iter().any(|other| other.state == SnapshotState::Taking) {
             wait.pause("another snapshot is being taken", POLL_EVERY).await?;
@@ -116,7 +123,7 @@ impl Deployment {
                 return Err(Error::failed(format!("the snapshot {name} was deleted, or undone by a failover"), "take it again"));
             };
             if own.state == SnapshotState::Ready {
-                return Ok(describe(&directory, own));
+                return Ok(describe(&directory, own, &mut lacks(&deployment).await?));
             }
             wait.pause(format!("{} inodes are copied", own.inodes), POLL_EVERY).await?;
         }
@@ -168,6 +175,8 @@ impl Deployment {
         let known = catalog(&deployment).await?.snapshots;
         let snapshot = known.into_iter().find(|known| known.name == restore.name && known.state == SnapshotState::Ready);
         let snapshot = snapshot.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
+        let lacks = lacks(&deployment).await?.remove(&snapshot.index).unwrap_or_default();
+        journals::lacking("the snapshot", &lacks).inspect(|note| self.context.note(note));
         let spec = deployment.volume(volume)?;
         let mut config = connect::without_key(connect::config(&deployment, spec, &ClientOptions::default()).await?);
         config.background_jobs = false;
@@ -262,19 +271,27 @@ async fn catalog(deployment: &Deployment) -> Result<SnapshotCatalog, Error> {
     }
 }
 
+/// For each snapshot that lacks changes, which ones.
+async fn lacks(deployment: &Deployment) -> Result<BTreeMap<LogIndex, Vec<String>>, Error> {
+    let Some(ExtendedAnswer::Withheld { snapshots }) = call_primary_extended(deployment, &ExtendedCall::Withheld).await? else {
+        return Ok(BTreeMap::new());
+    };
+    Ok(snapshots.into_iter().map(|(index, clients)| (index, clients.iter().map(journals::withheld).collect())).collect())
+}
+
 async fn change(deployment: &Deployment, change: SnapshotChange) -> Result<(), Error> {
     call_primary(deployment, &AdminCall::Snapshot { change }).await.map(drop)
 }
 
-fn describe(directory: &str, snapshot: TreeSnapshot) -> SnapshotInfo {
+fn describe(directory: &str, snapshot: TreeSnapshot, lacks: &mut BTreeMap<LogIndex, Vec<String>>) -> SnapshotInfo {
     let TreeSnapshot { index, time, name, path, schedule, state, inodes, bytes, .. } = snapshot;
     let state = match state {
         SnapshotState::Taking => "taking",
         SnapshotState::Ready => "ready",
         SnapshotState::Deleting => "deleting",
     };
-    let location = format!("/{directory}/{name}");
-    SnapshotInfo { name, path, location, index: index.0, taken: rfc3339(time.0), state, schedule, inodes, bytes }
+    let (location, lacks) = (format!("/{directory}/{name}"), lacks.remove(&index).unwrap_or_default());
+    SnapshotInfo { name, path, location, index: index.0, taken: rfc3339(time.0), state, schedule, inodes, bytes, lacks }
 }
 
 fn describe_schedule(schedule: SnapshotSchedule) -> ScheduleInfo {

@@ -43,6 +43,7 @@ fn every_operation_can_be_spawned() {
     };
     let _ = |it: &Deployment, filter: &crate::trash::TrashFilter| {
         is_send((it.trash(filter, 0), it.restore_trash(filter), it.empty_trash(None), it.set_trash_days(None, 1)));
+        is_send((it.restore_all_trash(filter), it.empty_own_trash(None), it.is_operator(None), it.wait_for_journals(None, "a")));
     };
     let _ = |it: &Deployment, doctor: &DoctorOptions, heal: &mut Heal, audit: &mut AuditReader| {
         is_send((it.doctor(doctor), it.examine_machine("a"), it.begin_heal(None), heal.run(false), audit.next()));

@@ -51,6 +51,11 @@ pub trait Supervisor: fmt::Debug + Send + Sync {
 
     /// Waits until the process has ended by itself, at most for `within`. Returns whether it has.
     fn await_end<'a>(&'a self, dir: &'a Directory, process: &'a Process, within: Duration) -> BoxFuture<'a, bool>;
+
+    /// Starts the declared worker of each region that runs, and stops those that are not declared any more.
+    fn run_workers<'a>(&'a self, _deployment: &'a Deployment) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async { Ok(()) })
+    }
 }
 
 impl Deployment {

@@ -2,7 +2,7 @@
 
 use crate::deployment::running::call_primary;
 use crate::deployment::{secrets, tls};
-use crate::observe::{CALL_DEADLINE, addresses};
+use crate::observe::{CALL_DEADLINE, member_addresses};
 use crate::{Deployment, Error, io_error};
 use farshore_macros::boxed;
 use farshore_objects::Credentials;
@@ -141,7 +141,7 @@ impl Deployment {
         let secret = token::secret(id, rand::random());
         let token = describe(options, id, &secret)?;
         let mut file = TokenFile::of(Material { token: secret, ..certificate(part, options, &token.name)? });
-        file.nodes = part.topology.clusters().flat_map(addresses).collect();
+        file.nodes = part.topology.clusters().flat_map(member_addresses).collect();
         (file.access, file.background_jobs) = (Some(token.grant.access), Some(token.grant.background_jobs));
         file.buckets = bucket_keys(part, options)?;
         call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
@@ -249,7 +249,7 @@ fn bucket_keys(deployment: &Deployment, options: &TokenOptions) -> Result<Vec<Bu
 async fn tokens(deployment: &Deployment, region: Option<&str>) -> Result<(Vec<Token>, Option<f64>), Error> {
     let client = deployment.admin(CALL_DEADLINE)?;
     let answer = match region {
-        Some(name) => client.call_leader(&addresses(deployment.region(name)?), &AdminCall::Tokens).await?.1,
+        Some(name) => client.call_leader(&member_addresses(deployment.region(name)?), &AdminCall::Tokens).await?.1,
         None => call_primary(deployment, &AdminCall::Tokens).await?,
     };
     match answer {

@@ -1,32 +1,22 @@
 //! Lists, restores and empties a volume's trash, and sets how long it keeps what is removed (decision 0123).
-//!
-//! A restore is a series of renames by an ordinary client. So it respects leases and quotas, is audited, and appears in a loss manifest.
 
+mod earlier;
 mod plan;
+mod restore;
 
-use crate::connect::{self, ClientOptions};
-use crate::deployment::running::call_primary;
-use crate::progress::Unit;
-use crate::{Deployment, Error, volume_error};
-use farshore_client::{FsError, Volume};
+use crate::deployment::running::{call_primary, call_primary_extended};
+use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::name::{quoted, text};
+use farshore_types::name::text;
 use farshore_types::trash::{MAX_TRASH_DAYS, TrashCursor, TrashEntry, TrashPage, hour_name, name_in_trash};
-use farshore_types::{ErrorKind, NodeKind, RenameMode, rfc3339};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_types::{NodeKind, rfc3339};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::unexpected;
-use futures::future::join_all;
 use plan::Selection;
 use serde::Serialize;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Most entries that one restore considers.
-const RESTORED_MAX: usize = 4 << 20;
-/// Renames that are under way at once.
-const RENAMES_AT_ONCE: usize = 256;
-/// Most failures that a restore names.
-const FAILURES_SHOWN: usize = 100;
 /// How long emptying may usually take.
 const EMPTY_WITHIN: Duration = Duration::from_secs(24 * 3600);
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -75,6 +65,8 @@ pub struct TrashRestored {
     pub restored: u64,
     /// Earlier versions of the same paths. They stay in the trash.
     pub older: u64,
+    /// Entries that had been removed before the removal of their directory began. They stay in the trash.
+    pub earlier: u64,
     /// Entries that could not be restored. They stay in the trash too.
     pub failed: u64,
     /// The first of those, each as its path and the reason.
@@ -102,26 +94,6 @@ impl Deployment {
         Ok(TrashList { entries: newest.into(), ..list })
     }
 
-    /// Moves the newest version of each selected path back into the directory that it was removed from, with the directories above it.
-    /// Replaces nothing. Repeating it goes on where an interrupted one has stopped.
-    #[boxed]
-    pub async fn restore_trash(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
-        let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
-        let plan = selection.plan(deployment.candidates(&selection).await?);
-        if plan.levels.is_empty() {
-            let what = format!("the trash has nothing to restore at {}", quoted(&filter.path));
-            return Err(Error::refused(what, "`farshore trash list` shows what it has"));
-        }
-        let spec = deployment.volume(filter.volume.as_deref())?;
-        let mut config = connect::without_key(connect::config(&deployment, spec, &ClientOptions::default()).await?);
-        config.background_jobs = false;
-        let volume = connect::connect(&self.context, config).await?;
-        let moved = self.move_back(&volume, &plan.levels).await;
-        let closed = volume.shutdown().await;
-        let restored = moved.and_then(|restored| closed.map(|()| restored)).map_err(|error| volume_error(&spec.name, &error))?;
-        Ok(TrashRestored { older: plan.older, ..restored })
-    }
-
     /// Removes for good what is in the trash now, and waits until that is done. The cluster goes on if the caller does not wait.
     #[boxed]
     pub async fn empty_trash(&self, volume: Option<&str>) -> Result<(), Error> {
@@ -134,6 +106,23 @@ impl Deployment {
             wait.pause("the cluster is still removing its entries", POLL_EVERY).await?;
         }
         Ok(())
+    }
+
+    /// Removes for good what was removed from the directory of the caller's token, which must be one for reading and writing. Returns
+    /// the number of those entries, and the sum of their lengths.
+    #[boxed]
+    pub async fn empty_own_trash(&self, volume: Option<&str>) -> Result<(u64, u64), Error> {
+        let deployment = self.for_volume(volume)?;
+        let (mut total, mut next) = ((0, 0_u64), Some(TrashCursor::default()));
+        while let Some(from) = next {
+            let answer = call_primary_extended(&deployment, &ExtendedCall::TrashEvict { from }).await?;
+            let Some(ExtendedAnswer::Evicted { count, bytes, next: rest }) = answer else {
+                let what = "the primary's release lets only operators empty the trash";
+                return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
+            };
+            (total, next) = ((total.0 + count, total.1.saturating_add(bytes)), rest);
+        }
+        Ok(total)
     }
 
     /// Sets `trash_days` of a volume whose topology leaves it open. It also applies to what is in the trash already.
@@ -163,62 +152,6 @@ impl Deployment {
             other => Err(unexpected("the primary", &other).into()),
         }
     }
-
-    /// The entries that a restore may need. A directory is removed after its content, so none of them is older than the selection.
-    async fn candidates(&self, selection: &Selection) -> Result<Vec<TrashEntry>, Error> {
-        let (mut found, mut next) = (Vec::new(), Some(selection.first()));
-        while let Some(from) = next {
-            let page = self.trash_page(from).await?;
-            found.extend(page.entries.into_iter().filter(|entry| selection.may_need(entry)));
-            if found.len() > RESTORED_MAX {
-                let what = format!("one restore takes at most {RESTORED_MAX} entries");
-                return Err(Error::refused(what, "restore the directories below this path one by one"));
-            }
-            next = page.next;
-        }
-        Ok(found)
-    }
-
-    /// Fails at the first error that is not about one entry.
-    async fn move_back(&self, volume: &Volume, levels: &[Vec<TrashEntry>]) -> Result<TrashRestored, FsError> {
-        let total: usize = levels.iter().map(Vec::len).sum();
-        let (task, mut done) = (self.context.task("restoring", Unit::Steps, Some(total as u64)), TrashRestored::default());
-        for level in levels {
-            for entries in level.chunks(RENAMES_AT_ONCE) {
-                let renames: Vec<_> = entries.iter().map(|entry| rename_back(volume, entry)).collect();
-                let outcomes = join_all(renames).await;
-                for (entry, outcome) in entries.iter().zip(outcomes) {
-                    match outcome {
-                        Ok(()) => done.restored += 1,
-                        Err(error) if error.is_general() => return Err(error),
-                        Err(error) => {
-                            done.failed += 1;
-                            done.failures.push(failure(entry, &error));
-                            done.failures.truncate(FAILURES_SHOWN);
-                        }
-                    }
-                }
-                task.advance(entries.len() as u64);
-            }
-        }
-        Ok(done)
-    }
-}
-
-async fn rename_back(volume: &Volume, entry: &TrashEntry) -> Result<(), FsError> {
-    let listed = name_in_trash(entry.parent, entry.ino, &entry.name);
-    volume.rename(entry.bin, &listed, entry.parent, &entry.name, RenameMode::NoReplace).await
-}
-
-fn failure(entry: &TrashEntry, error: &FsError) -> String {
-    let why = if error.is(ErrorKind::Exists) {
-        "the name is taken; move that file away, and repeat the command".to_owned()
-    } else if error.is(ErrorKind::NotFound) || error.is(ErrorKind::Stale) {
-        "its directory is not restored, or it has left the trash meanwhile".to_owned()
-    } else {
-        error.to_string()
-    };
-    format!("{}: {why}", quoted(entry.path.as_deref().unwrap_or(&entry.name)))
 }
 
 fn describe(top: &str, entry: &TrashEntry) -> Trashed {

@@ -81,6 +81,7 @@ pub async fn dump(deployment: &Deployment, options: &DumpOptions) -> Result<Dump
         (DumpFormat::Farshore, None) => None,
         (DumpFormat::Farshore, Some(_)) => return Err(Error::invalid("--region is for --format juicefs", "leave it out")),
     };
+    deployment.wait_for_journals(Some(&options.volume), "the dump").await?;
     let partial = file.with_added_extension("partial");
     let export = fetch(&mut primary, &partial).await?;
     let written = match storage {

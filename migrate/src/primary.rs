@@ -3,7 +3,7 @@
 use crate::error::Result;
 use farshore_control::Deployment;
 use farshore_control::deployment::running::patiently;
-use farshore_control::observe::{self, addresses};
+use farshore_control::observe::{self, member_addresses};
 use farshore_types::VolumeRecord;
 use farshore_types::load::LoadState;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -43,9 +43,10 @@ impl Primary {
             return Ok(answer);
         }
         let (Deployment { topology, context, .. }, client) = (&self.deployment, &self.client);
-        let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
+        let nodes = observe::all_addresses(topology);
         context.next_step();
-        let ask = || async { client.call_leader(&addresses(observe::primary(client, topology, &nodes).await?), call).await };
+        let ask =
+            || async { client.call_leader(&member_addresses(observe::primary(client, topology, &nodes).await?), call).await };
         let (leader, answer) = patiently(context, ask).await?;
         self.leader = Some(leader);
         Ok(answer)

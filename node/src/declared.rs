@@ -5,7 +5,7 @@ use crate::witness::WitnessConfig;
 use crate::{BackgroundTask, MirrorConfig, RunConfig, layout};
 use farshore_control::deployment::record::Record;
 use farshore_control::deployment::{hosts, tls};
-use farshore_control::observe::addresses;
+use farshore_control::observe::member_addresses;
 use farshore_control::{Deployment, Error, Location};
 use farshore_primary::admin::Examiner;
 use farshore_primary::boot::IDENTITY;
@@ -201,7 +201,8 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
         automatic: spec.automatic_failover,
         at: if spec.fails_over_at_data { At::Data } else { At::Metadata },
     });
-    let mirror = MirrorConfig { others: others.filter_map(|other| Some((other.cluster?, addresses(other)))).collect(), witness };
+    let mirror =
+        MirrorConfig { others: others.filter_map(|other| Some((other.cluster?, member_addresses(other)))).collect(), witness };
     let config = NodeConfig {
         name: node.name.clone(),
         volume: volume.name.clone(),

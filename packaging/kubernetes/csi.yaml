@@ -54,8 +54,8 @@ spec:
       tolerations: [{ operator: Exists }]
       priorityClassName: system-node-critical
       automountServiceAccountToken: false
-      # The pod's first process then collects the mounts that have ended.
-      shareProcessNamespace: true
+      # A mount must see the processes of pods, to know which of them are killed. The host's first process collects the mounts that have ended.
+      hostPID: true
       securityContext: { runAsUser: 0 }
       containers:
         - name: mounter
@@ -96,8 +96,6 @@ spec:
       tolerations: [{ operator: Exists }]
       priorityClassName: system-node-critical
       automountServiceAccountToken: false
-      # The pod's first process then collects the mounts that have ended.
-      shareProcessNamespace: true
       securityContext: { runAsUser: 0 }
       containers:
         - name: node
@@ -185,6 +183,38 @@ spec:
       volumes:
         - { name: socket, emptyDir: { medium: Memory } }
         - { name: secret, secret: { secretName: "farshore-csi", defaultMode: 288 } }
+
+---
+# Source: farshore-csi/templates/workers.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: farshore-worker-virginia }
+spec:
+  # The mounts of claims copy no blocks between the regions.
+  replicas: 1
+  selector: { matchLabels: { app: farshore-worker-virginia } }
+  template:
+    metadata:
+      labels: { app: farshore-worker-virginia }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7600" }
+    spec:
+      nodeSelector: { "topology.kubernetes.io/region": "us-east-1" }
+      automountServiceAccountToken: false
+      securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
+      containers:
+        - name: worker
+          image: "farshore"
+          args:
+            - worker
+            - "files"
+            - --region=virginia
+            - --topology=/etc/farshore/topology.toml
+            - --token=/etc/farshore/operator.token
+            - --metrics=0.0.0.0:7600
+          ports: [{ name: metrics, containerPort: 7600 }]
+          securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
+          volumeMounts: [{ name: secret, mountPath: /etc/farshore, readOnly: true }]
+      volumes: [{ name: secret, secret: { secretName: "farshore-csi", defaultMode: 288 } }]
 
 ---
 # Source: farshore-csi/templates/driver.yaml

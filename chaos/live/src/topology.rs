@@ -44,6 +44,11 @@ pub fn made(options: WorldOptions) -> String {
     text
 }
 
+/// Like [`made`], with the trash that users get.
+pub fn with_trash(options: WorldOptions) -> String {
+    made(options).replace("trash_days = 0\n", "")
+}
+
 /// Like [`made`], with the primary's region alone.
 pub fn without_mirror(options: WorldOptions) -> String {
     let text = made(options).replace(&format!("mirrors = {{ {MIRROR} = {{ }} }}\n"), "");

@@ -45,5 +45,6 @@ pub async fn run(Args { lost, destroyed, options }: Args) -> Done {
     let applied =
         deployment.apply(&ApplyOptions { lost, destroyed, wait: options.wait, preflight: options.preflight.get() }).await?;
     print_outcome(&applied, options.json);
+    deployment.note_missing_workers().await;
     Ok(EXIT_DONE)
 }

@@ -44,7 +44,7 @@ pub fn record_origin(world: &Deployment) -> Result<(), CliError> {
 }
 
 /// Changes of the regions go to the operator's own file. If they went to the deployment's copy, the next `apply` would undo them.
-fn origin(given: &DeploymentArgs, world: &Deployment) -> Option<PathBuf> {
+pub fn origin(given: &DeploymentArgs, world: &Deployment) -> Option<PathBuf> {
     let is_on_copy = given.topology.as_ref() == Some(&world.dir.topology());
     let origin = std::fs::read(world.dir.console_origin()).ok().filter(|_| is_on_copy);
     origin.map(|path| PathBuf::from(OsString::from_vec(path)))

@@ -105,6 +105,7 @@ pub async fn load(args: LoadArgs) -> Done {
     };
     let deployment = args.world.location_for(args.json).declared()?;
     print_outcome(&Box::pin(farshore_migrate::load(&deployment, &options)).await?, args.json);
+    args.world.location_for(args.json).declared()?.for_volume(Some(&options.volume.name))?.note_missing_workers().await;
     Ok(EXIT_DONE)
 }
 

@@ -131,13 +131,17 @@ fn render(list: &SnapshotList) -> String {
         let (state, inodes) = (it.state.to_owned(), it.inodes.to_string());
         table.row(vec![it.name.clone(), it.path.clone(), it.taken.clone(), state, inodes, bytes(it.bytes)]);
     }
+    let mut text = table.render();
+    for it in list.snapshots.iter().filter(|it| !it.lacks.is_empty()) {
+        text += &format!("{} may lack what was kept back: {}\n", it.name, it.lacks.join(", "));
+    }
     if list.schedules.is_empty() {
-        return table.render();
+        return text;
     }
     let mut schedules = Table::new(&["SCHEDULE", "PATH", "EVERY", "KEEP", "FAILURE"]);
     for it in &list.schedules {
         let (every, failure) = (format!("{}s", it.every_seconds), it.failure.clone().unwrap_or_else(|| "none".to_owned()));
         schedules.row(vec![it.name.clone(), it.path.clone(), every, it.keep.to_string(), failure]);
     }
-    format!("{}\n{}", table.render(), schedules.render())
+    format!("{text}\n{}", schedules.render())
 }

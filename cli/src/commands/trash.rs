@@ -40,13 +40,16 @@ pub enum Action {
         /// Only what was removed since then: a time, or a duration such as 2h
         #[arg(long, value_name = "TIME", value_parser = crate::moment::parse)]
         since: Option<u64>,
+        /// Also bring back what had been removed from a directory before the directory's own removal
+        #[arg(long)]
+        all: bool,
         /// Print JSON
         #[arg(long)]
         json: bool,
         #[command(flatten)]
         world: DeploymentArgs,
     },
-    /// Remove everything in the trash for good
+    /// Remove everything in the trash for good; with a token for a directory, what was removed from it
     Empty {
         /// The volume
         volume: String,
@@ -72,13 +75,13 @@ pub async fn run(action: Action) -> Done {
             }
             Ok(EXIT_DONE)
         }
-        Action::Restore { place, since, json, world } => {
+        Action::Restore { place, since, all, json, world } => {
             let filter = filter(Some(place.as_os_str()), since);
             if filter.path.is_empty() {
                 return Err(CliError::usage("the argument names no path", "write VOLUME:/PATH, or VOLUME:/ for everything"));
             }
             let deployment = world.location_for(json).running()?;
-            restore(&deployment, &filter, json).await
+            restore(&deployment, &filter, all, json).await
         }
         Action::Empty { volume, yes, json, world } => {
             let deployment = world.location_for(json).running()?;
@@ -93,9 +96,13 @@ fn filter(place: Option<&OsStr>, since: Option<u64>) -> TrashFilter {
     TrashFilter { volume, path: parts.next().unwrap_or_default().to_vec(), since_us: since.unwrap_or(0) }
 }
 
+fn entries(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "entry" } else { "entries" })
+}
+
 /// `3 entries of 1.2 MiB`.
-fn totals(list: &TrashList) -> String {
-    format!("{} {} of {}", list.count, if list.count == 1 { "entry" } else { "entries" }, bytes(list.bytes))
+fn totals(count: u64, size: u64) -> String {
+    format!("{} of {}", entries(count), bytes(size))
 }
 
 fn text(list: &TrashList) -> String {
@@ -107,33 +114,43 @@ fn text(list: &TrashList) -> String {
     }
     let rows = if list.entries.is_empty() { String::new() } else { table.render() };
     let more = if list.count > list.entries.len() as u64 { "; --limit lists more of them" } else { "" };
-    format!("{rows}{}, with trash_days = {}{more}\n", totals(list), list.trash_days)
+    format!("{rows}{}, with trash_days = {}{more}\n", totals(list.count, list.bytes), list.trash_days)
 }
 
-async fn restore(deployment: &Deployment, filter: &TrashFilter, json: bool) -> Done {
-    let done = deployment.restore_trash(filter).await?;
+async fn restore(deployment: &Deployment, filter: &TrashFilter, all: bool, json: bool) -> Done {
+    let done = if all { deployment.restore_all_trash(filter).await? } else { deployment.restore_trash(filter).await? };
     if json {
         print_json(&done);
     } else {
         done.failures.iter().for_each(|failure| note(&farshore_types::name::printable(failure)));
         print(&format!("restored: {}; older versions that stay: {}; failed: {}\n", done.restored, done.older, done.failed));
+        if done.earlier > 0 {
+            note(&format!("{} had been removed earlier; with --all, that comes back too", entries(done.earlier)));
+        }
     }
     Ok(if done.failed == 0 { EXIT_DONE } else { EXIT_FAILED })
 }
 
 async fn empty(deployment: &Deployment, volume: &str, yes: bool, json: bool) -> Done {
-    let list = deployment.trash(&TrashFilter { volume: Some(volume.to_owned()), ..TrashFilter::default() }, 0).await?;
-    if list.count > 0 {
-        if !yes {
-            confirm(&format!("Remove {} from {volume} for good?", totals(&list)), "nothing was removed")?;
+    let ask =
+        |what: &str| if yes { Ok(()) } else { confirm(&format!("Remove {what} from {volume} for good?"), "nothing was removed") };
+    let (count, size) = if deployment.is_operator(Some(volume)).await? {
+        let list = deployment.trash(&TrashFilter { volume: Some(volume.to_owned()), ..TrashFilter::default() }, 0).await?;
+        if list.count > 0 {
+            ask(&totals(list.count, list.bytes))?;
+            deployment.context.next_step();
+            deployment.empty_trash(Some(volume)).await?;
         }
-        deployment.context.next_step();
-        deployment.empty_trash(Some(volume)).await?;
-    }
-    if json {
-        print_json(&serde_json::json!({ "count": list.count, "bytes": list.bytes }));
+        (list.count, list.bytes)
     } else {
-        print(&format!("removed {} for good\n", totals(&list)));
+        ask("the trash of this token's directory")?;
+        deployment.context.next_step();
+        deployment.empty_own_trash(Some(volume)).await?
+    };
+    if json {
+        print_json(&serde_json::json!({ "count": count, "bytes": size }));
+    } else {
+        print(&format!("removed {} for good\n", totals(count, size)));
     }
     Ok(EXIT_DONE)
 }

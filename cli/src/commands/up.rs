@@ -21,7 +21,7 @@ use farshore_control::supervisor::Process;
 use farshore_types::Uuid;
 use farshore_types::counted;
 use farshore_types::name::quoted;
-use farshore_types::topology::{CONSOLE_PROCESS, RegionSpec, Topology};
+use farshore_types::topology::{CONSOLE_PROCESS, RegionSpec, Topology, worker_process};
 use rand::Rng;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -101,6 +101,9 @@ pub async fn run(args: Args) -> Done {
         && let Some(why) = outage(&world).await
     {
         note(&format!("note: the region runs, but the volume does not serve: {why}"));
+    }
+    if args.region.is_none() {
+        world.note_missing_workers().await;
     }
     if args.foreground {
         if !args.json {
@@ -211,7 +214,13 @@ pub fn processes(topology: &Topology, regions: &[&RegionSpec]) -> Vec<ProcessSpe
     if topology.console.is_some() && regions.first().copied() == topology.regions().first() {
         all.push(Process::Console);
     }
-    all.iter().map(spec_of).collect()
+    let workers = regions.iter().filter(|region| topology.has_worker(&region.name)).map(|region| worker_of(&region.name));
+    all.iter().map(spec_of).chain(workers).collect()
+}
+
+/// A region's declared worker.
+pub fn worker_of(region: &str) -> ProcessSpec {
+    ProcessSpec { name: worker_process(region), verb: vec!["worker".into(), "--declared".into(), region.into()] }
 }
 
 /// The name of a process, and the verb that it runs.
@@ -316,14 +325,14 @@ mod tests {
     }
 
     #[test]
-    fn a_world_of_two_regions_is_nine_processes() {
+    fn a_world_of_two_regions_is_eleven_processes() {
         let topology = Topology::parse(farshore_control::deployment::DEFAULT_TOPOLOGY, "t").unwrap();
         let regions: Vec<&RegionSpec> = topology.regions().iter().collect();
         let names = |regions| processes(&topology, regions).into_iter().map(|spec| spec.name).collect::<Vec<_>>();
         let all = ["bucket-us-east", "bucket-eu-west", "use-a", "use-b", "use-c", "euw-a", "euw-b", "euw-c", "console"];
-        assert_eq!(names(&regions), all);
-        assert_eq!(names(&regions[..1]), ["bucket-us-east", "use-a", "use-b", "use-c", "console"]);
-        assert_eq!(names(&regions[1..]), ["bucket-eu-west", "euw-a", "euw-b", "euw-c"]);
+        assert_eq!(names(&regions), [&all[..], &["worker-us-east", "worker-eu-west"]].concat());
+        assert_eq!(names(&regions[..1]), ["bucket-us-east", "use-a", "use-b", "use-c", "console", "worker-us-east"]);
+        assert_eq!(names(&regions[1..]), ["bucket-eu-west", "euw-a", "euw-b", "euw-c", "worker-eu-west"]);
         let data_region = include_str!("../../../types/src/topology/data-region.toml");
         let text = [farshore_control::deployment::DEFAULT_TOPOLOGY, data_region].concat();
         let topology = Topology::parse(&text, "t").unwrap();

@@ -1,5 +1,7 @@
 //! `farshore worker VOLUME`: a client that only copies blocks. `list` and `drain` are about all workers, also those in mounts.
 
+mod declared;
+
 use super::session;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
@@ -24,8 +26,11 @@ pub struct Args {
     #[command(subcommand)]
     verb: Option<Verb>,
     /// The volume's name in the topology
-    #[arg(required = true)]
+    #[arg(required_unless_present = "declared")]
     pub volume: Option<String>,
+    /// Be the worker that the topology declares for this region, or for this node's region: copy for all its volumes, and follow its changes
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["volume", "region"])]
+    pub declared: Option<String>,
     /// The region in which this worker runs [default: the primary region]
     #[arg(long)]
     pub region: Option<String>,
@@ -96,6 +101,10 @@ pub async fn run(args: Args) -> Done {
     }
     let bandwidth =
         args.bandwidth.as_deref().map(|text| parse_rate(&crate::terminal::context(false), "--bandwidth", text)).transpose()?;
+    let options = WorkerOptions { slots: args.slots, bandwidth, ..WorkerOptions::default() };
+    if let Some(name) = &args.declared {
+        return declared::run(name, &args, options).await;
+    }
     let (world, name) =
         args.world.location().of_client(args.volume.as_deref().expect("clap requires it without a verb"), Duration::MAX).await?;
     if world.token_file()?.is_some_and(|file| file.background_jobs == Some(false)) {
@@ -127,7 +136,7 @@ pub async fn run(args: Args) -> Done {
         std::future::pending::<()>().await
     };
     tokio::select! {
-        done = Worker::run(config, WorkerOptions { slots: args.slots, bandwidth, ..WorkerOptions::default() }, stopped) => {
+        done = Worker::run(config, options, stopped) => {
             done.map_err(|error| CliError::failed(error.to_string(), "see `farshore status`"))?;
         }
         () = signal => {}

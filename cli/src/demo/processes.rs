@@ -74,7 +74,8 @@ impl DemoWorld {
     /// Creates a directory and chooses free ports. Starts nothing yet.
     pub fn set(json: bool, keep: bool, stop: Stop) -> Result<DemoWorld, CliError> {
         let dir = own_dir().map_err(|error| io_error("make a directory in", &std::env::temp_dir(), &error))?;
-        let declared = Topology::parse(DEFAULT_TOPOLOGY, "built-in topology")?;
+        // The demonstration shows a backlog, and then starts workers itself.
+        let declared = Topology::parse(&DEFAULT_TOPOLOGY.replace("worker = true", "worker = false"), "built-in topology")?;
         let topology = ports::on_free_ports(&declared)?;
         let path = dir.join("topology.toml");
         std::fs::write(&path, &topology.text).map_err(|error| io_error("write", &path, &error))?;

@@ -5,7 +5,7 @@ use crate::commands::{console, up};
 use crate::error::{CliError, EXIT_USAGE};
 use farshore_control::supervisor::{Process, Supervisor};
 use farshore_control::{Deployment, Directory, Error, ErrorKind};
-use farshore_types::topology::{CONSOLE_PROCESS, Topology};
+use farshore_types::topology::{CONSOLE_PROCESS, RegionSpec, Topology};
 use futures::future::BoxFuture;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -46,18 +46,37 @@ impl Supervisor for Local {
     }
 
     fn stop<'a>(&'a self, dir: &'a Directory, process: &'a Process) -> BoxFuture<'a, Result<(), Error>> {
-        let (dir, name) = (dir.clone(), process.name());
-        Box::pin(async move {
-            let stopped = spawn_blocking(move || process::stop_one(&dir, &name)).await;
-            let interrupted = |error| Error::failed(format!("cannot stop {}: {error}", process.name()), "repeat the command");
-            stopped.map_err(interrupted)?.map(drop).map_err(for_control)
-        })
+        Box::pin(stop(dir, process.name()))
     }
 
     fn await_end<'a>(&'a self, dir: &'a Directory, process: &'a Process, within: Duration) -> BoxFuture<'a, bool> {
         let (dir, name) = (dir.clone(), process.name());
         Box::pin(async move { spawn_blocking(move || process::has_ended(&dir, &name, within)).await.unwrap_or(false) })
     }
+
+    fn run_workers<'a>(&'a self, deployment: &'a Deployment) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Deployment { dir, topology, .. } = deployment;
+            let is_undeclared =
+                |verb: &[String]| verb.last().is_some_and(|it| verb == up::worker_of(it).verb && !topology.has_worker(it));
+            for (name, _) in process::all(dir).into_iter().filter(|(_, it)| it.as_ref().is_some_and(|it| is_undeclared(&it.verb)))
+            {
+                stop(dir, name).await?;
+            }
+            let runs = |region: &&RegionSpec| {
+                region.nodes.is_empty() || region.members().any(|node| process::alive(dir, &node.name).is_some())
+            };
+            let declared = topology.regions().iter().filter(|region| topology.has_worker(&region.name)).filter(runs);
+            console::record_origin(deployment).map_err(for_control)?;
+            up::start(deployment, &Vec::from_iter(declared.map(|region| up::worker_of(&region.name)))).await.map_err(for_control)
+        })
+    }
+}
+
+async fn stop(dir: &Directory, name: String) -> Result<(), Error> {
+    let (dir, what) = (dir.clone(), format!("cannot stop {name}"));
+    let stopped = spawn_blocking(move || process::stop_one(&dir, &name)).await;
+    stopped.map_err(|error| Error::failed(format!("{what}: {error}"), "repeat the command"))?.map(drop).map_err(for_control)
 }
 
 /// The same error for the library. It gives the same exit code when it comes back.

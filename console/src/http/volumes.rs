@@ -3,7 +3,7 @@
 
 use super::{Console, guard, routes};
 use crate::actions::{Jobs, Operations, Performer};
-use crate::observe::why_not_serving;
+use crate::observe::{overall, why_not_serving};
 use crate::poller::Poller;
 use crate::webhook::Post;
 use axum::Router;
@@ -13,6 +13,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use farshore_control::Error;
 use farshore_types::Locked;
+use farshore_wire::health::Level;
 use futures::future::{join_all, select_all};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -93,7 +94,12 @@ impl Volumes {
         let line = |console: &Arc<Console>| {
             let poller = console.poller();
             let (lag, snapshot) = (poller.observer.lag(), poller.snapshot());
+            let level = overall(&lag);
+            let concerns = lag.verdicts.iter().flat_map(|it| it.concerns.iter().map(|concern| (&it.region, concern)));
+            let worst = concerns.filter(|(_, concern)| concern.level != Level::Well).min_by_key(|(_, it)| it.level != level);
             json!({
+                "level": level,
+                "concern": worst.map(|(region, concern)| format!("{region}: {}", concern.text)).unwrap_or_default(),
                 "name": poller.observer.volume(),
                 "primary": lag.primary,
                 "regions": poller.observer.topology().regions().iter().map(|region| &region.name).collect::<Vec<_>>(),

@@ -187,6 +187,7 @@ impl Several {
         }
         record.end_change();
         record.save(&deployment.dir)?;
+        deployment.run_declared_workers().await?;
         for (change, steps) in changes.iter_mut().filter(|_| options.wait) {
             let changed: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
             if !changed.is_empty() {

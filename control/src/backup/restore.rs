@@ -11,10 +11,11 @@ use super::shared::Copies;
 use crate::buckets::Buckets;
 use crate::connect::{self, ClientOptions};
 use crate::progress::Unit;
-use crate::{Context, Deployment, Error, volume_error};
+use crate::{Context, Deployment, Error, journals, volume_error};
 use farshore_backup::{Catalogue, Window};
 use farshore_client::Durable;
 use farshore_macros::boxed;
+use farshore_meta::JournalRecord;
 use farshore_meta::kv::{StorageError, Store};
 use farshore_types::{Attr, BlockKey, Ino, NodeKind, Query, QueryReply, SliceId, VolumeRecord, blocks_of, rfc3339};
 use futures::future::join_all;
@@ -120,6 +121,7 @@ impl Deployment {
             let time = rfc3339(time_us);
             self.context.note(&format!("the backup ends with the change of {time}; if there were later ones, it lacks them"));
         }
+        journals::lacking("this moment", &withheld(&moment)?).inspect(|note| self.context.note(note));
         let (home, is_beside) = (options.directory.join(name), self.topology.volume(name).is_none());
         let topology = is_beside.then(|| launcher.place(&beside::topology(self, from.region, name, &record)?)).transpose()?;
         if is_beside && journal.plan.is_none() && home.symlink_metadata().is_ok() {
@@ -161,6 +163,12 @@ impl<'a> Chosen<'a> {
 fn record_of(moment: &Moment) -> Result<VolumeRecord, Error> {
     let record = moment.store.read().and_then(|kv| farshore_meta::volume(&*kv)).map_err(unreadable)?;
     record.ok_or_else(|| Error::failed("the backup has no record of its volume", ""))
+}
+
+/// What clients with write-back kept back at a moment.
+fn withheld(moment: &Moment) -> Result<Vec<String>, Error> {
+    let all = moment.store.read().and_then(|kv| farshore_meta::journals(&*kv)).map_err(unreadable)?;
+    Ok(all.iter().filter_map(JournalRecord::withheld).map(|client| journals::withheld(&client)).collect())
 }
 
 fn unreadable(error: StorageError) -> Error {

@@ -6,7 +6,7 @@ use super::dir::Directory;
 use super::record::Record;
 use super::secrets;
 use crate::deployment::Deployment;
-use crate::observe::{self, addresses};
+use crate::observe::{self, member_addresses};
 use crate::{Error, ErrorKind};
 use bytes::Bytes;
 use farshore_macros::boxed;
@@ -125,7 +125,7 @@ fn founder<'a>(declared: &Topology, volume: &str, addresses: &'a [String]) -> &'
 /// nodes are new, the old ones have the metadata.
 pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: bool) -> Result<(), Error> {
     let client = &deployment.admin(CALL_DEADLINE)?;
-    let addresses = addresses(region);
+    let (addresses, members) = (observe::addresses(region), member_addresses(region));
     // It parses the whole topology, so it is called only for a cluster that is still to be made.
     let find_founder = || -> Result<String, Error> {
         let declared = Record::load(&deployment.dir)?.map(|record| record.declared(&deployment.dir)).transpose()?;
@@ -134,8 +134,9 @@ pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: b
     let what = format!("the cluster of {} to form", region.name);
     retry(deployment, &what, || async {
         let health = client.health_of_all(&addresses).await;
-        if health.iter().flatten().any(|health| health.initialized) {
-            return leader_health(client, &addresses).await.map(|_| Ok(()));
+        let standby = client.health_of_all(if founded { &members[addresses.len()..] } else { &[] }).await;
+        if health.iter().chain(&standby).flatten().any(|health| health.initialized) {
+            return leader_health(client, &members).await.map(|_| Ok(()));
         }
         // All nodes must answer, because the cluster needs the id that each has drawn.
         let health = health.into_iter().collect::<Result<Vec<Health>, _>>()?;
@@ -293,7 +294,7 @@ pub fn check_owner(
 pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &VolumeRecord) -> Result<(), Error> {
     let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
     let primary = topology.region(&volume.initial_primary).expect("the topology was checked");
-    let addresses = addresses(primary);
+    let addresses = member_addresses(primary);
     let what = format!("volume {} to be formatted", volume.name);
     if retry(deployment, &what, || leader_health(client, &addresses)).await?.formatted {
         return Ok(());
@@ -319,7 +320,7 @@ pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &Volum
 pub async fn follow(deployment: &Deployment, region: &str, record: &VolumeRecord) -> Result<(), Error> {
     let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
     let mirror = topology.region(region).expect("the topology was checked");
-    let (cluster, mirrors) = (mirror.cluster.expect("a mirror has nodes").0, addresses(mirror));
+    let (cluster, mirrors) = (mirror.cluster.expect("a mirror has nodes").0, member_addresses(mirror));
     retry(deployment, &format!("{region} to follow volume {}", record.name), || async {
         let health = leader_health(client, &mirrors).await?;
         if health.role == Role::Mirror || health.formatted {
@@ -328,11 +329,11 @@ pub async fn follow(deployment: &Deployment, region: &str, record: &VolumeRecord
         client.call_leader(&mirrors, &AdminCall::Follow { volume: record.clone() }).await.map(|_| ())
     })
     .await?;
-    let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
+    let nodes = observe::all_addresses(topology);
     retry(deployment, &format!("the primary to add {region} to the roster"), || async {
         // Another cluster than the initial primary may keep the roster now.
         let primary = observe::primary(client, topology, &nodes).await?;
-        client.call_leader(&addresses(primary), &AdminCall::RosterAdd { cluster }).await.map(|_| ())
+        client.call_leader(&member_addresses(primary), &AdminCall::RosterAdd { cluster }).await.map(|_| ())
     })
     .await
 }
@@ -340,9 +341,10 @@ pub async fn follow(deployment: &Deployment, region: &str, record: &VolumeRecord
 #[boxed]
 pub async fn ready(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
     let client = &deployment.admin(CALL_DEADLINE)?;
-    let addresses = addresses(region);
+    let addresses = member_addresses(region);
     retry(deployment, &format!("{} to serve", region.name), || async {
         let health = leader_health(client, &addresses).await?;
+        check_not_halted(&health)?;
         if health.ready {
             return Ok(());
         }
@@ -355,8 +357,9 @@ pub async fn ready(deployment: &Deployment, region: &RegionSpec) -> Result<(), E
 /// Waits until a cluster that takes itself for the primary serves, or has learned that it was replaced (law 19).
 async fn serving(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
     let client = &deployment.admin(CALL_DEADLINE)?;
-    let addresses = addresses(region);
+    let addresses = member_addresses(region);
     retry(deployment, &format!("{} to serve", region.name), || async {
+        check_not_halted(&leader_health(client, &addresses).await?)?;
         match client.call_leader(&addresses, &AdminCall::Lag).await? {
             (address, AdminAnswer::Lag(view)) => match view.regions.into_iter().find_map(|line| line.closed) {
                 Some(message) => Err(AdminError::NotYet { address, message }),
@@ -366,6 +369,11 @@ async fn serving(deployment: &Deployment, region: &RegionSpec) -> Result<(), Err
         }
     })
     .await
+}
+
+fn check_not_halted(leader: &Health) -> Result<(), AdminError> {
+    observe::halt(leader)
+        .map_or(Ok(()), |notice| Err(AdminError::Failed { address: leader.name.clone(), message: notice.clone() }))
 }
 
 async fn leader_health(client: &AdminClient, addresses: &[String]) -> Result<Health, AdminError> {

@@ -71,6 +71,10 @@ impl<'a> Edit<'a> {
             nodes.set_trailing("\n");
             self.region().insert("nodes", value(nodes));
         }
+        let is_new = self.before.region(self.region).is_none_or(|region| region.nodes.is_empty());
+        if is_new && self.before.clusters().any(|region| self.before.has_worker(&region.name)) {
+            self.region().insert("worker", value(true));
+        }
         self.region().remove("workers_from");
         self.unlist("targets");
         self.list("mirrors", &[("rpo_metadata", rpo_metadata), ("rpo_data", rpo_data)]);
@@ -78,7 +82,9 @@ impl<'a> Edit<'a> {
 
     /// Makes it a region that has only a bucket. Without `workers_from` it keeps its workers, or gets those of all other clusters.
     pub fn make_target(&mut self, workers_from: &[String], rpo_data: Option<&str>) {
-        self.region().remove("nodes");
+        if self.region().remove("nodes").is_some() {
+            self.region().remove("worker");
+        }
         self.region().remove("standby");
         if !workers_from.is_empty() || !self.region().contains_key("workers_from") {
             self.set_workers(self.region, workers_from.iter().collect());
@@ -97,10 +103,16 @@ impl<'a> Edit<'a> {
     pub fn remove(&mut self, heir: Option<&str>) {
         self.unlist("mirrors");
         self.unlist("targets");
+        let region = self.region;
+        // The only place of a backup stays, so that the check of the result refuses the edit.
+        let backup = self.table(&["volume", self.volume]).get_mut("backup").and_then(Item::as_table_like_mut);
+        if let Some(to) = backup.and_then(|backup| backup.get_mut("to")?.as_array_mut()).filter(|to| to.len() > 1) {
+            to.retain(|name| name.as_str() != Some(region));
+            to.fmt();
+        }
         if self.shared_with().is_some() {
             return;
         }
-        let region = self.region;
         let mut removed = self.table(&["region"]).remove(region);
         let bucket = removed.as_mut().and_then(|removed| removed.as_table_like_mut()?.remove("bucket")?.into_value().ok());
         if let Some((heir, bucket)) = heir.zip(bucket) {
@@ -159,6 +171,7 @@ mod tests {
         assert_eq!(data.volumes()[0].objectives("ap").data.unwrap().as_secs(), 3600);
         let mirror = edited(&data, "ap", |edit| edit.make_mirror(&[("ap-a".into(), "127.0.0.1:7461".into())], None, None));
         assert_eq!((mirror.volumes()[0].mirrors.len(), mirror.volumes()[0].targets.len()), (2, 0));
+        assert!(mirror.has_worker("ap") && !edited(&mirror, "ap", |edit| edit.make_target(&[], None)).has_worker("ap"));
         assert_eq!(edited(&mirror, "ap", |edit| edit.remove(None)).text, DEFAULT_TOPOLOGY);
         let inherited = edited(&data, "ap", |edit| edit.remove(Some("us-east")));
         assert_eq!(inherited.region("us-east").unwrap().bucket.url.to_string(), "file:///ap");

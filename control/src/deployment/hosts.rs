@@ -47,7 +47,12 @@ pub(crate) async fn adopt_without(deployment: &mut Deployment, skipped: Option<&
     let client = first.admin(CALL_DEADLINE)?;
     let was_founded = known.as_ref().is_some_and(Record::was_founded);
     if !was_founded
-        && client.health_of_all(&addresses(&deployment.topology)).await.iter().flatten().all(|node| node.volume.is_none())
+        && client
+            .health_of_all(&crate::observe::all_addresses(&deployment.topology))
+            .await
+            .iter()
+            .flatten()
+            .all(|node| node.volume.is_none())
     {
         return Ok(false);
     }
@@ -130,7 +135,7 @@ pub async fn number_clusters(deployment: &mut Deployment, region: &str) -> Resul
     if has_all {
         return Ok(());
     }
-    let (client, nodes) = (deployment.admin(CALL_DEADLINE)?, addresses(&deployment.topology));
+    let (client, nodes) = (deployment.admin(CALL_DEADLINE)?, crate::observe::all_addresses(&deployment.topology));
     let mut is_waiting = false;
     let volume = loop {
         match any_volume(&client, &nodes).await {
@@ -196,10 +201,6 @@ async fn check_settings(deployment: &Deployment, members: &[NodeInRegion<'_>]) -
     }
     let fix = "copy the topology to their hosts, run `systemctl restart farshore-node@NAME` on one after another, and repeat the command";
     Err(Error::failed(format!("these nodes do not run with the declared settings: {}", behind.join(", ")), fix))
-}
-
-fn addresses(topology: &Topology) -> Vec<String> {
-    topology.nodes().map(|member| member.node.address()).collect()
 }
 
 fn draw(topology: &Topology) -> Record {

@@ -266,7 +266,7 @@ impl Record {
         write(&dir.record(), &self.to_json())
     }
 
-    /// Compares a topology file with the running deployment. Only the regions' nodes may differ. Any other difference is an error, and
+    /// Compares a topology file with the running deployment. Only the regions' nodes and workers may differ. Any other difference is an error, and
     /// so is the directory of another deployment.
     pub fn change(&self, dir: &Directory, topology: &Topology) -> Result<Change, Error> {
         self.check_name(dir, topology)?;
@@ -280,7 +280,8 @@ impl Record {
         };
         let same = has_same_volumes(&running, topology) && settings(&running) == settings(topology);
         if same && in_order(&running) == in_order(topology) {
-            return Ok(Change::None);
+            let has_same_worker = |region: &RegionSpec| running.has_worker(&region.name) == topology.has_worker(&region.name);
+            return Ok(if running.regions().iter().all(has_same_worker) { Change::None } else { Change::Nodes });
         }
         if same && nodes_alone_differ(&in_order(&running), &in_order(topology)) {
             return Ok(Change::Nodes);

@@ -4,12 +4,12 @@ use super::record::Record;
 use super::steps::{Present, Step, steps};
 use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
-use crate::observe::{self, addresses};
+use crate::observe::{self, member_addresses};
 use crate::{Context, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Role, VolumeRecord};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ impl Running {
         for region in
             topology.clusters().filter(|region| record.is_changing() && declared.topology.region(&region.name).is_some())
         {
-            if let Ok((_, AdminAnswer::Lag(lag))) = client.call_leader(&addresses(region), &AdminCall::Lag).await {
+            if let Ok((_, AdminAnswer::Lag(lag))) = client.call_leader(&member_addresses(region), &AdminCall::Lag).await {
                 let lines = lag.regions.into_iter().filter(|line| line.role == Role::Retired);
                 retired.extend(lines.map(|line| line.region));
             }
@@ -118,7 +118,7 @@ impl Running {
 }
 
 async fn ask_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-    client.call_leader(&addresses(primary(client, topology).await?), call).await.map(|(_, answer)| answer)
+    client.call_leader(&member_addresses(primary(client, topology).await?), call).await.map(|(_, answer)| answer)
 }
 
 /// Sends an idempotent call to the present primary, and retries until it is answered.
@@ -127,8 +127,36 @@ pub async fn call_primary(deployment: &Deployment, call: &AdminCall) -> Result<A
     patiently(&deployment.context, || ask_primary(&client, &deployment.topology, call)).await
 }
 
+/// As [`call_primary`]. `None` if the primary is of a release that does not know the call.
+#[boxed]
+pub(crate) async fn call_primary_extended(deployment: &Deployment, call: &ExtendedCall) -> Result<Option<ExtendedAnswer>, Error> {
+    let client = deployment.admin(CALL_DEADLINE)?;
+    let ask = || async {
+        match client.call_leader_extended(&member_addresses(primary(&client, &deployment.topology).await?), call).await {
+            Err(error) if error.is_unknown_call() => Ok(None),
+            answer => answer.map(Some),
+        }
+    };
+    patiently(&deployment.context, ask).await
+}
+
+impl Deployment {
+    /// Whether the caller has an operator's rights at a volume, and not only those of a client's token.
+    #[boxed]
+    pub async fn is_operator(&self, volume: Option<&str>) -> Result<bool, Error> {
+        let (deployment, client) = self.for_volume(volume).and_then(|it| it.admin(CALL_DEADLINE).map(|client| (it, client)))?;
+        let ask = || async {
+            match ask_primary(&client, &deployment.topology, &AdminCall::Lag).await {
+                Err(error) if error.is_for_operators() => Ok(false),
+                answer => answer.map(|_| true),
+            }
+        };
+        patiently(&self.context, ask).await
+    }
+}
+
 async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t RegionSpec, AdminError> {
-    let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
+    let nodes = observe::all_addresses(topology);
     observe::primary(client, topology, &nodes).await
 }
 
@@ -136,7 +164,7 @@ async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t
 #[boxed]
 pub async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String, VolumeRecord), AdminError> {
     let primary = primary(client, topology).await?;
-    match client.call_leader(&addresses(primary), &AdminCall::Volume).await? {
+    match client.call_leader(&member_addresses(primary), &AdminCall::Volume).await? {
         (_, AdminAnswer::Volume { volume }) => Ok((primary.name.clone(), volume)),
         (address, other) => Err(unexpected(&address, &other)),
     }

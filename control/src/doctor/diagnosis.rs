@@ -55,14 +55,20 @@ impl Deployment {
     #[boxed]
     pub async fn doctor(&self, options: &DoctorOptions) -> Result<Diagnosis, Error> {
         options.bucket.iter().try_for_each(|region| self.region(region).map(drop))?;
-        let mut all = Diagnosis { passed: true, findings: vec![] };
+        let mut findings = vec![];
         // With several volumes, the first of each region stands for it. Each check of a machine takes seconds.
         for part in self.volumes_covering(options.bucket.as_deref())? {
-            let Diagnosis { passed, findings } = Box::pin(part.diagnose(options)).await?;
-            all.passed &= passed;
-            all.findings.extend(findings);
+            findings.extend(Box::pin(part.diagnose(options)).await?);
         }
-        Ok(all)
+        let record = Record::load(&self.dir)?;
+        for part in if options.bucket.is_none() { self.created_volumes(None)? } else { vec![] } {
+            if let Some(running) = running(&part, record.as_ref())?
+                && has_volume(&part, record.as_ref(), &running).await?
+            {
+                findings.extend(volume::examine(&part, &running).await?.into_iter().map(from_here));
+            }
+        }
+        Ok(Diagnosis { passed: findings.iter().all(|one| one.finding.severity < Severity::Failed), findings })
     }
 
     /// The first volume of this region, or of each region, once.
@@ -73,26 +79,21 @@ impl Deployment {
         names.into_iter().map(|name| self.for_volume(Some(name))).collect()
     }
 
-    async fn diagnose(&self, options: &DoctorOptions) -> Result<Diagnosis, Error> {
+    async fn diagnose(&self, options: &DoctorOptions) -> Result<Vec<SourcedFinding>, Error> {
         let only = options.bucket.as_deref().map(|name| self.region(name)).transpose()?;
         let only = only.map(|region| format!("bucket {}", region.name));
         let record = Record::load(&self.dir)?;
         let running = running(self, record.as_ref())?;
-        let Local { findings: mut here, answering } =
+        let Local { findings: here, answering } =
             examine_here(self, record.as_ref(), running.as_ref(), self.dir.root().to_owned()).await?;
-        if let (Some(running), None) = (&running, &only)
-            && has_volume(self, record.as_ref(), running).await?
-        {
-            here.extend(volume::examine(self, running).await?);
-        }
-        let mut findings: Vec<_> = here.into_iter().map(|finding| SourcedFinding { from: "here".to_owned(), finding }).collect();
+        let mut findings: Vec<_> = here.into_iter().map(from_here).collect();
         if !answering.is_empty() {
             let client = self.admin(EXAMINATION_MAX)?;
             let asked: Vec<_> = answering.into_iter().map(|member| ask(&client, member)).collect();
             findings.extend(join_all(asked).await.into_iter().flatten());
         }
         findings.retain(|one| only.as_ref().is_none_or(|only| one.finding.subject == *only));
-        Ok(Diagnosis { passed: findings.iter().all(|one| one.finding.severity < Severity::Failed), findings })
+        Ok(findings)
     }
 
     /// Makes the checks with which a node answers [`Deployment::doctor`]. It must be called on the machine of that node.
@@ -104,6 +105,10 @@ impl Deployment {
         let running = running(&part, record.as_ref())?;
         Ok(examine_here(&part, record.as_ref(), running.as_ref(), self.dir.node(node)).await?.findings)
     }
+}
+
+fn from_here(finding: Finding) -> SourcedFinding {
+    SourcedFinding { from: "here".to_owned(), finding }
 }
 
 /// The topology whose nodes should answer. `None` if the deployment does not run yet; it has no certificates then.

@@ -4,6 +4,7 @@ use super::Report;
 use crate::deployment::Deployment;
 use crate::error::Error;
 use crate::observe::{Observer, why_not_serving};
+use crate::workers;
 use farshore_types::topology::Topology;
 use farshore_wire::doctor::{Finding, Severity};
 use farshore_wire::health::OutageKind;
@@ -27,6 +28,9 @@ pub async fn examine(deployment: &Deployment, running: &Topology) -> Result<Vec<
             report.add("serving", Severity::Unknown, why, "ask with an operator's token");
         }
         _ => {}
+    }
+    if let Some(found) = workers::lack(deployment).await {
+        report.add("workers", Severity::Warning, found, workers::FIX);
     }
     Ok(report.findings)
 }

@@ -3,8 +3,9 @@
 use super::survey::{RegionStatus, Survey};
 use super::{bounded, remark};
 use crate::error::IS_IT_UP;
-use crate::observe::addresses;
+use crate::observe::member_addresses;
 use crate::progress::{Task, Unit};
+use crate::replication::check_unpaused;
 use crate::{Deployment, Error};
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Lineage, Locked};
@@ -72,6 +73,16 @@ impl Clusters {
         self.deployment.context.task(what, Unit::Nothing, None)
     }
 
+    /// Refuses to wait for a region that lacks blocks, if a pause keeps them away for longer than the time that is `left`.
+    pub async fn check_unpaused(&self, region: &RegionSpec, left: Duration) -> Result<(), Error> {
+        match self.ask(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await {
+            Ok(AdminAnswer::Replication(view)) if view.figures.blocks_behind > 0 => {
+                check_unpaused(&self.volume, &region.name, &view.figures, left)
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Refuses a region without a cluster.
     pub fn region(&self, name: &str) -> Result<&RegionSpec, Error> {
         let region = self.deployment.region(name)?;
@@ -91,7 +102,8 @@ impl Clusters {
             let answer = self.client.call(&address, call).await;
             (address, answer)
         };
-        let mut asked: FuturesUnordered<_> = addresses(region).into_iter().map(|address| ask(address, Duration::ZERO)).collect();
+        let mut asked: FuturesUnordered<_> =
+            member_addresses(region).into_iter().map(|address| ask(address, Duration::ZERO)).collect();
         let mut status =
             RegionStatus { region: region.name.clone(), last_error: "no node answers".to_owned(), ..RegionStatus::default() };
         let (end, mut refusals, mut answering) = (Instant::now() + patience, 0, BTreeSet::new());
@@ -181,7 +193,7 @@ impl Clusters {
             Some(address) => address,
             None => {
                 let detail = self.poll_region(region, None, USUAL).await.silence();
-                known().ok_or_else(|| AdminError::NoLeader { asked: addresses(region).join(", "), detail })?
+                known().ok_or_else(|| AdminError::NoLeader { asked: member_addresses(region).join(", "), detail })?
             }
         };
         let answer = Box::pin(self.client.call(&address, call)).await;

@@ -228,6 +228,7 @@ impl Run<'_> {
                     let (size, blocks) = (bytes(now.bytes_behind), now.blocks_behind);
                     let (entries, blocks) = (counted(entries, "entry"), counted(blocks, "block"));
                     progress.set_message(&format!("{entries}, and {size} in {blocks} to go"));
+                    self.clusters.check_unpaused(self.to, self.options.timeout.saturating_sub(began.elapsed())).await?;
                     copier.help(self.clusters, self.to).await;
                 }
                 None => progress.set_message(&status.silence()),

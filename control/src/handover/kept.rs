@@ -1,11 +1,13 @@
-//! What clients with write-back keep back, in a handover.
+//! What clients with write-back keep back, in a handover and when a state of the volume is captured (law 38).
 //!
 //! A journal outlives a switchover, so no law needs the wait for it. The wait lets an operator stop the old region afterwards: all that
 //! programs had completed when the wait began is committed. Later changes do not count, so writers cannot hold a switchover off.
 
 use super::clusters::{Clusters, NEEDED};
-use crate::Error;
+use crate::deployment::running::call_primary;
 use crate::journals::{ROWS_MAX, RUNBOOK, summary, table};
+use crate::{Deployment, Error};
+use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::journal::JournalView;
@@ -15,6 +17,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// Clients report each second. So after this time, a report of no changes covers those from before the wait.
 const REPORTED_AFTER: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_millis(250);
+/// How long a snapshot or a dump waits for clients.
+const BEFORE_CAPTURE: Duration = Duration::from_secs(30);
 /// The longest delay of a promotion by the query for the journals.
 const BEFORE_PROMOTION: Duration = Duration::from_secs(1);
 
@@ -52,20 +56,23 @@ pub fn obstacle(journals: &[JournalView]) -> Option<String> {
 /// Waits until the clients have committed what they keep back now. Returns the journals of lost clients, for which it cannot wait;
 /// `None` if the primary does not answer.
 pub async fn drain(clusters: &Clusters, primary: &RegionSpec, end: Instant) -> Result<Option<Vec<JournalView>>, Error> {
+    let Some(left) = settle(clusters, primary, end).await else { return Ok(None) };
+    let awaited: Vec<&JournalView> = left.iter().filter(|journal| !journal.state.is_lost()).collect();
+    if awaited.is_empty() { Ok(Some(left)) } else { Err(not_drained(&clusters.volume, &summary(awaited))) }
+}
+
+/// As [`drain`], but at the `end` it returns the journals that it still waits for, too.
+async fn settle(clusters: &Clusters, primary: &RegionSpec, end: Instant) -> Option<Vec<JournalView>> {
     let (began, mut progress) = (Instant::now(), None);
     loop {
         let waited = began.elapsed();
-        let Some(mut journals) = list(clusters, primary).await else { return Ok(None) };
-        if is_drained(&journals, waited) {
-            journals.retain(|journal| journal.state.is_lost());
-            return Ok(Some(journals));
-        }
+        let journals = list(clusters, primary).await?;
         let awaited = older_than(&journals, waited);
+        if is_drained(&journals, waited) || (!awaited.is_empty() && Instant::now() >= end) {
+            return Some(journals.iter().filter(|journal| journal.state.is_lost()).chain(awaited).cloned().collect());
+        }
         if !awaited.is_empty() {
             let what = summary(awaited);
-            if Instant::now() >= end {
-                return Err(not_drained(&clusters.volume, &what));
-            }
             let task = progress.get_or_insert_with(|| {
                 clusters.remark(&format!("waiting until clients have committed {what}"));
                 clusters.spinner("clients commit what they keep back")
@@ -73,6 +80,25 @@ pub async fn drain(clusters: &Clusters, primary: &RegionSpec, end: Instant) -> R
             task.set_message(&what);
         }
         sleep(ASK_EVERY).await;
+    }
+}
+
+impl Deployment {
+    /// Waits for half a minute at most until clients with write-back have committed what they keep back now. A note names those that have
+    /// not, and says that `capture`, such as "the dump", lacks their changes.
+    #[boxed]
+    pub async fn wait_for_journals(&self, volume: Option<&str>, capture: &str) -> Result<(), Error> {
+        let clusters = Clusters::of(&self.for_volume(volume)?, None)?;
+        let AdminAnswer::Lag(view) = call_primary(&clusters.deployment, &AdminCall::Lag).await? else { return Ok(()) };
+        if view.journals.is_empty() {
+            return Ok(());
+        }
+        let left = settle(&clusters, clusters.region(&view.primary)?, Instant::now() + BEFORE_CAPTURE).await;
+        let lacked = left.unwrap_or(view.journals);
+        if !lacked.is_empty() {
+            clusters.remark(&format!("{capture} lacks what clients keep back, at least {}; see {RUNBOOK}", summary(&lacked)));
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,6 @@ use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_wire::admin::AdminCall;
-use farshore_wire::admin_client::AdminError;
 use farshore_wire::view::{LagView, RegionLag};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,12 +28,12 @@ impl Deployment {
         }
         let observer = clusters.deployment.observer(None)?;
         let ask = async || observer.ask(observer.primary().await?, &AdminCall::Lag).await;
-        if let Err(AdminError::Failed { message, .. }) = ask().await
-            && message.contains("for operators")
+        if let Err(error) = ask().await
+            && error.is_for_operators()
         {
             let volume = &clusters.volume;
             clusters.remark(&format!(
-                "it is not known whether the mirrors of {volume} have its changes, so a failover may undo them: {message}"
+                "it is not known whether the mirrors of {volume} have its changes, so a failover may undo them: {error}"
             ));
             return Ok(());
         }

@@ -292,6 +292,9 @@ impl Run<'_> {
                     return Err(self.too_far(format!("{to} is not near enough to take over from {}: {message}", from.name)));
                 }
                 Err(AdminError::NotYet { message, .. }) => {
+                    if !self.options.allow_behind {
+                        self.clusters.check_unpaused(self.to, self.end.saturating_duration_since(asked)).await?;
+                    }
                     progress.set_message(&message);
                     last_answer = Instant::now();
                 }

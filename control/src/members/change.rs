@@ -3,7 +3,7 @@
 use super::plan::{self, MemberChange, Step};
 use super::{majority, standby};
 use crate::deployment::hosts;
-use crate::observe::addresses;
+use crate::observe::member_addresses;
 use crate::progress::{Task, Unit};
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
@@ -245,7 +245,7 @@ impl<'w> Cluster<'w> {
     }
 
     async fn ask_members(&self) -> Result<MembersView, AdminError> {
-        match self.client.call_leader(&addresses(self.region), &AdminCall::Members).await? {
+        match self.client.call_leader(&member_addresses(self.region), &AdminCall::Members).await? {
             (_, AdminAnswer::Members(view)) => Ok(view),
             (address, other) => Err(unexpected(&address, &other)),
         }
@@ -304,7 +304,7 @@ impl<'w> Cluster<'w> {
                 AdminCall::MemberChange { add, remove: change.remove }
             }
         };
-        self.client.call_leader(&addresses(self.region), &call).await?;
+        self.client.call_leader(&member_addresses(self.region), &call).await?;
         task.set_message("a step is done");
         Ok(None)
     }

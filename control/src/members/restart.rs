@@ -2,7 +2,7 @@
 //! node stops, so that no call fails.
 
 use crate::deployment::hosts;
-use crate::observe::addresses;
+use crate::observe::member_addresses;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -113,7 +113,7 @@ fn missing(view: &MembersView, node: &str, when: Phase) -> Vec<String> {
 /// quorum.
 async fn await_voters(deployment: &Deployment, member: NodeInRegion<'_>, when: Phase) -> Result<(), Error> {
     let client = deployment.admin(CALL_DEADLINE)?;
-    let addresses = addresses(member.region);
+    let addresses = member_addresses(member.region);
     let phase = if when == Phase::Before { "before" } else { "after" };
     let what = format!("the nodes of {} {phase} the restart of {}", member.region.name, member.node.name);
     let wait = deployment.context.wait(what, deployment.context.patience(CAUGHT_UP_WITHIN));

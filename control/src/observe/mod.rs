@@ -336,9 +336,24 @@ impl Observer {
     }
 }
 
-/// Addresses at which others reach a region's nodes, in the order of the topology.
+/// Addresses at which others reach a region's voters, in the order of the topology.
 pub fn addresses(region: &RegionSpec) -> Vec<String> {
     region.nodes.iter().map(|node| node.address()).collect()
+}
+
+/// Addresses at which a region's leader is looked for. A hot standby node leads if its cluster was recovered from it.
+pub fn member_addresses(region: &RegionSpec) -> Vec<String> {
+    region.members().map(|node| node.address()).collect()
+}
+
+/// The [`member_addresses`] of all regions.
+pub fn all_addresses(topology: &Topology) -> Vec<String> {
+    topology.clusters().flat_map(member_addresses).collect()
+}
+
+/// The notice of a primary that has halted. It serves nobody until an operator decides, so nothing waits for it.
+pub(crate) fn halt(health: &Health) -> Option<&String> {
+    health.notices.iter().find(|notice| notice.ends_with("runbooks/older-copy.md"))
 }
 
 /// The region that is primary now, according to `nodes`, which are those of all clusters.

@@ -239,8 +239,14 @@ fn promotion(view: &LagView, line: &RegionLag, is_in_doubt: bool) -> Promotion {
         _ if line.role != Role::Mirror => Promotion::Impossible,
         None | Some(0) => Promotion::Impossible,
         Some(_) if is_complete && !(view.stale || line.at_least || is_in_doubt) => Promotion::Lossless,
+        Some(_) if is_complete && !(view.stale || line.at_least) && is_only_unwatched(line) => Promotion::Unknown,
         Some(_) => Promotion::Lossy,
     }
+}
+
+/// Whether nothing speaks against a region's bucket, except that no client tells how it answers.
+fn is_only_unwatched(line: &RegionLag) -> bool {
+    line.bucket.state == BucketState::Unknown && line.damaged_blocks.max(line.written_off_blocks).unwrap_or(0) == 0
 }
 
 fn problems(line: &RegionLag, found: &mut Concerns) {

@@ -11,10 +11,11 @@ use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode, Tim
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Entries that are listed at once, and renames that are under way at once.
+/// Requests that are under way at once.
 const AT_ONCE: usize = 256;
 
 /// The directories that have a token or a quota.
@@ -89,27 +90,25 @@ pub(super) async fn exchange(client: &Volume, anchors: &[Ino], parent: Ino, name
 }
 
 async fn with_ancestors(client: &Volume, anchors: &[Ino]) -> Result<BTreeSet<Ino>, FsError> {
-    let mut all = BTreeSet::from([Ino::ROOT]);
-    for mut at in anchors.iter().copied() {
-        while all.insert(at) {
-            match client.parent(at).await {
-                Err(error) if error.is(ErrorKind::Stale) || error.is(ErrorKind::NotFound) => break,
-                parent => at = parent?,
+    let (mut all, mut open) = (BTreeSet::from([Ino::ROOT]), anchors.to_vec());
+    loop {
+        open.retain(|ino| all.insert(*ino));
+        if open.is_empty() {
+            return Ok(all);
+        }
+        for batch in std::mem::take(&mut open).chunks(AT_ONCE) {
+            for parent in join_all(batch.iter().map(|ino| client.parent(*ino)).collect::<Vec<_>>()).await {
+                match parent {
+                    Err(error) if error.is(ErrorKind::Stale) || error.is(ErrorKind::NotFound) => {}
+                    parent => open.push(parent?),
+                }
             }
         }
     }
-    Ok(all)
 }
 
 async fn entries(client: &Volume, directory: Ino) -> Result<BTreeMap<Vec<u8>, Attr>, FsError> {
-    let mut all = BTreeMap::<Vec<u8>, Attr>::new();
-    loop {
-        let (page, more) = client.readdir(directory, all.keys().next_back().cloned(), AT_ONCE as u32).await?;
-        all.extend(page.into_iter().map(|entry| (entry.name, entry.attr)));
-        if !more {
-            return Ok(all);
-        }
-    }
+    Volume::entries(client, directory, None).map_ok(|entry| (entry.name, entry.attr)).boxed().try_collect().await
 }
 
 async fn describe(client: &Volume, attr: Attr) -> Result<Described, FsError> {

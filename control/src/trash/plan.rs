@@ -18,12 +18,26 @@ pub(super) struct Selection {
     since: LogTime,
 }
 
-/// The renames of a restore.
+/// A name that was removed.
+pub(super) struct Removal {
+    pub entry: TrashEntry,
+    /// Whether its inode had another name then.
+    pub is_link: bool,
+    /// Whether it comes back only if it is asked for by its own path.
+    pub is_earlier: bool,
+}
+
+/// The renames and links of a restore.
+#[derive(Default)]
 pub(super) struct Plan {
     /// The entries by their depth, the topmost first. Those of one level do not depend on each other.
     pub levels: Vec<Vec<TrashEntry>>,
     /// The selected entries that stay, because a newer one has their path or that of their directory.
     pub older: u64,
+    /// The selected entries that stay, because they had left their directory before its removal.
+    pub earlier: u64,
+    /// The further names of files. They follow all levels.
+    pub links: Vec<TrashEntry>,
 }
 
 fn is_at_or_below(path: &[u8], top: &[u8]) -> bool {
@@ -65,32 +79,41 @@ impl Selection {
     }
 
     /// `candidates` are the entries that [`Selection::may_need`] accepts.
-    pub fn plan(&self, mut candidates: Vec<TrashEntry>) -> Plan {
-        candidates.sort_by_cached_key(|entry| (depth(entry), Reverse((entry.removed, entry.ino))));
-        let directories = candidates.iter().filter(|entry| entry.kind == NodeKind::Directory);
+    pub fn plan(&self, mut candidates: Vec<Removal>) -> Plan {
+        let stays = |removal: &Removal| removal.is_earlier && removal.entry.path.as_ref() != Some(&self.path);
+        candidates.sort_by_cached_key(|it| (depth(&it.entry), stays(it), Reverse((it.entry.removed, it.entry.ino))));
+        let entries = || candidates.iter().map(|removal| &removal.entry);
+        let directories = entries().filter(|entry| entry.kind == NodeKind::Directory);
         let parents: BTreeMap<Ino, Ino> = directories.map(|entry| (entry.ino, entry.parent)).collect();
         let mut planned = BTreeSet::<Ino>::new();
         // The directories above the selection come back only if its top was in them.
-        let mut above = candidates.iter().find(|entry| entry.path.as_ref() == Some(&self.path)).map(|top| top.parent);
+        let mut above = entries().find(|entry| entry.path.as_ref() == Some(&self.path)).map(|top| top.parent);
         while let Some(directory) = above.filter(|directory| parents.contains_key(directory) && !planned.contains(directory)) {
             planned.insert(directory);
             above = parents.get(&directory).copied();
         }
-        let (mut levels, mut taken, mut older) = (BTreeMap::<usize, Vec<TrashEntry>>::new(), BTreeSet::new(), 0);
-        for entry in candidates {
-            if self.has(&entry) {
-                let has_directory = !parents.contains_key(&entry.parent) || planned.contains(&entry.parent);
-                if has_directory && taken.insert((entry.parent, entry.name.clone())) {
-                    planned.insert(entry.ino);
-                } else {
-                    older += 1;
+        let (mut plan, mut levels, mut taken) = (Plan::default(), BTreeMap::<usize, Vec<TrashEntry>>::new(), BTreeSet::new());
+        for removal in candidates {
+            let (stays, Removal { entry, is_link, .. }) = (stays(&removal), removal);
+            let has_directory = !parents.contains_key(&entry.parent) || planned.contains(&entry.parent);
+            if !self.has(&entry) {
+                if planned.contains(&entry.ino) {
+                    levels.entry(depth(&entry)).or_default().push(entry);
                 }
-            }
-            if planned.contains(&entry.ino) {
+            } else if is_link && stays {
+                // A link that stays takes no room in the trash, so it is not counted.
+            } else if !has_directory || !taken.insert((entry.parent, entry.name.clone())) {
+                plan.older += u64::from(!is_link);
+            } else if stays {
+                plan.earlier += 1;
+            } else if is_link {
+                plan.links.push(entry);
+            } else {
+                planned.insert(entry.ino);
                 levels.entry(depth(&entry)).or_default().push(entry);
             }
         }
-        Plan { levels: levels.into_values().collect(), older }
+        Plan { levels: levels.into_values().collect(), ..plan }
     }
 }
 
@@ -122,7 +145,8 @@ mod tests {
             path: Some(path.into()),
         });
         let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() }).unwrap();
-        let plan = selection.plan(entries.filter(|entry| selection.may_need(entry)).collect());
+        let needed = entries.filter(|entry| selection.may_need(entry));
+        let plan = selection.plan(needed.map(|entry| Removal { is_earlier: entry.ino.0 == 10, is_link: false, entry }).collect());
         (plan.levels.iter().map(|level| level.iter().map(|entry| entry.ino.0).collect()).collect(), plan.older)
     }
 

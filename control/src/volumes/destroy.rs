@@ -9,7 +9,7 @@ use crate::deployment::record::{Change, Record};
 use crate::deployment::{bootstrap, hosts};
 use crate::progress::Unit;
 use crate::supervisor::Process;
-use crate::{Deployment, Error};
+use crate::{Deployment, Error, workers};
 use farshore_macros::boxed;
 use farshore_objects::foreign::Link;
 use farshore_objects::{Bucket, BucketError};
@@ -19,10 +19,13 @@ use farshore_wire::admin::AdminCall;
 use futures::future::join_all;
 use serde::Serialize;
 use std::fmt;
+use std::time::{Duration, Instant};
 
 /// Objects that one request lists, and deletions that run at once.
 const PAGE: usize = 1000;
 const DELETIONS_AT_ONCE: usize = 32;
+const WORKERS_LEAVE_WITHIN: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// The options of [`Deployment::destroy_volume`].
 #[derive(Clone, Debug, Default)]
@@ -116,6 +119,8 @@ impl Deployment {
         record.save(dir)?;
         if record.has_hosts() {
             hosts::publish(&rest).await?;
+        } else {
+            await_declared_workers(&part).await?;
         }
         // Nodes and regions that were lost after an earlier attempt are not waited for.
         let regions: Vec<_> = part.topology.regions().iter().filter(|it| rest.topology.region(&it.name).is_some()).collect();
@@ -139,12 +144,27 @@ impl Deployment {
 async fn check_unused(part: &Deployment, name: &str) -> Result<(), Error> {
     let observer = part.observer(None)?;
     for (region, sessions) in observer.sessions().await {
+        let sessions = sessions.map(|all| Vec::from_iter(all.into_iter().filter(|session| !workers::is_declared(session))));
         let why = match sessions {
             Ok(sessions) if sessions.is_empty() => continue,
             Ok(sessions) => format!("{name} has {} in {}", counted(sessions.len(), "session"), region.name),
             Err(error) => format!("the sessions of {name} in {} are unknown: {error}", region.name),
         };
         return Err(Error::refused(why, format!("end them, as `farshore session list {name}` shows them, or add --force")));
+    }
+    Ok(())
+}
+
+/// The declared workers read the recorded topology, and leave a volume that it no longer has.
+async fn await_declared_workers(part: &Deployment) -> Result<(), Error> {
+    let (observer, began) = (part.observer(None)?, Instant::now());
+    let is_any_declared = part.topology.regions().iter().any(|region| part.topology.has_worker(&region.name));
+    while is_any_declared && began.elapsed() < WORKERS_LEAVE_WITHIN {
+        if !observer.sessions().await.into_iter().flat_map(|(_, all)| all.unwrap_or_default()).any(|it| workers::is_declared(&it))
+        {
+            break;
+        }
+        tokio::time::sleep(POLL_EVERY).await;
     }
     Ok(())
 }

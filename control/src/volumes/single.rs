@@ -54,7 +54,7 @@ impl Storage {
         }
         let text = format!(
             "format = 1\nname = {volume:?}\n\n[region.{region:?}]\nnodes = [{{ name = \"node\", listen = \"127.0.0.1:7411\" }}]\n\
-             bucket = {bucket}\n\n[volume.{volume:?}]\ninitial_primary = {region:?}\n"
+             bucket = {bucket}\nworker = true\n\n[volume.{volume:?}]\ninitial_primary = {region:?}\n"
         );
         Ok(Topology::parse(&text, origin)?)
     }

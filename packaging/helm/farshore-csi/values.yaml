@@ -16,6 +16,8 @@ secret: farshore-csi
 importSecret: ""
 # Further arguments of the controller, such as --keys.
 controllerArguments: []
+# The workers in each of the regions, which copy the blocks between the buckets.
+workers: 1
 # Options of all mounts, and a directory on each node for their cache.
 mountOptions: [cache-size=10GiB]
 cacheDirectory: /var/cache/farshore

@@ -139,6 +139,7 @@ fn the_units_let_services_read_keys_in_homes_and_write_buckets_that_are_director
         include_str!("../../../../packaging/farshore-console.service"),
         include_str!("../../../../packaging/farshore-gateway@.service"),
         include_str!("../../../../packaging/farshore-node@.service"),
+        include_str!("../../../../packaging/farshore-node-worker@.service"),
         include_str!("../../../../packaging/farshore-webdav@.service"),
         include_str!("../../../../packaging/farshore-worker@.service"),
     ];

@@ -32,7 +32,7 @@ const TWO_USERS: &str = r#"as 1001 1001 rm ann/note
 #[test]
 fn neither_another_user_nor_a_token_for_a_subdirectory_gets_more_by_the_trash_a_snapshot_or_a_clone() {
     fuse::require_fuse();
-    let world = World::start_from(|| topology::made(SINGLE).replace("trash_days = 0\n", ""));
+    let world = World::start_from(|| topology::with_trash(SINGLE));
     let all = world.mount(MountSpec { name: "all", flags: &["-o", "allow_other"], ..MountSpec::default() });
     run(all.path(), FILES);
     world.operate(PRIMARY, "snapshot create demo one").done();

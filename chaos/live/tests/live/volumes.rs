@@ -72,7 +72,7 @@ fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
 
 #[test]
 fn commands_and_tokens_of_a_second_volume_leave_the_first_alone() {
-    let world = World::start_from(|| farshore_live::topology::made(SMALL).replace("trash_days = 0\n", ""));
+    let world = World::start_from(|| farshore_live::topology::with_trash(SMALL));
     world.cli(&["format", "more", "--primary", "eu-west", "--mirror", "us-east"]).done();
     let run = |line: &str| world.operate(PRIMARY, line);
     ["demo", "more"].into_iter().for_each(|volume| sign(&world, volume));

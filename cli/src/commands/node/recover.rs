@@ -43,6 +43,7 @@ pub async fn run(args: Args) -> Done {
     if args.volume.is_some() {
         deployment = deployment.for_volume(args.volume.as_deref())?;
     }
+    let is_standby = deployment.node(&args.name)?.region.standby_kind(&args.name).is_some();
     let options = RecoverOptions { node: args.name, dry_run: args.dry_run, confirm_dead: args.confirm_dead, force: args.force };
     let mend = "the node finishes what it has begun; see `farshore status`, or repeat the command".to_owned();
     let report = tokio::select! {
@@ -55,6 +56,9 @@ pub async fn run(args: Args) -> Done {
         print(&format!("{} is recovered already, since epoch {}\n{}", report.node, report.epoch, next_steps(&report)));
     } else {
         print(&render(&report, args.volume.as_deref(), options.force));
+    }
+    if is_standby && !args.json && !report.dry_run {
+        print(&format!("to declare it a voter, for a lost node: farshore node replace LOST --with {}\n", report.node));
     }
     Ok(EXIT_DONE)
 }

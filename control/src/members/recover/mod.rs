@@ -8,7 +8,7 @@ mod plan;
 pub use plan::Ahead;
 
 use crate::deployment::hosts;
-use crate::observe::addresses;
+use crate::observe::member_addresses;
 use crate::progress::Unit;
 use crate::supervisor::Process;
 use crate::{Context, Deployment, Error};
@@ -163,7 +163,7 @@ impl Nodes {
 
     /// The standing of a region's leader, or else that of its most up-to-date node.
     async fn standing(&self, region: &RegionSpec) -> Option<Standing> {
-        let (call, addresses) = (AdminCall::Handover { step: HandoverCall::Standing { heard: None } }, addresses(region));
+        let (call, addresses) = (AdminCall::Handover { step: HandoverCall::Standing { heard: None } }, member_addresses(region));
         let answers = join_all(addresses.iter().map(|address| self.quick.call(address, &call))).await;
         let standings = answers.into_iter().filter_map(|answer| match answer {
             Ok(AdminAnswer::Standing(standing)) => Some(*standing),

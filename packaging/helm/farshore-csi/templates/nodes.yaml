@@ -23,8 +23,10 @@ spec:
       tolerations: [{ operator: Exists }]
       priorityClassName: system-node-critical
       automountServiceAccountToken: false
-      # The pod's first process then collects the mounts that have ended.
-      shareProcessNamespace: true
+      {{- if eq $role "mounter" }}
+      # A mount must see the processes of pods, to know which of them are killed. The host's first process collects the mounts that have ended.
+      hostPID: true
+      {{- end }}
       securityContext: { runAsUser: 0 }
       containers:
         - name: {{ $role }}

@@ -10,6 +10,7 @@ pub mod scripts;
 mod silence;
 mod targets;
 mod verbs;
+mod volumes;
 
 use farshore_live::browser::Browser;
 use farshore_live::{World, WorldOptions, fuse};

@@ -1,5 +1,6 @@
 //! `farshore csi`, called as Kubernetes calls it, with real mounts. No cluster of Kubernetes takes part.
 
+mod outages;
 mod packaging;
 
 use crate::compression::metric;

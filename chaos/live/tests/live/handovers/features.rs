@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 
 fn start(sections: &str) -> World {
     fuse::require_fuse();
-    World::start_from(|| topology::made(SINGLE).replace("trash_days = 0\n", "") + sections)
+    World::start_from(|| topology::with_trash(SINGLE) + sections)
 }
 
 /// The content of the cloned file.

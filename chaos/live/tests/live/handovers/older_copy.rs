@@ -58,6 +58,9 @@ fn law_19_a_mirror_halts_an_older_copy_whose_own_entries_are_all_in_the_manifest
     wait_halted(&world, "a mirror has entries that it lacks");
     let status = world.operate(PRIMARY, "status demo");
     assert!(status.status.code() == Some(1) && status.text().contains("runbooks/older-copy.md"), "{}", status.text());
+    for waiting in ["up --timeout 10m", "heal demo --timeout 10m"] {
+        assert!(refused(&world, waiting, 1).contains("runbooks/older-copy.md"), "{waiting}");
+    }
     assert!(refused(&world, "token create demo --read-only --out late.token", 1).contains("may not write"));
     let advice = world.operate(MIRROR, "failover demo --to eu-west --dry-run").done().text();
     assert!(advice.contains(FAILOVER) && !advice.contains("switchover"), "{advice}");

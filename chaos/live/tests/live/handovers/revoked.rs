@@ -37,7 +37,7 @@ fn law_20_a_revocation_survives_a_rewind_and_comes_back_with_the_old_primary() {
     writes("kept").done();
     let undone = [("token revoke", &*mirrored), ("token create", &*late)];
     assert_eq!(changes(&preview["data"]["changes_undone"]), undone);
-    assert_eq!(changes(&preview["metadata"]["changes_undone"]), []);
+    assert!(changes(&preview["metadata"]["changes_undone"]).is_empty(), "{preview}");
     assert!(text.contains(&format!("{late} (late)")), "{text}");
 
     let listed = || world.operate(MIRROR, "token list demo --region eu-west").done().text();

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 #[test]
 fn a_removed_tree_comes_back_after_a_switchover_and_trash_days_change_while_the_volume_runs() {
     fuse::require_fuse();
-    let world = World::start_from(|| topology::made(ONE).replace("trash_days = 0\n", ""));
+    let world = World::start_from(|| topology::with_trash(ONE));
     let mount = world.mount(MountSpec { name: "near", ..MountSpec::default() });
     fs::create_dir_all(mount.join("tree/below")).unwrap();
     fs::write(mount.join("tree/below/file"), "kept").unwrap();

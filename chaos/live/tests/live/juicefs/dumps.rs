@@ -11,7 +11,7 @@ use std::fs;
 
 #[test]
 fn a_dump_that_is_loaded_gives_the_same_tree_trash_and_quotas() {
-    let world = World::start_from(|| topology::made(SMALL).replace("trash_days = 0\n", "") + "compression = \"zstd\"\n");
+    let world = World::start_from(|| topology::with_trash(SMALL) + "compression = \"zstd\"\n");
     let (near, run) = (mount(&world, "near", PRIMARY), |line: &str| world.operate(PRIMARY, line));
     sample::write_tree(&near.join("tree"));
     for line in

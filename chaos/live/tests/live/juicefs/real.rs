@@ -203,7 +203,7 @@ fn chacha20_from_a_compressed_binary_dump() {
 #[test]
 #[ignore = "needs JuiceFS: ./verify --all juicefs"]
 fn a_volume_of_farshore_goes_to_juicefs() {
-    let world = World::start_from(|| topology::made(SMALL).replace("trash_days = 0\n", ""));
+    let world = World::start_from(|| topology::with_trash(SMALL));
     let (juicefs, near) = (JuiceFs::start(&world), mount(&world, "near", PRIMARY));
     write_tree(near.path());
     world.operate(PRIMARY, "dump demo demo.json.gz --format juicefs").done();

@@ -22,7 +22,7 @@ fn snapshots(world: &World) -> Vec<String> {
 
 fn jump(seconds: i64, told: &str) {
     fuse::require_fuse();
-    let world = World::start_faulty(|| topology::made(SINGLE).replace("trash_days = 0\n", "") + &backup_to(MIRROR), None);
+    let world = World::start_faulty(|| topology::with_trash(SINGLE) + &backup_to(MIRROR), None);
     let mount = world.mount(MountSpec { name: "near", within: Some(10 * SOON), ..MountSpec::default() });
     let write = |name: &str| write_durably(&mount.join(name), name.as_bytes()).map(|()| now()).unwrap();
     wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());

@@ -45,7 +45,7 @@ fn law_35_after_a_failover_at_metadata_no_copy_and_no_fsync_vouches_for_an_absen
 /// The steps are those of the runbook `block-failing`, on a volume that has the default trash.
 #[test]
 fn law_35_every_file_that_shows_a_lost_block_is_named_and_recoverable_moves_when_they_are_gone() {
-    let world = World::start_from(|| topology::made(SINGLE).replace("trash_days = 0\n", ""));
+    let world = World::start_from(|| topology::with_trash(SINGLE));
     world.operate(PRIMARY, "replication pause demo").done();
     crate::backups::write(&world, "first");
     world.operate(PRIMARY, "clone demo:/first demo:/second").done();

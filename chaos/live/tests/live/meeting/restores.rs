@@ -1,19 +1,85 @@
 //! A restore brings back a state that existed.
 
-use super::SINGLE;
+use super::{SINGLE, mount, shell};
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{MountSpec, World, fuse, process, tree, wait_for};
+use farshore_live::{Daemon, MountSpec, World, fuse, topology, tree, wait_for};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
 
-fn shell(directory: &Path, script: &str) {
-    process::succeed(Command::new("sh").args(["-ec", script]).current_dir(directory), SOON);
+/// Leaves removed journals, lock files and replaced files in the trash, and hard links within the tree and out of it.
+const PROJECT: &str = "
+    mkdir -p p/src; cd p
+    sqlite3 db 'create table t(x); insert into t values(1); insert into t values(2)'
+    echo old > src/dropped; echo code > src/main; git init -q .; git add src
+    git -c user.name=a -c user.email=a@example.org commit -qm first
+    rm src/dropped; mkdir gone; touch gone/file; rm -r gone
+    ln src/main linked; echo outer > ../outer; ln ../outer inner; echo last > ../last; ln ../last kept";
+const LIST: &str = "find p -printf '%p %y %m\\n' -type f -printf '%p %i %n\\n' -exec cksum {} + | sort";
+
+#[test]
+fn law_40_a_removed_tree_comes_back_as_it_was_just_before_its_removal_with_every_hard_link() {
+    fuse::require_fuse();
+    let world = World::start_from(|| topology::with_trash(SINGLE));
+    let reader = mount(&world, "reader", &[]);
+    for (name, flags, removal) in [
+        ("plain", &[][..], "rm -r p"),
+        ("back", &["--writeback"], "rm -r p"),
+        ("found", &[], "find p -delete"),
+        ("python", &[], "python3 -c 'import shutil; shutil.rmtree(\"p\")'"),
+    ] {
+        let writer = mount(&world, name, flags);
+        fs::create_dir(writer.join(name)).unwrap();
+        shell(&writer.join(name), &format!("({PROJECT}); rm last"));
+        let before = shell(&writer.join(name), LIST);
+        shell(&writer.join(name), removal);
+        writer.unmount();
+        let done = world.operate(PRIMARY, &format!("trash restore demo:/{name}/p --json")).done().json();
+        assert!(done["earlier"].as_u64() >= Some(3), "{name}: {done}");
+        assert_eq!(shell(&reader.join(name), LIST), before, "{name}");
+        assert_eq!(
+            shell(&reader.join(name), "sqlite3 p/db 'select count(*) from t'; git --no-optional-locks -C p status -s src"),
+            "2\n D src/dropped\n"
+        );
+        let again = world.operate(PRIMARY, &format!("trash restore demo:/{name}/p --json")).done().json();
+        assert_eq!(again["restored"], 0, "{name}: {again}");
+    }
+    world.operate(PRIMARY, "trash restore demo:/plain/p/src/dropped").done();
+    world.operate(PRIMARY, "trash restore demo:/back/p --all").done();
+    for path in ["plain/p/src/dropped", "back/p/src/dropped", "back/p/gone/file"] {
+        world.operate(PRIMARY, &format!("cat demo:/{path}")).done();
+    }
+    world.operate(PRIMARY, "fsck demo").done();
 }
 
 #[test]
-fn a_directory_that_is_restored_in_place_keeps_its_token_and_its_quota() {
+fn law_40_objects_that_were_deleted_by_their_keys_come_back_with_their_directories() {
+    let world = World::start_from(|| topology::with_trash(SINGLE));
+    let mut command = world.command(&["gateway", "demo", &format!("127.0.0.1:{}", world.free_port())]);
+    command.envs([("FARSHORE_GATEWAY_ACCESS_KEY", "owner"), ("FARSHORE_GATEWAY_SECRET_KEY", "of-the-table")]);
+    let gateway = Daemon::start(&world, &mut command, "gateway", "is served at");
+    let curl = "curl -fsS --noproxy '*' --user owner:of-the-table --aws-sigv4 aws:amz:us-east-1:s3 -H x-amz-content-sha256:UNSIGNED-PAYLOAD";
+    let (top, keys) = (gateway.said.trim_end_matches('/'), ["p/one/a", "p/two/a", "p/two/b"]);
+    for request in ["-X PUT -d text", "-X DELETE"] {
+        shell(&world.scratch(""), &keys.map(|key| format!("{curl} {request} {top}/demo/{key}")).join("\n"));
+    }
+    world.operate(PRIMARY, "trash restore demo:/p").done();
+    assert_eq!(keys.map(|key| world.operate(PRIMARY, &format!("cat demo:/{key}")).text()), ["text"; 3]);
+}
+
+#[test]
+fn a_link_comes_back_although_its_file_went_to_the_trash_under_another_name() {
+    fuse::require_fuse();
+    let world = World::start_from(|| topology::with_trash(SINGLE));
+    let mount = mount(&world, "all", &[]);
+    shell(mount.path(), "mkdir p; echo text > outer; ln outer p/one; ln outer p/two; rm -r p; rm outer");
+    assert_eq!(world.operate(PRIMARY, "trash restore demo:/p --json").done().json()["restored"], 3);
+    wait_for("the mount to see it", SOON, || mount.join("p").exists().then_some(()));
+    assert_eq!(shell(mount.path(), "cat p/one; stat -c %h p/two; ls"), "text\n2\np\n");
+}
+
+#[test]
+fn law_40_a_directory_that_is_restored_in_place_keeps_its_token_and_its_quota() {
     const GOOD: &str =
         "mkdir -p team/deep; echo good > team/file; echo deep > team/deep/file; echo top > top; echo log > log; chmod 750 team";
     const WRECK: &str = "rm -r team/deep top; echo wrecked > team/file; echo stray > team/stray; chmod 777 team";
@@ -22,13 +88,13 @@ fn a_directory_that_is_restored_in_place_keeps_its_token_and_its_quota() {
     let (mount, good, wrecked) =
         (world.mount(MountSpec { name: "all", ..MountSpec::default() }), world.scratch("good"), world.scratch("wrecked"));
     fs::create_dir(mount.join("p")).unwrap();
-    [&mount.join("p"), &good, &wrecked].into_iter().for_each(|directory| shell(directory, GOOD));
+    [&mount.join("p"), &good, &wrecked].into_iter().for_each(|directory| drop(shell(directory, GOOD)));
     shell(&mount.join("p"), "chattr +a log");
     world.operate(PRIMARY, "quota set demo --path /p/team --inodes 4").done();
     world.operate(PRIMARY, "token create demo --read-write --subdir /p/team --out team.token").done();
     let team = world.mount(MountSpec { name: "team", flags: &["--token", "team.token"], ..MountSpec::default() });
     world.operate(PRIMARY, "snapshot create demo good").done();
-    [&mount.join("p"), &wrecked].into_iter().for_each(|directory| shell(directory, WRECK));
+    [&mount.join("p"), &wrecked].into_iter().for_each(|directory| drop(shell(directory, WRECK)));
 
     let done = world.operate(PRIMARY, "snapshot restore demo good --path /p --replace --json").done().json();
     let shows = |expected: &Path, found: &Path| {

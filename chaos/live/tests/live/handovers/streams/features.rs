@@ -6,7 +6,7 @@ use super::*;
 fn a_far_mount_uses_the_trash_a_quota_clones_and_snapshots() {
     fuse::require_fuse();
     let line = LineSpec { delay: Duration::from_millis(40), ..LineSpec::default() };
-    let world = World::start_apart_from(|| farshore_live::topology::made(SINGLE).replace("trash_days = 0\n", ""), line);
+    let world = World::start_apart_from(|| farshore_live::topology::with_trash(SINGLE), line);
     let mut far = Site::new(&world, "far", MIRROR, &[]);
     far.wait_reading(IN_REGION);
     far.run("mkdir team; echo first > team/file; cp team/file team/copy");

@@ -1,0 +1,239 @@
+//! Restores from the trash.
+//!
+//! A restore is a series of renames and links by an ordinary client. So it respects leases and quotas, is audited, and appears in a loss
+//! manifest.
+
+use super::earlier::{Cuts, Times};
+use super::plan::{Removal, Selection};
+use super::{TrashFilter, TrashRestored};
+use crate::connect::{self, ClientOptions};
+use crate::deployment::running::call_primary_extended;
+use crate::progress::Unit;
+use crate::{Deployment, Error, volume_error};
+use farshore_client::{FsError, Volume};
+use farshore_macros::boxed;
+use farshore_types::name::quoted;
+use farshore_types::trash::{RemovedLink, TrashEntry, name_in_trash};
+use farshore_types::{ErrorKind, Ino, RenameMode};
+use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use futures::future::join_all;
+use std::collections::{BTreeSet, HashMap};
+
+/// Most entries that one restore considers.
+const RESTORED_MAX: usize = 4 << 20;
+/// Requests that are under way at once.
+const AT_ONCE: usize = 256;
+/// Most failures that a restore names.
+const FAILURES_SHOWN: usize = 100;
+
+/// What a restore may need.
+#[derive(Default)]
+struct Candidates {
+    entries: Vec<TrashEntry>,
+    links: Vec<RemovedLink>,
+    /// Where those inodes of the links lie that are in the trash, under whichever name.
+    linked: HashMap<Ino, TrashEntry>,
+}
+
+/// One request of a restore.
+enum Step<'a> {
+    /// Gives an inode of the trash the name of `to`.
+    Rename {
+        from: &'a TrashEntry,
+        to: &'a TrashEntry,
+    },
+    Link(&'a TrashEntry),
+}
+
+impl Deployment {
+    /// Moves the newest version of each selected path back into the directory that it was removed from, with the directories above it. A
+    /// removed directory comes back as it was when its removal began, with its hard links. Replaces nothing. Repeating it goes on where an
+    /// interrupted one has stopped.
+    #[boxed]
+    pub async fn restore_trash(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
+        self.restore_from_trash(filter, false).await
+    }
+
+    /// As [`Deployment::restore_trash`], but a removed directory also gets back what had been removed from it earlier.
+    #[boxed]
+    pub async fn restore_all_trash(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
+        self.restore_from_trash(filter, true).await
+    }
+
+    #[boxed]
+    async fn restore_from_trash(&self, filter: &TrashFilter, takes_earlier: bool) -> Result<TrashRestored, Error> {
+        let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
+        let candidates = deployment.candidates(&selection).await?;
+        let nothing = || {
+            let what = format!("the trash has nothing to restore at {}", quoted(&filter.path));
+            Error::refused(what, "`farshore trash list` shows what it has")
+        };
+        if candidates.entries.is_empty() && candidates.links.is_empty() {
+            return Err(nothing());
+        }
+        let spec = deployment.volume(filter.volume.as_deref())?;
+        let mut config = connect::without_key(connect::config(&deployment, spec, &ClientOptions::default()).await?);
+        config.background_jobs = false;
+        let volume = connect::connect(&self.context, config).await?;
+        let moved = self.bring_back(&volume, &selection, candidates, takes_earlier).await;
+        let closed = volume.shutdown().await;
+        let done = moved.and_then(|done| closed.map(|()| done)).map_err(|error| volume_error(&spec.name, &error))?;
+        if done.restored + done.failed + done.earlier == 0 { Err(nothing()) } else { Ok(done) }
+    }
+
+    /// A directory is removed after its content, and a last name after the others, so nothing that is needed is older than the selection.
+    async fn candidates(&self, selection: &Selection) -> Result<Candidates, Error> {
+        let (mut found, mut next) = (Candidates::default(), Some(selection.first()));
+        while let Some(from) = next {
+            let answer = call_primary_extended(self, &ExtendedCall::RemovedLinks { from }).await?;
+            let Some(ExtendedAnswer::RemovedLinks { links, next: rest }) = answer else { break };
+            found.links.extend(links.into_iter().filter(|link| selection.may_need(&link.entry)));
+            found.check_size()?;
+            next = rest;
+        }
+        let linked: BTreeSet<Ino> = found.links.iter().map(|link| link.entry.ino).collect();
+        next = Some(selection.first());
+        while let Some(from) = next {
+            let page = self.trash_page(from).await?;
+            found.linked.extend(page.entries.iter().filter(|entry| linked.contains(&entry.ino)).map(|it| (it.ino, it.clone())));
+            found.entries.extend(page.entries.into_iter().filter(|entry| selection.may_need(entry)));
+            found.check_size()?;
+            next = page.next;
+        }
+        Ok(found)
+    }
+
+    /// Fails at the first error that is not about one entry.
+    async fn bring_back(
+        &self,
+        volume: &Volume,
+        selection: &Selection,
+        Candidates { entries, links, mut linked }: Candidates,
+        takes_earlier: bool,
+    ) -> Result<TrashRestored, FsError> {
+        let times = times_of(volume, &entries, &links).await?;
+        let cuts = Cuts::of(&entries, &times);
+        let is_earlier = |entry: &&TrashEntry| times.get(&entry.ino).is_some_and(|it| cuts.is_earlier(entry, it.changed));
+        let earlier: BTreeSet<Ino> = entries.iter().filter(is_earlier).map(|entry| entry.ino).collect();
+        let inodes = entries.into_iter().map(|entry| {
+            let is_earlier = !takes_earlier && earlier.contains(&entry.ino);
+            Removal { entry, is_link: false, is_earlier }
+        });
+        let links = links.into_iter().map(|RemovedLink { entry, changed }| {
+            let is_earlier = !cuts.has(entry.parent) || cuts.is_earlier(&entry, changed);
+            Removal { entry, is_link: true, is_earlier }
+        });
+        let plan = selection.plan(inodes.chain(links).collect());
+
+        let back = |entry| Step::Rename { from: entry, to: entry };
+        let mut rounds: Vec<Vec<Step>> = plan.levels.iter().map(|level| level.iter().map(back).collect()).collect();
+        // An inode in the trash takes no link. If its last name does not come back, it leaves the trash under one of the others.
+        plan.levels.iter().flatten().for_each(|entry| drop(linked.remove(&entry.ino)));
+        let (mut first, mut further, mut moved) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for to in &plan.links {
+            match linked.get(&to.ino).filter(|_| moved.insert(to.ino)) {
+                Some(from) => first.push(Step::Rename { from, to }),
+                None => further.push(Step::Link(to)),
+            }
+        }
+        rounds.extend([first, further]);
+        let done = self.take_steps(volume, &rounds, &if takes_earlier { earlier } else { BTreeSet::new() }).await?;
+        Ok(TrashRestored { older: plan.older + done.older, earlier: plan.earlier, ..done })
+    }
+
+    /// The steps of one round do not depend on each other. If the name of one of the `earlier` inodes is taken, it is an older version, and
+    /// stays with all that was in it.
+    async fn take_steps(
+        &self,
+        volume: &Volume,
+        rounds: &[Vec<Step<'_>>],
+        earlier: &BTreeSet<Ino>,
+    ) -> Result<TrashRestored, FsError> {
+        let total: usize = rounds.iter().map(Vec::len).sum();
+        let (task, mut done) = (self.context.task("restoring", Unit::Steps, Some(total as u64)), TrashRestored::default());
+        let mut staying = BTreeSet::new();
+        for round in rounds {
+            for steps in round.chunks(AT_ONCE) {
+                let requests: Vec<_> = steps.iter().map(|step| step.take(volume)).collect();
+                for (Step::Rename { to, .. } | Step::Link(to), outcome) in steps.iter().zip(join_all(requests).await) {
+                    match outcome {
+                        Ok(is_new) => done.restored += u64::from(is_new),
+                        Err(error) if error.is_general() => return Err(error),
+                        Err(error)
+                            if staying.contains(&to.parent) || error.is(ErrorKind::Exists) && earlier.contains(&to.ino) =>
+                        {
+                            staying.insert(to.ino);
+                            done.older += 1;
+                        }
+                        Err(error) => {
+                            done.failed += 1;
+                            done.failures.push(failure(to, &error));
+                            done.failures.truncate(FAILURES_SHOWN);
+                        }
+                    }
+                }
+                task.advance(steps.len() as u64);
+            }
+        }
+        Ok(done)
+    }
+}
+
+impl Candidates {
+    fn check_size(&self) -> Result<(), Error> {
+        if self.entries.len() + self.links.len() > RESTORED_MAX {
+            let what = format!("one restore takes at most {RESTORED_MAX} entries");
+            return Err(Error::refused(what, "restore the directories below this path one by one"));
+        }
+        Ok(())
+    }
+}
+
+impl Step<'_> {
+    /// Returns false if an earlier restore has done it.
+    async fn take(&self, volume: &Volume) -> Result<bool, FsError> {
+        match self {
+            Step::Rename { from, to } => {
+                let listed = name_in_trash(from.parent, from.ino, &from.name);
+                volume.rename(from.bin, &listed, to.parent, &to.name, RenameMode::NoReplace).await.map(|()| true)
+            }
+            Step::Link(TrashEntry { ino, parent, name, .. }) => match volume.link(*ino, *parent, name).await {
+                Err(error) if error.is(ErrorKind::Exists) && volume.lookup(*parent, name).await?.ino == *ino => Ok(false),
+                linked => linked.map(|_| true),
+            },
+        }
+    }
+}
+
+/// The times of the entries, and of the directories that they and the links were removed from. It leaves out what is gone meanwhile.
+async fn times_of(volume: &Volume, entries: &[TrashEntry], links: &[RemovedLink]) -> Result<HashMap<Ino, Times>, FsError> {
+    let mut inodes: BTreeSet<Ino> = entries.iter().flat_map(|entry| [entry.ino, entry.parent]).collect();
+    inodes.extend(links.iter().map(|link| link.entry.parent));
+    let (inodes, mut times) = (Vec::from_iter(inodes), HashMap::new());
+    for some in inodes.chunks(AT_ONCE) {
+        let requests: Vec<_> = some.iter().map(|ino| volume.getattr(*ino)).collect();
+        for outcome in join_all(requests).await {
+            match outcome {
+                Ok(attr) => drop(times.insert(attr.ino, Times::of(&attr))),
+                Err(error) if is_gone(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(times)
+}
+
+fn is_gone(error: &FsError) -> bool {
+    error.is(ErrorKind::NotFound) || error.is(ErrorKind::Stale)
+}
+
+fn failure(entry: &TrashEntry, error: &FsError) -> String {
+    let why = if error.is(ErrorKind::Exists) {
+        "the name is taken; move that file away, and repeat the command".to_owned()
+    } else if is_gone(error) {
+        "its directory is not restored, or it has left the trash meanwhile".to_owned()
+    } else {
+        error.to_string()
+    };
+    format!("{}: {why}", quoted(entry.path.as_deref().unwrap_or(&entry.name)))
+}
