@@ -14,11 +14,11 @@ const PLAIN: &str = r#"
 format = 1
 name = "plain"
 console = { listen = "127.0.0.1:1" }
-region.a = { nodes = [{ name = "a", listen = "127.0.0.1:2" }], bucket = { url = "file:///a" } }
+region.region = { nodes = [{ name = "a", listen = "127.0.0.1:2" }], bucket = { url = "file:///a" } }
 region.mirrors = { nodes = [{ name = "b", listen = "127.0.0.1:3" }], bucket = { url = "file:///b" } }
-region.targets = { workers_from = ["a"], bucket = { url = "file:///c" } }
+region.targets = { workers_from = ["region"], bucket = { url = "file:///c" } }
 [volume.volume]
-initial_primary = "a"
+initial_primary = "region"
 mirrors = { mirrors = {} }
 targets = { targets = {} }
 audit = { keep = "1d" }
@@ -111,9 +111,11 @@ fn with_key(mut topology: Table, key: &str, value: Value) -> Option<Table> {
 fn meaning(table: &Table) -> Option<String> {
     let topology = Topology::parse(&toml::to_string(table).expect("a table can be written"), "t").ok()?;
     let volume = &topology.volumes()[0];
-    let objectives = ["mirrors", "targets"].map(|region| volume.objectives_under("a", region)).map(|it| (it.metadata, it.data));
+    let objectives =
+        ["mirrors", "targets"].map(|region| volume.objectives_under("region", region)).map(|it| (it.metadata, it.data));
     let volume = VolumeSpec { mirrors: vec![], targets: vec![], ..volume.clone() };
-    Some(format!("{:?}", (topology.anonymous_api, topology.raft, topology.log, topology.session_lease, volume, objectives)))
+    let general = (topology.anonymous_api, topology.raft, topology.log, topology.session_lease);
+    Some(format!("{:?}", (general, topology.has_worker("region"), volume, objectives)))
 }
 
 /// Checks that the page has every listed metric with its type and labels, and no metric that the sources lack.
