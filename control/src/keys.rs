@@ -1,12 +1,15 @@
 //! Finds the RSA key of an encrypted volume on this machine, and rotates it.
 
+use crate::deployment::bootstrap::open_bucket;
 use crate::deployment::running::call_primary;
 use crate::handover::KEY_ROTATE;
 use crate::observe::{CALL_DEADLINE, member_addresses};
 use crate::{Deployment, Error};
+use farshore_backup::keyring_object;
 use farshore_codec::{Codec, VolumeKey};
 pub use farshore_codec::{KeyError, KeyFile};
 use farshore_macros::boxed;
+use farshore_objects::BucketError;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Keyring, VolumeRecord, WrappedKey};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -15,6 +18,7 @@ use farshore_wire::handover::HandoverCall;
 use futures::future::join_all;
 use serde::Serialize;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// The variable that names the key's file for all encrypted volumes.
 pub const KEY_VARIABLE: &str = "FARSHORE_ENCRYPT_RSA_KEY";
@@ -29,7 +33,7 @@ pub struct Keys {
     /// For each key, the SHA-256 of its public part in DER, in hexadecimal.
     pub fingerprints: Vec<String>,
     /// The regions to which a failover may need an earlier key: they have other keys, can be recovered only to a state with others, or
-    /// do not answer.
+    /// do not answer. Also those whose bucket has a backup that the keys are not known to open.
     pub behind: Vec<String>,
 }
 
@@ -106,6 +110,11 @@ impl Deployment {
                 behind.push(region.name.clone());
             }
         }
+        for region in self.volume(None)?.backup.iter().flat_map(|backup| &backup.to) {
+            if !behind.contains(region) && !self.opens_backup(self.region(region)?, keyring).await? {
+                behind.push(region.clone());
+            }
+        }
         Ok(Keys { fingerprints: keyring.wrapped.iter().map(|key| WrappedKey::hex(&key.fingerprint)).collect(), behind })
     }
 
@@ -117,6 +126,25 @@ impl Deployment {
             return Ok(false);
         };
         Ok(!lost.at_least && lost.changes.iter().all(|change| change.action != KEY_ROTATE))
+    }
+
+    /// Whether each key opens the backup in a region's bucket, if that has one. Without the bucket's credentials, a note says that this is
+    /// not known.
+    async fn opens_backup(&self, region: &RegionSpec, keyring: &Keyring) -> Result<bool, Error> {
+        let bucket = match open_bucket(&self.dir, &self.topology, region).await {
+            Ok(bucket) => bucket,
+            Err(error) => {
+                self.context.note(&format!("the backup in {} may still need an earlier key: {}", region.name, error.what));
+                return Ok(true);
+            }
+        };
+        let stored: Option<Keyring> = match timeout(CALL_DEADLINE, bucket.get(&keyring_object(&self.volume(None)?.name))).await {
+            Ok(Err(BucketError::NotFound { .. })) => return Ok(true),
+            Ok(Ok((object, ..))) => serde_json::from_slice(&object).ok(),
+            _ => None,
+        };
+        let has = |stored: &Keyring, key: &WrappedKey| stored.wrapped.iter().any(|it| it.fingerprint == key.fingerprint);
+        Ok(stored.is_some_and(|stored| keyring.wrapped.iter().all(|key| has(&stored, key))))
     }
 
     /// Lists the keys of the volume of this name; `None` means the only one.

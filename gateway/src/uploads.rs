@@ -8,7 +8,7 @@ use crate::checksum::Algorithm;
 use crate::description::{Description, json};
 use crate::error::OrS3;
 use crate::place::Bucket;
-use farshore_client::{FsError, Volume};
+use farshore_client::{FsError, SetAttr, Volume};
 use farshore_server::{Accounts, names};
 use farshore_types::{Attr, DirEntry, Ino, NewNode, Timestamp, XattrMode};
 use futures::future::try_join_all;
@@ -22,8 +22,10 @@ use std::time::{Duration, Instant, SystemTime};
 const TOP: &[u8] = b".farshore-uploads";
 const RECORD: &[u8] = b"user.s3.upload";
 const IDLE: &[u8] = b"user.s3.idle";
-/// Parts may be those of a private file, so only the gateway's user enters an upload.
+/// Parts may be those of a private file, and ids show keys, so only the gateway's user enters an upload or lists them.
 const UPLOAD_MODE: u16 = 0o700;
+/// An id shows so many characters of the end of its key.
+const KEY_SHOWN: usize = 160;
 /// Most uploads that are read at once, and most parts that are removed at once.
 const AT_ONCE: usize = 1000;
 /// Longest interval between two searches for expired uploads.
@@ -63,12 +65,25 @@ async fn entries(volume: &Volume, directory: Ino) -> Result<Vec<DirEntry>, FsErr
     }
 }
 
+/// A key in characters that no URL escapes, with `~` for a slash.
+fn in_id(key: &str) -> String {
+    let plain = |letter: char| match letter {
+        '/' => '~',
+        _ if letter.is_ascii_alphanumeric() || ".-".contains(letter) => letter,
+        _ => '_',
+    };
+    key.chars().skip(key.chars().count().saturating_sub(KEY_SHOWN)).map(plain).collect()
+}
+
 impl Multipart {
-    /// Returns the id. Ids sort by their age.
+    /// Returns the id. Ids sort by their age. An id ends with its key, so that every list of lost files says whose part one is (law 35).
     pub async fn create(volume: &Volume, record: &UploadRecord) -> Result<String, FsError> {
         let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-        let id = format!("{micros:016x}{:032x}", rand::random::<u128>());
+        let id = format!("{micros:016x}{:032x}~{}", rand::random::<u128>(), in_id(&record.key));
         let (top, _) = names::ensure_directory(volume, Ino::ROOT, TOP).await?;
+        if top.mode != UPLOAD_MODE {
+            volume.setattr(top.ino, SetAttr { mode: Some(UPLOAD_MODE), ..SetAttr::default() }).await?;
+        }
         let (uid, gid) = names::owner();
         let made = volume.make(top.ino, id.as_bytes(), NewNode::Directory, UPLOAD_MODE, uid, gid).await?;
         volume.set_xattr(made.ino, RECORD, json(record).as_bytes(), XattrMode::Set).await.map(|_| id)

@@ -183,6 +183,15 @@ impl Job {
         self.make_directory(source).await.or_else(|error| if error.kind == ErrorKind::General { Err(error) } else { Ok(()) })
     }
 
+    /// With `--perms`, lets its owner empty a directory that is to be deleted. A failure is reported with the directory's entries.
+    pub async fn open_extra(&self, there: &Entry) {
+        let is_closed = there.permissions.is_some_and(|it| it.mode & OWNER_BITS != OWNER_BITS);
+        if there.kind == Kind::Directory && is_closed && !self.options.dry && self.check_key(there, "deleted").is_ok() {
+            let mode = self.attributes(there).mode.map(|mode| mode | OWNER_BITS);
+            let _ = self.destination.set_attributes(&there.key, Attributes { mode, ..Attributes::default() }).await;
+        }
+    }
+
     fn attributes(&self, source: &Entry) -> Attributes {
         Attributes {
             modified: Some(source.modified).filter(|_| source.key != TOP),

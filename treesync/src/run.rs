@@ -134,7 +134,7 @@ impl Run {
                 Some(Pair::Source(source, there)) => self.meet(source, there).await?,
                 // The rest of a large destination need not be listed.
                 Some(Pair::OnlyDestination(_)) if merge.has_passed_source() && !options.delete_dst => break,
-                Some(Pair::OnlyDestination(there)) => self.meet_extra(&there)?,
+                Some(Pair::OnlyDestination(there)) => self.meet_extra(&there).await?,
             }
         }
         Ok(is_complete)
@@ -181,7 +181,7 @@ impl Run {
     }
 
     /// A broken link may stand for a directory on a disk that is not mounted, so the destination keeps what it has below that name.
-    fn meet_extra(&mut self, there: &Entry) -> Result<(), Error> {
+    async fn meet_extra(&mut self, there: &Entry) -> Result<(), Error> {
         let options = &self.job.options;
         let shadow = self.shadows.iter().find(|shadow| there.key.starts_with(&shadow.prefix)).map(|shadow| shadow.is_copied);
         if !options.selection.selects(there) || (there.kind == Kind::Directory && !options.dirs && shadow != Some(true)) {
@@ -189,6 +189,12 @@ impl Run {
         }
         if options.delete_dst && shadow != Some(false) {
             self.taken += 1;
+            // Only root can delete in a read-only directory.
+            self.unentered.retain(|(directory, _)| there.key.starts_with(&directory.key));
+            for (directory, its) in self.unentered.drain(..) {
+                self.job.enter_directory(&directory, its.as_ref(), true).await?;
+            }
+            self.job.open_extra(there).await;
             return self.job.postponed.extras.push(there);
         }
         Ok(())

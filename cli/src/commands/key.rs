@@ -54,7 +54,7 @@ pub async fn run(action: Action) -> Done {
     if keys.behind.is_empty() {
         return Ok(EXIT_DONE);
     }
-    let what = format!("a failover to these regions may go back to earlier keys: {}", keys.behind.join(", "));
+    let what = format!("a failover to these regions, or a restore from them, may need earlier keys: {}", keys.behind.join(", "));
     Err(CliError::failed(
         what,
         "keep the earlier key until `farshore key list` no longer says so; `farshore lag` shows what they lack",

@@ -137,6 +137,10 @@ fn after_the_commands_of_the_page_the_volume_frees_the_objects_of_juicefs() {
     run("destroy other --confirm other --force").done();
     refused(&world, "adopt first --confirm first", "has no blocks of JuiceFS");
     refused(&world, "format old --primary us-east", "JuiceFS");
+    run("replication pause demo").done();
+    fs::write(near.join("late"), "text").unwrap();
+    refused(&world, "adopt demo --confirm demo", "copying to eu-west is paused");
+    run("replication resume demo").done();
     assert!(has_garbage());
     run_page(&world, "adopt");
     check_keys("adopt", &run("adopt demo --confirm demo --json").done().json());

@@ -7,7 +7,7 @@ mod neighbours;
 mod recoveries;
 mod restores;
 mod safe;
-mod staging;
+mod users;
 mod workers;
 
 use farshore_live::world::SOON;

@@ -43,6 +43,22 @@ fn law_37_a_rotation_that_a_failover_undoes_is_not_called_safe_and_its_key_opens
 }
 
 #[test]
+fn law_37_a_rotation_is_not_called_safe_while_a_backup_lacks_the_new_key() {
+    let (world, keys) = encrypted_world(&backup_to(MIRROR));
+    world.worker(MIRROR);
+    wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    world.wait_recoverable();
+    world.kill_bucket(MIRROR);
+    let rotate = format!("key rotate --new-key {} --json", keys.path().join("other.pem").display());
+    assert_eq!(world.operate(PRIMARY, &format!("{rotate} --timeout 5s")).json()["behind"], json!([MIRROR]));
+    world.start_bucket(MIRROR);
+    world.operate(PRIMARY, &format!("{rotate} --timeout 2m")).done();
+    let _copy = Beside(&world, world.scratch("").join("copy"));
+    fs::rename(keys.path().join("other.pem"), keys.path().join("key.pem")).unwrap();
+    world.operate(PRIMARY, "restore demo --as copy").done();
+}
+
+#[test]
 fn law_37_a_sync_deletes_its_source_only_when_the_mirror_has_the_copy() {
     let world = World::start(SINGLE);
     let source = world.scratch("moved").join("file");

@@ -17,6 +17,7 @@ pub enum Kind {
     Truncate,
     Put,
     Copy,
+    Clone,
     Rename,
     Link,
     Remove,
@@ -51,6 +52,8 @@ pub enum Change {
     Copy {
         from: String,
         to: String,
+        /// A clone of a file with an ACL gives permissions only to its owner.
+        is_clone: bool,
     },
     Rename {
         from: String,
@@ -121,7 +124,7 @@ impl Change {
             }
             Kind::Put if random.below(2) == 0 => Change::Put { path: new(random)?, data: data(random) },
             Kind::Put => Change::Put { path: old(random)?.0, data: data(random) },
-            Kind::Copy => Change::Copy { from: old(random)?.0, to: new(random)? },
+            Kind::Copy | Kind::Clone => Change::Copy { from: old(random)?.0, to: new(random)?, is_clone: kind == Kind::Clone },
             Kind::Rename => {
                 let ((from, node), (other, replaced)) = (old(random)?, old(random)?);
                 Change::Rename {
@@ -180,8 +183,9 @@ impl Change {
                 add(directory, inode, Access { mode: 0o700, owner: USER, has_acl: false }, &Content::Directory);
                 add(path, inode + 1, Access { mode: 0o600, owner: USER, has_acl: false }, data);
             }
-            Change::Copy { from, to } => {
-                tree.get(from).into_iter().for_each(|old| add(to, inode, Access::of_root(old.access.mode), &old.content));
+            Change::Copy { from, to, is_clone } => {
+                let mode = |old: &Node| if *is_clone && old.access.has_acl { old.access.mode & 0o700 } else { old.access.mode };
+                tree.get(from).into_iter().for_each(|old| add(to, inode, Access::of_root(mode(old)), &old.content));
             }
             Change::Link { from, to } => after.extend(tree.get(from).map(|node| (to.clone(), node.clone()))),
             Change::Rename { from, to } => {

@@ -46,7 +46,7 @@ impl Door {
             Door::Gateway => &[Put, Put, Put, Remove],
             Door::WebDav => &[Put, Put, Rename, Remove],
             Door::Sync => &[Bring, Remove],
-            Door::Library => &[Create, Create, Write, Truncate, Copy, Rename, Link, Remove, MakeDirectory, Chmod, Chown],
+            Door::Library => &[Create, Create, Write, Truncate, Kind::Clone, Rename, Link, Remove, MakeDirectory, Chmod, Chown],
             Door::Mount | Door::DurableClose | Door::WriteBack | Door::Confined => {
                 &[Create, Create, Write, Write, Truncate, Copy, Rename, Link, Remove, MakeDirectory, Chmod, Chown, SetAcl]
             }
@@ -199,7 +199,7 @@ async fn through_library(fs: &FileSystem, home: &Path, change: &Change) -> farsh
         Change::Create { path, mode, data } => write(path, OpenOptions::new().create_new(true).mode(*mode as u16), 0, data).await,
         Change::Write { path, offset, data } => write(path, OpenOptions::new(), *offset, data).await,
         Change::Truncate { path, length } => fs.set_len(home.join(path), *length as u64).await,
-        Change::Copy { from, to } => fs.clone_tree(home.join(from), home.join(to), false).await,
+        Change::Copy { from, to, .. } => fs.clone_tree(home.join(from), home.join(to), false).await,
         Change::Rename { from, to } => fs.rename(home.join(from), home.join(to)).await,
         Change::Link { from, to } => fs.hard_link(home.join(from), home.join(to)).await,
         Change::Remove { path } => fs.remove_file(home.join(path)).await,
@@ -221,7 +221,7 @@ fn through_mount(home: &Path, change: &Change, sync: bool) -> Result<(), String>
             return write("", path, &format!("seek={offset} oflag=seek_bytes conv=notrunc,nocreat"), data);
         }
         Change::Truncate { path, length } => format!("truncate --no-create -s {length} {path}"),
-        Change::Copy { from, to } => format!("cp {from} {to}"),
+        Change::Copy { from, to, .. } => format!("cp {from} {to}"),
         Change::Rename { from, to } => format!("mv -T {from} {to}"),
         Change::Link { from, to } => format!("ln {from} {to}"),
         Change::Remove { path } => format!("rm {path}"),

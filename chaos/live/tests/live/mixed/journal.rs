@@ -89,6 +89,11 @@ impl Journal {
         all
     }
 
+    /// Whether an entry has left the tree as it was. A tool may not even send such a change.
+    pub fn is_void(&self, entry: usize) -> bool {
+        tree::differences(&self.trees[entry], &self.trees[entry + 1]).is_empty()
+    }
+
     /// Every name that the files of an entry have had. A list of losses may use any of them.
     pub fn names_of(&self, entry: usize) -> BTreeSet<&str> {
         let paths = self.entries[entry].change.paths();

@@ -217,7 +217,11 @@ impl Loss {
             .flat_map(|text| text.split(|letter: char| !letter.is_alphanumeric()))
             .collect();
         let unnamed = |it: &Explanation| -> Vec<usize> {
-            it.lost.iter().filter(|entry| journal.names_of(**entry).is_disjoint(&named)).map(|entry| entry + 1).collect()
+            it.lost
+                .iter()
+                .filter(|entry| !journal.is_void(**entry) && journal.names_of(**entry).is_disjoint(&named))
+                .map(|entry| entry + 1)
+                .collect()
         };
         let Some(unnamed) = self.explanations.iter().map(unnamed).min_by_key(Vec::len) else {
             return site.find(format_args!("{home} has no prefix of its changes: {}", journal.describe(&self.found)));

@@ -67,7 +67,8 @@ fn law_35_an_upload_whose_part_a_failover_has_lost_replaces_nothing() {
     cases(&world, CASES, "PartWithoutCopy", &[&Server::start(&world, "gateway", PRIMARY, &[])]);
     crate::handovers::wait_follows(&world, MIRROR, PRIMARY);
     world.kill_region(PRIMARY);
-    world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+    let promoted = world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done().text();
+    assert!(promoted.contains("~kept/00001"), "the upload is named by its key: {promoted}");
     world.operate(MIRROR, "config demo --bucket us-east=eu-west").done();
     cases(&world, CASES, "PartIsLost", &[&Server::start(&world, "gateway", MIRROR, &[])]);
 }
