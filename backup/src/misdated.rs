@@ -18,7 +18,9 @@ pub(crate) fn are_right(times: &[u64]) -> Vec<bool> {
         let kept = right.iter().rposition(|earlier| !is_far_ahead(times[*earlier], time)).map_or(0, |last| last + 1);
         let has_leapt_ahead = kept > 0 && is_leap(right[kept - 1], right[kept]);
         let caught_up = (at..times.len()).find(|later| !is_far_ahead(top, times[*later]));
-        let leaps_back = caught_up.filter(|later| is_leap(later - 1, *later));
+        // A clock that has leapt ahead twice ends far before the times of both leaps.
+        let is_withdrawn = has_leapt_ahead && times.last().is_some_and(|last| is_far_ahead(top, *last));
+        let leaps_back = caught_up.filter(|later| !is_withdrawn && is_leap(later - 1, *later));
         if has_leapt_ahead || leaps_back.is_none() {
             right.truncate(kept);
         }
@@ -43,6 +45,7 @@ mod tests {
         assert_eq!(wrong(&[500, 501, 900, 901]), [0; 0], "the volume was idle");
         assert_eq!(wrong(&[500, 501, 902, 903, 504, 505]), [902, 903]);
         assert_eq!(wrong(&[500, 501, 102, 103, 504, 505]), [102, 103]);
+        assert_eq!(wrong(&[500, 901, 502, 503, 904, 505]), [901, 904], "it has jumped twice");
         assert_eq!(wrong(&[900, 901, 502, 503]), [900, 901], "the clock was wrong from the beginning");
         assert_eq!(wrong(&[100, 500, 451, 452, 900]), [500, 451, 452], "either side may be wrong");
     }

@@ -5,6 +5,7 @@ import os
 import pathlib
 
 import fsspec
+import numpy
 import pandas
 import pyarrow
 import pyarrow.dataset
@@ -62,21 +63,22 @@ def test_pyarrow_reads_one_row_group(fs: FarshoreFileSystem, top: str) -> None:
 def test_pandas_writes_into_an_open_file_and_not_to_the_local_disk(fs: FarshoreFileSystem, top: str) -> None:
     os.makedirs(top)
     with fs.open(f"{top}/table.parquet", "wb") as file:
-        assert file.name == f"{top}/table.parquet"
+        assert getattr(file, "name", None) == f"{top}/table.parquet"
         assert not isinstance(file, io.BufferedWriter), "pandas 2.3 and 3.0 would open its name as a local path"
-        assert isinstance(file.name, str) and not file.readable()
+        assert not file.readable()
         with pytest.raises(io.UnsupportedOperation):
             file.read()
         FRAME.to_parquet(file)
-    with fs.open(file.name) as written:
+    with fs.open(file.path) as written:
         assert pandas.read_parquet(written).equals(FRAME)
     assert os.listdir(top) == []
 
 
 def test_zarr_writes_and_reads_an_array(token: str, top: str) -> None:
     url, options = f"farshore://{top}/array", {"token": token}
-    zarr.open(url, mode="w", shape=(100,), chunks=(30,), dtype="i4", storage_options=options)[:] = range(100)
-    assert list(zarr.open(url, mode="r", storage_options=options)[25:35]) == list(range(25, 35))
+    zarr.open_array(url, mode="w", shape=(100,), chunks=(30,), dtype="i4", storage_options=options)[:] = numpy.arange(100)
+    array = zarr.open(url, mode="r", storage_options=options)
+    assert isinstance(array, zarr.Array) and numpy.array_equal(array[25:35], numpy.arange(25, 35))
 
 
 @pytest.mark.parametrize("cache", ["blockcache", "filecache", "simplecache"])

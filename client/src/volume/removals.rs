@@ -105,7 +105,10 @@ impl Removals {
                     listings.push(Listing { thread, is_empty: None, first_removal: None, is_outdated: false });
                 }
                 for Listing { first_removal, .. } in listings {
-                    *first_removal = Some(first_removal.map_or(attr.ctime, |first| first.min(attr.ctime)));
+                    // After a clock has gone back, no time tells the removals apart.
+                    let earliest =
+                        |first: Timestamp| if first.is_far_ahead_of(attr.ctime) { Timestamp::default() } else { first };
+                    *first_removal = Some(first_removal.map_or(attr.ctime, earliest).min(attr.ctime));
                 }
             }
             _ => op.names().last().into_iter().for_each(|(directory, _)| self.created_in(*directory)),

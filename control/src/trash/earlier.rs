@@ -1,7 +1,7 @@
 //! Tells what a removed directory held when its removal began from what had left it earlier (decision 0123). Pure.
 
 use farshore_types::trash::{TrashEntry, is_removal_mark};
-use farshore_types::{Attr, Ino, LogTime, NodeKind, Timestamp};
+use farshore_types::{Attr, Ino, LogIndex, LogTime, NodeKind, Timestamp};
 use std::collections::HashMap;
 
 /// A client with write-back dates its changes by its estimate of the cluster's clock. It is off by less than this.
@@ -11,6 +11,7 @@ const ESTIMATE_US: u64 = 10_000_000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Times {
     pub changed: Timestamp,
+    pub version: LogIndex,
     born: Option<Timestamp>,
     mark: Option<Timestamp>,
 }
@@ -20,25 +21,64 @@ impl Times {
     pub fn of(attr: &Attr) -> Times {
         let is_past = |time: &Timestamp| time.secs <= attr.ctime.secs.saturating_add((ESTIMATE_US / 1_000_000) as i64);
         let mark = Some(attr.atime).filter(|atime| attr.kind == NodeKind::Directory && is_removal_mark(*atime));
-        Times { changed: attr.ctime, born: attr.btime.filter(|born| *born <= attr.ctime), mark: mark.filter(is_past) }
+        Times {
+            changed: attr.ctime,
+            version: attr.version,
+            born: attr.btime.filter(|born| *born <= attr.ctime),
+            mark: mark.filter(is_past),
+        }
     }
 }
 
-/// For each directory that was removed, the time before which a removed entry is no part of its last state.
-pub(super) struct Cuts(HashMap<Ino, Timestamp>);
+/// Where the last state of a directory begins.
+#[derive(Clone, Copy, Default)]
+struct Cut {
+    /// What was removed before it is no part of that state.
+    time: Timestamp,
+    /// The directory's last change, if a mark gives the time. A removal that seems far later was dated by a wrong clock.
+    end: Option<Timestamp>,
+    /// The version of the first entry that was removed after `time`, among those whose times are right.
+    first: Option<LogIndex>,
+}
+
+/// The cuts of the directories that were removed.
+pub(super) struct Cuts(HashMap<Ino, Cut>);
+
+/// When an entry was removed. `changed` is the inode's `ctime`, which is that time unless a program has written to the open file afterwards.
+fn removed_at(entry: &TrashEntry, changed: Timestamp) -> Timestamp {
+    changed.min(Timestamp::from_log_time(LogTime(entry.removed.0.saturating_add(ESTIMATE_US))))
+}
+
+impl Cut {
+    fn is_misdated(&self, entry: &TrashEntry, changed: Timestamp) -> bool {
+        self.end.is_some_and(|end| changed.min(Timestamp::from_log_time(entry.removed)).is_far_ahead_of(end))
+    }
+}
 
 impl Cuts {
     /// A directory keeps its mark when it is restored, so a repeated restore decides as the first one did. One without a mark was removed
     /// by a client that sets none. Then only this is certain: what was removed before its youngest entry was made is no part of it.
     pub fn of(entries: &[TrashEntry], times: &HashMap<Ino, Times>) -> Cuts {
         let removed = entries.iter().filter(|entry| entry.kind == NodeKind::Directory);
-        let mut cuts: HashMap<Ino, Timestamp> = removed.map(|entry| (entry.ino, Timestamp::default())).collect();
+        let mut cuts: HashMap<Ino, Cut> = removed.map(|entry| (entry.ino, Cut::default())).collect();
         for entry in entries {
             if let (Some(cut), Some(born)) = (cuts.get_mut(&entry.parent), times.get(&entry.ino).and_then(|it| it.born)) {
-                *cut = born.max(*cut);
+                cut.time = born.max(cut.time);
             }
         }
-        cuts.extend(times.iter().filter_map(|(ino, times)| Some((*ino, times.mark?))));
+        cuts.extend(
+            times
+                .iter()
+                .filter_map(|(ino, times)| Some((*ino, Cut { time: times.mark?, end: Some(times.changed), first: None }))),
+        );
+        for entry in entries {
+            if let (Some(cut), Some(Times { changed, version, .. })) = (cuts.get_mut(&entry.parent), times.get(&entry.ino))
+                && removed_at(entry, *changed) >= cut.time
+                && !cut.is_misdated(entry, *changed)
+            {
+                cut.first = Some(cut.first.map_or(*version, |first| first.min(*version)));
+            }
+        }
         Cuts(cuts)
     }
 
@@ -47,10 +87,12 @@ impl Cuts {
         self.0.contains_key(&directory)
     }
 
-    /// `changed` is the inode's `ctime`. It is the time of the removal, unless a program has written to the open file afterwards.
-    pub fn is_earlier(&self, entry: &TrashEntry, changed: Timestamp) -> bool {
-        let at_latest = Timestamp::from_log_time(LogTime(entry.removed.0.saturating_add(ESTIMATE_US)));
-        self.0.get(&entry.parent).is_some_and(|cut| changed.min(at_latest) < *cut)
+    /// `changed` and `version` are those of the inode.
+    pub fn is_earlier(&self, entry: &TrashEntry, changed: Timestamp, version: LogIndex) -> bool {
+        self.0.get(&entry.parent).is_some_and(|cut| match cut.is_misdated(entry, changed) {
+            true => cut.first.is_none_or(|first| version < first),
+            false => removed_at(entry, changed) < cut.time,
+        })
     }
 }
 
@@ -73,16 +115,35 @@ mod tests {
         let mut times = HashMap::from([(DIRECTORY, Times::of(&directory))]);
         for (ino, (born, removed, changed)) in (10..).map(Ino).zip(files.iter().copied()) {
             entries.push(entry(ino, NodeKind::File, DIRECTORY, removed));
-            times.insert(ino, Times::of(&Attr { btime: Some(at(born)), ctime: at(changed), ..Attr::zero(ino, NodeKind::File) }));
+            times.insert(
+                ino,
+                Times::of(&Attr {
+                    btime: Some(at(born)),
+                    ctime: at(changed),
+                    version: LogIndex(ino.0),
+                    ..Attr::zero(ino, NodeKind::File)
+                }),
+            );
         }
         let cuts = Cuts::of(&entries, &times);
-        entries.iter().filter(|entry| cuts.is_earlier(entry, times[&entry.ino].changed)).map(|entry| entry.ino.0).collect()
+        entries
+            .iter()
+            .filter(|entry| cuts.is_earlier(entry, times[&entry.ino].changed, LogIndex(entry.ino.0)))
+            .map(|entry| entry.ino.0)
+            .collect()
     }
 
     #[test]
     fn what_was_removed_before_the_mark_is_earlier_even_if_it_was_committed_or_written_later() {
         let (kept, journal, kept_back, still_open) = ((1, 101, 101), (98, 99, 99), (98, 130, 99), (2, 3, 150));
         assert_eq!(earlier(removal_mark(LogTime(100_000_000)), &[kept, journal, kept_back, still_open]), [11, 12, 13]);
+    }
+
+    #[test]
+    fn law_6_the_order_of_the_log_places_a_removal_that_a_wrong_clock_has_dated() {
+        let (misdated, first) = ((1, 9000, 9000), (1, 101, 101));
+        assert_eq!(earlier(removal_mark(LogTime(100_000_000)), &[misdated, first, misdated]), [10]);
+        assert_eq!(earlier(removal_mark(LogTime(100_000_000)), &[misdated]), [10]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::trash::{RemovedLink, TrashEntry, name_in_trash};
-use farshore_types::{ErrorKind, Ino, RenameMode};
+use farshore_types::{ErrorKind, Ino, LogIndex, RenameMode};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use futures::future::join_all;
 use std::collections::{BTreeSet, HashMap};
@@ -113,14 +113,16 @@ impl Deployment {
     ) -> Result<TrashRestored, FsError> {
         let times = times_of(volume, &entries, &links).await?;
         let cuts = Cuts::of(&entries, &times);
-        let is_earlier = |entry: &&TrashEntry| times.get(&entry.ino).is_some_and(|it| cuts.is_earlier(entry, it.changed));
+        let is_earlier =
+            |entry: &&TrashEntry| times.get(&entry.ino).is_some_and(|it| cuts.is_earlier(entry, it.changed, it.version));
         let earlier: BTreeSet<Ino> = entries.iter().filter(is_earlier).map(|entry| entry.ino).collect();
         let inodes = entries.into_iter().map(|entry| {
             let is_earlier = !takes_earlier && earlier.contains(&entry.ino);
             Removal { entry, is_link: false, is_earlier }
         });
         let links = links.into_iter().map(|RemovedLink { entry, changed }| {
-            let is_earlier = !cuts.has(entry.parent) || cuts.is_earlier(&entry, changed);
+            // The version at a link's removal is not known. In doubt, the link stays.
+            let is_earlier = !cuts.has(entry.parent) || cuts.is_earlier(&entry, changed, LogIndex(0));
             Removal { entry, is_link: true, is_earlier }
         });
         let plan = selection.plan(inodes.chain(links).collect());

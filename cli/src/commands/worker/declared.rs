@@ -7,6 +7,7 @@ use crate::commands::console;
 use crate::error::{Done, EXIT_DONE};
 use crate::shutdown;
 use farshore_client::{ClientConfig, Worker, WorkerOptions};
+use farshore_control::deployment::record::Record;
 use farshore_control::workers::DECLARED;
 use farshore_control::{Deployment, Error, connect};
 use futures::future::{join, join_all};
@@ -22,6 +23,7 @@ struct Assignment {
     text: String,
     region: String,
     volumes: Vec<Deployment>,
+    is_changing: bool,
 }
 
 impl Assignment {
@@ -35,7 +37,8 @@ impl Assignment {
         let of_node = world.topology.node(name).filter(|_| world.topology.region(name).is_none());
         let region = of_node.map_or(name, |member| &member.region.name).to_owned();
         let volumes = if world.topology.has_worker(&region) { world.created_volumes(Some(&region))? } else { vec![] };
-        Ok(Assignment { text: world.topology.text.clone(), region, volumes })
+        let is_changing = Record::load(&world.dir)?.is_some_and(|record| record.is_changing());
+        Ok(Assignment { text: world.topology.text.clone(), region, volumes, is_changing })
     }
 
     fn is_like(&self, other: &Assignment) -> bool {
@@ -67,11 +70,12 @@ pub async fn run(name: &str, args: &Args, options: WorkerOptions) -> Done {
     Ok(EXIT_DONE)
 }
 
-/// Waits for another assignment. A file that cannot be read may be half written, and changes nothing.
+/// Waits for another assignment. A file that cannot be read may be half written, and changes nothing. Nor does a change that is under way,
+/// whose buckets may not be ready.
 async fn change(name: &str, args: &Args, present: &Assignment) -> Assignment {
     loop {
         sleep(LOOK_EVERY).await;
-        if let Some(changed) = Assignment::read(name, args).ok().filter(|now| !now.is_like(present)) {
+        if let Some(changed) = Assignment::read(name, args).ok().filter(|now| !now.is_changing && !now.is_like(present)) {
             return changed;
         }
     }
@@ -80,7 +84,13 @@ async fn change(name: &str, args: &Args, present: &Assignment) -> Assignment {
 /// Copies for one volume until it is stopped or drained. The volume or its bucket may not exist yet, so a failure ends nothing.
 async fn copy(part: &Deployment, region: &str, session_options: &str, options: &WorkerOptions, stopped: watch::Receiver<bool>) {
     let attempt = async || {
-        let config = part.volume(None).and_then(|volume| connect::beside(part, volume, region)).map_err(|error| error.what)?;
+        let (volume, mut stop) = (part.volume(None).map_err(|error| error.what)?, stopped.clone());
+        // Until the volume has a primary, its buckets may lack their identities, and would be reported as emptied.
+        tokio::select! {
+            primary = connect::primary(part, volume, Duration::MAX) => drop(primary.map_err(|error| error.what)?),
+            _ = stop.wait_for(|stop| *stop) => return Ok(()),
+        }
+        let config = connect::beside(part, volume, region).map_err(|error| error.what)?;
         let config = ClientConfig { options: session_options.to_owned(), ..config };
         Worker::run(config, options.clone(), stopped.clone()).await.map_err(|error| error.to_string())
     };
