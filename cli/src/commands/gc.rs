@@ -49,7 +49,7 @@ fn holder(hold: &Hold) -> (String, &'static str) {
             (format!("region {}", hold.region.as_deref().unwrap_or("without a name")), "its catching up; see `farshore lag`")
         }
         Holder::Backups => ("backups".to_owned(), "their expiry; see `farshore backup`"),
-        Holder::Losses => ("a loss manifest".to_owned(), "its dismissal, once it is exported; see `farshore manifest show`"),
+        Holder::Losses => ("a loss manifest".to_owned(), "`farshore manifest dismiss`, once every region has got that"),
         Holder::Sources => ("a region that lacks merged slices".to_owned(), "its catching up; see `farshore lag`"),
     }
 }

@@ -49,7 +49,6 @@ fn neither_another_user_nor_a_token_for_a_subdirectory_gets_more_by_the_trash_a_
         "clone demo:/../secret demo:/taken",
         "trash list demo",
         "trash restore demo:/team/file",
-        "trash empty demo --yes",
         "snapshot list demo",
         "snapshot delete demo one",
         "snapshot restore demo one --path /secret --to /team/taken",

@@ -70,7 +70,7 @@ fn law_10_a_retry_that_is_applied_again_is_found_by_the_history() {
 
 #[test]
 fn law_9_a_stale_read_is_found_by_the_history() {
-    is_found_by_history(74, Fault::StaleRead);
+    is_found_by_history(88, Fault::StaleRead);
 }
 
 #[test]

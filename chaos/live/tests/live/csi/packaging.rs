@@ -86,7 +86,7 @@ fn as_tested(text: &str) -> String {
     text.replace("files", "demo").replace("virginia", PRIMARY)
 }
 
-/// Starts the three containers of a manifest as plain processes, with their arguments and without a deployment's directory, and lets a pod write.
+/// Starts the containers of a manifest as plain processes, with their arguments and without a deployment's directory, and lets a pod write.
 async fn run_containers(world: &World, manifest: &str) {
     fuse::require_fuse();
     let kubelet = Kubelet(world.scratch("kubelet"));
@@ -99,22 +99,26 @@ async fn run_containers(world: &World, manifest: &str) {
         ("=/cache", format!("={}", place("cache"))),
         ("$(NODE)", "a".to_owned()),
     ];
-    let start = |list: &str| {
+    let command = |list: &str| {
         let arguments = list.lines().map_while(|line| line.trim().strip_prefix("- ")).map(|it| as_tested(it.trim_matches('"')));
         let metrics = format!("127.0.0.1:{}", world.free_port());
         let arguments = arguments.map(|argument| argument.replace("0.0.0.0:7600", &metrics));
         let mut command = Command::new(binary::farshore());
         command
             .args(arguments.map(|argument| filled.iter().fold(argument, |argument, (path, ours)| argument.replace(path, ours))));
-        Driver::run(world, "containers", command.current_dir(world.scratch("empty")))
+        command.current_dir(world.scratch("empty"));
+        command
     };
-    let containers: Vec<Driver> = manifest.split(" args:\n").skip(1).map(start).collect();
+    let mut commands: Vec<Command> = manifest.split(" args:\n").skip(1).map(command).collect();
+    let _worker = tokio::process::Command::from(commands.pop().unwrap()).kill_on_drop(true).spawn().unwrap();
+    let containers: Vec<Driver> = commands.iter_mut().map(|command| Driver::run(world, "containers", command)).collect();
     let [_mounter, node, controller] = &containers[..] else { panic!("{manifest}") };
     let claim = create(controller, "pvc-1", MIB, None).await.unwrap();
     let pod = Pod::start(&kubelet, (controller, node), &claim, used(Mode::SingleNodeWriter, &[])).await;
     fill(&pod.path.join("file"), 3).unwrap();
     pod.end(controller, node).await;
     assert_eq!(world.operate(PRIMARY, "cat demo:/claims/pvc-1/file").done().stdout, [1; 3]);
+    world.wait_recoverable();
 }
 
 #[tokio::test(flavor = "multi_thread")]
