@@ -6,6 +6,7 @@ use crate::output::{Table, bytes, note, print, print_json};
 use crate::prompt::confirm;
 use farshore_control::Deployment;
 use farshore_control::trash::{TrashFilter, TrashList};
+use farshore_types::counted;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
@@ -96,13 +97,9 @@ fn filter(place: Option<&OsStr>, since: Option<u64>) -> TrashFilter {
     TrashFilter { volume, path: parts.next().unwrap_or_default().to_vec(), since_us: since.unwrap_or(0) }
 }
 
-fn entries(count: u64) -> String {
-    format!("{count} {}", if count == 1 { "entry" } else { "entries" })
-}
-
 /// `3 entries of 1.2 MiB`.
 fn totals(count: u64, size: u64) -> String {
-    format!("{} of {}", entries(count), bytes(size))
+    format!("{} of {}", counted(count, "entry"), bytes(size))
 }
 
 fn text(list: &TrashList) -> String {
@@ -125,7 +122,7 @@ async fn restore(deployment: &Deployment, filter: &TrashFilter, all: bool, json:
         done.failures.iter().for_each(|failure| note(&farshore_types::name::printable(failure)));
         print(&format!("restored: {}; older versions that stay: {}; failed: {}\n", done.restored, done.older, done.failed));
         if done.earlier > 0 {
-            note(&format!("{} had been removed earlier; with --all, that comes back too", entries(done.earlier)));
+            note(&format!("{} had been removed earlier; with --all, that comes back too", counted(done.earlier, "entry")));
         }
     }
     Ok(if done.failed == 0 { EXIT_DONE } else { EXIT_FAILED })
