@@ -61,24 +61,22 @@ pub struct Catalogue {
 
 impl Catalogue {
     pub async fn of(bucket: &dyn Bucket, volume: &str) -> Result<Catalogue, BucketError> {
+        Catalogue::read_at(bucket, volume, None).await
+    }
+
+    /// Also compares the newest objects with the reader's clock. They have no later ones yet that could show their times to be wrong.
+    pub async fn read_at(bucket: &dyn Bucket, volume: &str, now_us: Option<u64>) -> Result<Catalogue, BucketError> {
         let mut catalogue = Catalogue { spans: Spans::of(bucket, volume).await?, ..Catalogue::default() };
         let prefix = format!("{volume}/backup/");
         let mut listing = Listing::of(bucket, &prefix);
         while let Some(object) = listing.next().await? {
             catalogue.bytes += object.name.strip_prefix(&prefix).and_then(|name| catalogue.add(name)).map_or(0, |()| object.size);
         }
-        catalogue.find_misdated(None);
+        catalogue.find_misdated(now_us);
         Ok(catalogue)
     }
 
-    /// Also compares the newest objects with the reader's clock. They have no later ones yet that could show their times to be wrong.
-    pub fn read_at(mut self, now_us: u64) -> Catalogue {
-        self.find_misdated(Some(now_us));
-        self
-    }
-
     fn find_misdated(&mut self, now_us: Option<u64>) {
-        self.misdated = Default::default();
         let newest = self.checkpoints.last().map(|checkpoint| checkpoint.failovers);
         for failovers in self.checkpoints.iter().map(|checkpoint| checkpoint.failovers).collect::<BTreeSet<_>>() {
             let mut segments: Vec<Segment> = self.segments.iter().filter(|it| it.failovers == failovers).copied().collect();
@@ -125,6 +123,18 @@ impl Catalogue {
             _ => return None,
         };
         Some(())
+    }
+
+    /// Whether the object of this name was written before one in this catalogue that is useless without it: it is a part of one of the
+    /// checkpoints, or a segment that another object follows.
+    pub fn builds_on(&self, volume: &str, name: &str) -> bool {
+        let mut other = Catalogue::default();
+        name.strip_prefix(&format!("{volume}/backup/")).and_then(|name| other.add(name));
+        let is_followed = |segment: &Segment| {
+            self.segments.range(segment..).next().is_some_and(|next| next.failovers == segment.failovers)
+                || self.checkpoints.iter().any(|next| next.failovers == segment.failovers && next.index >= segment.first)
+        };
+        other.parts.iter().any(|(of, _)| self.checkpoints.contains(of)) || other.segments.iter().any(is_followed)
     }
 
     /// The segments that continue a checkpoint, up to the first gap. They may overlap, since two leaders may have written them.
@@ -235,9 +245,13 @@ mod tests {
     use super::*;
 
     fn catalogue(names: &str) -> Catalogue {
+        catalogue_at(names, None)
+    }
+
+    fn catalogue_at(names: &str, now_us: Option<u64>) -> Catalogue {
         let mut catalogue = Catalogue::default();
         names.split_whitespace().for_each(|name| catalogue.add(name).unwrap());
-        catalogue.find_misdated(None);
+        catalogue.find_misdated(now_us);
         catalogue
     }
 
@@ -272,11 +286,12 @@ mod tests {
                 let (minutes, end) = rest.split_at(3);
                 format!("{head}-{}{end} ", minutes.parse::<u64>().unwrap() * MINUTE)
             };
-            let first = |count| catalogue(&names.split_whitespace().take(count).map(in_minutes).collect::<String>());
+            let first =
+                |count, now_us| catalogue_at(&names.split_whitespace().take(count).map(in_minutes).collect::<String>(), now_us);
             let windows =
                 |of: &Catalogue| Vec::from_iter(of.windows().iter().map(|it| (it.from_us / MINUTE, it.until_us / MINUTE)));
-            assert_eq!(windows(&first(5).read_at(504 * MINUTE)), [(500, 501)], "before any later object");
-            let catalogue = first(8);
+            assert_eq!(windows(&first(5, Some(504 * MINUTE))), [(500, 501)], "before any later object");
+            let catalogue = first(8, None);
             assert_eq!(windows(&catalogue), [(500, 501), (505, 506)]);
             let indexes = [499, 503, 505, 999].map(|minute| catalogue.before(minute * MINUTE).map(|found| found.index));
             assert_eq!(indexes, [None, Some(10), Some(31), Some(31)]);

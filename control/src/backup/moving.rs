@@ -5,7 +5,7 @@ use crate::progress::Unit;
 use crate::text::bytes;
 use crate::wait::Expired;
 use crate::{Context, Deployment, Error};
-use farshore_backup::{Listing, Spans};
+use farshore_backup::{Catalogue, Listing, Spans};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{RegionSpec, Topology};
 use futures::future::try_join_all;
@@ -13,6 +13,19 @@ use std::time::Duration;
 
 /// Blocks that are copied at once. Each is in memory.
 const BLOCKS_AT_ONCE: usize = 16;
+
+/// What one pass of a copy takes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Blocks,
+    /// The backup's own objects. They go one by one in the order of their names, so that a checkpoint's parts come before its marker.
+    Metadata,
+    /// What the copied objects build on. A listing takes time, so it can miss an object and show one that was written later.
+    Foundations,
+}
+
+/// The blocks come before the spans that vouch for them. The metadata's second pass takes what the nodes have written during the first.
+const PASSES: [Pass; 4] = [Pass::Blocks, Pass::Metadata, Pass::Metadata, Pass::Foundations];
 
 /// Copies the backup from the bucket that a region has in `before` into its declared one, with every block that this one lacks. The
 /// nodes go on writing to the old bucket meanwhile, but confirm nothing there any more. It can be interrupted and repeated.
@@ -30,28 +43,35 @@ pub async fn move_backup(deployment: &Deployment, before: &Topology, name: &str)
     if read_identity(&*old, former, volume).await.map_err(|error| failed(error.to_string()))?.is_none() {
         return Err(failed("that bucket has lost its content".to_owned()));
     }
-    copy_backup(&deployment.context, &*old, &*new, volume, name).await?.map_err(|error| failed(error.to_string()))
+    copy_backup(&deployment.context, (&*old, &*new), volume, name, &PASSES).await?.map_err(|error| failed(error.to_string()))
 }
 
 /// Copies what `to` lacks of the backup of a region, until the context's timeout. Without a timeout it takes as long as it needs.
 async fn copy_backup(
     context: &Context,
-    from: &dyn Bucket,
-    to: &dyn Bucket,
+    (from, to): (&dyn Bucket, &dyn Bucket),
     volume: &str,
     region: &str,
+    passes: &[Pass],
 ) -> Result<Result<(), BucketError>, Expired> {
     let wait = context.wait(format!("the copy of the backup of {region} into its new bucket"), context.limit(Duration::MAX));
     let task = context.task(format!("moving the backup of {region}"), Unit::Bytes, None);
     let mut copied = 0;
-    // The blocks come before the spans that vouch for them. The backup's objects go one by one in the order of their names, so that
-    // a checkpoint's parts come before its marker. The second pass takes what the nodes have written during the first.
-    for (below, at_once) in [("chunks", BLOCKS_AT_ONCE), ("backup", 1), ("backup", 1)] {
+    for pass in passes {
+        let (below, at_once) = if *pass == Pass::Blocks { ("chunks", BLOCKS_AT_ONCE) } else { ("backup", 1) };
+        let mut catalogue = None;
+        if *pass == Pass::Foundations {
+            match wait.attempt(Catalogue::of(to, volume)).await? {
+                Ok(read) => catalogue = Some(read),
+                Err(error) => return Ok(Err(error)),
+            }
+        }
+        let is_meant = |name: &str| catalogue.as_ref().is_none_or(|catalogue| catalogue.builds_on(volume, name));
         let prefix = format!("{volume}/{below}/");
         let mut missing =
             Missing { from, to, wanted: Listing::of(from, &prefix), present: Listing::of(to, &prefix), there: None };
         loop {
-            match wait.attempt(missing.copy_next(context, at_once)).await? {
+            match wait.attempt(missing.copy_next(context, at_once, is_meant)).await? {
                 Ok(Some(size)) => copied += size,
                 Ok(None) => break,
                 Err(error) => return Ok(Err(error)),
@@ -75,7 +95,12 @@ struct Missing<'a> {
 
 impl Missing<'_> {
     /// Copies up to `at_once` objects, and returns their bytes. `None` if no object is missing any more.
-    async fn copy_next(&mut self, context: &Context, at_once: usize) -> Result<Option<u64>, BucketError> {
+    async fn copy_next(
+        &mut self,
+        context: &Context,
+        at_once: usize,
+        is_meant: impl Fn(&str) -> bool,
+    ) -> Result<Option<u64>, BucketError> {
         let mut batch = vec![];
         while batch.len() < at_once {
             let Some(object) = self.wanted.next().await? else { break };
@@ -83,7 +108,7 @@ impl Missing<'_> {
                 let Some(next) = self.present.next().await? else { break };
                 self.there = Some(next.name);
             }
-            if self.there.as_ref() != Some(&object.name) {
+            if self.there.as_ref() != Some(&object.name) && is_meant(&object.name) {
                 batch.push(copy(context, self.from, self.to, object.name));
             }
         }
@@ -148,14 +173,32 @@ mod tests {
         }
         new.put_replace("v/backup/b", "its own".into()).await.unwrap();
         let over = Context::default().with_timeout(Duration::ZERO);
-        let error = Error::from(copy_backup(&over, &old, &new, "v", "eu-west").await.unwrap_err());
+        let error = Error::from(copy_backup(&over, (&old, &new), "v", "eu-west", &PASSES).await.unwrap_err());
         assert_eq!(error.kind, ErrorKind::TimedOut);
         let expected = format!("waiting for the copy of the backup of eu-west into its new bucket: {} copied so far", bytes(20));
         assert!(error.what.ends_with(&expected), "{error}");
         assert!(new.head("v/chunks/2").await.is_ok() && new.head("v/backup/a").await.is_err());
-        copy_backup(&Context::default(), &old, &new, "v", "eu-west").await.unwrap().unwrap();
+        copy_backup(&Context::default(), (&old, &new), "v", "eu-west", &PASSES).await.unwrap().unwrap();
         for name in names {
             assert_eq!(new.get(name).await.unwrap().0, if name == "v/backup/b" { "its own" } else { name });
+        }
+    }
+
+    #[tokio::test]
+    async fn the_last_pass_takes_what_a_listing_has_missed_and_nothing_newer() {
+        let (old, new) = (MemoryBucket::new("old"), MemoryBucket::new("new"));
+        let seen = ["0/state/20-200/complete", "0/log/25-30-300"];
+        let missed = ["0/state/20-200/0", "0/log/11-20-200", "0/log/21-24-240"];
+        let newer = ["0/state/30-300/0", "0/state/30-300/complete", "0/log/31-40-400", "1/log/5-9-500"];
+        let object = |name: &str| format!("v/backup/{name}");
+        for (bucket, names) in [(&new, &seen[..]), (&old, &seen), (&old, &missed), (&old, &newer)] {
+            for name in names {
+                bucket.put_replace(&object(name), "data".into()).await.unwrap();
+            }
+        }
+        copy_backup(&Context::default(), (&old, &new), "v", "eu-west", &PASSES[3..]).await.unwrap().unwrap();
+        for name in missed.into_iter().chain(newer) {
+            assert_eq!(new.head(&object(name)).await.is_ok(), missed.contains(&name), "{name}");
         }
     }
 }
