@@ -4,7 +4,10 @@
 //! so its ledger holds them here.
 
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{BlockKey, ClusterId, EndangeredCursor, EndangeredSlice, Ino, LogIndex, Provenance, RegionState, SliceId};
+use farshore_types::{
+    BlockKey, ClusterId, EndangeredCursor, EndangeredSlice, Ino, LogIndex, Provenance, RegionState, SliceId, SourceSlice,
+    blocks_of,
+};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -78,7 +81,20 @@ pub fn unbacked(
     bytes: Vec<Range<u32>>,
 ) -> Result<Vec<Range<u32>>, StorageError> {
     let Some(complete) = complete_at(kv)?.filter(|complete| *complete < added) else { return Ok(bytes) };
-    let mut lacking = Vec::new();
+    let (mut lacking, block_size) = (Vec::new(), farshore_syncer::home(kv)?.map(|home| home.block_size));
+    // One missing block holds the watermark back, while later ones are copied.
+    let is_here = |source: &SourceSlice, bytes: Range<u32>| -> Result<bool, StorageError> {
+        let Some(block_size) = block_size.filter(|_| source.added > complete) else { return Ok(source.added <= complete) };
+        let wanted = bytes.start / block_size..bytes.end.div_ceil(block_size);
+        for block in
+            blocks_of(source.slice.id, source.slice.size, block_size).take(wanted.end as usize).skip(wanted.start as usize)
+        {
+            if !farshore_syncer::was_copied(kv, block, source.added)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    };
     // Each slice with some of its bytes, and where these begin in the first slice. A source is older than its copy, so this ends.
     let mut open = vec![((slice, added), bytes.into_iter().map(|bytes| (bytes.start, bytes)).collect::<Vec<_>>())];
     while let Some(((slice, added), wanted)) = open.pop() {
@@ -92,7 +108,7 @@ pub fn unbacked(
                 let (at, length) = (start + (part.start - bytes.start), part.end - part.start);
                 match provenance {
                     Provenance::Original => lacking.push(at..at + length),
-                    Provenance::Copied(source, offset) if source.added > complete => {
+                    Provenance::Copied(source, offset) if !is_here(source, offset..offset + length)? => {
                         older.entry((source.slice.id, source.added)).or_default().push((at, offset..offset + length));
                     }
                     Provenance::Copied(..) | Provenance::Zeros => {}

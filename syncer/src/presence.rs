@@ -1,9 +1,9 @@
 //! Says whether a region's bucket has one block, by its ledger.
 
 use crate::home::{is_identity_due, require};
-use crate::ledger::{damage, history, owed, writeoff};
+use crate::ledger::{damage, deletions, history, owed, uncopied, writeoff};
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{BlockKey, Presence};
+use farshore_types::{BlockKey, LogIndex, Presence};
 
 /// The state of a block that was live at or before the last entry that is applied.
 pub fn presence(kv: &dyn KvRead, block: BlockKey) -> Result<Presence, StorageError> {
@@ -20,4 +20,16 @@ pub fn presence(kv: &dyn KvRead, block: BlockKey) -> Result<Presence, StorageErr
     } else {
         Presence::Present
     })
+}
+
+/// Whether the bucket is known to have a block that the entry `added` has added above the floor, and that may be dropped by now.
+pub fn was_copied(kv: &dyn KvRead, block: BlockKey, added: LogIndex) -> Result<bool, StorageError> {
+    // The ledger has not seen what happened to the blocks of its history.
+    if added <= history::history(kv)?.until || is_identity_due(kv)? || writeoff::is_written_off(kv, block)? {
+        return Ok(false);
+    }
+    match deletions::pending_deletion(kv, block)? {
+        Some(dropped) => Ok(!uncopied::is_uncopied(kv, added, dropped)?),
+        None => Ok(presence(kv, block)? == Presence::Present),
+    }
 }

@@ -37,6 +37,11 @@ pub(crate) fn uncopied_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Log
     Ok(union_before(kv, index)?.filter(|(_, dropped)| index < *dropped).map(|(added, _)| added))
 }
 
+/// Whether a block with this interval was dropped before it was copied.
+pub(crate) fn is_uncopied(kv: &dyn KvRead, added: LogIndex, dropped: LogIndex) -> Result<bool, StorageError> {
+    Ok(added == dropped || rows::get::<()>(kv, &uncopied_key(added, dropped))?.is_some())
+}
+
 /// All intervals with `dropped >= from`, in order of their drop.
 pub(crate) fn uncopied_from(kv: &dyn KvRead, from: LogIndex) -> Result<Vec<(LogIndex, LogIndex)>, StorageError> {
     let start = Key::new(prefix::UNCOPIED).number(from.0).done();

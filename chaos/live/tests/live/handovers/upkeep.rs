@@ -92,6 +92,31 @@ fn law_32_what_the_mirror_had_is_read_after_merges_appends_and_a_failover() {
 }
 
 #[test]
+fn law_32_a_merged_file_is_not_named_as_absent_for_an_older_block_of_another_file() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let content = Random::new(4).bytes(PIECES * BLOCK);
+    let quiet = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
+    let near = quiet("near");
+    write_durably(&near.join("lost"), b"text").unwrap();
+    world.blocks(PRIMARY).into_values().for_each(|file| fs::remove_file(file).unwrap());
+    write_in_pieces(&near.join("merged"), &content, BLOCK);
+    near.unmount();
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.worker(MIRROR);
+    let owed = || world.lag_of(MIRROR)["blocks_behind"].as_u64();
+    wait_until("all other blocks to be copied", || (owed(), world.blocks(MIRROR).len()), |now| *now == (Some(1), PIECES));
+    run(&world, PRIMARY, "replication pause demo");
+    let merger = mount_near(&world, "merger");
+    wait_until("the file to be merged", owed, |owed| *owed == Some(PIECES as u64 + 1));
+    merger.unmount();
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    assert_eq!(paths(&run(&world, MIRROR, FAILOVER)["absent"]), BTreeSet::from(["lost"]));
+    assert!(fs::read(quiet("reader").join("merged")).unwrap() == content);
+}
+
+#[test]
 fn law_32_over_a_slow_link_a_merged_file_is_restored_and_is_read_after_a_failover() {
     fuse::require_fuse();
     let link = LineSpec { bytes_per_second: Some(1 << 20), delay: Duration::from_millis(40) };
