@@ -22,6 +22,10 @@ const DEPTH_MAX: usize = 64;
 /// How often a directory is listed again because others have put names into it.
 const PASSES_MAX: u32 = 8;
 
+/// The extended attribute of a directory that a gateway has made for an object, and that goes with its last one.
+#[doc(hidden)]
+pub const IMPLICIT: &str = "user.s3.implicit";
+
 /// A path that could not be resolved or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum PathError {

@@ -1,20 +1,22 @@
 //! Where the objects of a bucket are in the volume, and how they come and go there.
 //!
 //! A key is a path. A key that ends in a slash is a directory. The directories above an object are made for it, with the attribute
-//! [`IMPLICIT`], and go with their last object. Those that a mount or a PUT of their own has made stay.
+//! [`IMPLICIT`], and go with their last object. Those that a mount or a PUT of their own has made stay, and so do those whose
+//! access somebody has changed, because the next PUT would make them anew with the usual one (law 36).
 
 use crate::conditions::Conditions;
 use crate::description::{Description, Digests};
 use crate::error::{OrS3, of_volume};
+use farshore_client::paths::IMPLICIT;
 use farshore_client::{FsError, Volume};
 use farshore_server::names::{self, OWN_PREFIX, is_missing};
 use farshore_server::{Draft, Expected, Reader};
+use farshore_types::xattr::{ACCESS_ACL, DEFAULT_ACL};
 use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NodeKind, Xattr, XattrMode};
 use s3s::{S3Result, s3_error};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) const IMPLICIT: &str = "user.s3.implicit";
 /// How often a write begins again because another client has changed its key or removed a directory above it.
 const ATTEMPTS_MAX: u32 = 16;
 /// A hidden name of an upload that is older was left by a gateway that was killed.
@@ -48,6 +50,22 @@ fn no_such_key() -> s3s::S3Error {
 
 pub(crate) fn is_implicit(xattrs: &[Xattr]) -> bool {
     xattrs.iter().any(|xattr| xattr.name == IMPLICIT.as_bytes())
+}
+
+/// Describes who may use a directory. It is the value of [`IMPLICIT`].
+fn access_of(attr: &Attr, xattrs: &[Xattr]) -> Vec<u8> {
+    let acl = |name: &[u8]| xattrs.iter().find(|xattr| xattr.name == name).map_or(&[][..], |xattr| &xattr.value);
+    let acls = [acl(ACCESS_ACL), acl(DEFAULT_ACL)].concat();
+    let hash = if acls.is_empty() { String::new() } else { format!(":{}", &blake3::hash(&acls).to_hex()[..16]) };
+    format!("{:o}:{}:{}{hash}", attr.mode, attr.uid, attr.gid).into_bytes()
+}
+
+/// Whether a directory goes with its last object. Release e34e12a9 leaves the attribute empty, which stands for the usual access.
+fn may_go(attr: &Attr, xattrs: &[Xattr]) -> bool {
+    let (uid, gid) = names::owner();
+    let usual = || access_of(&Attr { mode: names::DIRECTORY_MODE, uid, gid, ..attr.clone() }, &[]);
+    let implicit = xattrs.iter().find(|xattr| xattr.name == IMPLICIT.as_bytes());
+    implicit.is_some_and(|it| access_of(attr, xattrs) == if it.value.is_empty() { usual() } else { it.value.clone() })
 }
 
 impl Bucket {
@@ -183,9 +201,10 @@ impl Bucket {
                     Err(error) if is_gone(&error) => continue 'again,
                     found => found.or_s3()?,
                 };
-                if is_new {
+                if is_new && let Ok(xattrs) = self.volume.xattrs(&attr).await {
                     // Without the attribute, which some tokens may not set, the directory only stays when it is empty.
-                    let _ = self.volume.set_xattr(attr.ino, IMPLICIT.as_bytes(), b"", XattrMode::Set).await;
+                    let _ =
+                        self.volume.set_xattr(attr.ino, IMPLICIT.as_bytes(), &access_of(&attr, &xattrs), XattrMode::Set).await;
                 }
                 at = attr.ino;
             }
@@ -215,8 +234,12 @@ impl Bucket {
             true => match remove_directory(&self.volume, parent, key.name, attr.ino).await {
                 // It stays for the objects below it, and goes with the last of them.
                 Err(error) if error.is(ErrorKind::NotEmpty) => {
-                    let implicit = Xattr { name: IMPLICIT.into(), value: vec![] };
-                    self.volume.replace_xattrs(&attr, &[implicit], Description::owns).await
+                    let mark = async {
+                        let implicit =
+                            Xattr { name: IMPLICIT.into(), value: access_of(&attr, &self.volume.xattrs(&attr).await?) };
+                        self.volume.replace_xattrs(&attr, &[implicit], Description::owns).await
+                    };
+                    mark.await
                 }
                 removed => removed,
             },
@@ -233,7 +256,7 @@ impl Bucket {
         let above = names::directories(&self.volume, self.top, path).await.unwrap_or_default();
         for (depth, attr) in above.iter().enumerate().rev() {
             let parent = depth.checked_sub(1).map_or(self.top, |up| above[up].ino);
-            let may_go = self.volume.xattrs(attr).await.is_ok_and(|xattrs| is_implicit(&xattrs));
+            let may_go = self.volume.xattrs(attr).await.is_ok_and(|xattrs| may_go(attr, &xattrs));
             if !may_go || remove_directory(&self.volume, parent, path[depth], attr.ino).await.is_err() {
                 return;
             }

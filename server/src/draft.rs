@@ -6,7 +6,7 @@ use bytes::Bytes;
 use farshore_client::{FsError, OpenFlags, SetAttr, Volume};
 use farshore_macros::boxed;
 use farshore_types::xattr::ACCESS_ACL;
-use farshore_types::{Attr, ErrorKind, Ino, NodeKind, RenameMode, SET_GID, XattrMode};
+use farshore_types::{Attr, ErrorKind, Ino, NodeKind, RenameMode, XattrMode};
 use futures::future::try_join_all;
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,16 +39,8 @@ impl Draft {
     /// As [`Draft::create`], for content of `sources`. The file allows its group and others no more than each of these does (law 36).
     #[boxed]
     pub async fn create_copy(volume: &Arc<Volume>, directory: Ino, sources: &[&Attr]) -> Result<Draft, FsError> {
-        let ((uid, mut gid), mut mode) = (names::owner(), FILE_MODE);
-        if !sources.is_empty() {
-            gid = Some(volume.getattr(directory).await?).filter(|attr| attr.mode & SET_GID != 0).map_or(gid, |attr| attr.gid);
-        }
-        for source in sources {
-            let allowed = source.mode_without_acl();
-            let of_group = if source.gid == gid { allowed & 0o070 } else { (allowed & 0o007) << 3 };
-            mode &= 0o700 | of_group | allowed & 0o007;
-        }
-        let (handle, _) = volume.create_unnamed(directory, mode, (uid, gid), OpenFlags::READ_WRITE).await?;
+        let (mode, owner) = names::access_of_copy(volume, directory, FILE_MODE, sources).await?;
+        let (handle, _) = volume.create_unnamed(directory, mode, owner, OpenFlags::READ_WRITE).await?;
         Ok(Draft { opened: Opened { volume: volume.clone(), handle }, aside: None })
     }
 

@@ -4,13 +4,13 @@
 //! because clients of HTTP expect to find at one server what they have just written at another.
 
 use farshore_client::{FsError, Volume};
-use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NewNode, NodeKind, Timestamp};
+use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NewNode, NodeKind, SET_GID, Timestamp};
 use std::time::{Duration, SystemTime};
 
 /// The beginning of the names that the servers keep for themselves.
 pub const OWN_PREFIX: &str = ".farshore-";
 pub const FILE_MODE: u16 = 0o644;
-const DIRECTORY_MODE: u16 = 0o755;
+pub const DIRECTORY_MODE: u16 = 0o755;
 /// The end of the year 9999, after which HTTP has no dates.
 const LAST_SECOND: i64 = 253_402_300_799;
 
@@ -66,8 +66,32 @@ pub async fn directory(volume: &Volume, top: Ino, names: &[impl AsRef<[u8]>]) ->
 
 /// Fails with [`ErrorKind::Exists`] if the name is taken.
 pub async fn make_directory(volume: &Volume, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
-    let (uid, gid) = owner();
-    volume.make(parent, name, NewNode::Directory, DIRECTORY_MODE, uid, gid).await
+    make_directory_copy(volume, parent, name, &[]).await
+}
+
+/// As [`make_directory`], for the entries of `sources`.
+pub async fn make_directory_copy(volume: &Volume, parent: Ino, name: &[u8], sources: &[&Attr]) -> Result<Attr, FsError> {
+    let (mode, (uid, gid)) = access_of_copy(volume, parent, DIRECTORY_MODE, sources).await?;
+    volume.make(parent, name, NewNode::Directory, mode, uid, gid).await
+}
+
+/// The mode and the owner of a new copy in `directory`. It allows its group and others no more than each of its sources does (law 36).
+pub(crate) async fn access_of_copy(
+    volume: &Volume,
+    directory: Ino,
+    mut mode: u16,
+    sources: &[&Attr],
+) -> Result<(u16, (u32, u32)), FsError> {
+    let (uid, mut gid) = owner();
+    if !sources.is_empty() {
+        gid = Some(volume.getattr(directory).await?).filter(|attr| attr.mode & SET_GID != 0).map_or(gid, |attr| attr.gid);
+    }
+    for source in sources {
+        let allowed = source.mode_without_acl();
+        let of_group = if source.gid == gid { allowed & 0o070 } else { (allowed & 0o007) << 3 };
+        mode &= 0o700 | of_group | allowed & 0o007;
+    }
+    Ok((mode, (uid, gid)))
 }
 
 /// Finds a directory or makes it, and says whether this call has made it. Fails with [`ErrorKind::NotDirectory`] if something else has the name.

@@ -94,13 +94,13 @@ impl Visit {
 
     async fn make_directory(&self, path: Names) -> FsResult<()> {
         let (parent, name) = self.place(&path).await?;
-        let made = self.of(names::make_directory(&self.volume, parent, name).await)?;
+        let Some(below) = self.asked.destination.as_ref().and_then(|top| path.strip_prefix(&top[..])) else {
+            return self.of(names::make_directory(&self.volume, parent, name).await).map(drop);
+        };
+        let source = self.find(&[&self.asked.target[..], below].concat()).await?;
+        let made = self.of(names::make_directory_copy(&self.volume, parent, name, &[&source]).await)?;
         // The library does not copy the properties of a collection.
-        if let Some(below) = self.asked.destination.as_ref().and_then(|top| path.strip_prefix(&top[..])) {
-            let source = self.find(&[&self.asked.target[..], below].concat()).await?;
-            self.of(properties::copy(&self.volume, &source, &made).await)?;
-        }
-        Ok(())
+        self.of(properties::copy(&self.volume, &source, &made).await)
     }
 
     /// The library has removed all that it was shown. The links and devices in the directory go with it.

@@ -87,6 +87,13 @@ class Share(unittest.TestCase):
         self.assertEqual(found("/kept", "{urn:a}colour", url=THERE), "red")
         self.assertTrue(ask("GET", "/kept", url=THERE).body == data[:5] + b"new" + data[8:])
 
+    def test_law_36_the_copy_of_a_private_directory_is_private(self):
+        (MOUNT / "private/open").mkdir(parents=True)
+        (MOUNT / "private").chmod(0o700)
+        (MOUNT / "private/open").chmod(0o755)
+        self.assertEqual(status("COPY", "/private/", Destination="/twin/"), 201)
+        self.assertEqual([(MOUNT / name).stat().st_mode & 0o777 for name in ["twin", "twin/open"]], [0o700, 0o755])
+
     def test_one_of_many_gets_a_lock_and_one_a_conditional_write(self):
         for path in [f"/race{number}" for number in range(3)]:
             etag = ask("PUT", path, b"0").headers["ETag"]
