@@ -72,6 +72,11 @@ impl FsError {
         self.kind == FsErrorKind::Refused(kind)
     }
 
+    /// Whether the name or the inode does not exist any more.
+    pub fn is_gone(&self) -> bool {
+        self.is(ErrorKind::NotFound) || self.is(ErrorKind::Stale)
+    }
+
     /// Whether the error concerns the client or the whole volume, so that work on other files would fail as well.
     pub fn is_general(&self) -> bool {
         match self.kind {

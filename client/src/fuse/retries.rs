@@ -9,7 +9,7 @@ use super::caller::Thread;
 use super::shared::{Shared, errno_of_names};
 use crate::fs::{Caller, Cause, Need, without_set_id};
 use crate::{FileHandle, FsError, OpenFlags};
-use farshore_types::{Attr, ErrorKind, Ino, Locked, NodeKind};
+use farshore_types::{Attr, Ino, Locked, NodeKind};
 use fuser::Errno;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -85,10 +85,6 @@ impl Retries {
     }
 }
 
-fn is_gone(error: &FsError) -> bool {
-    error.is(ErrorKind::NotFound) || error.is(ErrorKind::Stale)
-}
-
 impl Shared {
     /// A lookup of a second attempt.
     pub(super) async fn look_up_again(&self, thread: Thread, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
@@ -97,7 +93,7 @@ impl Shared {
             let found = self.volume.lookup(parent, name).await;
             let ino = match &found {
                 Ok(Attr { ino, kind: NodeKind::File, nlink: 1.., .. }) => *ino,
-                Err(error) if is_gone(error) => return found.inspect_err(|_| self.retries.set(thread, Attempt::Missing)),
+                Err(error) if error.is_gone() => return found.inspect_err(|_| self.retries.set(thread, Attempt::Missing)),
                 _ => return found,
             };
             // The file had the name at the lookup, so it may have lost it by now.
@@ -112,7 +108,7 @@ impl Shared {
                     });
                     return found;
                 }
-                Err(error) if is_gone(&error) => {}
+                Err(error) if error.is_gone() => {}
                 Err(_) => return found,
             }
         }
@@ -142,7 +138,7 @@ impl Shared {
         };
         match opened.await {
             Ok(opened) => opened.map(Some),
-            Err(error) if is_gone(&error) => Ok(None),
+            Err(error) if error.is_gone() => Ok(None),
             Err(error) => Err(errno_of_names(error)),
         }
     }

@@ -369,13 +369,15 @@ impl Volume {
         }
     }
 
-    /// Commits everything, or stages what cannot be committed. Then stops the background tasks and ends the session.
+    /// Commits everything, or stages what cannot be committed. Then stops the background tasks and ends the session. Also fails if
+    /// changes that write-back had kept have gone to a conflict directory at any time.
     #[boxed]
     pub async fn shutdown(&self) -> Result<(), FsError> {
         let mut committed = self.commit_all().await;
         if committed.is_ok() || self.kept_back().changes == 0 {
             committed = committed.and(self.finish_journal().await);
         }
+        let committed = committed.and_then(|()| self.open.writeback.get().map_or(Ok(()), |it| it.check_conflicts()));
         let result = self.stall_monitor.leave().await.map_or(committed, Err);
         self.background.stop().await;
         self.session.shutdown().await;

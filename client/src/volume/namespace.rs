@@ -230,7 +230,9 @@ impl Volume {
             Box::pin(self.mark_before_removal(*parent, name, remover)).await;
         }
         let reply = self.change(&op, context).await?;
-        self.removals.changed(&op, &reply, remover.thread);
+        if self.has_trash() {
+            self.removals.changed(&op, &reply, remover.thread);
+        }
         let Reply::Removed(attr @ Attr { nlink: 0, .. }) = reply else { return Ok(None) };
         if matches!(op, Op::Rmdir { .. }) {
             Box::pin(self.mark_removal(&attr, remover)).await;

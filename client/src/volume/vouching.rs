@@ -115,6 +115,21 @@ impl Volume {
         Ok(())
     }
 
+    /// Whether the cluster says that some files may have blocks that no bucket has.
+    #[doc(hidden)]
+    pub fn may_have_lost_blocks(&self) -> bool {
+        self.session.may_lack_blocks()
+    }
+
+    /// Whether a file has bytes that no bucket has. A tool must not take such a file for a finished copy.
+    #[boxed]
+    pub async fn has_lost_blocks(&self, file: Ino) -> Result<bool, FsError> {
+        match self.vouch_for_tree(file).await {
+            Err(error) if error.kind == FsErrorKind::Unreadable => Ok(true),
+            looked => looked.map(|()| false),
+        }
+    }
+
     /// Whether a range of a chunk may be shared. Otherwise its bytes must be read, which finds them elsewhere or fails.
     pub(super) async fn may_share(&self, views: &[ExtentView], range: Range<u32>) -> Result<bool, FsError> {
         Ok(!self.session.may_lack_blocks() || self.lacking_here(&self.fragments_in(views, range)?).await.is_empty())

@@ -68,7 +68,7 @@ pub(super) struct Journal {
     pub numbering: tokio::sync::Mutex<()>,
     /// Why the last attempt to commit has failed.
     pub failure: Mutex<Option<String>>,
-    pub conflict: OnceLock<Conflict>,
+    pub conflict: Arc<OnceLock<Conflict>>,
     /// Whether the disk has failed, so that the journal's files must stay.
     pub has_lost_disk: AtomicBool,
     has_warned: AtomicBool,

@@ -27,10 +27,10 @@ use bytes::Bytes;
 use farshore_macros::SendSync;
 use farshore_types::{Attr, Ino, Locked, LogTime, NodeKind, Op, Outcome};
 use farshore_wire::boot_us;
-use journal::{Attempt, Journal};
+use journal::{Attempt, Conflict, Journal};
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use through::{Explanations, Unleased};
 use tokio::time::Instant;
@@ -61,6 +61,8 @@ pub(super) struct WriteBack {
     options: WriteBackOptions,
     /// The journal's task keeps it alive.
     current: Mutex<Weak<Journal>>,
+    /// That of the first journal that has had a conflict, or else that of the last one.
+    conflict: Mutex<Arc<OnceLock<Conflict>>>,
     /// Locked while a journal begins.
     beginning: tokio::sync::Mutex<()>,
     /// Locked before a journal's state, if both are.
@@ -86,8 +88,8 @@ impl Drop for Direct {
 
 impl WriteBack {
     fn new(journals: Arc<Journals>, root: PathBuf, options: WriteBackOptions) -> WriteBack {
-        let (current, beginning, barred, explanations) = Default::default();
-        WriteBack { journals, root, options, current, beginning, barred, explanations }
+        let (current, conflict, beginning, barred, explanations) = Default::default();
+        WriteBack { journals, root, options, current, conflict, beginning, barred, explanations }
     }
 
     fn current(&self) -> Option<Arc<Journal>> {
@@ -191,6 +193,9 @@ impl WriteBack {
         match Journal::begin(&self.journals, self.root.clone(), self.options).await {
             Ok(journal) => {
                 *self.current.locked() = Arc::downgrade(&journal);
+                if self.check_conflicts().is_ok() {
+                    *self.conflict.locked() = journal.conflict.clone();
+                }
                 Some(journal)
             }
             Err(error) => {
@@ -253,6 +258,11 @@ impl WriteBack {
         journal.change(WriteBackState::end);
         journal.finished(patience).await?;
         journal.check_conflict()
+    }
+
+    /// Fails if a change that this client has kept back was ever not applied.
+    pub fn check_conflicts(&self) -> Result<(), FsError> {
+        self.conflict.locked().get().map_or(Ok(()), |conflict| Err(conflict.error()))
     }
 
     /// Looks at a leased inode. `None` if the cluster must be asked.

@@ -129,7 +129,7 @@ async fn law_10_a_failover_leaves_a_prefix_and_the_rest_goes_to_a_conflict_direc
             };
             timeout(PATIENCE, ended).await.unwrap();
             write_all(&volume, "later", b"goes on").await;
-            volume.shutdown().await.unwrap();
+            assert!(volume.shutdown().await.is_err_and(|error| error.to_string().contains("/conflict-")));
             assert_eq!(sizes(&world, ROOT), "later:7");
         }
         assert_eq!(sizes(&world, top), "a:3 b:0");

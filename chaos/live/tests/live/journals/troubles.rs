@@ -100,6 +100,10 @@ fn law_10_a_takeover_drains_and_a_mirror_and_a_failover_show_a_prefix_of_a_backl
     let saved = "cat job/1 conflict-*/*-2 conflict-*/*-job/3 conflict-*/*-job/_SUCCESS";
     assert_eq!(sh(&mut Shell::start(new.path()), saved), "one\ntwo\nthree");
     assert_says(&world.operate(MIRROR, "status").text(), &["/conflict-"]);
+
+    sh(&mut Shell::start(writer.path()), "echo later > later");
+    let said = world.operate(MIRROR, &format!("umount --force {}", writer.path().display()));
+    assert!(said.status.code() == Some(1) && said.stderr.contains("/conflict-"), "{said:?}");
 }
 
 #[test]
