@@ -7,6 +7,7 @@
 //!
 //! Modules that this manual does not show are shared with the command line and the node, and may change in any release.
 
+mod anchors;
 pub mod apply;
 pub mod audit;
 pub mod backup;

@@ -63,6 +63,9 @@ impl Deployment {
         let target = deployment.quota_target(subject).await?;
         let set = AdminCall::Quota { change: QuotaChange::Set { target, bytes, inodes } };
         call_primary(&deployment, &set).await?;
+        if let QuotaSubject::Path(path) = subject {
+            deployment.keep_anchor(path).await;
+        }
         let wait = self.context.wait("the quota to be exact", self.context.limit(COUNT_WITHIN));
         loop {
             let list = deployment.quota_list().await?;

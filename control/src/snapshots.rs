@@ -224,9 +224,15 @@ async fn copy_back(
         let what = format!("the snapshot {} was deleted meanwhile, so {made_path} may lack files", snapshot.name);
         return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
     }
+    let anchors = deployment.anchors().await?;
     if is_taken {
-        let exchanged = in_place::exchange(client, &in_place::anchors(deployment).await?, parent, name, &made).await;
+        let exchanged = in_place::exchange(client, &anchors, parent, name, &made).await;
         exchanged.map_err(|error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error))?;
+    }
+    let path: String = way.iter().chain([&name]).flat_map(|name| ["/", *name]).collect();
+    in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?)).await?;
+    if client.may_have_lost_blocks() {
+        deployment.note_absent(client.record(), &path).await;
     }
     let replaced = is_taken.then_some(made_path);
     Ok(SnapshotRestored { path: to.to_owned(), replaced, inodes: cloned.inodes, bytes: cloned.bytes })

@@ -56,6 +56,16 @@ pub trait Supervisor: fmt::Debug + Send + Sync {
     fn run_workers<'a>(&'a self, _deployment: &'a Deployment) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async { Ok(()) })
     }
+
+    /// The regions whose declared workers should run on this machine, and do not.
+    fn missing_workers(&self, _deployment: &Deployment) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Stops the declared workers.
+    fn stop_workers<'a>(&'a self, _deployment: &'a Deployment) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async { Ok(()) })
+    }
 }
 
 impl Deployment {

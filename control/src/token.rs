@@ -2,7 +2,7 @@
 
 use crate::deployment::running::call_primary;
 use crate::deployment::{secrets, tls};
-use crate::observe::{CALL_DEADLINE, member_addresses};
+use crate::observe::{CALL_DEADLINE, all_addresses, member_addresses};
 use crate::{Deployment, Error, io_error};
 use farshore_macros::boxed;
 use farshore_objects::Credentials;
@@ -141,7 +141,7 @@ impl Deployment {
         let secret = token::secret(id, rand::random());
         let token = describe(options, id, &secret)?;
         let mut file = TokenFile::of(Material { token: secret, ..certificate(part, options, &token.name)? });
-        file.nodes = part.topology.clusters().flat_map(member_addresses).collect();
+        file.nodes = all_addresses(&part.topology);
         (file.access, file.background_jobs) = (Some(token.grant.access), Some(token.grant.background_jobs));
         file.buckets = bucket_keys(part, options)?;
         call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
@@ -150,6 +150,7 @@ impl Deployment {
             let _ = call_primary(part, &AdminCall::TokenRevoke { id }).await;
             return Err(error);
         }
+        part.keep_anchor(&token.subdir).await;
         Ok(TokenChange { token: TokenInfo::of(token), unconfirmed: mirrors_behind(part, id, true).await })
     }
 

@@ -1,6 +1,6 @@
 //! `farshore clone`: copies a file or a tree as metadata.
 
-use super::paths::{Where, with_volume};
+use super::paths::{Where, connect_in_deployment, with_client};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::files::{self, Drafts, Remote};
@@ -14,6 +14,7 @@ use farshore_types::CloneProgress;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
 
 pub const HELP: &str = "The copy shares all blocks with its source, and appears when it is complete. Later writes to either leave the other as it is.";
 
@@ -50,15 +51,24 @@ pub async fn run(args: Args) -> Done {
     let cloner = Caller::process().with_umask(umask()).cloner(args.preserve);
     let progress = Progress::new(Unit::Steps, args.json);
     progress.begin("cloning", None);
-    let work = async |volume: &Volume| -> Result<Cloned, CliError> {
+    let mut deployment = None;
+    let connecting = async {
+        let (found, volume) = connect_in_deployment(&at, None, &from.volume, true).await?;
+        deployment = Some(found);
+        Ok(volume)
+    };
+    let work = async |volume: &Arc<Volume>| -> Result<Cloned, CliError> {
         let source = files::resolve(volume, &from).await?;
         let (parent, name) = files::parent_of(volume, &to).await?;
         let report = |done: CloneProgress| progress.set_position(done.inodes);
         Ok(clone_tree(volume, (source.ino, from.shown()), (parent.ino, name.as_slice(), to.shown()), cloner, report).await?)
     };
-    let cloned = with_volume(&at, &from.volume, true, &Drafts::default(), work).await;
+    let cloned = with_client(connecting, &Drafts::default(), work).await;
     progress.finish();
     print_outcome(&cloned?, args.json);
+    if let Some(deployment) = deployment {
+        deployment.note_lost_journals(Some(&from.volume), "the clone").await;
+    }
     Ok(EXIT_DONE)
 }
 

@@ -6,7 +6,7 @@ use crate::error::{CliError, EXIT_USAGE};
 use farshore_control::supervisor::{Process, Supervisor};
 use farshore_control::{Deployment, Directory, Error, ErrorKind};
 use farshore_types::topology::{CONSOLE_PROCESS, RegionSpec, Topology};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -63,14 +63,28 @@ impl Supervisor for Local {
             {
                 stop(dir, name).await?;
             }
-            let runs = |region: &&RegionSpec| {
-                region.nodes.is_empty() || region.members().any(|node| process::alive(dir, &node.name).is_some())
-            };
-            let declared = topology.regions().iter().filter(|region| topology.has_worker(&region.name)).filter(runs);
             console::record_origin(deployment).map_err(for_control)?;
-            up::start(deployment, &Vec::from_iter(declared.map(|region| up::worker_of(&region.name)))).await.map_err(for_control)
+            up::start(deployment, &Vec::from_iter(with_due_workers(deployment).map(up::worker_of))).await.map_err(for_control)
         })
     }
+
+    fn missing_workers(&self, deployment: &Deployment) -> Vec<String> {
+        let is_missing = |region: &&str| process::alive(&deployment.dir, &up::worker_of(region).name).is_none();
+        with_due_workers(deployment).filter(is_missing).map(str::to_owned).collect()
+    }
+
+    fn stop_workers<'a>(&'a self, Deployment { dir, topology, .. }: &'a Deployment) -> BoxFuture<'a, Result<(), Error>> {
+        let declared = topology.regions().iter().filter(|region| topology.has_worker(&region.name));
+        let stops = try_join_all(declared.map(|region| stop(dir, up::worker_of(&region.name).name)));
+        Box::pin(async { stops.await.map(drop) })
+    }
+}
+
+/// The regions that declare a worker, and that run on this machine.
+fn with_due_workers(Deployment { dir, topology, .. }: &Deployment) -> impl Iterator<Item = &str> {
+    let runs =
+        |region: &&RegionSpec| region.nodes.is_empty() || region.members().any(|node| process::alive(dir, &node.name).is_some());
+    topology.regions().iter().filter(runs).map(|region| region.name.as_str()).filter(|region| topology.has_worker(region))
 }
 
 async fn stop(dir: &Directory, name: String) -> Result<(), Error> {

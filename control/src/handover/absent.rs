@@ -2,11 +2,13 @@
 
 use super::bounded;
 use super::clusters::{Clusters, NEEDED, step};
+use crate::Deployment;
 use crate::buckets::Buckets;
 use crate::text::{bytes, known};
+use farshore_macros::boxed;
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
-use farshore_types::{Ino, LogIndex, counted, name};
+use farshore_types::{Ino, LogIndex, VolumeRecord, counted, name};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::handover::{HandoverCall, LackingBlock, LackingCursor};
@@ -39,6 +41,25 @@ pub async fn list(
     elsewhere: Option<&Buckets<'_>>,
 ) -> Option<Vec<Gaps>> {
     blocks(clusters, region, through, elsewhere).await.map(by_file)
+}
+
+impl Deployment {
+    /// Names the files at or below a path that have absent blocks.
+    #[boxed]
+    pub(crate) async fn note_absent(&self, record: &VolumeRecord, path: &str) {
+        let Ok(clusters) = Clusters::of(self, None) else { return };
+        let Ok(observer) = self.observer(None) else { return };
+        let Ok(primary) = observer.primary().await else { return };
+        let mut files = list(&clusters, primary, LogIndex(u64::MAX), Some(&Buckets::new(self, record))).await.unwrap_or_default();
+        let is_below = |file: &str| file.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        files.retain(|file| file.path.as_deref().is_some_and(is_below));
+        if let Some(first) = files.first().and_then(|file| file.path.as_deref()) {
+            clusters.remark(&format!(
+                "{} at {path} cannot be read whole, because no bucket has some of the blocks; the first is {first}",
+                counted(files.len(), "file")
+            ));
+        }
+    }
 }
 
 /// Like [`list`], but returns the blocks.

@@ -19,6 +19,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -37,6 +38,7 @@ pub struct Clusters {
     client: AdminClient,
     /// The address at which each region's leader has answered last.
     leaders: Mutex<BTreeMap<String, String>>,
+    has_named_pause: AtomicBool,
 }
 
 /// A mount of the volume. It follows a new primary by itself.
@@ -61,7 +63,7 @@ impl Clusters {
         }
         let deployment = deployment.for_volume(volume)?;
         let (volume, client) = (deployment.volume(None)?.name.clone(), deployment.admin(CALL_DEADLINE)?);
-        Ok(Clusters { deployment, volume, client, leaders: Mutex::default() })
+        Ok(Clusters { deployment, volume, client, leaders: Mutex::default(), has_named_pause: false.into() })
     }
 
     pub fn remark(&self, line: &str) {
@@ -77,7 +79,14 @@ impl Clusters {
     pub async fn check_unpaused(&self, region: &RegionSpec, left: Duration) -> Result<(), Error> {
         match self.ask(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await {
             Ok(AdminAnswer::Replication(view)) if view.figures.blocks_behind > 0 => {
-                check_unpaused(&self.volume, &region.name, &view.figures, left)
+                let paused = |left| check_unpaused(&self.volume, &region.name, &view.figures, left);
+                paused(left)?;
+                if let Err(pause) = paused(Duration::ZERO)
+                    && !self.has_named_pause.swap(true, Ordering::Relaxed)
+                {
+                    self.remark(&format!("{}, so this command waits; `farshore replication resume` ends the pause", pause.what));
+                }
+                Ok(())
             }
             _ => Ok(()),
         }

@@ -100,6 +100,20 @@ impl Deployment {
         }
         Ok(())
     }
+
+    /// Names the lost clients that have kept changes back, which `capture` may therefore lack. Only an operator can learn of them.
+    #[boxed]
+    pub async fn note_lost_journals(&self, volume: Option<&str>, capture: &str) {
+        let Ok(part) = self.for_volume(volume) else { return };
+        let Ok(AdminAnswer::Lag(view)) = call_primary(&part, &AdminCall::Lag).await else { return };
+        let lost: Vec<&JournalView> = view.journals.iter().filter(|journal| journal.state.is_lost()).collect();
+        if !lost.is_empty() {
+            super::remark(
+                &self.context,
+                &format!("{capture} may lack what lost clients keep back: {}; see {RUNBOOK}", summary(lost)),
+            );
+        }
+    }
 }
 
 fn not_drained(volume: &str, what: &str) -> Error {

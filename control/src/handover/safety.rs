@@ -6,7 +6,6 @@ use crate::observe::Observer;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
-use farshore_wire::admin::AdminCall;
 use farshore_wire::view::{LagView, RegionLag};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,17 +25,15 @@ impl Deployment {
         if clusters.deployment.topology.clusters().count() < 2 {
             return Ok(());
         }
-        let observer = clusters.deployment.observer(None)?;
-        let ask = async || observer.ask(observer.primary().await?, &AdminCall::Lag).await;
-        if let Err(error) = ask().await
-            && error.is_for_operators()
-        {
-            let volume = &clusters.volume;
+        // A primary that does not answer is the wait's business.
+        if clusters.deployment.is_operator(None).await.is_ok_and(|is_operator| !is_operator) {
             clusters.remark(&format!(
-                "it is not known whether the mirrors of {volume} have its changes, so a failover may undo them: {error}"
+                "it is not known whether the mirrors of {} have its changes, so a failover may undo them: that takes an operator's token",
+                clusters.volume
             ));
             return Ok(());
         }
+        let observer = clusters.deployment.observer(None)?;
         let waited = wait(&clusters, &observer, &mut copier, failovers).await;
         copier.stop().await;
         waited

@@ -40,7 +40,7 @@ impl fmt::Display for Restarted {
 }
 
 impl Deployment {
-    /// Restarts the nodes with these names in this order; `None` means all. Each restart is reported as a step that is done.
+    /// Restarts the nodes with these names in this order; `None` means all, and then the declared workers. Each restart is reported as a step that is done.
     #[boxed]
     pub async fn restart_nodes(&self, names: Option<&[String]>) -> Result<Restarts, Error> {
         if hosts::has_hosts(self)? {
@@ -70,6 +70,10 @@ impl Deployment {
             let done = Restarted { name: member.node.name.clone(), seconds: began.elapsed().as_secs_f64() };
             self.context.done(&done.to_string());
             restarted.push(done);
+        }
+        if names.is_none() {
+            self.supervisor_to("restart the workers")?.stop_workers(self).await?;
+            self.run_declared_workers().await?;
         }
         Ok(Restarts { restarted })
     }

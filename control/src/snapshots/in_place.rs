@@ -1,15 +1,13 @@
 //! Exchanges a tree with its restored copy, so that its directories keep their tokens and quotas.
 //!
-//! Tokens and quotas name a directory by its inode. Such an *anchor* therefore stays where it is, with the directories above it, and
+//! An [anchor](crate::anchors) stays where it is, with the directories above it, and
 //! exchanges its entries and its attributes with its copy. Mounts that are confined to it go on. A tree without anchors takes one rename.
 
-use crate::deployment::running::call_primary;
-use crate::{Deployment, Error};
+use crate::anchors::Anchor;
+use crate::{Deployment, Error, volume_error};
 use farshore_client::{FsError, SetAttr, Volume};
-use farshore_types::quota::QuotaTarget;
+use farshore_types::name::quoted;
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode, TimeChange, Xattr};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,17 +15,6 @@ use std::sync::Arc;
 
 /// Requests that are under way at once.
 const AT_ONCE: usize = 256;
-
-/// The directories that have a token or a quota.
-pub(super) async fn anchors(deployment: &Deployment) -> Result<Vec<Ino>, Error> {
-    match (call_primary(deployment, &AdminCall::Tokens).await?, call_primary(deployment, &AdminCall::Quotas).await?) {
-        (AdminAnswer::Tokens { tokens, .. }, AdminAnswer::Quotas(list)) => {
-            let limited = list.quotas.iter().filter(|quota| quota.is_of(QuotaTarget::Directory(Ino(quota.id))));
-            Ok(tokens.iter().map(|token| token.grant.root).chain(limited.map(|quota| Ino(quota.id))).collect())
-        }
-        (other, _) => Err(unexpected("the primary", &other).into()),
-    }
-}
 
 /// A name that goes from one directory to another.
 struct Move {
@@ -41,8 +28,8 @@ struct Move {
 type Described = (Attr, Arc<[Xattr]>);
 
 /// Exchanges the entries `name` and `copy` of a directory. After a refusal, such as by a quota, both trees are as they were.
-pub(super) async fn exchange(client: &Volume, anchors: &[Ino], parent: Ino, name: &str, copy: &str) -> Result<(), FsError> {
-    let staying = with_ancestors(client, anchors).await?;
+pub(super) async fn exchange(client: &Volume, anchors: &[Anchor], parent: Ino, name: &str, copy: &str) -> Result<(), FsError> {
+    let staying = with_ancestors(client, &Vec::from_iter(anchors.iter().map(|anchor| anchor.ino))).await?;
     let (present, restored) = (client.lookup(parent, name.as_bytes()).await?, client.lookup(parent, copy.as_bytes()).await?);
     let stays = |present: &Attr, restored: &Attr| staying.contains(&present.ino) && restored.kind == NodeKind::Directory;
     if !stays(&present, &restored) {
@@ -89,6 +76,41 @@ pub(super) async fn exchange(client: &Volume, anchors: &[Ino], parent: Ino, name
     outcome
 }
 
+/// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.
+pub(super) async fn note_detached(
+    deployment: &Deployment,
+    client: &Volume,
+    anchors: &[Anchor],
+    (path, top): (&str, Ino),
+) -> Result<(), Error> {
+    let failed = |error: FsError| volume_error(path, &error);
+    let mut removed = None;
+    for Anchor { ino, what, first_path } in anchors {
+        let is_below = |first: &&String| first.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        let mut former = first_path.as_ref().filter(is_below).map(|first| first.as_bytes().to_vec());
+        if former.is_none() && first_path.is_none() && is_in_trash(client, *ino).await {
+            if removed.is_none() {
+                removed = Some(deployment.removed_directories(path).await?);
+            }
+            former = removed.as_ref().and_then(|removed| removed.get(ino)).cloned();
+        }
+        if let Some(former) = former
+            && !with_ancestors(client, &[*ino]).await.map_err(failed)?.contains(&top)
+        {
+            deployment.context.note(&format!(
+                "{what} of {} stays with the directory that was removed or moved from there; make a new one for the restored tree",
+                quoted(&former)
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn is_in_trash(client: &Volume, directory: Ino) -> bool {
+    let bin = async { client.getattr(client.parent(directory).await?).await };
+    bin.await.is_ok_and(|attr| attr.flags.has_any(InodeFlags::TRASH))
+}
+
 async fn with_ancestors(client: &Volume, anchors: &[Ino]) -> Result<BTreeSet<Ino>, FsError> {
     let (mut all, mut open) = (BTreeSet::from([Ino::ROOT]), anchors.to_vec());
     loop {
@@ -99,7 +121,7 @@ async fn with_ancestors(client: &Volume, anchors: &[Ino]) -> Result<BTreeSet<Ino
         for batch in std::mem::take(&mut open).chunks(AT_ONCE) {
             for parent in join_all(batch.iter().map(|ino| client.parent(*ino)).collect::<Vec<_>>()).await {
                 match parent {
-                    Err(error) if error.is(ErrorKind::Stale) || error.is(ErrorKind::NotFound) => {}
+                    Err(error) if error.is_gone() => {}
                     parent => open.push(parent?),
                 }
             }

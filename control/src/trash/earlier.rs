@@ -87,6 +87,11 @@ impl Cuts {
         self.0.contains_key(&directory)
     }
 
+    /// Whether it is known when the removal of the directory began.
+    pub fn is_marked(&self, directory: Ino) -> bool {
+        self.0.get(&directory).is_some_and(|cut| cut.end.is_some())
+    }
+
     /// `changed` and `version` are those of the inode.
     pub fn is_earlier(&self, entry: &TrashEntry, changed: Timestamp, version: LogIndex) -> bool {
         self.0.get(&entry.parent).is_some_and(|cut| match cut.is_misdated(entry, changed) {

@@ -14,7 +14,7 @@ use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::trash::{RemovedLink, TrashEntry, name_in_trash};
-use farshore_types::{ErrorKind, Ino, LogIndex, RenameMode};
+use farshore_types::{ErrorKind, Ino, LogIndex, NodeKind, RenameMode};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use futures::future::join_all;
 use std::collections::{BTreeSet, HashMap};
@@ -81,6 +81,19 @@ impl Deployment {
         if done.restored + done.failed + done.earlier == 0 { Err(nothing()) } else { Ok(done) }
     }
 
+    /// The former paths of the directories that were removed at or below a path.
+    pub(crate) async fn removed_directories(&self, path: &str) -> Result<HashMap<Ino, Vec<u8>>, Error> {
+        let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() })?;
+        let (mut found, mut next) = (HashMap::new(), Some(selection.first()));
+        while let Some(from) = next {
+            let page = self.trash_page(from).await?;
+            let directories = page.entries.into_iter().filter(|entry| entry.kind == NodeKind::Directory && selection.has(entry));
+            found.extend(directories.filter_map(|entry| Some((entry.ino, entry.path?))));
+            next = page.next;
+        }
+        Ok(found)
+    }
+
     /// A directory is removed after its content, and a last name after the others, so nothing that is needed is older than the selection.
     async fn candidates(&self, selection: &Selection) -> Result<Candidates, Error> {
         let (mut found, mut next) = (Candidates::default(), Some(selection.first()));
@@ -126,6 +139,14 @@ impl Deployment {
             Removal { entry, is_link: true, is_earlier }
         });
         let plan = selection.plan(inodes.chain(links).collect());
+
+        if !takes_earlier && let Some(first) = first_doubtful(&plan.levels, &cuts) {
+            self.context.note(&format!(
+                "it is not known when the removal of {} began, so files that had left it earlier may be back; look for old journals \
+                 and lock files before a program opens it",
+                quoted(first.path.as_deref().unwrap_or(&first.name))
+            ));
+        }
 
         let back = |entry| Step::Rename { from: entry, to: entry };
         let mut rounds: Vec<Vec<Step>> = plan.levels.iter().map(|level| level.iter().map(back).collect()).collect();
@@ -207,6 +228,13 @@ impl Step<'_> {
     }
 }
 
+/// The topmost directory that gets several entries back, although it has no mark that says which of them belong together.
+fn first_doubtful<'a>(levels: &'a [Vec<TrashEntry>], cuts: &Cuts) -> Option<&'a TrashEntry> {
+    let mut entries = HashMap::<Ino, usize>::new();
+    levels.iter().flatten().for_each(|entry| *entries.entry(entry.parent).or_default() += 1);
+    levels.iter().flatten().find(|entry| entries.get(&entry.ino).is_some_and(|count| *count > 1) && !cuts.is_marked(entry.ino))
+}
+
 /// The times of the entries, and of the directories that they and the links were removed from. It leaves out what is gone meanwhile.
 async fn times_of(volume: &Volume, entries: &[TrashEntry], links: &[RemovedLink]) -> Result<HashMap<Ino, Times>, FsError> {
     let mut inodes: BTreeSet<Ino> = entries.iter().flat_map(|entry| [entry.ino, entry.parent]).collect();
@@ -217,7 +245,7 @@ async fn times_of(volume: &Volume, entries: &[TrashEntry], links: &[RemovedLink]
         for outcome in join_all(requests).await {
             match outcome {
                 Ok(attr) => drop(times.insert(attr.ino, Times::of(&attr))),
-                Err(error) if is_gone(&error) => {}
+                Err(error) if error.is_gone() => {}
                 Err(error) => return Err(error),
             }
         }
@@ -225,14 +253,10 @@ async fn times_of(volume: &Volume, entries: &[TrashEntry], links: &[RemovedLink]
     Ok(times)
 }
 
-fn is_gone(error: &FsError) -> bool {
-    error.is(ErrorKind::NotFound) || error.is(ErrorKind::Stale)
-}
-
 fn failure(entry: &TrashEntry, error: &FsError) -> String {
     let why = if error.is(ErrorKind::Exists) {
         "the name is taken; move that file away, and repeat the command".to_owned()
-    } else if is_gone(error) {
+    } else if error.is_gone() {
         "its directory is not restored, or it has left the trash meanwhile".to_owned()
     } else {
         error.to_string()

@@ -19,7 +19,7 @@ use farshore_wire::admin::AdminCall;
 use futures::future::join_all;
 use serde::Serialize;
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Objects that one request lists, and deletions that run at once.
 const PAGE: usize = 1000;
@@ -157,15 +157,13 @@ async fn check_unused(part: &Deployment, name: &str) -> Result<(), Error> {
 
 /// The declared workers read the recorded topology, and leave a volume that it no longer has.
 async fn await_declared_workers(part: &Deployment) -> Result<(), Error> {
-    let (observer, began) = (part.observer(None)?, Instant::now());
+    let wait = part.context.wait("the declared workers to leave the volume", part.context.at_most(WORKERS_LEAVE_WITHIN));
+    let observer = part.observer(None)?;
     let is_any_declared = part.topology.regions().iter().any(|region| part.topology.has_worker(&region.name));
-    while is_any_declared && began.elapsed() < WORKERS_LEAVE_WITHIN {
-        if !observer.sessions().await.into_iter().flat_map(|(_, all)| all.unwrap_or_default()).any(|it| workers::is_declared(&it))
-        {
-            break;
-        }
-        tokio::time::sleep(POLL_EVERY).await;
-    }
+    let has_declared = async || {
+        observer.sessions().await.into_iter().flat_map(|(_, all)| all.unwrap_or_default()).any(|it| workers::is_declared(&it))
+    };
+    while is_any_declared && has_declared().await && wait.pause("one still has a session", POLL_EVERY).await.is_ok() {}
     Ok(())
 }
 

@@ -94,7 +94,7 @@ struct RestartArgs {
     /// The nodes to restart, in this order
     #[arg(required_unless_present = "all")]
     names: Vec<String>,
-    /// Restart every node of the topology
+    /// Restart every node of the topology, and then its declared workers
     #[arg(long, conflicts_with = "names")]
     all: bool,
     #[command(flatten)]
