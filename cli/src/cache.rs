@@ -6,9 +6,7 @@ use farshore_client::{ClientConfig, FreeSpace};
 use farshore_control::Deployment;
 use farshore_types::topology::units;
 use std::ffi::{CString, OsStr, OsString};
-use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Component, Path, PathBuf};
 
 /// The cache's directory without `--cache-dir`, if this machine has no world.
@@ -67,9 +65,7 @@ fn default_dir(world: &Deployment) -> PathBuf {
 
 /// Whether this user may write to a directory. Creates a missing one for this user alone, because the cache holds file contents.
 fn is_writable(directory: &Path) -> bool {
-    let probe = directory.join(format!(".probe-{}", std::process::id()));
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
-    let written = made.and_then(|()| File::create(&probe)).and_then(|_| fs::remove_file(&probe));
+    let written = crate::log_file::prepare_private(directory);
     if let Err(error) = &written {
         tracing::info!("blocks are cached in memory only, because {} cannot be written: {error}", directory.display());
     }
@@ -179,7 +175,7 @@ mod tests {
     fn world(root: &Path) -> Deployment {
         let world = DeploymentArgs { topology: None, dir: Some(root.to_owned()), token: None }.location().declared().unwrap();
         world.dir.create().unwrap();
-        fs::write(world.dir.record(), "").unwrap();
+        std::fs::write(world.dir.record(), "").unwrap();
         world
     }
 
@@ -230,8 +226,8 @@ mod tests {
         assert_eq!(cached(CacheArgs::default()), [world.dir.cache()]);
         assert!(cached(CacheArgs { cache_size: Some("0".into()), ..CacheArgs::default() }).is_empty());
         // Root can write everywhere, so the test puts a file where the directory was.
-        fs::remove_dir(world.dir.cache()).unwrap();
-        fs::write(world.dir.cache(), "").unwrap();
+        std::fs::remove_dir(world.dir.cache()).unwrap();
+        std::fs::write(world.dir.cache(), "").unwrap();
         assert!(cached(CacheArgs::default()).is_empty());
     }
 }

@@ -20,12 +20,15 @@ const SYSTEM_DIR: &str = "/var/log/farshore";
 /// Makes the directory for this user's logs on a machine without a world. No other user can prepare a name in it.
 pub fn own_dir() -> io::Result<PathBuf> {
     let usual = usual_dir(is_root(), variable);
-    let is_usable = |dir: &PathBuf| {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).is_ok() && tempfile::tempfile_in(dir).is_ok()
-    };
     // A container may have neither a home nor a writable /var.
     let fresh = || tempfile::Builder::new().prefix("farshore-logs-").permissions(fs::Permissions::from_mode(0o700)).tempdir();
-    usual.filter(is_usable).map_or_else(|| Ok(fresh()?.keep()), Ok)
+    usual.filter(|dir| prepare_private(dir).is_ok()).map_or_else(|| Ok(fresh()?.keep()), Ok)
+}
+
+/// Fails unless this user can write to a directory. Creates a missing one for this user alone.
+pub fn prepare_private(directory: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    tempfile::tempfile_in(directory).map(drop)
 }
 
 /// The directory for what an ordinary user's processes keep; `None` for root, and for a user without a home.

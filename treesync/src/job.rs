@@ -15,6 +15,8 @@ const ATTEMPTS_MAX: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 /// The bits of its mode that a file keeps when it is replaced without `--perms`.
 const MODE_KEPT: u16 = 0o777;
+/// The bits of the group and of others. Without the ACL that goes with them they may allow too much (law 36).
+pub(crate) const SHARED_BITS: u16 = 0o077;
 /// The bits that a new directory has until its entries are written.
 const OWNER_BITS: u16 = 0o700;
 
@@ -94,6 +96,8 @@ impl Job {
 
     pub async fn bring(&self, action: Action, source: &Entry, there: Option<&Entry>) -> Result<(), Error> {
         self.check_key(source, "copied")?;
+        let is_taken = matches!(action, Action::Accept | Action::Compare) && source.kind == Kind::File;
+        let action = if is_taken && self.destination.is_damaged(&source.key).await? { Action::Copy } else { action };
         match (action, there) {
             (Action::Accept, Some(there)) => self.accept(source, there).await,
             (Action::Compare, Some(there)) if self.is_equal(source, there).await? => self.accept(source, there).await,
@@ -123,7 +127,7 @@ impl Job {
             match source.kind {
                 _ if self.options.dry => {}
                 Kind::Directory => self.postponed.directories.push(source)?,
-                _ => self.destination.set_attributes(&source.key, Attributes::of(source.permissions)).await?,
+                _ => self.set_attributes(source, Attributes::of(source.permissions)).await?,
             }
             self.monitor.report(Event::Updated(source));
         } else {
@@ -164,7 +168,7 @@ impl Job {
         if source.key != TOP {
             self.destination.make_directory(&source.key).await?;
         }
-        let Some(mode) = self.attributes(source).mode else { return Ok(()) };
+        let Some(mode) = self.with_acl(source, self.attributes(source)).await?.0.mode else { return Ok(()) };
         self.destination.set_attributes(&source.key, Attributes { mode: Some(mode | OWNER_BITS), ..Attributes::default() }).await
     }
 
@@ -199,13 +203,33 @@ impl Job {
         }
     }
 
+    /// With `--perms`, the source's ACL, and the attributes that its copy has until it has that.
+    async fn with_acl(&self, source: &Entry, attributes: Attributes) -> Result<(Attributes, Option<Vec<u8>>), Error> {
+        let acl = if self.options.perms { self.source.acl(&source.key).await? } else { None };
+        let mode = attributes.mode.map(|mode| if acl.is_some() { mode & !SHARED_BITS } else { mode });
+        Ok((Attributes { mode, ..attributes }, acl))
+    }
+
+    /// With `--perms`, a copy also loses an ACL that it had before, or has inherited.
+    async fn set_acl(&self, key: &[u8], acl: Option<Vec<u8>>) -> Result<(), Error> {
+        let is_due = acl.is_some() || (self.options.perms && self.destination.acl(key).await?.is_some());
+        if is_due { self.destination.set_acl(key, acl).await } else { Ok(()) }
+    }
+
+    async fn set_attributes(&self, source: &Entry, attributes: Attributes) -> Result<(), Error> {
+        let (attributes, acl) = self.with_acl(source, attributes).await?;
+        self.destination.set_attributes(&source.key, attributes).await?;
+        self.set_acl(&source.key, acl).await
+    }
+
     async fn copy_file(&self, source: &Entry, there: Option<&Entry>) -> Result<Entry, Error> {
         let reader = self.source.open(source, !self.options.links).await?;
-        let (key, wanted) = (&source.key, self.attributes(reader.entry()));
+        let (key, (wanted, acl)) = (&source.key, self.with_acl(source, self.attributes(reader.entry())).await?);
         let kept =
             there.filter(|there| there.kind == Kind::File).and_then(|there| there.permissions).map(|it| it.mode & MODE_KEPT);
         let content = self.budget.content(reader.clone(), self.destination.is_file_system()).await?;
         self.destination.write(key, content, Attributes { mode: wanted.mode.or(kept), ..wanted }).await?;
+        self.set_acl(key, acl).await?;
         if self.options.check_all || self.options.check_new {
             let is_equal = match self.destination.stat(key, false).await? {
                 Some(copy) => self.budget.compare(reader.clone(), self.destination.open(&copy, false).await?).await?,
@@ -221,7 +245,7 @@ impl Job {
     }
 
     pub async fn finish_directory(&self, source: &Entry) -> Result<(), Error> {
-        match self.destination.set_attributes(&source.key, self.attributes(source)).await {
+        match self.set_attributes(source, self.attributes(source)).await {
             // Its creation has failed, which was reported.
             Err(error) if matches!(error.kind, ErrorKind::Gone | ErrorKind::InTheWay) => Ok(()),
             finished => finished,
@@ -244,6 +268,16 @@ impl Job {
         Ok(())
     }
 
+    /// A copy gets the time of its source last, so only a file with another time must be read.
+    async fn has_copy(&self, source: &Entry) -> Result<bool, Error> {
+        match self.destination.stat(&source.key, false).await? {
+            Some(there) if (there.kind, there.size) != (source.kind, source.size) => Ok(false),
+            Some(there) if source.kind == Kind::File && there.modified == source.modified => Ok(true),
+            Some(there) => self.is_equal(source, &there).await,
+            None => Ok(false),
+        }
+    }
+
     pub async fn delete_source(self: Arc<Self>, entry: Entry) -> Result<(), Error> {
         if !self.options.dry {
             if entry.kind == Kind::Directory && self.destination.stat(&entry.key, false).await?.is_none() {
@@ -252,6 +286,11 @@ impl Job {
             let now = self.source.stat(&entry.key, !self.options.links).await?;
             if entry.kind != Kind::Directory && now.as_ref().is_some_and(|now| !entry.is_unchanged(now)) {
                 let message = format!("{} stays in the source, because it has changed since it was copied", quoted(&entry.key));
+                return Err(Error::new(ErrorKind::Entry, message));
+            }
+            if now.is_some() && entry.kind != Kind::Directory && self.destination.may_undo() && !self.has_copy(&entry).await? {
+                let message =
+                    format!("{} stays in the source, because the destination does not have its content", quoted(&entry.key));
                 return Err(Error::new(ErrorKind::Entry, message));
             }
             if now.is_none() || !self.source.remove(&entry.key).await? {

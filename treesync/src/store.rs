@@ -101,6 +101,26 @@ pub trait Store: Send + Sync {
 
     async fn set_attributes(&self, key: &[u8], attributes: Attributes) -> Result<(), Error>;
 
+    /// The access ACL of a file or a directory, as Linux stores it.
+    async fn acl(&self, _key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        Ok(None)
+    }
+
+    /// Sets the access ACL, and with it the permission bits, or removes it.
+    async fn set_acl(&self, _key: &[u8], _acl: Option<Vec<u8>>) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Whether a file is known to have lost some of its content (law 35).
+    async fn is_damaged(&self, _key: &[u8]) -> Result<bool, Error> {
+        Ok(false)
+    }
+
+    /// Whether a change may be undone although it has succeeded, as on a mount with write-back (law 38).
+    fn may_undo(&self) -> bool {
+        false
+    }
+
     /// Says whether the entry is gone now. A directory that is not empty stays.
     async fn remove(&self, key: &[u8]) -> Result<bool, Error>;
 

@@ -13,7 +13,8 @@ use farshore_control::Deployment;
 use farshore_control::drafts::draft_name;
 use farshore_server::{Draft, Expected, names};
 use farshore_types::name::quoted;
-use farshore_types::{Attr, DirEntry, ErrorKind as Refusal, Ino, NewNode, NodeKind, Query, RenameMode, TimeChange};
+use farshore_types::xattr::ACCESS_ACL;
+use farshore_types::{Attr, DirEntry, ErrorKind as Refusal, Ino, NewNode, NodeKind, Query, RenameMode, TimeChange, Xattr};
 use futures::TryStreamExt;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -260,6 +261,28 @@ impl Store for VolumeDirectory {
             self.volume.setattr(attr.ino, change_of(attributes)).await
         };
         change.await.map(drop).map_err(|error| self.failed(key, &error))
+    }
+
+    async fn acl(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        let xattrs = async { self.volume.xattrs(&self.find(key, true).await?).await }.await;
+        let xattrs = xattrs.map_err(|error| self.failed(key, &error))?;
+        Ok(xattrs.iter().find(|xattr| xattr.name == ACCESS_ACL).map(|xattr| xattr.value.clone()))
+    }
+
+    async fn set_acl(&self, key: &[u8], acl: Option<Vec<u8>>) -> Result<(), Error> {
+        let acl = Vec::from_iter(acl.map(|value| Xattr { name: ACCESS_ACL.to_vec(), value }));
+        let set = async { self.volume.replace_xattrs(&self.find(key, false).await?, &acl, |name| name == ACCESS_ACL).await };
+        set.await.map_err(|error| self.failed(key, &error))
+    }
+
+    async fn is_damaged(&self, key: &[u8]) -> Result<bool, Error> {
+        if !self.volume.may_have_lost_blocks() {
+            return Ok(false);
+        }
+        match async { self.volume.has_lost_blocks(self.find(key, false).await?.ino).await }.await {
+            Err(error) if names::is_missing(&error) => Ok(true),
+            looked => looked.map_err(|error| self.failed(key, &error)),
+        }
     }
 
     async fn remove(&self, key: &[u8]) -> Result<bool, Error> {

@@ -147,7 +147,10 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> 
 
 async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tally: &Tally) -> Result<(), CliError> {
     let mtime = Timestamp::from_log_time(farshore_types::LogTime(farshore_wire::wall_us()));
-    let about = About { kind: NodeKind::File, mode: STDIN_MODE, size: 0, rdev: 0, mtime, may_have_xattrs: false };
+    // The new file has no ACL, without which the old one's mode may allow too much.
+    let old = to.volume.lookup(directory.ino, name).await.ok().filter(|old| old.kind == NodeKind::File);
+    let mode = old.map_or(STDIN_MODE, |old| old.mode_without_acl() & 0o777);
+    let about = About { kind: NodeKind::File, mode, size: 0, rdev: 0, mtime, may_have_xattrs: false };
     to.clear(directory).await;
     let mut counted = Counted { sink: to.begin(directory, name, &about, false).await?, bytes: 0, tally };
     tally.progress.begin("copying stdin", None);

@@ -50,6 +50,12 @@ impl About {
 /// The bits of a mode that a copy keeps.
 pub const MODE_KEPT: u16 = 0o1777;
 
+/// Whether a copy with the mode `new` may get the group of the file that it replaces. It may not if the group would gain access by that
+/// (law 36). `old` must not count the mask of an ACL.
+pub fn keeps_group(old: u16, new: u16) -> bool {
+    new & 0o070 & !old & !(new << 3) == 0
+}
+
 /// An entry of a directory.
 pub struct Entry<N> {
     pub name: Vec<u8>,
@@ -123,6 +129,11 @@ pub trait Target {
 
     async fn stat(&self, directory: &Self::Directory, name: &[u8]) -> Result<Option<About>, Failure>;
 
+    /// Whether a file is known to have lost some of its content (law 35).
+    async fn is_damaged(&self, _directory: &Self::Directory, _name: &[u8]) -> Result<bool, Failure> {
+        Ok(false)
+    }
+
     /// Removes the unfinished files that killed commands have left in a directory, as far as that is possible.
     async fn clear(&self, directory: &Self::Directory);
 
@@ -135,7 +146,7 @@ pub trait Target {
     /// Gives an entry these extended attributes, and leaves it its others.
     async fn set_xattrs(&self, directory: &Self::Directory, name: &[u8], xattrs: &[Xattr]) -> Result<(), Failure>;
 
-    /// Begins a file. `free`: the name is not taken.
+    /// Begins a file, which gets the owner of one that it replaces, and [perhaps](keeps_group) its group. `free`: the name is not taken.
     async fn begin(&self, directory: &Self::Directory, name: &[u8], about: &About, free: bool) -> Result<Self::Draft, Failure>;
 
     /// Gives a complete file its final name.
@@ -305,7 +316,10 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
         new: bool,
     ) -> Result<(), Failure> {
         let there = if new { None } else { self.to.stat(directory, name).await? };
-        if !self.everything && there.as_ref().is_some_and(|there| about.is_copied_by(there)) {
+        if !self.everything
+            && there.as_ref().is_some_and(|there| about.is_copied_by(there))
+            && !self.to.is_damaged(directory, name).await?
+        {
             self.tally.progress.spare(about.size);
             self.tally.add_unchanged();
             return self.xattrs(node, about, directory, name).await;

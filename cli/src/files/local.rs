@@ -1,11 +1,12 @@
 //! Trees of this machine, as source and as target of a copy.
 
-use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target};
+use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target, keeps_group};
 use super::{Failure, IO_SIZE, xattrs};
 use crate::error::CliError;
 use bytes::Bytes;
 use farshore_control::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use farshore_types::name::quoted;
+use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Ino, NodeKind, Timestamp, Xattr};
 use futures::stream::{self, Stream};
 use std::ffi::{CString, OsStr};
@@ -296,6 +297,13 @@ impl Target for LocalTree<'_> {
                 file.set_len(length).await?;
             }
             let file = file.into_std().await;
+            if let Some(old) = fs::symlink_metadata(&destination).ok().filter(Metadata::is_file) {
+                // Only root gives files away, and others only to their own groups.
+                let has_acl = xattrs::read(&destination).map_or(true, |all| all.iter().any(|xattr| xattr.name == ACCESS_ACL));
+                let group = keeps_group(if has_acl { 0 } else { old.mode() as u16 }, about.mode).then(|| old.gid());
+                let chown = |uid| std::os::unix::fs::fchown(&file, uid, group);
+                let _ = chown(Some(old.uid())).or_else(|_| chown(None));
+            }
             file.set_permissions(Permissions::from_mode(u32::from(about.mode)))?;
             about.mtime.to_system_time().map_or(Ok(()), |time| file.set_modified(time))?;
             fs::rename(&draft, &destination)

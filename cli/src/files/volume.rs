@@ -1,6 +1,6 @@
 //! Trees of a volume, as source and as target of a copy.
 
-use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target, is_hole};
+use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target, is_hole, keeps_group};
 use super::{ENTRIES_AT_ONCE, Failure, IO_SIZE, xattrs};
 use crate::error::CliError;
 use bytes::Bytes;
@@ -174,6 +174,14 @@ impl<'a> Target for VolumeTree<'a> {
         }
     }
 
+    async fn is_damaged(&self, directory: &InodePath, name: &[u8]) -> Result<bool, Failure> {
+        if !self.volume.may_have_lost_blocks() {
+            return Ok(false);
+        }
+        let look = async { self.volume.has_lost_blocks(self.volume.lookup(directory.ino, name).await?.ino).await };
+        look.await.map_err(|error| Failure::in_volume(&below(&directory.path, name), &error))
+    }
+
     async fn clear(&self, directory: &InodePath) {
         // Names are in byte order, so all drafts follow this one.
         let mut after = DRAFT.as_bytes().to_vec();
@@ -230,7 +238,10 @@ impl<'a> Target for VolumeTree<'a> {
             self.drafts.begin_there(parent, draft.clone());
         }
         let present = draft.as_deref().unwrap_or(name);
-        let made = self.volume.create(parent, present, about.mode, owner(), OpenFlags::READ_WRITE).await;
+        let old = if free { None } else { self.volume.lookup(parent, name).await.ok() };
+        let group = |old: &Attr| if keeps_group(old.mode_without_acl(), about.mode) { old.gid } else { owner().1 };
+        let owner = old.filter(|old| old.kind == NodeKind::File).map_or_else(owner, |old| (old.uid, group(&old)));
+        let made = self.volume.create(parent, present, about.mode, owner, OpenFlags::READ_WRITE).await;
         match made {
             Ok((handle, _)) => {
                 let (volume, name, about) = (self.volume, name.to_vec(), about.clone());

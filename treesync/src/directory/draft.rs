@@ -1,14 +1,16 @@
 //! Local files and links that appear whole. Each is made under a temporary name of `farshore cp`'s kind, and then renamed.
 
+use super::acl;
 use super::top::Top;
 use crate::Attributes;
 use crate::content::is_hole;
+use crate::job::SHARED_BITS;
 use farshore_control::drafts::draft_name;
 use rustix::fs::{self, AtFlags, Gid, Mode, OFlags, Timespec, Timestamps, UTIME_OMIT, Uid};
 use std::fs::File;
 use std::io;
 use std::os::fd::{IntoRawFd, OwnedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 
 /// A temporary name, which is removed when this is dropped.
@@ -65,11 +67,28 @@ impl Draft {
         if is_hole(data) { self.file.set_len(offset + data.len() as u64) } else { self.file.write_all_at(data, offset) }
     }
 
-    pub fn publish(self, attributes: Attributes) -> io::Result<()> {
+    /// A mode without an owner is that of a file which this one replaces.
+    pub fn publish(self, mut attributes: Attributes) -> io::Result<()> {
         // A file system behind a network reports a failed write when a descriptor is closed, which `drop` would ignore.
         flush(&self.file)?;
+        if attributes.mode.is_some() && attributes.owner.is_none() && self.inherit().is_err() {
+            attributes.mode = attributes.mode.map(|mode| mode & !SHARED_BITS);
+        }
         apply(&self.file, attributes)?;
         self.temporary.rename()
+    }
+
+    /// Takes the group and the ACL of the file that has the name, and its owner if this user may give files away (law 36).
+    fn inherit(&self) -> io::Result<()> {
+        let Temporary { parent, final_name, .. } = &self.temporary;
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let old = File::from(fs::openat(parent, final_name, flags, Mode::empty())?);
+        let (was, is) = (old.metadata()?, self.file.metadata()?);
+        if (was.uid(), was.gid()) != (is.uid(), is.gid()) {
+            let chown = |uid| std::os::unix::fs::fchown(&self.file, uid, Some(was.gid()));
+            chown(Some(was.uid())).or_else(|_| chown(None))?;
+        }
+        acl::write(&self.file, acl::read(|name, value| fs::fgetxattr(&old, name, value))?.as_deref())
     }
 }
 

@@ -45,8 +45,12 @@ pub async fn run(args: Args) -> Done {
     let progress = Arc::new(Progress::new(Unit::Bytes, prints));
     let (monitor, mut clients) = (Arc::new(monitor(progress.clone(), prints)), Vec::new());
     let sync = async {
-        let source = source.open(&args, !args.dry && (options.delete_src || options.delete_src_after), &mut clients).await?;
-        let destination = destination.open(&args, !args.dry, &mut clients).await?;
+        let moves = !args.dry && (options.delete_src || options.delete_src_after);
+        let source = source.open(&args, moves, &mut clients).await?;
+        let destination = match destination {
+            Side::Directory(path) if moves => side::open_for_move(&path, &args, &mut clients).await?,
+            other => other.open(&args, !args.dry, &mut clients).await?,
+        };
         progress.begin("syncing", None);
         until_interrupted(farshore_treesync::sync(source, destination, options, monitor.clone()), &monitor).await
     };

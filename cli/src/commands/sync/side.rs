@@ -1,13 +1,17 @@
 //! Reads SRC or DST of `farshore sync`, and opens it.
 
 use super::Args;
-use crate::commands::paths;
+use crate::commands::paths::{self, Where};
+use crate::deployment_args::DeploymentArgs;
 use crate::error::CliError;
 use crate::files::{self, Remote};
-use farshore_client::Volume;
+use crate::mounting;
+use crate::output::note;
+use farshore_client::{Volume, fuse};
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_treesync::{Bucket, Directory, Store, VolumeDirectory};
 use farshore_types::Scheme;
+use farshore_types::name::quoted;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -70,6 +74,37 @@ impl Side {
             }
         })
     }
+}
+
+/// Opens the destination of a sync that deletes its sources. It may lie in a mount, or have mounts in it (law 37).
+pub async fn open_for_move(path: &Path, args: &Args, clients: &mut Vec<Arc<Volume>>) -> Result<Arc<dyn Store>, CliError> {
+    let mut directory = Directory::new(path).map_err(super::failed)?;
+    for mount in fuse::our_mounts() {
+        if !mount.point.starts_with(directory.path()) && !directory.path().starts_with(&mount.point) {
+            continue;
+        }
+        let volume = volume_of(&mount.point, args).await.inspect_err(|error| {
+            let point = quoted(mount.point.as_os_str().as_encoded_bytes());
+            note(&format!(
+                "warning: a failover may undo what is copied into {point}, whose mirrors cannot be seen: {}",
+                error.what
+            ));
+        });
+        clients.extend(volume.iter().map(|(client, _)| client.clone()));
+        directory.add_mount((&mount.point, mount.device()), volume.ok().map(|(_, store)| store));
+    }
+    Ok(Arc::new(directory))
+}
+
+async fn volume_of(point: &Path, args: &Args) -> Result<(Arc<Volume>, VolumeDirectory), CliError> {
+    // The command's own topology may be another one, with a volume of the same name.
+    let of_mount = DeploymentArgs { topology: None, dir: None, ..args.at.world.clone() };
+    let (path, world) = mounting::path::resolve(point.as_os_str(), of_mount).await?;
+    if world.topology.is_none() && world.dir.is_none() {
+        return Err(CliError::failed("it was mounted without a topology", ""));
+    }
+    let (deployment, client) = paths::connect_in_deployment(&Where { region: None, world }, None, &path.volume, false).await?;
+    Ok((client.clone(), VolumeDirectory::new(client, &path.volume, &[]).of_deployment(deployment)))
 }
 
 fn only_for_buckets(flag: &str) -> CliError {

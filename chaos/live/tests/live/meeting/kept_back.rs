@@ -22,7 +22,7 @@ fn law_38_a_snapshot_a_dump_and_a_restore_name_the_lost_client_whose_changes_the
     let world = World::start_with(SINGLE, &backup_to(MIRROR));
     world.worker(MIRROR);
     wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
-    shell(mount(&world, "first", &[]).path(), "mkdir work");
+    shell(mount(&world, "first", &[]).path(), "mkdir work other");
     let mut mount = mount(&world, "back", &["--writeback", "--upload-limit", "64KiB/s"]);
     shell(mount.path(), "head -c 20000000 /dev/urandom > work/large");
     wait_for("its report", SOON, || (world.lag()["journals"][0]["changes"].as_u64() > Some(0)).then_some(()));
@@ -36,6 +36,7 @@ fn law_38_a_snapshot_a_dump_and_a_restore_name_the_lost_client_whose_changes_the
         "snapshot list demo",
         "snapshot restore demo partial --path /work --to /again",
         "dump demo dump.bin",
+        "clone demo:/other demo:/twin",
         &restore,
     ] {
         let said = world.operate(PRIMARY, line).done();

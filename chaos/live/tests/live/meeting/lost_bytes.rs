@@ -71,3 +71,29 @@ fn law_35_every_file_that_shows_a_lost_block_is_named_and_recoverable_moves_when
     }
     world.wait_recoverable();
 }
+
+#[test]
+fn law_35_a_lost_file_is_no_finished_copy_and_a_restored_snapshot_names_it() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    world.operate(PRIMARY, "replication pause demo").done();
+    fs::write(world.scratch("original").join("file"), "text").unwrap();
+    let copies = ["cp -r original/. demo:/copied", "sync original demo:/synced"];
+    for line in copies.into_iter().chain(["snapshot create demo damaged"]) {
+        world.operate(PRIMARY, line).done();
+    }
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+    for (line, path) in copies.into_iter().zip(["copied", "synced"]) {
+        world.operate(MIRROR, line).done();
+        assert_eq!(world.operate(MIRROR, &format!("cat demo:/{path}/file")).done().text(), "text");
+    }
+    let said = world.operate(MIRROR, "snapshot restore demo damaged --path /synced --replace").done().stderr;
+    assert!(said.contains("1 file at /synced cannot be read whole") && said.contains("/synced/file"), "{said}");
+
+    // The other region is away, so the command ends without having deleted its source.
+    let mount = world.mount(MountSpec { name: "after", region: Some(MIRROR), ..MountSpec::default() });
+    world.operate(MIRROR, &format!("sync original {} --delete-src --timeout 5s", mount.join("synced").display()));
+    assert_eq!(fs::read(mount.join("synced/file")).unwrap(), b"text");
+}

@@ -1,5 +1,6 @@
 //! Where features meet a disaster or each other. Each scenario is a fixed case of what the mixed run draws.
 
+mod access;
 mod clocks;
 mod kept_back;
 mod lost_bytes;
@@ -11,7 +12,7 @@ mod users;
 mod workers;
 
 use farshore_live::world::SOON;
-use farshore_live::{Mount, MountSpec, World, WorldOptions, process};
+use farshore_live::{Daemon, Mount, MountSpec, World, WorldOptions, process};
 use std::path::Path;
 use std::process::Command;
 
@@ -25,4 +26,12 @@ fn shell(directory: &Path, script: &str) -> String {
 
 fn mount(world: &World, name: &str, flags: &[&str]) -> Mount {
     world.mount(MountSpec { name, flags, ..MountSpec::default() })
+}
+
+/// A gateway, and the beginning of a command that sends it a request.
+fn gateway(world: &World) -> (Daemon, &'static str) {
+    let mut command = world.command(&["gateway", "demo", &format!("127.0.0.1:{}", world.free_port())]);
+    command.envs([("FARSHORE_GATEWAY_ACCESS_KEY", "owner"), ("FARSHORE_GATEWAY_SECRET_KEY", "of-the-table")]);
+    let curl = "curl -fsS --noproxy '*' --user owner:of-the-table --aws-sigv4 aws:amz:us-east-1:s3 -H x-amz-content-sha256:UNSIGNED-PAYLOAD";
+    (Daemon::start(world, &mut command, "gateway", "is served at"), curl)
 }

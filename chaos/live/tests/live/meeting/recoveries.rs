@@ -76,8 +76,9 @@ fn law_41_a_failback_a_switchover_and_a_heal_name_the_pause_that_they_would_wait
             said.stderr.contains("copying to us-east is paused") && said.stderr.contains("resume demo --target us-east");
         assert!(said.status.code() == Some(1) && names_it, "{line}: {said:?}");
     }
-    world.operate(MIRROR, "replication resume demo --target us-east").done();
-    world.operate(MIRROR, "failback demo --to us-east").done();
+    world.operate(MIRROR, "replication pause demo --target us-east --for 15s").done();
+    let waited = world.operate(MIRROR, "failback demo --to us-east").done();
+    assert!(waited.stderr.contains("copying to us-east is paused"), "{waited:?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{SINGLE, mount, shell};
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{Daemon, MountSpec, World, fuse, topology, tree, wait_for};
+use farshore_live::{MountSpec, World, fuse, topology, tree, wait_for};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -34,8 +34,8 @@ fn law_40_a_removed_tree_comes_back_as_it_was_just_before_its_removal_with_every
         let before = shell(&writer.join(name), LIST);
         shell(&writer.join(name), removal);
         writer.unmount();
-        let done = world.operate(PRIMARY, &format!("trash restore demo:/{name}/p --json")).done().json();
-        assert!(done["earlier"].as_u64() >= Some(3), "{name}: {done}");
+        let done = world.operate(PRIMARY, &format!("trash restore demo:/{name}/p --json")).done();
+        assert!(done.json()["earlier"].as_u64() >= Some(3) && !done.stderr.contains("not known"), "{name}: {done:?}");
         assert_eq!(shell(&reader.join(name), LIST), before, "{name}");
         assert_eq!(
             shell(&reader.join(name), "sqlite3 p/db 'select count(*) from t'; git --no-optional-locks -C p status -s src"),
@@ -55,15 +55,13 @@ fn law_40_a_removed_tree_comes_back_as_it_was_just_before_its_removal_with_every
 #[test]
 fn law_40_objects_that_were_deleted_by_their_keys_come_back_with_their_directories() {
     let world = World::start_from(|| topology::with_trash(SINGLE));
-    let mut command = world.command(&["gateway", "demo", &format!("127.0.0.1:{}", world.free_port())]);
-    command.envs([("FARSHORE_GATEWAY_ACCESS_KEY", "owner"), ("FARSHORE_GATEWAY_SECRET_KEY", "of-the-table")]);
-    let gateway = Daemon::start(&world, &mut command, "gateway", "is served at");
-    let curl = "curl -fsS --noproxy '*' --user owner:of-the-table --aws-sigv4 aws:amz:us-east-1:s3 -H x-amz-content-sha256:UNSIGNED-PAYLOAD";
+    let (gateway, curl) = super::gateway(&world);
     let (top, keys) = (gateway.said.trim_end_matches('/'), ["p/one/a", "p/two/a", "p/two/b"]);
     for request in ["-X PUT -d text", "-X DELETE"] {
         shell(&world.scratch(""), &keys.map(|key| format!("{curl} {request} {top}/demo/{key}")).join("\n"));
     }
-    world.operate(PRIMARY, "trash restore demo:/p").done();
+    let said = world.operate(PRIMARY, "trash restore demo:/p").done().stderr;
+    assert!(said.contains("it is not known when the removal of /p began"), "{said}");
     assert_eq!(keys.map(|key| world.operate(PRIMARY, &format!("cat demo:/{key}")).text()), ["text"; 3]);
 }
 
@@ -109,4 +107,23 @@ fn law_40_a_directory_that_is_restored_in_place_keeps_its_token_and_its_quota() 
     let quotas = world.operate(PRIMARY, "quota list demo --json").done().json();
     assert!(quotas["quotas"].as_array().unwrap().iter().any(|quota| quota["path"] == "/p/team"), "{quotas}");
     world.operate(PRIMARY, "quota check demo").done();
+}
+
+#[test]
+fn law_40_the_restore_of_a_removed_directory_names_the_token_and_the_quota_that_it_has_lost() {
+    let world = World::start_from(|| topology::with_trash(SINGLE));
+    fs::write(world.scratch("p/team").join("file"), "text").unwrap();
+    for line in [
+        "cp -r p demo:/",
+        "quota set demo --path /p/team --inodes 400",
+        "token create demo --read-write --subdir /p/team --out team.token",
+        "snapshot create demo good",
+    ] {
+        world.operate(PRIMARY, line).done();
+    }
+    let restore = || world.operate(PRIMARY, "snapshot restore demo good --path /p --replace").done().stderr;
+    assert!(!restore().contains("stays with"));
+    world.operate(PRIMARY, "rm -r demo:/p").done();
+    let said = restore();
+    assert!(said.contains("the quota of /p/team stays") && said.matches("of /p/team stays").count() == 2, "{said}");
 }

@@ -5,8 +5,8 @@ use crate::backups::{backup_to, is_listed, objects, wait_busy, write};
 use crate::encryption::encrypted_world;
 use crate::handovers::wait_follows;
 use crate::keeping::Beside;
-use farshore_live::World;
 use farshore_live::world::{MIRROR, PRIMARY};
+use farshore_live::{World, fuse};
 use serde_json::json;
 use std::fs;
 
@@ -71,6 +71,27 @@ fn law_37_a_sync_deletes_its_source_only_when_the_mirror_has_the_copy() {
     // No worker runs, so the command copies the block itself.
     world.operate(PRIMARY, "replication resume demo").done();
     world.operate(PRIMARY, "sync moved demo:/in --delete-src-after").done();
+    world.kill_region(PRIMARY);
+    assert!(!source.exists());
+    world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
+    assert_eq!(world.operate(MIRROR, "cat demo:/in/file").done().text(), "text");
+}
+
+#[test]
+fn law_37_a_sync_into_a_mount_deletes_its_source_only_when_the_mirror_has_the_copy() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let mount = super::mount(&world, "back", &["--writeback", "--no-bgjob"]);
+    let source = world.scratch("moved").join("file");
+    fs::write(&source, "text").unwrap();
+    let line = format!("sync moved {} --delete-src-after", mount.join("in").display());
+    world.operate(PRIMARY, "replication pause demo").done();
+    let paused = world.operate(PRIMARY, &line);
+    assert!(!paused.status.success() && paused.stderr.contains("copying to eu-west is paused"), "{paused:?}");
+    assert!(source.exists());
+
+    world.operate(PRIMARY, "replication resume demo").done();
+    world.operate(PRIMARY, &line).done();
     world.kill_region(PRIMARY);
     assert!(!source.exists());
     world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
