@@ -41,9 +41,12 @@ fn plain_files_cost_no_query(world: &World) {
     let mount = world.mount(MountSpec { name: "counted", flags, ..MountSpec::default() });
     // A mount's first write makes it ask for slice ids in the background, which the close waits for.
     fs::write(mount.join("first"), "line\n").unwrap();
-    let mut file = fs::File::create(mount.join("plain")).unwrap();
-    let of_writes = queries(&mount, || (0..200).for_each(|_| file.write_all(b"line\n").unwrap()));
-    drop(file);
+    let of_new_file = |name| {
+        let mut file = fs::File::create(mount.join(name)).unwrap();
+        queries(&mount, || (0..200).for_each(|_| file.write_all(b"line\n").unwrap()))
+    };
+    // On a busy machine a timer may commit the writes meanwhile. A query of the writes themselves would show each time.
+    let of_writes = ["plain", "second", "third"].map(of_new_file).into_iter().min().unwrap();
     run(mount.path(), "stat plain .");
     let script =
         "for i in 1 2 3 4 5 6 7 8 9 10; do getfacl plain; getfattr -d plain; getcap plain; as 1001 1001 test -r plain; done";
