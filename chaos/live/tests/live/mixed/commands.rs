@@ -91,9 +91,14 @@ fn change_quota(stage: &mut Stage) {
     stage.site.expect("quota check demo");
 }
 
+/// A tenant's token reaches only what was removed from its directory.
 pub fn empty_trash(stage: &mut Stage) {
-    stage.site.run("trash empty demo --yes");
-    stage.past.trashed = None;
+    if stage.chance(4) {
+        stage.site.expect(&format!("trash empty demo --yes --token {}.token", stage.random.pick(&TENANTS)));
+    } else {
+        stage.site.run("trash empty demo --yes");
+        stage.past.trashed = None;
+    }
 }
 
 fn clean_up(stage: &mut Stage) {
@@ -132,13 +137,16 @@ fn restart_nodes(stage: &mut Stage) {
 
 fn let_second_volume_lag(stage: &mut Stage) {
     let site = stage.site;
-    // No client of that volume stays to copy this file.
+    // No client of that volume stays to copy this file, but a declared worker would.
+    let workers: Vec<String> = site.world.pids().into_keys().filter(|name| name.starts_with("worker-")).collect();
+    workers.iter().for_each(|name| site.world.pause(name));
     fs::write(site.world.scratch("").join("probe"), "text").unwrap();
     site.run(&format!("cp probe other:/{}", site.fresh("late")));
     wait_for("the second volume to be late", SOON, || (site.attempt("lag other --check").status.code() == Some(3)).then_some(()));
     if site.attempt("lag --check").status.success() {
         site.find("`lag --check` passes while the second volume is behind");
     }
+    workers.iter().for_each(|name| site.world.resume(name));
 }
 
 /// A snapshot has all that was acknowledged before it began.
@@ -196,18 +204,20 @@ fn restore_in_place(run: &mut Run) {
 
 fn restore_from_trash(run: &mut Run) {
     work_and_rest(run);
-    let tenant = run.random.pick(&run.tenants);
+    let (takes_all, tenant) = (run.random.below(3) == 0, run.random.pick(&run.tenants));
     run.site.run(&format!("rm -r demo:/{}", tenant.home()));
-    run.site.expect(&format!("trash restore demo:/{}", tenant.home()));
-    let differences = tree::differences(tenant.journal.tree(), &tree::read(&run.site.inspect().join(tenant.home())).unwrap());
+    run.site.expect(&format!("trash restore demo:/{}{}", tenant.home(), if takes_all { " --all" } else { "" }));
+    let mut found = tree::read(&run.site.inspect().join(tenant.home())).unwrap();
+    found.retain(|path, _| !takes_all || tenant.journal.tree().contains_key(path));
+    let differences = tree::differences(tenant.journal.tree(), &found);
     if !differences.is_empty() {
         run.site.find(format_args!(
             "the tree of {} comes back from the trash as it never was: {}",
             tenant.name,
             differences.join("; ")
         ));
-        run.begin_anew();
     }
+    run.begin_anew();
     run.past.check_quotas(&run.site);
 }
 

@@ -18,6 +18,8 @@ pub enum Feature {
     Backups,
     Audit,
     SecondVolume,
+    /// `up` runs the workers, for all volumes. Otherwise the harness runs one in each region, for the first volume.
+    DeclaredWorkers,
 }
 
 /// The features that are drawn one by one, each with its chance in tenths.
@@ -36,12 +38,13 @@ const CHANCES: [(Feature, u64); 9] = [
 pub type Features = BTreeSet<Feature>;
 
 pub fn all() -> Features {
-    CHANCES.into_iter().map(|(feature, _)| feature).chain([Feature::Close]).collect()
+    CHANCES.into_iter().map(|(feature, _)| feature).chain([Feature::Close, Feature::DeclaredWorkers]).collect()
 }
 
-pub fn draw(random: &mut Random) -> Features {
+pub fn draw(seed: u64, random: &mut Random) -> Features {
     let mut drawn: Features = CHANCES.into_iter().filter(|(_, tenths)| random.below(10) < *tenths).map(|(it, _)| it).collect();
     drawn.extend((!drawn.contains(&Feature::Distant)).then_some(Feature::Close));
+    drawn.extend(seed.is_multiple_of(2).then_some(Feature::DeclaredWorkers));
     drawn
 }
 
@@ -52,6 +55,7 @@ pub fn topology(features: &Features, key: &Path) -> String {
     let nodes = if has(Feature::ThreeNodes) { 3 } else { 1 };
     let mut text = topology::made(WorldOptions { nodes, block_size: if has(Feature::SmallBlocks) { "64KiB" } else { "4MiB" } });
     text = text.replace("trash_days = 0\n", "");
+    text = text.replace("\nbucket = ", &format!("\n{}bucket = ", when(Feature::DeclaredWorkers, "worker = true")));
     text += if has(Feature::Trash) { "" } else { "trash_days = 0\n" };
     text += if has(Feature::Compression) { "compression = \"zstd\"\n" } else { "compression = \"none\"\n" };
     text += &when(Feature::Encryption, &format!("encryption = {{ key = {{ file = {key:?} }} }}"));

@@ -12,6 +12,9 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 
+/// The last change before a moment is less than this earlier, because a check has just mounted the volume.
+const IDLE_US: u64 = 10_000_000;
+
 /// A time at which nobody changed the tenants' trees.
 struct Moment {
     at: String,
@@ -124,7 +127,11 @@ impl Past {
         for moment in &mut self.moments {
             let at = Some(moment.microseconds);
             let is_listed = listed.iter().any(|window| window["from_us"].as_u64() <= at && at <= window["until_us"].as_u64());
-            if moment.was_listed && !is_listed {
+            // A gap begins with the last change before it, and so takes in the idle time that followed that change.
+            let ends_just_before = |window: &Value| {
+                window["until_us"].as_u64().is_some_and(|until| (until..until + IDLE_US).contains(&moment.microseconds))
+            };
+            if moment.was_listed && !is_listed && !(listed.iter().any(ends_just_before) && moment.is_restored(site)) {
                 site.find(format_args!("the backups no longer list {} ({}): {listed:?}", moment.at, moment.microseconds));
             }
             moment.was_listed = is_listed;
@@ -135,20 +142,28 @@ impl Past {
         let drawn = random.draw() as usize;
         let listed: Vec<&Moment> = self.moments.iter().filter(|moment| moment.was_listed).collect();
         // The newest moments are those that a disaster has come nearest to.
-        let Some(Moment { at, trees, .. }) = listed.iter().rev().nth(drawn % listed.len().clamp(1, 3)) else { return };
-        let name = site.fresh("old");
+        let Some(moment) = listed.iter().rev().nth(drawn % listed.len().clamp(1, 3)) else { return };
+        self.restores += usize::from(moment.is_restored(site));
+    }
+}
+
+impl Moment {
+    /// Finds a restore that fails, and each difference in what it gives.
+    fn is_restored(&self, site: &Site) -> bool {
+        let (Moment { at, trees, .. }, name) = (self, site.fresh("old"));
         let beside = Beside(&site.world, site.world.scratch("").join(&name));
         let run = |line: &str| process::run(&mut beside.command_in(site.primary(), line), 2 * SOON);
-        if site.expect(&format!("restore demo --at {at} --path /tenants --as {name}")) {
-            let point = beside.1.join("mnt");
-            std::fs::create_dir(&point).unwrap();
-            let mounted = run(&format!("mount {name} mnt --background"));
-            assert!(mounted.status.success(), "{}", mounted.stderr);
-            let _watchdog = fuse::Watchdog::over(fuse::mounted_on(&point).unwrap().connection, 2 * SOON);
-            assert_same(site, &format!("the backup of {at}"), trees, &read_tenants(&point));
-            self.restores += 1;
-            run("down --force");
+        if !site.expect(&format!("restore demo --at {at} --path /tenants --as {name}")) {
+            return false;
         }
+        let point = beside.1.join("mnt");
+        std::fs::create_dir(&point).unwrap();
+        let mounted = run(&format!("mount {name} mnt --background"));
+        assert!(mounted.status.success(), "{}", mounted.stderr);
+        let _watchdog = fuse::Watchdog::over(fuse::mounted_on(&point).unwrap().connection, 2 * SOON);
+        assert_same(site, &format!("the backup of {at}"), trees, &read_tenants(&point));
+        run("down --force");
+        true
     }
 }
 

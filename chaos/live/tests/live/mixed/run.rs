@@ -97,7 +97,7 @@ impl Drop for Stage<'_> {
 impl Run {
     pub fn start(seed: u64) -> Run {
         let mut random = Random::new(seed);
-        let site = Site::start(features::draw(&mut random));
+        let site = Site::start(features::draw(seed, &mut random));
         site.tell(format_args!("FARSHORE_SEED={seed}: {:?}", site.features));
         shell(site.inspect().path(), &format!("mkdir tenants; cd tenants; mkdir {}", TENANTS.join(" "))).unwrap();
         site.run("token create demo --read-write --out library.token");
@@ -202,7 +202,7 @@ impl Run {
         }
     }
 
-    /// Takes the trees as they are, after a finding has described them.
+    /// Takes the trees as they are, after an event has compared them itself.
     pub fn begin_anew(&mut self) {
         let trees = read_tenants(&self.site.inspect().join("tenants"));
         self.tenants.iter_mut().zip(trees).for_each(|(tenant, found)| tenant.journal = Journal::after(found));

@@ -36,7 +36,9 @@ impl Site {
         make_key(&key, &[]);
         let world =
             World::start_faulty(|| features::topology(&features, &key), features.contains(&Feature::Distant).then_some(LINE));
-        [PRIMARY, MIRROR].into_iter().for_each(|region| world.worker(region));
+        if !features.contains(&Feature::DeclaredWorkers) {
+            [PRIMARY, MIRROR].into_iter().for_each(|region| world.worker(region));
+        }
         let (is_moved, serial, findings) = Default::default();
         Site { world, features, keys, is_moved, serial, began: Instant::now(), findings }
     }
