@@ -1,7 +1,7 @@
 //! Exchanges a tree with its restored copy, so that its directories keep their tokens and quotas.
 //!
-//! An [anchor](crate::anchors) stays where it is, with the directories above it, and
-//! exchanges its entries and its attributes with its copy. Mounts that are confined to it go on. A tree without anchors takes one rename.
+//! An [anchor](crate::anchors) stays where it is, with the directories above it, and exchanges its entries and its attributes with its copy.
+//! Mounts that are confined to it go on. A tree without anchors takes one rename.
 
 use crate::anchors::Anchor;
 use crate::{Deployment, Error, volume_error};
