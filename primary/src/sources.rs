@@ -84,12 +84,16 @@ pub fn unbacked(
     let (mut lacking, block_size) = (Vec::new(), farshore_syncer::home(kv)?.map(|home| home.block_size));
     // One missing block holds the watermark back, while later ones are copied.
     let is_here = |source: &SourceSlice, bytes: Range<u32>| -> Result<bool, StorageError> {
-        let Some(block_size) = block_size.filter(|_| source.added > complete) else { return Ok(source.added <= complete) };
+        let Some(block_size) = block_size else { return Ok(source.added <= complete) };
         let wanted = bytes.start / block_size..bytes.end.div_ceil(block_size);
         for block in
             blocks_of(source.slice.id, source.slice.size, block_size).take(wanted.end as usize).skip(wanted.start as usize)
         {
-            if !farshore_syncer::was_copied(kv, block, source.added)? {
+            let has = match source.added <= complete {
+                true => !farshore_syncer::is_lost(kv, block)?,
+                false => farshore_syncer::was_copied(kv, block, source.added)?,
+            };
+            if !has {
                 return Ok(false);
             }
         }

@@ -91,12 +91,15 @@ fn drop_slice(ledger: &mut Ledger<'_, '_>, slice: &SliceDropped) -> Result<u64, 
     let mut queued = 0;
     for block in blocks(ledger, slice.id, slice.size) {
         let was_owed = ledger.remove_owed(block)?.is_some();
-        ledger.unlist_damage(block)?;
+        let was_damaged = ledger.unlist_damage(block)?.is_some();
         let absent = was_owed || (hidden && !writeoff::is_written_off(ledger.txn.read(), block)?);
         if absent {
             ledger.add_uncopied(slice.added, slice.dropped)?;
         }
         ledger.queue_deletion(block, slice.dropped)?;
+        if was_damaged {
+            ledger.remember_damage(block)?;
+        }
         queued += 1;
     }
     Ok(queued)

@@ -22,10 +22,15 @@ pub fn presence(kv: &dyn KvRead, block: BlockKey) -> Result<Presence, StorageErr
     })
 }
 
+/// Whether a block, which may be dropped by now, is damaged or written off. No watermark tells of either.
+pub fn is_lost(kv: &dyn KvRead, block: BlockKey) -> Result<bool, StorageError> {
+    Ok(writeoff::is_written_off(kv, block)? || damage::damage(kv, block)?.is_some() || deletions::was_damaged(kv, block)?)
+}
+
 /// Whether the bucket is known to have a block that the entry `added` has added above the floor, and that may be dropped by now.
 pub fn was_copied(kv: &dyn KvRead, block: BlockKey, added: LogIndex) -> Result<bool, StorageError> {
     // The ledger has not seen what happened to the blocks of its history.
-    if added <= history::history(kv)?.until || is_identity_due(kv)? || writeoff::is_written_off(kv, block)? {
+    if added <= history::history(kv)?.until || is_identity_due(kv)? || is_lost(kv, block)? {
         return Ok(false);
     }
     match deletions::pending_deletion(kv, block)? {

@@ -34,6 +34,8 @@ pub(crate) mod prefix {
     /// Index of the deletion queue: block -> dropped.
     pub const DELETION_BY_BLOCK: &[u8; 2] = b"Le";
     pub const DAMAGE: &[u8; 2] = b"Lm";
+    /// Blocks of the deletion queue that were damaged at their drop; from version 3 on.
+    pub const DROPPED_DAMAGE: &[u8; 2] = b"Ln";
     pub const WRITTEN_OFF: &[u8; 2] = b"Lw";
     /// This cluster's promises, by the newest epoch of their lineage.
     pub const PROMISE: &[u8; 2] = b"Fp";

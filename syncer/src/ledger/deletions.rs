@@ -14,6 +14,9 @@ use farshore_meta::kv::{KvRead, Space, StorageError};
 use farshore_types::{BlockKey, ControlTime, EpochId, LogIndex};
 use std::collections::VecDeque;
 
+/// The version from which on the queue knows which of its blocks were damaged.
+const DROPPED_DAMAGE_SINCE: u32 = 3;
+
 /// Objects of blocks that were dropped at or below `horizon` may be deleted, as long as `epoch` is the newest: after a rewind
 /// the same indexes name other entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,6 +78,15 @@ fn index_key(block: BlockKey) -> Vec<u8> {
     Key::new(prefix::DELETION_BY_BLOCK).block(block).done()
 }
 
+fn damage_key(block: BlockKey) -> Vec<u8> {
+    Key::new(prefix::DROPPED_DAMAGE).block(block).done()
+}
+
+/// Whether a block that waits for deletion was damaged when it was dropped.
+pub(crate) fn was_damaged(kv: &dyn KvRead, block: BlockKey) -> Result<bool, StorageError> {
+    Ok(rows::get::<()>(kv, &damage_key(block))?.is_some())
+}
+
 /// The index of the entry that dropped a block, if its object waits for deletion.
 pub fn pending_deletion(kv: &dyn KvRead, block: BlockKey) -> Result<Option<LogIndex>, StorageError> {
     rows::get(kv, &index_key(block))
@@ -124,11 +136,22 @@ impl Ledger<'_, '_> {
         Ok(())
     }
 
+    /// Remembers the damage of a queued block until it leaves the queue, because a merged slice may still name it as a source.
+    pub fn remember_damage(&mut self, block: BlockKey) -> Result<(), StorageError> {
+        if farshore_meta::header(self.txn.read())?.version < DROPPED_DAMAGE_SINCE {
+            return Ok(());
+        }
+        rows::put(self.txn, &damage_key(block), &())
+    }
+
     /// Removes a block from the queue; `false` if it was not queued.
     pub fn unqueue_deletion(&mut self, block: BlockKey) -> Result<bool, StorageError> {
         let Some(dropped) = pending_deletion(self.txn.read(), block)? else { return Ok(false) };
         self.txn.delete(&queue_key(dropped, block))?;
         self.txn.delete(&index_key(block))?;
+        if was_damaged(self.txn.read(), block)? {
+            self.txn.delete(&damage_key(block))?;
+        }
         self.counters.deletions.sub(block.size);
         Ok(true)
     }

@@ -235,6 +235,27 @@ fn law_15_a_write_off_is_audited_shown_for_ever_and_can_be_undone() {
 }
 
 #[test]
+fn law_35_a_dropped_block_that_was_damaged_or_written_off_is_no_source() {
+    let mut shore = Shore::new();
+    shore.control(Control::Version(MACHINE_VERSION));
+    let [whole, damaged, repaired, given_up] = [(); 4].map(|()| (shore.add(THERE, ONE)[0], shore.applied()));
+    shore.copy(&[whole.0, damaged.0, repaired.0]);
+    shore.local(LocalOp::Damage { blocks: vec![(damaged.0, DamageKind::Rotten), (repaired.0, DamageKind::Missing)] });
+    shore.copy(&[repaired.0]);
+    shore.local(LocalOp::WriteOff { block: given_up.0, reason: "x".into(), by: "y".into() });
+    let (all, before) = ([whole, damaged, repaired, given_up], shore.applied());
+    let copied = |shore: &Shore| all.map(|(block, added)| shore.read(|kv| was_copied(kv, block, added).unwrap()));
+    assert_eq!(copied(&shore), [true, false, true, false]);
+    for (block, _) in all {
+        shore.drop_slice(&[block]);
+    }
+    assert_eq!((copied(&shore), shore.marks().damaged), ([true, false, true, false], 0));
+    shore.rewind(before);
+    shore.copy(&[damaged.0]);
+    assert!(copied(&shore)[1], "the damage has left the queue with its block");
+}
+
+#[test]
 fn law_16_evidence_must_agree_with_metadata() {
     let mut shore = Shore::new();
     let blocks = shore.add(THERE, BLOCK + 5);

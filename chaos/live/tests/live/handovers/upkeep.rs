@@ -117,6 +117,35 @@ fn law_32_a_merged_file_is_not_named_as_absent_for_an_older_block_of_another_fil
 }
 
 #[test]
+fn law_35_a_merged_file_is_named_as_absent_where_its_source_was_damaged() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let content = Random::new(5).bytes(PIECES * BLOCK);
+    let near = world.mount(MountSpec { name: "near", flags: &["--no-bgjob"], ..MountSpec::default() });
+    write_in_pieces(&near.join("merged"), &content, BLOCK);
+    near.unmount();
+    world.worker(MIRROR);
+    world.wait_recoverable();
+    run(&world, PRIMARY, "replication pause demo");
+    let is_changed = |file: &std::path::PathBuf| fs::read(file).unwrap().starts_with(&content[3 * BLOCK..4 * BLOCK]);
+    let rotten = File::options().write(true).open(world.blocks(MIRROR).into_values().find(is_changed).unwrap());
+    rotten.and_then(|file| file.write_all_at(&[0; 16], 0)).unwrap();
+    let flags = &["--no-bgjob", "--cache-size", "0"];
+    let reader = world.mount(MountSpec { name: "reader", region: Some(MIRROR), flags, ..MountSpec::default() });
+    assert!(fs::read(reader.join("merged")).unwrap() == content, "the other bucket has the block");
+    let figure = |name: &str| world.lag_of(MIRROR)[name].as_u64();
+    wait_until("the damage to be listed", || figure("damaged_blocks"), |damaged| *damaged == Some(1));
+    reader.unmount();
+    let merger = mount_near(&world, "merger");
+    wait_until("the file to be merged", || figure("blocks_behind"), |owed| *owed == Some(PIECES as u64));
+    merger.unmount();
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    let absent = &run(&world, MIRROR, FAILOVER)["absent"];
+    assert_eq!(absent[0]["ranges"], json!([{ "offset": 3 * BLOCK, "length": BLOCK }]), "{absent}");
+}
+
+#[test]
 fn law_32_over_a_slow_link_a_merged_file_is_restored_and_is_read_after_a_failover() {
     fuse::require_fuse();
     let link = LineSpec { bytes_per_second: Some(1 << 20), delay: Duration::from_millis(40) };
