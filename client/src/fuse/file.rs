@@ -153,7 +153,7 @@ impl Shared {
                 permit.check().await?;
                 shared.open_named(caller.thread, ino, wanted, retry.as_ref()).await
             };
-            let (handle, attr) = opened.await.inspect_err(|errno| shared.expect_retry(caller.thread, *errno, retry.as_ref()))?;
+            let (handle, attr) = opened.await.inspect_err(|errno| shared.retries.note(caller.thread, *errno))?;
             shared.kernel.summaries.learn(&attr);
             if wanted.write && !attr.flags.allow_write(flags.0 & libc::O_APPEND != 0) {
                 let _ = shared.volume.release(handle).await;
@@ -202,12 +202,6 @@ impl Shared {
         Err(Errno::ESTALE)
     }
 
-    fn expect_retry(&self, thread: Thread, answer: Errno, retry: Option<&Retry>) {
-        if answer.code() == libc::ESTALE && retry.is_none() {
-            self.retries.begin(thread);
-        }
-    }
-
     /// Creates a name, which another client may have made after the kernel had looked it up. Without `O_EXCL` the kernel must then look it
     /// up again, and open that file with the permission checks that this needs.
     async fn create_named(
@@ -230,7 +224,7 @@ impl Shared {
                 return Ok(opened);
             }
         }
-        self.expect_retry(thread, Errno::ESTALE, retry.as_ref());
+        self.retries.note(thread, Errno::ESTALE);
         Err(Errno::ESTALE)
     }
 

@@ -94,8 +94,10 @@ impl Shared {
     }
 
     pub(super) fn getattr(self: &Arc<Self>, request: &Request, ino: Ino, reply: ReplyAttr) {
-        let shared = self.clone();
-        self.attributes(request, reply, async move { shared.present_attr(ino).await });
+        let (shared, thread) = (self.clone(), Thread(request.pid()));
+        // The kernel also asks this for the permissions of an open.
+        let work = async move { shared.present_attr(ino).await.inspect_err(|errno| shared.retries.note(thread, *errno)) };
+        self.attributes(request, reply, work);
     }
 
     pub(super) async fn present_attr(&self, ino: Ino) -> Result<Attr, Errno> {

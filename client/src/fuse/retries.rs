@@ -25,13 +25,13 @@ pub(super) const CHANGES_MAX: usize = 64;
 /// The bit of `CAP_DAC_OVERRIDE`.
 const OVERRIDES_PERMISSIONS: u64 = 1 << 1;
 
-enum Attempt {
-    /// The kernel is still on its way along the path.
-    Resolving,
-    /// The name has led to this file, which stays open until the sender is dropped.
-    Found { entry: (Ino, Vec<u8>), ino: Ino, _hold: oneshot::Sender<()> },
-    /// The name is missing.
-    Missing,
+/// How far a second attempt is. It has no entry while the kernel is still on its way along the path.
+#[derive(Default)]
+struct Attempt {
+    /// The last name of the path, in its directory.
+    entry: Option<(Ino, Vec<u8>)>,
+    /// The file that this name has led to, unless it is missing. The file stays open until the sender is dropped.
+    found: Option<(Ino, oneshot::Sender<()>)>,
 }
 
 /// The threads in a second attempt, and when that began.
@@ -43,17 +43,20 @@ pub(super) struct Retry(Attempt);
 
 impl Retry {
     pub fn has_found(&self, wanted: Ino) -> bool {
-        matches!(self.0, Attempt::Found { ino, .. } if ino == wanted)
+        matches!(self.0.found, Some((ino, _)) if ino == wanted)
     }
 }
 
 impl Retries {
-    /// Records that a thread's first attempt gets ESTALE.
-    pub fn begin(&self, thread: Thread) {
+    /// Records a thread's answer, if it is ESTALE. What looks like a second attempt can be the first one of a later call, so it counts too.
+    pub fn note(&self, thread: Thread, answer: Errno) {
+        if answer.code() != libc::ESTALE {
+            return;
+        }
         let mut all = self.0.locked();
         all.retain(|_, (began, _)| began.elapsed() < ATTEMPT_WITHIN);
         if all.len() < THREADS_MAX {
-            all.insert(thread.0, (Instant::now(), Attempt::Resolving));
+            all.insert(thread.0, (Instant::now(), Attempt::default()));
         }
     }
 
@@ -64,23 +67,22 @@ impl Retries {
     }
 
     pub fn is_resolving(&self, thread: Thread) -> bool {
-        let all = self.0.locked();
-        all.get(&thread.0)
-            .is_some_and(|(began, attempt)| began.elapsed() < ATTEMPT_WITHIN && !matches!(attempt, Attempt::Missing))
+        self.0.locked().get(&thread.0).is_some_and(|(began, _)| began.elapsed() < ATTEMPT_WITHIN)
     }
 
-    /// The kernel looks the last name up twice if it had another inode cached. A lookup of any other name belongs to a later call.
+    /// The kernel looks the last name up twice if it had an inode cached that has lost the name, and the second lookup may find a file where the
+    /// first found none. A lookup of any other name belongs to a later call.
     fn goes_on_with(&self, thread: Thread, parent: Ino, name: &[u8]) -> bool {
         let mut all = self.0.locked();
-        let has_ended =
-            matches!(all.get(&thread.0), Some((_, Attempt::Found { entry, .. })) if (entry.0, &entry.1[..]) != (parent, name));
+        let has_ended = matches!(all.get(&thread.0), Some((_, Attempt { entry: Some(entry), .. })) if (entry.0, &entry.1[..]) != (parent, name));
         if has_ended {
             all.remove(&thread.0);
         }
         !has_ended
     }
 
-    fn set(&self, thread: Thread, attempt: Attempt) {
+    fn set(&self, thread: Thread, (parent, name): (Ino, &[u8]), found: Option<(Ino, oneshot::Sender<()>)>) {
+        let attempt = Attempt { entry: Some((parent, name.to_vec())), found };
         self.0.locked().entry(thread.0).and_modify(|(_, present)| *present = attempt);
     }
 }
@@ -93,14 +95,14 @@ impl Shared {
             let found = self.volume.lookup(parent, name).await;
             let ino = match &found {
                 Ok(Attr { ino, kind: NodeKind::File, nlink: 1.., .. }) => *ino,
-                Err(error) if error.is_gone() => return found.inspect_err(|_| self.retries.set(thread, Attempt::Missing)),
+                Err(error) if error.is_gone() => return found.inspect_err(|_| self.retries.set(thread, (parent, name), None)),
                 _ => return found,
             };
             // The file had the name at the lookup, so it may have lost it by now.
             match self.volume.open(ino, OpenFlags { read: true, ..OpenFlags::default() }).await {
                 Ok((handle, _)) => {
-                    let (_hold, ended) = oneshot::channel();
-                    self.retries.set(thread, Attempt::Found { entry: (parent, name.to_vec()), ino, _hold });
+                    let (hold, ended) = oneshot::channel();
+                    self.retries.set(thread, (parent, name), Some((ino, hold)));
                     let volume = self.volume.clone();
                     self.runtime.spawn(async move {
                         let _ = tokio::time::timeout(ATTEMPT_WITHIN, ended).await;
@@ -156,4 +158,20 @@ async fn caller_of(thread: Thread, (uid, gid): (u32, u32), file: &Attr) -> Optio
         return (u64::from_str_radix(field("CapEff:")?.trim(), 16).ok()? & OVERRIDES_PERMISSIONS != 0).then_some(caller);
     }
     Some(caller.with_groups(field("Groups:")?.split_whitespace().filter_map(|group| group.parse().ok())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn law_39_a_second_attempt_goes_on_after_its_name_was_missing_until_another_name_is_looked_up() {
+        let (retries, thread) = (Retries::default(), Thread(7));
+        retries.note(thread, Errno::ENOENT);
+        assert!(!retries.is_resolving(thread));
+        retries.note(thread, Errno::ESTALE);
+        retries.set(thread, (Ino::ROOT, b"lock"), None);
+        assert!(retries.is_resolving(thread) && retries.goes_on_with(thread, Ino::ROOT, b"lock"));
+        assert!(!retries.goes_on_with(thread, Ino::ROOT, b"other") && !retries.is_resolving(thread));
+    }
 }
