@@ -59,6 +59,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// A look that starts a command takes processors from what it waits for. So the pause is three times as long as the look, up to this.
 const PAUSE_MAX: Duration = Duration::from_millis(400);
 
+/// The size of a scenario: the number in the environment variable `name`, by which a long check asks for more, or else `usual`.
+pub fn from_env(name: &str, usual: u64) -> u64 {
+    std::env::var(name).map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not {text:?}")))
+}
+
 /// Calls `look` until it returns a value. Panics with `what` after `bound`.
 pub fn wait_for<T>(what: &str, bound: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let end = Instant::now() + bound;

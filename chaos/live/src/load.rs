@@ -31,7 +31,7 @@ pub struct Written {
 impl Load {
     /// Starts `writers` threads that make files below `root`. They pause in between, or they would take the processors of all other scenarios.
     pub fn start(root: &Path, writers: usize) -> Load {
-        Load::with_pause(root, writers, Duration::from_millis(20), false)
+        Load::with_pause(root, writers, Duration::from_millis(100), false)
     }
 
     /// Starts one writer that leaves most of the processors to others, for long scenarios.

@@ -1,7 +1,7 @@
 //! Checks the repository itself: dependencies between crates (`arrows`), forbidden text and other rules for files (`tidy`),
 //! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), tests that nobody runs (`unrun`), the
-//! programs that are never edited (`frozen`), additions to a frozen version (`versions`), and what `./verify --quick` chooses
-//! (`affected`).
+//! programs that are never edited (`frozen`), additions to a frozen version (`versions`), what `./verify --quick` chooses
+//! (`affected`), and what the compiler is told (`wrapper`).
 //!
 //! Each check is a function from file contents to a list of violations, so that a test can plant a violation and see that the
 //! check finds it. A violation is one sentence: the place, the broken rule and the correction.
@@ -16,6 +16,7 @@ mod tidy;
 mod tree;
 mod unrun;
 mod versions;
+mod wrapper;
 
 use std::path::{Path, PathBuf};
 

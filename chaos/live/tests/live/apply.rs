@@ -56,7 +56,7 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     other.unlock().unwrap();
     assert!(!world.cli(&["up"]).status.success(), "`up` changes nothing of it by itself");
 
-    let load = Load::steady(near.path());
+    let load = Load::slow(near.path());
     apply_with_interruptions(&world);
     load.wait_for_more(3, SOON);
     load.finish();
@@ -76,7 +76,7 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     world.edit_topology(|_| before.replace("[volume.demo]", "[volume.demo]\nfull_sync = { every = \"1d\" }"));
     assert_eq!(planned(&world), ["restart_nodes", "remove_region"]);
     fs::create_dir(near.join("meanwhile")).unwrap();
-    let load = Load::steady(&near.join("meanwhile"));
+    let load = Load::slow(&near.join("meanwhile"));
     wait_for("only blocks to keep the region", SOON, || {
         world.cli(&["apply", "--timeout", "1"]).stderr.contains("may be in the bucket of gcp-us alone").then_some(())
     });
@@ -104,7 +104,7 @@ fn laws_14_and_23_a_mirror_comes_loses_its_nodes_gets_new_ones_and_is_destroyed_
     let world = World::start(SINGLE);
     let near = world.mount(MountSpec { name: "near", ..MountSpec::default() });
     tree::write(&near.join("old"), 20, 200_000, 56);
-    let load = Load::steady(near.path());
+    let load = Load::slow(near.path());
     let (bucket, port) = (format!("file://{}", world.scratch("ap").display()), world.free_port());
     world.edit_topology(|text| {
         let region = format!("nodes = [{{ name = \"ap-a\", listen = \"127.0.0.1:{port}\" }}]\nbucket = {{ url = \"{bucket}\" }}");
@@ -157,7 +157,7 @@ fn law_12_the_only_bucket_with_some_blocks_is_read_until_the_one_in_its_place_ha
     let copied = std::process::Command::new("cp").arg("-aT").arg(world.bucket_dir(PRIMARY)).arg(world.scratch("new")).status();
     assert!(copied.unwrap().success());
     tree::write(&near.join("old/more"), 5, 200_000, 57);
-    let load = Load::steady(near.path());
+    let load = Load::slow(near.path());
     let is_old = |line: &str| line.contains(&format!("embedded://{PRIMARY}"));
     let new = format!("bucket = {{ url = \"file://{}\" }}", world.scratch("new").display());
     world.edit_topology(|text| text.lines().map(|line| format!("{}\n", if is_old(line) { &new } else { line })).collect());
@@ -180,7 +180,7 @@ fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limi
     fuse::require_fuse();
     let world = World::start(SINGLE);
     let near = world.mount(MountSpec { name: "near", ..MountSpec::default() });
-    let load = Load::steady(near.path());
+    let load = Load::slow(near.path());
     let own = format!("embedded://{PRIMARY}\"");
     world.edit_topology(|text| text.replace(&own, &format!("{own}, limits = {{ requests_per_second = 500 }}")));
     world.edit_topology(|text| text.replace("eu-west = { }", "eu-west = { rpo_data = \"77s\" }"));

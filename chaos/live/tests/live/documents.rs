@@ -120,7 +120,7 @@ impl Environment for WorldEnvironment {
                     line["region"] == **region || line["failing_blocks"].as_u64() > Some(0)
                 });
             }
-            WorldEvent::Load => self.load = Some(Load::steady(self.mounts[0].path())),
+            WorldEvent::Load => self.load = Some(Load::slow(self.mounts[0].path())),
             WorldEvent::StartBucket(region) => self.world.start_bucket(region),
             WorldEvent::KillRegion(region) => self.world.kill_region(region),
             WorldEvent::Cut => self.world.cut(&["use-a"], &["euw-a"]),

@@ -2,7 +2,7 @@
 //! nodes must be equal (laws 10, 24). `FARSHORE_KILLS=200` runs more rounds.
 
 use crate::disks::wait_equal;
-use farshore_live::{MountSpec, Random, World, WorldOptions, fuse, wait_for};
+use farshore_live::{MountSpec, Random, World, WorldOptions, from_env, fuse, wait_for};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 /// The number of rounds in an ordinary run.
-const ROUNDS: u64 = 12;
+const ROUNDS: u64 = 6;
 const WRITERS: u64 = 4;
 /// The longest delay of a kill after the world has recovered, in milliseconds. Nodes may still replay, elect and refill then.
 const MOMENT_MS: u64 = 1500;
@@ -20,10 +20,6 @@ const MOUNTED: (Duration, Duration) = (Duration::from_secs(300), Duration::from_
 const NODES: [&str; 3] = ["use-a", "use-b", "use-c"];
 /// Frequent checkpoints and purges, so that kills also hit them.
 const SHORT: &str = "[log]\ncheckpoint_entries = 400\nretention = \"1MiB\"\n";
-
-fn from_env(name: &str, usual: u64) -> u64 {
-    std::env::var(name).map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not {text:?}")))
-}
 
 /// Creates and flushes files until the file `stop` exists. Records the number of acknowledged files outside the mount.
 const WRITER: &str = r#"

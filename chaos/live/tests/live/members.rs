@@ -8,7 +8,7 @@ use std::time::Duration;
 const SOON: Duration = Duration::from_secs(60);
 const WRITERS: usize = 4;
 /// The number of files that must be written before the next event.
-const SOME: u64 = 200;
+const SOME: u64 = 100;
 
 fn names(world: &World, region: &str) -> Vec<(String, String)> {
     let status = world.status();

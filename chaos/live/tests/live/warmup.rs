@@ -138,7 +138,7 @@ fn two_mounts_keep_the_limits_of_the_cache_directory_that_they_share() {
             let readers = mounts.map(|mount| threads.spawn(|| tree::assert_equal(&source, &mount.join("tree"))));
             while !readers.iter().all(|reader| reader.is_finished()) {
                 holds();
-                std::thread::sleep(Duration::from_millis(20));
+                std::thread::sleep(Duration::from_millis(100));
             }
         });
     };

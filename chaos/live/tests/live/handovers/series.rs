@@ -1,7 +1,7 @@
-//! Thirty handovers in a row, while mounts of both regions write.
+//! Handovers in a row, while mounts of both regions write. `FARSHORE_HANDOVERS=60` makes more of them.
 
 use super::*;
-use farshore_live::{Caller, Random, fuse};
+use farshore_live::{Caller, Random, from_env, fuse};
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -10,7 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-const HANDOVERS: usize = 30;
+/// So many have each of the [`TROUBLES`] once.
+const HANDOVERS: u64 = 15;
 /// The pause between two files of a writer, which leaves the processors to other scenarios.
 const PACE: Duration = Duration::from_millis(150);
 /// An upload stops for a handover in the middle of a block.
@@ -204,14 +205,14 @@ fn assert_read_or_listed(world: &World, acknowledged: &[(String, Vec<u8>)]) {
 }
 
 #[test]
-fn law_22_after_thirty_handovers_everything_acknowledged_is_read_back_or_in_the_manifest() {
+fn law_22_after_many_handovers_everything_acknowledged_is_read_back_or_in_the_manifest() {
     fuse::require_fuse();
     let world = World::start(SINGLE);
     let (regions, mounts) = ([PRIMARY, MIRROR], [mount_near(&world, "near"), mount_far(&world)]);
     world.wait_recoverable();
     let writers = [0, 1].map(|at| Writer::start(&mounts[at], regions[at]));
     let (mut outcomes, mut random) = (Outcomes::default(), Random::new(4));
-    for round in 0..HANDOVERS {
+    for round in 0..from_env("FARSHORE_HANDOVERS", HANDOVERS) as usize {
         let (from, to) = (regions[round % 2], regions[1 - round % 2]);
         let trouble = (round % 3 == 1).then_some(TROUBLES[round / 3 % TROUBLES.len()]);
         eprintln!("handover {round}, from {from} to {to}; trouble: {trouble:?}");

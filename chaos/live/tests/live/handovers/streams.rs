@@ -21,7 +21,7 @@ const SHORT_LEASE: &str = "[clients]\nsession_lease = \"10s\"\n";
 /// Repeats `work` for as long as an outage lasts, which is longer than [`SHORT_LEASE`]. Returns the number of rounds.
 /// `FARSHORE_OUTAGE_SECONDS=600` makes it longer.
 fn during_outage(mut work: impl FnMut(usize)) -> usize {
-    let seconds = std::env::var("FARSHORE_OUTAGE_SECONDS").map_or(15, |seconds| seconds.parse().unwrap());
+    let seconds = farshore_live::from_env("FARSHORE_OUTAGE_SECONDS", 15);
     let (end, mut rounds) = (Instant::now() + Duration::from_secs(seconds), 0);
     while Instant::now() < end {
         work(rounds);
@@ -207,7 +207,7 @@ fn begin_load(site: &mut Site<'_>, results: &Path) {
     site.run(&format!("echo {me} > gone-{me}; exec 3< gone-{me} 4> locked-{me}; rm gone-{me}; flock 4"));
     let count = "flock counter sh -c 'n=$(cat counter); echo $((n + 1)) > counter'";
     let replace = format!("echo $n > {me}.new; mv {me}.new {me}; test $(cat {me}) = $n");
-    let rounds = format!("n=0; until test -e stop; do n=$((n + 1)); {count}; {replace}; sleep 0.1; done; echo $n");
+    let rounds = format!("n=0; until test -e stop; do n=$((n + 1)); {count}; {replace}; sleep 0.4; done; echo $n");
     site.run(&format!("( set -e; {rounds} ) > {results}/{me} 2>&1 &"));
 }
 
