@@ -2,7 +2,7 @@
 
 use super::down::unrecorded;
 use super::mount::fsname;
-use super::paths::{Where, parse_all, so_far, with_content};
+use super::paths::{Where, connect_in_deployment, parse_all, so_far, with_client, with_content};
 use crate::error::{CliError, Done};
 use crate::files::copy::{About, Copier, Counted, Job, Source, Target};
 use crate::files::{self, Drafts, Failure, InodePath, LocalTree, OutputFile, Remote, Tally, VolumeTree};
@@ -207,7 +207,14 @@ async fn download(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -
         }
         copier(args, &VolumeTree { volume, drafts }, &LocalTree { drafts, mounts }, tally).run(jobs).await
     };
-    with_content((&args.at, &args.key), &volume, false, drafts, work).await
+    let connecting = async {
+        let (deployment, client) = connect_in_deployment(&args.at, Some(&args.key), &volume, false).await?;
+        if args.recursive {
+            deployment.note_lost_journals(Some(&volume), "the copy").await;
+        }
+        Ok(client)
+    };
+    with_client(connecting, drafts, async |volume| work(volume).await).await
 }
 
 /// Devices of the volume's mounts on this machine, through which a tree may lead to its own copy.

@@ -13,7 +13,7 @@ use farshore_client::Volume;
 use farshore_treesync::{Counts, Error, ErrorKind, Event, Kind, Monitor};
 use farshore_types::name::quoted;
 use futures::future::join_all;
-use side::Side;
+use side::{Role, Side};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,10 +46,10 @@ pub async fn run(args: Args) -> Done {
     let (monitor, mut clients) = (Arc::new(monitor(progress.clone(), prints)), Vec::new());
     let sync = async {
         let moves = !args.dry && (options.delete_src || options.delete_src_after);
-        let source = source.open(&args, moves, &mut clients).await?;
+        let source = source.open(&args, (Role::Source, moves), &mut clients).await?;
         let destination = match destination {
             Side::Directory(path) if moves => side::open_for_move(&path, &args, &mut clients).await?,
-            other => other.open(&args, !args.dry, &mut clients).await?,
+            other => other.open(&args, (Role::Destination, !args.dry), &mut clients).await?,
         };
         progress.begin("syncing", None);
         until_interrupted(farshore_treesync::sync(source, destination, options, monitor.clone()), &monitor).await

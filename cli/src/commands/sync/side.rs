@@ -22,6 +22,12 @@ pub enum Side {
     Bucket(BucketUrl, Option<Credentials>),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Source,
+    Destination,
+}
+
 impl Side {
     /// `flag` is the one that gives `credentials`.
     pub fn parse(word: &OsStr, credentials: Option<&Path>, flag: &str) -> Result<Side, CliError> {
@@ -63,13 +69,21 @@ impl Side {
     }
 
     /// A volume's client is added to `clients`, whose sessions the caller ends.
-    pub async fn open(self, args: &Args, writes: bool, clients: &mut Vec<Arc<Volume>>) -> Result<Arc<dyn Store>, CliError> {
+    pub async fn open(
+        self,
+        args: &Args,
+        (role, writes): (Role, bool),
+        clients: &mut Vec<Arc<Volume>>,
+    ) -> Result<Arc<dyn Store>, CliError> {
         Ok(match self {
             Side::Directory(path) => Arc::new(Directory::new(&path).map_err(super::failed)?),
             Side::Bucket(url, credentials) => Arc::new(Bucket::open(&url, credentials).await.map_err(super::failed)?),
             Side::Volume(path) => {
                 let (deployment, volume) = paths::connect_in_deployment(&args.at, Some(&args.key), &path.volume, writes).await?;
                 clients.push(volume.clone());
+                if role == Role::Source {
+                    deployment.note_lost_journals(Some(&path.volume), "the copy").await;
+                }
                 Arc::new(VolumeDirectory::new(volume, &path.volume, &path.parts).of_deployment(deployment))
             }
         })

@@ -37,6 +37,8 @@ fn law_38_a_snapshot_a_dump_and_a_restore_name_the_lost_client_whose_changes_the
         "snapshot restore demo partial --path /work --to /again",
         "dump demo dump.bin",
         "clone demo:/other demo:/twin",
+        "cp -r demo:/other copied",
+        "sync demo:/other synced",
         &restore,
     ] {
         let said = world.operate(PRIMARY, line).done();
