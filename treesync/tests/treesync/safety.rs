@@ -103,3 +103,17 @@ async fn a_file_that_changes_is_not_published_half_and_stays_in_the_source() {
     );
     assert_eq!((source.words().as_str(), destination.words().as_str()), ("large=later small=later", "large=d small=s"));
 }
+
+#[tokio::test]
+async fn law_38_a_source_stays_if_the_destination_has_undone_its_copy() {
+    let (source, destination) = (Tree::of("gone=s kept=s other=s"), Tree::of(""));
+    source.touch("other", 1);
+    let (gone, other) = (destination.path("gone"), destination.path("other"));
+    let undoing = Planted::undoing(destination.store(), move || {
+        let _ = fs::remove_file(&gone);
+        fs::write(&other, "d").unwrap();
+    });
+    let outcome = run(source.store(), undoing, |it| it.delete_src_after = true).await;
+    assert_eq!(outcome.failures.matches("the destination does not have its content").count(), 2, "{}", outcome.failures);
+    assert_eq!((source.words().as_str(), destination.words().as_str()), ("gone=s other=s", "kept=s other=d"));
+}

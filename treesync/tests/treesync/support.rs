@@ -141,15 +141,26 @@ pub struct Planted {
     store: Arc<dyn Store>,
     listing: Box<dyn Fn(Listing) -> Listing + Send + Sync>,
     content: Box<dyn Fn(Content) -> Content + Send + Sync>,
+    /// Runs when the store is flushed, as a conflict of write-back does.
+    undo: Option<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl Planted {
     pub fn listing(store: Arc<dyn Store>, change: impl Fn(Listing) -> Listing + Send + Sync + 'static) -> Arc<dyn Store> {
-        Arc::new(Planted { store, listing: Box::new(change), content: Box::new(|content| content) })
+        Arc::new(Planted { store, listing: Box::new(change), content: Box::new(|content| content), undo: None })
     }
 
     pub fn content(store: Arc<dyn Store>, change: impl Fn(Content) -> Content + Send + Sync + 'static) -> Arc<dyn Store> {
-        Arc::new(Planted { store, listing: Box::new(|listing| listing), content: Box::new(change) })
+        Arc::new(Planted { store, listing: Box::new(|listing| listing), content: Box::new(change), undo: None })
+    }
+
+    pub fn undoing(store: Arc<dyn Store>, undo: impl Fn() + Send + Sync + 'static) -> Arc<dyn Store> {
+        Arc::new(Planted {
+            store,
+            listing: Box::new(|listing| listing),
+            content: Box::new(|content| content),
+            undo: Some(Box::new(undo)),
+        })
     }
 }
 
@@ -201,5 +212,14 @@ impl Store for Planted {
 
     async fn remove(&self, key: &[u8]) -> Result<bool, Error> {
         self.store.remove(key).await
+    }
+
+    fn may_undo(&self) -> bool {
+        self.undo.is_some()
+    }
+
+    async fn persist(&self) -> Result<(), Error> {
+        self.undo.iter().for_each(|undo| undo());
+        Ok(())
     }
 }

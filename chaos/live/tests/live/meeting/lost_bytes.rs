@@ -96,4 +96,5 @@ fn law_35_a_lost_file_is_no_finished_copy_and_a_restored_snapshot_names_it() {
     let mount = world.mount(MountSpec { name: "after", region: Some(MIRROR), ..MountSpec::default() });
     world.operate(MIRROR, &format!("sync original {} --delete-src --timeout 5s", mount.join("synced").display()));
     assert_eq!(fs::read(mount.join("synced/file")).unwrap(), b"text");
+    assert_eq!(fs::read(world.scratch("original").join("file")).unwrap(), b"text");
 }
