@@ -1,18 +1,19 @@
 //! An *anchor* is a directory that has a token or a quota. These name it by its inode, so they do not pass to a new directory at its path.
 
-use crate::Deployment;
-use crate::connect::{self, ClientOptions};
 use crate::deployment::running::call_primary;
+use crate::{Deployment, connect};
 use farshore_client::paths::{IMPLICIT, resolve};
+use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::Ino;
+use farshore_types::name::quoted;
 use farshore_types::quota::QuotaTarget;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use std::time::Duration;
 
 /// A token or a quota does not wait longer for a client to connect, or for a leased directory.
-const KEPT_WITHIN: Duration = Duration::from_secs(3);
+const KEPT_WITHIN: Duration = Duration::from_secs(5);
 
 /// An anchor, with what it has, as in "the token 3f2a91c0".
 pub(crate) struct Anchor {
@@ -46,19 +47,31 @@ impl Deployment {
         if path.split('/').all(str::is_empty) {
             return;
         }
-        let connecting = async {
-            let config = connect::config(self, self.volume(None).ok()?, &ClientOptions::default()).await.ok()?;
-            let mut config = connect::without_key(config);
-            config.background_jobs = false;
-            farshore_client::Volume::connect(config).await.ok()
-        };
-        let Ok(Some(client)) = tokio::time::timeout(KEPT_WITHIN, connecting).await else { return };
+        let mut client = None;
         let keep = async {
-            let attr = resolve(&client, path.as_bytes(), false).await.ok()?;
-            client.xattrs(&attr).await.ok()?.iter().find(|xattr| xattr.name == IMPLICIT.as_bytes())?;
-            client.remove_xattr(attr.ino, IMPLICIT.as_bytes()).await.ok()
+            let connected = async { connect::for_metadata(self, self.volume(None)?).await }.await;
+            make_explicit(client.insert(connected.map_err(|error| error.what)?), path).await
         };
-        let _ = tokio::time::timeout(KEPT_WITHIN, keep).await;
-        let _ = tokio::time::timeout(KEPT_WITHIN, client.shutdown()).await;
+        let kept = tokio::time::timeout(KEPT_WITHIN, keep).await.unwrap_or_else(|_| Err("the answer took too long".to_owned()));
+        if let Err(why) = kept {
+            self.context.note(&format!(
+                "if a gateway has made {}, it may still go with its last object ({why}); a change of its mode keeps it",
+                quoted(path.as_bytes())
+            ));
+        }
+        if let Some(client) = client {
+            let _ = tokio::time::timeout(KEPT_WITHIN, client.shutdown()).await;
+        }
     }
+}
+
+async fn make_explicit(client: &Volume, path: &str) -> Result<(), String> {
+    let attr = resolve(client, path.as_bytes(), false).await.map_err(|error| error.to_string())?;
+    let remove = async {
+        if client.xattrs(&attr).await?.iter().any(|xattr| xattr.name == IMPLICIT.as_bytes()) {
+            client.remove_xattr(attr.ino, IMPLICIT.as_bytes()).await?;
+        }
+        Ok(())
+    };
+    remove.await.map_err(|error: FsError| error.to_string())
 }

@@ -214,6 +214,13 @@ pub async fn connect(context: &Context, config: ClientConfig) -> Result<Arc<Volu
     connect_with(context, config, farshore_client::TransferLimits::default()).await
 }
 
+/// Connects a client that changes only metadata. It needs no key, and does no work in the background.
+#[boxed]
+pub async fn for_metadata(deployment: &Deployment, volume: &VolumeSpec) -> Result<Arc<Volume>, Error> {
+    let config = without_key(config(deployment, volume, &ClientOptions::default()).await?);
+    connect(&deployment.context, ClientConfig { background_jobs: false, ..config }).await
+}
+
 /// As [`connect`], with limits on the traffic with the buckets.
 pub async fn connect_with(
     context: &Context,

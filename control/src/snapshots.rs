@@ -5,9 +5,8 @@
 mod in_place;
 
 use crate::clones::clone_tree;
-use crate::connect::{self, ClientOptions};
 use crate::deployment::running::{call_primary, call_primary_extended};
-use crate::{Deployment, Error, journals, volume_error};
+use crate::{Deployment, Error, connect, journals, volume_error};
 use farshore_client::Volume;
 use farshore_macros::boxed;
 use farshore_types::snapshot::{
@@ -178,9 +177,7 @@ impl Deployment {
         let lacks = lacks(&deployment).await?.remove(&snapshot.index).unwrap_or_default();
         journals::lacking("the snapshot", &lacks).inspect(|note| self.context.note(note));
         let spec = deployment.volume(volume)?;
-        let mut config = connect::without_key(connect::config(&deployment, spec, &ClientOptions::default()).await?);
-        config.background_jobs = false;
-        let client = connect::connect(&self.context, config).await?;
+        let client = connect::for_metadata(&deployment, spec).await?;
         let restored = copy_back(&deployment, &client, &snapshot, restore).await;
         let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
         restored.and_then(|restored| closed.map(|()| restored))

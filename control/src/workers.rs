@@ -38,7 +38,7 @@ impl Deployment {
     }
 
     /// The regions whose declared workers have ended. On several hosts the units start them again.
-    pub(crate) fn ended_workers(&self) -> Vec<String> {
+    pub(crate) fn missing_workers(&self) -> Vec<String> {
         let local = self.supervisor.as_ref().filter(|_| hosts::has_hosts(self).is_ok_and(|has_hosts| !has_hosts));
         local.map(|supervisor| supervisor.missing_workers(self)).unwrap_or_default()
     }

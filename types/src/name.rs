@@ -3,6 +3,12 @@
 
 use std::fmt::Write;
 
+/// Whether `path` is `top`, or lies below it. Slashes at the end of `top` do not count.
+pub fn is_at_or_below(path: &[u8], top: &[u8]) -> bool {
+    let length = top.iter().rposition(|byte| *byte != b'/').map_or(0, |last| last + 1);
+    path.strip_prefix(&top[..length]).is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
+}
+
 /// The name or path as GNU `ls` shows it on a terminal: plain if a shell takes it as it is, else quoted so that a shell turns it
 /// back into the same bytes.
 pub fn quoted(name: &[u8]) -> String {

@@ -1,5 +1,6 @@
 //! The audit log's records, as nodes keep them and `farshore audit --json` prints them.
 
+use farshore_types::name::is_at_or_below;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -43,10 +44,7 @@ pub struct AuditEvent {
 impl AuditEvent {
     /// Whether it concerns this path or one below it.
     pub fn is_below(&self, top: &str) -> bool {
-        let is_below = |path: &String| {
-            path.strip_prefix(top.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
-        self.path.iter().chain(&self.to).any(is_below)
+        self.path.iter().chain(&self.to).any(|path| is_at_or_below(path.as_bytes(), top.as_bytes()))
     }
 }
 

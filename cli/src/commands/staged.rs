@@ -309,9 +309,7 @@ async fn dismiss(world: &Deployment, name: &str, prefix: &str) -> Done {
         return Err(CliError::failed(what, format!("only the journal of a lost client can be dismissed: see {RUNBOOK}")));
     }
     let staging = Uuid::parse(id).ok_or_else(|| CliError::failed(format!("{id:?} is no id"), ""))?;
-    let mut config = connect::without_key(connect::config(world, world.volume(Some(name))?, &ClientOptions::default()).await?);
-    config.background_jobs = false;
-    let client = connect::connect(&world.context, config).await?;
+    let client = connect::for_metadata(world, world.volume(Some(name))?).await?;
     let dismissed = async {
         if journal.is_some() {
             client.dismiss_journal(staging).await.map_err(|error| error.to_string())?;

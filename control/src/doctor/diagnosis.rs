@@ -11,6 +11,7 @@ use farshore_wire::admin_client::{AdminClient, unexpected};
 use farshore_wire::doctor::{Finding, Severity};
 use futures::future::join_all;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -60,13 +61,21 @@ impl Deployment {
         for part in self.volumes_covering(options.bucket.as_deref())? {
             findings.extend(Box::pin(part.diagnose(options)).await?);
         }
-        let record = Record::load(&self.dir)?;
+        let (record, mut without_worker) = (Record::load(&self.dir)?, BTreeSet::new());
         for part in if options.bucket.is_none() { self.created_volumes(None)? } else { vec![] } {
             if let Some(running) = running(&part, record.as_ref())?
                 && has_volume(&part, record.as_ref(), &running).await?
             {
                 findings.extend(volume::examine(&part, &running).await?.into_iter().map(from_here));
+                without_worker.extend(part.missing_workers());
             }
+        }
+        // One worker serves all volumes of its region.
+        for region in without_worker {
+            let (mut report, found) =
+                (Report::about(format!("region {region}")), format!("the declared worker of {region} does not run"));
+            report.add("workers", Severity::Warning, found, "`farshore up` starts it");
+            findings.extend(report.findings.into_iter().map(from_here));
         }
         Ok(Diagnosis { passed: findings.iter().all(|one| one.finding.severity < Severity::Failed), findings })
     }
@@ -75,7 +84,7 @@ impl Deployment {
     fn volumes_covering(&self, only: Option<&str>) -> Result<Vec<Deployment>, Error> {
         let regions = self.topology.regions().iter().filter(|region| only.is_none_or(|only| region.name == only));
         let firsts = regions.filter_map(|region| self.topology.volumes_in(&region.name).next());
-        let names: std::collections::BTreeSet<&str> = firsts.map(|volume| volume.name.as_str()).collect();
+        let names: BTreeSet<&str> = firsts.map(|volume| volume.name.as_str()).collect();
         names.into_iter().map(|name| self.for_volume(Some(name))).collect()
     }
 

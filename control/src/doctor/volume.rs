@@ -32,13 +32,5 @@ pub async fn examine(deployment: &Deployment, running: &Topology) -> Result<Vec<
     if let Some(found) = workers::lack(deployment).await {
         report.add("workers", Severity::Warning, found, workers::FIX);
     }
-    for region in deployment.ended_workers() {
-        report.add(
-            "workers",
-            Severity::Warning,
-            format!("the declared worker of {region} does not run"),
-            "`farshore up` starts it",
-        );
-    }
     Ok(report.findings)
 }

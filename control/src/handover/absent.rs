@@ -51,8 +51,7 @@ impl Deployment {
         let Ok(observer) = self.observer(None) else { return };
         let Ok(primary) = observer.primary().await else { return };
         let mut files = list(&clusters, primary, LogIndex(u64::MAX), Some(&Buckets::new(self, record))).await.unwrap_or_default();
-        let is_below = |file: &str| file.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        files.retain(|file| file.path.as_deref().is_some_and(is_below));
+        files.retain(|file| file.path.as_ref().is_some_and(|file| name::is_at_or_below(file.as_bytes(), path.as_bytes())));
         if let Some(first) = files.first().and_then(|file| file.path.as_deref()) {
             clusters.remark(&format!(
                 "{} at {path} cannot be read whole, because no bucket has some of the blocks; the first is {first}",

@@ -6,11 +6,11 @@
 use crate::anchors::Anchor;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::{FsError, SetAttr, Volume};
-use farshore_types::name::quoted;
+use farshore_types::name::{is_at_or_below, quoted};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode, TimeChange, Xattr};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// Requests that are under way at once.
@@ -84,22 +84,25 @@ pub(super) async fn note_detached(
     (path, top): (&str, Ino),
 ) -> Result<(), Error> {
     let failed = |error: FsError| volume_error(path, &error);
-    let mut removed = None;
-    for Anchor { ino, what, first_path } in anchors {
-        let is_below = |first: &&String| first.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        let mut former = first_path.as_ref().filter(is_below).map(|first| first.as_bytes().to_vec());
-        if former.is_none() && first_path.is_none() && is_in_trash(client, *ino).await {
-            if removed.is_none() {
-                removed = Some(deployment.removed_directories(path).await?);
-            }
-            former = removed.as_ref().and_then(|removed| removed.get(ino)).cloned();
+    // A quota has no path, so the trash must say where its directory was.
+    let (quotas, mut removed) = (Vec::from_iter(anchors.iter().filter(|anchor| anchor.first_path.is_none())), HashMap::new());
+    for batch in quotas.chunks(AT_ONCE) {
+        if join_all(batch.iter().map(|quota| is_in_trash(client, quota.ino)).collect::<Vec<_>>()).await.contains(&true) {
+            removed = deployment.removed_directories(path).await?;
+            break;
         }
+    }
+    for Anchor { ino, what, first_path } in anchors {
+        let former = match first_path {
+            Some(first) => Some(first.as_bytes()).filter(|first| is_at_or_below(first, path.as_bytes())),
+            None => removed.get(ino).map(Vec::as_slice),
+        };
         if let Some(former) = former
             && !with_ancestors(client, &[*ino]).await.map_err(failed)?.contains(&top)
         {
             deployment.context.note(&format!(
                 "{what} of {} stays with the directory that was removed or moved from there; make a new one for the restored tree",
-                quoted(&former)
+                quoted(former)
             ));
         }
     }

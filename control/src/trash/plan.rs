@@ -5,7 +5,7 @@
 
 use super::TrashFilter;
 use crate::Error;
-use farshore_types::name::quoted;
+use farshore_types::name::{is_at_or_below, quoted};
 use farshore_types::trash::{TrashCursor, TrashEntry};
 use farshore_types::{Ino, LogTime, NodeKind};
 use std::cmp::Reverse;
@@ -38,10 +38,6 @@ pub(super) struct Plan {
     pub earlier: u64,
     /// The further names of files. They follow all levels.
     pub links: Vec<TrashEntry>,
-}
-
-fn is_at_or_below(path: &[u8], top: &[u8]) -> bool {
-    path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
 }
 
 fn depth(entry: &TrashEntry) -> usize {

@@ -6,10 +6,9 @@
 use super::earlier::{Cuts, Times};
 use super::plan::{Removal, Selection};
 use super::{TrashFilter, TrashRestored};
-use crate::connect::{self, ClientOptions};
 use crate::deployment::running::call_primary_extended;
 use crate::progress::Unit;
-use crate::{Deployment, Error, volume_error};
+use crate::{Deployment, Error, connect, volume_error};
 use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
@@ -72,9 +71,7 @@ impl Deployment {
             return Err(nothing());
         }
         let spec = deployment.volume(filter.volume.as_deref())?;
-        let mut config = connect::without_key(connect::config(&deployment, spec, &ClientOptions::default()).await?);
-        config.background_jobs = false;
-        let volume = connect::connect(&self.context, config).await?;
+        let volume = connect::for_metadata(&deployment, spec).await?;
         let moved = self.bring_back(&volume, &selection, candidates, takes_earlier).await;
         let closed = volume.shutdown().await;
         let done = moved.and_then(|done| closed.map(|()| done)).map_err(|error| volume_error(&spec.name, &error))?;

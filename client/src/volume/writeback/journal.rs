@@ -304,11 +304,15 @@ impl Journal {
     }
 
     pub fn check_conflict(&self) -> Result<(), FsError> {
-        self.conflict.get().map_or(Ok(()), |conflict| Err(conflict.error()))
+        Conflict::check(&self.conflict)
     }
 }
 
 impl Conflict {
+    pub fn check(conflict: &OnceLock<Conflict>) -> Result<(), FsError> {
+        conflict.get().map_or(Ok(()), |conflict| Err(conflict.error()))
+    }
+
     pub fn error(&self) -> FsError {
         let Conflict { reason, directory, .. } = self;
         FsError::io(format!(

@@ -262,7 +262,7 @@ impl WriteBack {
 
     /// Fails if a change that this client has kept back was ever not applied.
     pub fn check_conflicts(&self) -> Result<(), FsError> {
-        self.conflict.locked().get().map_or(Ok(()), |conflict| Err(conflict.error()))
+        Conflict::check(&self.conflict.locked())
     }
 
     /// Looks at a leased inode. `None` if the cluster must be asked.
