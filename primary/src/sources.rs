@@ -74,30 +74,47 @@ pub fn endangered(
     Ok((slices, owed.get(PAGE).map(|(added, block, _)| (*added, *block))))
 }
 
+/// What is known of the blocks of sources beyond the ledger, which never hears of a copy whose block was dropped meanwhile.
+#[derive(Default)]
+pub(crate) struct Evidence {
+    /// The blocks that somebody has seen in a bucket.
+    pub found: BTreeSet<BlockKey>,
+    /// Collects the other blocks that were needed, unless they are known to be lost.
+    pub unproven: BTreeSet<BlockKey>,
+}
+
 /// Those of these bytes of an owed slice that no source in this cluster's bucket has, in order.
-pub fn unbacked(
+pub fn unbacked(kv: &dyn KvRead, slice: (SliceId, LogIndex), bytes: Vec<Range<u32>>) -> Result<Vec<Range<u32>>, StorageError> {
+    unbacked_with(kv, slice, bytes, &mut Evidence::default())
+}
+
+pub(crate) fn unbacked_with(
     kv: &dyn KvRead,
     (slice, added): (SliceId, LogIndex),
     bytes: Vec<Range<u32>>,
+    evidence: &mut Evidence,
 ) -> Result<Vec<Range<u32>>, StorageError> {
     let Some(complete) = complete_at(kv)?.filter(|complete| *complete < added) else { return Ok(bytes) };
     let (mut lacking, block_size) = (Vec::new(), farshore_syncer::home(kv)?.map(|home| home.block_size));
     // One missing block holds the watermark back, while later ones are copied.
-    let is_here = |source: &SourceSlice, bytes: Range<u32>| -> Result<bool, StorageError> {
+    let mut is_here = |source: &SourceSlice, bytes: Range<u32>| -> Result<bool, StorageError> {
         let Some(block_size) = block_size else { return Ok(source.added <= complete) };
-        let wanted = bytes.start / block_size..bytes.end.div_ceil(block_size);
+        let (wanted, mut has_all) = (bytes.start / block_size..bytes.end.div_ceil(block_size), true);
         for block in
             blocks_of(source.slice.id, source.slice.size, block_size).take(wanted.end as usize).skip(wanted.start as usize)
         {
-            let has = match source.added <= complete {
-                true => !farshore_syncer::is_lost(kv, block)?,
-                false => farshore_syncer::was_copied(kv, block, source.added)?,
-            };
-            if !has {
+            if farshore_syncer::is_lost(kv, block)? {
                 return Ok(false);
             }
+            if source.added > complete
+                && !evidence.found.contains(&block)
+                && !farshore_syncer::was_copied(kv, block, source.added)?
+            {
+                evidence.unproven.insert(block);
+                has_all = false;
+            }
         }
-        Ok(true)
+        Ok(has_all)
     };
     // Each slice with some of its bytes, and where these begin in the first slice. A source is older than its copy, so this ends.
     let mut open = vec![((slice, added), bytes.into_iter().map(|bytes| (bytes.start, bytes)).collect::<Vec<_>>())];

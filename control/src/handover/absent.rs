@@ -8,13 +8,13 @@ use crate::text::{bytes, known};
 use farshore_macros::boxed;
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
-use farshore_types::{Ino, LogIndex, VolumeRecord, counted, name};
-use farshore_wire::admin::AdminAnswer;
+use farshore_types::{BlockKey, Ino, LogIndex, VolumeRecord, counted, name};
+use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::handover::{HandoverCall, LackingBlock, LackingCursor};
 use futures::stream::{self, StreamExt};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most blocks that are looked up concurrently.
 const AT_ONCE: usize = 32;
@@ -98,13 +98,40 @@ async fn search(
         checked += blocks.len();
         let checks = blocks.into_iter().filter(|block| block.added <= through).map(check);
         let page: Vec<_> = stream::iter(checks).buffer_unordered(AT_ONCE).boxed().collect().await;
-        lacking.extend(page.into_iter().flatten());
+        let page: Vec<_> = page.into_iter().flatten().collect();
+        let fewer = match elsewhere.filter(|_| !page.is_empty()) {
+            Some(buckets) => Box::pin(without_found_sources(clusters, region, buckets, &page)).await,
+            None => None,
+        };
+        lacking.extend(fewer.unwrap_or(page));
         progress.set_message(&format!("{} so far", counted(checked, "block")));
         if next.is_none() {
             return Ok(lacking);
         }
         from = next;
     }
+}
+
+/// What is left of a page if the buckets are asked for the sources of its blocks too, as a reader does (law 32). `None` if they have no
+/// further one, or if the cluster cannot say.
+async fn without_found_sources(
+    clusters: &Clusters,
+    region: &RegionSpec,
+    buckets: &Buckets<'_>,
+    page: &[LackingBlock],
+) -> Option<Vec<LackingBlock>> {
+    let blocks: BTreeSet<BlockKey> = page.iter().map(|lacking| lacking.block).collect();
+    let ask = async |found| match clusters
+        .ask_extended(region, &ExtendedCall::Lacking { blocks: blocks.iter().copied().collect(), found })
+        .await
+    {
+        Ok(ExtendedAnswer::Lacking { blocks, unproven }) => Some((blocks, unproven)),
+        _ => None,
+    };
+    let looks = ask(vec![]).await?.1.into_iter().map(|block| async move { buckets.has(block).await.then_some(block) });
+    let found: Vec<_> = stream::iter(looks).buffer_unordered(AT_ONCE).boxed().collect().await;
+    let found: Vec<BlockKey> = found.into_iter().flatten().collect();
+    if found.is_empty() { None } else { Some(ask(found).await?.0) }
 }
 
 pub fn by_file(blocks: Vec<LackingBlock>) -> Vec<Gaps> {

@@ -9,7 +9,7 @@ use crate::replication::check_unpaused;
 use crate::{Deployment, Error};
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Lineage, Locked};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use farshore_wire::dial::Obstacle;
 use farshore_wire::handover::{HandoverCall, Standing};
@@ -210,6 +210,11 @@ impl Clusters {
             self.leaders.locked().remove(&region.name);
         }
         answer
+    }
+
+    /// Makes a call that nodes of an earlier release may not know.
+    pub(crate) async fn ask_extended(&self, region: &RegionSpec, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
+        Box::pin(self.client.call_leader_extended(&member_addresses(region), call)).await
     }
 
     /// Repeats a call while it may still succeed, also at the next leader. `--timeout` may shorten `within`.

@@ -1,6 +1,7 @@
 //! Answers the calls that came after `AdminCall`.
 
 use super::{Admin, Failure};
+use crate::handover::lacking;
 use farshore_types::Grant;
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::UNKNOWN_CALL;
@@ -17,6 +18,10 @@ impl Admin {
             ExtendedCall::RemovedLinks { from } => self.removed_links(from),
             ExtendedCall::TrashEvict { from } => self.evict_trash(from, grant.root).await,
             ExtendedCall::Withheld => Ok(ExtendedAnswer::Withheld { snapshots: self.state.read(farshore_meta::withheld)? }),
+            ExtendedCall::Lacking { blocks, found } => {
+                let (blocks, unproven) = self.state.read(|kv| lacking::again(kv, &blocks, &found))?;
+                Ok(ExtendedAnswer::Lacking { blocks, unproven })
+            }
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
     }

@@ -1,6 +1,7 @@
 //! Lists the bytes of files that this cluster's bucket may lack: what a failover `--at metadata` has to look for elsewhere. Bytes whose
 //! sources are in the bucket are not lacking (law 32).
 
+use crate::sources::{Evidence, unbacked_with};
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::WriteOffState;
@@ -11,6 +12,8 @@ use std::ops::Range;
 
 /// Most blocks that one page examines. A block counts once for each chunk that has it, but a page has at least one block.
 const PAGE: usize = 512;
+/// Most blocks of sources that are looked for on behalf of one page. Further ones count as missing.
+const UNPROVEN_MAX: usize = 4096;
 
 impl crate::Node {
     /// Whether some files may have blocks that no bucket has: this cluster's bucket has lost some, or still lacks some from before a
@@ -45,8 +48,29 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
     if owners.len() < blocks.len() {
         (blocks, next) = candidates(kv, from, owners.len())?;
     }
+    Ok((describe(kv, blocks.into_iter().zip(owners), &mut Evidence::default())?, next))
+}
+
+/// Describes blocks of a page again, whose sources have the blocks that were `found` too. Also returns the blocks that are worth a look.
+pub fn again(
+    kv: &dyn KvRead,
+    blocks: &[BlockKey],
+    found: &[BlockKey],
+) -> Result<(Vec<LackingBlock>, Vec<BlockKey>), StorageError> {
+    let owned = blocks.iter().map(|block| Ok((*block, farshore_meta::slice_owners(kv, block.slice)?)));
+    let mut evidence = Evidence { found: found.iter().copied().collect(), ..Evidence::default() };
+    let lacking = describe(kv, owned.collect::<Result<Vec<_>, StorageError>>()?, &mut evidence)?;
+    Ok((lacking, evidence.unproven.into_iter().take(UNPROVEN_MAX).collect()))
+}
+
+/// Takes each block with the chunks that have it.
+fn describe(
+    kv: &dyn KvRead,
+    blocks: impl IntoIterator<Item = (BlockKey, Vec<(Ino, u32)>)>,
+    evidence: &mut Evidence,
+) -> Result<Vec<LackingBlock>, StorageError> {
     let (mut paths, mut found) = (Paths::default(), vec![]);
-    for (block, owners) in blocks.into_iter().zip(owners) {
+    for (block, owners) in blocks {
         let Some(farshore_meta::SliceRecord { added, .. }) = farshore_meta::slice_record(kv, block.slice)? else { continue };
         for (ino, chunk) in owners {
             // A removed file keeps its blocks until it is purged, but nobody misses them.
@@ -55,7 +79,7 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
             }
             let shown = shown(kv, (ino, chunk), block)?;
             let lacking =
-                crate::sources::unbacked(kv, (block.slice, added), shown.iter().map(|(_, bytes)| bytes.clone()).collect())?;
+                unbacked_with(kv, (block.slice, added), shown.iter().map(|(_, bytes)| bytes.clone()).collect(), evidence)?;
             let mut ranges = vec![];
             for (position, bytes) in shown {
                 let parts = lacking.iter().map(|part| part.start.max(bytes.start)..part.end.min(bytes.end));
@@ -69,7 +93,7 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
             }
         }
     }
-    Ok((found, next))
+    Ok(found)
 }
 
 /// At most `limit` (at least 1) blocks from the ledger, and where the next ones begin.

@@ -1,8 +1,9 @@
 //! The calls that came after [`super::AdminCall`], which can gain no variant (docs/UPGRADING.md). They travel in the same way. A node of an
 //! earlier release refuses them as unknown, and a call that fails gets the answer that an `AdminCall` would get.
 
+use crate::handover::LackingBlock;
 use farshore_types::trash::{RemovedLink, TrashCursor};
-use farshore_types::{LogIndex, Withheld};
+use farshore_types::{BlockKey, LogIndex, Withheld};
 use serde::{Deserialize, Serialize};
 
 /// A call to a cluster's leader.
@@ -17,6 +18,8 @@ pub enum ExtendedCall {
     TrashEvict { from: TrashCursor },
     /// Lists the clients whose changes the snapshots lack.
     Withheld,
+    /// Describes some blocks of a page of lacking ones again. The caller has `found` these blocks of their sources in a bucket.
+    Lacking { blocks: Vec<BlockKey>, found: Vec<BlockKey> },
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -36,5 +39,10 @@ pub enum ExtendedAnswer {
     /// By the index of the snapshot.
     Withheld {
         snapshots: Vec<(LogIndex, Vec<Withheld>)>,
+    },
+    Lacking {
+        blocks: Vec<LackingBlock>,
+        /// Blocks of their sources that a bucket may have, although the ledger does not know that.
+        unproven: Vec<BlockKey>,
     },
 }

@@ -116,6 +116,35 @@ fn law_32_a_merged_file_is_not_named_as_absent_for_an_older_block_of_another_fil
     assert!(fs::read(quiet("reader").join("merged")).unwrap() == content);
 }
 
+/// A worker leaves this state if a merge drops the blocks while it copies them.
+#[test]
+fn law_32_a_merged_file_is_not_named_as_absent_if_its_sources_were_copied_unnoticed() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    world.wait_recoverable();
+    run(&world, PRIMARY, "replication pause demo");
+    let content = Random::new(6).bytes(PIECES * BLOCK);
+    let quiet = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
+    let near = quiet("near");
+    write_in_pieces(&near.join("merged"), &content, BLOCK);
+    near.unmount();
+    let sources = world.blocks(PRIMARY);
+    for file in sources.values().filter(|file| !fs::read(file).unwrap().starts_with(&content[..BLOCK])) {
+        let copy = world.bucket_dir(MIRROR).join(file.strip_prefix(world.bucket_dir(PRIMARY)).unwrap());
+        fs::create_dir_all(copy.parent().unwrap()).and_then(|()| fs::copy(file, copy)).unwrap();
+    }
+    let first_block = || run(&world, PRIMARY, "info demo:/merged --blocks")["blocks"][0]["block"].as_str().unwrap().to_owned();
+    let (before, merger) = (first_block(), mount_near(&world, "merger"));
+    wait_until("the file to be merged", first_block, |now| *now != before);
+    merger.unmount();
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    let expected = json!([{ "offset": 0, "length": BLOCK }]);
+    assert_eq!(run(&world, MIRROR, "failover demo --to eu-west --dry-run")["metadata"]["absent"][0]["ranges"], expected);
+    assert_eq!(run(&world, MIRROR, FAILOVER)["absent"][0]["ranges"], expected);
+    assert!(read_direct(&quiet("reader").join("merged"), BLOCK..content.len()).as_deref() == Ok(&content[BLOCK..]));
+}
+
 #[test]
 fn law_35_a_merged_file_is_named_as_absent_where_its_source_was_damaged() {
     fuse::require_fuse();
@@ -130,7 +159,7 @@ fn law_35_a_merged_file_is_named_as_absent_where_its_source_was_damaged() {
     let is_changed = |file: &std::path::PathBuf| fs::read(file).unwrap().starts_with(&content[3 * BLOCK..4 * BLOCK]);
     let rotten = File::options().write(true).open(world.blocks(MIRROR).into_values().find(is_changed).unwrap());
     rotten.and_then(|file| file.write_all_at(&[0; 16], 0)).unwrap();
-    let flags = &["--no-bgjob", "--cache-size", "0"];
+    let flags = &["--read-only", "--cache-size", "0"];
     let reader = world.mount(MountSpec { name: "reader", region: Some(MIRROR), flags, ..MountSpec::default() });
     assert!(fs::read(reader.join("merged")).unwrap() == content, "the other bucket has the block");
     let figure = |name: &str| world.lag_of(MIRROR)[name].as_u64();
