@@ -34,6 +34,12 @@ struct Attempt {
     found: Option<(Ino, oneshot::Sender<()>)>,
 }
 
+impl Attempt {
+    fn has_found(&self, wanted: Ino) -> bool {
+        matches!(self.found, Some((ino, _)) if ino == wanted)
+    }
+}
+
 /// The threads in a second attempt, and when that began.
 #[derive(Default)]
 pub(super) struct Retries(Mutex<BTreeMap<u32, (Instant, Attempt)>>);
@@ -43,7 +49,7 @@ pub(super) struct Retry(Attempt);
 
 impl Retry {
     pub fn has_found(&self, wanted: Ino) -> bool {
-        matches!(self.0.found, Some((ino, _)) if ino == wanted)
+        self.0.has_found(wanted)
     }
 }
 
@@ -64,6 +70,12 @@ impl Retries {
     pub fn take(&self, thread: Thread) -> Option<Retry> {
         let (began, attempt) = self.0.locked().remove(&thread.0)?;
         (began.elapsed() < ATTEMPT_WITHIN).then_some(Retry(attempt))
+    }
+
+    /// Whether a second attempt has found this file. The kernel must not cache its name then: the attempt may have ended unseen, and a
+    /// later open of its thread would take the file without a lookup, although another one has replaced it.
+    pub fn holds(&self, ino: Ino) -> bool {
+        self.0.locked().values().any(|(began, attempt)| attempt.has_found(ino) && began.elapsed() < ATTEMPT_WITHIN)
     }
 
     pub fn is_resolving(&self, thread: Thread) -> bool {
@@ -172,6 +184,8 @@ mod tests {
         retries.note(thread, Errno::ESTALE);
         retries.set(thread, (Ino::ROOT, b"lock"), None);
         assert!(retries.is_resolving(thread) && retries.goes_on_with(thread, Ino::ROOT, b"lock"));
-        assert!(!retries.goes_on_with(thread, Ino::ROOT, b"other") && !retries.is_resolving(thread));
+        retries.set(thread, (Ino::ROOT, b"lock"), Some((Ino(5), oneshot::channel().0)));
+        assert!(retries.holds(Ino(5)) && !retries.holds(Ino(6)));
+        assert!(!retries.goes_on_with(thread, Ino::ROOT, b"other") && !retries.is_resolving(thread) && !retries.holds(Ino(5)));
     }
 }

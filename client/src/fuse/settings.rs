@@ -57,6 +57,9 @@ impl Shared {
 
     /// How long the kernel may use a name of this inode.
     pub(super) fn entry_ttl(&self, attr: &Attr) -> Duration {
+        if self.retries.holds(attr.ino) {
+            return Duration::ZERO;
+        }
         self.ttl(if attr.kind == NodeKind::Directory { self.settings.dir_entry_cache } else { self.settings.entry_cache })
     }
 

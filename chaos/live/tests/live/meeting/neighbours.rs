@@ -83,6 +83,26 @@ fn law_39_racing_creates_and_removals_give_no_stale_handle() {
     assert_eq!(shell(mounts[0].path().parent().unwrap(), race), "");
 }
 
+/// An open that ends with ENOENT leaves the mount waiting for the rest of its second attempt.
+#[test]
+fn law_39_an_open_after_a_failed_one_gets_no_file_that_was_replaced() {
+    fuse::require_fuse();
+    let world = World::start_from(|| topology::with_trash(SINGLE));
+    let mounts = ["m", "n"].map(|name| mount(&world, name, &[]));
+    let [here, there] = mounts.each_ref().map(|mount| mount.join("file"));
+    for round in 0..150 {
+        std::fs::write(&there, "first").unwrap();
+        let _ = here.exists();
+        std::fs::remove_file(&there).unwrap();
+        assert!(std::fs::File::open(&here).is_err());
+        std::fs::write(&there, "old").unwrap();
+        std::fs::write(there.with_extension("new"), "new").unwrap();
+        let _ = here.exists();
+        std::fs::rename(there.with_extension("new"), &there).unwrap();
+        assert_eq!(std::fs::read_to_string(&here).unwrap(), "new", "round {round}");
+    }
+}
+
 #[test]
 fn law_39_a_mount_whose_journal_loses_its_disk_says_so_and_writes_through() {
     fuse::require_fuse();
