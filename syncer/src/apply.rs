@@ -91,15 +91,11 @@ fn drop_slice(ledger: &mut Ledger<'_, '_>, slice: &SliceDropped) -> Result<u64, 
     let mut queued = 0;
     for block in blocks(ledger, slice.id, slice.size) {
         let was_owed = ledger.remove_owed(block)?.is_some();
-        let was_damaged = ledger.unlist_damage(block)?.is_some();
         let absent = was_owed || (hidden && !writeoff::is_written_off(ledger.txn.read(), block)?);
         if absent {
             ledger.add_uncopied(slice.added, slice.dropped)?;
         }
-        ledger.queue_deletion(block, slice.dropped)?;
-        if was_damaged {
-            ledger.remember_damage(block)?;
-        }
+        ledger.queue_dropped(block, slice.dropped)?;
         queued += 1;
     }
     Ok(queued)
@@ -222,8 +218,7 @@ fn difference(
             (Some(old), None) => {
                 for block in old.blocks(ledger.home.block_size) {
                     ledger.remove_owed(block)?;
-                    ledger.unlist_damage(block)?;
-                    ledger.queue_deletion(block, applied)?;
+                    ledger.queue_dropped(block, applied)?;
                     effects.queued += 1;
                 }
             }

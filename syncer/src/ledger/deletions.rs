@@ -136,12 +136,13 @@ impl Ledger<'_, '_> {
         Ok(())
     }
 
-    /// Remembers the damage of a queued block until it leaves the queue, because a merged slice may still name it as a source.
-    pub fn remember_damage(&mut self, block: BlockKey) -> Result<(), StorageError> {
-        if farshore_meta::header(self.txn.read())?.version < DROPPED_DAMAGE_SINCE {
-            return Ok(());
+    /// Queues a block that was live. Its damage goes with it, because a merged slice may still name it as a source.
+    pub fn queue_dropped(&mut self, block: BlockKey, dropped: LogIndex) -> Result<(), StorageError> {
+        self.queue_deletion(block, dropped)?;
+        if self.unlist_damage(block)?.is_some() && farshore_meta::header(self.txn.read())?.version >= DROPPED_DAMAGE_SINCE {
+            rows::put(self.txn, &damage_key(block), &())?;
         }
-        rows::put(self.txn, &damage_key(block), &())
+        Ok(())
     }
 
     /// Removes a block from the queue; `false` if it was not queued.
