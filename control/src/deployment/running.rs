@@ -117,7 +117,7 @@ impl Running {
     }
 }
 
-async fn ask_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+pub(crate) async fn ask_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
     client.call_leader(&member_addresses(primary(client, topology).await?), call).await.map(|(_, answer)| answer)
 }
 

@@ -4,7 +4,7 @@
 //! programs had completed when the wait began is committed. Later changes do not count, so writers cannot hold a switchover off.
 
 use super::clusters::{Clusters, NEEDED};
-use crate::deployment::running::call_primary;
+use crate::deployment::running::{ask_primary, call_primary};
 use crate::journals::{ROWS_MAX, RUNBOOK, summary, table};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -19,7 +19,7 @@ const REPORTED_AFTER: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_millis(250);
 /// How long a snapshot or a dump waits for clients.
 const BEFORE_CAPTURE: Duration = Duration::from_secs(30);
-/// A copy out of a mirror must not wait longer for a primary that is lost.
+/// A copy out of a mirror asks a lost primary once, and waits no longer for a silent one.
 const ASKED_WITHIN: Duration = Duration::from_secs(3);
 /// The longest delay of a promotion by the query for the journals.
 const BEFORE_PROMOTION: Duration = Duration::from_secs(1);
@@ -107,7 +107,8 @@ impl Deployment {
     #[boxed]
     pub async fn note_lost_journals(&self, volume: Option<&str>, capture: &str) {
         let Ok(part) = self.for_volume(volume) else { return };
-        let asked = tokio::time::timeout(ASKED_WITHIN, call_primary(&part, &AdminCall::Lag)).await;
+        let Ok(client) = part.admin(ASKED_WITHIN) else { return };
+        let asked = tokio::time::timeout(ASKED_WITHIN, ask_primary(&client, &part.topology, &AdminCall::Lag)).await;
         let Ok(Ok(AdminAnswer::Lag(view))) = asked else { return };
         let lost: Vec<&JournalView> = view.journals.iter().filter(|journal| journal.state.is_lost()).collect();
         if !lost.is_empty() {
