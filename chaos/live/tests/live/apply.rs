@@ -76,7 +76,7 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     world.edit_topology(|_| before.replace("[volume.demo]", "[volume.demo]\nfull_sync = { every = \"1d\" }"));
     assert_eq!(planned(&world), ["restart_nodes", "remove_region"]);
     fs::create_dir(near.join("meanwhile")).unwrap();
-    let load = Load::slow(&near.join("meanwhile"));
+    let load = Load::steady(&near.join("meanwhile"));
     wait_for("only blocks to keep the region", SOON, || {
         world.cli(&["apply", "--timeout", "1"]).stderr.contains("may be in the bucket of gcp-us alone").then_some(())
     });

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// So many have each of the [`TROUBLES`] once.
-const HANDOVERS: u64 = 15;
+/// So many have each of the [`TROUBLES`] in both regions.
+const HANDOVERS: u64 = 30;
 /// The pause between two files of a writer, which leaves the processors to other scenarios.
 const PACE: Duration = Duration::from_millis(150);
 /// An upload stops for a handover in the middle of a block.
