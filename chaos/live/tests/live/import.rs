@@ -31,15 +31,15 @@ const BLOCK: usize = 256 << 10;
 const READER: &[&str] = &["--cache-group", "g", "--no-sharing", "--read-only", "--cache-size", "0"];
 
 /// Objects of another program, whose credentials are in `bucket.keys`.
-struct Source {
-    url: String,
+pub struct Source {
+    pub url: String,
     bucket: PlainBucket,
     runtime: Runtime,
 }
 
 impl Source {
     /// The prefix `photos` in the mirror's bucket.
-    fn embedded(world: &World) -> Source {
+    pub fn embedded(world: &World) -> Source {
         let (url, runtime) = (format!("{}/photos", world.bucket_url(MIRROR)), Runtime::new().unwrap());
         let keys = Credentials::from_file(&world.scratch("").join("bucket.keys")).unwrap();
         let bucket = runtime.block_on(PlainBucket::open(&BucketUrl::parse(&url).unwrap(), Some(keys))).unwrap();
@@ -47,12 +47,12 @@ impl Source {
     }
 
     /// Puts the URL into the list of the world's clients.
-    fn listed(self, world: &World) -> Source {
+    pub fn listed(self, world: &World) -> Source {
         fs::write(world.scratch("").join("import-credentials"), format!("{} bucket.keys\n", self.url)).unwrap();
         self
     }
 
-    fn put(&self, key: &str, content: impl AsRef<[u8]>) {
+    pub fn put(&self, key: &str, content: impl AsRef<[u8]>) {
         self.runtime.block_on(self.bucket.put(key, content.as_ref().to_vec().into())).unwrap();
     }
 

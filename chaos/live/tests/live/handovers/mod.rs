@@ -5,7 +5,6 @@ mod bare_tags;
 mod emptied;
 mod features;
 mod lost;
-mod mixed;
 mod older_copy;
 mod paused;
 mod recovered;

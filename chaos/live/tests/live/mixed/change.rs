@@ -19,6 +19,8 @@ pub enum Kind {
     Copy,
     Clone,
     Rename,
+    /// A rename through WebDAV.
+    Move,
     Link,
     Remove,
     MakeDirectory,
@@ -56,6 +58,11 @@ pub enum Change {
         is_clone: bool,
     },
     Rename {
+        from: String,
+        to: String,
+    },
+    /// Moves a file onto another, whose access it gets.
+    Replace {
         from: String,
         to: String,
     },
@@ -125,11 +132,12 @@ impl Change {
             Kind::Put if random.below(2) == 0 => Change::Put { path: new(random)?, data: data(random) },
             Kind::Put => Change::Put { path: old(random)?.0, data: data(random) },
             Kind::Copy | Kind::Clone => Change::Copy { from: old(random)?.0, to: new(random)?, is_clone: kind == Kind::Clone },
-            Kind::Rename => {
-                let ((from, node), (other, replaced)) = (old(random)?, old(random)?);
-                Change::Rename {
-                    from,
-                    to: if node.inode != replaced.inode && random.below(2) == 0 { other } else { new(random)? },
+            Kind::Rename | Kind::Move => {
+                let ((from, node), (to, replaced)) = (old(random)?, old(random)?);
+                match node.inode != replaced.inode && random.below(2) == 0 {
+                    true if kind == Kind::Move => Change::Replace { from, to },
+                    true => Change::Rename { from, to },
+                    false => Change::Rename { from, to: new(random)? },
                 }
             }
             Kind::Link => Change::Link { from: old(random)?.0, to: new(random)? },
@@ -148,7 +156,7 @@ impl Change {
     /// The paths at which the change shows.
     pub fn paths(&self) -> Vec<&str> {
         match self {
-            Change::Rename { from, to } => vec![from, to],
+            Change::Rename { from, to } | Change::Replace { from, to } => vec![from, to],
             Change::Copy { to, .. } | Change::Link { to, .. } => vec![to],
             Change::Bring { directory, path, .. } => vec![directory, path],
             Change::Create { path, .. }
@@ -165,7 +173,10 @@ impl Change {
 
     /// Whether a disaster can leave a part of the change.
     pub fn has_steps(&self) -> bool {
-        matches!(self, Change::Create { .. } | Change::Write { .. } | Change::Copy { .. } | Change::Bring { .. })
+        matches!(
+            self,
+            Change::Create { .. } | Change::Write { .. } | Change::Copy { .. } | Change::Bring { .. } | Change::Replace { .. }
+        )
     }
 
     /// The tree after the change. One whose file is missing changes nothing.
@@ -191,6 +202,13 @@ impl Change {
             Change::Rename { from, to } => {
                 let moved = after.remove(from);
                 after.extend(moved.map(|node| (to.clone(), node)));
+            }
+            Change::Replace { from, to } => {
+                if let Some(moved) = tree.get(from) {
+                    let is_linked = tree.values().filter(|node| node.inode == moved.inode).count() > 1;
+                    add(to, if is_linked { inode } else { moved.inode }, tree.get(to).unwrap_or(moved).access, &moved.content);
+                    after.remove(from);
+                }
             }
             Change::Remove { path } => drop(after.remove(path)),
             Change::Write { path, offset, data } => rewrite(&mut after, path, |old| {

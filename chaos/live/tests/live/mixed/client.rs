@@ -40,11 +40,26 @@ pub const DOORS: [Door; 11] = {
 };
 
 impl Door {
+    /// The options of a mount or a server.
+    fn flags(self, site: &Site, token: &str) -> String {
+        let own = match self {
+            Door::DurableClose => "--durable close".to_owned(),
+            Door::WriteBack => "--writeback".to_owned(),
+            Door::Confined => format!("--token {token} {WITHOUT_PROXIES}{}", site.key_flag()),
+            _ => String::new(),
+        };
+        own + match (site.has(Feature::CacheGroup), self) {
+            (false, _) => "",
+            (true, Door::Confined) => " --cache-group tenants --no-sharing",
+            (true, _) => " --cache-group tenants",
+        }
+    }
+
     pub fn kinds(self) -> &'static [Kind] {
         use Kind::*;
         match self {
             Door::Gateway => &[Put, Put, Put, Remove],
-            Door::WebDav => &[Put, Put, Rename, Remove],
+            Door::WebDav => &[Put, Put, Move, Remove],
             Door::Sync => &[Bring, Remove],
             Door::Library => &[Create, Create, Write, Truncate, Kind::Clone, Rename, Link, Remove, MakeDirectory, Chmod, Chown],
             Door::Mount | Door::DurableClose | Door::WriteBack | Door::Confined => {
@@ -64,6 +79,8 @@ pub enum Way {
 pub struct Client {
     pub door: Door,
     pub region: &'static str,
+    name: String,
+    flags: String,
     /// The tenant's directory in the volume, without a slash at either end.
     home: String,
     pub cache: PathBuf,
@@ -74,30 +91,32 @@ impl Client {
     pub fn start(site: &Site, door: Door, region: &'static str, home: &str, token: &str) -> Client {
         let name = site.fresh("client");
         let cache = site.world.scratch(&format!("cache-{name}"));
-        let mount = |flags: &[&str]| {
-            Way::Mounted(site.world.mount(MountSpec { name: &name, region: Some(region), flags, within: Some(MOUNTED_MAX) }))
-        };
+        let flags = door.flags(site, token);
         let serve = |verb: &str| {
             let address = format!("127.0.0.1:{}", site.world.free_port());
             let mut command = site.world.command_in(region, &[verb, "demo", &address, "--region", region, "--cache-dir"]);
-            command.arg(&cache).envs(["FARSHORE_GATEWAY_ACCESS_KEY", "FARSHORE_GATEWAY_SECRET_KEY"].into_iter().zip(LOGIN));
+            command.arg(&cache).args(flags.split_whitespace());
+            command.envs(["FARSHORE_GATEWAY_ACCESS_KEY", "FARSHORE_GATEWAY_SECRET_KEY"].into_iter().zip(LOGIN));
             command.envs(["WEBDAV_USER", "WEBDAV_PASSWORD"].into_iter().zip(LOGIN));
             Way::Served(Daemon::start(&site.world, &mut command, &name, "is served at"))
         };
         let way = match door {
-            Door::Mount => mount(&[]),
-            Door::DurableClose => mount(&["--durable", "close"]),
-            Door::WriteBack => mount(&["--writeback"]),
-            Door::Confined if site.has(Feature::Encryption) => {
-                mount(&["--token", token, WITHOUT_PROXIES, "--encrypt-rsa-key", site.key("key.pem").to_str().unwrap()])
+            Door::Mount | Door::DurableClose | Door::WriteBack | Door::Confined => {
+                Way::Mounted(site.world.mount(mount_spec(&name, region, &Vec::from_iter(flags.split_whitespace()))))
             }
-            Door::Confined => mount(&["--token", token, WITHOUT_PROXIES]),
             Door::Gateway => serve("gateway"),
             Door::WebDav => serve("webdav"),
             Door::Library => site.world.inside(region, || link(site, region)),
             Door::Sync => Way::Commands,
         };
-        Client { door, region, home: home.to_owned(), cache, way }
+        Client { door, region, name, flags, home: home.to_owned(), cache, way }
+    }
+
+    /// Hands a mount over to a new process.
+    pub fn take_over(&mut self, site: &Site) {
+        if let Way::Mounted(mount) = &mut self.way {
+            mount.take_over(&site.world, mount_spec(&self.name, self.region, &Vec::from_iter(self.flags.split_whitespace())));
+        }
     }
 
     pub fn pid(&self) -> Option<u32> {
@@ -150,7 +169,7 @@ impl Client {
         match change {
             Change::Put { path, data } => self.request(site, path, &["-T", as_file(data).path().to_str().unwrap()]),
             Change::Remove { path } => self.request(site, path, &["-X", "DELETE"]),
-            Change::Rename { from, to } => {
+            Change::Rename { from, to } | Change::Replace { from, to } => {
                 self.request(site, from, &["-X", "MOVE", "-H", &format!("Destination: {}", self.url(to))])
             }
             other => panic!("no server is asked for {other:?}"),
@@ -176,6 +195,10 @@ impl Client {
             other => panic!("no command is asked for {other:?}"),
         }
     }
+}
+
+fn mount_spec<'a>(name: &'a str, region: &'a str, flags: &'a [&'a str]) -> MountSpec<'a> {
+    MountSpec { name, region: Some(region), flags, within: Some(MOUNTED_MAX) }
 }
 
 /// The runtime's threads stay in the network of the calling one.

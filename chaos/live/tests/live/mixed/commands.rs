@@ -7,8 +7,9 @@ use super::past::assert_same;
 use super::run::{Run, Stage, TENANTS, read_tenants};
 use super::tree;
 use crate::encryption::make_key;
+use crate::import::Source;
 use farshore_live::wait_for;
-use farshore_live::world::SOON;
+use farshore_live::world::{MIRROR, SOON};
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -26,6 +27,8 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("other compression", change_compression).needs(&[Close]),
     Event::under_load("rolling restart", restart_nodes).needs(&[Close, ThreeNodes]),
     Event::under_load("second volume behind", let_second_volume_lag).needs(&[SecondVolume]),
+    Event::under_load("import", import_object),
+    Event::whole("takeover", take_mounts_over),
     Event::whole("snapshot", take_snapshot).weight(2),
     Event::whole("restore in place", restore_in_place).weight(2),
     Event::whole("restore from the trash", restore_from_trash).needs(&[Trash]).weight(2),
@@ -49,8 +52,7 @@ fn steer_copies(stage: &mut Stage) {
 fn drain_mounts(stage: &mut Stage) {
     let listed = stage.site.json("worker list demo");
     let workers = listed.as_object().unwrap().values().flat_map(|of_region| of_region.as_array().unwrap());
-    let is_of_tenant = |pid: &serde_json::Value| stage.clients.iter().any(|client| client.pid().is_some_and(|own| *pid == own));
-    for worker in workers.filter(|worker| is_of_tenant(&worker["pid"])) {
+    for worker in workers.filter(|worker| stage.is_of_tenant(&worker["pid"])) {
         stage.site.expect(&format!("worker drain demo {}:{}", worker["host"].as_str().unwrap(), worker["pid"]));
     }
 }
@@ -147,6 +149,24 @@ fn let_second_volume_lag(stage: &mut Stage) {
         site.find("`lag --check` passes while the second volume is behind");
     }
     workers.iter().for_each(|name| site.world.resume(name));
+}
+
+/// The object contains its name. An encrypted volume can only copy it.
+fn import_object(stage: &mut Stage) {
+    let (site, name) = (stage.site, stage.site.fresh("object"));
+    let url = site.world.inside(MIRROR, || {
+        let source = Source::embedded(&site.world).listed(&site.world);
+        source.put(&name, &name);
+        source.url
+    });
+    site.run(&format!("import {url} demo:/imported{}", if site.has(Encryption) { " --copy" } else { "" }));
+    stage.past.imported.push(name);
+}
+
+fn take_mounts_over(run: &mut Run) {
+    run.under_load(|_| ());
+    run.tenants.iter_mut().flat_map(|tenant| &mut tenant.client).for_each(|client| client.take_over(&run.site));
+    run.under_load(|_| ());
 }
 
 /// A snapshot has all that was acknowledged before it began.

@@ -11,14 +11,17 @@ use std::path::Path;
 pub const DRAWN: &[&str] = &[
     "apply",
     "backup",
+    "cat",
     "clone",
     "config",
     "cp",
     "failback",
     "failover",
+    "fence",
     "fsck",
     "gc",
     "heal",
+    "import",
     "info",
     "key list",
     "key rotate",
@@ -26,6 +29,8 @@ pub const DRAWN: &[&str] = &[
     "ls",
     "manifest dismiss",
     "manifest show",
+    "node add",
+    "node recover",
     "node restart",
     "quota check",
     "quota delete",
@@ -40,6 +45,8 @@ pub const DRAWN: &[&str] = &[
     "replication status",
     "restore",
     "rm",
+    "session evict",
+    "session list",
     "snapshot create",
     "snapshot delete",
     "snapshot restore",
@@ -67,7 +74,6 @@ const EXCUSED: &[(&str, &[&str])] = &[
         "It only reads.",
         &[
             "audit",
-            "cat",
             "completions",
             "debug bundle",
             "doctor",
@@ -81,7 +87,6 @@ const EXCUSED: &[(&str, &[&str])] = &[
             "plan",
             "profile",
             "quota get",
-            "session list",
             "snapshot list",
             "staged export",
             "stat",
@@ -95,31 +100,19 @@ const EXCUSED: &[(&str, &[&str])] = &[
             "warmup",
         ],
     ),
-    ("It is a client like those that are drawn.", &["bench", "history", "mdtest", "csi", "umount"]),
+    ("It is a client like those that are drawn.", &["bench", "cache", "history", "mdtest", "csi", "umount"]),
     (
         "It makes or ends a deployment, a volume or a certificate, before or after all that a run does.",
         &["demo", "format", "load", "destroy", "certificate init", "certificate node", "certificate client", "delete_protection"],
     ),
     (
-        "It needs what no run has: a third cluster, a spare node, a witness, a cache group or the objects of another program.",
-        &[
-            "adopt",
-            "automatic_failover",
-            "automatic_failover_at",
-            "cache",
-            "fencing",
-            "import",
-            "mirror add",
-            "mirror remove",
-            "node add",
-            "node remove",
-            "node replace",
-            "witness",
-        ],
+        "It needs what no run has: a third cluster, a spare node or a volume of JuiceFS.",
+        &["adopt", "mirror add", "mirror remove", "node remove", "node replace"],
     ),
+    ("It gives up data or a guarantee on purpose, which the journals cannot express.", &["consistency", "replication write-off"]),
     (
-        "It gives up data or a guarantee on purpose, which the journals cannot express.",
-        &["consistency", "fence", "node recover", "replication write-off", "session evict"],
+        "It would move the primary during events that must lose nothing. The same failover is drawn as a command.",
+        &["automatic_failover", "automatic_failover_at"],
     ),
     ("It needs an older program, which `./verify --all upgrade` builds.", &["upgrade"]),
     ("It only decides when `lag` complains or a heal begins, and a run starts heals itself.", &["full_sync", "targets"]),
@@ -163,8 +156,7 @@ fn forgotten(commands: &interface::Entries, keys: &interface::Entries) -> Vec<St
     let verbs: Vec<&str> = commands.iter().filter_map(|line| line.strip_prefix("farshore ")).filter(is_verb).collect();
     let is_group = |verb: &str| verbs.iter().any(|longer| longer.starts_with(&format!("{verb} ")));
     let settings = keys.iter().filter_map(|key| key.strip_prefix("volume.*.")).filter(|key| !key.contains('.'));
-    let topologies =
-        [features::all(), Features::new()].map(|features| features::topology(&features, Path::new("key.pem"))).concat();
+    let topologies = [features::all(), Features::new()].map(|features| features::topology(&features, Path::new("/"))).concat();
     let is_set = |key: &str| topologies.lines().any(|line| line.starts_with(&format!("{key} = ")));
     let is_excused = |name: &&str| EXCUSED.iter().any(|(_, names)| names.contains(name));
     let verbs = verbs.iter().copied().filter(|verb| !is_group(verb) && !DRAWN.contains(verb) && !STARTED.contains(verb));

@@ -1,4 +1,4 @@
-//! What can happen to a deployment, each with the steps of its runbook. `region.rs` has the loss of the primary's region.
+//! What can happen to a deployment, each with the steps of its runbook. `region.rs` has those that begin a new epoch.
 
 use super::client::{Door, shell};
 use super::features::Feature::*;
@@ -16,6 +16,9 @@ const MONTH: i64 = 30 * 24 * 3600;
 pub const DISASTERS: &[Event] = &[
     Event::whole("region lost, at metadata", |run| region::lose(run, "metadata")).weight(6).disaster(),
     Event::whole("region lost, at data", |run| region::lose(run, "data")).weight(5).disaster(),
+    Event::whole("two primaries", region::split).needs(&[Distant]).weight(3).disaster(),
+    Event::whole("majority lost", region::lose_majority).needs(&[Close, ThreeNodes]).weight(4).disaster(),
+    Event::under_load("sessions evicted", evict_sessions).disaster(),
     Event::under_load("node killed", kill_node).disaster(),
     Event::under_load("all servers killed", kill_servers).disaster(),
     Event::under_load("mirror away", kill_mirror).disaster(),
@@ -93,6 +96,16 @@ fn kill_client(stage: &mut Stage) {
     }
     stage.clients.iter().filter(|client| client.region == region).for_each(|client| stage.kill(client));
     stage.site.start_all();
+}
+
+fn evict_sessions(stage: &mut Stage) {
+    let sessions = stage.site.json("session list demo");
+    let of_tenants = sessions.as_array().unwrap().iter().filter(|session| stage.is_of_tenant(&session["pid"]));
+    // A far mount's session is listed for both clusters.
+    for id in of_tenants.map(|session| session["id"].as_str().unwrap()).collect::<BTreeSet<_>>() {
+        stage.site.expect(&format!("session evict demo {id}"));
+    }
+    stage.let_pass(1000, 3000);
 }
 
 fn shift_clocks(stage: &mut Stage, processes: &[u32]) {

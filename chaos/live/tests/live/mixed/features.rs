@@ -18,12 +18,15 @@ pub enum Feature {
     Backups,
     Audit,
     SecondVolume,
+    Witness,
+    /// The mounts and servers of each region share their caches.
+    CacheGroup,
     /// `up` runs the workers, for all volumes. Otherwise the harness runs one in each region, for the first volume.
     DeclaredWorkers,
 }
 
 /// The features that are drawn one by one, each with its chance in tenths.
-const CHANCES: [(Feature, u64); 9] = [
+const CHANCES: [(Feature, u64); 11] = [
     (Feature::ThreeNodes, 3),
     (Feature::Distant, 5),
     (Feature::SmallBlocks, 6),
@@ -33,6 +36,8 @@ const CHANCES: [(Feature, u64); 9] = [
     (Feature::Backups, 6),
     (Feature::Audit, 3),
     (Feature::SecondVolume, 3),
+    (Feature::Witness, 3),
+    (Feature::CacheGroup, 3),
 ];
 
 pub type Features = BTreeSet<Feature>;
@@ -48,19 +53,21 @@ pub fn draw(seed: u64, random: &mut Random) -> Features {
     drawn
 }
 
-/// Only the times differ from those that users get, so that a run meets many events.
-pub fn topology(features: &Features, key: &Path) -> String {
+/// Only the times differ from those that users get, so that a run meets many events. The key and the witness lie in `outside`.
+pub fn topology(features: &Features, outside: &Path) -> String {
+    let (key, witness) = (outside.join("key.pem"), format!("file://{}/witness", outside.display()));
     let has = |feature| features.contains(&feature);
     let when = |feature, text: &str| if has(feature) { format!("{text}\n") } else { String::new() };
     let nodes = if has(Feature::ThreeNodes) { 3 } else { 1 };
-    let mut text = topology::made(WorldOptions { nodes, block_size: if has(Feature::SmallBlocks) { "64KiB" } else { "4MiB" } });
-    text = text.replace("trash_days = 0\n", "");
+    let block_size = if has(Feature::SmallBlocks) { "64KiB" } else { "4MiB" };
+    let mut text = topology::with_trash(WorldOptions { nodes, block_size });
     text = text.replace("\nbucket = ", &format!("\n{}bucket = ", when(Feature::DeclaredWorkers, "worker = true")));
     text += if has(Feature::Trash) { "" } else { "trash_days = 0\n" };
     text += if has(Feature::Compression) { "compression = \"zstd\"\n" } else { "compression = \"none\"\n" };
     text += &when(Feature::Encryption, &format!("encryption = {{ key = {{ file = {key:?} }} }}"));
     text += &when(Feature::Backups, r#"backup = { every = "20s", keep = "1d", to = ["us-east", "eu-west"] }"#);
     text += &when(Feature::Audit, r#"audit = { keep = "1d", limit = "64MiB", reads = true }"#);
+    text += &when(Feature::Witness, &format!("fencing = \"witness\"\nwitness = {{ url = {witness:?} }}"));
     text += &when(Feature::SecondVolume, "[volume.other]\ninitial_primary = \"us-east\"");
     text += &when(Feature::SecondVolume, r#"mirrors = { eu-west = { rpo_metadata = "1s", rpo_data = "2s" } }"#);
     text + "[clients]\nsession_lease = \"5s\"\n"

@@ -85,5 +85,8 @@ fn findings_of(seed: u64, pairs: &mut Pairs) -> Vec<String> {
         findings.len(),
         run.past.restores
     ));
+    if !findings.is_empty() {
+        run.site.keep_logs(seed);
+    }
     findings.iter().map(|finding| format!("FARSHORE_SEED={seed}: {}", finding.lines().next().unwrap_or_default())).collect()
 }

@@ -36,6 +36,8 @@ pub struct Past {
     /// The files of tokens that were revoked, and the names of keys that no longer open the volume.
     pub revoked: Vec<String>,
     pub retired_keys: Vec<String>,
+    /// The files in `/imported`, each of which contains its name.
+    pub imported: Vec<String>,
     pub has_guest: bool,
     pub has_schedule: bool,
     pub restores: usize,
@@ -84,6 +86,9 @@ impl Past {
             }
             Some(name) => self.trashed = Some(name),
             None => self.fill_trash(site),
+        }
+        for name in self.imported.iter().filter(|name| site.attempt(&format!("cat demo:/imported/{name}")).text() != **name) {
+            site.find(format_args!("the imported {name} does not read as its object"));
         }
         check_time(site);
         site.expect("fsck demo");

@@ -1,4 +1,4 @@
-//! The primary's region is lost and comes back, by the runbooks `region-lost` and `come-back`.
+//! Disasters that begin a new epoch, by the runbooks `region-lost`, `two-primaries`, `come-back` and `majority-lost`.
 
 use super::client::{Client, Door, as_file, shell};
 use super::commands;
@@ -34,6 +34,14 @@ enum Pending {
 }
 
 impl Unfinished {
+    fn begin_some(stage: &mut Stage) -> Vec<Unfinished> {
+        let mut all = vec![];
+        for (tenant, client) in stage.clients.clone().into_iter().enumerate() {
+            all.extend(stage.chance(6).then(|| Unfinished::begin(stage.site, tenant, client, stage.random)).flatten());
+        }
+        all
+    }
+
     fn begin(site: &Site, tenant: usize, client: &Client, random: &mut Random) -> Option<Unfinished> {
         let (name, unit) = (site.fresh(".unfinished"), random.bytes(4093));
         let data = |length| unit.repeat(length / unit.len() + 1);
@@ -101,12 +109,61 @@ pub fn lose(run: &mut Run, at: &str) {
         come_back(&run.site, lost);
         explain(run, read_tenants(&run.site.inspect().join("tenants")))
     };
+    settle(&run.site, &losses, &leftovers, true);
+}
 
-    let manifest = run.site.json("manifest show demo");
-    assert!(manifest["complete"] == true, "the old primary is back: {manifest}");
-    losses.iter().for_each(|loss| loss.check_names(&run.site, &manifest, &leftovers));
-    run.site.run("manifest dismiss demo");
-    shell(run.site.inspect().path(), "rm -f tenants/*/.unfinished*").unwrap();
+/// The mirror is promoted while the primary lives behind a cut link.
+pub fn split(run: &mut Run) {
+    let (old, new) = (run.site.primary(), run.site.mirror());
+    let unfinished = run.under_load(|stage| {
+        let (site, unfinished) = (stage.site, Unfinished::begin_some(stage));
+        site.world.line().cut();
+        stage.let_pass(1000, 4000);
+        stage.end_load();
+        site.exchange_roles();
+        site.run(&format!("failover demo --to {new} --at {} --accept-divergence", stage.random.pick(&["metadata", "data"])));
+        site.world.line().mend();
+        site.run(&format!("fence demo --region {old}"));
+        unfinished
+    });
+    unfinished.into_iter().for_each(|file| file.finish(run));
+    let leftovers = run.collect_leftovers();
+    let losses = explain(run, read_tenants(&run.site.inspect().join("tenants")));
+    run.under_load(|stage| come_back(stage.site, old));
+    settle(&run.site, &losses, &leftovers, true);
+}
+
+/// The leader survives, because nothing could name the changes that only the lost nodes had.
+pub fn lose_majority(run: &mut Run) {
+    let (lost, unfinished) = run.under_load(|stage| {
+        let (site, unfinished) = (stage.site, Unfinished::begin_some(stage));
+        let survivor = site.leader();
+        let lost = Vec::from_iter(site.nodes(site.primary()).into_iter().map(|(name, _)| name).filter(|name| *name != survivor));
+        lost.iter().for_each(|name| site.world.lose_node(name));
+        stage.let_pass(1000, 3000);
+        stage.end_load();
+        let recover = format!("node recover {survivor} --confirm-dead {} --volume", lost.join(","));
+        site.run(&format!("{recover} demo"));
+        if site.has(Feature::SecondVolume) {
+            // The survivor need not have been its leader.
+            site.run(&format!("{recover} other --force"));
+        }
+        (lost, unfinished)
+    });
+    unfinished.into_iter().for_each(|file| file.finish(run));
+    let leftovers = run.collect_leftovers();
+    let losses = explain(run, read_tenants(&run.site.inspect().join("tenants")));
+    run.under_load(|stage| lost.iter().for_each(|name| drop(stage.site.run(&format!("node add {name}")))));
+    settle(&run.site, &losses, &leftovers, false);
+}
+
+/// Compares the losses with the manifest, and dismisses that. It is complete if the logs of the old primary could be read.
+fn settle(site: &Site, losses: &[Loss], leftovers: &str, is_complete: bool) {
+    let manifest = site.json("manifest show demo");
+    assert!(manifest["complete"] == is_complete, "whether the manifest should be complete: {is_complete}; {manifest}");
+    losses.iter().for_each(|loss| loss.check_names(site, &manifest, leftovers));
+    site.run(if is_complete { "manifest dismiss demo" } else { "manifest dismiss demo --force" });
+    shell(site.inspect().path(), "rm -f tenants/*/.unfinished*").unwrap();
 }
 
 /// Returns the answer of `failover`.
@@ -127,10 +184,7 @@ fn strike(stage: &mut Stage, at: &str) -> (Value, Vec<Unfinished>) {
         }
     }
     wait_follows(&site.world, new, old);
-    let mut unfinished = vec![];
-    for (tenant, client) in stage.clients.clone().into_iter().enumerate() {
-        unfinished.extend(stage.chance(6).then(|| Unfinished::begin(site, tenant, client, stage.random)).flatten());
-    }
+    let unfinished = Unfinished::begin_some(stage);
     stage.let_pass(200, 8000);
 
     let is_cut = stage.chance(6) && site.has(Feature::Distant);

@@ -3,10 +3,10 @@
 use super::change::Change;
 use super::client::{Client, DOORS, Door, shell};
 use super::coverage::Pairs;
-use super::features::{self, Feature};
+use super::features;
 use super::journal::{Entry, Journal};
 use super::past::Past;
-use super::site::Site;
+use super::site::{Site, becomes_true};
 use super::tree::{self, Tree};
 use super::{Event, Play};
 use farshore_live::world::SOON;
@@ -80,6 +80,10 @@ impl Stage<'_> {
         self.is_over.store(true, Ordering::SeqCst);
     }
 
+    pub fn is_of_tenant(&self, pid: &Value) -> bool {
+        self.clients.iter().any(|client| client.pid().is_some_and(|own| *pid == own))
+    }
+
     pub fn kill(&self, client: &Client) {
         let Some(pid) = client.pid() else { return };
         self.site.tell(format_args!("the client {:?} in {} is killed", client.door, client.region));
@@ -133,6 +137,7 @@ impl Run {
         }
         self.compare(Journal::acknowledged);
         self.past.note_moment(&self.site, self.trees());
+        self.compare_views();
         if event.is_disaster {
             self.site.wait_recoverable();
             self.past.check(&self.site, &mut self.random);
@@ -202,6 +207,26 @@ impl Run {
         }
     }
 
+    /// Finds a mount that shows a tree otherwise than a new one does, although its caches have had time to expire. Each reads the tree of
+    /// the next tenant too, if its token reaches that.
+    fn compare_views(&self) {
+        for (tenant, next) in self.tenants.iter().zip(self.tenants.iter().cycle().skip(1)) {
+            let Some((door, home)) = tenant.client.as_ref().and_then(|it| Some((it.door, it.directory()?))) else { continue };
+            let neighbour = (door != Door::Confined).then(|| (next, home.with_file_name(next.name)));
+            for (owner, directory) in neighbour.into_iter().chain([(tenant, home)]) {
+                let look = || tree::read(&directory).map(|seen| tree::differences(owner.journal.tree(), &seen));
+                if !becomes_true(SOON / 4, || look().is_ok_and(|differences| differences.is_empty())) {
+                    self.site.find(format_args!(
+                        "{door:?} of {} shows a stale tree of {}: {:?}",
+                        tenant.name,
+                        owner.name,
+                        look()
+                    ));
+                }
+            }
+        }
+    }
+
     /// Takes the trees as they are, after an event has compared them itself.
     pub fn begin_anew(&mut self) {
         let trees = read_tenants(&self.site.inspect().join("tenants"));
@@ -216,9 +241,8 @@ impl Run {
             let Some(Client { door, cache, way, .. }) = tenant.client.take_if(has_died) else { continue };
             drop(way);
             let token = if door == Door::Confined { format!(" --token {}", tenant.token()) } else { String::new() };
-            let key = site.has(Feature::Encryption).then(|| format!(" --encrypt-rsa-key {}", site.key("key.pem").display()));
             if cache.exists() {
-                site.expect(&format!("staged upload demo --cache-dir {}{token}{}", cache.display(), key.unwrap_or_default()));
+                site.expect(&format!("staged upload demo --cache-dir {}{token}{}", cache.display(), site.key_flag()));
             }
         }
         let list = |flag: &str| site.json(&format!("staged list demo{flag}")).as_array().unwrap().clone();

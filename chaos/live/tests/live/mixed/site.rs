@@ -4,12 +4,13 @@ use super::coverage;
 use super::features::{self, Feature, Features};
 use crate::disaster::WITHOUT_PROXIES;
 use crate::encryption::make_key;
+use crate::keeping::now;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{LineSpec, Mount, MountSpec, Output, World};
+use farshore_live::{LineSpec, Mount, MountSpec, Output, World, wait_for};
 use farshore_types::Locked;
 use serde_json::Value;
 use std::fmt::Display;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -21,7 +22,8 @@ const LINE: LineSpec = LineSpec { bytes_per_second: Some(20 << 20), delay: Durat
 pub struct Site {
     pub world: World,
     pub features: Features,
-    keys: tempfile::TempDir,
+    /// What belongs to no region: the volume's keys, and its witness.
+    outside: tempfile::TempDir,
     /// Whether the first mirror's region is the primary now.
     is_moved: AtomicBool,
     serial: AtomicU64,
@@ -31,16 +33,16 @@ pub struct Site {
 
 impl Site {
     pub fn start(features: Features) -> Site {
-        let keys = tempfile::tempdir().unwrap();
-        let key = keys.path().join("key.pem");
-        make_key(&key, &[]);
-        let world =
-            World::start_faulty(|| features::topology(&features, &key), features.contains(&Feature::Distant).then_some(LINE));
+        let outside = tempfile::tempdir().unwrap();
+        make_key(&outside.path().join("key.pem"), &[]);
+        std::fs::create_dir(outside.path().join("witness")).unwrap();
+        let line = features.contains(&Feature::Distant).then_some(LINE);
+        let world = World::start_faulty(|| features::topology(&features, outside.path()), line);
         if !features.contains(&Feature::DeclaredWorkers) {
             [PRIMARY, MIRROR].into_iter().for_each(|region| world.worker(region));
         }
         let (is_moved, serial, findings) = Default::default();
-        Site { world, features, keys, is_moved, serial, began: Instant::now(), findings }
+        Site { world, features, outside, is_moved, serial, began: Instant::now(), findings }
     }
 
     pub fn has(&self, feature: Feature) -> bool {
@@ -49,7 +51,16 @@ impl Site {
 
     /// A file in the directory of the volume's keys. The topology names `key.pem`.
     pub fn key(&self, name: &str) -> PathBuf {
-        self.keys.path().join(name)
+        self.outside.path().join(name)
+    }
+
+    /// What a command with a token needs to open an encrypted volume, with a space before it.
+    pub fn key_flag(&self) -> String {
+        if self.has(Feature::Encryption) {
+            format!(" --encrypt-rsa-key {}", self.key("key.pem").display())
+        } else {
+            String::new()
+        }
     }
 
     pub fn primary(&self) -> &'static str {
@@ -77,6 +88,18 @@ impl Site {
     pub fn find(&self, what: impl Display) {
         self.tell(format_args!("FINDING: {what}"));
         self.findings.locked().push(what.to_string());
+    }
+
+    /// Copies the logs of all processes to a place that outlasts the deployment.
+    pub fn keep_logs(&self, seed: u64) {
+        let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("mixed-{seed}"));
+        std::fs::create_dir_all(&kept).unwrap();
+        for directory in [self.world.dir().join("logs"), self.world.scratch("logs")] {
+            for log in std::fs::read_dir(directory).unwrap().flatten() {
+                std::fs::copy(log.path(), kept.join(log.file_name())).unwrap();
+            }
+        }
+        self.tell(format_args!("it is {}, and the logs are in {}", now().0, kept.display()));
     }
 
     /// Runs a command in the primary's region.
@@ -119,6 +142,13 @@ impl Site {
         self.world.pids().into_iter().filter(|(name, _)| name.starts_with(prefix)).collect()
     }
 
+    /// The node that leads the first volume in the primary's region.
+    pub fn leader(&self) -> String {
+        wait_for("the primary to have a leader", SOON, || {
+            self.nodes(self.primary()).into_iter().map(|(name, _)| name).find(|name| self.world.leads(name))
+        })
+    }
+
     /// Starts what is missing in both regions. A region's `up` may wait for the other.
     pub fn start_all(&self) {
         if self.has(Feature::Close) {
@@ -130,17 +160,23 @@ impl Site {
 
     /// Whether the mirror gets all that the primary has now, with its data.
     pub fn becomes_recoverable(&self, within: Duration) -> bool {
-        let (goal, end) = (self.world.standing(self.primary()).applied, Instant::now() + within);
-        while self.world.standing(self.mirror()).recoverable < Some(goal) {
-            if Instant::now() > end {
-                return false;
-            }
-            std::thread::sleep(Duration::from_millis(200));
-        }
-        true
+        let goal = self.world.standing(self.primary()).applied;
+        becomes_true(within, || self.world.standing(self.mirror()).recoverable >= Some(goal))
     }
 
     pub fn wait_recoverable(&self) {
         assert!(self.becomes_recoverable(2 * SOON), "`recoverable` does not move: {}", self.attempt("lag demo").text());
     }
+}
+
+/// Waits for a condition whose failure is a finding, and need not end the run.
+pub fn becomes_true(within: Duration, condition: impl Fn() -> bool) -> bool {
+    let end = Instant::now() + within;
+    while !condition() {
+        if Instant::now() > end {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    true
 }
