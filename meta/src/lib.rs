@@ -86,7 +86,7 @@ pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
 pub use settings::settings;
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_record};
-pub use snapshots::{due_snapshot, snapshot_before, snapshot_catalog, withheld};
+pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_catalog, withheld};
 pub use sources::{first_with_sources, sources};
 pub use subtree::{deciding_directory, directories_below};
 pub use trash::{MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, trash_page, trash_within};

@@ -6,9 +6,13 @@ use crate::packed;
 use crate::reserved;
 use crate::row::{Value, decode, key_id};
 use crate::txn::{SharedRead, SharedTxn};
-use farshore_types::snapshot::{SnapshotCatalog, SnapshotChange, SnapshotSchedule, TreeSnapshot};
+use farshore_types::snapshot::{
+    MAX_SNAPSHOTS, SCHEDULES_EXPIRE_SINCE, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule, SnapshotState,
+    TreeSnapshot,
+};
 use farshore_types::{Ino, JobId, LogIndex, LogTime, Withheld};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 pub(crate) const RECORDS: [u8; 2] = [key::SNAPSHOT_TAG, 0];
 pub(crate) const SCHEDULES: [u8; 2] = [key::SNAPSHOT_TAG, 1];
@@ -96,6 +100,34 @@ pub fn due_snapshot(kv: &dyn KvRead, now: LogTime) -> Result<Option<SnapshotChan
     let due = all::<SnapshotSchedule>(&kv, SCHEDULES)?.into_iter().filter(|schedule| schedule.is_due(now));
     let Some(first) = due.min_by_key(|schedule| schedule.last.map(|last| last.0)) else { return Ok(None) };
     Ok(kv.bytes(&key::job(JobId::TakeSnapshot))?.is_none().then_some(SnapshotChange::Run { name: first.rule.name }))
+}
+
+/// The complete snapshots of a schedule that `keep` newer ones have replaced, the newest first.
+pub(crate) fn surplus<'a>(known: &'a [TreeSnapshot], rule: &'a SnapshotRule) -> impl Iterator<Item = &'a TreeSnapshot> {
+    let is_own =
+        |snapshot: &&TreeSnapshot| snapshot.state == SnapshotState::Ready && snapshot.schedule.as_ref() == Some(&rule.name);
+    known.iter().rev().filter(is_own).skip(rule.keep as usize)
+}
+
+/// The entry that deletes a schedule's oldest snapshot, if newer ones have replaced it and `keep` periods have passed (law 6). Whatever has
+/// an earlier time than `expired_before(age)` is known to have that age. A volume without room for another snapshot does not wait for that.
+pub fn expired_snapshot(
+    kv: &dyn KvRead,
+    expired_before: impl Fn(Duration) -> u64,
+) -> Result<Option<SnapshotChange>, StorageError> {
+    let schedules: Vec<SnapshotSchedule> = all(&kv, SCHEDULES)?;
+    if schedules.is_empty() || crate::header(kv)?.version < SCHEDULES_EXPIRE_SINCE {
+        return Ok(None);
+    }
+    let known: Vec<TreeSnapshot> = all(&kv, RECORDS)?;
+    let is_full = known.iter().filter(|snapshot| snapshot.state != SnapshotState::Deleting).count() >= MAX_SNAPSHOTS;
+    Ok(schedules.iter().find_map(|SnapshotSchedule { rule, .. }| {
+        let index = surplus(&known, rule).last()?.index;
+        let before = expired_before(Duration::from_secs(rule.every_seconds.saturating_mul(rule.keep.into())));
+        // A clock that was ahead may have dated this one, but it is older than every later snapshot.
+        let is_old = known.iter().any(|snapshot| snapshot.index >= index && snapshot.time.0 < before);
+        (is_old || is_full).then_some(SnapshotChange::Delete { index })
+    }))
 }
 
 /// A key, and its value unless the row did not exist.

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub const SNAPSHOTS_SINCE: u32 = 2;
 /// The version from which on the limit of a slice's references does not keep a snapshot from being restored.
 pub const RESTORES_UNLIMITED_SINCE: u32 = 3;
+/// The version from which on the leader deletes a schedule's old snapshots, when it knows that their time has passed (law 6).
+pub const SCHEDULES_EXPIRE_SINCE: u32 = 3;
 /// Most snapshots of one volume, inclusive. Each adds a reference to every slice that it shows.
 pub const MAX_SNAPSHOTS: usize = 1024;
 /// Most schedules of one volume, inclusive.

@@ -32,6 +32,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
         3 => Some(
             "The volume's time becomes right again after a clock that was ahead. A failover keeps the newest keys that its region has got. \
              A snapshot can be restored however often its files were copied, and names the clients whose changes it lacks. \
+             A wrong clock deletes no snapshot of a schedule. \
              The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies.",
         ),
         _ => None,

@@ -4,7 +4,8 @@
                   not flushed, and later flushes succeed, as after a failed write-back of the kernel.
    stop-PID-disk  While the file exists, each fdatasync and fsync of PID hangs.
    dead-PID       While the file exists, PID can neither read, write nor flush the files below the directory that it names.
-   clock-PID      While the file exists, PID's wall clock is ahead by the number of seconds in it.
+   clock-PID      While the file exists, PID's wall clock is ahead by the number of seconds in it. Otherwise it is ahead by
+                  $FAULTS_AHEAD seconds, so that a process can also start with a wrong clock.
    cut-PID-PORT   While the file exists, PID is cut off from the listener on PORT: sent bytes are lost, nothing is received,
                   and new connections are refused. A connection that lost bytes is reset after the file is removed.
 
@@ -184,5 +185,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
     int failed = real(clock, now);
     if (!failed && clock == CLOCK_REALTIME && requested("clock", seconds))
         now->tv_sec += atol(seconds);
+    else if (!failed && clock == CLOCK_REALTIME && getenv("FAULTS_AHEAD"))
+        now->tv_sec += atol(getenv("FAULTS_AHEAD"));
     return failed;
 }

@@ -11,11 +11,11 @@ use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::reserved;
 use crate::row::{Dentry, encode};
-use crate::snapshots::{RECORDS, SCHEDULES, Taking, Task, all, record_key, schedule_key, task_key, withheld_key};
+use crate::snapshots::{RECORDS, SCHEDULES, Taking, Task, all, record_key, schedule_key, surplus, task_key, withheld_key};
 use crate::txn::SharedRead;
 use farshore_types::snapshot::{
-    MAX_SCHEDULES, MAX_SNAPSHOT_PATH, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotChange, SnapshotRule, SnapshotSchedule,
-    SnapshotState, TreeSnapshot, is_valid_name, timed_name,
+    MAX_SCHEDULES, MAX_SNAPSHOT_PATH, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SCHEDULES_EXPIRE_SINCE, SnapshotChange, SnapshotRule,
+    SnapshotSchedule, SnapshotState, TreeSnapshot, is_valid_name, timed_name,
 };
 use farshore_types::{ErrorKind, Ino, InodeFlags, JobId, LogIndex, NodeKind, WITHHELD_SINCE, Withheld};
 
@@ -218,15 +218,14 @@ impl Apply<'_> {
         self.txn.put(&record_key(index), encode(&snapshot))
     }
 
-    /// Gives a complete snapshot its name. Only then does its schedule delete the older ones.
+    /// Gives a complete snapshot its name. At version 2, its schedule then deletes the older ones.
     pub(super) fn publish_snapshot(&mut self, snapshot: TreeSnapshot) -> Result<(), StorageError> {
         let name = snapshot.schedule.clone();
         self.advance_snapshot(snapshot, SnapshotState::Ready)?;
-        let Some(name) = name else { return Ok(()) };
+        let Some(name) = name.filter(|_| self.header.version < SCHEDULES_EXPIRE_SINCE) else { return Ok(()) };
         let Some(schedule) = self.txn.row::<SnapshotSchedule>(&schedule_key(&name))? else { return Ok(()) };
-        let mut own: Vec<TreeSnapshot> = all(&self.txn, RECORDS)?;
-        own.retain(|other| other.state == SnapshotState::Ready && other.schedule.as_ref() == Some(&name));
-        own.iter().rev().skip(schedule.rule.keep as usize).try_for_each(|old| self.begin_deleting_snapshot(old.index))
+        let known: Vec<TreeSnapshot> = all(&self.txn, RECORDS)?;
+        surplus(&known, &schedule.rule).try_for_each(|old| self.begin_deleting_snapshot(old.index))
     }
 
     fn begin_deleting_snapshot(&mut self, index: LogIndex) -> Result<(), StorageError> {

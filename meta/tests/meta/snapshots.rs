@@ -4,7 +4,7 @@ use crate::rewind::check_rewind;
 use crate::support::random::{Play, Step, random_op};
 use crate::support::*;
 use farshore_meta::kv::{Memory, Space, Store};
-use farshore_meta::{WORK_BUDGET, due_snapshot, orphans, snapshot_catalog};
+use farshore_meta::{WORK_BUDGET, due_snapshot, expired_snapshot, orphans, snapshot_catalog};
 use farshore_types::snapshot::{SnapshotChange, SnapshotRule, SnapshotState, TreeSnapshot};
 use farshore_types::*;
 use proptest::prelude::*;
@@ -194,6 +194,35 @@ fn a_schedule_runs_once_a_period_and_deletes_only_its_own_oldest() {
     }
     let names: Vec<String> = listed(&h).into_iter().map(|snapshot| snapshot.name).collect();
     assert_eq!(names, ["manual", taken[1].as_str(), "hourly-20270115T100000Z"]);
+}
+
+#[test]
+fn law_6_a_schedule_deletes_a_snapshot_only_when_its_periods_have_really_passed() {
+    const HOUR: u64 = 3_600_000_000;
+    let (mut h, begun) = (History::newest(), 500_000 * HOUR);
+    let rule = SnapshotRule { name: "hourly".to_owned(), path: "/".to_owned(), every_seconds: 3600, keep: 2 };
+    change(&mut h, SnapshotChange::Schedule(rule)).unwrap();
+    // The second run is that of a leader whose clock was a month ahead from its start.
+    for time in [0, 720, 1, 2].map(|hour| LogTime(begun + hour * HOUR)) {
+        for control in [Control::SetTime(time), Control::Snapshot(SnapshotChange::Run { name: "hourly".to_owned() })] {
+            let entry = SharedEntry { time, ..h.entry(SharedBody::Control(control)) };
+            h.apply_entry(entry);
+        }
+        finish_jobs(&mut h);
+    }
+    let mut left_after = |hours: u64| {
+        let expired_before = |age: std::time::Duration| begun + hours * HOUR + 1 - age.as_micros() as u64;
+        let next = |h: &History<Memory>| expired_snapshot(&*h.store.read().unwrap(), expired_before).unwrap();
+        while let Some(delete) = next(&h) {
+            change(&mut h, delete).unwrap();
+            finish_jobs(&mut h);
+        }
+        Vec::from_iter(listed(&h).iter().map(|snapshot| (snapshot.time.0 - begun) / HOUR))
+    };
+    assert_eq!(left_after(1), [0, 720, 1, 2]);
+    assert_eq!(left_after(2), [720, 1, 2]);
+    assert_eq!(left_after(3), [1, 2]);
+    assert_eq!(left_after(9000), [1, 2]);
 }
 
 proptest! {

@@ -1,4 +1,4 @@
-//! Decides what the primary's leader does by the date: it sets the volume's time, lets the trash expire, and runs schedules (law 6).
+//! Decides what the primary's leader does by the date: it sets the volume's time, lets the trash and snapshots expire, and runs schedules (law 6).
 //! Dates pass also while no entry advances the log's time.
 
 use crate::clock::ClockHistory;
@@ -16,7 +16,8 @@ pub fn due(kv: &dyn KvRead, clock: &ClockHistory, wall: LogTime, has_jumped: boo
     let keep_us = farshore_meta::volume(kv)?.map_or(0, |volume| u64::from(volume.trash_days) * 24 * HOUR_US);
     let proven = LogTime(clock.expired_before(Duration::from_micros(keep_us), wall.0) + keep_us);
     let mut due = Vec::from_iter(farshore_meta::expired_trash(kv, proven)?.map(|through| Control::ExpireTrash { through }));
-    // A run deletes the schedule's oldest snapshot.
+    due.extend(farshore_meta::expired_snapshot(kv, |age| clock.expired_before(age, wall.0))?.map(Control::Snapshot));
+    // A run would misdate its snapshot. At version 2 it also deletes the schedule's oldest one.
     if !clock.watch.is_in_doubt() {
         due.extend(farshore_meta::due_snapshot(kv, wall.max(header.time))?.map(Control::Snapshot));
     }
