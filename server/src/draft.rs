@@ -3,16 +3,12 @@
 use crate::names::{self, FILE_MODE, OWN_PREFIX};
 use crate::reader::{Opened, Reader};
 use bytes::Bytes;
-use farshore_client::{FsError, OpenFlags, SetAttr, Volume};
+use farshore_client::{FsError, OpenFlags, Volume};
 use farshore_macros::boxed;
-use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind, RenameMode, XattrMode};
 use futures::future::try_join_all;
 use std::ops::Range;
 use std::sync::Arc;
-
-/// The bits of a mode without the set-id bits, which new content never gets.
-const PERMISSION_BITS: u16 = 0o777;
 
 /// What a name must have for a draft to take it.
 #[derive(Clone, Debug)]
@@ -27,6 +23,8 @@ pub struct Draft {
     opened: Opened,
     /// A second name, from which a rename replaces the file that has the first one.
     aside: Option<(Ino, Vec<u8>)>,
+    /// How many failovers the volume had when the file was begun.
+    failovers: u32,
 }
 
 impl Draft {
@@ -40,8 +38,9 @@ impl Draft {
     #[boxed]
     pub async fn create_copy(volume: &Arc<Volume>, directory: Ino, sources: &[&Attr]) -> Result<Draft, FsError> {
         let (mode, owner) = names::access_of_copy(volume, directory, FILE_MODE, sources).await?;
+        let failovers = volume.failovers();
         let (handle, _) = volume.create_unnamed(directory, mode, owner, OpenFlags::READ_WRITE).await?;
-        Ok(Draft { opened: Opened { volume: volume.clone(), handle }, aside: None })
+        Ok(Draft { opened: Opened { volume: volume.clone(), handle }, aside: None, failovers })
     }
 
     pub fn ino(&self) -> Ino {
@@ -90,21 +89,10 @@ impl Draft {
         try_join_all(sets).await.map(drop)
     }
 
-    /// Gives the file the owner, the group, the permission bits and the ACL of the one that it replaces (law 36).
+    /// Gives the file [the access](names::inherit) of the one that it replaces.
     #[boxed]
     pub async fn inherit(&self, old: &Attr) -> Result<(), FsError> {
-        let volume = &self.opened.volume;
-        let (mode, acl): (_, Vec<_>) = match volume.xattrs(old).await {
-            // Another client has replaced it meanwhile. Without its ACL, its group's bits would allow too much.
-            Err(error) if names::is_missing(&error) => (old.mode_without_acl(), vec![]),
-            xattrs => (old.mode, xattrs?.iter().filter(|xattr| xattr.name == ACCESS_ACL).cloned().collect()),
-        };
-        let (mut new, mode) = (volume.getattr(self.ino()).await?, mode & PERMISSION_BITS);
-        if (mode, old.uid, old.gid) != (new.mode, new.uid, new.gid) {
-            let change = SetAttr { mode: Some(mode), uid: Some(old.uid), gid: Some(old.gid), ..SetAttr::default() };
-            new = volume.setattr(new.ino, change).await?;
-        }
-        volume.replace_xattrs(&new, &acl, |name| name == ACCESS_ACL).await
+        names::inherit(&self.opened.volume, self.ino(), old).await
     }
 
     /// As [`Draft::publish`], and [inherits](Draft::inherit) from the file that has the name.
@@ -128,6 +116,16 @@ impl Draft {
     /// be repeated. [`Draft::close`] must follow in any case.
     #[boxed]
     pub async fn publish(&mut self, parent: Ino, name: &[u8], expected: &Expected) -> Result<(), FsError> {
+        self.vouch().await?;
+        self.give_name(parent, name, expected).await?;
+        self.vouch().await
+    }
+
+    async fn vouch(&self) -> Result<(), FsError> {
+        self.opened.volume.vouch_for_draft(&self.opened.handle, self.failovers).await
+    }
+
+    async fn give_name(&mut self, parent: Ino, name: &[u8], expected: &Expected) -> Result<(), FsError> {
         let (volume, ino) = (self.opened.volume.clone(), self.ino());
         let mode = match expected {
             Expected::Version(Attr { ino, version, .. }) => RenameMode::ReplaceVersion { ino: *ino, version: *version },
@@ -146,6 +144,7 @@ impl Draft {
             volume.link(ino, parent, &aside).await?;
             self.aside = Some((parent, aside));
         }
+        self.vouch().await?;
         let (directory, aside) = self.aside.as_ref().expect("it was just set");
         volume.rename(*directory, aside, parent, name, mode).await?;
         self.aside = None;

@@ -114,6 +114,9 @@ impl Run {
         if job.options.deletes_sources() && !job.options.dry {
             job.destination.persist().await?;
         }
+        if !job.options.dry && job.destination.may_have_lost_writes() {
+            return Err(Error::new(ErrorKind::General, "a failover may have undone some of the copies; repeat the command"));
+        }
         self.delete(&postponed.sources, Job::delete_source).await
     }
 

@@ -121,6 +121,11 @@ pub trait Store: Send + Sync {
         false
     }
 
+    /// Whether a failover since the store was opened may have undone or damaged what was written (law 35).
+    fn may_have_lost_writes(&self) -> bool {
+        false
+    }
+
     /// Says whether the entry is gone now. A directory that is not empty stays.
     async fn remove(&self, key: &[u8]) -> Result<bool, Error>;
 

@@ -53,6 +53,21 @@ impl VolumeDirectory {
         VolumeDirectory { deployment: Some(Arc::new(deployment)), ..self }
     }
 
+    /// Returns when no failover can undo what was written (law 37). An error begins with `otherwise`.
+    pub(crate) async fn wait_until_safe(&self, otherwise: &str) -> Result<(), Error> {
+        let unsafe_yet = |why: String| Error::new(ErrorKind::General, format!("{otherwise}, because {why}"));
+        if let Some(deployment) = &self.deployment {
+            let waited = deployment.wait_until_safe(Some(&self.name), Some(self.failovers)).await;
+            waited.map_err(|error| unsafe_yet(error.to_string()))?;
+        }
+        // Only an answer shows that the client has heard of all failovers.
+        self.volume.session().query(Query::GetAttr { ino: Ino::ROOT }).await.map_err(|error| unsafe_yet(error.to_string()))?;
+        if self.volume.failovers() != self.failovers {
+            return Err(unsafe_yet("a failover may have undone the copies; repeat the command".to_owned()));
+        }
+        Ok(())
+    }
+
     pub(crate) fn shown(&self, key: &[u8]) -> String {
         quoted(&[&self.place(), key].concat())
     }
@@ -285,6 +300,10 @@ impl Store for VolumeDirectory {
         }
     }
 
+    fn may_have_lost_writes(&self) -> bool {
+        self.volume.may_have_lost_writes(self.failovers)
+    }
+
     async fn remove(&self, key: &[u8]) -> Result<bool, Error> {
         let remove = async {
             let (parent, name) = self.parent(key, false).await?;
@@ -299,18 +318,7 @@ impl Store for VolumeDirectory {
     }
 
     async fn persist(&self) -> Result<(), Error> {
-        let unsafe_yet =
-            |why: String| Error::new(ErrorKind::General, format!("nothing was deleted from the source, because {why}"));
-        if let Some(deployment) = &self.deployment {
-            let waited = deployment.wait_until_safe(Some(&self.name), Some(self.failovers)).await;
-            waited.map_err(|error| unsafe_yet(error.to_string()))?;
-        }
-        // Only an answer shows that the client has heard of all failovers.
-        self.volume.session().query(Query::GetAttr { ino: Ino::ROOT }).await.map_err(|error| unsafe_yet(error.to_string()))?;
-        if self.volume.failovers() != self.failovers {
-            return Err(unsafe_yet("a failover may have undone the copies; repeat the command".to_owned()));
-        }
-        Ok(())
+        self.wait_until_safe("nothing was deleted from the source").await
     }
 }
 

@@ -10,6 +10,7 @@ use farshore_client::imported::ImportCredentials;
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_treesync::import::{Counts, Options, Outcome, import};
 use farshore_treesync::{Error, ErrorKind, VolumeDirectory};
+use std::cell::OnceCell;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -17,7 +18,7 @@ const THREADS_MAX: i64 = 1000;
 
 pub const HELP: &str = "\
 It only lists the bucket, and never changes it. Repeat the command to pick up new, changed and removed objects. Imported files are not \
-replicated unless --copy takes them in. Each machine that reads them needs a line for the bucket in /etc/farshore/import-credentials, or in \
+replicated unless --copy takes them in; it then also waits until every mirror has them. Each machine that reads them needs a line for the bucket in /etc/farshore/import-credentials, or in \
 the file that FARSHORE_IMPORT_CREDENTIALS names: the URL, a space, and a file of credentials or `chain`.";
 
 #[derive(Debug, clap::Args)]
@@ -69,10 +70,16 @@ pub async fn run(args: Args) -> Done {
             progress.print_error(&failed(error));
         }
     };
-    let connecting = paths::connect(&args.at, args.copy.then_some(&args.key), &path.volume, true);
+    let deployment = OnceCell::new();
+    let connecting = async {
+        let (found, volume) = paths::connect_in_deployment(&args.at, args.copy.then_some(&args.key), &path.volume, true).await?;
+        deployment.get_or_init(|| found);
+        Ok(volume)
+    };
     let done = paths::with_client(connecting, &Drafts::default(), async |volume| {
         progress.begin("importing", None);
         let destination = VolumeDirectory::new(volume.clone(), &path.volume, &path.parts);
+        let destination = destination.of_deployment(deployment.get().expect("the connection has set it").clone());
         import((&url, credentials), destination, options, report).await.map_err(failed)
     })
     .await;

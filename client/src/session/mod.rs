@@ -400,6 +400,10 @@ impl Session {
         self.shared.history.load(Ordering::Acquire)
     }
 
+    pub(crate) fn has_left_history(&self) -> bool {
+        self.history() > 1
+    }
+
     /// How many failovers the volume has had. After each, the same index may name another state.
     pub(crate) fn failovers(&self) -> u32 {
         self.shared.failovers.load(Ordering::Acquire)

@@ -295,7 +295,7 @@ impl Volume {
     #[boxed]
     pub async fn flush(&self, handle: &FileHandle) -> Result<(), FsError> {
         commit(handle.inode(), &self.session).await?;
-        if self.keeps_data(handle.ino()) { Ok(()) } else { self.vouch_for_writes(handle).await }
+        if !handle.flags().write || self.keeps_data(handle.ino()) { Ok(()) } else { self.vouch_for_writes(handle).await }
     }
 
     /// As [`Volume::flush`], for a caller that has not written the data: an error is kept for the next write or flush.
@@ -310,6 +310,9 @@ impl Volume {
         let written = handle.inode().unsynced.count();
         commit(handle.inode(), &self.session).await?;
         self.commit_kept().await?;
+        if written == 0 {
+            return self.vouch_for_earlier_writes(handle).await;
+        }
         self.vouch_for_writes(handle).await?;
         handle.inode().unsynced.forget(written);
         Ok(())

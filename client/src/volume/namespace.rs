@@ -246,7 +246,9 @@ impl Volume {
         self.writable(context)?;
         self.commit_unnamed(ino).await?;
         self.removals.created_in(new_parent);
-        self.change_attr(Op::Link { ino, new_parent, new_name: new_name.to_vec() }, context).await
+        self.change_attr(Op::Link { ino, new_parent, new_name: new_name.to_vec() }, context)
+            .await
+            .inspect(|_| self.mark_named(ino))
     }
 
     #[boxed]
@@ -401,6 +403,10 @@ impl Volume {
         let mut recalled: Option<Instant> = None;
         for failures in 0.. {
             self.creations.send_all().await?;
+            // This is asked only here, because each wait before it may have outlasted a failover (law 9).
+            if matches!(op, Op::Link { ino, .. } if self.open.is_stranded_unnamed(*ino)) {
+                return Err(OpError::SessionLost);
+            }
             match self.session.call_to(op.clone(), open).await {
                 Err(OpError::Refused(ErrorKind::Leased)) if began.elapsed() < self.config.call_timeout => {}
                 done => return done,

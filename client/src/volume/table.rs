@@ -17,8 +17,8 @@ use farshore_types::{Attr, Ino, Locked, LogIndex, LogTime, NodeKind, Op};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -58,6 +58,8 @@ pub(crate) struct OpenInode {
     existence: Mutex<Existence>,
     /// The directory and the name, if this client has created the file. After a failover nobody else may know them.
     pub made_as: OnceLock<(Ino, Vec<u8>)>,
+    /// Whether this client has created the file without a name, and has not given it one.
+    pub(super) is_unnamed: AtomicBool,
     /// Set by the first read of an imported file.
     pub imported: OnceLock<Arc<crate::imported::ImportedFile>>,
 }
@@ -218,6 +220,8 @@ pub(crate) struct OpenInodes {
     lingering: Mutex<Vec<(Arc<OpenInode>, u64)>>,
     /// Inodes that have left the table with uncommitted data, until that is staged.
     stranded: Mutex<Vec<Stranded>>,
+    /// Those that have left it without a name, as long as a handle has them.
+    stranded_unnamed: Mutex<Vec<Weak<OpenInode>>>,
     /// Set once, before the first inode is opened. Writers need a session, which needs this table.
     make_writer: OnceLock<MakeWriter>,
     /// Set before the first inode is opened, if the client keeps changes back.
@@ -239,7 +243,7 @@ impl OpenInodes {
         let mut inodes = self.lock();
         let (inode, users) = inodes.entry(ino).or_insert_with(|| {
             self.cache.begin_use(ino);
-            let (dirty_attributes, opening, writable, existence, made_as, imported) = Default::default();
+            let (dirty_attributes, opening, writable, existence, made_as, is_unnamed, imported) = Default::default();
             let (writer, locks, cache) = (make(ino), InodeLocks::default(), self.cache.clone());
             let writeback = self.writeback.get().cloned();
             let inode = OpenInode {
@@ -254,6 +258,7 @@ impl OpenInodes {
                 writable,
                 existence,
                 made_as,
+                is_unnamed,
                 imported,
             };
             (Arc::new(inode), 0)
@@ -289,6 +294,9 @@ impl OpenInodes {
                 return true;
             }
             inode.writer.strand();
+            if inode.is_unnamed.load(Ordering::Acquire) {
+                self.stranded_unnamed.locked().push(Arc::downgrade(inode));
+            }
             if !inode.writer.is_clean() {
                 inode.writer.hold_staged();
                 let attr = self.cache.last_known(*ino).unwrap_or_else(|| Attr::zero(*ino, NodeKind::File));
@@ -297,6 +305,13 @@ impl OpenInodes {
             self.cache.end_use(*ino);
             false
         });
+    }
+
+    /// Whether a file was stranded before it got a name. The cluster may still have it, with only a part of its content.
+    pub fn is_stranded_unnamed(&self, ino: Ino) -> bool {
+        let mut all = self.stranded_unnamed.locked();
+        all.retain(|inode| inode.strong_count() > 0);
+        all.iter().filter_map(Weak::upgrade).any(|inode| inode.ino == ino)
     }
 
     /// Takes the inodes with stranded data, including those whose writers were stranded by a refused commit.

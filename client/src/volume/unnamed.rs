@@ -8,6 +8,7 @@ use crate::error::FsError;
 use crate::session::Done;
 use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, Op, Reply};
+use std::sync::atomic::Ordering;
 
 impl Volume {
     /// Creates a file without a name, and opens it. It inherits from the directory `parent` what a named file would. It is freed after
@@ -28,12 +29,19 @@ impl Volume {
         match done.map_err(|error| FsError::of_op(error, context()))? {
             Done { reply: Reply::Attr(attr), index, opened: Some(history) } => {
                 let inode = self.open.enter(attr.ino);
+                inode.is_unnamed.store(true, Ordering::Release);
                 self.cache().created(&attr, index, self.cache_time());
                 Ok((FileHandle::new(inode, flags, history), attr))
             }
             // The session ended before the cluster had answered, and the file with it.
             Done { reply: Reply::Attr(_), .. } => Err(FsError::refused(ErrorKind::SessionLost, context())),
             Done { reply, .. } => Err(unexpected(&reply, context())),
+        }
+    }
+
+    pub(super) fn mark_named(&self, ino: Ino) {
+        if let Some(inode) = self.open.get(ino) {
+            inode.is_unnamed.store(false, Ordering::Release);
         }
     }
 

@@ -36,6 +36,8 @@ struct Written {
     /// [`Session::warnings`] and [`Session::failovers`] at the first of the ranges.
     warnings: u64,
     failovers: u32,
+    /// [`Session::warnings`] when the whole file was last found in the buckets.
+    found_whole: Option<u64>,
 }
 
 impl Unsynced {
@@ -78,7 +80,7 @@ impl Volume {
     /// Fails if bytes that were written since the last fsync are committed, and no bucket has them.
     pub(super) async fn vouch_for_writes(&self, handle: &FileHandle) -> Result<(), FsError> {
         let unsynced = &handle.inode().unsynced;
-        if !handle.flags().write || !unsynced.is_in_doubt(&self.session) {
+        if !unsynced.is_in_doubt(&self.session) {
             return Ok(());
         }
         let (ranges, failovers) = {
@@ -87,6 +89,17 @@ impl Volume {
         };
         for range in ranges {
             self.vouch_for(handle.ino(), range, failovers).await?;
+        }
+        Ok(())
+    }
+
+    /// For the fsync of a file that nobody here has written to since it was opened. That can only mean what was written earlier, as in
+    /// `sync FILE`, so it vouches for the whole file.
+    pub(super) async fn vouch_for_earlier_writes(&self, handle: &FileHandle) -> Result<(), FsError> {
+        let (written, warnings) = (&handle.inode().unsynced.0, Some(self.session.warnings()));
+        if self.session.may_lack_blocks() && written.locked().found_whole != warnings {
+            self.vouch_for_tree(handle.ino()).await?;
+            written.locked().found_whole = warnings;
         }
         Ok(())
     }
@@ -128,6 +141,27 @@ impl Volume {
             Err(error) if error.kind == FsErrorKind::Unreadable => Ok(true),
             looked => looked.map(|()| false),
         }
+    }
+
+    /// Fails if a failover may have undone a part of a new file, or has lost its blocks. A program that gives such a file its final name
+    /// asks before and after that, since either may have waited for the failover. The file was begun after so many `failovers`.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn vouch_for_draft(&self, handle: &FileHandle, failovers: u32) -> Result<(), FsError> {
+        if self.session.failovers() == failovers {
+            return Ok(());
+        }
+        if self.valid(handle).is_err() {
+            return Err(FsError::refused(ErrorKind::SessionLost, "a failover may have undone a part of the new file"));
+        }
+        self.vouch_for_tree(handle.ino()).await
+    }
+
+    /// Whether a failover may have undone, or lost the blocks of, something that this client has written since it connected. The volume had
+    /// so many `failovers` then.
+    #[doc(hidden)]
+    pub fn may_have_lost_writes(&self, failovers: u32) -> bool {
+        self.session.failovers() != failovers && (self.session.has_left_history() || self.session.may_lack_blocks())
     }
 
     /// Whether a range of a chunk may be shared. Otherwise its bytes must be read, which finds them elsewhere or fails.

@@ -100,9 +100,12 @@ impl Importer {
         if is_imported(file) {
             return Ok(is_same && !self.options.copy);
         }
-        let why = if is_same {
+        let has_changed = (file.size, file.mtime.secs, file.mtime.nanos) != (origin.size, origin.modified, 0);
+        let why = if is_same && !(self.options.copy && self.destination.is_damaged(key).await?) {
             return Ok(true);
-        } else if (file.size, file.mtime.secs, file.mtime.nanos) != (origin.size, origin.modified, 0) {
+        } else if has_changed && is_same {
+            "this copy has lost blocks, and was changed in the volume; move it away"
+        } else if has_changed {
             "both the object and its copy have changed; move the copy away"
         } else if !self.options.copy {
             "the object of this copy has changed; add --copy, or remove the copy"

@@ -97,7 +97,7 @@ pub async fn import(
     for object in deferred {
         report(outcome(importer.import(&object).await)?);
     }
-    Ok(())
+    if options.copy { importer.destination.wait_until_safe("the bucket must not be deleted yet").await } else { Ok(()) }
 }
 
 fn may_pass(error: &Error) -> bool {

@@ -2,9 +2,12 @@
 
 use super::SINGLE;
 use crate::handovers::{Upload, wait_follows};
+use farshore_client::ConnectOptions;
 use farshore_live::load::write_durably;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, World, fuse, process, topology, wait_for};
+use farshore_server::{Draft, Expected};
+use farshore_types::Ino;
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
@@ -31,6 +34,8 @@ fn law_35_after_a_failover_at_metadata_no_copy_and_no_fsync_vouches_for_an_absen
     let copy =
         |name: &str| process::run(Command::new("cp").arg(mount.join(name)).arg(mount.join(format!("{name}.copy"))), 4 * SOON);
     wait_for("the mount to write again", SOON, || write_durably(&mount.join("probe"), b"").ok());
+    let syncs = |name: &str| process::run(Command::new("sync").arg(mount.join(name)), 4 * SOON).status.success();
+    assert_eq!(["open", "lost", "whole"].map(syncs), [false, false, true], "`sync` opens a file only for reading");
     let complaint = open.finish(b"the end").unwrap_err();
     assert!(complaint.contains("Input/output error"), "{complaint}");
     assert_eq!(["lost", "whole"].map(|name| copy(name).status.success()), [false, true]);
@@ -97,4 +102,63 @@ fn law_35_a_lost_file_is_no_finished_copy_and_a_restored_snapshot_names_it() {
     world.operate(MIRROR, &format!("sync original {} --delete-src --timeout 5s", mount.join("synced").display()));
     assert_eq!(fs::read(mount.join("synced/file")).unwrap(), b"text");
     assert_eq!(fs::read(world.scratch("original").join("file")).unwrap(), b"text");
+}
+
+/// The gateway, WebDAV, `sync` and `import` all make their files so.
+#[test]
+fn law_35_a_file_that_was_complete_before_a_failover_gets_no_name_without_its_content() {
+    for at in ["data", "metadata"] {
+        let (world, runtime) = (World::start(SINGLE), tokio::runtime::Runtime::new().unwrap());
+        world.worker(MIRROR);
+        crate::backups::write(&world, "good");
+        world.operate(PRIMARY, "token create demo --read-write --out own.token").done();
+        let fs = runtime.block_on(ConnectOptions::new().connect("demo", &world.scratch("").join("own.token"))).unwrap();
+        let (volume, _inside) = (fs.volume().clone(), runtime.enter());
+        let mut draft = runtime.block_on(Draft::create(&volume, Ino::ROOT)).unwrap();
+        world.wait_recoverable();
+        world.operate(PRIMARY, "replication pause demo").done();
+        runtime.block_on(async { draft.write(0, "new".into()).await.and(draft.commit().await) }).unwrap();
+        wait_follows(&world, MIRROR, PRIMARY);
+        world.kill_region(PRIMARY);
+        world.operate(MIRROR, &format!("failover demo --to eu-west --at {at} --confirm-dead us-east")).done();
+        runtime.block_on(volume.lookup_current(Ino::ROOT, b"good")).unwrap();
+
+        runtime.block_on(draft.overwrite(Ino::ROOT, b"good", &Expected::Anything)).expect_err(at);
+        assert_eq!(world.operate(MIRROR, "cat demo:/good").done().text(), "good");
+        if at == "data" {
+            runtime.block_on(volume.link(draft.ino(), Ino::ROOT, b"linked")).expect_err("as `linkat` does it");
+        }
+    }
+}
+
+#[test]
+fn law_35_a_copy_whose_first_files_a_failover_has_lost_fails() {
+    let world = World::start(SINGLE);
+    world.worker(MIRROR);
+    let trees = world.scratch("trees");
+    super::shell(&trees, "mkdir -p copied/later synced/later");
+    world.operate(PRIMARY, "cp -r trees/. demo:/").done();
+    world.wait_recoverable();
+    world.operate(PRIMARY, "replication pause demo").done();
+    // The lease holds `cp` back at its last file, and the limit holds `sync` back for half a minute.
+    super::shell(
+        &trees,
+        "echo text | tee copied/first synced/first > copied/later/last; head -c 4M /dev/urandom > synced/later/last",
+    );
+    let lease = super::hold_back_readers(&trees.join("copied/later/last"));
+    std::thread::scope(|scope| {
+        let lines = ["cp -r trees/copied demo:/", "sync trees/synced demo:/synced --threads 1 --bwlimit 1"];
+        let copies =
+            lines.map(|line| scope.spawn(|| process::run(&mut world.command(&Vec::from_iter(line.split(' '))), 4 * SOON)));
+        wait_for("both first files", SOON, || {
+            (world.operate(PRIMARY, "cat demo:/copied/first demo:/synced/first").text() == "text\ntext\n").then_some(())
+        });
+        wait_follows(&world, MIRROR, PRIMARY);
+        world.kill_node("use-a");
+        world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
+        drop(lease);
+        for said in copies.map(|copy| copy.join().unwrap()) {
+            assert!(said.status.code() == Some(1) && said.stderr.contains("a failover may have undone some"), "{said:?}");
+        }
+    });
 }

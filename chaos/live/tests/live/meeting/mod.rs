@@ -13,6 +13,8 @@ mod workers;
 
 use farshore_live::world::SOON;
 use farshore_live::{Daemon, Mount, MountSpec, World, WorldOptions, process};
+use std::fs::File;
+use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::process::Command;
 
@@ -34,4 +36,16 @@ fn gateway(world: &World) -> (Daemon, &'static str) {
     command.envs([("FARSHORE_GATEWAY_ACCESS_KEY", "owner"), ("FARSHORE_GATEWAY_SECRET_KEY", "of-the-table")]);
     let curl = "curl -fsS --noproxy '*' --user owner:of-the-table --aws-sigv4 aws:amz:us-east-1:s3 -H x-amz-content-sha256:UNSIGNED-PAYLOAD";
     (Daemon::start(world, &mut command, "gateway", "is served at"), curl)
+}
+
+/// Takes a lease on a file, so that the next open waits while the result lasts.
+fn hold_back_readers(path: &Path) -> File {
+    const F_SETSIG: libc::c_int = 10;
+    let file = File::open(path).unwrap();
+    // The kernel tells of that open by a signal, and this one is ignored.
+    for (command, value) in [(F_SETSIG, libc::SIGURG), (libc::F_SETLEASE, libc::F_WRLCK)] {
+        // SAFETY: the descriptor is open, and both commands take a number.
+        assert_eq!(unsafe { libc::fcntl(file.as_raw_fd(), command, value) }, 0, "{}", std::io::Error::last_os_error());
+    }
+    file
 }
