@@ -85,6 +85,10 @@ impl Directory {
         Ok(Directory { path, id, key, _lock: lock })
     }
 
+    pub fn lock_path(&self) -> PathBuf {
+        self.path.join(LOCK)
+    }
+
     pub fn files(&self) -> io::Result<Vec<StagedFile>> {
         files_in(&self.path, self.key.as_deref())
     }

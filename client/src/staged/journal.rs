@@ -2,7 +2,8 @@
 //!
 //! A journal is a series of segments, `SEQUENCE.journal`, each named after its first record. A record is encoded as in `format`, and is
 //! followed by the bytes of its slices, which the checksums in the record cover. A segment is removed when all its records are applied.
-//! One with damage gets a second name, `SEQUENCE.damaged`, under which it stays for an operator.
+//! One with damage gets a second name, `SEQUENCE.damaged`, under which it stays for an operator. The directory's lock file
+//! says which record was last made durable, so that a segment that is cut short or missing is not taken for the journal's end.
 
 use super::format::{self, HEADER_BYTES};
 use super::{Directory, directories_in, sealed};
@@ -10,6 +11,7 @@ use crate::writeback::Record;
 use bytes::Bytes;
 use farshore_codec::{Cipher, VolumeKey};
 use farshore_types::{NewSlice, Uuid};
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
@@ -30,6 +32,15 @@ const RECORD_BYTES_MAX: usize = 1 << 20;
 
 impl format::Record for Record {
     const MAGIC: [u8; 4] = *b"FSTJ";
+    const VERSION: u32 = 1;
+}
+
+/// The sequence of a durable record that the segments still have.
+#[derive(Serialize, Deserialize)]
+struct Durable(u64);
+
+impl format::Record for Durable {
+    const MAGIC: [u8; 4] = *b"FSTD";
     const VERSION: u32 = 1;
 }
 
@@ -179,17 +190,21 @@ struct Segment {
 pub(crate) struct Segments {
     directory: Directory,
     segments: VecDeque<Segment>,
+    /// What the lock file says; 0 if it is empty.
+    durable: u64,
 }
 
 impl Segments {
     pub fn new(directory: Directory) -> Segments {
-        Segments { directory, segments: VecDeque::new() }
+        Segments { directory, segments: VecDeque::new(), durable: 0 }
     }
 
     /// Reads what another process has left: each intact record, with the place of its data.
     pub fn read(directory: Directory, block_size: u32) -> io::Result<(Segments, Vec<(Record, Stored)>)> {
         let paths = paths_in(&directory.path, EXTENSION)?;
         let (mut segments, mut records) = (Segments::new(directory), Vec::new());
+        let noted = format::decode::<Durable>(&fs::read(segments.directory.lock_path())?.into());
+        segments.durable = noted.map_or(0, |(Durable(sequence), _)| sequence);
         for path in paths {
             let file = Arc::new(SegmentFile { file: File::open(&path)?, path });
             let (mut at, mut last) = (Stored::at(&file, 0), 0);
@@ -211,6 +226,38 @@ impl Segments {
             segments.segments.push_back(Segment { file, length: at.offset, last, is_synced: false });
         }
         Ok((segments, records))
+    }
+
+    /// The files that were set aside because they are damaged.
+    pub fn damaged(&self) -> io::Result<Vec<PathBuf>> {
+        paths_in(&self.directory.path, DAMAGED)
+    }
+
+    /// The sequence of the last record.
+    pub fn last(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.last).max().unwrap_or(0)
+    }
+
+    /// The sequence of a record that was durable, if the segments end before it.
+    pub fn missing(&self) -> Option<u64> {
+        Some(self.durable).filter(|durable| *durable > self.last())
+    }
+
+    /// Records that the records up to this one are durable, unless they are removed already. Only a warning depends on it, so it may fail.
+    pub fn note_durable(&mut self, sequence: u64) {
+        if (self.durable + 1..=self.last()).contains(&sequence) {
+            self.durable = sequence;
+            let bytes = format::encode(&Durable(sequence), &[]);
+            let _ = File::options().write(true).open(self.directory.lock_path()).and_then(|file| file.write_all_at(&bytes, 0));
+        }
+    }
+
+    fn forget_durable(&mut self) -> io::Result<()> {
+        if self.durable > 0 {
+            File::options().write(true).truncate(true).open(self.directory.lock_path()).map(drop).or_else(unless_gone)?;
+            self.durable = 0;
+        }
+        Ok(())
     }
 
     /// Whether nothing but damaged segments is left.
@@ -251,7 +298,11 @@ impl Segments {
     /// Removes the segments whose records are all before this one; with `None`, all segments.
     pub fn trim(&mut self, oldest: Option<u64>) -> io::Result<()> {
         while let Some(segment) = self.segments.front().filter(|segment| oldest.is_none_or(|oldest| segment.last < oldest)) {
-            match fs::remove_file(&segment.file.path) {
+            let path = segment.file.path.clone();
+            if segment.last >= self.durable {
+                self.forget_durable()?;
+            }
+            match fs::remove_file(path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => drop(self.segments.pop_front()),
             }
@@ -261,6 +312,7 @@ impl Segments {
 
     /// Removes all segments for good. Another process may have adopted the journal, and removed its directory.
     pub fn clear(&mut self) -> io::Result<()> {
+        self.forget_durable()?;
         self.trim(None)?;
         farshore_disk::sync_directory(&self.directory.path).or_else(unless_gone)
     }
@@ -332,6 +384,7 @@ mod tests {
     fn law_26_a_record_has_golden_bytes() {
         let record = Record { change: Change::Unlink { parent: Ino(1), name: b"a".to_vec() }, ..write(7) };
         assert_eq!(hex(&format::encode(&record, &[])), "4653544a0100000037d98ac00700000007050101010161");
+        assert_eq!(hex(&format::encode(&Durable(7), &[])), "4653544401000000727da9a90100000007");
     }
 
     #[test]

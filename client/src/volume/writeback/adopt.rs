@@ -103,9 +103,10 @@ impl Journals {
         let context = format!("adopt the journal {}", directory.path.display());
         let read = blocking(move || {
             let (segments, found) = Segments::read(directory, block_size)?;
-            Ok((!segments.has_only_damage()?).then_some((segments, found)))
+            let damaged = segments.damaged()?;
+            Ok((!segments.has_only_damage()?).then_some((segments, found, damaged)))
         });
-        let Some((segments, found)) = read.await.map_err(|error| FsError::io(format!("{context}: {error}")))? else {
+        let Some((segments, found, mut damaged)) = read.await.map_err(|error| FsError::io(format!("{context}: {error}")))? else {
             return Ok(());
         };
         let (mut records, mut stored) = (Vec::new(), BTreeMap::new());
@@ -113,6 +114,7 @@ impl Journals {
             stored.extend((record.bytes() > 0).then_some((record.sequence, data)));
             records.push(record);
         }
+        let missing = segments.missing();
         let journal = Journal::new(self, place, segments, (WriteBackState::adopted(records, boot_us()), stored));
         let opened = while_awake(self.stalled_after, journal.open(true, journal.generation)).await;
         let opened = opened.unwrap_or(Err(OpError::Unknown));
@@ -126,6 +128,12 @@ impl Journals {
             }
             _ => FsError::of_op(error, context),
         })?;
+        if damaged.is_empty() && missing > Some(applied) {
+            damaged.push(journal.path.clone());
+        }
+        if !damaged.is_empty() {
+            journal.unreadable.get_or_init(|| damaged);
+        }
         journal.forget(applied, |state| state.applied(applied, boot_us()));
         let (files, bytes) = written(&journal.state());
         journal.start();

@@ -125,6 +125,9 @@ impl Journal {
             Err(error) => return Err(error.into()),
         }
         self.send_steps(generation, failures).await?;
+        if self.unreadable.get().is_some() && self.conflict.get().is_none() {
+            return Err(Stop::Conflict("the journal is damaged".to_owned()));
+        }
         // Without its row in the cluster, a record that was found again would be taken for a conflict. That is right for a disk that has
         // failed: if it returns, the conflict directory gets the data that it lacks.
         let has_disk = !self.has_lost_disk.load(Ordering::Acquire);

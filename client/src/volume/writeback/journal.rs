@@ -71,6 +71,8 @@ pub(super) struct Journal {
     pub conflict: Arc<OnceLock<Conflict>>,
     /// Whether the disk has failed, so that the journal's files must stay.
     pub has_lost_disk: AtomicBool,
+    /// The segments that could not be read to their ends when the journal was adopted, or its directory if some are missing.
+    pub unreadable: OnceLock<Vec<PathBuf>>,
     has_warned: AtomicBool,
     is_gone: AtomicBool,
 }
@@ -88,7 +90,7 @@ impl Journal {
         segments: Segments,
         (state, stored): (WriteBackState, BTreeMap<u64, Stored>),
     ) -> Arc<Journal> {
-        let (changed, to_commit, to_release, numbering, failure, conflict, has_lost_disk, has_warned, is_gone) =
+        let (changed, to_commit, to_release, numbering, failure, conflict, has_lost_disk, unreadable, has_warned, is_gone) =
             Default::default();
         Arc::new(Journal {
             id,
@@ -107,6 +109,7 @@ impl Journal {
             failure,
             conflict,
             has_lost_disk,
+            unreadable,
             has_warned,
             is_gone,
         })

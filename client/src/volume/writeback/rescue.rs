@@ -84,7 +84,9 @@ impl Journal {
             }))
         };
         let Ok(records) = self.exclusively(false, take).await else { return };
-        let Some(last) = records.last().map(|record| record.sequence) else { return };
+        if records.is_empty() && self.unreadable.get().is_none() {
+            return;
+        }
         let directory = loop {
             match self.save(&records).await {
                 Ok(directory) => break directory,
@@ -95,7 +97,8 @@ impl Journal {
                 }
             }
         };
-        let error = self.conflict.get_or_init(|| Conflict { reason, first: records[0].sequence, directory }).error();
+        let first = records.first().map_or(u64::MAX, |record| record.sequence);
+        let error = self.conflict.get_or_init(|| Conflict { reason, first, directory }).error();
         tracing::error!(journal = %self.id, changes = records.len(), "{error}");
         for record in &records {
             if let Change::Make { ino, .. } | Change::Write { ino, .. } | Change::SetAttr { ino, .. } = record.change
@@ -104,7 +107,9 @@ impl Journal {
                 inode.writer.lose(error.clone());
             }
         }
-        self.forget(last, |state| state.applied(last, boot_us()));
+        if let Some(last) = records.last().map(|record| record.sequence) {
+            self.forget(last, |state| state.applied(last, boot_us()));
+        }
         self.journals.caches.invalidated(vec![Invalidation::Reset]);
     }
 
@@ -130,7 +135,9 @@ impl Journal {
             }
             unreadable.extend(futures::future::try_join_all(saves).await?.into_iter().flat_map(|(_, lacking)| lacking));
         }
-        self.save_list(top, user, unapplied::list(&self.journals.session, records, &unreadable).await).await?;
+        let mut list = unapplied::list(&self.journals.session, records, &unreadable).await;
+        list.extend(self.unreadable.get().into_iter().flatten().map(|segment| unapplied::unreadable(segment)));
+        self.save_list(top, user, list).await?;
         let data = Some(StagedData { conflicts: vec![format!("/{name}")], ..StagedData::default() });
         match self.journals.session.call(Op::ReportStaged { staging: self.id, data }).await {
             Ok(_) | Err(OpError::Refused(_)) => Ok(format!("/{name}")),

@@ -5,6 +5,7 @@ use crate::writeback::Record;
 use farshore_types::name::{printable, text};
 use farshore_types::{Change, Ino, Query, QueryReply, rfc3339};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 /// The name of the list. Every other entry at the top of a conflict directory begins with a number.
 pub(super) const NAME: &[u8] = b"not-applied.txt";
@@ -62,4 +63,9 @@ pub(super) async fn list(session: &Session, records: &[Record], unreadable: &BTr
         }
     }
     list
+}
+
+/// The line for the changes in a damaged or missing part of a journal, whose times and paths are not known.
+pub(super) fn unreadable(segment: &Path) -> String {
+    format!("-\tunreadable\t{}\n", printable(&segment.to_string_lossy()))
 }

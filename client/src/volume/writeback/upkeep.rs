@@ -185,12 +185,17 @@ impl Journal {
         let unsynced = self.exclusively(false, |journal, segments| {
             let oldest = journal.state().records().next().map(|record| record.sequence);
             segments.trim(oldest)?;
-            Ok(segments.take_unsynced())
+            Ok((segments.take_unsynced(), segments.last()))
         });
-        let unsynced = unsynced.await?;
+        let (unsynced, last) = unsynced.await?;
         if unsynced.is_empty() {
             return Ok(());
         }
-        blocking(move || unsynced.iter().try_for_each(|file| file.sync())).await
+        blocking(move || unsynced.iter().try_for_each(|file| file.sync())).await?;
+        self.exclusively(false, move |_, segments| {
+            segments.note_durable(last);
+            Ok(())
+        })
+        .await
     }
 }

@@ -163,6 +163,50 @@ async fn law_10_renames_and_removals_that_a_failover_undoes_are_listed_by_name()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn law_38_the_damaged_end_of_a_journal_is_listed_after_the_rest_is_committed() {
+    let world = World::start().await;
+    let volume = keeping(&world, WriteBackOptions::default()).await;
+    world.break_bucket("us-east");
+    unpack(&volume, ROOT, "whole", b"whole").await;
+    write_all(&volume, "cut", b"damaged").await;
+    let left = crash(&world, volume);
+    let [journal] = list_journals(&left).unwrap().try_into().unwrap();
+    let segment = journal.path.join(format!("{:020}.journal", 1));
+    let mut bytes = std::fs::read(&segment).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    std::fs::write(&segment, &bytes).unwrap();
+    world.mend_bucket("us-east");
+    let next = world.client("us-east").await;
+    assert_eq!(next.upload_journals(&left).await.unwrap().conflicts, [only_conflict(&world)]);
+    let list = String::from_utf8(content(&next, &format!("{}/not-applied.txt", only_conflict(&world))).await).unwrap();
+    assert_eq!(list, format!("-\tunreadable\t{}\n", segment.with_extension("damaged").display()));
+    assert_eq!(sizes(&world, ROOT), "cut:0 whole:5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_38_a_journal_that_has_lost_durable_records_is_not_closed_in_silence() {
+    for is_removed in [false, true] {
+        let world = World::start().await;
+        let volume = keeping(&world, WriteBackOptions::default()).await;
+        world.break_bucket("us-east");
+        write_all(&volume, "file", b"kept").await;
+        let [own] = list_journals(&world.cache_dir()).unwrap().try_into().unwrap();
+        // The creation is the first record, and the data the second.
+        until("both records to be durable", || std::fs::read(own.path.join("lock")).unwrap().last() == Some(&2)).await;
+        let left = crash(&world, volume);
+        let [journal] = list_journals(&left).unwrap().try_into().unwrap();
+        let segment = journal.path.join(format!("{:020}.journal", 1));
+        let bytes = std::fs::read(&segment).unwrap();
+        if is_removed { std::fs::remove_file(&segment) } else { std::fs::write(&segment, &bytes[..bytes.len() - 1]) }.unwrap();
+        world.mend_bucket("us-east");
+        let next = world.client("us-east").await;
+        assert_eq!(next.upload_journals(&left).await.unwrap().conflicts, [only_conflict(&world)]);
+        let list = content(&next, &format!("{}/not-applied.txt", only_conflict(&world))).await;
+        assert_eq!(String::from_utf8(list).unwrap(), format!("-\tunreadable\t{}\n", journal.path.display()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_shutdown_that_cannot_drain_names_its_journal_and_leaves_it_to_the_next_client() {
     let world = World::start().await;
     let volume = impatient(&world).await;
