@@ -176,15 +176,26 @@ impl Job {
     pub async fn enter_directory(&self, source: &Entry, there: Option<&Entry>, is_due: bool) -> Result<(), Error> {
         let is_open = source.permissions.is_none_or(|it| it.mode & OWNER_BITS == OWNER_BITS);
         let is_never = self.options.replace == Replace::Never;
-        let is_kept = there.is_some_and(|there| if there.permissions == source.permissions { is_open } else { is_never });
-        if is_kept || self.options.dry || (source.key != TOP && self.check_key(source, "copied").is_err()) {
+        if self.options.dry || (source.key != TOP && self.check_key(source, "copied").is_err()) {
             return Ok(());
+        }
+        if let Some(there) = there {
+            let is_alike = there.permissions == source.permissions && self.has_same_acl(&source.key).await;
+            let is_kept = if is_alike { is_open } else { is_never };
+            if is_kept {
+                return Ok(());
+            }
         }
         if is_due {
             self.postponed.directories.push(source)?;
         }
         // Any other failure is reported with the directory's entries, or at the end.
         self.make_directory(source).await.or_else(|error| if error.kind == ErrorKind::General { Err(error) } else { Ok(()) })
+    }
+
+    /// An ACL that cannot be read counts as different, so that the attempt to copy it reports the failure.
+    async fn has_same_acl(&self, key: &[u8]) -> bool {
+        matches!(futures::join!(self.source.acl(key), self.destination.acl(key)), (Ok(wanted), Ok(there)) if wanted == there)
     }
 
     /// With `--perms`, lets its owner empty a directory that is to be deleted. A failure is reported with the directory's entries.

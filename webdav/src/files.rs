@@ -99,6 +99,9 @@ impl Visit {
         };
         let source = self.find(&[&self.asked.target[..], below].concat()).await?;
         let made = self.of(names::make_directory_copy(&self.volume, parent, name, &[&source]).await)?;
+        if let Some(old) = self.overwritten.get().filter(|_| below.is_empty()) {
+            self.of(names::inherit(&self.volume, made.ino, old).await)?;
+        }
         // The library does not copy the properties of a collection.
         self.of(properties::copy(&self.volume, &source, &made).await)
     }
@@ -106,6 +109,10 @@ impl Visit {
     /// The library has removed all that it was shown. The links and devices in the directory go with it.
     async fn remove_directory(&self, path: Names) -> FsResult<()> {
         let ((parent, name), directory) = (self.place(&path).await?, self.directory(&path).await?);
+        if self.asked.destination.as_ref() == Some(&path) {
+            let old = self.of(self.volume.getattr(directory).await)?;
+            self.overwritten.get_or_init(|| old);
+        }
         self.forget_directory(&path);
         match self.volume.rmdir(parent, name).await {
             Err(error) if error.is(ErrorKind::NotEmpty) => {}
@@ -133,6 +140,20 @@ impl Visit {
     async fn move_to(&self, from: Names, to: Names) -> FsResult<()> {
         let ((parent, name), (new_parent, new_name)) = (self.place(&from).await?, self.place(&to).await?);
         let mode = if self.asked.overwrites { RenameMode::Replace } else { RenameMode::NoReplace };
+        // Editors save a file by moving a new one onto it (law 36).
+        let old = match self.overwritten.get() {
+            None if self.asked.overwrites => self.of(names::entry(&self.volume, new_parent, new_name).await)?,
+            removed => removed.cloned(),
+        };
+        let moved = self.find(&from).await?;
+        if let Some(old) = old.filter(|old| old.kind == moved.kind && old.ino != moved.ino) {
+            // Its other names keep their access.
+            if moved.kind == NodeKind::File && moved.nlink > 1 {
+                content::copy(self, from.clone(), to.clone()).await?;
+                return self.of(self.volume.unlink(parent, name).await);
+            }
+            self.of(names::inherit(&self.volume, moved.ino, &old).await)?;
+        }
         self.of(self.volume.rename(parent, name, new_parent, new_name, mode).await).map(drop)
     }
 

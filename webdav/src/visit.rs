@@ -26,6 +26,8 @@ pub(crate) struct State {
     pub asked: Asked,
     /// The target as it was when the conditions were checked.
     pub seen: OnceLock<Option<Attr>>,
+    /// The collection that was removed from the destination of a COPY or a MOVE.
+    pub overwritten: OnceLock<Attr>,
     /// The entry of a listing whose properties are asked for next.
     pub listed: Mutex<Option<(Names, Attr)>>,
     /// The user's top directory as the server knows it, and the locks when they were first needed.
@@ -50,8 +52,8 @@ impl std::fmt::Debug for Visit {
 
 impl Visit {
     pub fn new(volume: Arc<Volume>, flocks: Arc<Flocks>, user: String, asked: Asked) -> Visit {
-        let (seen, listed, locks, directories, failure) = Default::default();
-        Visit(Arc::new(State { volume, flocks, user, asked, seen, listed, locks, directories, failure }))
+        let (seen, overwritten, listed, locks, directories, failure) = Default::default();
+        Visit(Arc::new(State { volume, flocks, user, asked, seen, overwritten, listed, locks, directories, failure }))
     }
 
     pub fn unless_failed(&self) -> Result<(), Refusal> {

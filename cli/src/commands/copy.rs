@@ -109,6 +109,7 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> 
     let (drafts, mounts) = (&Drafts::default(), &mounts_of(args, &to.volume).await?);
     let work = async |volume: &Volume| {
         let (local, remote) = (LocalTree { drafts, mounts }, VolumeTree { volume, drafts });
+        let failovers = volume.failovers();
         let into = match files::resolve_followed(volume, &to).await {
             Ok(attr) if attr.kind == NodeKind::Directory => Some(InodePath { ino: attr.ino, path: to.whole() }),
             Err(failure) if failure.general || (to.slash && !args.recursive) => return Err(failure.error),
@@ -140,7 +141,11 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> 
             };
             jobs.push(Job { node, about, directory, name });
         }
-        copier(args, &local, &remote, tally).run(jobs).await
+        copier(args, &local, &remote, tally).run(jobs).await?;
+        if volume.may_have_lost_writes(failovers) {
+            return Err(CliError::failed("a failover may have undone some of the copies", "repeat the command"));
+        }
+        Ok(())
     };
     with_content((&args.at, &args.key), &to.volume, true, drafts, work).await
 }
@@ -150,7 +155,7 @@ async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tal
     // The new file has no ACL, without which the old one's mode may allow too much.
     let old = to.volume.lookup(directory.ino, name).await.ok().filter(|old| old.kind == NodeKind::File);
     let mode = old.map_or(STDIN_MODE, |old| old.mode_without_acl() & 0o777);
-    let about = About { kind: NodeKind::File, mode, size: 0, rdev: 0, mtime, may_have_xattrs: false };
+    let about = About { kind: NodeKind::File, mode, size: 0, rdev: 0, mtime, may_have_xattrs: false, has_acl: false };
     to.clear(directory).await;
     let mut counted = Counted { sink: to.begin(directory, name, &about, false).await?, bytes: 0, tally };
     tally.progress.begin("copying stdin", None);

@@ -6,11 +6,12 @@
 //! with the rest. Holes in files stay holes.
 //!
 //! Extended attributes and ACLs are set once an entry has its name, also on an entry that was there already. So the content arrives even
-//! if the target cannot hold them.
+//! if the target cannot hold them. Until an entry has its source's ACL, only its owner has access, and it keeps no other ACL (law 36).
 
 use super::{FILES_AT_ONCE, Failure, Tally};
 use crate::error::CliError;
 use bytes::Bytes;
+use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Ino, NodeKind, Timestamp, Xattr};
 use futures::stream::{Stream, StreamExt};
 use std::pin::pin;
@@ -33,16 +34,32 @@ pub struct About {
     pub mtime: Timestamp,
     /// If not, the entry certainly has no extended attributes.
     pub may_have_xattrs: bool,
+    /// Whether it is known to have an access ACL. The listing of a source need not say so.
+    pub has_acl: bool,
 }
 
 impl About {
+    /// The mode of a copy that does not have the ACL yet. The group's bits of `mode` are the ACL's mask.
+    pub fn mode_without_acl(&self) -> u16 {
+        if self.has_acl { self.mode & !0o077 } else { self.mode }
+    }
+
+    /// The mode of a directory that exists with `present`, while entries are copied into it: others get no more than the source allows.
+    pub fn narrowed(&self, present: u16) -> u16 {
+        present & (self.mode | !0o077)
+    }
+
+    fn with(&self, xattrs: &[Xattr]) -> About {
+        About { has_acl: xattrs.iter().any(|xattr| xattr.name == ACCESS_ACL), ..*self }
+    }
+
     /// Whether the existing entry `there` is already a copy of this entry. Links are always made again, which costs no more than a
     /// comparison.
     fn is_copied_by(&self, there: &About) -> bool {
         match self.kind {
             NodeKind::File => *self == About { may_have_xattrs: self.may_have_xattrs, ..*there },
             NodeKind::Symlink => false,
-            _ => (self.kind, self.mode, self.rdev) == (there.kind, there.mode, there.rdev),
+            _ => (self.kind, self.mode, self.rdev, self.has_acl) == (there.kind, there.mode, there.rdev, there.has_acl),
         }
     }
 }
@@ -137,10 +154,10 @@ pub trait Target {
     /// Removes the unfinished files that killed commands have left in a directory, as far as that is possible.
     async fn clear(&self, directory: &Self::Directory);
 
-    /// Makes a directory, or enters the one that is there. Returns whether it is new.
+    /// Makes a directory, or enters and [narrows](About::narrowed) the one that is there. Returns whether it is new.
     async fn enter(&self, directory: &Self::Directory, name: &[u8], about: &About) -> Result<(Self::Directory, bool), Failure>;
 
-    /// Gives a directory its mode and time, after everything in it was copied.
+    /// Gives a directory its mode and time and takes its ACL away, after everything in it was copied.
     async fn set_attributes(&self, directory: &Self::Directory, about: &About) -> Result<(), Failure>;
 
     /// Gives an entry these extended attributes, and leaves it its others.
@@ -169,8 +186,8 @@ pub struct Job<N, D> {
 
 enum Step<N, D> {
     Enter(Job<N, D>),
-    SetAttributes(D, About),
-    SetXattrs(Job<N, D>),
+    /// The job of a directory whose entries are copied, and its copy.
+    Leave(Job<N, D>, D),
 }
 
 pub struct Copier<'a, S, T> {
@@ -252,8 +269,7 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
                     Err(CliError::failed(what, "").into())
                 }
                 Step::Enter(job) => self.enter(job, &mut steps, &mut into).await,
-                Step::SetAttributes(directory, about) => self.to.set_attributes(&directory, &about).await,
-                Step::SetXattrs(job) => self.xattrs(&job.node, &job.about, &job.directory, &job.name.unwrap_or_default()).await,
+                Step::Leave(job, directory) => self.leave(job, &directory).await,
             };
             done.or_else(|failure| self.tally.leave_out(failure))?;
             if steps.len() > QUEUE_MAX {
@@ -271,7 +287,10 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
         into: &mut Option<Ino>,
     ) -> Result<(), Failure> {
         let (directory, new) = match &job.name {
-            Some(name) => self.to.enter(&job.directory, name, &job.about).await?,
+            Some(name) => {
+                let about = job.about.with(&self.from.xattrs(&job.node, &job.about).await?);
+                self.to.enter(&job.directory, name, &about).await?
+            }
             None => (job.directory.clone(), false),
         };
         if !new && job.name.is_some() {
@@ -279,14 +298,8 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
         }
         *into = into.or_else(|| self.to.inode(&directory));
         if job.name.is_some() {
-            steps.push(Step::SetAttributes(directory.clone(), job.about.clone()));
-            // The entries must not inherit the default ACL, so it comes after them.
-            steps.push(Step::SetXattrs(Job {
-                node: job.node.clone(),
-                about: job.about,
-                directory: job.directory,
-                name: job.name,
-            }));
+            let own = Job { node: job.node.clone(), about: job.about, directory: job.directory, name: job.name };
+            steps.push(Step::Leave(own, directory.clone()));
         }
         let directory = &directory;
         let copies = self.from.entries(&job.node).map(|entry| async move {
@@ -306,6 +319,17 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
         Ok(())
     }
 
+    /// The entries must not inherit the default ACL, so it comes after them. The mode may forbid to set attributes, and would change the
+    /// access ACL, so it comes between these.
+    async fn leave(&self, job: Job<S::Node, T::Directory>, directory: &T::Directory) -> Result<(), Failure> {
+        let (xattrs, name) = (self.from.xattrs(&job.node, &job.about).await?, job.name.unwrap_or_default());
+        let about = job.about.with(&xattrs);
+        let (acl, others): (Vec<Xattr>, Vec<Xattr>) = xattrs.into_iter().partition(|xattr| xattr.name == ACCESS_ACL);
+        let others = self.set_xattrs(&job.directory, &name, &others).await;
+        self.to.set_attributes(directory, &about).await?;
+        self.set_xattrs(&job.directory, &name, &acl).await.and(others)
+    }
+
     /// Copies an entry that is no directory. `new`: nothing else is in the target's directory.
     async fn entry(
         &self,
@@ -316,20 +340,22 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
         new: bool,
     ) -> Result<(), Failure> {
         let there = if new { None } else { self.to.stat(directory, name).await? };
+        let xattrs = self.from.xattrs(node, about).await?;
+        let about = &about.with(&xattrs);
         if !self.everything
             && there.as_ref().is_some_and(|there| about.is_copied_by(there))
             && !self.to.is_damaged(directory, name).await?
         {
             self.tally.progress.spare(about.size);
             self.tally.add_unchanged();
-            return self.xattrs(node, about, directory, name).await;
+            return self.set_xattrs(directory, name, &xattrs).await;
         }
         self.tally.progress.set_message(&self.from.shown(node));
         if about.kind != NodeKind::File {
             let link = if about.kind == NodeKind::Symlink { Some(self.from.link(node).await?) } else { None };
             self.to.make(directory, name, about, link).await?;
             self.tally.add(0);
-            return self.xattrs(node, about, directory, name).await;
+            return self.set_xattrs(directory, name, &xattrs).await;
         }
         let draft = self.to.begin(directory, name, about, there.is_none()).await?;
         let mut counted = Counted { sink: draft, bytes: 0, tally: self.tally };
@@ -343,12 +369,11 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
             }
         }
         self.tally.add(bytes);
-        self.xattrs(node, about, directory, name).await
+        self.set_xattrs(directory, name, &xattrs).await
     }
 
-    async fn xattrs(&self, node: &S::Node, about: &About, directory: &T::Directory, name: &[u8]) -> Result<(), Failure> {
-        let xattrs = self.from.xattrs(node, about).await?;
-        if xattrs.is_empty() { Ok(()) } else { self.to.set_xattrs(directory, name, &xattrs).await }
+    async fn set_xattrs(&self, directory: &T::Directory, name: &[u8], xattrs: &[Xattr]) -> Result<(), Failure> {
+        if xattrs.is_empty() { Ok(()) } else { self.to.set_xattrs(directory, name, xattrs).await }
     }
 }
 

@@ -6,7 +6,6 @@ use crate::error::CliError;
 use bytes::Bytes;
 use farshore_control::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use farshore_types::name::quoted;
-use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Ino, NodeKind, Timestamp, Xattr};
 use futures::stream::{self, Stream};
 use std::ffi::{CString, OsStr};
@@ -60,6 +59,7 @@ fn about_of(metadata: &Metadata) -> About {
         rdev: if is_device { encode_device(metadata.rdev()) } else { 0 },
         mtime: Timestamp { secs: metadata.mtime(), nanos: metadata.mtime_nsec() as u32 },
         may_have_xattrs: true,
+        has_acl: false,
     }
 }
 
@@ -229,7 +229,7 @@ impl Target for LocalTree<'_> {
     async fn stat(&self, directory: &PathBuf, name: &[u8]) -> Result<Option<About>, Failure> {
         let path = directory.join(OsStr::from_bytes(name));
         match fs::symlink_metadata(&path) {
-            Ok(metadata) => Ok(Some(about_of(&metadata))),
+            Ok(metadata) => Ok(Some(About { has_acl: xattrs::has_acl(&path), ..about_of(&metadata) })),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Failure::on_machine("look at", &path, &error)),
         }
@@ -247,7 +247,7 @@ impl Target for LocalTree<'_> {
 
     async fn enter(&self, directory: &PathBuf, name: &[u8], about: &About) -> Result<(PathBuf, bool), Failure> {
         let path = directory.join(OsStr::from_bytes(name));
-        let made = DirBuilder::new().mode(u32::from(about.mode) | OPEN).create(&path);
+        let made = DirBuilder::new().mode(u32::from(about.mode_without_acl()) | OPEN).create(&path);
         match made {
             Ok(()) => return Ok((path, true)),
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(Failure::on_machine("make", &path, &error)),
@@ -258,16 +258,20 @@ impl Target for LocalTree<'_> {
             let what = format!("{} is in the way of a directory", self.shown(&path));
             return Err(CliError::failed(what, "move it away, or copy to another place").into());
         }
-        if there.mode() & OPEN != OPEN {
-            // An earlier, complete copy has set the directory's real mode. If this fails, the copies of its files report errors.
-            let _ = fs::set_permissions(&path, Permissions::from_mode(there.mode() | OPEN));
+        // An earlier, complete copy may have taken the owner's bits away.
+        let mode = u32::from(about.narrowed(there.mode() as u16)) | OPEN;
+        if mode != there.mode() {
+            // If this fails, the copies of its files or its attributes report errors.
+            let _ = fs::set_permissions(&path, Permissions::from_mode(mode));
         }
         Ok((path, false))
     }
 
     async fn set_attributes(&self, directory: &PathBuf, about: &About) -> Result<(), Failure> {
         let time = about.mtime.to_system_time().map_or(Ok(()), |time| fs::File::open(directory)?.set_modified(time));
-        let done = time.and_then(|()| fs::set_permissions(directory, Permissions::from_mode(u32::from(about.mode))));
+        let done =
+            time.and_then(|()| fs::set_permissions(directory, Permissions::from_mode(u32::from(about.mode_without_acl()))));
+        let done = done.and_then(|()| xattrs::remove_acl(directory));
         done.map_err(|error| Failure::on_machine("set mode and time of", directory, &error))
     }
 
@@ -299,12 +303,13 @@ impl Target for LocalTree<'_> {
             let file = file.into_std().await;
             if let Some(old) = fs::symlink_metadata(&destination).ok().filter(Metadata::is_file) {
                 // Only root gives files away, and others only to their own groups.
-                let has_acl = xattrs::read(&destination).map_or(true, |all| all.iter().any(|xattr| xattr.name == ACCESS_ACL));
-                let group = keeps_group(if has_acl { 0 } else { old.mode() as u16 }, about.mode).then(|| old.gid());
+                let group =
+                    keeps_group(if xattrs::has_acl(&destination) { 0 } else { old.mode() as u16 }, about.mode).then(|| old.gid());
                 let chown = |uid| std::os::unix::fs::fchown(&file, uid, group);
                 let _ = chown(Some(old.uid())).or_else(|_| chown(None));
             }
-            file.set_permissions(Permissions::from_mode(u32::from(about.mode)))?;
+            xattrs::remove_acl(&draft)?;
+            file.set_permissions(Permissions::from_mode(u32::from(about.mode_without_acl())))?;
             about.mtime.to_system_time().map_or(Ok(()), |time| file.set_modified(time))?;
             fs::rename(&draft, &destination)
         };
@@ -349,11 +354,14 @@ fn make_special(path: &Path, about: &About) -> io::Result<()> {
     };
     let target = CString::new(path.as_os_str().as_bytes())?;
     // SAFETY: the path is a C string that lives until the call returns.
-    if unsafe { libc::mknod(target.as_ptr(), kind | libc::mode_t::from(about.mode), decode_device(about.rdev)) } != 0 {
+    if unsafe { libc::mknod(target.as_ptr(), kind | libc::mode_t::from(about.mode_without_acl()), decode_device(about.rdev)) }
+        != 0
+    {
         return Err(io::Error::last_os_error());
     }
+    xattrs::remove_acl(path)?;
     // The umask has taken bits away.
-    fs::set_permissions(path, Permissions::from_mode(u32::from(about.mode)))
+    fs::set_permissions(path, Permissions::from_mode(u32::from(about.mode_without_acl())))
 }
 
 /// Stdout, or a file that is written in place, such as a device.

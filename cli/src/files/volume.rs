@@ -7,6 +7,7 @@ use bytes::Bytes;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume};
 use farshore_control::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use farshore_types::name::quoted;
+use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, RenameMode, SeekTarget, TimeChange, Xattr};
 use futures::TryFutureExt;
 use futures::stream::{self, Stream, TryStreamExt};
@@ -53,6 +54,7 @@ impl From<&Attr> for About {
             rdev: attr.rdev,
             mtime: attr.mtime,
             may_have_xattrs: attr.flags.has_any(InodeFlags::XATTRS),
+            has_acl: attr.flags.has_any(InodeFlags::ACCESS_ACL),
         }
     }
 }
@@ -139,6 +141,8 @@ pub struct VolumeDraft<'a> {
     name: Vec<u8>,
     path: Vec<u8>,
     about: About,
+    /// How many failovers the volume had when the file was begun.
+    failovers: u32,
 }
 
 impl Sink for VolumeDraft<'_> {
@@ -154,6 +158,17 @@ impl Sink for VolumeDraft<'_> {
     async fn skip(&mut self, bytes: u64) -> Result<(), Failure> {
         self.written += bytes;
         self.ends_in_hole = true;
+        Ok(())
+    }
+}
+
+impl VolumeTree<'_> {
+    /// Takes away the access ACL that a copy has from earlier, or has inherited. Inheriting may also have changed its mode.
+    async fn remove_acl(&self, copy: &Attr, about: &About) -> Result<(), FsError> {
+        if copy.flags.has_any(InodeFlags::ACCESS_ACL) {
+            self.volume.setattr(copy.ino, SetAttr { mode: Some(about.mode_without_acl()), ..SetAttr::default() }).await?;
+            self.volume.remove_xattr(copy.ino, ACCESS_ACL).await?;
+        }
         Ok(())
     }
 }
@@ -202,8 +217,10 @@ impl<'a> Target for VolumeTree<'a> {
         let path = below(&directory.path, name);
         let failed = |error: FsError| Failure::in_volume(&path, &error);
         let (uid, gid) = owner();
-        match self.volume.make(directory.ino, name, NewNode::Directory, about.mode, uid, gid).await {
-            Ok(attr) => return Ok((directory.below(attr.ino, name), true)),
+        match self.volume.make(directory.ino, name, NewNode::Directory, about.mode_without_acl(), uid, gid).await {
+            Ok(attr) => {
+                return self.remove_acl(&attr, about).await.map(|()| (directory.below(attr.ino, name), true)).map_err(failed);
+            }
             Err(error) if !error.is(ErrorKind::Exists) => return Err(failed(error)),
             Err(_) => {}
         }
@@ -212,13 +229,18 @@ impl<'a> Target for VolumeTree<'a> {
             let what = format!("{} is in the way of a directory", quoted(&path));
             return Err(CliError::failed(what, "move it away, or copy to another place").into());
         }
+        let mode = about.narrowed(there.mode);
+        if mode != there.mode {
+            self.volume.setattr(there.ino, SetAttr { mode: Some(mode), ..SetAttr::default() }).await.map_err(failed)?;
+        }
         Ok((directory.below(there.ino, name), false))
     }
 
     async fn set_attributes(&self, directory: &InodePath, about: &About) -> Result<(), Failure> {
-        let change = SetAttr { mode: Some(about.mode), mtime: Some(TimeChange::At(about.mtime)), ..SetAttr::default() };
-        let changed = self.volume.setattr(directory.ino, change).await;
-        changed.map(drop).map_err(|error| Failure::in_volume(&directory.path, &error))
+        let (mode, mtime) = (Some(about.mode_without_acl()), Some(TimeChange::At(about.mtime)));
+        let change = SetAttr { mode, mtime, ..SetAttr::default() };
+        let changed = async { self.remove_acl(&self.volume.setattr(directory.ino, change).await?, about).await };
+        changed.await.map_err(|error| Failure::in_volume(&directory.path, &error))
     }
 
     /// A volume of version 1 has no extended attributes, and takes the files without them.
@@ -241,11 +263,17 @@ impl<'a> Target for VolumeTree<'a> {
         let old = if free { None } else { self.volume.lookup(parent, name).await.ok() };
         let group = |old: &Attr| if keeps_group(old.mode_without_acl(), about.mode) { old.gid } else { owner().1 };
         let owner = old.filter(|old| old.kind == NodeKind::File).map_or_else(owner, |old| (old.uid, group(&old)));
-        let made = self.volume.create(parent, present, about.mode, owner, OpenFlags::READ_WRITE).await;
+        let failovers = self.volume.failovers();
+        let made = self.volume.create(parent, present, about.mode_without_acl(), owner, OpenFlags::READ_WRITE).await;
         match made {
-            Ok((handle, _)) => {
+            Ok((handle, attr)) => {
                 let (volume, name, about) = (self.volume, name.to_vec(), about.clone());
-                Ok(VolumeDraft { volume, handle, written: 0, ends_in_hole: false, parent, draft, name, path, about })
+                let file =
+                    VolumeDraft { volume, handle, written: 0, ends_in_hole: false, parent, draft, name, path, about, failovers };
+                let Err(error) = self.remove_acl(&attr, &file.about).await else { return Ok(file) };
+                let failure = Failure::in_volume(&file.path, &error);
+                self.discard(file).await;
+                Err(failure)
             }
             Err(error) => {
                 self.forget(parent, draft.as_deref());
@@ -255,14 +283,19 @@ impl<'a> Target for VolumeTree<'a> {
     }
 
     async fn finish(&self, file: VolumeDraft<'a>) -> Result<(), Failure> {
-        let VolumeDraft { handle, written, ends_in_hole, parent, draft, name, path, about, .. } = file;
+        let VolumeDraft { handle, written, ends_in_hole, parent, draft, name, path, about, failovers, .. } = file;
         let extended = if ends_in_hole { self.volume.extend(&handle, written).await } else { Ok(()) };
         let time = SetAttr { mtime: Some(TimeChange::At(about.mtime)), ..SetAttr::default() };
         let timed = extended.and(self.volume.setattr(handle.ino(), time).await);
         // The release reports what could not be written.
-        let written = self.volume.release(handle).await.and(timed.map(drop));
+        let written = self.volume.release(handle.clone()).await.and(timed.map(drop));
+        let publish = async |draft: &[u8]| {
+            self.volume.vouch_for_draft(&handle, failovers).await?;
+            self.volume.rename(parent, draft, parent, &name, RenameMode::Replace).await?;
+            self.volume.vouch_for_draft(&handle, failovers).await
+        };
         let finished = match (&draft, written) {
-            (Some(draft), Ok(())) => self.volume.rename(parent, draft, parent, &name, RenameMode::Replace).await,
+            (Some(draft), Ok(())) => publish(draft).await,
             (_, written) => written,
         };
         if let (Some(draft), Err(_)) = (&draft, &finished) {
@@ -291,7 +324,9 @@ impl<'a> Target for VolumeTree<'a> {
         let parent = directory.ino;
         let make = |name: Vec<u8>| {
             let node = node.clone();
-            async move { self.volume.make(parent, &name, node, about.mode, uid, gid).await.map(drop) }
+            async move {
+                self.remove_acl(&self.volume.make(parent, &name, node, about.mode_without_acl(), uid, gid).await?, about).await
+            }
         };
         let made = match make(name.to_vec()).await {
             Err(error) if error.is(ErrorKind::Exists) => {

@@ -1,7 +1,7 @@
 //! The extended attributes of files on this machine, and which of them a copy takes along.
 
 use farshore_types::Xattr;
-use farshore_types::xattr::{MAX_XATTR_VALUE, Namespace};
+use farshore_types::xattr::{ACCESS_ACL, MAX_XATTR_VALUE, Namespace};
 use std::ffi::{CStr, CString};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -40,6 +40,26 @@ pub fn read(path: &Path) -> io::Result<Vec<Xattr>> {
     };
     let copied = names.split(|byte| *byte == 0).filter(|name| is_copied(name));
     copied.map(|name| Ok(Xattr { name: name.to_vec(), value: value_of(&path, name)? })).collect()
+}
+
+fn says_none(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::ENODATA | libc::ENOTSUP))
+}
+
+/// Whether a file has an access ACL, or may have one that cannot be read.
+pub fn has_acl(path: &Path) -> bool {
+    let value = CString::new(path.as_os_str().as_bytes()).map_err(io::Error::from).and_then(|path| value_of(&path, ACCESS_ACL));
+    !value.is_err_and(|error| says_none(&error))
+}
+
+/// Removes a file's access ACL, if it has one.
+pub fn remove_acl(path: &Path) -> io::Result<()> {
+    let (path, name) = (CString::new(path.as_os_str().as_bytes())?, CString::new(ACCESS_ACL)?);
+    // SAFETY: both strings live until the call returns.
+    if unsafe { libc::lremovexattr(path.as_ptr(), name.as_ptr()) } == 0 {
+        return Ok(());
+    }
+    Some(io::Error::last_os_error()).filter(|error| !says_none(error)).map_or(Ok(()), Err)
 }
 
 /// Gives a file these attributes, as far as it can, and returns the first error. Other attributes stay.

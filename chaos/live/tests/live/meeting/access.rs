@@ -1,8 +1,9 @@
 //! No door and no copy widens access (law 36). `protocols` has the cases of single requests.
 
-use super::{SINGLE, gateway, mount, shell};
-use farshore_live::world::PRIMARY;
-use farshore_live::{World, fuse};
+use super::{SINGLE, gateway, hold_back_readers, mount, shell};
+use farshore_live::world::{PRIMARY, SOON};
+use farshore_live::{World, fuse, wait_for};
+use std::fs;
 
 const FRESH: &[&str] = &["--attr-cache", "0", "--entry-cache", "0", "--dir-entry-cache", "0"];
 
@@ -61,4 +62,58 @@ fn law_36_sync_and_cp_keep_acls_and_owners() {
         ["640 1000 0\n"; 2],
         "the old group had no access"
     );
+}
+
+#[test]
+fn law_36_sync_gives_an_existing_directory_the_acl_that_shuts_a_user_out() {
+    let world = World::start(SINGLE);
+    let top = world.scratch("trees");
+    shell(&top, "mkdir -p from/deep to/deep; echo text > from/deep/file; setfacl -m u:1001:--- from from/deep");
+    world.operate(PRIMARY, "sync trees/from trees/to --perms").done();
+    assert_eq!(shell(&top.join("to"), "getfacl -n . deep"), shell(&top.join("from"), "getfacl -n . deep"));
+}
+
+#[test]
+fn law_36_cp_opens_nothing_to_the_group_before_the_acl_is_there() {
+    const SHOW: &str = "getfacl -n . file open";
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let (mount, source) = (mount(&world, "all", FRESH), world.scratch("source"));
+    shell(
+        &source,
+        "mkdir open; echo text | tee file > open/file; chmod 700 . open; chmod 600 file; setfacl -m u:1001:rwX . file",
+    );
+    shell(mount.path(), "mkdir -p old/open");
+    let leases = ["file", "open/file"].map(|name| hold_back_readers(&source.join(name)));
+    for (from, to, name) in [("source", "demo:/new", "new"), ("source/open", "demo:/old", "old/open")] {
+        let mut copy = world.command(&["cp", "-r", from, to]).spawn().unwrap();
+        wait_for("the first file", SOON, || fs::read_dir(mount.join(name)).ok()?.next().map(drop));
+        let modes = shell(&mount.join(name), "find . -printf '%m\\n' | sort -u");
+        copy.kill().and_then(|()| copy.wait()).unwrap();
+        assert_eq!(modes, if name == "new" { "600\n700\n" } else { "644\n700\n" });
+    }
+    drop(leases);
+    for line in ["cp -r source demo:/whole", "cp -r demo:/whole back"] {
+        world.operate(PRIMARY, line).done();
+    }
+    assert!([mount.join("whole"), world.scratch("back")].iter().all(|copy| shell(copy, SHOW) == shell(&source, SHOW)));
+}
+
+#[test]
+fn law_36_cp_leaves_no_acl_that_its_source_lacks() {
+    const SHOW: &str = "getfacl -n --access . deep deep/file";
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let (mount, source, local) = (mount(&world, "all", FRESH), world.scratch("source"), world.scratch("local"));
+    shell(&source, "mkdir -m 750 deep; echo text > deep/file; chmod 640 deep/file; setfacl -m u:4000:r deep deep/file");
+    [mount.path(), &local].into_iter().for_each(|top| drop(shell(top, "mkdir shared; setfacl -d -m u:2000:rwx shared")));
+    for change in ["true", "setfacl -b deep deep/file"] {
+        shell(&source, change);
+        world.operate(PRIMARY, "cp -r source demo:/shared").done();
+        world.operate(PRIMARY, "cp -r demo:/shared/source local/shared").done();
+        assert_eq!(
+            [mount.path(), &local].map(|top| shell(&top.join("shared/source"), SHOW)),
+            [0; 2].map(|_| shell(&source, SHOW))
+        );
+    }
 }

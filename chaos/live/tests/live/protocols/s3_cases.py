@@ -178,6 +178,7 @@ class Objects(unittest.TestCase):
         acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *rule) for rule in rules)
         os.setxattr(path, "system.posix_acl_access", acl)
         path.chmod(0o6640)
+        os.setxattr(path, "security.capability", struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0))
         where = {**B, "Key": "private"}
 
         def in_parts():
@@ -195,6 +196,7 @@ class Objects(unittest.TestCase):
                 found = os.fstat(file.fileno())
                 self.assertEqual((file.read(), found.st_mode & 0o7777, found.st_uid, found.st_gid), (data, 0o640, 1000, 1001))
                 self.assertEqual(os.getxattr(file.fileno(), "system.posix_acl_access"), acl)
+                self.assertNotIn("security.capability", os.listxattr(file.fileno()))
         s3.copy_object(**B, Key="private-copy", CopySource=where)
         upload = {**B, "Key": "private-parts", "UploadId": s3.create_multipart_upload(**B, Key="private-parts")["UploadId"]}
         tag = s3.upload_part_copy(**upload, PartNumber=1, CopySource=where)["CopyPartResult"]["ETag"]

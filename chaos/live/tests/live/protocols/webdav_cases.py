@@ -5,6 +5,7 @@ import fcntl
 import http.client
 import os
 import signal
+import struct
 import unittest
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
@@ -86,6 +87,49 @@ class Share(unittest.TestCase):
         self.assertEqual(status("MOVE", "/copy", Destination=THERE + "/kept", url=THERE), 204)
         self.assertEqual(found("/kept", "{urn:a}colour", url=THERE), "red")
         self.assertTrue(ask("GET", "/kept", url=THERE).body == data[:5] + b"new" + data[8:])
+
+    def test_law_36_an_overwritten_file_keeps_its_access_and_no_privilege(self):
+        path = MOUNT / "guarded"
+        path.write_bytes(b"old")
+        os.chown(path, 1000, 1001)
+        rules = [(1, 6, -1), (2, 4, 1002), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
+        acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *rule) for rule in rules)
+        os.setxattr(path, "system.posix_acl_access", acl)
+        for data, headers in [(b"new", {}), (b"N", {"Content_Range": "bytes 0-0/*"})]:
+            path.chmod(0o6640)
+            os.setxattr(path, "security.capability", struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0))
+            self.assertEqual(status("PUT", "/guarded", data, **headers), 204)
+            with path.open("rb") as file:
+                found = os.fstat(file.fileno())
+                self.assertEqual((file.read(1), found.st_mode & 0o7777, found.st_uid, found.st_gid), (data[:1], 0o640, 1000, 1001))
+                self.assertEqual(os.getxattr(file.fileno(), "system.posix_acl_access"), acl)
+                self.assertNotIn("security.capability", os.listxattr(file.fileno()))
+
+    def test_law_36_what_is_moved_or_copied_onto_a_private_entry_becomes_private(self):
+        def access(name):
+            found = (MOUNT / name).stat()
+            return found.st_mode & 0o777, found.st_uid
+
+        (MOUNT / "saved/public").mkdir(parents=True)
+        (MOUNT / "saved/closed").mkdir(0o700)
+        for name in ["doc", "new", "linked"]:
+            (MOUNT / "saved" / name).write_text(name)
+        os.link(MOUNT / "saved/linked", MOUNT / "saved/link")
+        (MOUNT / "saved/doc").chmod(0o600)
+        for name in ["doc", "closed"]:
+            os.chown(MOUNT / "saved" / name, 1000, 1000)
+        for verb, source, name, mode in [
+            ("MOVE", "new", "doc", 0o600),
+            ("MOVE", "linked", "doc", 0o600),
+            ("COPY", "public/", "closed/", 0o700),
+            ("MOVE", "public/", "closed/", 0o700),
+        ]:
+            path = MOUNT / "saved" / name
+            before = path.stat().st_ino
+            self.assertEqual(status(verb, f"/saved/{source}", Destination=f"/saved/{name}"), 204)
+            wait_for("the new entry", lambda path=path, before=before: path.exists() and path.stat().st_ino != before)
+            wait_for("its access", lambda name=name, mode=mode: access(f"saved/{name}") == (mode, 1000))
+        self.assertEqual(((MOUNT / "saved/doc").read_text(), access("saved/link")), ("linked", (0o644, 0)))
 
     def test_law_36_the_copy_of_a_private_directory_is_private(self):
         (MOUNT / "private/open").mkdir(parents=True)
