@@ -13,7 +13,7 @@ use farshore_types::snapshot::{
     MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
     SnapshotState, TreeSnapshot, is_valid_name, timed_name,
 };
-use farshore_types::{Cloner, ErrorKind, Ino, LogIndex, LogTime, rfc3339};
+use farshore_types::{Cloner, ErrorKind, Ino, LogIndex, LogTime, MAX_NAME, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::unexpected;
 use serde::Serialize;
@@ -211,7 +211,9 @@ async fn copy_back(
         return Err(Error::refused(format!("{to} exists"), "name another place with --to, or move it aside with --replace"));
     }
     // The copy is made under the name that the present tree gets, and an exchange puts both into their places.
-    let made = if is_taken { timed_name(&format!("{name}.replaced"), now()) } else { name.to_owned() };
+    let suffix = timed_name(".replaced", now());
+    let made =
+        if is_taken { name[..name.floor_char_boundary(MAX_NAME - suffix.len())].to_owned() + &suffix } else { name.to_owned() };
     let made_path: String =
         way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
     let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
@@ -222,12 +224,17 @@ async fn copy_back(
         return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
     }
     let anchors = deployment.anchors().await?;
+    let path: String = way.iter().chain([&name]).flat_map(|name| ["/", *name]).collect();
     if is_taken {
-        let exchanged = in_place::exchange(client, &anchors, parent, name, &made).await;
+        let exchanged = async {
+            let strangers = in_place::strangers(client, &anchors, source, &path).await?;
+            in_place::exchange(client, (&anchors, &strangers), parent, name, &made).await
+        };
+        let exchanged = exchanged.await;
         exchanged.map_err(|error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error))?;
     }
-    let path: String = way.iter().chain([&name]).flat_map(|name| ["/", *name]).collect();
-    in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?)).await?;
+    let aside = if is_taken { Some((made_path.as_str(), walk(client, parent, &[&made], &made_path).await?)) } else { None };
+    in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?), aside).await?;
     if client.may_have_lost_blocks() {
         deployment.note_absent(client.record(), &path).await;
     }

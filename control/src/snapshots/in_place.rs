@@ -27,9 +27,45 @@ struct Move {
 /// A directory with its extended attributes.
 type Described = (Attr, Arc<[Xattr]>);
 
+/// The directories with a token that have come to the place of another directory of the snapshot. They must not get that one's entries,
+/// which their tokens never reached (law 36). `source` is the snapshot's tree, which is restored at `path`.
+pub(super) async fn strangers(client: &Volume, anchors: &[Anchor], source: Ino, path: &str) -> Result<BTreeSet<Ino>, FsError> {
+    let mut found = BTreeSet::new();
+    let tokens = Vec::from_iter(anchors.iter().filter_map(|anchor| Some((anchor.ino, anchor.first_path.as_deref()?))));
+    for batch in tokens.chunks(AT_ONCE) {
+        let looks: Vec<_> = batch.iter().map(|token| is_stranger(client, *token, source, path)).collect();
+        for ((ino, _), is_stranger) in batch.iter().zip(join_all(looks).await) {
+            match is_stranger {
+                Err(error) if error.is_gone() || error.is(ErrorKind::NotDirectory) => {}
+                is_stranger => found.extend(is_stranger?.then_some(*ino)),
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// A directory is in its own place if its token was made for that path, or if the snapshot's directory there has its time of birth.
+async fn is_stranger(client: &Volume, (ino, first_path): (Ino, &str), source: Ino, path: &str) -> Result<bool, FsError> {
+    let Some(now) = client.path_of(ino).await? else { return Ok(false) };
+    if now == first_path || !is_at_or_below(now.as_bytes(), path.as_bytes()) {
+        return Ok(false);
+    }
+    let (mut there, born) = (client.getattr(source).await?, client.getattr(ino).await?.btime);
+    for name in now[path.len()..].split('/').filter(|name| !name.is_empty()) {
+        there = client.lookup(there.ino, name.as_bytes()).await?;
+    }
+    Ok(born.is_none() || born != there.btime)
+}
+
 /// Exchanges the entries `name` and `copy` of a directory. After a refusal, such as by a quota, both trees are as they were.
-pub(super) async fn exchange(client: &Volume, anchors: &[Anchor], parent: Ino, name: &str, copy: &str) -> Result<(), FsError> {
-    let staying = with_ancestors(client, &Vec::from_iter(anchors.iter().map(|anchor| anchor.ino))).await?;
+pub(super) async fn exchange(
+    client: &Volume,
+    (anchors, strangers): (&[Anchor], &BTreeSet<Ino>),
+    parent: Ino,
+    name: &str,
+    copy: &str,
+) -> Result<(), FsError> {
+    let staying = &with_ancestors(client, &Vec::from_iter(anchors.iter().map(|anchor| anchor.ino))).await? - strangers;
     let (present, restored) = (client.lookup(parent, name.as_bytes()).await?, client.lookup(parent, copy.as_bytes()).await?);
     let stays = |present: &Attr, restored: &Attr| staying.contains(&present.ino) && restored.kind == NodeKind::Directory;
     if !stays(&present, &restored) {
@@ -77,11 +113,13 @@ pub(super) async fn exchange(client: &Volume, anchors: &[Anchor], parent: Ino, n
 }
 
 /// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.
+/// `replaced` is the tree that was there before, with its present path.
 pub(super) async fn note_detached(
     deployment: &Deployment,
     client: &Volume,
     anchors: &[Anchor],
     (path, top): (&str, Ino),
+    replaced: Option<(&str, Ino)>,
 ) -> Result<(), Error> {
     let failed = |error: FsError| volume_error(path, &error);
     // A quota has no path, so the trash must say where its directory was.
@@ -104,6 +142,16 @@ pub(super) async fn note_detached(
                 "{what} of {} stays with the directory that was removed or moved from there; make a new one for the restored tree",
                 quoted(former)
             ));
+        } else if let Some((aside, old)) = replaced
+            && with_ancestors(client, &[*ino]).await.map_err(failed)?.contains(&old)
+        {
+            let now = match client.path_of(*ino).await {
+                Ok(Some(now)) => quoted(now.as_bytes()),
+                _ => format!("a directory in {}", quoted(aside.as_bytes())),
+            };
+            deployment
+                .context
+                .note(&format!("{what} of {now} stays with that directory, which the snapshot does not have at that place"));
         }
     }
     Ok(())

@@ -28,6 +28,11 @@ impl Times {
             mark: mark.filter(is_past),
         }
     }
+
+    /// The index at which the inode was removed, unless a program has written to the open file afterwards.
+    pub fn index_of(&self, entry: &TrashEntry) -> Option<LogIndex> {
+        (removed_at(entry, self.changed) == self.changed).then_some(self.version)
+    }
 }
 
 /// Where the last state of a directory begins.

@@ -7,7 +7,7 @@ use super::TrashFilter;
 use crate::Error;
 use farshore_types::name::{is_at_or_below, quoted};
 use farshore_types::trash::{TrashCursor, TrashEntry};
-use farshore_types::{Ino, LogTime, NodeKind};
+use farshore_types::{Ino, LogIndex, LogTime, NodeKind, is_far_ahead};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +25,20 @@ pub(super) struct Removal {
     pub is_link: bool,
     /// Whether it comes back only if it is asked for by its own path.
     pub is_earlier: bool,
+    /// The index of the entry that removed it, if its inode has not changed since.
+    pub index: Option<LogIndex>,
+}
+
+/// Nothing was removed far later than what follows it in the log. Takes the later time for such an entry, which a wrong clock has dated (law 6).
+fn correct_times(removals: &mut [Removal]) {
+    removals.sort_by_key(|removal| Reverse(removal.index));
+    let mut earliest = LogTime(u64::MAX);
+    for Removal { entry, .. } in removals.iter_mut().filter(|removal| removal.index.is_some()) {
+        if is_far_ahead(entry.removed.0, earliest.0) {
+            entry.removed = earliest;
+        }
+        earliest = earliest.min(entry.removed);
+    }
 }
 
 /// The renames and links of a restore.
@@ -77,7 +91,8 @@ impl Selection {
     /// `candidates` are the entries that [`Selection::may_need`] accepts.
     pub fn plan(&self, mut candidates: Vec<Removal>) -> Plan {
         let stays = |removal: &Removal| removal.is_earlier && removal.entry.path.as_ref() != Some(&self.path);
-        candidates.sort_by_cached_key(|it| (depth(&it.entry), stays(it), Reverse((it.entry.removed, it.entry.ino))));
+        correct_times(&mut candidates);
+        candidates.sort_by_cached_key(|it| (depth(&it.entry), stays(it), Reverse((it.entry.removed, it.index, it.entry.ino))));
         let entries = || candidates.iter().map(|removal| &removal.entry);
         let directories = entries().filter(|entry| entry.kind == NodeKind::Directory);
         let parents: BTreeMap<Ino, Ino> = directories.map(|entry| (entry.ino, entry.parent)).collect();
@@ -142,7 +157,8 @@ mod tests {
         });
         let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() }).unwrap();
         let needed = entries.filter(|entry| selection.may_need(entry));
-        let plan = selection.plan(needed.map(|entry| Removal { is_earlier: entry.ino.0 == 10, is_link: false, entry }).collect());
+        let plan = selection
+            .plan(needed.map(|entry| Removal { is_earlier: entry.ino.0 == 10, is_link: false, index: None, entry }).collect());
         (plan.levels.iter().map(|level| level.iter().map(|entry| entry.ino.0).collect()).collect(), plan.older)
     }
 
@@ -150,6 +166,22 @@ mod tests {
     fn the_newest_version_of_a_tree_comes_back_from_the_top_down() {
         assert_eq!(planned("/a/"), (vec![vec![23], vec![21]], 4));
         assert_eq!(planned("/"), (vec![vec![23, 22], vec![21]], 4));
+    }
+
+    #[test]
+    fn law_6_the_version_that_was_removed_last_comes_back_whatever_the_clock_showed() {
+        const MONTH: u64 = 30 * 86_400_000_000;
+        for times in [[2 * MONTH, MONTH], [MONTH, 0], [MONTH, MONTH + 1]] {
+            let removal = |(ino, removed): (u64, u64)| {
+                let (name, path, removed) = (b"f".to_vec(), Some(b"/f".to_vec()), LogTime(removed));
+                let (ino, kind, parent) = (Ino(ino), NodeKind::File, Ino::ROOT);
+                let entry = TrashEntry { ino, kind, size: 0, uid: 0, removed, bin: Ino(9), parent, name, path };
+                Removal { entry, is_link: false, is_earlier: false, index: Some(LogIndex(100 - ino.0)) }
+            };
+            let selection = Selection::of(&TrashFilter { path: "/f".into(), ..TrashFilter::default() }).unwrap();
+            let plan = selection.plan([11, 10].into_iter().zip(times).map(removal).collect());
+            assert_eq!((plan.levels[0][0].ino, plan.older), (Ino(10), 1), "{times:?}");
+        }
     }
 
     #[test]

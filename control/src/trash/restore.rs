@@ -128,12 +128,13 @@ impl Deployment {
         let earlier: BTreeSet<Ino> = entries.iter().filter(is_earlier).map(|entry| entry.ino).collect();
         let inodes = entries.into_iter().map(|entry| {
             let is_earlier = !takes_earlier && earlier.contains(&entry.ino);
-            Removal { entry, is_link: false, is_earlier }
+            let index = times.get(&entry.ino).and_then(|times| times.index_of(&entry));
+            Removal { entry, is_link: false, is_earlier, index }
         });
         let links = links.into_iter().map(|RemovedLink { entry, changed }| {
             // The version at a link's removal is not known. In doubt, the link stays.
             let is_earlier = !cuts.has(entry.parent) || cuts.is_earlier(&entry, changed, LogIndex(0));
-            Removal { entry, is_link: true, is_earlier }
+            Removal { entry, is_link: true, is_earlier, index: None }
         });
         let plan = selection.plan(inodes.chain(links).collect());
 

@@ -77,6 +77,15 @@ fn a_link_comes_back_although_its_file_went_to_the_trash_under_another_name() {
 }
 
 #[test]
+fn lsattr_reads_the_flags_of_what_is_in_the_trash() {
+    fuse::require_fuse();
+    let world = World::start_from(|| topology::with_trash(SINGLE));
+    let mount = mount(&world, "all", &[]);
+    shell(mount.path(), "mkdir tree; echo text > tree/file; rm -r tree");
+    assert_eq!(shell(mount.path(), "lsattr -d .trash/*/*/* | wc -l"), "2\n");
+}
+
+#[test]
 fn law_40_a_directory_that_is_restored_in_place_keeps_its_token_and_its_quota() {
     const GOOD: &str =
         "mkdir -p team/deep; echo good > team/file; echo deep > team/deep/file; echo top > top; echo log > log; chmod 750 team";
@@ -103,10 +112,15 @@ fn law_40_a_directory_that_is_restored_in_place_keeps_its_token_and_its_quota() 
     shows(&good, &mount.join("p"));
     shows(&wrecked, &mount.join(&done["replaced"].as_str().unwrap()[1..]));
     assert_eq!(mount.join("p/team").metadata().unwrap().mode() & 0o777, 0o750);
-    shell(mount.path(), "lsattr p.replaced-*/log | grep -- -a-");
+    shell(mount.path(), "lsattr p.replaced-*/log | grep -- -a-; mv p.replaced-* aside");
+    shell(team.path(), "touch one two 2>&1 | grep 'Disk quota exceeded'");
     let quotas = world.operate(PRIMARY, "quota list demo --json").done().json();
     assert!(quotas["quotas"].as_array().unwrap().iter().any(|quota| quota["path"] == "/p/team"), "{quotas}");
     world.operate(PRIMARY, "quota check demo").done();
+
+    shell(&mount.join("p"), "mv team old");
+    let said = world.operate(PRIMARY, "snapshot restore demo good --path /p --replace").done().stderr;
+    assert!(said.lines().any(|line| line.contains("the quota of /p.replaced-") && line.contains("/old stays")), "{said}");
 }
 
 #[test]
@@ -126,4 +140,23 @@ fn law_40_the_restore_of_a_removed_directory_names_the_token_and_the_quota_that_
     world.operate(PRIMARY, "rm -r demo:/p").done();
     let said = restore();
     assert!(said.contains("the quota of /p/team stays") && said.matches("of /p/team stays").count() == 2, "{said}");
+}
+
+#[test]
+fn law_36_a_restore_in_place_gives_no_token_the_files_of_another_directory() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let (mount, long) = (mount(&world, "all", &[]), "n".repeat(250));
+    let run = |line: &str| world.operate(PRIMARY, line).done();
+    shell(mount.path(), &format!("mkdir {long}; cd {long}; for it in ada bob new; do mkdir $it; touch $it/of-$it; done"));
+    for name in ["bob", "new"] {
+        run(&format!("token create demo --read-write --subdir /{long}/{name} --out {name}.token"));
+    }
+    shell(&mount.join(&long), "mv new renamed");
+    run("snapshot create demo good");
+    shell(&mount.join(&long), "mv ada aside; mv bob ada; rm renamed/of-new");
+    let said = run(&format!("snapshot restore demo good --path /{long} --replace")).stderr;
+    assert!(said.contains("/bob stays with the directory that was removed or moved"), "{said}");
+    assert_eq!(["bob", "new"].map(|name| run(&format!("ls demo:/ --token {name}.token")).text()), ["of-bob\n", "of-new\n"]);
+    assert_eq!(run(&format!("ls demo:/{long}/ada")).text(), "of-ada\n");
 }
