@@ -228,6 +228,10 @@ impl Change {
             for region in changed {
                 context.done(&format!("{region} gets a copy of all data now: `farshore replication status` shows how far it is"));
             }
+            for region in self.running.volume.regions.iter().filter(|region| !region.former.is_empty()) {
+                let (name, fix) = (&region.name, "`farshore apply --wait` ends when no region needs it");
+                context.note(&format!("keep the former bucket of {name}, which may have the only copies of blocks; {fix}"));
+            }
         }
         Ok(Applied { bootstrapped: None, done: steps })
     }
@@ -419,11 +423,7 @@ impl Change {
     }
 
     async fn remove_region(&mut self, name: &str, task: &Task) -> Result<(), Error> {
-        let call = AdminCall::RegionRemove { region: name.to_owned() };
-        let ask = || async { self.running.ask(&call).await.inspect_err(|error| task.set_message(&error.to_string())) };
-        let wait = self.deployment.context.wait("the primary to let it go", self.deployment.context.limit(COPIES_WITHIN)).quiet();
-        let unfinished = |error| Error::failed(format!("{name} is not removed yet: {error}"), "repeat the command to go on");
-        wait.retry(ask).await.map_err(unfinished)?;
+        filling::remove_region(&self.deployment, &self.running, name, task, COPIES_WITHIN).await?;
         self.running.refresh().await
     }
 

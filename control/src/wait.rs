@@ -98,6 +98,11 @@ impl Wait {
         }
     }
 
+    /// The time until the wait fails.
+    pub fn left(&self) -> Duration {
+        self.within.saturating_sub(self.began.elapsed())
+    }
+
     pub fn set_reason(&self, why: impl fmt::Display) {
         *self.why.locked() = why.to_string();
     }

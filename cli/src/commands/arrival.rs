@@ -9,10 +9,9 @@ use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
 use farshore_control::observe::Observer;
 use farshore_control::silence::{self, Silence};
 use farshore_control::wait::Wait;
-use farshore_types::counted;
 use farshore_types::name::{printable, text};
 use farshore_types::topology::RegionSpec;
-use farshore_types::{BlockKey, Presence, Role};
+use farshore_types::{BlockKey, Presence, Role, counted, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::inventory::{FilePage, WalkCursor};
@@ -72,7 +71,7 @@ pub struct WaitArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct LocateArgs {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     volume: Option<String>,
     /// The region without whose bucket the files could not be read
     #[arg(long, value_name = "REGION")]
@@ -322,6 +321,16 @@ impl Waiter<'_> {
         tokio::time::sleep(POLL_EVERY).await;
     }
 
+    /// Adds a pause of the copies to the reason of the wait. Fails as a timeout would, if the pause outlasts that (law 41).
+    fn with_pause(&self, why: String, line: &RegionLag) -> Result<String, CliError> {
+        let Some(pause) = line.pause.as_ref().filter(|_| line.blocks_behind > Some(0)) else { return Ok(why) };
+        let what = format!("{why}; copying to {} is paused by {} until {}", line.region, pause.by, rfc3339(pause.until_us));
+        if Duration::from_micros(pause.until_us.saturating_sub(farshore_wire::wall_us())) <= self.wait.left() {
+            return Ok(what);
+        }
+        Err(CliError { exit: EXIT_LATE, what, mend: "run `farshore replication resume`, and repeat the command".to_owned() })
+    }
+
     /// Returns the lag view and the region's line in it. Fails if the entries can no longer arrive. `failovers` is the number of failovers
     /// when the wait began.
     async fn poll_lag(&self, failovers: u32) -> Result<(LagView, RegionLag), CliError> {
@@ -370,7 +379,8 @@ impl Waiter<'_> {
             if reached >= Some(index) {
                 return Ok(index);
             }
-            self.pause(format!("it needs entry {index}, and is at {}", known(reached, |reached| reached.to_string()))).await;
+            let why = format!("it needs entry {index}, and is at {}", known(reached, |reached| reached.to_string()));
+            self.pause(if whole { self.with_pause(why, &line)? } else { why }).await;
         }
     }
 
@@ -397,7 +407,8 @@ impl Waiter<'_> {
                     // A file that was rewritten or compacted has other blocks now, so its page is read again.
                     read = (!all.contains(&Presence::Dropped)).then_some(page);
                     let lacking = all.iter().filter(|it| **it != Presence::Present).count();
-                    self.pause(format!("it lacks at least {}", counted(lacking, "block"))).await;
+                    let (_, line) = self.poll_lag(failovers).await?;
+                    self.pause(self.with_pause(format!("it lacks at least {}", counted(lacking, "block")), &line)?).await;
                 }
                 Err(error) => {
                     self.poll_lag(failovers).await?;

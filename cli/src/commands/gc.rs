@@ -10,7 +10,7 @@ use farshore_wire::garbage::{Hold, Holder};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     /// Free what nothing holds, and wait until it is deleted
     #[arg(long)]
@@ -45,11 +45,12 @@ pub async fn run(args: Args) -> Done {
 /// The name of a holder, and what makes it let go.
 fn holder(hold: &Hold) -> (String, &'static str) {
     match hold.holder {
-        Holder::Region => {
-            (format!("region {}", hold.region.as_deref().unwrap_or("without a name")), "its catching up; see `farshore lag`")
-        }
+        Holder::Region => (
+            format!("region {}", hold.region.as_deref().unwrap_or("without a name")),
+            "its catching up (see `farshore lag`), or `farshore mirror remove` if it is lost",
+        ),
         Holder::Backups => ("backups".to_owned(), "their expiry; see `farshore backup`"),
-        Holder::Losses => ("a loss manifest".to_owned(), "`farshore manifest dismiss`, once every region has got that"),
+        Holder::Losses => ("a loss manifest".to_owned(), "`farshore manifest dismiss`"),
         Holder::Sources => ("a region that lacks merged slices".to_owned(), "its catching up; see `farshore lag`"),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::deployment_args::{KeyArgs, VolumeArgs};
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{print, print_json};
+use crate::output::{note, print, print_json};
 use farshore_control::keys::{KeyFile, Keys};
 use std::path::PathBuf;
 
@@ -43,7 +43,11 @@ pub async fn run(action: Action) -> Done {
                 new = new.with_passphrase(passphrase.into_encoded_bytes());
             }
             let deployment = world.location_for(json).running()?.with_encryption_key(key.file());
-            (deployment.rotate_key(volume.as_deref(), &new, keep_old).await?, json)
+            let keys = deployment.rotate_key(volume.as_deref(), &new, keep_old).await?;
+            if !keep_old {
+                note("earlier dumps, and backups in regions that `backup.to` no longer names, still need the earlier key");
+            }
+            (keys, json)
         }
     };
     if json {

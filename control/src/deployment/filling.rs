@@ -1,9 +1,10 @@
-//! Waits until new buckets have a copy of all data, and shows how far they are.
+//! Waits for the copies that a change of regions needs: into new buckets, and out of one that leaves. Shows how far they are.
 
 use super::running::Running;
 use crate::deployment::Deployment;
 use crate::error::Error;
-use crate::progress::Unit;
+use crate::handover::Clusters;
+use crate::progress::{Task, Unit};
 use crate::text::{bytes, seconds};
 use crate::wait::Expired;
 use farshore_types::{counted, counted_with};
@@ -12,6 +13,8 @@ use farshore_wire::view::RegionFigures;
 use std::time::Duration;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How often a removal looks for pauses.
+const PAUSES_EVERY: Duration = Duration::from_secs(2);
 
 /// Waits for the regions in `changed`, and for those that an earlier command has left without their history. Each must have all data
 /// that there is now, whatever is written meanwhile, and need no former bucket any more. Returns the regions that it waited for, or fails
@@ -23,6 +26,7 @@ pub async fn wait(
     within: Duration,
 ) -> Result<Vec<String>, Error> {
     let (observer, context) = (deployment.observer(None)?, &deployment.context);
+    let clusters = Clusters::of(deployment, Some(observer.volume()))?;
     let now = running.status().await?.volume.map(|volume| volume.log_index);
     let (mut filled, wait) = (vec![], context.wait("the copies", context.limit(within)).quiet());
     for region in deployment.topology.regions() {
@@ -44,9 +48,13 @@ pub async fn wait(
         };
         loop {
             let why = match wait.attempt(poll()).await.map_err(unfinished)? {
-                Ok(AdminAnswer::Replication(view)) if view.figures.recoverable < now => how_far(&view.figures),
+                Ok(AdminAnswer::Replication(view)) if view.figures.recoverable < now => {
+                    clusters.check_pause(&region.name, &view.figures, wait.left())?;
+                    how_far(&view.figures)
+                }
                 Ok(_) if !has_former(running) => break,
                 Ok(_) => {
+                    clusters.check_none_paused(&region.name, wait.left()).await?;
                     running.refresh().await?;
                     "other regions still copy from its former bucket".to_owned()
                 }
@@ -58,6 +66,31 @@ pub async fn wait(
         filled.push(region.name.clone());
     }
     Ok(filled)
+}
+
+/// Asks the primary to remove a region until it does. It waits for the other regions to have the blocks that only this one has.
+pub async fn remove_region(
+    deployment: &Deployment,
+    running: &Running,
+    name: &str,
+    task: &Task,
+    within: Duration,
+) -> Result<(), Error> {
+    let (call, context) = (AdminCall::RegionRemove { region: name.to_owned() }, &deployment.context);
+    let ask = || async { running.ask(&call).await.inspect_err(|error| task.set_message(&error.to_string())) };
+    let wait = context.wait("the primary to let it go", context.limit(within)).quiet();
+    let unfinished = |error| Error::failed(format!("{name} is not removed yet: {error}"), "repeat the command to go on");
+    let clusters = Clusters::of(deployment, Some(&running.volume.name))?;
+    let paused = async {
+        loop {
+            tokio::time::sleep(PAUSES_EVERY).await;
+            clusters.check_none_paused(name, wait.left()).await?;
+        }
+    };
+    tokio::select! {
+        removed = wait.retry(ask) => removed.map(drop).map_err(unfinished),
+        paused = paused => paused,
+    }
 }
 
 fn how_far(figures: &RegionFigures) -> String {

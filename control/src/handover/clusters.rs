@@ -13,8 +13,8 @@ use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall}
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use farshore_wire::dial::Obstacle;
 use farshore_wire::handover::{HandoverCall, Standing};
-use farshore_wire::view::SessionView;
-use futures::future::join_all;
+use farshore_wire::view::{RegionFigures, SessionView};
+use futures::future::{join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,18 +78,29 @@ impl Clusters {
     /// Refuses to wait for a region that lacks blocks, if a pause keeps them away for longer than the time that is `left`.
     pub async fn check_unpaused(&self, region: &RegionSpec, left: Duration) -> Result<(), Error> {
         match self.ask(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await {
-            Ok(AdminAnswer::Replication(view)) if view.figures.blocks_behind > 0 => {
-                let paused = |left| check_unpaused(&self.volume, &region.name, &view.figures, left);
-                paused(left)?;
-                if let Err(pause) = paused(Duration::ZERO)
-                    && !self.has_named_pause.swap(true, Ordering::Relaxed)
-                {
-                    self.remark(&format!("{}, so this command waits; `farshore replication resume` ends the pause", pause.what));
-                }
-                Ok(())
-            }
+            Ok(AdminAnswer::Replication(view)) => self.check_pause(&region.name, &view.figures, left),
             _ => Ok(()),
         }
+    }
+
+    /// The same for all clusters but that of the region `except`.
+    pub async fn check_none_paused(&self, except: &str, left: Duration) -> Result<(), Error> {
+        let others = self.deployment.topology.clusters().filter(|region| region.name != except);
+        try_join_all(others.map(|region| self.check_unpaused(region, left)).collect::<Vec<_>>()).await.map(drop)
+    }
+
+    /// The same with the region's figures at hand. A shorter pause is named once.
+    pub fn check_pause(&self, region: &str, figures: &RegionFigures, left: Duration) -> Result<(), Error> {
+        if figures.blocks_behind == 0 {
+            return Ok(());
+        }
+        check_unpaused(&self.volume, region, figures, left)?;
+        if let Err(pause) = check_unpaused(&self.volume, region, figures, Duration::ZERO)
+            && !self.has_named_pause.swap(true, Ordering::Relaxed)
+        {
+            self.remark(&format!("{}, so this command waits; `farshore replication resume` ends the pause", pause.what));
+        }
+        Ok(())
     }
 
     /// Refuses a region without a cluster.

@@ -34,6 +34,7 @@ pub use absent::Gaps;
 pub use all::{FailedVolume, Failovers};
 pub use changes::Change;
 pub(crate) use changes::KEY_ROTATE;
+pub(crate) use clusters::Clusters;
 pub use clusters::Mount;
 pub use export::{Exported, Outputs};
 pub use failback::{Failback, FailbackOptions};

@@ -2,6 +2,7 @@
 //! which the reconciler `allow_deletions` limits deletions (law 14).
 
 use super::{Admin, Failure};
+use crate::handover::{history, losses};
 use crate::{dispatch, ledgers};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{BlockKey, LogIndex};
@@ -39,13 +40,18 @@ fn limits(ledger: &dyn KvRead) -> Result<Vec<Limit>, StorageError> {
     let (lineage, volume) = (farshore_meta::header(ledger)?.lineage, farshore_meta::volume(ledger)?);
     let Some(home) = farshore_syncer::home(ledger)? else { return Ok(vec![(Holder::Region, None, LogIndex(0))]) };
     let own = volume.as_ref().and_then(|volume| volume.region_by_id(home.region)).map(|region| region.name.clone());
-    let mut limits = vec![(Holder::Region, own, farshore_syncer::floor(ledger, &lineage)?)];
+    // The files of a dismissed manifest stay for the regions that could still lose the dismissal. A primary that has halted keeps all.
+    let (of_losses, undismissed) = (losses::deletion_limit(ledger)?, losses::undismissed_limit(ledger)?);
+    let dismissal = farshore_meta::dismissal(ledger)?.1;
+    let of_floor = |floor: LogIndex| if floor < dismissal && of_losses < undismissed { floor.min(of_losses) } else { floor };
+    let own_floor = if history::halted(ledger)?.is_some() { LogIndex(0) } else { farshore_syncer::floor(ledger, &lineage)? };
+    let mut limits = vec![(Holder::Region, own, of_floor(own_floor))];
     for cluster in dispatch::roster(ledger)?.into_iter().filter(|cluster| Some(*cluster) != home.cluster) {
         let name = volume.as_ref().and_then(|volume| volume.region_of(cluster)).map(|region| region.name.clone());
-        limits.push((Holder::Region, name, farshore_syncer::binding_floor(ledger, cluster, &lineage)?));
+        limits.push((Holder::Region, name, of_floor(farshore_syncer::binding_floor(ledger, cluster, &lineage)?)));
     }
     limits.extend(farshore_meta::blocks_kept_from(ledger)?.map(|from| (Holder::Backups, None, from)));
-    limits.push((Holder::Losses, None, crate::handover::losses::deletion_limit(ledger)?));
+    limits.push((Holder::Losses, None, undismissed));
     limits.push((Holder::Sources, None, crate::sources::deletion_limit(ledger)?));
     Ok(limits)
 }

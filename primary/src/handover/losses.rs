@@ -76,11 +76,17 @@ pub fn page(kv: &dyn KvRead, from: &[u8]) -> Result<Page, StorageError> {
 /// The highest index whose drops may be deleted from this cluster's buckets. A lost file may need any block that was live where its tail began.
 /// A primary that has halted deletes nothing, because the other history may need it.
 pub fn deletion_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
-    if history::halted(kv)?.is_some() {
-        return Ok(LogIndex(0));
-    }
+    if history::halted(kv)?.is_some() { Ok(LogIndex(0)) } else { limit_of_tails(kv, TAILS) }
+}
+
+/// As [`deletion_limit`], for the tails that no operator has dismissed yet.
+pub(crate) fn undismissed_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
+    limit_of_tails(kv, &key(TAILS, (farshore_meta::dismissed(kv)?, LogIndex(0))))
+}
+
+fn limit_of_tails(kv: &dyn KvRead, from: &[u8]) -> Result<LogIndex, StorageError> {
     let mut limit = LogIndex(u64::MAX);
-    for row in kv.scan(Space::Local, TAILS, Some(END))? {
+    for row in kv.scan(Space::Local, from, Some(END))? {
         if let Some(LossRecord::Tail(tail)) = load(kv, row?.0)? {
             let shared = match load(kv, &key(BRANCHES, (tail.lineage.rank(), tail.through)))? {
                 Some(LossRecord::Branch(branch)) => branch.common,

@@ -1,6 +1,6 @@
 //! `farshore worker --declared NAME`: the worker that `worker = true` asks for, as `up` and the units run it.
 //!
-//! It runs one worker for each volume of its region, and none while the topology does not ask for it.
+//! It runs one worker for each volume of its region, and none while the topology does not ask for it. It ends when all of them are drained.
 
 use super::Args;
 use crate::commands::console;
@@ -12,7 +12,7 @@ use farshore_control::workers::DECLARED;
 use farshore_control::{Deployment, Error, connect};
 use futures::future::{join, join_all};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 /// How often the topology is read, and a volume is tried again whose worker has failed.
@@ -56,16 +56,22 @@ pub async fn run(name: &str, args: &Args, options: WorkerOptions) -> Done {
             tracing::info!("this worker idles until the topology has `worker = true` for {}", present.region);
         }
         let (stop, stopped) = watch::channel(false);
-        let work = |part| copy(part, &present.region, &session_options, &options, stopped.clone());
+        let (work, drained) = (|part| copy(part, &present.region, &session_options, &options, stopped.clone()), Notify::new());
+        let work = async {
+            if !join_all(present.volumes.iter().map(work)).await.is_empty() {
+                drained.notify_one();
+            }
+        };
         let end = async {
             let next = tokio::select! {
                 () = &mut requested => None,
+                () = drained.notified() => None,
                 changed = change(name, args, &present) => Some(changed),
             };
             stop.send_replace(true);
             next
         };
-        (_, next) = join(join_all(present.volumes.iter().map(work)), end).await;
+        (_, next) = join(work, end).await;
     }
     Ok(EXIT_DONE)
 }

@@ -64,7 +64,9 @@ fn no_object_of_juicefs_is_deleted_or_replaced_before_the_volume_adopts_them() {
     let world = world_without_demo();
     let (sample, run) = (Sample::stored(&world, Format::default()), |line: &str| world.operate(PRIMARY, line));
     let before = objects(&world);
-    check_keys("load", &run(&format!("{LOAD} {PLACES} --json")).done().json());
+    let loaded = run(&format!("{LOAD} {PLACES} --json")).done();
+    check_keys("load", &loaded.json());
+    assert!(loaded.stderr.contains("no worker is declared or runs"), "{}", loaded.stderr);
     assert!(blocks::blocks(&world.bucket_dir(PRIMARY).join("demo")).is_empty(), "no block is copied");
     let near = mount(&world, "near", PRIMARY);
     tree::assert_equal(&sample.expected, near.path());

@@ -4,9 +4,10 @@ use super::SINGLE;
 use crate::backups::{backup_to, is_listed, objects, wait_busy, write};
 use crate::encryption::encrypted_world;
 use crate::handovers::wait_follows;
+use crate::import::Source;
 use crate::keeping::Beside;
 use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{World, fuse};
+use farshore_live::{World, fuse, topology};
 use serde_json::json;
 use std::fs;
 
@@ -96,4 +97,43 @@ fn law_37_a_sync_into_a_mount_deletes_its_source_only_when_the_mirror_has_the_co
     assert!(!source.exists());
     world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
     assert_eq!(world.operate(MIRROR, "cat demo:/in/file").done().text(), "text");
+}
+
+#[test]
+fn law_37_an_import_with_copies_succeeds_only_when_the_mirror_has_them_and_copies_a_lost_file_again() {
+    let world = World::start(SINGLE);
+    let source = Source::embedded(&world).listed(&world);
+    source.put("file", "text");
+    let import = format!("import {} demo:/in --copy", source.url);
+    world.operate(PRIMARY, "replication pause demo").done();
+    let paused = world.operate(PRIMARY, &import);
+    assert!(!paused.status.success() && paused.stderr.contains("the bucket must not be deleted yet"), "{paused:?}");
+
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+    world.operate(MIRROR, "mirror remove demo --region us-east --destroyed --keep-bucket --topology topology.toml").done();
+    assert_eq!(world.operate(MIRROR, &format!("{import} --json")).done().json()["replaced"], 1);
+    assert_eq!(world.operate(MIRROR, "cat demo:/in/file").done().text(), "text");
+}
+
+#[test]
+fn law_37_apply_says_that_a_former_bucket_is_needed_and_its_waits_name_a_pause() {
+    let world = World::start_with(SINGLE, &topology::data_region());
+    let run = |line: &str| world.operate(PRIMARY, &format!("{line} --topology topology.toml"));
+    run("replication pause demo").done();
+    write(&world, "file");
+    let moved = format!("url = \"file://{}\" }}", world.scratch("moved").display());
+    let old = |line: &str| line.starts_with("bucket = { url = \"embedded://us-east\"");
+    world.edit_topology(|text| {
+        text.lines().map(|line| if old(line) { format!("bucket = {{ {moved}\n") } else { format!("{line}\n") }).collect()
+    });
+    for _ in 0..2 {
+        let applied = run("apply").done();
+        assert!(applied.stderr.contains("keep the former bucket of us-east"), "{applied:?}");
+    }
+    for line in ["apply --wait --timeout 5m", "replication disable demo --region gcp-us --timeout 5m"] {
+        let said = run(line);
+        assert!(said.status.code() == Some(1) && said.stderr.contains("is paused by"), "{line}: {said:?}");
+    }
 }

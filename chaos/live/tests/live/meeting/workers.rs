@@ -18,8 +18,12 @@ fn law_41_the_shipped_topology_copies_every_volume_without_a_mount() {
     world.operate(PRIMARY, "destroy more --confirm more --topology topology.toml").done();
     assert!(!world.operate(PRIMARY, "doctor").done().text().contains("worker"));
     let worker = world.pids()["worker-eu-west"];
-    process::signal(worker, libc::SIGKILL);
-    process::wait_gone(worker, SOON);
+    wait_for("the worker to be drained", SOON, || {
+        let listed = world.operate(PRIMARY, "worker list --json").done().json();
+        let own = listed[MIRROR].as_array()?.iter().find(|it| it["pid"] == worker);
+        own.inspect(|it| drop(world.operate(PRIMARY, &format!("worker drain {}:{worker}", it["host"].as_str().unwrap()))));
+        (!process::is_alive(worker)).then_some(())
+    });
     assert!(world.operate(PRIMARY, "doctor").text().contains("the declared worker of eu-west does not run"));
 }
 
@@ -41,4 +45,24 @@ fn law_41_up_apply_and_doctor_say_that_nobody_copies_until_a_worker_is_declared(
     world.edit_topology(|text| text.replace("worker = true\n", ""));
     says_so("apply");
     assert!(!world.pids().contains_key("worker-us-east"));
+}
+
+/// The test runs the unit's command line, because it has no systemd.
+#[test]
+fn law_41_the_unit_beside_a_node_runs_its_regions_worker() {
+    let unit =
+        |name: &str| std::fs::read_to_string(format!("{}/../packaging/{name}@.service", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    assert!(unit("farshore-node").lines().any(|line| line.starts_with("Wants=") && line.contains("farshore-node-worker@%i")));
+    let world = World::start_shipped(1);
+    for worker in world.pids().into_iter().filter(|(name, _)| name.starts_with("worker-")) {
+        process::signal(worker.1, libc::SIGKILL);
+        process::wait_gone(worker.1, SOON);
+    }
+    let text = unit("farshore-node-worker").replace("%i", "euw-a").replace("/var/lib/farshore", world.dir().to_str().unwrap());
+    let text = text.replace("/etc/farshore/topology.toml", "topology.toml");
+    let line = text.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/farshore ")).unwrap();
+    write(&world, "file");
+    let mut worker = world.command(&Vec::from_iter(line.split(' '))).spawn().unwrap();
+    world.wait_recoverable();
+    worker.kill().and_then(|()| worker.wait()).unwrap();
 }
