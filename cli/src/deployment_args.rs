@@ -37,7 +37,7 @@ impl DeploymentArgs {
 /// The arguments of a verb that works on one volume and can print JSON.
 #[derive(Debug, clap::Args)]
 pub struct VolumeArgs {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     /// Print JSON
     #[arg(long)]

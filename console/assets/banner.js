@@ -101,9 +101,14 @@ function factsOfNodes(view, regions) {
   ].filter(Boolean);
 }
 
-/** A token's view has no other volumes. */
+/** A token's view has no other volumes. A node that the shown volume lacks too has its own fact. */
 function factsOfOtherVolumes(view) {
-  return view.volumes.filter(it => it.name !== view.lag.volume && it.level !== "well").map(({ name, level, concern, outage }) => {
+  const shown = view.volumes.find(it => it.name === view.lag.volume);
+  const withNodes = volume => {
+    const node = volume.down.find(name => !shown?.down.includes(name));
+    return node && volume.level !== "late" ? { ...volume, level: "late", concern: `The node ${node} does not answer` } : volume;
+  };
+  return view.volumes.map(withNodes).filter(it => it.name !== view.lag.volume && it.level !== "ok").map(({ name, level, concern, outage }) => {
     const [kind, tone, says] = outage ? ["outage", "bad", "does not serve"] : level === "late" ? ["late", "late", "needs attention"] : ["unknown", "grey", "is not known to be well"];
     return { kind, tone, headline: `The volume ${name} ${says}`, cause: `${outage || concern || "It has no recent figures"}.`, volume: name };
   });

@@ -9,7 +9,7 @@ export function volumeList(view) {
     return [
       h("a", { href: `/?volume=${name}#page=volume`, "aria-current": isShown && "true" }, name), primary || toned("grey", "unknown"),
       regions.join(", "), figure(used, bytes),
-      [outage ? toned("bad", text(outage)) : level === "well" ? "serves" : toned(level === "late" ? "late" : "grey", text(`serves; ${concern}`)), " ", !isShown && button(view, { action: "destroy_volume", name }, `Destroy ${name}`)],
+      [outage ? toned("bad", text(outage)) : level === "ok" ? "serves" : toned(level === "late" ? "late" : "grey", text(`serves; ${concern}`)), " ", !isShown && button(view, { action: "destroy_volume", name }, `Destroy ${name}`)],
     ];
   };
   return section("volumes", "Volumes", button(view, { action: "add_volume" }),

@@ -55,6 +55,32 @@ pub async fn cause(observer: &Observer) -> Error {
     Silence::of(observer).await.map_or_else(passed, |silence| silence.error())
 }
 
+/// An observer for each volume that a check covers: the named one, or all that the caller may see. A token sees only its own, and does not
+/// say which that is. The first volume stands in if none answers to it.
+#[boxed]
+pub async fn checked_volumes(deployment: &Deployment, volume: Option<&str>) -> Result<Vec<Observer>, Error> {
+    if volume.is_some() {
+        return Ok(vec![deployment.observer(volume)?]);
+    }
+    let names = deployment.topology.volumes().iter().map(|volume| Some(volume.name.as_str()));
+    let mut all = names.map(|name| deployment.observer(name)).collect::<Result<Vec<_>, _>>()?;
+    if all.len() == 1 || !deployment.token_file()?.is_some_and(|file| file.has_secret()) {
+        return Ok(all);
+    }
+    let asked = all.iter().flat_map(|observer| observer.topology().clusters().map(move |region| (observer, region)));
+    let mut answers: FuturesUnordered<_> = asked
+        .map(|(observer, region)| async move { observer.ask(region, &AdminCall::Volume).await.map(|_| observer.volume()) })
+        .collect();
+    let mut own = None;
+    while own.is_none()
+        && let Some(answer) = answers.next().await
+    {
+        own = answer.ok().and_then(|name| all.iter().position(|observer| observer.volume() == name));
+    }
+    drop(answers);
+    Ok(vec![all.swap_remove(own.unwrap_or(0))])
+}
+
 /// For a command that prints also what is unknown: reports a note if the clusters refuse the token that it was given.
 #[boxed]
 pub async fn note_refused_token(deployment: &Deployment, observer: &Observer) {

@@ -20,7 +20,7 @@ that were refused. With `reads = true` it also shows opens and listings. Each no
 /// The options of the commands that read a log: this one and `events`.
 #[derive(Debug, clap::Args)]
 pub struct LogArgs {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     /// From when on: a time such as 2026-12-24T14:00:00Z, or how long ago
     #[arg(long, default_value = "1h", value_name = "TIME", value_parser = moment::parse)]

@@ -7,7 +7,7 @@ use farshore_types::{RegionState, VolumeRecord};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     /// Let the clients of a region write to the bucket of another one first: its name or its URL. REGION=REGION ends that
     #[arg(long, value_name = "REGION=BUCKET")]

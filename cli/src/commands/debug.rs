@@ -23,7 +23,7 @@ const BLOCKS_MAX: u32 = 100;
 pub enum Action {
     /// Write the topology, the state of all clusters, and the events and logs in the deployment's directory into an archive
     Bundle {
-        /// The volume [default: the topology's only one]
+        /// The volume [default: the topology's first one]
         volume: Option<String>,
         /// The archive, which must not exist [default: farshore-debug-SECONDS.tar.gz]
         #[arg(long, value_name = "FILE")]

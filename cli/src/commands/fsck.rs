@@ -2,15 +2,18 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
-use crate::output::{Table, bytes, print, print_json};
+use crate::output::{Table, bytes, note, print, print_json};
 use crate::shutdown;
+use farshore_control::Deployment;
 use farshore_control::check::{Checked, FsckOptions};
 use farshore_control::heal::unrepaired;
+use farshore_control::observe::Observer;
+use farshore_control::silence::checked_volumes;
 use farshore_types::{Recount, counted};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: all; the JSON then describes the first]
     pub volume: Option<String>,
     /// Correct wrong counts, and copy missing blocks from other regions
     #[arg(long)]
@@ -34,19 +37,37 @@ const BLOCKS_SHOWN: usize = 20;
 
 pub async fn run(args: Args) -> Done {
     let deployment = args.world.location_for(args.json).running()?;
-    let options = FsckOptions { volume: args.volume, repair: args.repair, metadata_only: args.metadata_only };
-    let checked = tokio::select! {
-        checked = deployment.fsck(&options) => checked?,
-        interrupted = shutdown::interrupted() => return Err(interrupted),
-    };
-    if args.json {
-        print_json(&checked);
-    } else {
-        print(&summary(&checked));
+    tokio::select! {
+        done = check_volumes(&deployment, &args) => done,
+        interrupted = shutdown::interrupted() => Err(interrupted),
     }
-    let is_clean = checked.is_clean();
-    checked.errors.into_iter().for_each(|error| CliError::from(error).print());
-    Ok(if is_clean { EXIT_DONE } else { EXIT_FAILED })
+}
+
+async fn check_volumes(deployment: &Deployment, args: &Args) -> Done {
+    let (volumes, mut code) = (checked_volumes(deployment, args.volume.as_deref()).await?, EXIT_DONE);
+    for (number, name) in volumes.iter().map(Observer::volume).enumerate() {
+        let options = FsckOptions { volume: Some(name.to_owned()), repair: args.repair, metadata_only: args.metadata_only };
+        let checked = match deployment.fsck(&options).await {
+            Err(error) if volumes.len() > 1 => {
+                let error = CliError::from(error);
+                CliError { what: format!("volume {name}: {}", error.what), ..error }.print();
+                code = EXIT_FAILED;
+                continue;
+            }
+            checked => checked?,
+        };
+        match (args.json, number) {
+            (false, _) => print(&summary(&checked)),
+            (true, 0) => print_json(&checked),
+            (true, _) if checked.is_clean() => {}
+            (true, _) => note(&format!("volume {name} is not clean; see `farshore fsck {name}`")),
+        }
+        if !checked.is_clean() {
+            code = EXIT_FAILED;
+        }
+        checked.errors.into_iter().for_each(|error| CliError::from(error).print());
+    }
+    Ok(code)
 }
 
 fn summary(checked: &Checked) -> String {

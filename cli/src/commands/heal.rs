@@ -11,7 +11,7 @@ use farshore_wire::view::FullSyncView;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     /// Only report what is missing or unknown
     #[arg(long)]

@@ -4,8 +4,8 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
 use crate::output::{CLEAR, note, print, print_json};
 use crate::render;
-use farshore_control::Deployment;
 use farshore_control::observe::{Observer, overall, why_not_serving};
+use farshore_control::silence;
 use farshore_wire::health::Level;
 use farshore_wire::view::LagView;
 use futures::future::join_all;
@@ -18,7 +18,7 @@ const VOLUMES_AT_ONCE: usize = 32;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's first one; --check then covers all]
+    /// The volume [default: the topology's first one; the exit code then covers all]
     pub volume: Option<String>,
     #[command(flatten)]
     pub world: DeploymentArgs,
@@ -35,8 +35,9 @@ pub struct Args {
 
 pub async fn run(args: Args) -> Done {
     let world = args.world.location().running()?;
-    let observer = world.observer(args.volume.as_deref())?;
-    farshore_control::silence::note_refused_token(&world, &observer).await;
+    let observers = silence::checked_volumes(&world, args.volume.as_deref()).await?;
+    let (observer, further) = observers.split_first().expect("every topology has a volume");
+    silence::note_refused_token(&world, observer).await;
     loop {
         let view = observer.poll_lag().await;
         match (args.json, args.watch) {
@@ -46,8 +47,11 @@ pub async fn run(args: Args) -> Done {
             (false, false) => print(&render::lag(&view)),
         }
         if !args.watch {
-            let code = exit_code(&view, args.check);
-            return if args.check && args.volume.is_none() { with_further_volumes(&world, code).await } else { Ok(code) };
+            let check = async |observer: &Observer| {
+                let view = observer.poll_lag().await;
+                (exit_code(&view, args.check), concern(&view))
+            };
+            return Ok(with_further_volumes("lag", (exit_code(&view, args.check), further), check).await);
         }
         tokio::time::sleep(WATCH_EVERY).await;
     }
@@ -61,26 +65,30 @@ fn exit_code(view: &LagView, check: bool) -> u8 {
     }
 }
 
-/// Extends a check of the first volume, which has ended with `code`, to all others, and names those that are not well. One that is known to
-/// be late outweighs one that is unknown. A token sees only its own volume.
-pub(super) async fn with_further_volumes(world: &Deployment, code: u8) -> Done {
-    let is_confined = world.token_file()?.is_some_and(|file| file.has_secret());
-    let further = world.topology.volumes().iter().skip(1).filter(|_| !is_confined);
-    let observers = further.map(|volume| world.observer(Some(&volume.name))).collect::<Result<Vec<_>, _>>()?;
+/// The exit code for all volumes, of which the first has ended with `code`. `check` gives that of a further volume, and what is wrong with
+/// it. A failure outweighs what is unknown.
+pub(super) async fn with_further_volumes(
+    verb: &str,
+    (code, further): (u8, &[Observer]),
+    check: impl AsyncFn(&Observer) -> (u8, Option<String>),
+) -> u8 {
     let mut codes = vec![code];
-    for observers in observers.chunks(VOLUMES_AT_ONCE) {
-        for view in join_all(observers.iter().map(Observer::poll_lag)).await {
-            let (level, name) = (overall(&view), &view.volume);
-            if level != Level::Well {
-                let mut concerns =
-                    view.verdicts.iter().filter_map(|it| Some(format!("{} {}", it.region, it.concerns.first()?.text)));
-                let why = why_not_serving(&view).or_else(|| concerns.next()).unwrap_or_else(|| level.word().to_owned());
-                note(&format!("volume {name}: {why}; see `farshore lag {name}`"));
+    for observers in further.chunks(VOLUMES_AT_ONCE) {
+        for (observer, (code, why)) in observers.iter().zip(join_all(observers.iter().map(|it| check(it))).await) {
+            if let (name, Some(why)) = (observer.volume(), why.filter(|_| code != EXIT_DONE)) {
+                note(&format!("volume {name}: {why}; see `farshore {verb} {name}`"));
             }
-            codes.push(checked(level));
+            codes.push(code);
         }
     }
-    Ok([EXIT_LATE, EXIT_UNKNOWN].into_iter().find(|code| codes.contains(code)).unwrap_or(code))
+    [EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN].into_iter().find(|code| codes.contains(code)).unwrap_or(code)
+}
+
+/// The first thing that is wrong with a volume's regions.
+pub(super) fn concern(view: &LagView) -> Option<String> {
+    let level = overall(view);
+    let mut concerns = view.verdicts.iter().filter_map(|it| Some(format!("{} {}", it.region, it.concerns.first()?.text)));
+    why_not_serving(view).or_else(|| (level != Level::Well).then(|| concerns.next().unwrap_or_else(|| level.word().to_owned())))
 }
 
 /// The exit code of `--check`.

@@ -22,7 +22,7 @@ pub enum Mirror {
 /// The region that a command changes.
 #[derive(Debug, clap::Args)]
 pub struct Subject {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     volume: Option<String>,
     /// The region's name
     #[arg(long, visible_alias = "target")]
@@ -79,7 +79,7 @@ pub struct Remove {
 
 #[derive(Debug, clap::Args)]
 pub struct List {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     volume: Option<String>,
     #[command(flatten)]
     world: DeploymentArgs,

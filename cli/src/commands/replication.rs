@@ -100,7 +100,7 @@ pub enum Action {
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     /// Only this region
     #[arg(long, value_name = "REGION")]

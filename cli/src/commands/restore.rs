@@ -21,7 +21,7 @@ bucket. Every block is copied. After a break, the same command in the same direc
 
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// The volume, which the topology need not declare [default: the topology's only one]
+    /// The volume, which the topology need not declare [default: the topology's first one]
     volume: Option<String>,
     /// Print JSON
     #[arg(long)]

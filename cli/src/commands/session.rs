@@ -25,7 +25,7 @@ pub enum Action {
 
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     #[command(flatten)]
     pub world: DeploymentArgs,
@@ -37,7 +37,7 @@ pub struct ListArgs {
 #[derive(Debug, clap::Args)]
 #[command(allow_missing_positional = true)]
 pub struct OneArgs {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     /// HOST:PID, or the id of a session, as `list` shows them
     pub name: String,

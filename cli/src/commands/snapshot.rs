@@ -29,7 +29,7 @@ pub enum Action {
     },
     /// List snapshots and schedules
     List {
-        /// The volume [default: the topology's only one]
+        /// The volume [default: the topology's first one]
         volume: Option<String>,
         /// Print JSON
         #[arg(long)]

@@ -39,7 +39,7 @@ pub struct Args {
 pub enum Action {
     /// List what clients hold, also those that have ended
     List {
-        /// The volume [default: the topology's only one]
+        /// The volume [default: the topology's first one]
         volume: Option<String>,
         /// List the files in this cache directory of this machine instead
         #[arg(long, value_name = "DIR")]

@@ -1,18 +1,20 @@
 //! `farshore status`.
 
+use super::lag;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE};
 use crate::output::{print, print_json};
 use crate::render;
 use crate::world::process;
-use farshore_control::observe::{is_broken, overall, why_not_serving};
+use farshore_control::observe::{Observer, is_broken, overall, why_not_serving};
+use farshore_control::silence;
 use farshore_wire::parts::{Part, stopped};
 use farshore_wire::roles::NodeRole;
-use farshore_wire::view::NodeView;
+use farshore_wire::view::{LagView, NodeView, StatusView};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's first one; --check then covers all]
+    /// The volume [default: the topology's first one; the exit code then covers all]
     pub volume: Option<String>,
     #[command(flatten)]
     pub world: DeploymentArgs,
@@ -32,9 +34,11 @@ A region that is only late or waits for workers does not count, nor does a conso
 /// Prints all that is known, even if something is broken.
 pub async fn run(args: Args) -> Done {
     let world = args.world.location().running()?;
-    let observer = world.observer(args.volume.as_deref())?;
-    farshore_control::silence::note_refused_token(&world, &observer).await;
-    let mut view = observer.status(|name| process::alive(&world.dir, name).map(|file| file.pid)).await;
+    let observers = silence::checked_volumes(&world, args.volume.as_deref()).await?;
+    let (observer, further) = observers.split_first().expect("every topology has a volume");
+    silence::note_refused_token(&world, observer).await;
+    let status = async |observer: &Observer| observer.status(|name| process::alive(&world.dir, name).map(|file| file.pid)).await;
+    let mut view = status(observer).await;
     for node in view.nodes.iter_mut().filter(|node| node.role == NodeRole::Down) {
         node.trouble = process::end_of(&world.dir, &node.name);
     }
@@ -45,16 +49,27 @@ pub async fn run(args: Args) -> Done {
     } else {
         print(&render::status(&view));
     }
-    // A mirror's other parts may only be waiting for the primary. The verdicts distinguish that from a stall.
-    let has_stopped =
-        |node: &NodeView| stopped(&node.parts).any(|(part, _)| matches!(part, Part::Disk | Part::Reconciler | Part::Dispatcher));
-    let lag = observer.lag();
-    let has_broken_node = view.nodes.iter().any(|node| node.role == NodeRole::Down || has_stopped(node));
-    let broken = has_broken_node || is_broken(&view.verdicts) || why_not_serving(&lag).is_some();
-    if !args.check {
-        return Ok(if broken { EXIT_FAILED } else { EXIT_DONE });
-    }
-    // While the primary does not answer, more may be broken than is known, so the result is "unknown".
-    let code = if (broken || silence.is_some()) && !lag.stale { EXIT_LATE } else { super::lag::checked(overall(&lag)) };
-    if args.volume.is_none() { super::lag::with_further_volumes(&world, code).await } else { Ok(code) }
+    let exit_code = |view: &StatusView, lag: &LagView| {
+        let broken = view.nodes.iter().any(is_out) || is_broken(&view.verdicts) || why_not_serving(lag).is_some();
+        match args.check {
+            false if broken => EXIT_FAILED,
+            false => EXIT_DONE,
+            // While the primary does not answer, more may be broken than is known, so the result is "unknown".
+            true if (broken || silence.is_some()) && !lag.stale => EXIT_LATE,
+            true => lag::checked(overall(lag)),
+        }
+    };
+    let check = async |observer: &Observer| {
+        let (other, lag) = (status(observer).await, observer.lag());
+        let is_shown = |node: &NodeView| view.nodes.iter().any(|shown| shown.name == node.name && is_out(shown));
+        let node = other.nodes.iter().find(|node| is_out(node) && !is_shown(node));
+        (exit_code(&other, &lag), lag::concern(&lag).or(node.map(|node| format!("the node {} does not work", node.name))))
+    };
+    Ok(lag::with_further_volumes("status", (exit_code(&view, &observer.lag()), further), check).await)
+}
+
+/// A mirror's other parts may only be waiting for the primary. The verdicts distinguish that from a stall.
+fn is_out(node: &NodeView) -> bool {
+    node.role == NodeRole::Down
+        || stopped(&node.parts).any(|(part, _)| matches!(part, Part::Disk | Part::Reconciler | Part::Dispatcher))
 }

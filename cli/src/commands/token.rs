@@ -21,7 +21,7 @@ pub enum Action {
     Create(Box<CreateArgs>),
     /// List the tokens of a volume
     List {
-        /// The volume [default: the topology's only one]
+        /// The volume [default: the topology's first one]
         volume: Option<String>,
         /// Ask the cluster of this region [default: the primary]
         #[arg(long)]

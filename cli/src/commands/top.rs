@@ -13,7 +13,7 @@ use std::time::Instant;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     volume: Option<String>,
     /// Show at most this many clients
     #[arg(long, default_value_t = 20)]

@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use farshore_control::Error;
 use farshore_types::Locked;
 use farshore_wire::health::Level;
+use farshore_wire::roles::NodeRole;
 use futures::future::{join_all, select_all};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -100,6 +101,7 @@ impl Volumes {
             json!({
                 "level": level,
                 "concern": worst.map(|(region, concern)| format!("{region}: {}", concern.text)).unwrap_or_default(),
+                "down": snapshot.status.nodes.iter().filter(|node| node.role == NodeRole::Down).map(|node| &node.name).collect::<Vec<_>>(),
                 "name": poller.observer.volume(),
                 "primary": lag.primary,
                 "regions": poller.observer.topology().regions().iter().map(|region| &region.name).collect::<Vec<_>>(),

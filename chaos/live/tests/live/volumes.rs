@@ -125,6 +125,21 @@ fn a_failover_of_all_moves_the_volumes_of_the_lost_region_and_no_other() {
 }
 
 #[test]
+fn a_failover_of_all_prints_the_settings_that_it_undoes() {
+    let world = World::start_with(SMALL, "[volume.more]\ninitial_primary = \"us-east\"\nmirrors = { eu-west = { } }\n");
+    world.operate(PRIMARY, "replication pause more").done();
+    sign(&world, "more");
+    world.operate(PRIMARY, "quota set more --path / --inodes 400").done();
+    wait_for("the mirror to have the quota", SOON, || {
+        let lag = world.operate(PRIMARY, "lag more --json").json();
+        lag["regions"].as_array()?.iter().all(|line| line["entries_behind"] == 0).then_some(())
+    });
+    world.kill_region(PRIMARY);
+    let said = world.operate(PRIMARY, "failover --all --to eu-west --at data --confirm-dead us-east").done().text();
+    assert!(said.contains("quota set"), "{said}");
+}
+
+#[test]
 fn format_makes_a_deployment_of_one_node_in_an_empty_directory() {
     let temp = tempfile::tempdir().unwrap();
     let run = |line: &str| {
@@ -172,4 +187,33 @@ fn a_check_without_a_name_covers_all_volumes() {
         assert!(checked.status.code() == Some(3) && checked.stderr.contains("volume more: "), "{checked:?}");
     }
     assert_eq!(world.lag()["volume"], "demo");
+
+    for (volume, expected) in [("demo", 0), ("more", 3)] {
+        world.operate(PRIMARY, &format!("token create {volume} --operator --out {volume}.token")).done();
+        let checked = world.operate(PRIMARY, &format!("lag --check --json --token {volume}.token"));
+        assert_eq!((checked.status.code(), &checked.json()["volume"]), (Some(expected), &volume.into()), "{checked:?}");
+    }
+    world.operate(PRIMARY, "token create more --read-write --out writer.token").done();
+    assert!(!world.operate(PRIMARY, "lag --token writer.token").stderr.contains("revoked"));
+    fs::remove_dir_all(world.bucket_dir(PRIMARY).join("more/chunks")).unwrap();
+    let checked = world.operate(PRIMARY, "fsck --json");
+    assert!(checked.status.code() == Some(1) && checked.stderr.contains("volume more is not clean"), "{checked:?}");
+    assert_eq!((&checked.json()["volume"], code("fsck demo")), (&"demo".into(), Some(0)));
+}
+
+/// A deployment whose first volume has only the first region, and whose second one has lost a follower in the other.
+pub fn with_a_node_down_that_only_the_second_volume_has() -> World {
+    let text = || farshore_live::topology::made(WorldOptions { nodes: 3, ..SMALL }).replace("mirrors = { eu-west = { } }\n", "");
+    let world = World::start_from(|| text() + "[volume.more]\ninitial_primary = \"eu-west\"\n");
+    world.kill_node("euw-c");
+    wait_for("the second volume to serve", SOON, || world.operate(PRIMARY, "lag more").status.success().then_some(()));
+    world
+}
+
+#[test]
+fn status_without_a_name_fails_for_a_node_that_only_another_volume_has() {
+    let world = with_a_node_down_that_only_the_second_volume_has();
+    world.operate(PRIMARY, "status demo").done();
+    let said = world.operate(PRIMARY, "status");
+    assert!(said.status.code() == Some(1) && said.stderr.contains("volume more: "), "{said:?}");
 }

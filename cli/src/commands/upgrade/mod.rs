@@ -18,7 +18,7 @@ command is interrupted, repeat it.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
+    /// The volume [default: the topology's first one]
     pub volume: Option<String>,
     /// Check everything and say what would happen, but change nothing
     #[arg(long)]

@@ -2,7 +2,7 @@
 
 use super::{browser, log_in};
 use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{World, WorldOptions};
+use farshore_live::{MountSpec, World, WorldOptions};
 
 #[test]
 fn the_banner_of_a_well_volume_names_another_one_that_is_late() {
@@ -16,4 +16,17 @@ fn the_banner_of_a_well_volume_names_another_one_that_is_late() {
     browser.shows("#banner", &["The volume more needs attention", "eu-west", "Show more"]);
     let findings = world.operate(PRIMARY, "doctor --json").json();
     assert!(findings["findings"].as_array().unwrap().iter().any(|it| it["subject"] == "volume more"), "{findings}");
+}
+
+#[test]
+fn the_banner_names_a_node_that_only_another_volume_has() {
+    let world = crate::volumes::with_a_node_down_that_only_the_second_volume_has();
+    let ([_first, _second], mut browser) = (
+        ["demo", "more"].map(|volume| world.mount_volume(volume, MountSpec { name: volume, ..MountSpec::default() })),
+        browser(),
+    );
+    log_in(&mut browser, &world, &[]);
+    browser.shows("#banner", &["The volume more needs attention", "The node euw-c does not answer"]);
+    world.up();
+    browser.shows("#banner", &["All is well"]);
 }
