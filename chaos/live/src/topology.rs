@@ -67,7 +67,7 @@ pub fn data_region() -> String {
 pub const RAFT: &str = "[raft]\nheartbeat = \"200ms\"\nelection_timeout = { min = \"1000ms\", max = \"2000ms\" }\n";
 
 /// The shipped topology on free ports, with slower elections and only the first `nodes` nodes of each region.
-pub(crate) fn shipped(nodes: usize) -> String {
+pub fn shipped(nodes: usize) -> String {
     let text = slower(include_str!("../../../topology.toml"));
     let spare = ["a\"", "b\"", "c\""].iter().skip(nodes).map(|end| format!("-{end}")).collect::<Vec<_>>();
     let is_spare = |line: &&str| line.contains("{ name =") && spare.iter().any(|end| line.contains(end.as_str()));

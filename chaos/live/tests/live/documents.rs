@@ -12,7 +12,7 @@ use crate::keeping::Beside;
 use farshore_live::document::{self, MountLine, Statement, Step, WorldEvent};
 use farshore_live::load::Load;
 use farshore_live::play::{self, Environment};
-use farshore_live::{Mount, MountSpec, World, WorldOptions, binary, fuse, wait_for};
+use farshore_live::{Mount, MountSpec, World, binary, fuse, topology, wait_for};
 use farshore_types::Role;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
 const SEMANTICS: &str = "docs/SEMANTICS.md";
 /// Every page in `runbooks` must have a test below or in `faults`, and its name in this list.
-const RUNBOOKS: [&str; 17] = [
+const RUNBOOKS: [&str; 18] = [
     "block-failing",
     "bucket-lost",
     "bucket-moved",
@@ -37,6 +37,7 @@ const RUNBOOKS: [&str; 17] = [
     "heal",
     "lag-growing",
     "majority-lost",
+    "mirror-lost",
     "node-lost",
     "older-copy",
     "planned-move",
@@ -56,10 +57,10 @@ struct WorldEnvironment {
 }
 
 impl WorldEnvironment {
-    /// The shipped world, unless the statements need one that can be cut. That has the same names, and one node in each region.
+    /// The shipped world. If the statements cut it, it has one node in each region.
     fn new(statements: &[Statement], nodes: usize, reports: bool) -> WorldEnvironment {
         let world = if statements.iter().any(|statement| statement.step == Step::World(WorldEvent::Cut)) {
-            World::start_with_faults(WorldOptions { nodes: 1, ..WorldOptions::default() })
+            World::start_faulty(|| topology::shipped(1), None)
         } else {
             World::start_shipped(nodes)
         };
@@ -259,6 +260,12 @@ fn the_runbook_heal_works() {
 #[test]
 fn the_runbook_lag_growing_works() {
     rehearse("lag-growing");
+}
+
+#[test]
+fn the_runbook_mirror_lost_works() {
+    let environment = rehearse("mirror-lost");
+    assert_eq!(environment.world.cli(&["cat", "demo:/old"]).done().text(), "copied\n");
 }
 
 #[test]

@@ -2,8 +2,9 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{print, print_json};
+use crate::output::{note, print, print_json};
 use crate::shutdown;
+use farshore_control::Deployment;
 use farshore_control::members::{Ahead, RecoverOptions, Recovery};
 use std::time::Duration;
 
@@ -40,8 +41,9 @@ pub struct Args {
 
 pub async fn run(args: Args) -> Done {
     let mut deployment = args.world.location_for(args.json).running()?;
-    if args.volume.is_some() {
-        deployment = deployment.for_volume(args.volume.as_deref())?;
+    if let Some(volume) = &args.volume {
+        note_other_volumes(&deployment, &args.name, volume)?;
+        deployment = deployment.for_volume(Some(volume))?;
     }
     let is_standby = deployment.node(&args.name)?.region.standby_kind(&args.name).is_some();
     let options = RecoverOptions { node: args.name, dry_run: args.dry_run, confirm_dead: args.confirm_dead, force: args.force };
@@ -61,6 +63,21 @@ pub async fn run(args: Args) -> Done {
         print(&format!("to declare it a voter, for a lost node: farshore node replace LOST --with {}\n", report.node));
     }
     Ok(EXIT_DONE)
+}
+
+/// The advice of a recovery knows only one volume. `node add` and `mirror remove` need all volumes of the region to be ready.
+fn note_other_volumes(deployment: &Deployment, node: &str, volume: &str) -> Result<(), CliError> {
+    let region = &deployment.node(node)?.region.name;
+    let has_node = |name: &&str| deployment.topology.only(name).is_some_and(|part| part.node(node).is_some());
+    let names = deployment.topology.volumes().iter().map(|other| other.name.as_str());
+    let others: Vec<&str> = names.filter(|name| *name != volume).filter(has_node).collect();
+    if !others.is_empty() {
+        note(&format!(
+            "{region} also serves {}. Before any `node add` or `mirror remove`, follow \"With several volumes\" in runbooks/majority-lost.md",
+            others.join(", ")
+        ));
+    }
+    Ok(())
 }
 
 /// `named` is the value of `--volume`, which the next command needs too.

@@ -76,6 +76,10 @@ fn law_41_a_failback_a_switchover_and_a_heal_name_the_pause_that_they_would_wait
             said.stderr.contains("copying to us-east is paused") && said.stderr.contains("resume demo --target us-east");
         assert!(said.status.code() == Some(1) && names_it, "{line}: {said:?}");
     }
+    for path in ["", " /file"] {
+        let said = world.operate(MIRROR, &format!("wait demo{path} --region us-east --data --timeout 5m"));
+        assert!(said.status.code() == Some(3) && said.stderr.contains("copying to us-east is paused"), "{said:?}");
+    }
     world.operate(MIRROR, "replication pause demo --target us-east --for 15s").done();
     let waited = world.operate(MIRROR, "failback demo --to us-east").done();
     assert!(waited.stderr.contains("copying to us-east is paused"), "{waited:?}");
@@ -107,4 +111,60 @@ fn a_mount_of_a_destroyed_volume_fails_at_once_although_its_name_is_used_again()
     format();
     let said = shell(old.path(), "timeout -s KILL 60 touch other 2>&1 || echo $?");
     assert!(said.ends_with("\n1\n") && world.client_logs().contains("destroyed"), "{said}{}", world.client_logs());
+}
+
+#[test]
+fn law_41_gc_names_the_lost_region_and_no_manifest_that_is_dismissed() {
+    let world = World::start_with(SINGLE, "[clients]\nsession_lease = \"5s\"\n");
+    world.worker(MIRROR);
+    write(&world, "copied");
+    world.wait_recoverable();
+    world.operate(PRIMARY, "replication pause demo").done();
+    write(&world, "lost");
+    crate::handovers::wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    for line in [
+        "failover demo --to eu-west --at data --confirm-dead us-east",
+        "replication resume demo --target eu-west",
+        "rm demo:/copied",
+    ] {
+        world.operate(MIRROR, line).done();
+    }
+    let holders = || world.operate(MIRROR, "gc demo --timeout 5s").text();
+    wait_for("the manifest to hold the block", SOON, || holders().contains("a loss manifest").then_some(()));
+    world.operate(MIRROR, "manifest dismiss demo --force").done();
+    let said = holders();
+    assert!(!said.contains("manifest") && said.contains("region us-east") && said.contains("mirror remove"), "{said}");
+}
+
+/// The steps are those of the runbook `majority-lost`.
+#[test]
+fn a_region_that_leads_one_volume_and_mirrors_another_comes_back_from_one_node() {
+    let far = "[volume.far]\ninitial_primary = \"eu-west\"\nmirrors = { us-east = { } }\n";
+    let world = World::start_with(WorldOptions { nodes: 3, ..SINGLE }, far);
+    let run = |line: &str| world.operate(PRIMARY, &format!("{line} --topology topology.toml")).done();
+    write(&world, "file");
+    run("cp source/file far:/");
+    let survivor = world.wait_leader(PRIMARY);
+    let lost = Vec::from_iter(["use-a", "use-b", "use-c"].into_iter().filter(|name| *name != survivor));
+    lost.iter().for_each(|name| world.lose_node(name));
+    let said = run(&format!("node recover {survivor} --volume demo --confirm-dead {}", lost.join(","))).stderr;
+    assert!(said.contains("us-east also serves far"), "{said}");
+
+    run("switchover demo --to eu-west");
+    let mut whole = String::new();
+    world.edit_topology(|text| {
+        whole = text.to_owned();
+        let (before, rest) = text.split_once("[region.us-east]\n").unwrap();
+        let rest = rest.split_once("\n]\n").unwrap().1.replace("initial_primary = \"us-east\"", "initial_primary = \"eu-west\"");
+        let rest = rest.replace("mirrors = { eu-west", "mirrors = { us-east").replace("mirrors = ", "targets = ");
+        format!("{before}[region.us-east]\nworkers_from = [\"eu-west\"]\n{rest}")
+    });
+    run("apply --destroyed us-east");
+    world.edit_topology(|_| whole);
+    run("apply");
+    for volume in ["demo", "far"] {
+        run(&format!("switchover {volume} --to us-east"));
+        assert_eq!(run(&format!("cat {volume}:/file")).text(), "file");
+    }
 }
