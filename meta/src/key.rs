@@ -29,7 +29,7 @@
 //! | `X` time ino | an inode in the trash, in the order of expiry |
 //! | `w` ino | where an inode in the trash comes from |
 //! | `M` 0 time ino number | a name that was removed while its inode had another, in the order of expiry |
-//! | `M` 1 ino | how many such names of an inode are remembered |
+//! | `M` 1 ino parent | how many such names an inode had in a directory |
 //! | `P` | inode number of the directory of snapshots |
 //! | `P` 0 index | a snapshot |
 //! | `P` 1 name | a schedule of snapshots |

@@ -4,7 +4,7 @@
 use crate::inode::Inode;
 use crate::key::{self, Key};
 use crate::kv::{KvRead, StorageError};
-use crate::row::{decode, key_number};
+use crate::row::{decode, key_id, key_number};
 use crate::trash::find_paths;
 use crate::txn::SharedRead;
 use farshore_types::trash::{RemovedLink, TrashCursor, TrashEntry};
@@ -32,8 +32,26 @@ pub(crate) fn rows_at(TrashCursor { time, ino }: TrashCursor) -> Key {
     all().with(&time.0.to_be_bytes()).with(&ino.0.to_be_bytes())
 }
 
-pub(crate) fn count_key(ino: Ino) -> Key {
+/// The rows that count an inode's remembered names, one for each directory.
+pub(crate) fn counts(ino: Ino) -> Key {
     Key::tag(key::REMOVED_LINK_TAG).with(&[1]).with(&crate::packed::id(ino.0))
+}
+
+pub(crate) fn count_key(ino: Ino, parent: Ino) -> Key {
+    counts(ino).with(&crate::packed::id(parent.0))
+}
+
+/// Whether a restore could give the inode a name in a directory that is not at or below `root`.
+pub(crate) fn is_remembered_outside(shared: &impl SharedRead, ino: Ino, root: Ino) -> Result<bool, StorageError> {
+    let all = counts(ino);
+    for row in shared.rows(&all, &all.end())? {
+        let parent = Ino(key_id(row?.0, all.len())?);
+        let exists = shared.row::<Inode>(&key::inode(parent))?.is_some_and(|inode| inode.nlink > 0);
+        if exists && !crate::trash::is_from(shared, parent, root)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(crate) fn cursor_of(key: &[u8]) -> Result<TrashCursor, StorageError> {

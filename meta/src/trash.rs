@@ -150,13 +150,20 @@ pub struct TrashWithin {
     pub next: Option<TrashCursor>,
 }
 
-/// What was removed below `root`, among [`MAX_EVICTED`] rows of the queue from `from` on (inclusive).
+/// Whether an inode lies at or below `root`, or was removed from there.
+pub(crate) fn is_from(shared: &impl SharedRead, ino: Ino, root: Ino) -> Result<bool, StorageError> {
+    let origin = shared.row::<Origin>(&origin_key(ino))?;
+    Ok(within(shared, ino, root)? || origin.map_or(Ok(false), |origin| within(shared, origin.parent, root))?)
+}
+
+/// What was removed below `root`, among [`MAX_EVICTED`] rows of the queue from `from` on (inclusive). It leaves out a file that had a
+/// further name elsewhere, because the restore of that place needs it (law 40).
 pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, root: Ino) -> Result<TrashWithin, StorageError> {
     let (queued, next) = queue_page(kv, from, MAX_EVICTED)?;
     let mut found = TrashWithin { next, ..TrashWithin::default() };
     for cursor in queued {
         let Some(inode) = kv.row::<Inode>(&key::inode(cursor.ino))?.filter(Inode::is_trashed) else { continue };
-        if within(&kv, cursor.ino, root)? || within(&kv, origin(&kv, cursor.ino)?.parent, root)? {
+        if is_from(&kv, cursor.ino, root)? && !crate::removed_links::is_remembered_outside(&kv, cursor.ino, root)? {
             found.entries.push(cursor);
             found.bytes = found.bytes.saturating_add(inode.size());
         }

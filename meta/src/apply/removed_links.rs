@@ -2,8 +2,8 @@
 
 use super::Apply;
 use crate::kv::StorageError;
-use crate::removed_links::{LinkRow, all, count_key, cursor_of, rows_at};
-use crate::row::encode;
+use crate::removed_links::{LinkRow, all, count_key, counts, cursor_of, rows_at};
+use crate::row::{decode, encode};
 use crate::trash::{Origin, origin};
 use crate::txn::SharedRead;
 use farshore_types::trash::{REMOVED_LINKS_SINCE, TrashCursor};
@@ -15,18 +15,19 @@ impl Apply<'_> {
         if self.header.version < REMOVED_LINKS_SINCE {
             return Ok(());
         }
-        let count: u64 = self.txn.row(&count_key(removed.ino))?.unwrap_or_default();
+        let counter = count_key(removed.ino, link.parent);
+        let count: u64 = self.txn.row(&counter)?.unwrap_or_default();
         let mut number = count;
         while !self.txn.put_absent(&rows_at(removed).with(&number.to_be_bytes()), encode(link))? {
             number += 1;
         }
-        self.txn.put(&count_key(removed.ino), encode(&(count + 1)))
+        self.txn.put(&counter, encode(&(count + 1)))
     }
 
     /// Prepares the move of an inode out of the trash. If it had several names, and goes to another than its last one, that one becomes a
     /// removed link. So two trees that shared the file can both be restored.
     pub(super) fn remember_last_name(&mut self, ino: Ino, new: (Ino, &[u8])) -> Result<(), StorageError> {
-        if self.txn.bytes(&count_key(ino))?.is_none() {
+        if self.has_none(&counts(ino))? {
             return Ok(());
         }
         let Origin { time, parent, name, .. } = origin(&self.txn, ino)?;
@@ -41,16 +42,22 @@ impl Apply<'_> {
     pub(super) fn forget_links(&mut self, times: RangeInclusive<LogTime>) -> Result<bool, StorageError> {
         let from = rows_at(TrashCursor { time: *times.start(), ino: Ino(0) });
         loop {
-            let first = self.txn.rows(&from, &all().end())?.next().transpose()?.map(|(key, _)| key.to_vec());
-            let Some(key) = first else { return Ok(true) };
+            let first = self
+                .txn
+                .rows(&from, &all().end())?
+                .next()
+                .transpose()?
+                .map(|(key, value)| (key.to_vec(), decode::<LinkRow>(key, value)));
+            let Some((key, link)) = first else { return Ok(true) };
             let TrashCursor { time, ino } = cursor_of(&key)?;
             if !times.contains(&time) || self.budget == 0 {
                 return Ok(!times.contains(&time));
             }
             self.txn.delete(&key)?;
-            match self.txn.row::<u64>(&count_key(ino))? {
-                Some(count @ 2..) => self.txn.put(&count_key(ino), encode(&(count - 1)))?,
-                _ => self.txn.delete(&count_key(ino))?,
+            let counter = count_key(ino, link?.parent);
+            match self.txn.row::<u64>(&counter)? {
+                Some(count @ 2..) => self.txn.put(&counter, encode(&(count - 1)))?,
+                _ => self.txn.delete(&counter)?,
             }
             self.spend(1);
         }

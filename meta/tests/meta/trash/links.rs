@@ -1,6 +1,7 @@
 //! The names that were removed while their inodes had others.
 
 use super::*;
+use std::collections::BTreeSet;
 
 fn remembered(h: &History<Memory>) -> Vec<String> {
     let (links, next) = farshore_meta::removed_links(&*h.store.read().unwrap(), TrashCursor::default()).unwrap();
@@ -49,4 +50,22 @@ fn a_file_that_leaves_the_trash_for_one_of_its_links_leaves_its_last_name_as_a_l
     assert_eq!(remembered(&h), ["/a", "/b", "/c"]);
     h.control(Control::EmptyTrash).unwrap();
     assert_eq!(rows(&h).len(), 0);
+}
+
+#[test]
+fn law_40_a_token_evicts_no_file_that_the_restore_of_another_directory_needs() {
+    let mut h = with_trash();
+    let [own, other] = ["own", "other"].map(|name| h.make(Ino::ROOT, name, NewNode::Directory));
+    let below = h.make(own, "below", NewNode::Directory);
+    let [_, private] = [("shared", other), ("private", below)].map(|(name, elsewhere)| {
+        let file = h.make(own, name, NewNode::File);
+        h.op(link(file, elsewhere, name)).unwrap();
+        h.op(unlink(elsewhere, name)).unwrap();
+        h.op(unlink(own, name)).unwrap();
+        file
+    });
+    h.op(rmdir(own, "below")).unwrap();
+    h.op(rmdir(Ino::ROOT, "other")).unwrap();
+    let found = farshore_meta::trash_within(&*h.store.read().unwrap(), TrashCursor::default(), own).unwrap();
+    assert_eq!(BTreeSet::from_iter(found.entries.iter().map(|entry| entry.ino)), [private, below].into());
 }
