@@ -16,6 +16,8 @@ pub const HOPS_MAX: usize = 3;
 
 /// How a node's refusal of a call that it cannot decode begins. It is the same in all releases.
 pub const UNKNOWN_CALL: &str = "this node does not know the call";
+/// How the refusal of a call begins whose path does not exist.
+pub const NO_SUCH_PATH: &str = "the volume has no";
 
 /// How a node's refusal of a caller who is no operator begins. It is the same in all releases.
 pub const FOR_OPERATORS: &str = "this is for operators";
@@ -53,6 +55,11 @@ impl AdminError {
     /// Whether the node is of a release that does not have the call.
     pub fn is_unknown_call(&self) -> bool {
         matches!(self, AdminError::Failed { message, .. } if message.starts_with(UNKNOWN_CALL))
+    }
+
+    /// Whether the call names a path that the volume does not have.
+    pub fn is_missing_path(&self) -> bool {
+        matches!(self, AdminError::Failed { message, .. } if message.starts_with(NO_SUCH_PATH))
     }
 
     /// Whether the call was refused because the caller's token is valid, but no operator's.

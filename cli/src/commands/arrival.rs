@@ -11,6 +11,7 @@ use farshore_control::silence::{self, Silence};
 use farshore_control::wait::Wait;
 use farshore_types::name::{printable, text};
 use farshore_types::topology::RegionSpec;
+use farshore_types::trash::{SNAPSHOTS_NAMES, TRASH_NAMES};
 use farshore_types::{BlockKey, Presence, Role, counted, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
@@ -76,7 +77,7 @@ pub struct LocateArgs {
     /// The region without whose bucket the files could not be read
     #[arg(long, value_name = "REGION")]
     only_in: String,
-    /// Look only at this tree
+    /// Look only at this tree. The root includes the trash and the snapshots
     #[arg(long, value_name = "/PATH", default_value = "/")]
     path: OsString,
     /// End each path with a zero byte, and print it as it is
@@ -138,6 +139,28 @@ impl<'a> Walk<'a> {
             answer.inspect_err(silence).ok()
         };
         join_all(regions.iter().map(ask)).await
+    }
+
+    /// Passes on the path of each file with a block that none of these regions has.
+    async fn files_lacking(&self, regions: &[&RegionSpec], mut found: impl FnMut(&[u8])) -> Result<(), AdminError> {
+        let (mut cursor, mut last) = (Some(None), None);
+        while let Some(after) = cursor {
+            let page = self.page(after).await?;
+            let presences: Vec<_> = self.presences(regions, &page).await.into_iter().flatten().collect();
+            let mut blocks = 0..;
+            for file in page.files {
+                // A block that was dropped in the meantime has a successor, of which nothing is known.
+                let alone = blocks
+                    .by_ref()
+                    .take(file.blocks.len())
+                    .filter(|at| presences.iter().all(|all| all[*at] != Presence::Present));
+                if alone.count() > 0 && last.replace(file.path.clone()).as_ref() != Some(&file.path) {
+                    found(&file.path);
+                }
+            }
+            cursor = page.next.map(Some);
+        }
+        Ok(())
     }
 
     fn exit_code(&self) -> u8 {
@@ -264,24 +287,23 @@ pub async fn locate(args: LocateArgs) -> Done {
     let world = args.world.location().running()?.for_volume(args.volume.as_deref())?;
     let (only, observer) = (world.region(&args.only_in)?, world.observer(args.volume.as_deref())?);
     let others: Vec<_> = world.topology.regions().iter().filter(|region| region.name != only.name).collect();
-    let (walk, mut cursor, mut last) = (Walk::begin(&observer, args.path.as_bytes()).await?, Some(None), None);
-    while let Some(after) = cursor {
-        let page = walk.page(after).await?;
-        let presences: Vec<_> = walk.presences(&others, &page).await.into_iter().flatten().collect();
-        let mut blocks = 0..;
-        for file in page.files {
-            // A block that was dropped in the meantime has a successor, of which nothing is known.
-            let alone =
-                blocks.by_ref().take(file.blocks.len()).filter(|at| presences.iter().all(|all| all[*at] != Presence::Present));
-            if alone.count() > 0 && last.replace(file.path.clone()).as_ref() != Some(&file.path) {
-                print_bytes(&if args.null {
-                    [&file.path[..], b"\0"].concat()
-                } else {
-                    (printable(&text(&file.path)) + "\n").into_bytes()
-                });
-            }
-        }
-        cursor = page.next.map(Some);
+    let mut walk = Walk::begin(&observer, args.path.as_bytes()).await?;
+    // A walk of the root leaves out the directories with reserved names, but not entries that have those names.
+    let is_root = walk.path.iter().all(|byte| *byte == b'/');
+    let mut reserved: BTreeSet<&[u8]> =
+        TRASH_NAMES.iter().chain(&SNAPSHOTS_NAMES).filter(|_| is_root).map(|it| it.as_bytes()).collect();
+    let show = |path: &[u8]| {
+        print_bytes(&if args.null { [path, b"\0"].concat() } else { (printable(&text(path)) + "\n").into_bytes() });
+    };
+    walk.files_lacking(&others, |path| {
+        reserved.retain(|name| path.split(|byte| *byte == b'/').find(|top| !top.is_empty()) != Some(*name));
+        show(path);
+    })
+    .await?;
+    let reserved = Vec::from_iter(reserved.into_iter().map(|name| [b"/", name].concat()));
+    for path in &reserved {
+        walk.path = path;
+        walk.files_lacking(&others, show).await.or_else(|error| if error.is_missing_path() { Ok(()) } else { Err(error) })?;
     }
     Ok(walk.exit_code())
 }

@@ -7,6 +7,7 @@ use farshore_meta::kv::KvRead;
 use farshore_types::name::quoted;
 use farshore_types::{Attr, BlockKey, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
 use farshore_wire::admin::AdminAnswer;
+use farshore_wire::admin_client::NO_SUCH_PATH;
 use farshore_wire::inventory::{FileBlocks, FilePage, PAGE_BLOCKS, TreeEntry, TreeView, WalkCursor};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,7 +20,7 @@ const TREE_PAUSE: Duration = Duration::from_millis(1);
 
 impl Admin {
     pub(super) fn resolve(&self, path: &[u8]) -> Result<Attr, Failure> {
-        let missing = || Failure::Message(format!("the volume has no {}; symbolic links are not followed here", quoted(path)));
+        let missing = || Failure::Message(format!("{NO_SUCH_PATH} {}; symbolic links are not followed here", quoted(path)));
         self.state.read(|kv| walk::resolve(kv, path))?.ok_or_else(missing)
     }
 

@@ -55,6 +55,8 @@ fn law_35_every_file_that_shows_a_lost_block_is_named_and_recoverable_moves_when
     crate::backups::write(&world, "first");
     world.operate(PRIMARY, "clone demo:/first demo:/second").done();
     world.operate(PRIMARY, "snapshot create demo kept").done();
+    let located = world.operate(PRIMARY, "locate demo --only-in us-east").done().text();
+    assert_eq!(located, "/first\n/second\n/.snapshots/kept/first\n/.snapshots/kept/second\n");
     world.blocks(PRIMARY).into_values().for_each(|file| fs::remove_file(file).unwrap());
     world.operate(PRIMARY, "replication resume demo").done();
     world.worker(MIRROR);
