@@ -6,6 +6,10 @@ tests:
     input_series:
       - { series: 'farshore_replication_rpo_target_seconds{volume="v",region="r",kind="data"}', values: 60x200 }
       - { series: 'farshore_replication_lag_seconds{volume="v",region="r",kind="recoverable"}', values: 0+30x20 }
+      # A second volume that is well hides nothing of the first.
+      - { series: 'farshore_replication_rpo_target_seconds{volume="w",region="r",kind="data"}', values: 9999x200 }
+      - { series: 'farshore_replication_lag_seconds{volume="w",region="r",kind="recoverable"}', values: 0x20 }
+      - { series: 'farshore_replication_state{volume="w",region="r",state="paused"}', values: 1x20 }
     promql_expr_test:
       - { eval_time: 3m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreRpoDataBreached"})', exp_samples: [] }
       - { eval_time: 4m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreRpoDataBreached"}', value: 1 }] }

@@ -343,7 +343,7 @@ fn a_file_of_several_chunks_is_read_across_them() {
 }
 
 #[test]
-fn the_emulators_of_the_clouds_pin_a_version() {
+fn the_emulators_of_the_clouds_pin_a_version_and_their_damaged_objects_are_not_copied() {
     let world = World::start(SMALL_BLOCKS);
     for (cloud, path) in [(Cloud::amazon(), "s3"), (Cloud::azure(), "az"), (Cloud::google(), "gs")] {
         let (url, keys, content) = (cloud.url_at(cloud.address(), "shore/p"), cloud.keys_file(), Random::new(7).bytes(BLOCK + 9));
@@ -357,6 +357,9 @@ fn the_emulators_of_the_clouds_pin_a_version() {
         assert!(cat(&world, &format!("demo:/{path}/x")) == content, "{url}");
         upload(&vec![1; content.len()]);
         refused(&world, &format!("cat demo:/{path}/x"), "was replaced");
+        cloud.rot("p/x");
+        refused(&world, &format!("import {url} demo:/damaged --copy"), "its crc32c should be");
+        assert!(!world.operate(PRIMARY, "cat demo:/damaged/x").status.success(), "law 36: {url}");
     }
 }
 

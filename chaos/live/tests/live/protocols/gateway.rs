@@ -27,6 +27,16 @@ fn top_directories_are_buckets_over_tls_and_uploads_expire() {
     cases(&world, CASES, "Buckets", &[&Server::start(&world, "gateway", PRIMARY, &flags)]);
 }
 
+/// A gateway looks for idle uploads when it starts. Its successor lists them, because signatures need a right clock.
+#[test]
+fn law_6_a_gateway_whose_clock_is_a_month_ahead_removes_no_upload() {
+    let world = World::start_with_faults(ONE_NODE);
+    cases(&world, CASES, "Begun", &[&Server::start(&world, "gateway", PRIMARY, &[])]);
+    let ahead = (30 * 24 * 3600).to_string();
+    let _wrong = Server::of(&world, world.command(&["gateway", "demo"]).env("FAULTS_AHEAD", ahead));
+    cases(&world, CASES, "StillOpen", &[&Server::start(&world, "gateway", PRIMARY, &[])]);
+}
+
 #[test]
 fn keys_have_the_rights_of_their_tokens() {
     fuse::require_fuse();

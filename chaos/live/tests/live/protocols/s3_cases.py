@@ -278,6 +278,16 @@ class Revoked(unittest.TestCase):
         self.assertEqual([code(gone.get_object, Key="log/1"), code(gone.put_object, Key="late")], ["AccessDenied"] * 2)
 
 
+class Begun(unittest.TestCase):
+    def test_an_upload_is_begun(self):
+        s3.create_multipart_upload(**B, Key="open")
+
+
+class StillOpen(unittest.TestCase):
+    def test_the_upload_is_listed(self):
+        self.assertEqual([upload["Key"] for upload in s3.list_multipart_uploads(**B).get("Uploads", [])], ["open"])
+
+
 class Limits(unittest.TestCase):
     def test_bad_requests_end_and_leave_nothing(self):
         slow_head, slow_body = send(URLS[0], b"GET /demo HTTP/1.1\r\nHo"), begin_put("slow", 100, b"some")
