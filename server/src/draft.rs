@@ -1,5 +1,6 @@
 //! A new file that appears whole or not at all. It has no name until it is complete, so it ends with a server that is killed.
 
+use crate::Access;
 use crate::names::{self, FILE_MODE, OWN_PREFIX};
 use crate::reader::{Opened, Reader};
 use bytes::Bytes;
@@ -89,10 +90,10 @@ impl Draft {
         try_join_all(sets).await.map(drop)
     }
 
-    /// Gives the file [the access](names::inherit) of the one that it replaces.
+    /// Gives the file the [`Access`] of the one that it replaces.
     #[boxed]
     pub async fn inherit(&self, old: &Attr) -> Result<(), FsError> {
-        names::inherit(&self.opened.volume, self.ino(), old).await
+        Access::of(&self.opened.volume, old).await?.give_to(&self.opened.volume, self.ino()).await
     }
 
     /// As [`Draft::publish`], and [inherits](Draft::inherit) from the file that has the name.

@@ -4,6 +4,7 @@
 //! - [`Accounts`] maps a pair of keys to a client of the volume that has the rights of a token.
 //! - [`names`] finds files without following links, a [`Draft`] becomes a file all at once, and a [`Reader`] streams one.
 
+mod access;
 mod accounts;
 mod body;
 mod draft;
@@ -12,6 +13,7 @@ pub mod names;
 mod reader;
 mod stall;
 
+pub use access::Access;
 pub use accounts::{Account, AccountError, Accounts, Connect};
 pub use body::{RequestBody, Unconsumed};
 pub use draft::{Draft, Expected};

@@ -3,9 +3,7 @@
 //! No symbolic link is followed, and `..` is no name, so no request leaves the directory in which it begins. Each lookup asks the cluster,
 //! because clients of HTTP expect to find at one server what they have just written at another.
 
-use farshore_client::{FsError, SetAttr, Volume};
-use farshore_macros::boxed;
-use farshore_types::xattr::{ACCESS_ACL, CAPABILITY};
+use farshore_client::{FsError, Volume};
 use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NewNode, NodeKind, SET_GID, Timestamp};
 use std::time::{Duration, SystemTime};
 
@@ -13,8 +11,6 @@ use std::time::{Duration, SystemTime};
 pub const OWN_PREFIX: &str = ".farshore-";
 pub const FILE_MODE: u16 = 0o644;
 pub const DIRECTORY_MODE: u16 = 0o755;
-/// The bits of a mode without the set-id bits, which new content never gets.
-const PERMISSION_BITS: u16 = 0o777;
 /// The end of the year 9999, after which HTTP has no dates.
 const LAST_SECOND: i64 = 253_402_300_799;
 
@@ -96,23 +92,6 @@ pub(crate) async fn access_of_copy(
         mode &= 0o700 | of_group | allowed & 0o007;
     }
     Ok((mode, (uid, gid)))
-}
-
-/// Gives an inode the owner, the group, the permission bits and the ACL of the one that it replaces. A file gets no privileges (law 36).
-#[boxed]
-pub async fn inherit(volume: &Volume, ino: Ino, old: &Attr) -> Result<(), FsError> {
-    let (mode, acl): (_, Vec<_>) = match volume.xattrs(old).await {
-        // Another client has replaced it meanwhile. Without its ACL, its group's bits would allow too much.
-        Err(error) if is_missing(&error) => (old.mode_without_acl(), vec![]),
-        xattrs => (old.mode, xattrs?.iter().filter(|xattr| xattr.name == ACCESS_ACL).cloned().collect()),
-    };
-    let kept = if old.kind == NodeKind::Directory { u16::MAX } else { PERMISSION_BITS };
-    let (mut new, mode) = (volume.getattr(ino).await?, mode & kept);
-    if (mode, old.uid, old.gid) != (new.mode, new.uid, new.gid) {
-        let change = SetAttr { mode: Some(mode), uid: Some(old.uid), gid: Some(old.gid), ..SetAttr::default() };
-        new = volume.setattr(new.ino, change).await?;
-    }
-    volume.replace_xattrs(&new, &acl, |name| name == ACCESS_ACL || name == CAPABILITY).await
 }
 
 /// Finds a directory or makes it, and says whether this call has made it. Fails with [`ErrorKind::NotDirectory`] if something else has the name.

@@ -169,7 +169,10 @@ impl Job {
             self.destination.make_directory(&source.key).await?;
         }
         let Some(mode) = self.with_acl(source, self.attributes(source)).await?.0.mode else { return Ok(()) };
-        self.destination.set_attributes(&source.key, Attributes { mode: Some(mode | OWNER_BITS), ..Attributes::default() }).await
+        self.destination
+            .set_attributes(&source.key, Attributes { mode: Some(mode | OWNER_BITS), ..Attributes::default() })
+            .await?;
+        self.set_acl(&source.key, None).await
     }
 
     /// Gives a directory the permissions of its source, before anything in it is copied. `is_due` says that they must also be set at the end.

@@ -9,7 +9,8 @@ use dav_server::fs::{
     DavDirEntry, DavFile, DavFileSystem, DavMetaData, DavProp, FsError as DavError, FsFuture, FsResult, FsStream, OpenOptions,
     ReadDirMeta,
 };
-use farshore_client::{StatFs, Volume};
+use farshore_client::{FsErrorKind, StatFs, Volume};
+use farshore_server::Access;
 use farshore_server::names::{self, system_time};
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, Locked, NodeKind, RenameMode};
 use futures::future::{BoxFuture, ready};
@@ -100,7 +101,7 @@ impl Visit {
         let source = self.find(&[&self.asked.target[..], below].concat()).await?;
         let made = self.of(names::make_directory_copy(&self.volume, parent, name, &[&source]).await)?;
         if let Some(old) = self.overwritten.get().filter(|_| below.is_empty()) {
-            self.of(names::inherit(&self.volume, made.ino, old).await)?;
+            self.of(old.give_to(&self.volume, made.ino).await)?;
         }
         // The library does not copy the properties of a collection.
         self.of(properties::copy(&self.volume, &source, &made).await)
@@ -110,7 +111,7 @@ impl Visit {
     async fn remove_directory(&self, path: Names) -> FsResult<()> {
         let ((parent, name), directory) = (self.place(&path).await?, self.directory(&path).await?);
         if self.asked.destination.as_ref() == Some(&path) {
-            let old = self.of(self.volume.getattr(directory).await)?;
+            let old = self.of(Access::of(&self.volume, &self.find(&path).await?).await)?;
             self.overwritten.get_or_init(|| old);
         }
         self.forget_directory(&path);
@@ -140,21 +141,38 @@ impl Visit {
     async fn move_to(&self, from: Names, to: Names) -> FsResult<()> {
         let ((parent, name), (new_parent, new_name)) = (self.place(&from).await?, self.place(&to).await?);
         let mode = if self.asked.overwrites { RenameMode::Replace } else { RenameMode::NoReplace };
-        // Editors save a file by moving a new one onto it (law 36).
-        let old = match self.overwritten.get() {
-            None if self.asked.overwrites => self.of(names::entry(&self.volume, new_parent, new_name).await)?,
-            removed => removed.cloned(),
-        };
+        let rename = || self.volume.rename(parent, name, new_parent, new_name, mode);
         let moved = self.find(&from).await?;
-        if let Some(old) = old.filter(|old| old.kind == moved.kind && old.ino != moved.ino) {
-            // Its other names keep their access.
-            if moved.kind == NodeKind::File && moved.nlink > 1 {
-                content::copy(self, from.clone(), to.clone()).await?;
-                return self.of(self.volume.unlink(parent, name).await);
-            }
-            self.of(names::inherit(&self.volume, moved.ino, &old).await)?;
+        let Some(access) = self.access_for(&moved, (new_parent, new_name)).await? else { return self.of(rename().await) };
+        // Its other names keep their access.
+        if moved.kind == NodeKind::File && moved.nlink > 1 {
+            content::copy(self, from.clone(), to.clone()).await?;
+            return self.of(self.volume.unlink(parent, name).await);
         }
-        self.of(self.volume.rename(parent, name, new_parent, new_name, mode).await).map(drop)
+        let own = self.of(Access::with_privileges(&self.volume, &moved).await)?;
+        let replaced = async {
+            access.give_to(&self.volume, moved.ino).await?;
+            rename().await
+        }
+        .await;
+        // After any other error the rename may have been made.
+        if matches!(&replaced, Err(error) if matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::SessionLost)) {
+            self.of(own.give_to(&self.volume, moved.ino).await)?;
+        }
+        self.of(replaced)
+    }
+
+    /// The access of what a move overwrites, if that is of the same kind. Editors save a file by moving a new one onto it (law 36).
+    async fn access_for(&self, moved: &Attr, (parent, name): (Ino, &[u8])) -> FsResult<Option<Access>> {
+        if moved.kind == NodeKind::Directory || !self.asked.overwrites {
+            return Ok(self.overwritten.get().cloned());
+        }
+        match self.of(names::entry(&self.volume, parent, name).await)? {
+            Some(old) if old.kind == NodeKind::File && old.ino != moved.ino => {
+                self.of(Access::of(&self.volume, &old).await).map(Some)
+            }
+            _ => Ok(None),
+        }
     }
 
     /// The bytes that are used, and those that there is room for in all.

@@ -9,7 +9,7 @@ use crate::lock_table::LockRecord;
 use crate::refusal::Refusal;
 use dav_server::fs::{FsError as DavError, FsResult};
 use farshore_client::{FsError, Volume};
-use farshore_server::names;
+use farshore_server::{Access, names};
 use farshore_types::{Attr, ErrorKind, Ino, Locked, MAX_NAME, NodeKind};
 use http::StatusCode;
 use std::collections::HashMap;
@@ -26,8 +26,8 @@ pub(crate) struct State {
     pub asked: Asked,
     /// The target as it was when the conditions were checked.
     pub seen: OnceLock<Option<Attr>>,
-    /// The collection that was removed from the destination of a COPY or a MOVE.
-    pub overwritten: OnceLock<Attr>,
+    /// The access of the collection that was removed from the destination of a COPY or a MOVE.
+    pub overwritten: OnceLock<Access>,
     /// The entry of a listing whose properties are asked for next.
     pub listed: Mutex<Option<(Names, Attr)>>,
     /// The user's top directory as the server knows it, and the locks when they were first needed.

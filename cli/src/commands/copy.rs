@@ -157,7 +157,7 @@ async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tal
     let mode = old.map_or(STDIN_MODE, |old| old.mode_without_acl() & 0o777);
     let about = About { kind: NodeKind::File, mode, size: 0, rdev: 0, mtime, may_have_xattrs: false, has_acl: false };
     to.clear(directory).await;
-    let mut counted = Counted { sink: to.begin(directory, name, &about, false).await?, bytes: 0, tally };
+    let mut counted = Counted { sink: to.begin_inheriting(directory, name, &about, false).await?.0, bytes: 0, tally };
     tally.progress.begin("copying stdin", None);
     let failed = |error| crate::error::io_failed("read stdin", &error).into();
     let read = files::copy_to_sink(&mut files::standard(std::io::stdin())?, failed, &mut counted).await;

@@ -45,8 +45,9 @@ impl About {
     }
 
     /// The mode of a directory that exists with `present`, while entries are copied into it: others get no more than the source allows.
-    pub fn narrowed(&self, present: u16) -> u16 {
-        present & (self.mode | !0o077)
+    /// One that `has_acl` has it from an earlier copy, so its users are not shut out meanwhile.
+    pub fn narrowed(&self, present: u16, has_acl: bool) -> u16 {
+        present & (!0o077 | if has_acl { self.mode } else { self.mode_without_acl() })
     }
 
     fn with(&self, xattrs: &[Xattr]) -> About {

@@ -247,7 +247,10 @@ impl Target for LocalTree<'_> {
 
     async fn enter(&self, directory: &PathBuf, name: &[u8], about: &About) -> Result<(PathBuf, bool), Failure> {
         let path = directory.join(OsStr::from_bytes(name));
-        let made = DirBuilder::new().mode(u32::from(about.mode_without_acl()) | OPEN).create(&path);
+        let made = DirBuilder::new()
+            .mode(u32::from(about.mode_without_acl()) | OPEN)
+            .create(&path)
+            .and_then(|()| xattrs::remove_acl(&path));
         match made {
             Ok(()) => return Ok((path, true)),
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(Failure::on_machine("make", &path, &error)),
@@ -259,7 +262,7 @@ impl Target for LocalTree<'_> {
             return Err(CliError::failed(what, "move it away, or copy to another place").into());
         }
         // An earlier, complete copy may have taken the owner's bits away.
-        let mode = u32::from(about.narrowed(there.mode() as u16)) | OPEN;
+        let mode = u32::from(about.narrowed(there.mode() as u16, xattrs::has_acl(&path))) | OPEN;
         if mode != there.mode() {
             // If this fails, the copies of its files or its attributes report errors.
             let _ = fs::set_permissions(&path, Permissions::from_mode(mode));

@@ -162,7 +162,42 @@ impl Sink for VolumeDraft<'_> {
     }
 }
 
-impl VolumeTree<'_> {
+impl<'a> VolumeTree<'a> {
+    /// As [`Target::begin`], but the file keeps what it inherits from a default ACL. An empty file is complete from the start,
+    /// so it gets its name at once if that is free.
+    pub async fn begin_inheriting(
+        &self,
+        directory: &InodePath,
+        name: &[u8],
+        about: &About,
+        free: bool,
+    ) -> Result<(VolumeDraft<'a>, Attr), Failure> {
+        let (parent, path) = (directory.ino, below(&directory.path, name));
+        let draft = (!free || about.size > 0).then(|| draft_name().into_bytes());
+        if let Some(draft) = &draft {
+            self.drafts.begin_there(parent, draft.clone());
+        }
+        let present = draft.as_deref().unwrap_or(name);
+        let old = if free { None } else { self.volume.lookup(parent, name).await.ok() };
+        let group = |old: &Attr| if keeps_group(old.mode_without_acl(), about.mode) { old.gid } else { owner().1 };
+        let owner = old.filter(|old| old.kind == NodeKind::File).map_or_else(owner, |old| (old.uid, group(&old)));
+        let failovers = self.volume.failovers();
+        let made = self.volume.create(parent, present, about.mode_without_acl(), owner, OpenFlags::READ_WRITE).await;
+        match made {
+            Ok((handle, attr)) => {
+                let (volume, name, about) = (self.volume, name.to_vec(), about.clone());
+                Ok((
+                    VolumeDraft { volume, handle, written: 0, ends_in_hole: false, parent, draft, name, path, about, failovers },
+                    attr,
+                ))
+            }
+            Err(error) => {
+                self.forget(parent, draft.as_deref());
+                Err(Failure::in_volume(&path, &error))
+            }
+        }
+    }
+
     /// Takes away the access ACL that a copy has from earlier, or has inherited. Inheriting may also have changed its mode.
     async fn remove_acl(&self, copy: &Attr, about: &About) -> Result<(), FsError> {
         if copy.flags.has_any(InodeFlags::ACCESS_ACL) {
@@ -229,7 +264,7 @@ impl<'a> Target for VolumeTree<'a> {
             let what = format!("{} is in the way of a directory", quoted(&path));
             return Err(CliError::failed(what, "move it away, or copy to another place").into());
         }
-        let mode = about.narrowed(there.mode);
+        let mode = about.narrowed(there.mode, there.flags.has_any(InodeFlags::ACCESS_ACL));
         if mode != there.mode {
             self.volume.setattr(there.ino, SetAttr { mode: Some(mode), ..SetAttr::default() }).await.map_err(failed)?;
         }
@@ -252,34 +287,12 @@ impl<'a> Target for VolumeTree<'a> {
         set.await.map_err(|error| Failure::in_volume(&below(&directory.path, name), &error))
     }
 
-    /// An empty file is complete from the start, so it gets its name at once if that is free.
     async fn begin(&self, directory: &InodePath, name: &[u8], about: &About, free: bool) -> Result<VolumeDraft<'a>, Failure> {
-        let (parent, path) = (directory.ino, below(&directory.path, name));
-        let draft = (!free || about.size > 0).then(|| draft_name().into_bytes());
-        if let Some(draft) = &draft {
-            self.drafts.begin_there(parent, draft.clone());
-        }
-        let present = draft.as_deref().unwrap_or(name);
-        let old = if free { None } else { self.volume.lookup(parent, name).await.ok() };
-        let group = |old: &Attr| if keeps_group(old.mode_without_acl(), about.mode) { old.gid } else { owner().1 };
-        let owner = old.filter(|old| old.kind == NodeKind::File).map_or_else(owner, |old| (old.uid, group(&old)));
-        let failovers = self.volume.failovers();
-        let made = self.volume.create(parent, present, about.mode_without_acl(), owner, OpenFlags::READ_WRITE).await;
-        match made {
-            Ok((handle, attr)) => {
-                let (volume, name, about) = (self.volume, name.to_vec(), about.clone());
-                let file =
-                    VolumeDraft { volume, handle, written: 0, ends_in_hole: false, parent, draft, name, path, about, failovers };
-                let Err(error) = self.remove_acl(&attr, &file.about).await else { return Ok(file) };
-                let failure = Failure::in_volume(&file.path, &error);
-                self.discard(file).await;
-                Err(failure)
-            }
-            Err(error) => {
-                self.forget(parent, draft.as_deref());
-                Err(Failure::in_volume(&path, &error))
-            }
-        }
+        let (file, attr) = self.begin_inheriting(directory, name, about, free).await?;
+        let Err(error) = self.remove_acl(&attr, about).await else { return Ok(file) };
+        let failure = Failure::in_volume(&file.path, &error);
+        self.discard(file).await;
+        Err(failure)
     }
 
     async fn finish(&self, file: VolumeDraft<'a>) -> Result<(), Failure> {

@@ -116,4 +116,6 @@ fn law_36_cp_leaves_no_acl_that_its_source_lacks() {
             [0; 2].map(|_| shell(&source, SHOW))
         );
     }
+    world.operate(PRIMARY, "cp - demo:/shared/piped").done();
+    assert!(shell(mount.path(), "getfacl -n shared/piped").contains("user:2000"), "the standard input has no ACL to keep");
 }

@@ -6,6 +6,7 @@ import http.client
 import os
 import signal
 import struct
+import subprocess
 import unittest
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
@@ -130,6 +131,11 @@ class Share(unittest.TestCase):
             wait_for("the new entry", lambda path=path, before=before: path.exists() and path.stat().st_ino != before)
             wait_for("its access", lambda name=name, mode=mode: access(f"saved/{name}") == (mode, 1000))
         self.assertEqual(((MOUNT / "saved/doc").read_text(), access("saved/link")), ("linked", (0o644, 0)))
+        (MOUNT / "saved/doc").chmod(0o4700)
+        subprocess.run(["chattr", "+i", MOUNT / "saved/link"], check=True)
+        self.assertGreaterEqual(status("MOVE", "/saved/doc", Destination="/saved/link"), 400)
+        with open(MOUNT / "saved/doc") as file:
+            self.assertEqual(os.fstat(file.fileno()).st_mode & 0o7777, 0o4700)
 
     def test_law_36_the_copy_of_a_private_directory_is_private(self):
         (MOUNT / "private/open").mkdir(parents=True)
