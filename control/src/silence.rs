@@ -9,6 +9,9 @@ use farshore_wire::admin::AdminCall;
 use farshore_wire::admin_client::AdminError;
 use futures::stream::{FuturesUnordered, StreamExt};
 
+/// Clusters that are asked at once whether they know a token.
+const ASKED_AT_ONCE: usize = 64;
+
 /// The error of each cluster.
 pub struct Silence(Vec<(String, AdminError)>);
 
@@ -68,10 +71,10 @@ pub async fn checked_volumes(deployment: &Deployment, volume: Option<&str>) -> R
         return Ok(all);
     }
     let asked = all.iter().flat_map(|observer| observer.topology().clusters().map(move |region| (observer, region)));
-    let mut answers: FuturesUnordered<_> = asked
+    let asked: Vec<_> = asked
         .map(|(observer, region)| async move { observer.ask(region, &AdminCall::Volume).await.map(|_| observer.volume()) })
         .collect();
-    let mut own = None;
+    let (mut answers, mut own) = (futures::stream::iter(asked).buffer_unordered(ASKED_AT_ONCE), None);
     while own.is_none()
         && let Some(answer) = answers.next().await
     {

@@ -69,6 +69,12 @@ impl Mount {
 
     /// Lets a new process with these options take the mount over, and waits until the old one has exited with 0.
     pub fn take_over(&mut self, world: &World, spec: MountSpec<'_>) {
+        let status = self.try_take_over(world, spec);
+        assert!(status.success(), "the old process ended with {status}:\n{}", world.client_logs());
+    }
+
+    /// The same, and returns how the old process has ended.
+    pub fn try_take_over(&mut self, world: &World, spec: MountSpec<'_>) -> ExitStatus {
         let mut command = Mount::command(world, &self.volume, spec, &self.point);
         let mut new = command.arg("--takeover").stdout(Stdio::piped()).spawn().expect("the program can be started");
         let mut said = String::new();
@@ -79,8 +85,7 @@ impl Mount {
             self.child = Some(old);
             panic!("the takeover failed:\n{}", world.client_logs());
         }
-        let status = wait_for("the old process to end", END_WITHIN, || old.try_wait().expect("a child can be asked"));
-        assert!(status.success(), "the old process ended with {status}:\n{}", world.client_logs());
+        wait_for("the old process to end", END_WITHIN, || old.try_wait().expect("a child can be asked"))
     }
 
     /// The mount point.

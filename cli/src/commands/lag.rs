@@ -6,15 +6,18 @@ use crate::output::{CLEAR, note, print, print_json};
 use crate::render;
 use farshore_control::observe::{Observer, overall, why_not_serving};
 use farshore_control::silence;
+use farshore_types::counted_with;
 use farshore_wire::health::Level;
 use farshore_wire::view::LagView;
 use futures::future::join_all;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Pause between two refreshes of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// Volumes whose clusters a check asks at once.
 const VOLUMES_AT_ONCE: usize = 32;
+/// A check that fails anyway asks no further volumes after this time, because each may wait for a silent region.
+const FAILING_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -72,8 +75,15 @@ pub(super) async fn with_further_volumes(
     (code, further): (u8, &[Observer]),
     check: impl AsyncFn(&Observer) -> (u8, Option<String>),
 ) -> u8 {
-    let mut codes = vec![code];
+    let (mut codes, began) = (vec![code], Instant::now());
     for observers in further.chunks(VOLUMES_AT_ONCE) {
+        if began.elapsed() > FAILING_WITHIN && codes.iter().any(|code| *code != EXIT_DONE) {
+            note(&format!(
+                "{} not asked, because that takes too long",
+                counted_with((further.len() + 1 - codes.len()) as u64, "further volume", ["was", "were"])
+            ));
+            break;
+        }
         for (observer, (code, why)) in observers.iter().zip(join_all(observers.iter().map(|it| check(it))).await) {
             if let (name, Some(why)) = (observer.volume(), why.filter(|_| code != EXIT_DONE)) {
                 note(&format!("volume {name}: {why}; see `farshore {verb} {name}`"));

@@ -314,6 +314,7 @@ impl Segments {
     pub fn clear(&mut self) -> io::Result<()> {
         self.forget_durable()?;
         self.trim(None)?;
+        File::open(self.directory.lock_path()).and_then(|file| file.sync_all()).or_else(unless_gone)?;
         farshore_disk::sync_directory(&self.directory.path).or_else(unless_gone)
     }
 

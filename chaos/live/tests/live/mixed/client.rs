@@ -115,7 +115,12 @@ impl Client {
     /// Hands a mount over to a new process.
     pub fn take_over(&mut self, site: &Site) {
         if let Way::Mounted(mount) = &mut self.way {
-            mount.take_over(&site.world, mount_spec(&self.name, self.region, &Vec::from_iter(self.flags.split_whitespace())));
+            let flags = Vec::from_iter(self.flags.split_whitespace());
+            let status = mount.try_take_over(&site.world, mount_spec(&self.name, self.region, &flags));
+            let had_conflict = || self.door == Door::WriteBack && site.world.client_logs().contains("could not be applied");
+            if !(status.success() || status.code() == Some(1) && had_conflict()) {
+                site.find(format_args!("the old process of {:?} has ended with {status}", self.door));
+            }
         }
     }
 
