@@ -333,7 +333,7 @@ mod tests {
         assert_eq!(names(&regions), [&all[..], &["worker-us-east", "worker-eu-west"]].concat());
         assert_eq!(names(&regions[..1]), ["bucket-us-east", "use-a", "use-b", "use-c", "console", "worker-us-east"]);
         assert_eq!(names(&regions[1..]), ["bucket-eu-west", "euw-a", "euw-b", "euw-c", "worker-eu-west"]);
-        let data_region = include_str!("../../../types/src/topology/data-region.toml");
+        let data_region = include_str!("../../../base/types/src/topology/data-region.toml");
         let text = [farshore_control::deployment::DEFAULT_TOPOLOGY, data_region].concat();
         let topology = Topology::parse(&text, "t").unwrap();
         let third = processes(&topology, &[topology.region("gcp-us").unwrap()]);

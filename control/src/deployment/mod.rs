@@ -39,7 +39,7 @@ use std::time::Duration;
 pub const DEFAULT_TOPOLOGY: &str = include_str!("../../../topology.toml");
 /// A third region for tests, which has only a bucket.
 #[cfg(test)]
-pub const DATA_REGION: &str = include_str!("../../../types/src/topology/data-region.toml");
+pub const DATA_REGION: &str = include_str!("../../../base/types/src/topology/data-region.toml");
 
 /// A deployment as one caller sees it. Its methods are the operations of this library. A clone is cheap enough to make one for each operation.
 #[derive(Clone, Debug)]

@@ -11,7 +11,7 @@ fn topology() -> Topology {
 
 /// The same with a third region, which has only a bucket.
 pub fn with_data_region() -> Topology {
-    const REGION: &str = include_str!("../../../types/src/topology/data-region.toml");
+    const REGION: &str = include_str!("../../../base/types/src/topology/data-region.toml");
     Topology::parse(&format!("{}{REGION}", include_str!("../../../topology.toml")), "topology.toml").unwrap()
 }
 

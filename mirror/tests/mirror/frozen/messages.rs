@@ -222,7 +222,7 @@ pub fn changelog() -> Named {
         nodes: vec!["h:1".into()],
         ..Default::default()
     };
-    // LZ4's output for the same entries may change with its version; wire/src/batch.rs shows that old batches are read.
+    // LZ4's output for the same entries may change with its version; base/wire/src/batch.rs shows that old batches are read.
     let batch = v1::Batch { first: 1, chain: vec![0; 32].into(), packed: vec![1, 2].into(), unpacked_bytes: 3 };
     let snapshot = v1::SnapshotRequest { header: Some(header(VOLUME, GROUP)), cluster: 1, ..Default::default() };
     let feed = |frame| v1::ChangelogFrame { frame: Some(frame) }.encode_to_vec();

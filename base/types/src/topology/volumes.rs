@@ -44,7 +44,7 @@ mod tests {
     use super::*;
     use crate::ClusterId;
 
-    const TEXT: &str = include_str!("../../../topology.toml");
+    const TEXT: &str = include_str!("../../../../topology.toml");
     const DATA_REGION: &str = include_str!("data-region.toml");
     const MORE: &str = "\n[volume.more]\ninitial_primary = \"eu-west\"\n";
 

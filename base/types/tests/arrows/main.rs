@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 /// The root directory of the repository.
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("this crate lies in a folder of the repository").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate lies two folders deep").to_owned()
 }
 
 fn none_of(violations: Vec<String>) {

@@ -11,7 +11,7 @@ const LINES_MAX: usize = 500;
 /// Files that may be longer, each with the reason.
 const LONGER: [(&str, &str); 0] = [];
 /// Files that others wrote, or that a tool writes.
-const NOT_OURS: [&str; 3] = ["LICENSE", "Cargo.lock", "console/assets/vendor/uPlot.iife.min.js"];
+const NOT_OURS: [&str; 3] = ["LICENSE", "Cargo.lock", "control/console/assets/vendor/uPlot.iife.min.js"];
 const DECISIONS: &str = "docs/decisions/";
 const RESULTS: &str = "bench/results/";
 /// The suffixes that the scripts in `bench` put after DATE-COMMIT in the names of their results.
@@ -65,7 +65,7 @@ fn lengths(files: &[File]) -> Vec<String> {
     let sentence = |file: &File| {
         let lines = file.text.lines().count();
         format!(
-            "{}:{LINES_MAX}: has {lines} lines: split it by concept, or list it with its reason in types/tests/arrows/tidy.rs",
+            "{}:{LINES_MAX}: has {lines} lines: split it by concept, or list it with its reason in base/types/tests/arrows/tidy.rs",
             file.path
         )
     };

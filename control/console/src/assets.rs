@@ -18,7 +18,7 @@ const ASSETS: &[(&str, &str)] = files! {
 };
 /// By their paths in the repository, which is how verdicts name them.
 const RUNBOOKS: &[(&str, &str)] = files! {
-    "../../": "runbooks/block-failing.md" "runbooks/bucket-lost.md" "runbooks/bucket-moved.md" "runbooks/bucket-replaced.md"
+    "../../../": "runbooks/block-failing.md" "runbooks/bucket-lost.md" "runbooks/bucket-moved.md" "runbooks/bucket-replaced.md"
     "runbooks/client-lost.md" "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/majority-lost.md"
     "runbooks/node-lost.md" "runbooks/planned-move.md" "runbooks/certificate-expired.md" "runbooks/disk-full.md"
     "runbooks/older-copy.md" "runbooks/region-lost.md" "runbooks/replication-stuck.md" "runbooks/two-primaries.md"
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn every_runbook_that_a_verdict_or_the_banner_names_is_served() {
-        let sources = [include_str!("../../control/src/observe/verdict.rs"), include_str!("../assets/banner.js")].concat();
+        let sources = [include_str!("../../src/observe/verdict.rs"), include_str!("../assets/banner.js")].concat();
         let words = sources.split(|letter: char| !letter.is_ascii_alphanumeric() && !"/-.".contains(letter));
         let named: Vec<&str> = words.filter(|word| word.ends_with(".md") && word.contains('/')).collect();
         assert!(named.contains(&"runbooks/region-lost.md"), "{named:?}");

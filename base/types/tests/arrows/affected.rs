@@ -25,15 +25,15 @@ fn a_source_affects_its_crate_and_all_that_link_it() {
     let chosen = ["crate farshore-client", "crate farshore-console", "crate farshore", "scenario mirror::"];
     expect("client/src/lib.rs", &chosen, &["crate farshore-primary-tokio", "crate farshore-mirror", "crate farshore-meta"]);
     // Only the client's tests use this crate, so those who link the client are not affected.
-    expect("objects/bucket/src/lib.rs", &["crate farshore-bucket", "crate farshore-client"], &["crate farshore-webdav"]);
+    expect("base/objects/bucket/src/lib.rs", &["crate farshore-bucket", "crate farshore-client"], &["crate farshore-webdav"]);
     expect("Cargo.lock", &["crate farshore-disk", "crate farshore-sim"], &[]);
 }
 
 #[test]
 fn a_test_affects_only_itself() {
-    assert_eq!(after_a_change_of("meta/tests/meta/model.rs"), ["crate farshore-meta"]);
+    assert_eq!(after_a_change_of("base/meta/tests/meta/model.rs"), ["crate farshore-meta"]);
     // The tests of `migrate` include this folder.
-    assert_eq!(after_a_change_of("meta/tests/meta/support/random.rs"), ["crate farshore-meta", "crate farshore-migrate"]);
+    assert_eq!(after_a_change_of("base/meta/tests/meta/support/random.rs"), ["crate farshore-meta", "crate farshore-migrate"]);
     expect("chaos/live/tests/live/handovers/mod.rs", &["scenario handovers::"], &["crate farshore-live"]);
 }
 

@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn targets_come_from_the_topology() {
-        let topology = Topology::parse(include_str!("../../../topology.toml"), "topology.toml").unwrap();
+        let topology = Topology::parse(include_str!("../../../../topology.toml"), "topology.toml").unwrap();
         let mut text = Text::default();
         targets(&mut text, &topology, "us-east");
         assert!(text.0.contains(r#"{volume="demo",region="eu-west",kind="data"} 10"#), "{}", text.0);
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn every_family_has_one_type_line_and_every_line_parses() {
-        let topology = Topology::parse(include_str!("../../../topology.toml"), "topology.toml").unwrap();
+        let topology = Topology::parse(include_str!("../../../../topology.toml"), "topology.toml").unwrap();
         let observer =
             Observer::new(farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator), topology, "demo");
         let text = render(&observer, &Snapshot::default());
@@ -316,7 +316,7 @@ mod tests {
         };
         let mut view = LagView { volume: "demo".into(), observer: "us-east".into(), regions: vec![line], ..LagView::default() };
         view.verdicts =
-            crate::observe::region_verdicts(&Topology::parse(include_str!("../../../topology.toml"), "t").unwrap(), &view);
+            crate::observe::region_verdicts(&Topology::parse(include_str!("../../../../topology.toml"), "t").unwrap(), &view);
         let mut text = Text::default();
         health(&mut text, &view);
         for expected in [

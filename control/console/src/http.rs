@@ -395,7 +395,7 @@ mod tests {
 
     #[tokio::test]
     async fn page_api_and_metrics_answer_without_any_cluster() {
-        let topology = Topology::parse(include_str!("../../topology.toml"), "topology.toml").unwrap();
+        let topology = Topology::parse(include_str!("../../../topology.toml"), "topology.toml").unwrap();
         // A socket that is bound and does not listen keeps its port, and refuses connections.
         let mut closed = vec![];
         let topology = topology.readdressed(|_| {
@@ -465,7 +465,7 @@ mod tests {
     /// The scenario `interface` calls each route of the list.
     #[test]
     fn each_route_is_in_the_list_of_the_interface() {
-        let listed = include_str!("../../interface/routes.txt");
+        let listed = include_str!("../../../interface/routes.txt");
         for (path, _) in routes() {
             let is_listed = listed.lines().any(|line| line.split(' ').nth(1) == Some(path));
             assert!(is_listed, "interface/routes.txt lacks {path}: call it in chaos/live/tests/live/interface/routes.rs");

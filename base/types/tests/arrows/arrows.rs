@@ -194,7 +194,7 @@ fn violations(rooms: &[WorkspaceCrate], locked: &BTreeMap<String, BTreeSet<Strin
     for room in rooms {
         let Some((_, allowed)) = TABLE.iter().find(|(name, _)| *name == room.name) else {
             found.push(format!(
-                "{}: `{}` has no row in the table of arrows; add one to types/tests/arrows/arrows.rs and to docs/ARCHITECTURE.md",
+                "{}: `{}` has no row in the table of arrows; add one to base/types/tests/arrows/arrows.rs and to docs/ARCHITECTURE.md",
                 room.manifest, room.name
             ));
             continue;
@@ -354,7 +354,7 @@ fn planted(room: &str, uses: &str) -> Vec<String> {
 fn an_arrow_that_runs_upwards_is_found() {
     let found = planted("farshore-types", "farshore-meta");
     assert_eq!(found.len(), 1, "{found:?}");
-    assert!(found[0].starts_with("types/Cargo.toml: `farshore-types` may not use `farshore-meta`;"), "{found:?}");
+    assert!(found[0].starts_with("base/types/Cargo.toml: `farshore-types` may not use `farshore-meta`;"), "{found:?}");
     assert_eq!(planted("farshore-live", "farshore-meta").len(), 1);
     assert_eq!(planted("farshore-client", "farshore-meta").len(), 1);
 }
@@ -362,7 +362,7 @@ fn an_arrow_that_runs_upwards_is_found() {
 #[test]
 fn a_control_room_that_moves_data_is_found_however_far_away() {
     let found = planted("farshore-syncer", "farshore-objects");
-    assert!(found[0].contains("`farshore-syncer` may not use `farshore-objects`"), "{found:?}");
+    assert!(found.concat().contains("`farshore-syncer` may not use `farshore-objects`"), "{found:?}");
     for room in ["syncer", "primary", "mirror"] {
         let chain = format!("{room}/Cargo.toml: the control plane reaches data by");
         assert!(found.iter().any(|line| line.starts_with(&chain)), "{room}: {found:?}");
@@ -372,8 +372,11 @@ fn a_control_room_that_moves_data_is_found_however_far_away() {
 
 #[test]
 fn the_way_through_the_registry_is_followed() {
-    let rooms =
-        vec![WorkspaceCrate { name: "farshore-meta".into(), manifest: "meta/Cargo.toml".into(), uses: ["nice".into()].into() }];
+    let rooms = vec![WorkspaceCrate {
+        name: "farshore-meta".into(),
+        manifest: "base/meta/Cargo.toml".into(),
+        uses: ["nice".into()].into(),
+    }];
     let lock = "[[package]]\nname = \"nice\"\nversion = \"1\"\ndependencies = [\"deep 2.0\"]\n\
                 [[package]]\nname = \"deep\"\nversion = \"2.0\"\ndependencies = [\"aws-sdk-s3\"]\n";
     let found = violations(&rooms, &graph::locked(lock));

@@ -1,7 +1,7 @@
 //! Dumps go through the plan into a state machine in memory, and come out of it again.
 
 #[allow(dead_code, reason = "the tests of meta use the rest")]
-#[path = "../../meta/tests/meta/support/mod.rs"]
+#[path = "../../../base/meta/tests/meta/support/mod.rs"]
 mod support;
 
 use crate::blocks;

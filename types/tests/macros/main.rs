@@ -1,4 +1,0 @@
-//! The macros of `types/macros` in use, and the compiler's answer to a misuse.
-
-mod boxed;
-mod send_sync;
