@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/MONITORING.md explains them, and prometheus.yml scrapes their series. Thresholds of lag come from the
+# Alerts for Prometheus. docs/operating/MONITORING.md explains them, and prometheus.yml scrapes their series. Thresholds of lag come from the
 # topology, so the rules need no editing. `promtool test rules *.test.yml` checks them.
 groups:
   - name: farshore
@@ -102,7 +102,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "The metadata of {{ $labels.region }} differs from the primary's."
-          runbook: docs/MONITORING.md
+          runbook: docs/operating/MONITORING.md
       - alert: FarshoreDigestNotCompared
         expr: |
           farshore_mirror_digest_compared_index == farshore_mirror_digest_compared_index offset 10m
@@ -123,7 +123,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.holder }} will need a snapshot unless it catches up."
-          runbook: docs/MONITORING.md
+          runbook: docs/operating/MONITORING.md
       - alert: FarshoreLogRetentionEnds
         expr: |
           predict_linear(farshore_log_retained_bytes{holder!=""}[15m], 3600)
@@ -132,7 +132,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.holder }} will need a snapshot within an hour."
-          runbook: docs/MONITORING.md
+          runbook: docs/operating/MONITORING.md
       - alert: FarshoreFencedOrTwoEpochs
         expr: |
           farshore_volume_concern_info{concern=~"fenced|two_primaries"}
@@ -233,24 +233,24 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The quota of {{ $labels.kind }} {{ $labels.id }} in {{ $labels.volume }} is {{ $value | humanizePercentage }} full."
-          runbook: docs/QUOTAS.md
+          runbook: docs/guides/QUOTAS.md
       - alert: FarshoreClockOffset
         expr: abs(farshore_clock_offset_seconds) > 0.25
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "The clock of {{ $labels.peer }} differs from the console's."
-          runbook: docs/MONITORING.md
+          runbook: docs/operating/MONITORING.md
       - alert: FarshoreConsoleFailing
         expr: farshore_console_failing == 1
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "The console's {{ $labels.what }} does not work."
-          runbook: docs/MONITORING.md
+          runbook: docs/operating/MONITORING.md
       - alert: FarshoreBackupIsOld
         expr: time() - max by (volume, region) (farshore_backup_last_success_timestamp_seconds) > 900
         labels: { severity: ticket }
         annotations:
           summary: "The backup in the bucket of {{ $labels.region }} is a quarter of an hour behind."
-          runbook: docs/BACKUPS.md
+          runbook: docs/operating/BACKUPS.md

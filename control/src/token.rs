@@ -219,7 +219,7 @@ fn certificate(deployment: &Deployment, options: &TokenOptions, name: &str) -> R
         Ok(Holder::Client) => Ok(material),
         other => {
             let why = other.err().unwrap_or_else(|| format!("it is not for {}", Holder::Client.name(&deployment.topology.name)));
-            Err(Error::invalid(format!("--certificate: {why}"), "see docs/SECURITY.md"))
+            Err(Error::invalid(format!("--certificate: {why}"), "see docs/concepts/SECURITY.md"))
         }
     }
 }

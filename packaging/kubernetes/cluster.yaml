@@ -1,4 +1,4 @@
-# The three nodes of one region. docs/HOSTS.md says what the topology and the secret must have.
+# The three nodes of one region. docs/operating/HOSTS.md says what the topology and the secret must have.
 apiVersion: v1
 kind: Service
 metadata: { name: farshore }

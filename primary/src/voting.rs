@@ -2,7 +2,7 @@
 //!
 //! A node whose disk lost entries that it had acknowledged, or a vote that it had given, must not vote as before, because an
 //! acknowledged entry could be lost (law 24). Its voting state says so until the node is healed, also after restarts.
-//! `docs/decisions/0020-recovery-of-a-damaged-node.md` has the argument.
+//! `docs/internals/decisions/0020-recovery-of-a-damaged-node.md` has the argument.
 
 use crate::raft::log::{LogFailure, RaftLog};
 use crate::raft::types::{LogId, Vote};

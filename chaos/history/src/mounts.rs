@@ -1,4 +1,4 @@
-//! Histories of mounts in several regions, and a checker of what docs/SEMANTICS.md promises between them.
+//! Histories of mounts in several regions, and a checker of what docs/concepts/SEMANTICS.md promises between them.
 //!
 //! Such a history is not linearizable, because a region may be late. So each file has one *writer*: a program that makes one change after
 //! another, numbered from 1. A change gives a file its own number as content, or removes the file. Thus a read shows how many of its

@@ -1,6 +1,6 @@
 //! Parses pages with executable blocks: `farshore-example` and `farshore-runbook`, and the `drill` at the top of a runbook.
 //!
-//! `docs/SEMANTICS.md` and `runbooks/README.md` describe the formats. A page is parsed completely before anything runs. An
+//! `docs/concepts/SEMANTICS.md` and `runbooks/README.md` describe the formats. A page is parsed completely before anything runs. An
 //! unknown line is an error, because nobody would check the claim in a skipped line. Every statement keeps its line number
 //! for error messages.
 

@@ -173,7 +173,7 @@ mod tests {
         play(&mut environment(), &page.file, &page.examples[0])
     }
 
-    const SEMANTICS: &str = include_str!("../../../docs/SEMANTICS.md");
+    const SEMANTICS: &str = include_str!("../../../docs/concepts/SEMANTICS.md");
 
     #[test]
     fn a_wrong_expectation_planted_in_a_copy_of_the_page_fails_with_its_place() {

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub const HELP: &str = "\
-`farshore up` does this by itself. A running process uses new files within a second. docs/SECURITY.md says what certificates of your own \
+`farshore up` does this by itself. A running process uses new files within a second. docs/concepts/SECURITY.md says what certificates of your own \
 CA must have.";
 
 #[derive(Debug, clap::Subcommand)]

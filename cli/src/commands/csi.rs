@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 pub const HELP: &str = "\
 A claim is a directory with a quota, and each node mounts it with a token of its own. The controller needs an operator's rights, and a node \
-needs none. See docs/KUBERNETES.md.";
+needs none. See docs/access/KUBERNETES.md.";
 
 #[derive(Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("role").required(true).multiple(true).args(["controller", "node"])))]

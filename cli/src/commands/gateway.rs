@@ -11,7 +11,7 @@ const S3: Protocol = Protocol { verb: "gateway", variables: ["FARSHORE_GATEWAY_A
 pub const HELP: &str = "\
 An object is a file, and any number of gateways can serve one volume, also in a mirror's region. There is no default key: \
 $FARSHORE_GATEWAY_ACCESS_KEY and $FARSHORE_GATEWAY_SECRET_KEY give one pair with the gateway's own rights, and --tokens gives more. \
-See docs/GATEWAY.md.";
+See docs/access/GATEWAY.md.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -7,7 +7,7 @@ use crate::output::{Table, bytes, print, print_json};
 use farshore_control::quotas::{NEARLY_FULL, QuotaList, QuotaSubject, QuotaView};
 use farshore_types::topology::units::parse_size;
 
-pub const HELP: &str = "Space is counted by the lengths of files, in units of 4 KiB. See docs/QUOTAS.md.";
+pub const HELP: &str = "Space is counted by the lengths of files, in units of 4 KiB. See docs/guides/QUOTAS.md.";
 
 /// A capacity without a unit counts GiB, as in JuiceFS.
 const BARE_UNIT: u64 = 1 << 30;

@@ -8,8 +8,7 @@ use farshore_control::snapshots::{SnapshotList, SnapshotRestore};
 use farshore_types::snapshot::SnapshotRule;
 use std::time::Duration;
 
-pub const HELP: &str =
-    "A snapshot appears in /.snapshots/NAME/, also in mirrors, and shares all blocks with the volume. See docs/SNAPSHOTS.md.";
+pub const HELP: &str = "A snapshot appears in /.snapshots/NAME/, also in mirrors, and shares all blocks with the volume. See docs/guides/SNAPSHOTS.md.";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 pub const HELP: &str = "\
 A token file has all that a client needs: `farshore mount VOLUME DIR --token FILE`. It has credentials of the buckets too, and these reach every \
-block, whatever --subdir says. Revoking a token does not change them. See docs/SECURITY.md.";
+block, whatever --subdir says. Revoking a token does not change them. See docs/concepts/SECURITY.md.";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {

@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 
 pub const HELP: &str = "\
 Removed and replaced files lie in /.trash/HOUR/UID/ for `trash_days`, which `farshore config --trash-days` changes. Their owners can also take them \
-out with mv. See docs/TRASH.md.";
+out with mv. See docs/guides/TRASH.md.";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {

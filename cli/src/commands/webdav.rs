@@ -7,7 +7,7 @@ const WEBDAV: Protocol = Protocol { verb: "webdav", variables: ["WEBDAV_USER", "
 
 pub const HELP: &str = "\
 Locks and properties are kept in the volume, so any number of servers agree, also in a mirror's region. There is no default login: \
-$WEBDAV_USER and $WEBDAV_PASSWORD give one with the server's own rights, and --tokens gives more. See docs/WEBDAV.md.";
+$WEBDAV_USER and $WEBDAV_PASSWORD give one with the server's own rights, and --tokens gives more. See docs/access/WEBDAV.md.";
 
 pub async fn run(args: ServerArgs) -> Done {
     args.run(WEBDAV, |_| Ok(()), farshore_webdav::serve).await

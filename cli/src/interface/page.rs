@@ -1,4 +1,4 @@
-//! Makes `docs/COMMANDS.md` from the parser of the command line, and compares the committed page with it.
+//! Makes `docs/reference/COMMANDS.md` from the parser of the command line, and compares the committed page with it.
 
 use crate::args::{Cli, GROUPS};
 use clap::builder::StyledStr;
@@ -8,7 +8,7 @@ use std::path::Path;
 
 const INTRODUCTION: &str = "# Commands
 
-Every verb and flag of `farshore`, with the texts of `farshore help COMMAND`. [USING](USING.md) shows the commands by task, and
+Every verb and flag of `farshore`, with the texts of `farshore help COMMAND`. [DEPLOYMENT](../operating/DEPLOYMENT.md) shows the commands by task, and
 [VALUES](VALUES.md) says how to write sizes, rates, durations and moments.
 
 <!-- Generated from the help texts. To update it: FARSHORE_INTERFACE=add cargo test -p farshore -- interface -->
@@ -135,9 +135,9 @@ fn compare(file: &Path, page: &str, writes: bool) -> Result<(), String> {
 
 #[test]
 fn the_page_of_commands_says_what_the_help_says() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/COMMANDS.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/COMMANDS.md");
     if let Err(complaint) = compare(&file, &page(Cli::command(), &GROUPS), interface::is_adding()) {
-        panic!("docs/COMMANDS.md:{complaint}");
+        panic!("docs/reference/COMMANDS.md:{complaint}");
     }
 }
 

@@ -14,7 +14,7 @@ pub enum AtimeMode {
     Strictatime,
 }
 
-/// The settings of a mount, for [`mount_configured`](super::mount_configured). The default keeps all promises of `docs/SEMANTICS.md`.
+/// The settings of a mount, for [`mount_configured`](super::mount_configured). The default keeps all promises of `docs/concepts/SEMANTICS.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MountSettings {

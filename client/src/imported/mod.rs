@@ -1,4 +1,4 @@
-//! Imported files, whose bytes are an object of another program (decision 0138, docs/IMPORT.md).
+//! Imported files, whose bytes are an object of another program (decision 0138, docs/guides/IMPORT.md).
 //!
 //! Such a file has a [`Reference`] and no slices. The client makes up a slice for each chunk from a hash of the reference (`file`), so that
 //! readahead, the caches and cache groups treat its blocks like any others. Only the fetch differs (`fetch`): it reads the one version that

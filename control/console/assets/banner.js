@@ -14,7 +14,7 @@ const ADVICE = {
   fenced: { says: "was replaced as the primary", action: "failback" },
   frozen: { says: "takes no writes during a switchover" },
   closed: { says: "does not serve", runbook: "runbooks/region-lost.md" },
-  diverged: { says: "has diverged from the primary", runbook: "docs/MONITORING.md" },
+  diverged: { says: "has diverged from the primary", runbook: "docs/operating/MONITORING.md" },
   no_leader: { says: "has no leader, and serves nobody", repeats: true },
   untrusted: { says: "runs with certificates that are refused" },
   unheard: { says: "does not answer", runbook: "runbooks/node-lost.md" },

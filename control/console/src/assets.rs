@@ -21,12 +21,16 @@ const RUNBOOKS: &[(&str, &str)] = files! {
     "../../../": "runbooks/block-failing.md" "runbooks/bucket-lost.md" "runbooks/bucket-moved.md" "runbooks/bucket-replaced.md"
     "runbooks/client-lost.md" "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/majority-lost.md"
     "runbooks/node-lost.md" "runbooks/planned-move.md" "runbooks/certificate-expired.md" "runbooks/disk-full.md"
-    "runbooks/older-copy.md" "runbooks/region-lost.md" "runbooks/replication-stuck.md" "runbooks/two-primaries.md"
-    "docs/MONITORING.md" "docs/SECURITY.md" "docs/STANDBY.md"
+    "runbooks/mirror-lost.md" "runbooks/older-copy.md" "runbooks/region-lost.md" "runbooks/replication-stuck.md" "runbooks/two-primaries.md"
+    "docs/operating/MONITORING.md" "docs/concepts/SECURITY.md" "docs/operating/STANDBY.md"
 };
 
 pub(crate) async fn asset(Path(name): Path<String>) -> Response {
-    let Some((_, content)) = ASSETS.iter().chain(RUNBOOKS).find(|(known, _)| *known == name) else {
+    // Releases up to e34e12a9 name a page of the manual without its folder.
+    let is_former = |known: &str| {
+        name.strip_prefix("docs").is_some_and(|page| known.starts_with("docs/") && known.ends_with(page) && page.starts_with('/'))
+    };
+    let Some((_, content)) = ASSETS.iter().chain(RUNBOOKS).find(|(known, _)| *known == name || is_former(known)) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let kind = match name.rsplit('.').next() {
@@ -48,6 +52,13 @@ mod tests {
             for foreign in ["http://", "https://", "@import", "innerHTML"] {
                 assert!(!content.contains(foreign), "{name} has {foreign}");
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_page_of_the_manual_is_also_served_at_its_former_path() {
+        for (name, status) in [("docs/operating/MONITORING.md", 200), ("docs/MONITORING.md", 200), ("docs.md", 404)] {
+            assert_eq!(asset(Path(name.to_owned())).await.status(), status, "{name}");
         }
     }
 

@@ -102,7 +102,10 @@ impl Deployment {
 
 fn not_compared() -> Error {
     let what = "the buckets were left alone, because the slice index does not say correctly which blocks are needed";
-    Error::refused(what, "see the faults that `farshore fsck --metadata-only` lists, and docs/FSCK.md for what to do about them")
+    Error::refused(
+        what,
+        "see the faults that `farshore fsck --metadata-only` lists, and docs/operating/FSCK.md for what to do about them",
+    )
 }
 
 /// Asks the primary's leader, again and again while nobody answers.

@@ -95,7 +95,8 @@ fn node_files(dir: &Directory, topology: &Topology) -> [PathBuf; 3] {
 
 /// The identity of this machine's nodes.
 pub fn of_node(dir: &Directory, topology: &Topology) -> Result<Identity, Error> {
-    let fix = "`farshore certificate node` makes the files, and `[tls]` in the topology names them; see docs/SECURITY.md";
+    let fix =
+        "`farshore certificate node` makes the files, and `[tls]` in the topology names them; see docs/concepts/SECURITY.md";
     let [authority, certificate, key] = node_files(dir, topology);
     let identity = Identity::of_files(&topology.name, &authority, &certificate, &key);
     let identity = identity.map_err(|error| Error::failed(format!("a node needs its certificate: {error}"), fix))?;

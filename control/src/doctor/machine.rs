@@ -89,7 +89,7 @@ pub async fn node(client: &AdminClient, node: &NodeSpec) -> Vec<Finding> {
             let fix = if error.is_transient() {
                 "start the node (`farshore up`), or open its port for this machine"
             } else {
-                "the node runs; docs/SECURITY.md says which certificates and tokens it and this machine need"
+                "the node runs; docs/concepts/SECURITY.md says which certificates and tokens it and this machine need"
             };
             report.add("reach", Severity::Failed, error, fix);
         }

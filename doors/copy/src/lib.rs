@@ -1,4 +1,4 @@
-//! `farshore sync`: makes one tree of files or objects like another. docs/SYNC.md is its manual.
+//! `farshore sync`: makes one tree of files or objects like another. docs/guides/SYNC.md is its manual.
 //!
 //! Each side is a [`Store`]: a [`Directory`] of this machine, a [`VolumeDirectory`] or a [`Bucket`]. A store lists its entries in the
 //! byte order of their keys, so [`sync`] merges two listings and holds neither. It copies while it lists. It deletes only after both

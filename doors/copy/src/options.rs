@@ -14,7 +14,7 @@ pub enum Replace {
     Never,
 }
 
-/// Each is a flag of `farshore sync`, which docs/SYNC.md describes.
+/// Each is a flag of `farshore sync`, which docs/guides/SYNC.md describes.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub selection: Selection,

@@ -1,4 +1,4 @@
-# docs/KUBERNETES.md explains the installation.
+# docs/access/KUBERNETES.md explains the installation.
 
 # The volume that has the claims, and the driver's name. Each volume needs a release with a name of its own.
 volume: files

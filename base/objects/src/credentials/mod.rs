@@ -70,7 +70,7 @@ pub enum CredentialsError {
     NotSet(String),
     #[error("cannot read credentials from {}: {reason}", .path.display())]
     File { path: PathBuf, reason: String },
-    #[error("{} has no `{key}`: give access_key and secret_key, as lines `key=value` or as JSON; docs/BUCKETS.md has other forms, and the credentials of Azure and Google", .path.display())]
+    #[error("{} has no `{key}`: give access_key and secret_key, as lines `key=value` or as JSON; docs/operating/BUCKETS.md has other forms, and the credentials of Azure and Google", .path.display())]
     Missing { path: PathBuf, key: &'static str },
 }
 
@@ -147,7 +147,7 @@ impl Credentials {
         Ok(Credentials { session_token: read(ENV_TOKEN).ok(), ..Credentials::new(read(ENV_ACCESS)?, read(ENV_SECRET)?) })
     }
 
-    /// From a file in one of the forms that docs/BUCKETS.md lists: lines, JSON or a table.
+    /// From a file in one of the forms that docs/operating/BUCKETS.md lists: lines, JSON or a table.
     pub fn from_file(path: &Path) -> Result<Credentials, CredentialsError> {
         let text = file::text(path).map_err(|reason| CredentialsError::File { path: path.to_owned(), reason })?;
         Ok(Credentials { file: Some(path.to_owned()), ..Credentials::parse(&text, path)? })

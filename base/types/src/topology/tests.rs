@@ -270,7 +270,7 @@ fn what_a_file_says_about_a_bucket_is_in_its_url() {
 
 #[test]
 fn the_examples_of_the_page_about_buckets_are_taken() {
-    let page = include_str!("../../../../docs/BUCKETS.md");
+    let page = include_str!("../../../../docs/operating/BUCKETS.md");
     let examples: Vec<&str> = page.split("```toml\n").skip(1).map(|rest| rest.split("```").next().unwrap().trim()).collect();
     assert_eq!(examples.len(), 6);
     for example in examples {
@@ -348,7 +348,7 @@ fn a_region_may_have_only_a_bucket() {
 
 #[test]
 fn the_example_of_such_a_region_is_taken() {
-    let page = include_str!("../../../../docs/USING.md");
+    let page = include_str!("../../../../docs/operating/DEPLOYMENT.md");
     let example = page.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     assert_eq!(parse(&format!("{DEFAULT}\n{example}")).unwrap().regions().len(), 3);
 }

@@ -1,4 +1,4 @@
-//! Durations, sizes and rates as people write them. Flags and the topology share these grammars, which docs/USING.md describes.
+//! Durations, sizes and rates as people write them. Flags and the topology share these grammars, which docs/reference/VALUES.md describes.
 //!
 //! jiff reads the durations. Sizes have a reader of their own, because `G` must be 2^30 as in JuiceFS while `GB` is 10^9.
 

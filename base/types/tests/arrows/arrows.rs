@@ -1,6 +1,6 @@
 //! Checks that each crate depends only on the crates that its row of the table allows.
 //!
-//! docs/ARCHITECTURE.md has the same table. A new crate needs a row in both.
+//! docs/internals/ARCHITECTURE.md has the same table. A new crate needs a row in both.
 
 use crate::graph::{self, WorkspaceCrate};
 use crate::{none_of, root};
@@ -194,7 +194,7 @@ fn violations(rooms: &[WorkspaceCrate], locked: &BTreeMap<String, BTreeSet<Strin
     for room in rooms {
         let Some((_, allowed)) = TABLE.iter().find(|(name, _)| *name == room.name) else {
             found.push(format!(
-                "{}: `{}` has no row in the table of arrows; add one to base/types/tests/arrows/arrows.rs and to docs/ARCHITECTURE.md",
+                "{}: `{}` has no row in the table of arrows; add one to base/types/tests/arrows/arrows.rs and to docs/internals/ARCHITECTURE.md",
                 room.manifest, room.name
             ));
             continue;

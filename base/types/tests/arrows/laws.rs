@@ -1,9 +1,9 @@
-//! Checks that docs/LAWS.md has every law that is cited by its number.
+//! Checks that docs/internals/LAWS.md has every law that is cited by its number.
 
 use crate::tree::{self, File};
 use crate::{none_of, root};
 
-const PAGE: &str = "docs/LAWS.md";
+const PAGE: &str = "docs/internals/LAWS.md";
 
 /// The line and the number of each law of the page: `## 13. Title`.
 fn headings(files: &[File]) -> Vec<(usize, u32)> {
@@ -78,5 +78,5 @@ fn a_planted_citation_is_found() {
         assert!(found.len() == 1 && found[0].starts_with("a/src/b.rs:1: cites a hazard by its number"), "{found:?}");
     }
     let gap = found(page(&[1, 3]), String::new());
-    assert_eq!(gap, ["docs/LAWS.md:5: law 3 stands where law 2 belongs: number the laws without a gap"]);
+    assert_eq!(gap, ["docs/internals/LAWS.md:5: law 3 stands where law 2 belongs: number the laws without a gap"]);
 }

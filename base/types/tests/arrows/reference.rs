@@ -1,4 +1,4 @@
-//! Checks the tables of `docs/TOPOLOGY.md` and `docs/METRICS.md`.
+//! Checks the tables of `docs/reference/TOPOLOGY.md` and `docs/reference/METRICS.md`.
 //!
 //! Keys, metrics and labels are compared with the lists in `interface/`, which other tests compare with the parser and with running
 //! processes. The defaults of keys are tried on the parser.
@@ -7,8 +7,8 @@ use crate::{none_of, root, tree};
 use farshore_types::topology::{Topology, VolumeSpec};
 use toml::{Table, Value};
 
-const TOPOLOGY: &str = "docs/TOPOLOGY.md";
-const METRICS: &str = "docs/METRICS.md";
+const TOPOLOGY: &str = "docs/reference/TOPOLOGY.md";
+const METRICS: &str = "docs/reference/METRICS.md";
 /// A topology without any key that has a default. Its last table is the volume's.
 const PLAIN: &str = r#"
 format = 1
@@ -25,7 +25,7 @@ audit = { keep = "1d" }
 "#;
 /// Some keys are accepted only beside these.
 const WITNESS: &str = "fencing = \"witness\"\nwitness = { url = \"file:///w\" }\nautomatic_failover = \"on\"\n";
-/// The headings in `docs/METRICS.md`, by the names of the processes in `interface/metrics.txt`.
+/// The headings in `docs/reference/METRICS.md`, by the names of the processes in `interface/metrics.txt`.
 const PROCESSES: [(&str, &str); 4] =
     [("node", "Nodes"), ("mount", "Mounts and workers"), ("worker", "Mounts and workers"), ("console", "The console")];
 /// The labels that the word "common" stands for.

@@ -12,7 +12,7 @@ const LINES_MAX: usize = 500;
 const LONGER: [(&str, &str); 0] = [];
 /// Files that others wrote, or that a tool writes.
 const NOT_OURS: [&str; 3] = ["LICENSE", "Cargo.lock", "control/console/assets/vendor/uPlot.iife.min.js"];
-const DECISIONS: &str = "docs/decisions/";
+const DECISIONS: &str = "docs/internals/decisions/";
 const RESULTS: &str = "bench/results/";
 /// The suffixes that the scripts in `bench` put after DATE-COMMIT in the names of their results.
 const RUNS: [&str; 3] = ["", "-data", "-lines"];

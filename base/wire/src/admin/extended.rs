@@ -1,4 +1,4 @@
-//! The calls that came after [`super::AdminCall`], which can gain no variant (docs/UPGRADING.md). They travel in the same way. A node of an
+//! The calls that came after [`super::AdminCall`], which can gain no variant (docs/operating/UPGRADING.md). They travel in the same way. A node of an
 //! earlier release refuses them as unknown, and a call that fails gets the answer that an `AdminCall` would get.
 
 use crate::handover::LackingBlock;

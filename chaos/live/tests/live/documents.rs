@@ -1,4 +1,4 @@
-//! Executes the claims of the documentation. `docs/SEMANTICS.md` and `runbooks/README.md` describe the formats.
+//! Executes the claims of the documentation. `docs/concepts/SEMANTICS.md` and `runbooks/README.md` describe the formats.
 //!
 //! Each example runs in a world of its own with an empty volume, and `modes` runs it again with other mounts. A runbook uses one
 //! world from its drill to its last line.
@@ -23,7 +23,7 @@ use std::time::Duration;
 /// The longest wait until the other region has caught up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
-const SEMANTICS: &str = "docs/SEMANTICS.md";
+const SEMANTICS: &str = "docs/concepts/SEMANTICS.md";
 /// Every page in `runbooks` must have a test below or in `faults`, and its name in this list.
 const RUNBOOKS: [&str; 18] = [
     "block-failing",
@@ -338,8 +338,9 @@ fn no_document_with_executable_blocks_is_left_out() {
     for name in RUNBOOKS {
         assert!(index.contains(&format!("({name}.md)")), "runbooks/README.md does not name {name}");
     }
-    for directory in [".", "docs", "docs/decisions"] {
-        for name in pages_in(directory) {
+    let sections = ["start", "concepts", "guides", "access", "operating", "reference", "internals", "internals/decisions"];
+    for directory in [".", "docs"].map(str::to_owned).into_iter().chain(sections.map(|section| format!("docs/{section}"))) {
+        for name in pages_in(&directory) {
             let path = format!("{directory}/{name}.md");
             let has_blocks = page(&path).lines().any(|line| line.trim().starts_with("```farshore"));
             assert_eq!(has_blocks, path == SEMANTICS, "{path}: blocks are executed in SEMANTICS.md and runbooks only");

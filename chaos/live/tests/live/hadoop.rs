@@ -16,7 +16,7 @@ const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "1MiB" };
 /// The JVMs are short-lived, leave no files outside their world, and ask no name server.
 const JAVA: &str = "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx512m -Djava.io.tmpdir=$PWD/java \
     -Djna.tmpdir=$PWD/java -Djdk.net.hosts.file=$PWD/conf/hosts";
-/// The tests of Hadoop's contract that end early. docs/HADOOP.md has the reasons.
+/// The tests of Hadoop's contract that end early. docs/access/HADOOP.md has the reasons.
 const SKIPPED: [&str; 3] =
     ["BulkDelete.testChildPaths", "BulkDelete.testDeletePathsDirectory", "BulkDelete.testDeleteSamePathsMoreThanOnce"];
 
@@ -48,7 +48,7 @@ fn install(world: &World, properties: &[(&str, &Path)]) {
     let property =
         |(name, value): &(&str, &Path)| format!("<property><name>{name}</name><value>{}</value></property>", value.display());
     let more: String = properties.iter().chain(&[("hadoop.tmp.dir", &*world.scratch("java"))]).map(property).collect();
-    let site = pages::blocks("HADOOP.md", "core-site.xml").replace("/etc/hadoop/", root.to_str().unwrap());
+    let site = pages::blocks("access/HADOOP.md", "core-site.xml").replace("/etc/hadoop/", root.to_str().unwrap());
     fs::write(conf.join("core-site.xml"), site.replace("</configuration>", &(more + "</configuration>"))).unwrap();
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     fs::write(conf.join("hosts"), format!("127.0.0.1 localhost {host}")).unwrap();
@@ -156,7 +156,7 @@ fn the_commands_of_the_page_run() {
     let world = World::start(ONE_NODE);
     install(&world, &[]);
     tree::write(&world.scratch("photos"), 5, 100_000, 1);
-    let said = shell(&world, PRIMARY, &pages::blocks("HADOOP.md", "example"));
+    let said = shell(&world, PRIMARY, &pages::blocks("access/HADOOP.md", "example"));
     assert!(said.contains("group:users:r-x"), "{said}");
     world.operate(PRIMARY, "cp -r demo:/photos back").done();
     tree::assert_equal(&world.scratch("photos"), &world.scratch("back"));

@@ -367,7 +367,7 @@ fn the_emulators_of_the_clouds_pin_a_version_and_their_damaged_objects_are_not_c
 fn the_examples_of_the_page_run() {
     let world = World::start(SMALL_BLOCKS);
     Source::embedded(&world).put("2026/a.jpg", "picture\n");
-    let mut shell = world.script(PRIMARY, &pages::blocks("IMPORT.md", "example"));
+    let mut shell = world.script(PRIMARY, &pages::blocks("guides/IMPORT.md", "example"));
     let printed = process::succeed(shell.env("BUCKET", world.bucket_url(MIRROR)), 5 * SOON);
     assert!(printed.starts_with("picture\n"), "{printed}");
     assert_eq!(printed.matches("not replicated").count(), 1, "`info` says so before the copy, and `lag` does not after it");

@@ -26,7 +26,7 @@ fn repository() -> PathBuf {
 }
 
 fn block(mark: &str) -> String {
-    pages::blocks("PYTHON.md", mark)
+    pages::blocks("access/PYTHON.md", mark)
 }
 
 /// An environment of Python in which `farshore` can be imported.

@@ -231,7 +231,7 @@ fn the_examples_of_the_page_run() {
     for name in ["photos/2026/a.jpg", "photos/2026/a.raw", "photos/cache/b.jpg"] {
         fs::write(world.scratch(name.rsplit_once('/').unwrap().0).join(name.rsplit('/').next().unwrap()), name).unwrap();
     }
-    let mut shell = world.script(PRIMARY, &pages::blocks("SYNC.md", "example"));
+    let mut shell = world.script(PRIMARY, &pages::blocks("guides/SYNC.md", "example"));
     assert_eq!(process::succeed(shell.env("BUCKET", world.bucket_url(PRIMARY)), 5 * SOON), "copy 2026/a.jpg\n");
     tree::assert_equal(&world.scratch("photos"), &world.scratch("restored"));
     assert_eq!(

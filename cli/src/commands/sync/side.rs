@@ -63,8 +63,12 @@ impl Side {
 
     pub fn with_storage_class(self, class: &str) -> Result<Side, CliError> {
         let Side::Bucket(url, credentials) = self else { return Err(only_for_buckets("--storage-class")) };
-        let refused =
-            || CliError::usage(format!("this bucket takes no --storage-class {class}"), "see docs/BUCKETS.md, `storage_class`");
+        let refused = || {
+            CliError::usage(
+                format!("this bucket takes no --storage-class {class}"),
+                "see docs/operating/BUCKETS.md, `storage_class`",
+            )
+        };
         Ok(Side::Bucket(url.with_option("storage_class", class).map_err(|_| refused())?, credentials))
     }
 

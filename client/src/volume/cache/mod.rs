@@ -69,7 +69,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Largest age of the names and attributes that a program is shown, as `docs/SEMANTICS.md` promises.
+/// Largest age of the names and attributes that a program is shown, as `docs/concepts/SEMANTICS.md` promises.
 const AGE_MAX: Duration = Duration::from_secs(1);
 /// The cache shows something only if a message from the cluster arrived within this time. Invalidations for all earlier
 /// changes arrived before that message.

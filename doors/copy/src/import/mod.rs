@@ -1,4 +1,4 @@
-//! `farshore import`: shows the objects of a bucket as files of a volume. docs/IMPORT.md is its manual.
+//! `farshore import`: shows the objects of a bucket as files of a volume. docs/guides/IMPORT.md is its manual.
 //!
 //! It merges the two listings as a sync does. A file is removed once the bucket's listing has passed its key: that listing is in order, so
 //! a later failure cannot make the removal wrong. The bucket is only ever listed and read.

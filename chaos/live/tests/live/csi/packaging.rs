@@ -11,7 +11,7 @@ use std::process::Command;
 
 const MANIFEST: &str = include_str!("../../../../../packaging/kubernetes/csi.yaml");
 
-const PAGE: &str = "KUBERNETES.md";
+const PAGE: &str = "access/KUBERNETES.md";
 
 #[track_caller]
 fn output(command: &mut Command) -> String {

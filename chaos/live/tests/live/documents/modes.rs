@@ -1,4 +1,4 @@
-//! Runs the examples of `docs/SEMANTICS.md` with a mount in the other region, and with `--writeback`. Only their `mount` lines change.
+//! Runs the examples of `docs/concepts/SEMANTICS.md` with a mount in the other region, and with `--writeback`. Only their `mount` lines change.
 //!
 //! The examples of one test share a deployment and its mounts, and each runs in an empty directory. The link between the regions has a
 //! delay, so that a mount which should have waited for the other region reads an old state.

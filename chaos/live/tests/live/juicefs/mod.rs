@@ -54,7 +54,7 @@ fn check_keys(verb: &str, output: &Value) {
 
 /// Runs the commands of the page that follow this mark.
 fn run_page(world: &World, mark: &str) {
-    pages::blocks("MIGRATION.md", mark)
+    pages::blocks("start/MIGRATION.md", mark)
         .lines()
         .for_each(|line| drop(world.operate(PRIMARY, line.strip_prefix("farshore ").unwrap()).done()));
 }

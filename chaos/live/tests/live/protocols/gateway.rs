@@ -85,5 +85,5 @@ fn law_35_an_upload_whose_part_a_failover_has_lost_replaces_nothing() {
 
 #[test]
 fn the_example_of_the_page_runs() {
-    run_example("GATEWAY.md", "9000");
+    run_example("access/GATEWAY.md", "9000");
 }

@@ -25,7 +25,7 @@ fn litmus_passes_whole() {
 /// What a test prints that fails for one of the three reasons which the page gives before its table.
 const COMMON_REASONS: [&str; 3] = ["NotImplemented", "expected error message to be", "fork/exec ./versitygw"];
 
-/// The patterns of names in the table of `docs/S3_CONFORMANCE.md`.
+/// The patterns of names in the table of `docs/reference/S3_CONFORMANCE.md`.
 fn exclusions(page: &str) -> Vec<&str> {
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once(" | "));
     rows.flat_map(|(names, _)| names.split(", ")).map(|name| name.trim_matches('`')).collect()
@@ -43,7 +43,7 @@ fn matches(pattern: &str, name: &str) -> bool {
 #[ignore = "needs versitygw, which `./verify --all s3` installs"]
 fn versitygw_fails_only_as_the_page_says() {
     fuse::require_fuse();
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/S3_CONFORMANCE.md")).unwrap();
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/S3_CONFORMANCE.md")).unwrap();
     let world = World::start_apart(ONE_NODE, LineSpec::default());
     let (server, mount) = (
         Server::start(&world, "gateway", PRIMARY, &["--multi-buckets"]),

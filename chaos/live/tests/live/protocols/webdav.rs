@@ -28,5 +28,5 @@ fn a_killed_server_a_killed_leader_and_a_switchover_lose_no_acknowledged_file() 
 
 #[test]
 fn the_example_of_the_page_runs() {
-    run_example("WEBDAV.md", "9007");
+    run_example("access/WEBDAV.md", "9007");
 }

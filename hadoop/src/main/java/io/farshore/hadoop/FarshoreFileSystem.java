@@ -34,7 +34,7 @@ import org.apache.hadoop.util.Progressable;
 
 /**
  * A Farshore volume as a Hadoop file system, with paths of the form farshore://VOLUME/PATH. It behaves as HDFS does, for the user that
- * was current when it was made. docs/HADOOP.md has its settings and the differences.
+ * was current when it was made. docs/access/HADOOP.md has its settings and the differences.
  */
 public class FarshoreFileSystem extends FileSystem {
   static final String SCHEME = "farshore";

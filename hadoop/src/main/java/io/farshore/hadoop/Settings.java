@@ -27,7 +27,7 @@ final class Settings {
     for (String key : conf.getPropsWithPrefix(PREFIX).keySet()) {
       String name = key.startsWith(own) ? key.substring(own.length()) : key;
       if (!name.startsWith(PER_VOLUME) && !OF_CLIENT.contains(name) && !OTHERS.contains(name)) {
-        throw new IOException("there is no key " + PREFIX + key + "; docs/HADOOP.md lists the keys");
+        throw new IOException("there is no key " + PREFIX + key + "; docs/access/HADOOP.md lists the keys");
       }
     }
   }

@@ -36,7 +36,7 @@ import org.junit.Before;
 import org.junit.experimental.runners.Enclosed;
 import org.junit.runner.RunWith;
 
-/** Hadoop's own tests of a file system. docs/HADOOP.md names those that are left out. */
+/** Hadoop's own tests of a file system. docs/access/HADOOP.md names those that are left out. */
 @RunWith(Enclosed.class)
 public final class ContractTest {
   /** Each test gets its own, because some change the working directory. */
