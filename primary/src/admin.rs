@@ -26,24 +26,25 @@ mod tests;
 mod tokens;
 mod trash;
 mod upgrade;
+mod walk;
 
-use crate::access::Principal;
-use crate::dispatch::{self, Dispatch};
-use crate::feed::Feed;
-use crate::heal::Healing;
+use crate::consensus::heal::Healing;
+use crate::consensus::members::{MemberError, Members};
+use crate::consensus::peers::Peers;
+use crate::consensus::raft::types::{Refusal, Response};
+use crate::consensus::raft::{Consensus, Member, ProposeError};
+use crate::consensus::shared_log::SharedLog;
 use crate::host::SharedHost;
-use crate::ingress::ClientRegistry;
-use crate::ledgers::Ledgers;
-use crate::listing::FullSync;
-use crate::local;
-use crate::members::{MemberError, Members};
+use crate::machine::local;
+use crate::machine::state::{State, Stopped};
 use crate::node::NodeConfig;
-use crate::observe::{Figures, Observations};
-use crate::peers::Peers;
-use crate::raft::types::{Refusal, Response};
-use crate::raft::{Consensus, Member, ProposeError};
-use crate::shared_log::SharedLog;
-use crate::state::{State, Stopped};
+use crate::replicate::dispatch::{self, Dispatch};
+use crate::replicate::feed::Feed;
+use crate::replicate::ledgers::Ledgers;
+use crate::replicate::listing::FullSync;
+use crate::replicate::observe::{Figures, Observations};
+use crate::serve::access::Principal;
+use crate::serve::ingress::ClientRegistry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::load::LoadStep;
 use farshore_types::{
@@ -134,16 +135,16 @@ pub struct Admin {
     pub(crate) observations: Arc<Observations>,
     pub(crate) host: SharedHost,
     pub(crate) examiner: OnceLock<Examiner>,
-    pub(crate) audit: OnceLock<crate::audit::AuditLog>,
-    pub(crate) log: Arc<dyn crate::raft::log::RaftLog>,
+    pub(crate) audit: OnceLock<crate::serve::audit::AuditLog>,
+    pub(crate) log: Arc<dyn crate::consensus::raft::log::RaftLog>,
     /// The last calls that changed something.
     pub(crate) calls: Mutex<VecDeque<CallView>>,
     /// Held while a call of `farshore node recover` is answered.
     pub(crate) recovering: tokio::sync::Mutex<()>,
     pub(crate) recounts: Arc<Mutex<recount::Recounts>>,
     pub(crate) dumps: Arc<Mutex<load::Dumps>>,
-    pub(crate) checkpoints: Arc<crate::raft::snapshot::Checkpoints>,
-    pub(crate) cache_groups: crate::cache_groups::CacheGroups,
+    pub(crate) checkpoints: Arc<crate::consensus::raft::snapshot::Checkpoints>,
+    pub(crate) cache_groups: crate::serve::cache_groups::CacheGroups,
 }
 
 impl Admin {
@@ -168,7 +169,7 @@ impl Admin {
                 | AdminCall::Upgrade { .. }
                 | AdminCall::RequireFeature { .. }
         );
-        let event = crate::audit::of_call(&call);
+        let event = crate::serve::audit::of_call(&call);
         match self.execute(call).await {
             Ok(answer) => {
                 event.filter(|_| answer != AdminAnswer::Count { count: 0 }).into_iter().for_each(|event| self.remember(event));

@@ -1,19 +1,20 @@
 //! Nodes for unit tests of their parts: without openraft, and without tasks that run by themselves.
 
-use crate::host::OsHost;
-use crate::ingress::ClientRegistry;
-use crate::node::{Node, NodeConfig, NodeDeps};
-use crate::proposal::Proposal;
-use crate::raft::log::RaftLog;
-use crate::raft::snapshot::{Checkpoints, SnapshotBody};
-use crate::raft::types::{LeaderId, Response, Vote};
-use crate::raft::{
+use crate::apply;
+use crate::consensus::proposal::Proposal;
+use crate::consensus::raft::log::RaftLog;
+use crate::consensus::raft::snapshot::{Checkpoints, SnapshotBody};
+use crate::consensus::raft::types::{LeaderId, Response, Vote};
+use crate::consensus::raft::{
     Consensus, Member, MembershipStep, MemoryLog, PeerCall, PeerError, PeerFuture, PeerTransport, Pending, Progress, ProposeError,
 };
-use crate::state::State;
-use crate::store::SharedStore;
-use crate::voting::VotingState;
-use crate::{ApplyContext, MACHINE_VERSION, apply};
+use crate::consensus::voting::VotingState;
+use crate::host::OsHost;
+use crate::machine::state::State;
+use crate::machine::store::SharedStore;
+use crate::node::{Node, NodeConfig, NodeDeps};
+use crate::serve::ingress::ClientRegistry;
+use crate::{ApplyContext, MACHINE_VERSION};
 use farshore_meta::kv::{Memory, Store};
 use farshore_types::{
     BucketId, ClusterId, Control, Incarnation, Ino, NewNode, NewSlice, NodeId, Op, RaftIndex, RegionId, RegionRecord, Reply,
@@ -227,7 +228,7 @@ impl Consensus for FakeConsensus {
         0
     }
 
-    async fn force_sole_member(&self, _: u32, _: crate::raft::types::LogId, _: Member) -> Result<(), String> {
+    async fn force_sole_member(&self, _: u32, _: crate::consensus::raft::types::LogId, _: Member) -> Result<(), String> {
         Err("the fake has no log".to_owned())
     }
 

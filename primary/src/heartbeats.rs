@@ -1,7 +1,7 @@
 //! Tracks how long each part of a node has had work without making progress (law 28).
 
+use crate::consensus::raft::log::RaftLog;
 use crate::node::Node;
-use crate::raft::log::RaftLog;
 use farshore_types::{LocalTime, Locked};
 use farshore_wire::parts::{Part, Parts};
 use std::collections::BTreeMap;

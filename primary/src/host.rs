@@ -26,7 +26,7 @@ pub trait Host: Send + Sync + 'static {
     fn pause(&self, time: Duration) -> Task {
         self.sleep(time)
     }
-    /// Whether the node's group [rests](crate::rest).
+    /// Whether the node's group [rests](crate::consensus::rest).
     fn is_resting(&self) -> bool {
         false
     }

@@ -2,26 +2,26 @@
 //! serves as primary or as mirror (law 23).
 
 use crate::admin::{Admin, Examiner};
-use crate::audit::AuditLog;
-use crate::dispatch::Dispatch;
-use crate::feed::Feed;
-use crate::heal::Healing;
+use crate::consensus::heal::Healing;
+use crate::consensus::members::Members;
+use crate::consensus::peers::Peers;
+use crate::consensus::raft::log::RaftLog;
+use crate::consensus::raft::snapshot::{CheckpointError, Checkpoints, SnapshotBody};
+use crate::consensus::raft::types::Response;
+use crate::consensus::raft::{Consensus, PeerCall, PeerError, PeerTransport, ProposeError, decode_call, encode_answer};
+use crate::consensus::shared_log::SharedLog;
+use crate::consensus::voting::VotingState;
 use crate::host::SharedHost;
-use crate::ingress::{ClientRegistry, Ingress, Queues};
-use crate::ledgers::Ledgers;
-use crate::listing::FullSync;
-use crate::members::Members;
-use crate::merges::MergeLeases;
-use crate::observe::{Figures, Observations};
-use crate::peers::Peers;
-use crate::raft::log::RaftLog;
-use crate::raft::snapshot::{CheckpointError, Checkpoints, SnapshotBody};
-use crate::raft::types::Response;
-use crate::raft::{Consensus, PeerCall, PeerError, PeerTransport, ProposeError, decode_call, encode_answer};
-use crate::shared_log::SharedLog;
-use crate::state::{State, Stopped};
-use crate::store::SharedStore;
-use crate::voting::VotingState;
+use crate::machine::state::{State, Stopped};
+use crate::machine::store::SharedStore;
+use crate::replicate::dispatch::Dispatch;
+use crate::replicate::feed::Feed;
+use crate::replicate::ledgers::Ledgers;
+use crate::replicate::listing::FullSync;
+use crate::replicate::observe::{Figures, Observations};
+use crate::serve::audit::AuditLog;
+use crate::serve::ingress::{ClientRegistry, Ingress, Queues};
+use crate::serve::merges::MergeLeases;
 use farshore_macros::SendSync;
 use farshore_types::{Chain, ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
@@ -109,9 +109,9 @@ impl Node {
     pub(crate) fn run(deps: NodeDeps, voting_state: VotingState, flushed: Arc<Notify>) -> Arc<Node> {
         let (node, queues) = Node::of(deps, voting_state);
         let node = Arc::new(node);
-        crate::ingress::spawn(&node, queues, flushed);
+        crate::serve::ingress::spawn(&node, queues, flushed);
         crate::reconcile::spawn(&node);
-        crate::heal::spawn(&node.healing, &node.registry, &node.host);
+        crate::consensus::heal::spawn(&node.healing, &node.registry, &node.host);
         node.prove_checkpoints();
         node
     }

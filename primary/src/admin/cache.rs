@@ -1,7 +1,7 @@
 //! Answers the clients of cache groups.
 
 use super::{Admin, Failure};
-use crate::access::{self, Principal};
+use crate::serve::access::{self, Principal};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{Ino, LogTime, Role, SliceId};
 use farshore_wire::admin::AdminAnswer;

@@ -23,7 +23,7 @@ impl Admin {
     }
 
     pub(super) fn keyring(&self) -> Result<Option<Keyring>, Failure> {
-        Ok(self.state.read(crate::keyring::newest)?)
+        Ok(self.state.read(crate::machine::keyring::newest)?)
     }
 
     pub(super) async fn set_keyring(&self, keyring: Keyring) -> Result<AdminAnswer, Failure> {

@@ -1,7 +1,7 @@
 //! Answers the calls that came after `AdminCall`.
 
 use super::{Admin, Failure};
-use crate::handover::lacking;
+use crate::replicate::handover::lacking;
 use farshore_types::Grant;
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::UNKNOWN_CALL;

@@ -1,8 +1,10 @@
 //! Answers the calls about files: their blocks, the presence of blocks in buckets, and the sizes of trees.
 
 use super::regions::region_named;
+use super::walk;
 use super::{Admin, Failure};
-use crate::{ledgers, local, walk};
+use crate::machine::local;
+use crate::replicate::ledgers;
 use farshore_meta::kv::KvRead;
 use farshore_types::name::quoted;
 use farshore_types::{Attr, BlockKey, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
@@ -26,7 +28,7 @@ impl Admin {
 
     /// Refuses the call if this cluster's state is not a part of the primary's history.
     fn check_history(&self) -> Result<(), Failure> {
-        let is_apart = |kv: &dyn KvRead| Ok(local::diverged(kv)?.is_some() || crate::handover::fork(kv)?.is_some());
+        let is_apart = |kv: &dyn KvRead| Ok(local::diverged(kv)?.is_some() || crate::replicate::handover::fork(kv)?.is_some());
         if self.state.read(is_apart)? || matches!(self.state.role()?, Role::Fenced | Role::Retired) {
             return Err(Failure::Message(format!("{} does not follow the primary; see `farshore status`", self.config.region)));
         }

@@ -1,8 +1,8 @@
 //! Answers the calls that make a volume known to a cluster.
 
 use super::{Admin, Failure, accepted};
-use crate::local;
-use crate::proposal::Proposal;
+use crate::consensus::proposal::Proposal;
+use crate::machine::local;
 use farshore_types::{ClusterId, Control, Keyring, LogIndex, Setting, SharedBody, VolumeRecord};
 use farshore_wire::admin::AdminAnswer;
 

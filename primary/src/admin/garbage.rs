@@ -2,8 +2,8 @@
 //! which the reconciler `allow_deletions` limits deletions (law 14).
 
 use super::{Admin, Failure};
-use crate::handover::{history, losses};
-use crate::{dispatch, ledgers};
+use crate::replicate::handover::{history, losses};
+use crate::replicate::{dispatch, ledgers};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{BlockKey, LogIndex};
 use farshore_wire::admin::AdminAnswer;
@@ -52,7 +52,7 @@ fn limits(ledger: &dyn KvRead) -> Result<Vec<Limit>, StorageError> {
     }
     limits.extend(farshore_meta::blocks_kept_from(ledger)?.map(|from| (Holder::Backups, None, from)));
     limits.push((Holder::Losses, None, undismissed));
-    limits.push((Holder::Sources, None, crate::sources::deletion_limit(ledger)?));
+    limits.push((Holder::Sources, None, crate::replicate::sources::deletion_limit(ledger)?));
     Ok(limits)
 }
 

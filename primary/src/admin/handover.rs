@@ -2,11 +2,11 @@
 
 use super::sessions::recorded;
 use super::{Admin, Failure, accepted};
-use crate::handover::losses::{self, Recorder};
-use crate::handover::steps::{self, Promotion};
-use crate::handover::{self, FailoverRequest, LEASE_US, history, lacking, notices};
-use crate::observe::SILENT_US;
-use crate::proposal::Proposal;
+use crate::consensus::proposal::Proposal;
+use crate::replicate::handover::losses::{self, Recorder};
+use crate::replicate::handover::steps::{self, Promotion};
+use crate::replicate::handover::{self, FailoverRequest, LEASE_US, history, lacking, notices};
+use crate::replicate::observe::SILENT_US;
 use farshore_types::loss::LossRecord;
 use farshore_types::{
     ClusterId, Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SET_TIME_SINCE, SharedBody, SharedEntry, VolumeRecord,
@@ -70,7 +70,7 @@ impl Admin {
         let (lineage, chain, floor) = self.state.read(|kv| {
             let lineage = farshore_meta::header(kv)?.lineage;
             let floor = farshore_syncer::known_floor(kv, asker, &lineage)?;
-            Ok((lineage, crate::feed::chain_at(kv, index)?, floor))
+            Ok((lineage, crate::replicate::feed::chain_at(kv, index)?, floor))
         })?;
         if lineage.head_id() != epoch {
             return Err(Failure::Message(format!("{} is not in epoch {}", self.config.region, epoch.number)));

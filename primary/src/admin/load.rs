@@ -4,8 +4,8 @@
 //! caller keeps no transaction open (law 27), and can go on after a break while this node leads.
 
 use super::{Admin, Failure, accepted};
+use crate::consensus::raft::types::Response;
 use crate::host::SharedHost;
-use crate::raft::types::Response;
 use farshore_meta::kv::Store;
 use farshore_types::load::LoadStep;
 use farshore_types::{Control, ErrorKind, Locked, SharedBody, Uuid};
@@ -85,7 +85,7 @@ impl Admin {
     fn begin_dump(&self, run: Uuid) -> Result<Arc<Dump>, Failure> {
         self.volume()?;
         if self.state.read(farshore_meta::is_loading)? {
-            return Err(Failure::Message(crate::ingress::STILL_LOADING.to_owned()));
+            return Err(Failure::Message(crate::serve::ingress::STILL_LOADING.to_owned()));
         }
         let mut dumps = self.dumps.locked();
         if dumps.0.len() == DUMPS_MAX {

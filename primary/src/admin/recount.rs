@@ -2,7 +2,7 @@
 //! goes on meanwhile. Only this node's memory has the recounts: at a new leader, the caller's next call begins again.
 
 use super::{Admin, Failure, accepted};
-use crate::raft::types::Response;
+use crate::consensus::raft::types::Response;
 use farshore_meta::kv::Store;
 use farshore_types::{Control, ErrorKind, Locked, Recount, Role, SharedBody, Uuid};
 use farshore_wire::admin::AdminAnswer;

@@ -4,14 +4,14 @@
 //! itself, by the order that [`unfinished_recovery`] derives from that term, also after a restart.
 
 use super::{Admin, Failure};
-use crate::apply::{ApplyContext, apply};
-use crate::handover::{self, slots, unfinished_recovery};
-use crate::local;
-use crate::raft::log::RaftLog;
-use crate::raft::types::{Entry, EntryPayload, LogId};
-use crate::raft::{Member, stored};
-use crate::store::SharedStore;
-use crate::voting::VotingState;
+use crate::consensus::raft::log::RaftLog;
+use crate::consensus::raft::types::{Entry, EntryPayload, LogId};
+use crate::consensus::raft::{Member, stored};
+use crate::consensus::voting::VotingState;
+use crate::machine::apply::{ApplyContext, apply};
+use crate::machine::local;
+use crate::machine::store::SharedStore;
+use crate::replicate::handover::{self, slots, unfinished_recovery};
 use farshore_meta::kv::Store;
 use farshore_types::RaftIndex;
 use farshore_wire::admin::{AdminAnswer, MemberView};

@@ -1,9 +1,9 @@
 //! Answers the calls that change the volume's regions, or ask for them.
 
 use super::{Admin, Failure, accepted};
-use crate::dispatch;
-use crate::local;
-use crate::proposal::Proposal;
+use crate::consensus::proposal::Proposal;
+use crate::machine::local;
+use crate::replicate::dispatch;
 use farshore_meta::SessionRecord;
 use farshore_types::{
     ClusterId, Control, Incarnation, LogIndex, RegionChange, RegionRecord, RegionState, SharedBody, Uuid, VolumeRecord,

@@ -2,8 +2,9 @@
 
 use super::regions::not_formatted;
 use super::{Admin, Failure};
-use crate::scheduler::{Scheduler, WorkerTally};
-use crate::{dispatch, ledgers, local};
+use crate::machine::local;
+use crate::replicate::scheduler::{Scheduler, WorkerTally};
+use crate::replicate::{dispatch, ledgers};
 use farshore_meta::MAX_PATH_NAMES;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, Limit, OwedRow};

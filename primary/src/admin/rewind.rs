@@ -1,7 +1,7 @@
 //! Rewinds a running mirror on request, so that tests can compare it with its earlier states. The product has no such call.
 
 use super::{Admin, Failure, accepted};
-use crate::proposal::Proposal;
+use crate::consensus::proposal::Proposal;
 use farshore_types::{LogIndex, Role};
 use farshore_wire::admin::AdminAnswer;
 

@@ -1,8 +1,8 @@
 //! Answers the calls that list, evict and drain clients.
 
 use super::{Admin, Failure, accepted};
-use crate::ingress::{Client, refused};
-use crate::local;
+use crate::machine::local;
+use crate::serve::ingress::{Client, refused};
 use farshore_meta::SessionRecord;
 use farshore_types::{Capabilities, Control, Role, SessionId, SessionInfo, SharedBody, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};

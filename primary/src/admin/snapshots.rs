@@ -1,7 +1,7 @@
 //! Answers the calls about snapshots.
 
 use super::{Admin, Failure, accepted};
-use crate::raft::types::Response;
+use crate::consensus::raft::types::Response;
 use farshore_types::snapshot::{MAX_SCHEDULES, MAX_SNAPSHOTS, SNAPSHOTS_SINCE, SnapshotChange};
 use farshore_types::{Control, ErrorKind, SharedBody};
 use farshore_wire::admin::AdminAnswer;

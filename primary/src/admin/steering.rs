@@ -1,7 +1,7 @@
 //! Answers the calls that steer the copies into a region's bucket: pause, limit, retry and write-off.
 
 use super::{Admin, Failure};
-use crate::ledgers;
+use crate::replicate::ledgers;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Limit, LocalOp};
 use farshore_types::name::quoted;
@@ -130,7 +130,7 @@ impl Admin {
         }
         for page in self.pages_of_blocks(path) {
             for block in page? {
-                if self.state.read(|kv| crate::sources::can_be_salvaged(kv, block))? {
+                if self.state.read(|kv| crate::replicate::sources::can_be_salvaged(kv, block))? {
                     return Err(Failure::Message(format!(
                         "a write-off would lose bytes of {} that older blocks still have; `farshore heal` salvages them",
                         quoted(path)

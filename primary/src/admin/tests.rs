@@ -2,9 +2,9 @@
 
 use super::steering::PAUSE_MAX_SECONDS;
 use super::*;
+use crate::consensus::proposal::Proposal;
 use crate::fake::{self, volume};
 use crate::node::Node;
-use crate::proposal::Proposal;
 use farshore_types::{Epoch, EpochId, Freeze, Uuid};
 use farshore_types::{LogIndex, VolumeRecord};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -105,7 +105,7 @@ async fn law_15_a_region_stays_while_it_may_have_the_only_good_copy_of_a_block()
     let own = farshore_types::RegionId(0);
     fake::write(&node, fake::volume_with_bucket(), own, 1).await;
     let owed = |ledger: &dyn KvRead| farshore_syncer::owed_from(ledger, (LogIndex(0), None), 1);
-    let block = node.state.read(|kv| crate::ledgers::read(kv, fake::AP, owed)).unwrap().unwrap()[0].1;
+    let block = node.state.read(|kv| crate::replicate::ledgers::read(kv, fake::AP, owed)).unwrap().unwrap()[0].1;
     let blocks = vec![(block, farshore_syncer::DamageKind::Rotten)];
     node.ledgers.propose(own, farshore_syncer::LocalOp::Damage { blocks }).await.unwrap();
     let remove = || node.admin(AdminCall::RegionRemove { region: fake::volume_with_bucket().regions[2].name.clone() });

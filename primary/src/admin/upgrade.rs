@@ -1,8 +1,8 @@
 //! Answers the calls that raise a volume's version, and that require features of its clients (law 4).
 
 use super::{Admin, Failure, accepted};
-use crate::dispatch;
-use crate::observe::{MirrorStatus, SILENT_US};
+use crate::replicate::dispatch;
+use crate::replicate::observe::{MirrorStatus, SILENT_US};
 use farshore_types::{Control, Features, LocalTime, MACHINE_VERSION, Role, Setting, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 

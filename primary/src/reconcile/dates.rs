@@ -1,7 +1,7 @@
 //! Decides what the primary's leader does by the date: it sets the volume's time, lets the trash and snapshots expire, and runs schedules (law 6).
 //! Dates pass also while no entry advances the log's time.
 
-use crate::clock::ClockHistory;
+use crate::machine::clock::ClockHistory;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::trash::HOUR_US;
 use farshore_types::{Control, LogTime, SET_TIME_SINCE, is_far_ahead};

@@ -1,9 +1,9 @@
 //! Decides when a node, leader or not, takes a checkpoint and purges its log (law 25). Like [`super::plan`], it depends only on
 //! its arguments.
 
-use crate::dispatch;
-use crate::local;
-use crate::raft::stored;
+use crate::consensus::raft::stored;
+use crate::machine::local;
+use crate::replicate::dispatch;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, LocalTime, LogIndex};
 

@@ -10,14 +10,14 @@ mod sight;
 #[cfg(test)]
 mod tests;
 
-use crate::dispatch;
-use crate::ingress::{ClientRegistry, not_leader, shut_out};
-use crate::ledgers;
-use crate::local;
+use crate::consensus::raft::ProposeError;
+use crate::consensus::raft::{Observer, stored};
+use crate::machine::local;
+use crate::machine::role::Tenure;
 use crate::node::Node;
-use crate::raft::ProposeError;
-use crate::raft::{Observer, stored};
-use crate::role::Tenure;
+use crate::replicate::dispatch;
+use crate::replicate::ledgers;
+use crate::serve::ingress::{ClientRegistry, not_leader, shut_out};
 use crate::telemetry;
 use disk::{Disk, LogTask};
 use farshore_meta::kv::{KvRead, StorageError};

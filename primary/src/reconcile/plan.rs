@@ -2,12 +2,12 @@
 //! does not propose, wait or read a clock, so each reconciler is tested without a cluster. In an idle cluster the only command is the
 //! one that advances control time.
 
-use crate::dispatch;
-use crate::ledgers;
-use crate::local;
-use crate::observe::MirrorStatus;
-use crate::orphans::{AwaitedMirrors, MirrorOpens, PINNED_MAX, PURGE_GRACE_US, Verdict};
-use crate::proposal::Proposal;
+use crate::consensus::proposal::Proposal;
+use crate::machine::local;
+use crate::replicate::dispatch;
+use crate::replicate::ledgers;
+use crate::replicate::observe::MirrorStatus;
+use crate::serve::orphans::{AwaitedMirrors, MirrorOpens, PINNED_MAX, PURGE_GRACE_US, Verdict};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::fullsync::{self, Report};
 use farshore_syncer::plant::{self, Plant};
@@ -189,7 +189,8 @@ pub fn commit_floor(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Res
 pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
     let horizon = farshore_syncer::deletion_horizon(kv, &lineage, &dispatch::roster(kv)?)?;
-    let horizon = horizon.min(crate::handover::losses::deletion_limit(kv)?).min(crate::sources::deletion_limit(kv)?);
+    let horizon =
+        horizon.min(crate::replicate::handover::losses::deletion_limit(kv)?).min(crate::replicate::sources::deletion_limit(kv)?);
     let horizon = farshore_meta::blocks_kept_from(kv)?.map_or(horizon, |from| from.min(horizon));
     let (now, lease) = (farshore_syncer::control_time(kv)?, ControlTime(observed.session_lease.as_micros() as u64));
     let passed = if plant::is(Plant::LeaseFromDrop) { farshore_meta::header(kv)?.index } else { horizon };
@@ -231,7 +232,7 @@ pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanStat
 
 /// Commits the keyring again that this cluster's promotion has undone (law 20).
 pub fn repeat_keyring(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
-    let undone = crate::keyring::undone(kv)?;
+    let undone = crate::machine::keyring::undone(kv)?;
     Ok(undone.into_iter().map(|keyring| Command::Control(Control::Set(Setting::Keyring(keyring)))).collect())
 }
 
@@ -248,7 +249,7 @@ pub fn run_jobs(kv: &dyn KvRead, _: &Observed<'_>, memory: &mut PlanState) -> Re
 
 /// Forgets the sources of the slices that every region has passed (law 32).
 pub fn forget_sources(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
-    let through = crate::sources::forgettable(kv, &dispatch::roster(kv)?)?;
+    let through = crate::replicate::sources::forgettable(kv, &dispatch::roster(kv)?)?;
     Ok(through.into_iter().map(|through| Command::Control(Control::ForgetSources { through })).collect())
 }
 

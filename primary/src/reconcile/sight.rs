@@ -1,6 +1,6 @@
 //! Decides when a bucket was out of sight, so that the ledger may be wrong about it and a full sync is due.
 
-use crate::role::Tenure;
+use crate::machine::role::Tenure;
 use farshore_types::{Epoch, LocalTime};
 use farshore_wire::health::BucketObservation;
 use farshore_wire::recovery::is_recovery;

@@ -8,8 +8,10 @@ mod mirrors;
 use super::plan::{
     self, Clients, Command, Observed, PURGE, PURGE_SCAN_US, PlanState, Reconciler, SILENT_MAX, SILENT_MAX_US, TICK_US, TRIM,
 };
-use crate::orphans::{PINNED_MAX, PURGE_GRACE_US};
-use crate::{ApplyContext, MACHINE_VERSION, MirrorStatus, Proposal, apply, local};
+use crate::apply;
+use crate::machine::local;
+use crate::serve::orphans::{PINNED_MAX, PURGE_GRACE_US};
+use crate::{ApplyContext, MACHINE_VERSION, MirrorStatus, Proposal};
 use farshore_meta::kv::{self, Store};
 use farshore_syncer::{DeletionWindow, HISTORY_PAGE_MAX, LocalOp};
 use farshore_types::{

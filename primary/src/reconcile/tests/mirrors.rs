@@ -1,8 +1,8 @@
 //! What purges and deletions wait for, because clients of a mirror may still use it.
 
 use super::*;
-use crate::orphans::MirrorOpens;
 use crate::plant::{PurgeFault, set_purge_fault};
+use crate::serve::orphans::MirrorOpens;
 use farshore_syncer::plant::Plant;
 use farshore_types::Lineage;
 use farshore_wire::v1::{InoRange, OpenOrphans};

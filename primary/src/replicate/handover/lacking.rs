@@ -1,0 +1,161 @@
+//! Lists the bytes of files that this cluster's bucket may lack: what a failover `--at metadata` has to look for elsewhere. Bytes whose
+//! sources are in the bucket are not lacking (law 32).
+
+use crate::replicate::sources::{Evidence, unbacked_with};
+use farshore_meta::Paths;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_syncer::WriteOffState;
+use farshore_types::loss::ByteRange;
+use farshore_types::{BlockKey, ExtentView, Ino, LogIndex, Query, QueryReply, Reason, Span, file_offset, visible_spans};
+use farshore_wire::handover::{LackingBlock, LackingCursor};
+use std::ops::Range;
+
+/// Most blocks that one page examines. A block counts once for each chunk that has it, but a page has at least one block.
+const PAGE: usize = 512;
+/// Most blocks of sources that are looked for on behalf of one page. Further ones count as missing.
+const UNPROVEN_MAX: usize = 4096;
+
+impl crate::Node {
+    /// Whether some files may have blocks that no bucket has: this cluster's bucket has lost some, or still lacks some from before a
+    /// failover, or a worker has found one nowhere (law 35).
+    pub(crate) fn may_lack_blocks(&self) -> Result<bool, crate::Stopped> {
+        let is_missed = |status: &crate::MirrorStatus| status.figures.failing.contains_key(Reason::NoSource.label());
+        if self.observations.mirrors().values().any(is_missed) {
+            return Ok(true);
+        }
+        self.state.read(|kv| {
+            let header = farshore_meta::header(kv)?;
+            let marks = farshore_syncer::watermarks(kv, header.index, &header.lineage)?;
+            let failover = header.lineage.0.iter().rfind(|epoch| !epoch.planned && epoch.failovers > 0);
+            let owes_older = marks.oldest_owed.zip(failover).is_some_and(|((added, _), failover)| added <= failover.start);
+            Ok(owes_older || marks.damaged > 0 || marks.written_off > 0)
+        })
+    }
+}
+
+/// A page of owed blocks, then of damaged ones, then of those that are written off, and where the next one begins. A block that several
+/// files share is listed for each of them.
+pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<LackingBlock>, Option<LackingCursor>), StorageError> {
+    let (mut blocks, mut next) = candidates(kv, from, PAGE)?;
+    let (mut owners, mut listed) = (vec![], 0);
+    for block in &blocks {
+        if listed >= PAGE {
+            break;
+        }
+        owners.push(farshore_meta::slice_owners(kv, block.slice)?);
+        listed += owners.last().map_or(0, Vec::len);
+    }
+    if owners.len() < blocks.len() {
+        (blocks, next) = candidates(kv, from, owners.len())?;
+    }
+    Ok((describe(kv, blocks.into_iter().zip(owners), &mut Evidence::default())?, next))
+}
+
+/// Describes blocks of a page again, whose sources have the blocks that were `found` too. Also returns the blocks that are worth a look.
+pub fn again(
+    kv: &dyn KvRead,
+    blocks: &[BlockKey],
+    found: &[BlockKey],
+) -> Result<(Vec<LackingBlock>, Vec<BlockKey>), StorageError> {
+    let owned = blocks.iter().map(|block| Ok((*block, farshore_meta::slice_owners(kv, block.slice)?)));
+    let mut evidence = Evidence { found: found.iter().copied().collect(), ..Evidence::default() };
+    let lacking = describe(kv, owned.collect::<Result<Vec<_>, StorageError>>()?, &mut evidence)?;
+    Ok((lacking, evidence.unproven.into_iter().take(UNPROVEN_MAX).collect()))
+}
+
+/// Takes each block with the chunks that have it.
+fn describe(
+    kv: &dyn KvRead,
+    blocks: impl IntoIterator<Item = (BlockKey, Vec<(Ino, u32)>)>,
+    evidence: &mut Evidence,
+) -> Result<Vec<LackingBlock>, StorageError> {
+    let (mut paths, mut found) = (Paths::default(), vec![]);
+    for (block, owners) in blocks {
+        let Some(farshore_meta::SliceRecord { added, .. }) = farshore_meta::slice_record(kv, block.slice)? else { continue };
+        for (ino, chunk) in owners {
+            // A removed file keeps its blocks until it is purged, but nobody misses them.
+            if matches!(farshore_meta::query(kv, &Query::GetAttr { ino })?, Ok(QueryReply::Attr(attr)) if attr.is_orphan()) {
+                continue;
+            }
+            let shown = shown(kv, (ino, chunk), block)?;
+            let lacking =
+                unbacked_with(kv, (block.slice, added), shown.iter().map(|(_, bytes)| bytes.clone()).collect(), evidence)?;
+            let mut ranges = vec![];
+            for (position, bytes) in shown {
+                let parts = lacking.iter().map(|part| part.start.max(bytes.start)..part.end.min(bytes.end));
+                ranges.extend(parts.filter(|part| !part.is_empty()).map(|part| ByteRange {
+                    offset: file_offset(chunk, position + (part.start - bytes.start)),
+                    length: part.len() as u64,
+                }));
+            }
+            if !ranges.is_empty() {
+                found.push(LackingBlock { block, added, ino, path: paths.of(kv, ino)?, ranges });
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// At most `limit` (at least 1) blocks from the ledger, and where the next ones begin.
+fn candidates(
+    kv: &dyn KvRead,
+    from: Option<LackingCursor>,
+    limit: usize,
+) -> Result<(Vec<BlockKey>, Option<LackingCursor>), StorageError> {
+    Ok(if let Some(LackingCursor::Damaged(after)) = from {
+        let blocks: Vec<_> = farshore_syncer::damage_after(kv, after, limit)?.into_iter().map(|(block, _)| block).collect();
+        let next = blocks.get(limit - 1).map_or(LackingCursor::WrittenOff(None), |last| LackingCursor::Damaged(Some(*last)));
+        (blocks, Some(next))
+    } else if let Some(LackingCursor::WrittenOff(after)) = from {
+        let rows = farshore_syncer::written_off_after(kv, after, limit)?;
+        let next = rows.get(limit - 1).map(|(last, _)| LackingCursor::WrittenOff(Some(*last)));
+        (rows.into_iter().filter(|(_, row)| row.state == WriteOffState::Standing).map(|(block, _)| block).collect(), next)
+    } else {
+        let first = if let Some(LackingCursor::Owed(added, block)) = from { (added, Some(block)) } else { (LogIndex(0), None) };
+        let owed = farshore_syncer::owed_from(kv, first, limit + 1)?;
+        let next = owed.get(limit).map_or(LackingCursor::Damaged(None), |(added, block, _)| LackingCursor::Owed(*added, *block));
+        (owed.into_iter().take(limit).map(|(_, block, _)| block).collect(), Some(next))
+    })
+}
+
+/// The bytes of a slice that lie in this block and that a chunk shows, each after their position in the chunk.
+pub(crate) fn shown(kv: &dyn KvRead, (ino, chunk): (Ino, u32), block: BlockKey) -> Result<Vec<(u32, Range<u32>)>, StorageError> {
+    let Ok(QueryReply::Slices(extents)) = farshore_meta::query(kv, &Query::Slices { ino, chunk })? else { return Ok(vec![]) };
+    Ok(visible(&extents, block, farshore_syncer::home(kv)?.map_or(0, |home| home.block_size)))
+}
+
+fn visible(extents: &[ExtentView], block: BlockKey, block_size: u32) -> Vec<(u32, Range<u32>)> {
+    let first = block.index * block_size;
+    let spans = visible_spans(extents).into_iter().filter(|span| extents[span.extent].slice.id == block.slice);
+    let in_block = |span: Span| {
+        let bytes = span.offset.max(first)..(span.offset + span.range.length).min(first + block.size);
+        (!bytes.is_empty()).then(|| (span.range.position + (bytes.start - span.offset), bytes))
+    };
+    spans.filter_map(in_block).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_types::{ChunkRange, ExtentOrder, Slice, SliceId};
+
+    fn extent(id: u64, ranges: &[(u32, u32)]) -> ExtentView {
+        let ranges = ranges.iter().map(|&(position, length)| ChunkRange { position, length }).collect();
+        ExtentView::new(ExtentOrder::INLINE, ranges, Slice { id: SliceId(id), size: 0, checksums: vec![] }, None)
+    }
+
+    #[test]
+    fn a_block_shows_where_its_extent_puts_it_and_no_later_one_does() {
+        let extents = [extent(1, &[(0, 1000)]), extent(2, &[(10, 150), (500, 150)]), extent(3, &[(120, 10)])];
+        assert_eq!(
+            visible(&extents, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100),
+            [(110, 100..110), (130, 120..150), (500, 150..200)]
+        );
+        assert_eq!(visible(&extents, BlockKey { slice: SliceId(1), index: 5, size: 100 }, 100), []);
+        let shared = [extent(2, &[(0, 300)]), ExtentView { offset: 150, ..extent(2, &[(190, 100)]) }];
+        assert_eq!(
+            visible(&shared, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100),
+            [(100, 100..190), (190, 150..200)]
+        );
+    }
+}

@@ -1,0 +1,205 @@
+//! This cluster's part of the loss manifest: local rows about each tail that it leaves (law 22).
+//!
+//! The leader reads a tail from the log and proposes its records, the [`LostTail`] last. Apply rewinds a tail only if that record exists.
+//! A key is `Pl`, the kind of record, the rank and last index of the tail, and what tells records of one tail apart.
+
+use super::{changes, history};
+use crate::consensus::proposal::Proposal;
+use crate::machine::local::{load, save};
+use farshore_meta::ReverseReplay;
+use farshore_meta::kv::{KvRead, KvWrite, Space, StorageError};
+use farshore_types::loss::{LossRecord, LostTail};
+use farshore_types::{LogIndex, Rank, SharedEntry};
+
+const CHUNKS: &[u8] = b"Plc";
+const CHANGES: &[u8] = b"Pld";
+const BRANCHES: &[u8] = b"Ple";
+const XATTRS: &[u8] = b"Plf";
+const OPERATIONS: &[u8] = b"Plo";
+const TAILS: &[u8] = b"Plt";
+const END: &[u8] = b"Pm";
+/// Most entries that a recorder asks for at once.
+const ENTRIES_MAX: u64 = 64;
+/// A proposal or an answer ends with the record that brings it to so many bytes.
+const PAGE_BYTES: usize = 256 << 10;
+/// Most rows of each kind that one entry forgets.
+const FORGOTTEN_MAX: usize = 4096;
+
+fn key(kind: &[u8], (Rank { failovers, epoch }, index): (Rank, LogIndex)) -> Vec<u8> {
+    [kind, &failovers.to_be_bytes(), &epoch.number.to_be_bytes(), &[epoch.cluster.0], &index.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn store(kv: &mut dyn KvWrite, end: (Rank, LogIndex), records: &[LossRecord]) -> Result<(), StorageError> {
+    for record in records {
+        let key = match record {
+            LossRecord::Operation(op) => [&key(OPERATIONS, end)[..], &op.session.0, &op.sequence.0.to_be_bytes()].concat(),
+            LossRecord::Chunk(of) => [&key(CHUNKS, end)[..], &of.attr.ino.0.to_be_bytes(), &of.chunk.to_be_bytes()].concat(),
+            LossRecord::Tail(tail) => [&key(TAILS, end)[..], &tail.after.0.to_be_bytes()].concat(),
+            LossRecord::Change(change) => [&key(CHANGES, end)[..], &change.index.0.to_be_bytes()].concat(),
+            LossRecord::Branch(_) => key(BRANCHES, end),
+            LossRecord::Xattrs(of) => [&key(XATTRS, end)[..], &of.ino.0.to_be_bytes()].concat(),
+        };
+        save(kv, &key, record)?;
+    }
+    Ok(())
+}
+
+pub(super) fn forget_branch(kv: &mut dyn KvWrite, end: (Rank, LogIndex)) -> Result<(), StorageError> {
+    kv.delete(Space::Local, &key(BRANCHES, end))
+}
+
+/// Whether all entries above `after` are recorded.
+pub fn is_recorded(kv: &dyn KvRead, after: LogIndex) -> Result<bool, StorageError> {
+    let header = farshore_meta::header(kv)?;
+    let first = key(TAILS, (header.lineage.rank(), header.index));
+    let end = [&first[..], &after.next().0.to_be_bytes()].concat();
+    Ok(kv.scan(Space::Local, &first, Some(&end))?.next().transpose()?.is_some())
+}
+
+/// Some records, and the key with which the next ones begin.
+pub type Page = (Vec<LossRecord>, Option<Vec<u8>>);
+
+/// The records from a key on (inclusive).
+pub fn page(kv: &dyn KvRead, from: &[u8]) -> Result<Page, StorageError> {
+    let (mut records, mut bytes) = (vec![], 0);
+    for row in kv.scan(Space::Local, from.max(CHUNKS), Some(END))? {
+        let (key, value) = row?;
+        if bytes >= PAGE_BYTES {
+            return Ok((records, Some(key.to_vec())));
+        }
+        bytes += value.len();
+        records.extend(load::<LossRecord>(kv, key)?);
+    }
+    Ok((records, None))
+}
+
+/// The highest index whose drops may be deleted from this cluster's buckets. A lost file may need any block that was live where its tail began.
+/// A primary that has halted deletes nothing, because the other history may need it.
+pub fn deletion_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
+    if history::halted(kv)?.is_some() { Ok(LogIndex(0)) } else { limit_of_tails(kv, TAILS) }
+}
+
+/// As [`deletion_limit`], for the tails that no operator has dismissed yet.
+pub(crate) fn undismissed_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
+    limit_of_tails(kv, &key(TAILS, (farshore_meta::dismissed(kv)?, LogIndex(0))))
+}
+
+fn limit_of_tails(kv: &dyn KvRead, from: &[u8]) -> Result<LogIndex, StorageError> {
+    let mut limit = LogIndex(u64::MAX);
+    for row in kv.scan(Space::Local, from, Some(END))? {
+        if let Some(LossRecord::Tail(tail)) = load(kv, row?.0)? {
+            let shared = match load(kv, &key(BRANCHES, (tail.lineage.rank(), tail.through)))? {
+                Some(LossRecord::Branch(branch)) => branch.common,
+                _ => tail.through,
+            };
+            let kept = farshore_meta::header(kv)?.lineage.reach(shared, &tail.lineage);
+            // Another cluster may list files of the entries that this one could not read, and this bucket may have their only copy.
+            let has_unread = tail.read_after > tail.after.max(kept);
+            if has_unread || (tail.files > 0 && kept < tail.through) {
+                limit = limit.min(kept);
+            }
+        }
+    }
+    Ok(limit)
+}
+
+fn dismissed_keys(kv: &dyn KvRead, limit: usize) -> Result<Vec<Vec<u8>>, StorageError> {
+    let end = (farshore_meta::dismissed(kv)?, LogIndex(0));
+    let mut keys = vec![];
+    for kind in [CHUNKS, CHANGES, BRANCHES, XATTRS, OPERATIONS, TAILS] {
+        for row in kv.scan(Space::Local, kind, Some(&key(kind, end)))?.take(limit) {
+            keys.push(row?.0.to_vec());
+        }
+    }
+    Ok(keys)
+}
+
+/// Whether records can be forgotten: they are dismissed, by an entry that no failover can lose any more.
+pub(crate) fn has_dismissed(kv: &dyn KvRead) -> Result<bool, StorageError> {
+    if dismissed_keys(kv, 1)?.is_empty() {
+        return Ok(false);
+    }
+    let lowest =
+        farshore_syncer::lowest_floor(kv, &farshore_meta::header(kv)?.lineage, &crate::replicate::dispatch::roster(kv)?)?;
+    Ok(lowest >= farshore_meta::dismissal(kv)?.1)
+}
+
+pub(crate) fn forget(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
+    if !has_dismissed(kv)? {
+        return Ok(());
+    }
+    dismissed_keys(kv, FORGOTTEN_MAX)?.iter().try_for_each(|key| kv.delete(Space::Local, key))
+}
+
+/// Builds the records of one tail. The caller passes it the entries that [`Recorder::wants`] names, and then calls [`Recorder::finish`].
+pub struct Recorder {
+    tail: LostTail,
+    retrace: ReverseReplay,
+    /// Whether an entry or its before-images could not be read.
+    is_cut: bool,
+    /// The volume's version, which decides which records may be stored (law 4).
+    version: u32,
+}
+
+impl Recorder {
+    /// Starts recording the entries above `after`. `heard` is the highest index that the last entry's primary reported as committed.
+    pub fn new(kv: &dyn KvRead, after: LogIndex, heard: Option<LogIndex>) -> Result<Recorder, StorageError> {
+        let header = farshore_meta::header(kv)?;
+        let (retrace, through) = (ReverseReplay::new(&header), header.index);
+        let heard = heard.unwrap_or_default().max(through);
+        let tail = LostTail {
+            lineage: header.lineage,
+            after,
+            through,
+            read_after: through,
+            heard,
+            files: 0,
+            roster: crate::replicate::dispatch::roster(kv)?,
+        };
+        Ok(Recorder { tail, retrace, is_cut: false, version: header.version })
+    }
+
+    /// The entries that the recorder needs next: those above the first index, up to the second (inclusive). `None` at the end.
+    pub fn wants(&self) -> Option<(LogIndex, LogIndex)> {
+        let last = self.retrace.index();
+        (!self.is_cut && last > self.tail.after)
+            .then(|| (self.tail.after.max(LogIndex(last.0.saturating_sub(ENTRIES_MAX))), last))
+    }
+
+    /// Takes the wanted entries, or a suffix of them, in ascending order. If `entries` is empty, the rest of the tail counts as unread.
+    pub fn read(&mut self, kv: &dyn KvRead, entries: &[SharedEntry]) -> Result<Vec<LossRecord>, StorageError> {
+        let mut records = vec![];
+        self.is_cut = entries.is_empty();
+        for entry in entries.iter().rev() {
+            let index = self.retrace.index();
+            let Some(found) = self.retrace.pass(kv, entry)? else {
+                self.is_cut = true;
+                break;
+            };
+            records.extend(found);
+            records.extend(changes::of(kv, index, entry)?.map(LossRecord::Change));
+        }
+        Ok(records)
+    }
+
+    /// The last record.
+    pub fn finish(&self) -> LostTail {
+        LostTail { read_after: self.retrace.index(), files: self.retrace.files(), ..self.tail.clone() }
+    }
+
+    /// The entries that store these records.
+    pub fn proposals(&self, records: Vec<LossRecord>) -> Vec<Proposal> {
+        let (mut pages, mut page, mut bytes) = (vec![], vec![], 0);
+        for record in records.into_iter().filter(|record| record.since() <= self.version) {
+            bytes += farshore_wire::encode(&record).len();
+            page.push(record);
+            if bytes >= PAGE_BYTES {
+                pages.push(std::mem::take(&mut page));
+                bytes = 0;
+            }
+        }
+        pages.extend(Some(page).filter(|page| !page.is_empty()));
+        let end = (self.tail.lineage.rank(), self.tail.through);
+        pages.into_iter().map(|records| Proposal::Losses { end, records }).collect()
+    }
+}

@@ -1,0 +1,12 @@
+//! What a cluster does for other regions: the changelog for mirrors, the copies of blocks, and handovers.
+
+pub(crate) mod backup;
+pub(crate) mod dispatch;
+pub(crate) mod feed;
+pub mod handover;
+pub(crate) mod ledgers;
+pub(crate) mod listing;
+pub(crate) mod observe;
+pub(crate) mod scheduler;
+pub(crate) mod snapshot_feed;
+pub mod sources;

@@ -1,0 +1,179 @@
+//! Answers queries. All queued queries share one proof of leadership (ReadIndex) and one read transaction. A mirror needs no proof for
+//! read-only mounts, since they get only a prefix of the primary's history. Reading streams come through `far_reader`.
+
+use super::admission;
+use super::refuse::not_leader;
+use crate::consensus::raft::ProposeError;
+use crate::machine::role::{self, Tenure};
+use crate::machine::state::Stopped;
+use crate::node::Node;
+use crate::serve::audit::AnsweredRead;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, LogIndex, Query, QueryReply, Role, SessionId};
+use farshore_wire::audit::Actor;
+use farshore_wire::v1::{self, server_frame::Frame};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use tokio::sync::mpsc;
+
+/// Most queries in one read transaction, which bounds its duration.
+pub(super) const BATCH: usize = 1024;
+
+/// A query that waits for its answer.
+pub struct QueuedQuery {
+    pub session: SessionId,
+    pub id: u64,
+    pub query: Query,
+    /// Whether this opens an inode that the session did not hold open before.
+    pub first: bool,
+    /// Whether it has waited for the leases of other clients already.
+    pub(super) has_waited: bool,
+    /// Whether it came on a reading stream, and must see every completed change (law 34).
+    pub(super) fresh: bool,
+    pub(super) connection: u64,
+    pub(super) grant: Grant,
+    pub(super) capabilities: Capabilities,
+    /// The tenure in which the client was admitted.
+    pub(super) tenure: Tenure,
+    /// `None` unless the audit log records this query.
+    pub(super) actor: Option<Arc<Actor>>,
+}
+
+/// Empties the queue until the node is dropped.
+pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<QueuedQuery>) {
+    let mut asked = Vec::with_capacity(BATCH);
+    while queue.recv_many(&mut asked, BATCH).await > 0 {
+        let Some(node) = node.upgrade() else { return };
+        let mut batch = std::mem::take(&mut asked);
+        register_opens(&node, &mut batch);
+        // A close reads nothing, so it waits for no proof.
+        let (closes, batch): (Vec<QueuedQuery>, Vec<QueuedQuery>) =
+            batch.into_iter().partition(|asked| matches!(asked.query, Query::Close { .. }));
+        if !closes.is_empty() && answer_all(&node, closes).is_err() {
+            return;
+        }
+        if batch.is_empty() {
+            continue;
+        }
+        if let Err(error) = confirm(&node).await {
+            let leader = if let ProposeError::NotLeader { leader } = error { leader } else { None };
+            let refusal = not_leader(leader);
+            batch.iter().for_each(|asked| node.registry.refuse(asked.session, refusal.clone()));
+            continue;
+        }
+        if answer_all(&node, batch).is_err() {
+            return;
+        }
+    }
+}
+
+async fn confirm(node: &Node) -> Result<(), ProposeError> {
+    if crate::plant::reads_unproven() {
+        return Ok(());
+    }
+    if node.state.role()? == Role::Mirror { Ok(()) } else { node.consensus.prove_lead().await }
+}
+
+/// Registers opens before the state is read: from then on the purger keeps the inodes.
+pub(super) fn register_opens(node: &Node, batch: &mut [QueuedQuery]) {
+    for asked in batch {
+        match asked.query {
+            Query::Open { ino } => asked.first |= node.registry.open(asked.session, ino),
+            Query::Close { ino } => node.registry.close(asked.session, ino),
+            _ => {}
+        }
+    }
+}
+
+/// The inodes whose attributes are in a reply.
+fn inodes_in(reply: &QueryReply) -> impl Iterator<Item = Ino> {
+    let (attr, entries) = match reply {
+        QueryReply::Attr(attr) => (Some(attr.ino), &[][..]),
+        QueryReply::Entries { entries, .. } => (None, entries.as_slice()),
+        _ => (None, &[][..]),
+    };
+    attr.into_iter().chain(entries.iter().map(|entry| entry.attr.ino))
+}
+
+/// Answers to one client, and the inodes whose attributes are in them.
+#[derive(Default)]
+struct AnswerBatch {
+    answers: Vec<v1::Answer>,
+    inos: Vec<Ino>,
+}
+
+pub(super) fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> {
+    answer_unless(node, batch, |_, _, _| Ok(false)).map(drop)
+}
+
+/// Answers from one state, and returns the queries for which `must_wait` finds that state and its index too old.
+pub(super) fn answer_unless(
+    node: &Arc<Node>,
+    batch: Vec<QueuedQuery>,
+    mut must_wait: impl FnMut(&dyn KvRead, LogIndex, &QueuedQuery) -> Result<bool, StorageError>,
+) -> Result<Vec<QueuedQuery>, Stopped> {
+    let (mut waiting, mut reads) = (vec![], vec![]);
+    // Registers the inodes before the state is read, so that the client gets the invalidations of all later changes.
+    node.registry.record_reading(batch.iter().filter_map(|asked| Some((asked.session, asked.query.subject()?))));
+    let (index, by_session) = node.state.read(|kv| {
+        let index = farshore_meta::header(kv)?.index;
+        let mut by_session: BTreeMap<SessionId, AnswerBatch> = BTreeMap::new();
+        let tenure = role::tenure(kv, node.config.cluster)?;
+        let gate = admission::check_gate(node, tenure);
+        for asked in batch {
+            if let Err(refusal) = if asked.tenure == tenure { gate.clone() } else { Err(admission::changed()) } {
+                node.registry.refuse(asked.session, refusal);
+                continue;
+            }
+            if must_wait(kv, index, &asked)? {
+                waiting.push(asked);
+                continue;
+            }
+            let mut result = answer(node, kv, &asked)?;
+            let Some(asked) = super::recalls::hold_back(node, kv, asked, &mut result)? else { continue };
+            reads.extend(asked.actor.as_ref().and_then(|actor| AnsweredRead::of(actor, &asked.query, &result)));
+            let answer = v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result) };
+            let of_session = by_session.entry(asked.session).or_default();
+            of_session.answers.push(answer);
+            of_session.inos.extend(result.iter().flat_map(inodes_in));
+        }
+        Ok((index, by_session))
+    })?;
+    if let Some(log) = node.audit_log().filter(|_| !reads.is_empty()) {
+        log.record_reads(&node.state, node.host.wall_us(), reads);
+    }
+    for (session, AnswerBatch { answers, inos }) in by_session {
+        node.registry.record_cached(session, inos, index);
+        node.registry.send(session, Frame::Answers(v1::Answers { answers }));
+    }
+    Ok(waiting)
+}
+
+fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
+    if asked.query == Query::NextMerge {
+        return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities.features)?)));
+    }
+    if let Query::Endangered { from } = asked.query
+        && asked.grant.background_jobs
+        && asked.grant.access == Access::ReadWrite
+    {
+        let (slices, next) = crate::replicate::sources::endangered(kv, from, asked.grant.root)?;
+        return Ok(Ok(QueryReply::Endangered { slices, next }));
+    }
+    let result = farshore_meta::query_within(kv, &asked.query, asked.grant.root)?;
+    let result = asked.capabilities.downgrade_answer(&asked.query, result);
+    if let Query::Open { ino } = asked.query {
+        let refused = match &result {
+            // Only a session that holds an unlinked inode open may open it again, because the purger may be deleting it.
+            Ok(QueryReply::Attr(attr)) => attr.is_orphan() && asked.first,
+            _ => true,
+        };
+        if refused {
+            if asked.first {
+                node.registry.close(asked.session, ino);
+            }
+            return Ok(Err(result.err().unwrap_or(ErrorKind::Stale)));
+        }
+    }
+    Ok(result)
+}

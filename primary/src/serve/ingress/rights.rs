@@ -1,0 +1,75 @@
+//! Checks a session's stream against its client's token: at the handshake, and again before each frame in either direction.
+
+use super::refuse::refused;
+use crate::node::Node;
+use crate::serve::access::{self, Principal};
+use farshore_types::{Access, BlockKey, Grant, Ino, LogTime, Op, Query, Rank, Role};
+use farshore_wire::accept::Caller;
+use farshore_wire::v1::{Hello, Refused, hello::Kind, refused::Kind as Why};
+
+/// Returns the rights of a client, or refuses it. `seen` is the newest epoch that it claims to know.
+pub fn authenticate(node: &Node, caller: Caller, hello: &Hello, seen: Rank) -> Result<Principal, Refused> {
+    let (secret, now) = (hello.header.as_ref().map_or(&[][..], |header| &header.token), LogTime(node.host.wall_us()));
+    let principal = match node.state.read(|kv| access::authenticate(kv, caller, secret, now))? {
+        Ok(principal) => principal,
+        Err(why) => {
+            // A client fails its calls when it is denied. So only a cluster that would serve the client denies it: any other cluster may
+            // not have the token yet.
+            let tenure = node.state.tenure()?;
+            let is_open = node.closed(tenure.rank).is_none();
+            let serves =
+                (tenure.role == Role::Primary && is_open) || (tenure.role == Role::Mirror && hello.kind() != Kind::Writer);
+            return Err(refused(if serves && seen <= tenure.rank { Why::Denied } else { Why::NotReady }, why));
+        }
+    };
+    match hello.kind() {
+        Kind::Writer if principal.grant.access == Access::ReadOnly => Err(refused(Why::Denied, "the token is read-only")),
+        Kind::Worker => check_background_jobs(&principal.grant).map(|()| principal),
+        Kind::Writer | Kind::Reader => Ok(principal),
+    }
+}
+
+pub fn check_background_jobs(grant: &Grant) -> Result<(), Refused> {
+    if grant.may_work() {
+        Ok(())
+    } else {
+        Err(refused(Why::Denied, "a worker needs a read-write token of the whole volume, with background jobs"))
+    }
+}
+
+/// Refuses a client whose token was revoked or has expired since its handshake.
+pub fn check_valid(node: &Node, principal: &Principal) -> Result<(), Refused> {
+    let Some(token) = principal.token else { return Ok(()) };
+    let now = LogTime(node.host.wall_us());
+    node.state.read(|kv| access::lapse(kv, token, now))?.map_or(Ok(()), |why| Err(refused(Why::Denied, why)))
+}
+
+/// Whether a client may reach an inode. A client must get no invalidations for other inodes, because invalidations carry names, and must
+/// not keep such inodes from being purged.
+pub fn reaches(node: &Node, grant: &Grant, ino: Ino) -> Result<bool, Refused> {
+    Ok(!grant.is_confined() || node.state.read(|kv| farshore_meta::is_within(kv, ino, grant.root))?)
+}
+
+/// Whether a client may hold open the inode that an operation creates. The client may choose the inode number, and could name another
+/// file's.
+pub fn may_open(node: &Node, grant: &Grant, op: &Op) -> Result<bool, Refused> {
+    let (Op::MakeAs { ino: Some(ino), .. }, true) = (op, grant.is_confined()) else { return Ok(true) };
+    let is_new = node.state.read(|kv| farshore_meta::query(kv, &Query::GetAttr { ino: *ino }))?.is_err();
+    Ok(is_new || reaches(node, grant, *ino)?)
+}
+
+/// Filters the lost blocks that a client reports: drops the blocks of files that the client cannot reach.
+pub fn own_blocks<T>(node: &Node, grant: &Grant, reported: Vec<(BlockKey, T)>) -> Result<Vec<(BlockKey, T)>, Refused> {
+    if !grant.is_confined() {
+        return Ok(reported);
+    }
+    let mut own = vec![];
+    for (block, kind) in reported {
+        let owners = node.state.read(|kv| farshore_meta::slice_owners(kv, block.slice))?;
+        let mut reached = owners.iter().map(|(ino, _)| reaches(node, grant, *ino)).filter(|reached| reached != &Ok(false));
+        if reached.next().transpose()?.unwrap_or(owners.is_empty()) {
+            own.push((block, kind));
+        }
+    }
+    Ok(own)
+}

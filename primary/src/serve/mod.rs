@@ -1,0 +1,11 @@
+//! What a node does for clients: their connections, rights, sessions and caches, and the record of what they did.
+
+pub(crate) mod access;
+pub mod audit;
+pub(crate) mod cache_groups;
+pub mod grpc;
+pub mod ingress;
+pub(crate) mod merges;
+pub(crate) mod orphans;
+pub(crate) mod promises;
+pub(crate) mod reports;
