@@ -1,12 +1,12 @@
 //! Configuration of a client: the volume, its clusters and buckets, and the bounds of its buffers.
 
-use crate::group::CacheGroupOptions;
-use crate::streams::Consistency;
 use farshore_codec::KeyFile;
 use farshore_objects::{BucketUrl, Connections, Credentials};
 use farshore_types::Rank;
 use farshore_wire::tls::Identity;
+use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -225,5 +225,48 @@ impl ClientConfig {
             MetadataChoice::Primary | MetadataChoice::Region { .. } => true,
             MetadataChoice::Mirror { region } => cluster.region == *region,
         }
+    }
+}
+
+/// What a client that writes in a mirror's region sees of the changes in other regions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Consistency {
+    /// An open sees all that was closed before, in any region. Names and attributes are at most a second old.
+    #[default]
+    CloseToOpen,
+    /// An open sees all that was closed before in this region. Changes from other regions appear as the region applies them, so reads go on
+    /// without the primary.
+    Region,
+}
+
+impl fmt::Display for Consistency {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Consistency::CloseToOpen => "close-to-open",
+            Consistency::Region => "region",
+        })
+    }
+}
+
+/// How a client takes part in a cache group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CacheGroupOptions {
+    pub name: String,
+    /// Whether the client is a member. Otherwise it only reads from the members.
+    pub is_sharing: bool,
+    /// Where a member listens. `None`: on a free port of the address from which it reaches its cluster.
+    pub listen: Option<SocketAddr>,
+    /// A member's share of the blocks is proportional to this.
+    pub weight: u32,
+    /// How long a member that has stopped keeps its share.
+    pub grace: Duration,
+}
+
+impl CacheGroupOptions {
+    /// A member with a weight of 100 and a grace period of a minute.
+    pub fn new(name: impl Into<String>) -> CacheGroupOptions {
+        CacheGroupOptions { name: name.into(), is_sharing: true, listen: None, weight: 100, grace: Duration::from_secs(60) }
     }
 }

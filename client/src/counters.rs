@@ -10,7 +10,22 @@ use std::time::Duration;
 
 /// Registers the description of each client metric.
 pub fn describe_metrics() {
-    crate::group::describe_metrics();
+    describe_gauge!("farshore_group_members", Unit::Count, "Members of the client's cache group that are not away.");
+    describe_counter!(
+        "farshore_group_reads_total",
+        Unit::Count,
+        "Reads that the client has sent to its cache group, by outcome."
+    );
+    describe_counter!(
+        "farshore_group_read_bytes_total",
+        Unit::Bytes,
+        "Stored bytes that the client has got from its cache group."
+    );
+    describe_counter!(
+        "farshore_group_served_bytes_total",
+        Unit::Bytes,
+        "Stored bytes that this member has sent to other clients."
+    );
     describe_counter!("farshore_read_fallback_blocks_total", Unit::Count, "Blocks read from another region's bucket.");
     describe_counter!("farshore_read_absent_blocks_total", Unit::Count, "Reads that failed because no bucket has the block.");
     describe_counter!("farshore_read_damaged_blocks_total", Unit::Count, "Blocks whose bytes were damaged, by where they lay.");

@@ -1,7 +1,5 @@
 //! Errors of file system operations, and the errno value of each.
 
-use crate::fs::Cause;
-use crate::session::OpError;
 use farshore_types::ErrorKind;
 use std::fmt;
 
@@ -100,6 +98,24 @@ impl FsError {
     }
 }
 
+/// Why a call on a path or an open file has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Cause {
+    /// The volume has refused the operation, or has not answered.
+    #[error(transparent)]
+    Volume(#[from] FsError),
+    /// The permission bits do not let the caller do what the text says (`EACCES`).
+    #[error("permission denied: the caller may not {0}")]
+    PermissionDenied(&'static str),
+    /// The caller does not own the file, or is not root (`EPERM`). The text is the rule.
+    #[error("operation not permitted: {0}")]
+    NotPermitted(&'static str),
+    /// The path has too many symbolic links, or a loop of them (`ELOOP`).
+    #[error("too many symbolic links on the way")]
+    TooManyLinks,
+}
+
 impl Cause {
     /// The errno value that a program would get from a mount.
     pub fn errno(&self) -> i32 {
@@ -162,6 +178,21 @@ fn errno_of(kind: ErrorKind) -> i32 {
         | ErrorKind::Fenced
         | ErrorKind::Io => libc::EIO,
     }
+}
+
+/// Why an operation or a query failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OpError {
+    #[error("refused: {0}")]
+    Refused(ErrorKind),
+    #[error("no answer in time; the operation may or may not have taken effect")]
+    Unknown,
+    #[error("the session ended before the answer; the operation may or may not have taken effect")]
+    SessionLost,
+    #[error("the token is not valid; the operation may or may not have taken effect")]
+    Denied,
+    #[error("the client was shut down")]
+    Closed,
 }
 
 /// Why a client could not start.

@@ -91,6 +91,7 @@ mod staged;
 mod stats;
 mod stores;
 pub mod streams;
+mod timer;
 mod volume;
 mod warmup;
 mod worker;
@@ -98,23 +99,23 @@ mod write;
 pub mod writeback;
 
 pub use config::{
-    ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, Durable, FreeSpace, HARD, KeySource, MetadataChoice, RegionBucket,
+    CacheGroupOptions, ClientConfig, ClusterEndpoints, Consistency, DEFAULT_CALL_TIMEOUT, Durable, FreeSpace, HARD, KeySource,
+    MetadataChoice, RegionBucket,
 };
 pub use connecting::{AccessError, ConnectOptions, connect};
 pub use counters::{Counters, describe_metrics};
-pub use error::{ConnectError, FsError, FsErrorKind};
+pub use error::{ConnectError, FsError, FsErrorKind, OpError};
 pub use farshore_codec::{KeyError, KeyFile};
 pub use fs::FileSystem;
-pub use group::CacheGroupOptions;
 pub use invalidation::{Invalidation, InvalidationStream};
 pub use layout::{BlockRef, Fragment, chunk_fragments};
 pub use limits::TransferLimits;
-pub use session::{OpError, Session};
+pub use session::Session;
 pub use staged::{
     Export, Exported, JournalListing, StagedListing, export_staged, export_staged_with, list_journals, list_staged,
 };
-pub use stats::{MountStats, Timed};
-pub use streams::Consistency;
+pub use stats::MountStats;
+pub use timer::Timed;
 pub use volume::{
     ATTRIBUTE_TTL, FileHandle, OpenFlags, READ_MAX, ReadBuffer, ReadData, Reading, Recovered, SetAttr, StatFs, Volume,
 };

@@ -4,6 +4,7 @@
 //! Paths are bytes, and absolute on the volume. Symbolic links are followed, at most `LINKS_MAX`.
 
 use crate::error::FsError;
+use crate::volume::PAGE;
 use crate::volume::{Permissions, Volume};
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
@@ -13,8 +14,6 @@ use std::collections::VecDeque;
 
 /// Symbolic links followed on one path, as in the kernel.
 const LINKS_MAX: u32 = 40;
-/// Entries of a directory in one request.
-pub(crate) const PAGE: u32 = 1000;
 /// Names that a recursive removal removes at once.
 const REMOVALS_AT_ONCE: usize = 64;
 /// Depth limit of a recursive removal. The removal first moves a deeper directory up, so memory stays bounded for any tree.

@@ -1,37 +1,11 @@
 //! A mount's statistics since its start, for `farshore stats` and `farshore profile`.
 
 use crate::Volume;
+use crate::timer::Timed;
 use farshore_wire::usage;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
-
-/// A number of calls, and the time that they took together.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timed {
-    pub count: u64,
-    pub nanoseconds: u64,
-}
-
-/// Sums calls from all threads.
-#[derive(Debug, Default)]
-pub(crate) struct Timer {
-    count: AtomicU64,
-    nanoseconds: AtomicU64,
-}
-
-impl Timer {
-    /// Counts a call that ends now.
-    pub fn record(&self, began: Instant) {
-        self.count.fetch_add(1, Ordering::Relaxed);
-        self.nanoseconds.fetch_add(began.elapsed().as_nanos() as u64, Ordering::Relaxed);
-    }
-
-    pub fn total(&self) -> Timed {
-        Timed { count: self.count.load(Ordering::Relaxed), nanoseconds: self.nanoseconds.load(Ordering::Relaxed) }
-    }
-}
+use std::sync::atomic::Ordering;
 
 /// Totals, except for memory and buffer. The bucket totals exclude the copies that the mount makes as a worker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

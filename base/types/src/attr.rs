@@ -6,6 +6,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The set-group-ID bit. A program runs as its group; what is made in a directory inherits the directory's group.
 pub const SET_GID: u16 = 0o2000;
+const SET_UID: u16 = 0o4000;
+const GROUP_EXECUTE: u16 = 0o010;
+
+/// A mode as a write by an ordinary user leaves it. The set-group-ID bit of a file that its group cannot execute gives no privilege, and stays.
+pub fn without_set_id(mode: u16) -> u16 {
+    mode & !if mode & GROUP_EXECUTE == 0 { SET_UID } else { SET_UID | SET_GID }
+}
 
 /// Seconds and nanoseconds since 1970; `nanos` is below 1,000,000,000.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -50,7 +50,7 @@ mod volume;
 pub mod xattr;
 
 pub use acl::{Acl, AclTag, MAX_ACL_BYTES};
-pub use attr::{Attr, InodeFlags, NodeKind, SET_GID, Timestamp};
+pub use attr::{Attr, InodeFlags, NodeKind, SET_GID, Timestamp, without_set_id};
 pub use block::{
     BlockKey, BlockKeyError, CHUNK_SIZE, MAX_BLOCK_SIZE, MAX_FILE_SIZE, MIN_BLOCK_SIZE, ParseRegion, Presence, Slice, blocks_of,
     file_offset, join_checksums, split_checksums,

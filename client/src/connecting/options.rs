@@ -2,9 +2,9 @@
 
 use super::token::TokenCredentials;
 use super::{AccessError, Placement, TokenAccess, VolumeUrl, hostname, responsive_first, token_credentials, volume_record};
+use crate::config::CacheGroupOptions;
 use crate::config::{ClientConfig, ClusterEndpoints, DEFAULT_CACHE_SIZE, DEFAULT_CALL_TIMEOUT, RegionBucket};
 use crate::fs::FileSystem;
-use crate::group::CacheGroupOptions;
 use crate::streams::Consistency;
 use crate::volume::Volume;
 use farshore_codec::KeyFile;

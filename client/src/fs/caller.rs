@@ -2,16 +2,14 @@
 
 use super::{Cause, Step};
 use crate::volume::{Permissions, SetAttr};
-use farshore_types::{Attr, InodeFlags, NodeKind, SET_GID, TimeChange};
+use farshore_types::{Attr, InodeFlags, NodeKind, SET_GID, TimeChange, without_set_id};
 use std::sync::Arc;
 
 pub(super) const READ: u16 = 0o4;
 pub(super) const WRITE: u16 = 0o2;
 pub(super) const SEARCH: u16 = 0o1;
-const GROUP_EXECUTE: u16 = 0o010;
 const GROUP_BITS: u16 = 0o070;
 pub(super) const STICKY: u16 = 0o1000;
-const SET_UID: u16 = 0o4000;
 const PERMISSION_BITS: u16 = 0o777;
 const MODE_BITS: u16 = 0o7777;
 const DEFAULT_UMASK: u16 = 0o022;
@@ -183,9 +181,4 @@ impl Caller {
 
 fn permit(is_allowed: bool, rule: &'static str) -> Step<()> {
     if is_allowed { Ok(()) } else { Err(Cause::NotPermitted(rule)) }
-}
-
-/// The set-group-id bit of a file that its group cannot execute gives no privilege, and stays.
-pub(crate) fn without_set_id(mode: u16) -> u16 {
-    mode & !if mode & GROUP_EXECUTE == 0 { SET_UID } else { SET_UID | SET_GID }
 }

@@ -1,7 +1,7 @@
 //! The error of a call on a path or an open file.
 
 use super::bytes;
-use crate::error::FsError;
+use crate::error::{Cause, FsError};
 use farshore_types::ErrorKind;
 use farshore_types::name::quoted;
 use std::io;
@@ -18,24 +18,6 @@ pub struct Error {
     pub(super) operation: &'static str,
     pub(super) path: Arc<Path>,
     pub(super) cause: Cause,
-}
-
-/// Why a call has failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Cause {
-    /// The volume has refused the operation, or has not answered.
-    #[error(transparent)]
-    Volume(#[from] FsError),
-    /// The permission bits do not let the caller do what the text says (`EACCES`).
-    #[error("permission denied: the caller may not {0}")]
-    PermissionDenied(&'static str),
-    /// The caller does not own the file, or is not root (`EPERM`). The text is the rule.
-    #[error("operation not permitted: {0}")]
-    NotPermitted(&'static str),
-    /// The path has too many symbolic links, or a loop of them (`ELOOP`).
-    #[error("too many symbolic links on the way")]
-    TooManyLinks,
 }
 
 impl Cause {

@@ -3,7 +3,7 @@
 use super::caller::{READ, SEARCH};
 use super::calls::Running;
 use super::{Cause, FileSystem, Metadata, Result};
-use crate::paths::PAGE;
+use crate::volume::PAGE;
 use farshore_types::{ErrorKind, Ino, NodeKind};
 use futures::Stream;
 use std::ffi::{OsStr, OsString};

@@ -42,9 +42,9 @@ mod open;
 mod stream;
 mod xattrs;
 
+pub use crate::error::Cause;
 pub use caller::Caller;
-pub(crate) use caller::without_set_id;
-pub use error::{Cause, Error, Result};
+pub use error::{Error, Result};
 pub use farshore_types::{Acl, AclTag, Attr, InodeFlags, LockMode, NodeKind, RenameMode, TimeChange, Timestamp, XattrMode};
 pub use file::File;
 pub use listing::{DirEntry, ReadDir};

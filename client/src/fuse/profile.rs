@@ -3,7 +3,7 @@
 //! The spans have the level `debug`. While that is off, a span costs one comparison.
 
 use crate::error::errno_name;
-use crate::stats::{Timed, Timer};
+use crate::timer::{Timed, Timer};
 use fuser::{Errno, INodeNo, Request};
 use metrics::counter;
 use std::cell::RefCell;

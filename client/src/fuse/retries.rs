@@ -7,9 +7,9 @@
 use super::ROOT_UID;
 use super::caller::Thread;
 use super::shared::{Shared, errno_of_names};
-use crate::fs::{Caller, Cause, Need, without_set_id};
+use crate::fs::{Caller, Cause, Need};
 use crate::{FileHandle, FsError, OpenFlags};
-use farshore_types::{Attr, Ino, Locked, NodeKind};
+use farshore_types::{Attr, Ino, Locked, NodeKind, without_set_id};
 use fuser::Errno;
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -10,7 +10,7 @@ use super::ROOT_UID;
 use super::file::gone;
 use super::shared::Shared;
 use crate::SetAttr;
-use crate::fs::without_set_id;
+use farshore_types::without_set_id;
 use farshore_types::{Attr, Ino, NodeKind};
 use fuser::Errno;
 use std::sync::Arc;

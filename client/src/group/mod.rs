@@ -17,6 +17,7 @@ mod tests;
 pub(crate) use protocol::{Action, Reply};
 pub(crate) use serve::serve;
 
+use crate::config::CacheGroupOptions;
 use crate::imported::Imports;
 use crate::layout::BlockRef;
 use crate::read::{BlockCache, Wanted};
@@ -26,54 +27,11 @@ use farshore_types::Locked;
 use farshore_wire::cache_group::{GroupName, Member, MemberFigures, Offer};
 use farshore_wire::pinned::PeerKey;
 use keeper::Keeper;
-use metrics::{Unit, counter, describe_counter, describe_gauge};
+use metrics::counter;
 use peer::Peer;
 use placement::Placement;
 use protocol::{Request, Role};
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
-/// How a client takes part in a cache group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct CacheGroupOptions {
-    pub name: String,
-    /// Whether the client is a member. Otherwise it only reads from the members.
-    pub is_sharing: bool,
-    /// Where a member listens. `None`: on a free port of the address from which it reaches its cluster.
-    pub listen: Option<SocketAddr>,
-    /// A member's share of the blocks is proportional to this.
-    pub weight: u32,
-    /// How long a member that has stopped keeps its share.
-    pub grace: Duration,
-}
-
-impl CacheGroupOptions {
-    /// A member with a weight of 100 and a grace period of a minute.
-    pub fn new(name: impl Into<String>) -> CacheGroupOptions {
-        CacheGroupOptions { name: name.into(), is_sharing: true, listen: None, weight: 100, grace: Duration::from_secs(60) }
-    }
-}
-
-pub(crate) fn describe_metrics() {
-    describe_gauge!("farshore_group_members", Unit::Count, "Members of the client's cache group that are not away.");
-    describe_counter!(
-        "farshore_group_reads_total",
-        Unit::Count,
-        "Reads that the client has sent to its cache group, by outcome."
-    );
-    describe_counter!(
-        "farshore_group_read_bytes_total",
-        Unit::Bytes,
-        "Stored bytes that the client has got from its cache group."
-    );
-    describe_counter!(
-        "farshore_group_served_bytes_total",
-        Unit::Bytes,
-        "Stored bytes that this member has sent to other clients."
-    );
-}
 
 /// The members at one moment, and the connections to each.
 #[derive(Debug, Default)]

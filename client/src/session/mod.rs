@@ -27,6 +27,7 @@ mod requests;
 mod takeover;
 mod window;
 
+pub(crate) use crate::error::OpError;
 pub(crate) use contact::while_awake;
 pub(crate) use driver::SessionConfig;
 pub(crate) use mirror::Mirror;
@@ -60,21 +61,6 @@ const FALLBACKS_MAX: usize = 4096;
 /// How long one cluster may take to give the volume's record before the next one is asked too. The first cluster's record is
 /// usually the newest.
 const HEAD_START: Duration = Duration::from_secs(1);
-
-/// Why an operation or a query failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum OpError {
-    #[error("refused: {0}")]
-    Refused(ErrorKind),
-    #[error("no answer in time; the operation may or may not have taken effect")]
-    Unknown,
-    #[error("the session ended before the answer; the operation may or may not have taken effect")]
-    SessionLost,
-    #[error("the token is not valid; the operation may or may not have taken effect")]
-    Denied,
-    #[error("the client was shut down")]
-    Closed,
-}
 
 /// Receives the session's events for the caches. The driver's task makes the calls, in the order of the stream.
 pub(crate) trait Observer: Send + Sync + 'static {
@@ -232,7 +218,7 @@ pub struct Session {
     shared: Arc<Shared>,
     call_timeout: Duration,
     /// The calls for whose answers callers have waited.
-    pub(crate) calls: crate::stats::Timer,
+    pub(crate) calls: crate::timer::Timer,
 }
 
 impl Session {

@@ -2,28 +2,8 @@
 
 use farshore_types::{ClusterId, LogIndex, Query, Rank, SessionId};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
-/// What a client that writes in a mirror's region sees of the changes in other regions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Consistency {
-    /// An open sees all that was closed before, in any region. Names and attributes are at most a second old.
-    #[default]
-    CloseToOpen,
-    /// An open sees all that was closed before in this region. Changes from other regions appear as the region applies them, so reads go on
-    /// without the primary.
-    Region,
-}
-
-impl fmt::Display for Consistency {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Consistency::CloseToOpen => "close-to-open",
-            Consistency::Region => "region",
-        })
-    }
-}
+pub use crate::config::Consistency;
 
 /// The cluster that answers a client's queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

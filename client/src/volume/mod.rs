@@ -57,6 +57,7 @@ pub use content::READ_MAX;
 pub use files::{FileHandle, OpenFlags};
 #[cfg(feature = "fuse")]
 pub(crate) use locks::LockOutcome;
+pub(crate) use namespace::PAGE;
 pub use namespace::StatFs;
 pub use reading::Reading;
 pub use recover::Recovered;

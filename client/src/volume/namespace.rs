@@ -17,6 +17,8 @@ use std::ops::Deref;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// Entries of a directory in one request.
+pub(crate) const PAGE: u32 = 1000;
 /// First and longest delay between the recall of another client's lease and the next attempt.
 const RECALL_FIRST: Duration = Duration::from_millis(2);
 const RECALL_MAX: Duration = Duration::from_millis(200);
@@ -281,7 +283,7 @@ impl Volume {
             if !more {
                 return Ok::<_, FsError>(None);
             }
-            let (page, more) = volume.readdir(directory, after, crate::paths::PAGE).await?;
+            let (page, more) = volume.readdir(directory, after, PAGE).await?;
             let last = page.last().map(|entry| entry.name.clone());
             Ok(Some((futures::stream::iter(page.into_iter().map(Ok)), (volume, last, more))))
         });

@@ -2,8 +2,7 @@
 //! here as it will have in the cluster's apply.
 
 use super::Record;
-use crate::fs::without_set_id;
-use farshore_types::{Attr, Change, Ino, LogIndex, NewNode, NewSlice, NodeKind, Reply, SET_GID, Timestamp};
+use farshore_types::{Attr, Change, Ino, LogIndex, NewNode, NewSlice, NodeKind, Reply, SET_GID, Timestamp, without_set_id};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Most memory for inodes and names, in bytes. At this bound, new ones are made by the cluster.

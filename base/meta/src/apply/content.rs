@@ -15,8 +15,8 @@ use crate::row::{Extent, SessionRow, StoredSlice, Window, decode, encode, extent
 use crate::slice_index::{self, ExtentKey, Sharing, SliceIndexRow, SliceLocation, SliceRecord};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Access, BucketId, CHUNK_SIZE, ChunkRange, ErrorKind, ExtentOrder, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SET_GID,
-    SessionId, SliceId, TimeChange, Timestamp,
+    Access, BucketId, CHUNK_SIZE, ChunkRange, ErrorKind, ExtentOrder, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SessionId,
+    SliceId, TimeChange, Timestamp, without_set_id,
 };
 use std::collections::btree_map::{BTreeMap, Entry};
 
@@ -26,8 +26,6 @@ const _: () = assert!(MAX_FILE_SIZE / CHUNK_SIZE <= u32::MAX as u64, "chunk numb
 const _: () =
     assert!(MAX_COMMIT_SLICES * crate::MAX_ENTRY_REQUESTS <= u16::MAX as usize, "a u16 numbers the extents of an entry");
 
-const SET_UID: u16 = 0o4000;
-const GROUP_EXECUTE: u16 = 0o010;
 const NANOS: u32 = 1_000_000_000;
 
 /// An extent with its key.
@@ -142,7 +140,7 @@ impl Apply<'_> {
     /// Stores a file that a program has written to.
     pub(super) fn put_written(&mut self, ino: Ino, mut inode: Inode, clear_set_id: bool) -> Result<Reply, Fail> {
         if clear_set_id {
-            clear_set_id_bits(&mut inode);
+            inode.mode = without_set_id(inode.mode);
         }
         self.clear_capability(ino, &mut inode)?;
         inode.modified(self.stamp());
@@ -353,13 +351,6 @@ impl Apply<'_> {
         self.changes.dropped.push(SliceDropped { id, size, added, dropped: self.index, origin });
         Ok(())
     }
-}
-
-/// Clears the set-user-ID and set-group-ID bits, as a write by an ordinary user does.
-fn clear_set_id_bits(inode: &mut Inode) {
-    inode.mode &= !SET_UID;
-    // Without group execute permission the set-group-ID bit asks for mandatory locks, and a write keeps it.
-    inode.mode &= if inode.mode & GROUP_EXECUTE != 0 { !SET_GID } else { MODE_BITS };
 }
 
 fn changed_time(change: Option<TimeChange>, old: Timestamp, now: Timestamp) -> Result<Timestamp, Fail> {
