@@ -1,7 +1,7 @@
 //! Counters of a client: exported to `/metrics` under the names that operators know, and readable by tests.
 
+use crate::buckets::health::{Health, WaitingWrite};
 use crate::error::errno_name;
-use crate::health::{Health, WaitingWrite};
 use farshore_types::BlockKey;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::sync::Arc;

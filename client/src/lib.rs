@@ -67,37 +67,25 @@
 //! - [`FsError`] maps errors to errno values.
 
 mod backoff;
-mod concurrency;
+mod buckets;
 mod config;
 pub mod connecting;
 mod counters;
 mod error;
-#[cfg(test)]
-mod fake_bucket;
 pub mod fs;
 #[cfg(feature = "fuse")]
 pub mod fuse;
-mod group;
-mod health;
-pub mod imported;
 mod invalidation;
 mod layout;
-mod limits;
 pub mod paths;
-mod read;
 mod session;
-mod site;
-mod staged;
 mod stats;
-mod stores;
-pub mod streams;
 mod timer;
 mod volume;
 mod warmup;
 mod worker;
-mod write;
-pub mod writeback;
 
+pub use buckets::limits::TransferLimits;
 pub use config::{
     CacheGroupOptions, ClientConfig, ClusterEndpoints, Consistency, DEFAULT_CALL_TIMEOUT, Durable, FreeSpace, HARD, KeySource,
     MetadataChoice, RegionBucket,
@@ -109,13 +97,14 @@ pub use farshore_codec::{KeyError, KeyFile};
 pub use fs::FileSystem;
 pub use invalidation::{Invalidation, InvalidationStream};
 pub use layout::{BlockRef, Fragment, chunk_fragments};
-pub use limits::TransferLimits;
-pub use session::Session;
-pub use staged::{
-    Export, Exported, JournalListing, StagedListing, export_staged, export_staged_with, list_journals, list_staged,
-};
+pub use session::{Session, streams};
 pub use stats::MountStats;
 pub use timer::Timed;
+pub use volume::read::imported;
+pub use volume::write::staging::{
+    Export, Exported, JournalListing, StagedListing, export_staged, export_staged_with, list_journals, list_staged,
+};
+pub use volume::write::writeback::rules as writeback;
 pub use volume::{
     ATTRIBUTE_TTL, FileHandle, OpenFlags, READ_MAX, ReadBuffer, ReadData, Reading, Recovered, SetAttr, StatFs, Volume,
 };

@@ -5,7 +5,7 @@ use super::{AccessError, Placement, TokenAccess, VolumeUrl, hostname, responsive
 use crate::config::CacheGroupOptions;
 use crate::config::{ClientConfig, ClusterEndpoints, DEFAULT_CACHE_SIZE, DEFAULT_CALL_TIMEOUT, RegionBucket};
 use crate::fs::FileSystem;
-use crate::streams::Consistency;
+use crate::session::streams::Consistency;
 use crate::volume::Volume;
 use farshore_codec::KeyFile;
 use farshore_macros::boxed;

@@ -4,7 +4,7 @@ use super::caller::WRITE;
 use super::{Cause, FileSystem, Result, Step, bytes, names_directory};
 use crate::error::FsError;
 use crate::paths::{Entry, Resolved};
-use crate::streams::{Consistency, Source};
+use crate::session::streams::{Consistency, Source};
 use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, NewNode, NodeKind, RenameMode};
 use std::ffi::OsString;

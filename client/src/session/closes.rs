@@ -2,7 +2,7 @@
 
 use super::QueryRequest;
 use super::driver::Driver;
-use crate::streams::QueryClass;
+use super::streams::QueryClass;
 use farshore_types::{Ino, Query};
 use tokio::sync::oneshot;
 

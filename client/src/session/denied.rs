@@ -4,7 +4,7 @@
 use super::OpError;
 use super::driver::Driver;
 use super::link::{Link, LinkError};
-use crate::streams::Streams;
+use super::streams::Streams;
 use farshore_types::{Grant, Locked};
 use farshore_wire::v1;
 use std::collections::BTreeSet;

@@ -4,8 +4,8 @@
 use super::OpError;
 use super::driver::Driver;
 use super::link;
+use super::streams::Streams;
 use super::window::Abandoned;
-use crate::streams::Streams;
 use farshore_types::{EpochId, Op};
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::atomic::Ordering;

@@ -1,7 +1,7 @@
 //! Connects to one node (dial, hello, welcome), and searches for the node that leads.
 
-use crate::ConnectError;
 use crate::backoff;
+use crate::error::ConnectError;
 use bytes::Bytes;
 use farshore_types::{BlockKey, Capabilities, ClusterId, EpochId, Grant, Rank, SessionId, SessionInfo, VolumeRecord};
 use farshore_wire::health::REPORT_EVERY;

@@ -23,6 +23,7 @@ pub(crate) mod link;
 mod mirror;
 mod region;
 mod requests;
+pub mod streams;
 #[cfg_attr(not(feature = "fuse"), allow(dead_code, reason = "only a mount is taken over"))]
 mod takeover;
 mod window;
@@ -35,8 +36,9 @@ pub(crate) use region::RegionConfig;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{PausedSession, SessionState, Vacancy};
 
-use crate::streams::QueryClass;
-use crate::{ClientConfig, ConnectError};
+use crate::config::ClientConfig;
+use crate::error::ConnectError;
+use crate::session::streams::QueryClass;
 use clock::ClusterClock;
 use contact::Contact;
 use farshore_macros::{SendSync, boxed};
@@ -64,7 +66,7 @@ const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Receives the session's events for the caches. The driver's task makes the calls, in the order of the stream.
 pub(crate) trait Observer: Send + Sync + 'static {
-    fn invalidated(&self, items: Vec<crate::Invalidation>);
+    fn invalidated(&self, items: Vec<crate::invalidation::Invalidation>);
     /// The session has a new connection, so invalidations may have been lost (law 29).
     fn reset(&self);
     /// The session ended, and a new one follows. Its leases have ended too.

@@ -1,22 +1,24 @@
 //! Connects to a volume and starts its background tasks.
 
-use super::creations::Creations;
+use super::Volume;
 use super::observer::CacheObserver;
-use super::stall_monitor::StallMonitor;
+use super::read::blocks::{BlockCache, Blocks, Reported};
+use super::read::group::{self, Group};
 use super::table::OpenInodes;
-use super::{Volume, flusher, home, merging, recover, writeback};
+use super::write::buffer::{SliceIds, Tails, Uploads, WriteOptions, Writer};
+use super::write::creations::Creations;
+use super::write::staging::recover;
+use super::write::staging::stall_monitor::StallMonitor;
+use super::write::staging::{self, Staging};
+use super::write::{flusher, home, merging, writeback};
+use crate::buckets::health::{self, Watched};
+use crate::buckets::limits::{Limiter, TransferLimits};
+use crate::buckets::stores::Stores;
 use crate::config::{ClientConfig, DEFAULT_CALL_TIMEOUT, Durable, MetadataChoice};
 use crate::counters::Counters;
 use crate::error::ConnectError;
-use crate::group::{self, Group};
-use crate::health::{self, Watched};
-use crate::limits::{Limiter, TransferLimits};
-use crate::read::{BlockCache, Blocks, Reported};
 use crate::session::{self, Mirror, RegionConfig, Session, SessionConfig};
-use crate::staged::{self, Staging};
-use crate::stores::Stores;
 use crate::worker::{Worker, WorkerOptions};
-use crate::write::{SliceIds, Tails, Uploads, WriteOptions, Writer};
 use farshore_codec::{Codec, KeyError};
 use farshore_types::{ClusterId, Locked, RegionState, SessionInfo, VolumeRecord};
 use farshore_wire::v1::hello::Kind;
@@ -112,7 +114,7 @@ pub(super) async fn connect(
     let session = Arc::new(Session::start(of_session, caches.clone(), config.call_timeout));
     session.learn_machine(welcome.machine);
     let blocks = Blocks::new(stores.clone(), (disk.clone(), cache_group), codec, session.clone(), counters.clone());
-    let staged = config.staging_dir.as_ref().filter(|_| !config.is_read_only()).map(|dir| staged::root(dir, record.uuid));
+    let staged = config.staging_dir.as_ref().filter(|_| !config.is_read_only()).map(|dir| staging::root(dir, record.uuid));
     let staging = Staging::new(staged.clone(), blocks.codec.key().ok().flatten().cloned());
     let ids = Arc::new(SliceIds::new(session.clone(), stores.first_with_serial().1));
     let uploads = Uploads::new(
@@ -257,11 +259,11 @@ async fn recover_left(volume: &Arc<Volume>) {
         return;
     }
     let directories: BTreeSet<&PathBuf> = config.staging_dir.iter().chain(&config.cache_dirs).collect();
-    let roots: Vec<PathBuf> = directories.iter().map(|dir| staged::journals_root(dir, uuid)).collect();
+    let roots: Vec<PathBuf> = directories.iter().map(|dir| staging::journals_root(dir, uuid)).collect();
     writeback::adopt_all(&volume.journals, &roots).await;
     volume.background.add(|stopped| writeback::adopt_later(volume.journals.clone(), roots, stopped));
     for dir in directories {
-        volume.background.add(|stopped| recover::run(Arc::downgrade(volume), staged::root(dir, uuid), stopped));
+        volume.background.add(|stopped| recover::run(Arc::downgrade(volume), staging::root(dir, uuid), stopped));
     }
 }
 

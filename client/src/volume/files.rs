@@ -4,14 +4,14 @@
 mod reopen;
 
 use super::Volume;
-use super::attributes::{commit, commit_in_background, learn};
-use super::flusher::end_use;
-use super::namespace::Created;
+use super::names::attributes::{commit, commit_in_background, learn};
+use super::names::entries::Created;
+use super::read::blocks::Readahead;
 use super::table::{OpenInode, Unsent};
+use super::write::buffer::{Committed, WriteOffset};
+use super::write::flusher::end_use;
 use crate::config::Durable;
 use crate::error::{FsError, FsErrorKind};
-use crate::read::Readahead;
-use crate::write::{Committed, WriteOffset};
 use bytes::Bytes;
 use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, MAX_FILE_SIZE, NewNode, NodeKind, Op, Query, SeekTarget, Timestamp};

@@ -3,88 +3,59 @@
 //! Owns the session, the buckets, the open inodes and their writers. A read-only volume refuses changes at once,
 //! without asking the cluster.
 //!
-//! `namespace` has the operations on names, `attributes` those on attributes, `files` and `content` those on content. `at_once`
-//! has the reads that need no wait. `blocks` says which blocks a file has. `cache` decides what the client may answer without the
-//! cluster. `table` has the open inodes, and `creations` the files that the cluster does not know of yet. `flusher` commits in
-//! the background, `stall_monitor` stages data whose commit has stalled, and `stranded` stages data from before a failover.
-//! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` merges extents, and salvages
-//! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
-//! `locks` has the locks on files, and `appends` the writes at the end of a file. `xattrs` has extended attributes and flags.
-//! `reading` says at which cluster the client reads. `takeover` passes the session and the open files to another process.
-//! `writeback` keeps changes back in a journal. `clones` and `sharing` copy trees and ranges as metadata.
-//! `imports` has the files that show objects of other programs. `vouching` looks for lost blocks before a copy or an fsync succeeds.
+//! `names`, `read` and `write` have the operations. They share `files` and `table`, which have the open files, and `cache`, which decides
+//! what the client may answer without the cluster. `reading` says at which cluster the client reads, and `takeover` passes the session and
+//! the open files to another process.
 
-mod appends;
-mod at_once;
-#[cfg(feature = "fuse")]
-mod atime;
-mod attributes;
-mod blocks;
 mod cache;
-mod clones;
 mod connect;
-mod content;
-mod creations;
 mod files;
-mod flusher;
-mod holes;
-mod home;
-mod imports;
 mod locks;
-mod merging;
-mod namespace;
+mod names;
 mod observer;
 mod quotas;
+pub(crate) mod read;
 mod reading;
-mod recover;
-mod removals;
-mod sharing;
-mod sources;
-mod stall_monitor;
-mod stranded;
 mod table;
 #[cfg(feature = "fuse")]
 mod takeover;
-mod unnamed;
-mod vouching;
-mod writeback;
-mod xattrs;
+pub(crate) mod write;
 
-pub use at_once::{ReadBuffer, ReadData};
-pub use attributes::SetAttr;
 pub use cache::ATTRIBUTE_TTL;
-pub use content::READ_MAX;
 pub use files::{FileHandle, OpenFlags};
 #[cfg(feature = "fuse")]
 pub(crate) use locks::LockOutcome;
-pub(crate) use namespace::PAGE;
-pub use namespace::StatFs;
-pub use reading::Reading;
-pub use recover::Recovered;
+pub use names::attributes::SetAttr;
+pub(crate) use names::entries::PAGE;
+pub use names::entries::StatFs;
 #[cfg(feature = "fuse")]
-pub(crate) use removals::Remover;
+pub(crate) use names::removals::Remover;
+pub(crate) use names::xattrs::Permissions;
+pub use read::at_once::{ReadBuffer, ReadData};
+pub use read::content::READ_MAX;
+pub use reading::Reading;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{Adoption, VolumeState};
-pub(crate) use xattrs::Permissions;
+pub use write::staging::recover::Recovered;
 
+use crate::buckets::limits::TransferLimits;
 use crate::config::ClientConfig;
 use crate::counters::Counters;
 use crate::error::{ConnectError, FsError};
 use crate::invalidation::InvalidationStream;
-use crate::limits::TransferLimits;
-use crate::read::{Blocks, Reported};
 use crate::session::Session;
-use crate::streams::Source;
-use crate::write::Uploads;
+use crate::session::streams::Source;
+use crate::volume::read::blocks::{Blocks, Reported};
+use crate::volume::write::buffer::Uploads;
 use cache::{CacheTime, MetadataCache};
-use creations::Creations;
 use farshore_macros::{SendSync, boxed};
 use farshore_types::{ErrorKind, Ino, VolumeRecord};
 use observer::CacheObserver;
-use stall_monitor::StallMonitor;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use table::OpenInodes;
+use write::creations::Creations;
+use write::staging::stall_monitor::StallMonitor;
 
 /// A connected volume.
 #[derive(SendSync)]
@@ -100,12 +71,12 @@ pub struct Volume {
     creations: Arc<Creations>,
     counters: Arc<Counters>,
     stall_monitor: Arc<StallMonitor>,
-    journals: Arc<writeback::Journals>,
+    journals: Arc<write::writeback::Journals>,
     unreadable: Reported,
-    sources: sources::KnownSources,
-    xattrs: xattrs::CachedXattrs,
+    sources: read::sources::KnownSources,
+    xattrs: names::xattrs::CachedXattrs,
     quotas: quotas::KnownQuotas,
-    removals: removals::Removals,
+    removals: names::removals::Removals,
     background: connect::Background,
 }
 

@@ -2,7 +2,7 @@
 
 use super::{ATTRIBUTE_TTL, Volume};
 use crate::error::FsError;
-use crate::streams::{Consistency, QueryClass, REGION_AGE_MAX, Source};
+use crate::session::streams::{Consistency, QueryClass, REGION_AGE_MAX, Source};
 use farshore_types::{Query, QueryReply};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

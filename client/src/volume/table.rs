@@ -2,15 +2,15 @@
 //!
 //! The metadata cache has what the cluster has answered about an inode, as long as the inode is open.
 
-use super::attributes::SetAttr;
 use super::cache::MetadataCache;
-use super::creations::Creation;
 use super::locks::{InodeLocks, LockedFiles};
-use super::stranded::Stranded;
-use super::vouching::Unsynced;
-use super::writeback::WriteBack;
+use super::names::attributes::SetAttr;
+use super::write::buffer::{Committed, Writer};
+use super::write::creations::Creation;
+use super::write::staging::stranded::Stranded;
+use super::write::vouching::Unsynced;
+use super::write::writeback::WriteBack;
 use crate::error::FsError;
-use crate::write::{Committed, Writer};
 use bytes::Bytes;
 use farshore_macros::SendSync;
 use farshore_types::{Attr, Ino, Locked, LogIndex, LogTime, NodeKind, Op};
@@ -61,7 +61,7 @@ pub(crate) struct OpenInode {
     /// Whether this client has created the file without a name, and has not given it one.
     pub(super) is_unnamed: AtomicBool,
     /// Set by the first read of an imported file.
-    pub imported: OnceLock<Arc<crate::imported::ImportedFile>>,
+    pub imported: OnceLock<Arc<super::read::imported::ImportedFile>>,
 }
 
 /// Whether the cluster has the inode.

@@ -4,9 +4,9 @@
 //! either, since invalidations are lost between the two connections (law 29).
 
 use super::Volume;
-use super::attributes::commit_in_background;
 use super::files::{FileHandle, OpenFlags};
 use super::locks::LocksState;
+use super::names::attributes::commit_in_background;
 use super::table::OpenInode;
 use crate::error::FsError;
 use crate::session::{PausedSession, SessionState, Vacancy};

@@ -3,11 +3,11 @@
 
 use super::walk::{self, Missed, WalkEntry};
 use super::{CacheAction, CacheFigures, CacheReport, CacheStart, CacheTarget};
-use crate::concurrency::Slots;
+use crate::buckets::concurrency::Slots;
 use crate::error::FsError;
 use crate::layout::BlockRef;
-use crate::read::{BlockError, NotKept};
 use crate::volume::FileHandle;
+use crate::volume::read::blocks::{BlockError, NotKept};
 use crate::{OpenFlags, Volume};
 use farshore_types::name::quoted;
 use farshore_types::{CHUNK_SIZE, ErrorKind, Locked};

@@ -19,11 +19,11 @@ mod task;
 #[cfg(test)]
 mod tests;
 
+use crate::buckets::health::{self, Watched};
+use crate::buckets::stores::Stores;
 use crate::config::{ClientConfig, MetadataChoice};
 use crate::counters::Counters;
 use crate::error::ConnectError;
-use crate::health::{self, Watched};
-use crate::stores::Stores;
 use farshore_macros::boxed;
 use farshore_objects::Bandwidth;
 use farshore_types::{ClusterId, RegionRecord, SessionInfo, VolumeRecord};

@@ -3,9 +3,9 @@
 
 use super::running::{Ended, RESULTS_MAX, RunningTasks};
 use super::task::Tasks;
-use crate::health::Watched;
+use crate::buckets::health::Watched;
+use crate::buckets::stores::Stores;
 use crate::session::link::{self, Finder, Link, frame};
-use crate::stores::Stores;
 use farshore_types::SessionInfo;
 use farshore_wire::encode;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};

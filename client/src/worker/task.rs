@@ -1,10 +1,10 @@
 //! Executes one task in the buckets, and builds its result.
 
 use super::meter::{CopyPhase, Position};
+use crate::buckets::site::{Site, object_name, read_identity};
+use crate::buckets::stores::Stores;
 use crate::counters::Counters;
 use crate::error::ConnectError;
-use crate::site::{Site, object_name, read_identity};
-use crate::stores::Stores;
 use bytes::Bytes;
 use farshore_codec::is_whole;
 use farshore_objects::{Bandwidth, BucketError, Transfer};

@@ -2,10 +2,10 @@
 
 use super::running::RunningTasks;
 use super::task::{CopyBudget, Progress, Tasks};
+use crate::buckets::fake_bucket::FakeBucket;
+use crate::buckets::site::{Site, object_name};
+use crate::buckets::stores::Stores;
 use crate::counters::Counters;
-use crate::fake_bucket::FakeBucket;
-use crate::site::{Site, object_name};
-use crate::stores::Stores;
 use bytes::Bytes;
 use farshore_objects::{Bucket, MemoryBucket};
 use farshore_types::{BlockKey, BucketIdentity, RegionId, SliceId, VolumeRecord};

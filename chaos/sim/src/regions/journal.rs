@@ -1,5 +1,5 @@
 //! The journal of a simulated write-back mount. The client's real [`WriteBackState`] decides what is kept back, in which order it is
-//! committed, and when a lease goes back. This module does what it says, as `client/src/volume/writeback` does.
+//! committed, and when a lease goes back. This module does what it says, as `client/src/volume/write/writeback` does.
 //!
 //! A change that was kept back enters the history as closed only when it is committed. If that happens in the session in which it was
 //! kept, its leases were in force all along, and it counts from its return to the program. Otherwise it counts from the commit.

@@ -8,8 +8,8 @@ mod reading;
 mod writing;
 
 use super::link::new_session_id;
+use super::streams::{Consistency, QueryClass, Route, Source, Streams};
 use super::{OpError, QueryAnswer, QueryRequest, Session, SessionConfig, Shared, within};
-use crate::streams::{Consistency, QueryClass, Route, Source, Streams};
 use farshore_types::{BlockKey, ClusterId, ErrorKind, Ino, Locked, Outcome, Query, SessionId};
 use farshore_wire::{boot_us, v1};
 use std::collections::BTreeSet;

@@ -7,8 +7,8 @@ use super::Region;
 use crate::session::answers::invalidations_of;
 use crate::session::driver::{BATCH_MAX, OUTBOX_MAX, QUERIES_MAX};
 use crate::session::link::{self, Finder, Link, frame};
+use crate::session::streams::{Question, ReadingHello, TICK};
 use crate::session::{Observer, OpError, QueryAnswer, QueryRequest, SessionConfig, Shared};
-use crate::streams::{Question, ReadingHello, TICK};
 use farshore_types::{BlockKey, ErrorKind, Grant, Locked, LogIndex, Query, QueryReply, SessionInfo};
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Out, server_frame::Frame as In};
@@ -144,7 +144,7 @@ impl Reader {
         }
     }
 
-    /// Names no epoch, since [`Streams`](crate::streams::Streams) compares the region's history with the primary's.
+    /// Names no epoch, since [`Streams`](crate::session::streams::Streams) compares the region's history with the primary's.
     fn hello(&self, wanted: ReadingHello, shared: &Shared) -> v1::Hello {
         let info = SessionInfo { bucket: shared.bucket(), ..self.info.clone() };
         let hello = link::hello(&self.volume, self.group, wanted.session, v1::hello::Kind::Reader, encode(&info));

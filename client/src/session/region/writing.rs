@@ -4,7 +4,7 @@ use super::{Region, Replied};
 use crate::session::Shared;
 use crate::session::driver::{BATCH_MAX, Driver, End};
 use crate::session::link::{self, Link};
-use crate::streams::{Detour, QueryClass, Streams, WritingWelcome};
+use crate::session::streams::{Detour, QueryClass, Streams, WritingWelcome};
 use farshore_types::{Grant, Ino, LogIndex, Query};
 use farshore_wire::{encode, v1};
 use std::collections::BTreeSet;

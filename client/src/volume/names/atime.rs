@@ -1,0 +1,24 @@
+//! Access times, which only mounts that ask for them record.
+
+use crate::error::FsError;
+use crate::volume::Volume;
+use farshore_types::{Ino, LogTime, Op, Reply};
+
+impl Volume {
+    /// Whether this client can record access times. It must be able to write, and the volume must have version 2.
+    pub fn records_atime(&self) -> bool {
+        !self.is_read_only() && self.session.knows(Op::SetAtime { ino: Ino::ROOT }.since())
+    }
+
+    /// Records that the inode was read at this time of the cluster's clock.
+    pub(crate) async fn set_atime(&self, ino: Ino, at: LogTime) -> Result<(), FsError> {
+        self.commit_kept_of(ino).await?;
+        let op = Op::SetAtime { ino };
+        let answer = self.session.call_at(op, Some(at)).await;
+        let (reply, index) = answer.map_err(|error| FsError::of_op(error, format!("set the access time of {ino}")))?;
+        if let Reply::Attr(attr) = reply {
+            self.cache().accessed(&attr, index);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,453 @@
+//! Operations on names and attributes.
+
+use super::attributes::SetAttr;
+use super::removals::Remover;
+use crate::backoff;
+use crate::config::Durable;
+use crate::error::{FsError, FsErrorKind};
+use crate::session::{Done, OpError};
+use crate::volume::Volume;
+use crate::volume::cache::Outcome;
+use crate::volume::write::writeback::Way;
+use farshore_macros::boxed;
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, Op, Query, QueryReply, RenameMode, Reply};
+use futures::{Stream, TryStreamExt};
+use std::fmt;
+use std::ops::Deref;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Entries of a directory in one request.
+pub(crate) const PAGE: u32 = 1000;
+/// First and longest delay between the recall of another client's lease and the next attempt.
+const RECALL_FIRST: Duration = Duration::from_millis(2);
+const RECALL_MAX: Duration = Duration::from_millis(200);
+/// How long another client may keep a recalled lease, from when the recall is done.
+const RECALL_GRACE: Duration = Duration::from_secs(1);
+
+/// Names that are listed at once for a program that looks up one after the other.
+const LIST_AHEAD: u32 = 256;
+
+/// Figures of the whole volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatFs {
+    pub used_bytes: u64,
+    pub used_inodes: u64,
+    pub block_size: u32,
+}
+
+impl StatFs {
+    /// The free space that a volume without a quota shows: 1 PiB, as JuiceFS reports. Object stores have no limit.
+    pub const FREE_BYTES: u64 = 1 << 50;
+}
+
+/// A name that the cluster has created.
+pub(in crate::volume) struct Created {
+    pub attr: Attr,
+    /// Index of the log entry that created it.
+    pub index: LogIndex,
+    /// Generation of the session that holds it open; `None` if none does.
+    pub opened: Option<u64>,
+}
+
+/// Displays a name in messages.
+struct Named<'a>(&'a [u8]);
+
+impl fmt::Display for Named<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&farshore_types::name::quoted(self.0))
+    }
+}
+
+impl Volume {
+    #[boxed]
+    pub async fn lookup(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
+        let context = || format!("look up {} in {parent}", Named(name));
+        let is_reserved = parent == Ino::ROOT && !self.is_confined() && farshore_types::trash::is_reserved_name(name);
+        match self.leased_name(parent, name).await? {
+            // No listing has these names, and a removal that is kept back may make the trash.
+            Some(Err(ErrorKind::NotFound)) if is_reserved => self.wait_for_kept().await?,
+            Some(found) => return self.getattr(found.map_err(|kind| FsError::refused(kind, context()))?).await,
+            None => {}
+        }
+        if !is_reserved && self.cache().lacks_name(parent, name, self.cache_time()) {
+            return Err(FsError::refused(ErrorKind::NotFound, context()));
+        }
+        let attr = match self.find_listed(parent, name).await {
+            Some(attr) => attr,
+            None => {
+                let since = self.cache().seq();
+                let (attr, as_of) = self.ask_attr_at(Query::Lookup { parent, name: name.to_vec() }, context).await?;
+                self.cache().found([&attr], (since, as_of), self.cache_time());
+                attr
+            }
+        };
+        self.cache().looked_up(parent, name);
+        Ok(self.with_local(attr))
+    }
+
+    /// Finds a name among those that were listed a moment ago. If a program looks up one name after the other, lists the next ones.
+    async fn find_listed(&self, parent: Ino, name: &[u8]) -> Option<Attr> {
+        let moment = self.cache_time();
+        if let Some(attr) = self.cache().listed(parent, name, moment) {
+            return Some(attr);
+        }
+        let after = self.cache().list_after(parent, name, moment)?;
+        // Ignores an error, because the caller then sends a lookup of its own.
+        self.list(parent, Some(after), LIST_AHEAD).await.ok()?;
+        self.cache().listed(parent, name, self.cache_time())
+    }
+
+    /// As [`Volume::lookup`], but reflects every change that was acknowledged in any region before the call, and none that this client
+    /// keeps back. It is for servers whose protocols promise that. It costs a query, and in a mirror's region also what an open costs.
+    #[boxed]
+    pub async fn lookup_current(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
+        let context = || format!("look up {} in {parent}", Named(name));
+        let ask = async || Ok::<_, FsError>(self.ask_attr_at(Query::Lookup { parent, name: name.to_vec() }, context).await?.0);
+        let found = ask().await?;
+        if !self.reads_at_mirror() {
+            return Ok(found);
+        }
+        // A mirror catches up before it says that a name is missing, and no directory has this one.
+        let _ =
+            self.ask_attr_at(Query::Lookup { parent, name: format!(".{:032x}", rand::random::<u128>()).into() }, context).await;
+        ask().await
+    }
+
+    #[boxed]
+    pub async fn getattr(&self, ino: Ino) -> Result<Attr, FsError> {
+        if let Some(attr) = self.leased_attr(ino).await?.or_else(|| self.cache().attributes(ino, self.cache_time())) {
+            return Ok(self.with_local(attr));
+        }
+        let since = self.cache().seq();
+        let attr = self.ask_attr(Query::GetAttr { ino }, || format!("attributes of {ino}")).await?;
+        self.cache().directory_answered(&attr, since, self.cache_time());
+        Ok(self.with_local(attr))
+    }
+
+    /// The attributes of an inode that was looked up or listed a moment ago, with their age. A second call returns `None`.
+    pub fn just_found(&self, ino: Ino) -> Option<(Attr, Duration)> {
+        self.cache().take_found(ino, self.cache_time()).map(|(attr, age)| (self.with_local(attr), age))
+    }
+
+    /// Changes attributes. Commits written data first, since a later commit would replace the new times and mode.
+    #[boxed]
+    pub async fn setattr(&self, ino: Ino, change: SetAttr) -> Result<Attr, FsError> {
+        self.writable(|| format!("set attributes of {ino}"))?;
+        let mut attr = None;
+        if let Some(size) = change.size {
+            attr = Some(self.truncate(ino, size).await?);
+        }
+        let rest = SetAttr { size: None, ..change };
+        if rest != SetAttr::default() {
+            attr = Some(self.change_attributes(ino, rest).await?);
+        }
+        match attr {
+            Some(attr) => Ok(attr),
+            None => self.getattr(ino).await,
+        }
+    }
+
+    /// Creates a name. The caller has already applied the umask to `mode`, unless the directory has a default ACL.
+    #[boxed]
+    pub async fn make(&self, parent: Ino, name: &[u8], node: NewNode, mode: u16, uid: u32, gid: u32) -> Result<Attr, FsError> {
+        self.make_node(parent, name, (node, mode, uid, gid), false).await.map(|created| created.attr)
+    }
+
+    /// As [`Volume::make`], but returns all that the answer says. `open` is as in [`Session::call_to`].
+    ///
+    /// [`Session::call_to`]: crate::session::Session::call_to
+    pub(in crate::volume) async fn make_node(
+        &self,
+        parent: Ino,
+        name: &[u8],
+        (node, mode, uid, gid): (NewNode, u16, u32, u32),
+        open: bool,
+    ) -> Result<Created, FsError> {
+        let context = || format!("make {} in {parent}", Named(name));
+        self.writable(context)?;
+        let op = |lease| match (name.to_vec(), node.clone(), lease) {
+            (name, node, true) => Op::MakeAs { parent, name, node, mode, uid, gid, ino: None, lease },
+            (name, node, false) => Op::Make { parent, name, node, mode, uid, gid },
+        };
+        let lease = node == NewNode::Directory && self.config.durable == Durable::AtClose && self.session.knows(op(true).since());
+        let op = op(lease);
+        self.removals.created_in(parent);
+        let _direct = match self.way_of(&op, context).await? {
+            Way::Kept(Reply::Attr(attr)) => return Ok(Created { index: attr.version, attr, opened: None }),
+            Way::Kept(other) => return Err(unexpected(&other, context())),
+            Way::Direct(direct) => direct,
+        };
+        let since = self.cache().begin(&op);
+        let done = self.call(&op, open).await.map_err(|error| FsError::of_op(error, context()));
+        self.cache().end(&op, since, outcome(done.as_ref().map(|done| &done.reply)), self.cache_time());
+        let Done { reply, index, opened } = done?;
+        match reply {
+            Reply::Attr(attr) => Ok(Created { attr, index, opened }),
+            other => Err(unexpected(&other, context())),
+        }
+    }
+
+    #[boxed]
+    pub async fn unlink(&self, parent: Ino, name: &[u8]) -> Result<(), FsError> {
+        self.change_names(Op::Unlink { parent, name: name.to_vec() }, Remover::OWN).await.map(drop)
+    }
+
+    /// As [`Volume::unlink`], but fails with [`ErrorKind::Changed`] if the name has another inode than `ino`. It needs a volume of version 2.
+    #[boxed]
+    pub async fn unlink_inode(&self, parent: Ino, name: &[u8], ino: Ino) -> Result<(), FsError> {
+        self.change_names(Op::UnlinkInode { parent, name: name.to_vec(), ino }, Remover::OWN).await.map(drop)
+    }
+
+    #[boxed]
+    pub async fn rmdir(&self, parent: Ino, name: &[u8]) -> Result<(), FsError> {
+        self.change_names(Op::Rmdir { parent, name: name.to_vec() }, Remover::OWN).await.map(drop)
+    }
+
+    #[boxed]
+    pub async fn rename(
+        &self,
+        parent: Ino,
+        name: &[u8],
+        new_parent: Ino,
+        new_name: &[u8],
+        mode: RenameMode,
+    ) -> Result<(), FsError> {
+        let op = Op::Rename { parent, name: name.to_vec(), new_parent, new_name: new_name.to_vec(), mode };
+        self.change_names(op, Remover::OWN).await.map(drop)
+    }
+
+    /// Unlinks, removes a directory or renames. Returns the inode that lost its last name by this, if one did.
+    pub(crate) async fn change_names(&self, op: Op, remover: Remover) -> Result<Option<Attr>, FsError> {
+        let context = || match &op {
+            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => format!("unlink {} in {parent}", Named(name)),
+            Op::Rmdir { parent, name } => format!("remove the directory {} in {parent}", Named(name)),
+            Op::Rename { parent, name, new_parent, new_name, .. } => {
+                format!("rename {} in {parent} to {} in {new_parent}", Named(name), Named(new_name))
+            }
+            other => format!("{other:?}"),
+        };
+        self.writable(context)?;
+        if let Op::Rmdir { parent, name } = &op {
+            Box::pin(self.mark_before_removal(*parent, name, remover)).await;
+        }
+        let reply = self.change(&op, context).await?;
+        if self.has_trash() {
+            self.removals.changed(&op, &reply, remover.thread);
+        }
+        let Reply::Removed(attr @ Attr { nlink: 0, .. }) = reply else { return Ok(None) };
+        if matches!(op, Op::Rmdir { .. }) {
+            Box::pin(self.mark_removal(&attr, remover)).await;
+        }
+        Ok(Some(attr))
+    }
+
+    #[boxed]
+    pub async fn link(&self, ino: Ino, new_parent: Ino, new_name: &[u8]) -> Result<Attr, FsError> {
+        let context = || format!("link {ino} as {} in {new_parent}", Named(new_name));
+        self.writable(context)?;
+        self.commit_unnamed(ino).await?;
+        self.removals.created_in(new_parent);
+        self.change_attr(Op::Link { ino, new_parent, new_name: new_name.to_vec() }, context)
+            .await
+            .inspect(|_| self.mark_named(ino))
+    }
+
+    #[boxed]
+    pub async fn readlink(&self, ino: Ino) -> Result<Vec<u8>, FsError> {
+        let context = || format!("read the link {ino}");
+        if let Some(target) = self.leased_target(ino).await? {
+            return Ok(target);
+        }
+        match self.ask(Query::ReadLink { ino }, context).await? {
+            QueryReply::Target(target) => Ok(target),
+            other => Err(unexpected(&other, context())),
+        }
+    }
+
+    /// Entries after the name `after` (exclusive), at most `limit`, in byte order of names, and whether more follow.
+    /// `.` and `..` are not among them.
+    #[boxed]
+    pub async fn readdir(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
+        self.readdir_for(Remover::OWN.thread, ino, after, limit).await
+    }
+
+    /// All entries after the name `after`, as [`Volume::readdir`] gives them. A page is read when the one before is used up. `volume` is a
+    /// reference or an `Arc`.
+    pub fn entries(
+        volume: impl Deref<Target = Volume> + Send + Sync,
+        directory: Ino,
+        after: Option<Vec<u8>>,
+    ) -> impl Stream<Item = Result<DirEntry, FsError>> + Send {
+        let pages = futures::stream::try_unfold((volume, after, true), move |(volume, after, more)| async move {
+            if !more {
+                return Ok::<_, FsError>(None);
+            }
+            let (page, more) = volume.readdir(directory, after, PAGE).await?;
+            let last = page.last().map(|entry| entry.name.clone());
+            Ok(Some((futures::stream::iter(page.into_iter().map(Ok)), (volume, last, more))))
+        });
+        pages.try_flatten()
+    }
+
+    /// As [`Volume::readdir`], for this thread of a program.
+    pub(crate) async fn readdir_for(
+        &self,
+        thread: u32,
+        ino: Ino,
+        after: Option<Vec<u8>>,
+        limit: u32,
+    ) -> Result<(Vec<DirEntry>, bool), FsError> {
+        let is_first = after.is_none();
+        // The close of each file returns the error of its creation.
+        let _ = self.creations.wait_in(ino).await;
+        let leased = self.leased_entries(ino, after.as_deref(), limit).await?;
+        let (mut entries, more) = match leased {
+            Some(page) => page,
+            None => self.list(ino, after, limit).await?,
+        };
+        for entry in &mut entries {
+            entry.attr = self.with_local(entry.attr.clone());
+        }
+        if is_first && self.has_trash() {
+            self.removals.listed(ino, thread, entries.is_empty() && !more);
+        }
+        Ok((entries, more))
+    }
+
+    /// Lists entries as the cluster has them, and keeps them for lookups.
+    async fn list(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
+        let (context, since) = (|| format!("list the directory {ino}"), self.cache().seq());
+        let answer = self.session.query_at(Query::ReadDir { ino, after, limit }).await;
+        match answer.map_err(|error| FsError::of_op(error, context()))? {
+            (QueryReply::Entries { entries, more }, as_of) => {
+                self.cache().entries_answered(ino, &entries, (since, as_of), self.cache_time());
+                self.cache().found(entries.iter().map(|entry| &entry.attr), (since, as_of), self.cache_time());
+                Ok((entries, more))
+            }
+            (other, _) => Err(unexpected(&other, context())),
+        }
+    }
+
+    #[boxed]
+    pub async fn statfs(&self) -> Result<StatFs, FsError> {
+        match self.ask(Query::StatFs, || "figures of the volume".to_owned()).await? {
+            QueryReply::StatFs { used_bytes, used_inodes, block_size } => Ok(StatFs { used_bytes, used_inodes, block_size }),
+            other => Err(unexpected(&other, "figures of the volume".to_owned())),
+        }
+    }
+
+    /// The parent of a directory, or a directory that names another inode.
+    #[boxed]
+    pub async fn parent(&self, ino: Ino) -> Result<Ino, FsError> {
+        let context = || format!("parent of {ino}");
+        if let Some(parent) = self.leased_parent(ino).await? {
+            return Ok(parent);
+        }
+        match self.ask(Query::Parent { ino }, context).await? {
+            QueryReply::Parent(parent) => Ok(parent),
+            other => Err(unexpected(&other, context())),
+        }
+    }
+
+    /// One path of an inode, for messages to people.
+    #[boxed]
+    pub async fn path_of(&self, ino: Ino) -> Result<Option<String>, FsError> {
+        let context = || format!("path of {ino}");
+        match self.ask(Query::PathOf { ino }, context).await? {
+            QueryReply::Path(path) => Ok(path),
+            other => Err(unexpected(&other, context())),
+        }
+    }
+
+    pub(in crate::volume) async fn ask(&self, query: Query, context: impl Fn() -> String) -> Result<QueryReply, FsError> {
+        self.creations.wait_for_query(&query).await;
+        self.session.query(query).await.map_err(|error| FsError::of_op(error, context()))
+    }
+
+    pub(in crate::volume) async fn ask_attr(&self, query: Query, context: impl Fn() -> String) -> Result<Attr, FsError> {
+        self.ask_attr_at(query, context).await.map(|(attr, _)| attr)
+    }
+
+    /// Asks for attributes. Also returns the index of the state that they come from.
+    pub(in crate::volume) async fn ask_attr_at(
+        &self,
+        query: Query,
+        context: impl Fn() -> String,
+    ) -> Result<(Attr, LogIndex), FsError> {
+        self.creations.wait_for_query(&query).await;
+        match self.session.query_at(query).await.map_err(|error| FsError::of_op(error, context()))? {
+            (QueryReply::Attr(attr), index) => Ok((attr, index)),
+            (other, _) => Err(unexpected(&other, context())),
+        }
+    }
+
+    /// Sends an operation on names, or on attributes of an inode that is not open.
+    async fn change(&self, op: &Op, context: impl Fn() -> String) -> Result<Reply, FsError> {
+        let _direct = match self.way_of(op, &context).await? {
+            Way::Kept(reply) => return Ok(reply),
+            Way::Direct(direct) => direct,
+        };
+        let since = self.cache().begin(op);
+        let done = match self.creations.wait_for_names(op).await {
+            Ok(()) => self.call(op, false).await.map(|done| done.reply).map_err(|error| FsError::of_op(error, context())),
+            Err(error) => Err(error),
+        };
+        self.cache().end(op, since, outcome(done.as_ref()), self.cache_time());
+        if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rename { .. }) && done.is_ok() {
+            self.stall_monitor.name_removed();
+        }
+        done
+    }
+
+    /// As [`Session::call_to`], but sends all waiting creations first. If another client has a lease on a directory,
+    /// recalls it and tries again.
+    ///
+    /// [`Session::call_to`]: crate::session::Session::call_to
+    pub(in crate::volume) async fn call(&self, op: &Op, open: bool) -> Result<Done, OpError> {
+        let began = Instant::now();
+        let mut recalled: Option<Instant> = None;
+        for failures in 0.. {
+            self.creations.send_all().await?;
+            // This is asked only here, because each wait before it may have outlasted a failover (law 9).
+            if matches!(op, Op::Link { ino, .. } if self.open.is_stranded_unnamed(*ino)) {
+                return Err(OpError::SessionLost);
+            }
+            match self.session.call_to(op.clone(), open).await {
+                Err(OpError::Refused(ErrorKind::Leased)) if began.elapsed() < self.config.call_timeout => {}
+                done => return done,
+            }
+            // The holder has [`RECALL_GRACE`], counted from the answer to the first recall.
+            let take = recalled.is_some_and(|since| since.elapsed() >= RECALL_GRACE);
+            for (dir, name) in op.names() {
+                match self.session.call(Op::Recall { dir, name: name.to_vec(), take }).await {
+                    Ok(_) | Err(OpError::Refused(_)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            recalled.get_or_insert_with(Instant::now);
+            tokio::time::sleep(backoff::delay(RECALL_FIRST, RECALL_MAX, failures)).await;
+        }
+        unreachable!("the loop ends at the call timeout at the latest")
+    }
+
+    pub(in crate::volume) async fn change_attr(&self, op: Op, context: impl Fn() -> String) -> Result<Attr, FsError> {
+        match self.change(&op, &context).await? {
+            Reply::Attr(attr) => Ok(self.with_local(attr)),
+            other => Err(unexpected(&other, context())),
+        }
+    }
+}
+
+fn outcome<'a>(done: Result<&'a Reply, &FsError>) -> Outcome<'a> {
+    match done {
+        Ok(reply) => Outcome::Done(reply),
+        Err(FsError { kind: FsErrorKind::Unknown, .. }) => Outcome::Unknown,
+        Err(_) => Outcome::Refused,
+    }
+}
+
+/// The error for an answer that does not fit the request. The peer is faulty, and the caller gets EIO.
+pub(in crate::volume) fn unexpected(answer: &impl fmt::Debug, context: String) -> FsError {
+    FsError::refused(ErrorKind::Io, format!("{context}: unexpected answer {answer:?}"))
+}

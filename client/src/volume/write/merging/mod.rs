@@ -1,0 +1,267 @@
+//! Merges the extents of chunks in the background, so that files built from small writes are read fast, and hidden bytes take no space.
+//! The same task runs [`salvage`].
+//!
+//! The cluster leases a chunk to this client until the client asks for the next one. The merged bytes are those of the list that
+//! the client has read; the cluster refuses them if they would restore data that was truncated since. Writers are not disturbed: what
+//! they write meanwhile lies above the merged extent. Uploads have connections of their own, whose packets give way to all
+//! others.
+
+mod plan;
+mod quota;
+mod salvage;
+
+use super::buffer::{Committed, SliceStream, Uploads};
+use crate::buckets::stores::Stores;
+use crate::config::ClientConfig;
+use crate::error::{ConnectError, FsError};
+use crate::layout::{BlockRef, segments};
+use crate::session::OpError;
+use crate::volume::Volume;
+use crate::volume::connect::write_options;
+use crate::volume::names::entries::unexpected;
+use crate::volume::read::blocks::BlockError;
+use bytes::{Bytes, BytesMut};
+use farshore_macros::boxed;
+use farshore_types::{ChunkRange, CrowdedChunk, ErrorKind, ExtentView, Ino, Merge, Op, Query, QueryReply, Reply, SliceId};
+use futures::{StreamExt, TryStreamExt};
+use quota::Quota;
+use salvage::Attempts;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// Pause after the cluster has named no chunk, or a merge has failed.
+const POLL_EVERY: Duration = Duration::from_secs(10);
+/// How long a client leaves a slice alone of which it could save nothing. It also warns of failed salvages once in this time.
+const SALVAGE_AGAIN_AFTER: Duration = Duration::from_secs(600);
+/// Most blocks read at once; a merge of many blocks reads small ones. A limit below a writer's upload concurrency would let
+/// merging fall behind.
+const PARALLEL_MAX: usize = 64;
+
+/// Merges until `stop` is true or the volume is gone.
+pub(in crate::volume) async fn run(volume: Weak<Volume>, mut stop: watch::Receiver<bool>) {
+    let (mut uploader, mut attempts, mut attempts_since) = (Uploader::default(), Attempts::default(), Instant::now());
+    let mut salvaged: Option<Instant> = None;
+    loop {
+        let Some(volume) = volume.upgrade() else { return };
+        if attempts_since.elapsed() >= SALVAGE_AGAIN_AFTER {
+            (attempts, attempts_since) = (Attempts::default(), Instant::now());
+        }
+        let round = async {
+            if salvaged.is_none_or(|last| last.elapsed() >= POLL_EVERY) {
+                if let Err(error) = volume.salvage_all(&mut uploader, &mut attempts).await
+                    && attempts.is_first_failure()
+                {
+                    tracing::warn!("a salvage has failed, and is tried again; `farshore heal` tries it at once: {error}");
+                }
+                salvaged = Some(Instant::now());
+            }
+            match volume.next_merge().await? {
+                Some(chunk) => volume.merge(chunk, uploader.get(&volume).await?).await,
+                None => Ok(false),
+            }
+        };
+        let merged = tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => return,
+            merged = round => merged,
+        };
+        drop(volume);
+        match merged {
+            Ok(true) => continue,
+            Ok(false) => {}
+            Err(error) => tracing::debug!("extents were not merged: {error}"),
+        }
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => return,
+            _ = tokio::time::sleep(POLL_EVERY) => {}
+        }
+    }
+}
+
+/// One block's part of a merged slice.
+struct CopyRange {
+    at: usize,
+    length: usize,
+    inside: usize,
+}
+
+/// The uploads of merges and salvages. Their connections are opened when the first one needs them.
+#[derive(Default)]
+struct Uploader(Option<Arc<Uploads>>);
+
+impl Uploader {
+    async fn get(&mut self, volume: &Volume) -> Result<Arc<Uploads>, FsError> {
+        let uploads = match &mut self.0 {
+            Some(uploads) => uploads.clone(),
+            none => none.insert(volume.uploads_behind_others().await.map_err(|error| FsError::io(error.to_string()))?).clone(),
+        };
+        uploads.follow_first(&volume.uploads).await;
+        Ok(uploads)
+    }
+}
+
+impl Volume {
+    /// Salvages now what mounts would salvage in the background. Returns the number of bytes that it has saved.
+    #[boxed]
+    pub async fn salvage_slices(&self) -> Result<u64, FsError> {
+        self.salvage_all(&mut Uploader::default(), &mut Attempts::default()).await
+    }
+
+    /// Merges now what mounts would merge in the background, until no chunk is left or a writer comes in between. It also ends while
+    /// writers keep making new work, which is then left to the mounts. Returns the number of merges.
+    #[boxed]
+    pub async fn merge_chunks(&self) -> Result<u64, FsError> {
+        let (mut uploader, mut merges, mut quota) = (Uploader::default(), 0, None);
+        while let Some(chunk) = self.next_merge().await? {
+            let quota = quota.get_or_insert_with(|| Quota::new(self.session.highest_index()));
+            if !quota.admits(chunk.since) || !self.merge(chunk, uploader.get(self).await?).await? {
+                break;
+            }
+            merges += 1;
+        }
+        Ok(merges)
+    }
+
+    /// Asks the cluster for a chunk to merge.
+    async fn next_merge(&self) -> Result<Option<CrowdedChunk>, FsError> {
+        let context = || "merge extents".to_owned();
+        match self.ask(Query::NextMerge, context).await? {
+            QueryReply::Merge(chunk) => Ok(chunk),
+            other => Err(unexpected(&other, context())),
+        }
+    }
+
+    async fn uploads_behind_others(&self) -> Result<Arc<Uploads>, ConnectError> {
+        let mut config: ClientConfig = self.config.clone();
+        config.connections.background = true;
+        let stores = Arc::new(Stores::open(&config, &self.counters).await?.limited(self.uploads.limiter().clone()));
+        stores.keep_first();
+        // The configuration names the buckets of this record. They may have been replaced since.
+        stores.follow(self.record.clone()).await;
+        let options = write_options(&config, u64::from(self.record.block_size));
+        Ok(self.uploads.beside(stores, options))
+    }
+
+    /// Merges some of the chunk's extents. Returns whether it did.
+    async fn merge(&self, of: CrowdedChunk, uploads: Arc<Uploads>) -> Result<bool, FsError> {
+        let CrowdedChunk { ino, chunk, since, .. } = of;
+        let context = || format!("merge extents of chunk {chunk} of inode {ino}");
+        let views = match self.ask_primary(Query::Slices { ino, chunk }, context).await? {
+            QueryReply::Slices(views) => views,
+            other => return Err(unexpected(&other, context())),
+        };
+        let run = plan::neighbours(&views);
+        let ranges = plan::ranges(&views, &run, self.record.block_size);
+        let ranges = ranges.map_err(|error| FsError::io(format!("{}: {error}", context())))?;
+        let Some(last) = views.get(run.end.saturating_sub(1)) else { return Ok(false) };
+        let (first, last) = (views[run.start].order, last.order);
+        let mut stream = SliceStream::new(uploads);
+        for block in blocks(&ranges, self.record.block_size) {
+            match self.visible(&views[..run.end], &block).await {
+                Ok(data) => stream.push(data).await?,
+                Err(error) => {
+                    // No request has named this slice, and none will (law 17).
+                    stream.withdraw().await;
+                    return Err(FsError::io(format!("{}: {error}", context())));
+                }
+            }
+        }
+        let op = |id, checksums| Op::Merge(Merge { ino, chunk, since, first, last, id, ranges, checksums });
+        let is_merged = self.commit_copy(ino, stream, op, context).await?;
+        if is_merged {
+            tracing::debug!(%ino, chunk, extents = run.len(), "merged");
+            self.counters.merged(run.len());
+        }
+        Ok(is_merged)
+    }
+
+    /// Commits the slice of a merge or a salvage. Returns false if the slice is empty, or if the file has changed meanwhile.
+    async fn commit_copy(
+        &self,
+        ino: Ino,
+        stream: SliceStream,
+        op: impl FnOnce(SliceId, Vec<u32>) -> Op,
+        context: impl Fn() -> String,
+    ) -> Result<bool, FsError> {
+        let Some((issued, checksums)) = stream.finish() else { return Ok(false) };
+        match self.session.call(op(issued.id, checksums)).await {
+            Ok((Reply::Attr(attr), index)) => {
+                if let Some(inode) = self.open.get(ino) {
+                    inode.committed(attr, index);
+                }
+                Ok(true)
+            }
+            Ok((other, _)) => Err(FsError::io(format!("{}: unexpected answer {other:?}", context()))),
+            Err(OpError::Refused(kind)) => {
+                stream.withdraw().await;
+                if kind == ErrorKind::Changed { Ok(false) } else { Err(FsError::refused(kind, context())) }
+            }
+            Err(error) => Err(FsError::of_op(error, context())),
+        }
+    }
+
+    /// The bytes in these ranges of a chunk that a reader with this list sees.
+    async fn visible(&self, views: &[ExtentView], ranges: &[ChunkRange]) -> Result<Bytes, BlockError> {
+        let mut visible = BytesMut::zeroed(ranges.iter().map(|range| range.length as usize).sum());
+        // Hundreds of ranges may come from one block, which is read once for all of them.
+        let (mut by_block, mut start) = (BTreeMap::<BlockRef, Vec<CopyRange>>::new(), 0);
+        for range in ranges {
+            let found = segments(views, range.position, range.end(), self.record.block_size);
+            for segment in found.map_err(|error| BlockError::Failed(error.to_string()))? {
+                if let Some((block, inside)) = segment.source {
+                    let at = start + (segment.at - range.position) as usize;
+                    by_block.entry(block).or_default().push(CopyRange {
+                        at,
+                        length: segment.length as usize,
+                        inside: inside as usize,
+                    });
+                }
+            }
+            start += range.length as usize;
+        }
+        let read = |(block, ranges): (BlockRef, Vec<CopyRange>)| async move {
+            Ok::<_, BlockError>((self.blocks.get(block).await?, ranges))
+        };
+        let mut blocks = futures::stream::iter(by_block).map(read).buffer_unordered(PARALLEL_MAX);
+        while let Some((data, ranges)) = blocks.try_next().await? {
+            for CopyRange { at, length, inside } in ranges {
+                visible[at..at + length].copy_from_slice(&data[inside..inside + length]);
+            }
+        }
+        Ok(visible.freeze())
+    }
+}
+
+/// Cuts the ranges of a slice at the borders of its blocks.
+fn blocks(ranges: &[ChunkRange], block_size: u32) -> Vec<Vec<ChunkRange>> {
+    let (mut blocks, mut free) = (Vec::<Vec<ChunkRange>>::new(), 0);
+    for range in ranges {
+        let mut rest = *range;
+        while rest.length > 0 {
+            if free == 0 {
+                blocks.push(Vec::new());
+                free = block_size;
+            }
+            let length = rest.length.min(free);
+            blocks.last_mut().expect("one was added").push(ChunkRange { length, ..rest });
+            rest = ChunkRange { position: rest.position + length, length: rest.length - length };
+            free -= length;
+        }
+    }
+    blocks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_cut_into_full_blocks_and_a_rest() {
+        let range = |position, length| ChunkRange { position, length };
+        let found = blocks(&[range(5, 30), range(100, 90), range(300, 1)], 50);
+        assert_eq!(found, [vec![range(5, 30), range(100, 20)], vec![range(120, 50)], vec![range(170, 20), range(300, 1)]]);
+        assert_eq!(blocks(&[range(0, 50)], 50), [vec![range(0, 50)]]);
+        assert!(blocks(&[], 50).is_empty());
+    }
+}
