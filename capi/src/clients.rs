@@ -22,12 +22,7 @@ pub fn on_volume<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'stat
 
 /// Registers the kinds of buckets, and sends the log to the standard error.
 fn prepare_process() {
-    #[cfg(feature = "azure")]
-    farshore_azure::register();
-    #[cfg(feature = "google")]
-    farshore_google::register();
-    #[cfg(feature = "opendal")]
-    farshore_opendal::register();
+    farshore_sdks::register();
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn"));
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).try_init();
 }

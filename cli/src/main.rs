@@ -68,12 +68,7 @@ fn start(command: Command) -> Done {
     if std::env::var_os("FARSHORE_CORE_DUMPS").is_none() {
         let _ = std::fs::write("/proc/self/coredump_filter", "0");
     }
-    #[cfg(feature = "azure")]
-    farshore_azure::register();
-    #[cfg(feature = "google")]
-    farshore_google::register();
-    #[cfg(feature = "opendal")]
-    farshore_opendal::register();
+    farshore_sdks::register();
     let runtime = runtime(&command).map_err(|error| CliError {
         exit: EXIT_FAILED,
         what: format!("cannot start: {error}"),

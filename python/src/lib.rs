@@ -14,12 +14,7 @@ use tracing_subscriber::EnvFilter;
 
 #[pymodule(name = "_native", gil_used = true)]
 fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    #[cfg(feature = "azure")]
-    farshore_azure::register();
-    #[cfg(feature = "google")]
-    farshore_google::register();
-    #[cfg(feature = "opendal")]
-    farshore_opendal::register();
+    farshore_sdks::register();
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("farshore=warn"));
     // It fails only if the module is imported a second time, and then the first subscriber stays.
     drop(tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).try_init());

@@ -19,6 +19,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-azure", &["farshore-objects", "farshore-types"]),
     ("farshore-google", &["farshore-objects", "farshore-types"]),
     ("farshore-opendal", &["farshore-objects", "farshore-types"]),
+    ("farshore-sdks", &["farshore-azure", "farshore-google", "farshore-opendal"]),
     ("farshore-wire", &["farshore-types"]),
     ("farshore-syncer", &["farshore-meta", "farshore-wire", "farshore-types"]),
     (
@@ -53,8 +54,8 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-gateway", &["farshore-server", "farshore-client", "farshore-types"]),
     ("farshore-webdav", &["farshore-server", "farshore-client", "farshore-types"]),
     ("farshore-csi", &["farshore-control", "farshore-client", "farshore-types"]),
-    ("farshore-capi", &["farshore-client", "farshore-azure", "farshore-google", "farshore-opendal", "farshore-types"]),
-    ("farshore-python", &["farshore-client", "farshore-azure", "farshore-google", "farshore-opendal", "farshore-types"]),
+    ("farshore-capi", &["farshore-client", "farshore-sdks", "farshore-types"]),
+    ("farshore-python", &["farshore-client", "farshore-sdks", "farshore-types"]),
     ("farshore-backup", &["farshore-changelog", "farshore-objects", "farshore-types"]),
     (
         "farshore-control",
@@ -153,9 +154,7 @@ const ALL: &[&str] = &[
     "farshore-csi",
     "farshore-objects",
     "farshore-bucket",
-    "farshore-azure",
-    "farshore-google",
-    "farshore-opendal",
+    "farshore-sdks",
     "farshore-wire",
     "farshore-syncer",
     "farshore-primary",
@@ -238,7 +237,16 @@ fn only_the_program_and_the_shared_libraries_reach_the_optional_sdks() {
         rooms.iter().map(|room| room.name.as_str()).filter(|name| graph::path_to(name, &OPTIONAL, &rooms, &locked).is_some());
     assert_eq!(
         reaching.collect::<BTreeSet<_>>(),
-        ["farshore", "farshore-azure", "farshore-capi", "farshore-google", "farshore-opendal", "farshore-python"].into()
+        [
+            "farshore",
+            "farshore-azure",
+            "farshore-capi",
+            "farshore-google",
+            "farshore-opendal",
+            "farshore-python",
+            "farshore-sdks"
+        ]
+        .into()
     );
 }
 

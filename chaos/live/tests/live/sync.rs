@@ -216,7 +216,7 @@ fn the_fake_of_google_takes_a_tree() {
 fn the_emulator_of_azure_takes_a_tree_and_names_are_not_escaped_as_those_of_blocks() {
     let cloud = Cloud::azure();
     round_trip(&cloud, &cloud.url(), &cloud.url());
-    farshore_azure::register();
+    farshore_sdks::register();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let (url, keys) = (BucketUrl::parse(&cloud.url()).unwrap(), Credentials::from_file(&cloud.keys_file()).unwrap());
         let blocks = farshore_objects::open(&url, Some(keys)).await.unwrap();
