@@ -64,11 +64,7 @@ impl Apply<'_> {
     fn checked<T>(&mut self, check: Check, step: impl FnOnce(&mut Self) -> Result<T, Fail>) -> Result<T, Fail> {
         self.settle_usage()?;
         let Some(phase) = self.counted_phase() else { return step(self) };
-        let counters = (self.header.next_ino, self.header.next_slice, self.usage, self.sub);
-        let chunks = (self.changed_chunks.clone(), self.overwritten_chunks.clone());
-        let changes = &self.changes;
-        let lengths =
-            [changes.added.len(), changes.dropped.len(), changes.touched.len(), changes.scopes.len(), changes.events.len()];
+        let savepoint = self.savepoint();
         self.meter.is_checking = true;
         let done = step(self);
         self.meter.is_checking = false;
@@ -77,14 +73,7 @@ impl Apply<'_> {
         let deltas = Deltas::of(&self.txn, &recent, phase)?;
         if let Some(target) = self.exceeded(&deltas, check)? {
             self.take_back(recent)?;
-            (self.header.next_ino, self.header.next_slice, self.usage, self.sub) = counters;
-            (self.changed_chunks, self.overwritten_chunks) = chunks;
-            let [added, dropped, touched, scopes, events] = lengths;
-            self.changes.added.truncate(added);
-            self.changes.dropped.truncate(dropped);
-            self.changes.touched.truncate(touched);
-            self.changes.scopes.truncate(scopes);
-            self.changes.events.truncate(events);
+            self.roll_back(savepoint);
             // The room that is missing may be reserved, and then the next attempt can have it.
             self.recall_reservations(target)?;
             return Err(target.refusal().into());

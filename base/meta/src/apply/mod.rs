@@ -35,6 +35,7 @@ mod removed_links;
 mod rename;
 mod repair;
 mod reservations;
+mod savepoint;
 mod session;
 mod share;
 mod snapshot_walk;

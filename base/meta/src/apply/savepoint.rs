@@ -1,0 +1,77 @@
+//! What an entry has done so far besides writing rows, so that a refused operation can be taken back.
+//!
+//! The patterns here name every field of [`Apply`] and of [`Changes`]. So a new field does not compile until it is either taken back, or
+//! passed over with a reason.
+
+use super::Apply;
+use crate::change::Changes;
+use crate::header::Header;
+use crate::row::Usage;
+use farshore_types::Ino;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) struct Savepoint {
+    header: Header,
+    usage: Usage,
+    sub: u16,
+    changed_chunks: BTreeMap<(Ino, u32), bool>,
+    overwritten_chunks: BTreeSet<(Ino, u32)>,
+    /// The lists of [`Changes`] only grow.
+    lengths: [usize; 6],
+}
+
+impl Apply<'_> {
+    pub(super) fn savepoint(&self) -> Savepoint {
+        let Changes { added, dropped, removed, touched, scopes, events, rewound: _ } = &self.changes;
+        Savepoint {
+            header: self.header.clone(),
+            usage: self.usage,
+            sub: self.sub,
+            changed_chunks: self.changed_chunks.clone(),
+            overwritten_chunks: self.overwritten_chunks.clone(),
+            lengths: [added.len(), dropped.len(), removed.len(), touched.len(), scopes.len(), events.len()],
+        }
+    }
+
+    /// Takes back all but the rows.
+    pub(super) fn roll_back(&mut self, saved: Savepoint) {
+        let Apply {
+            header,
+            usage,
+            sub,
+            changed_chunks,
+            overwritten_chunks,
+            changes: Changes { added, dropped, removed, touched, scopes, events, rewound: _ },
+            // The transaction remembers what its writes have replaced, and the meter counts from that.
+            txn: _,
+            meter: _,
+            // These describe the entry and the request, and no operation of a client changes them.
+            index: _,
+            now: _,
+            session: _,
+            grant: _,
+            volume: _,
+            snapshot_rows: _,
+            // A refused request is answered too, and its work was done.
+            session_batches: _,
+            budget: _,
+            // No quota refuses the opening of a journal.
+            has_journals: _,
+        } = self;
+        Savepoint {
+            header: *header,
+            usage: *usage,
+            sub: *sub,
+            changed_chunks: *changed_chunks,
+            overwritten_chunks: *overwritten_chunks,
+            lengths: _,
+        } = saved;
+        let lengths = saved.lengths;
+        added.truncate(lengths[0]);
+        dropped.truncate(lengths[1]);
+        removed.truncate(lengths[2]);
+        touched.truncate(lengths[3]);
+        scopes.truncate(lengths[4]);
+        events.truncate(lengths[5]);
+    }
+}
