@@ -21,7 +21,7 @@ const CLEANUP_MAX: Duration = Duration::from_millis(800);
 /// Where the files are read.
 #[derive(Debug, clap::Args)]
 pub struct Where {
-    /// The region to use [default: the primary region]; a mirror's is read-only
+    /// The region of this machine, whose nodes and bucket are used first [default: the primary region]
     #[arg(long)]
     pub region: Option<String>,
     #[command(flatten)]

@@ -138,7 +138,7 @@ impl Deployment {
         let Some(name) = name else { return Ok(volumes.first().expect("every topology has a volume")) };
         if name.starts_with(SCHEME) {
             return Err(Error::invalid(
-                "only `mount` and `worker` take a volume's URL",
+                "this command takes no URL of a volume",
                 "name the volume, and the topology with --topology",
             ));
         }
