@@ -58,9 +58,9 @@ fn a_tree_lies_in_three_clouds_of_which_one_is_lost_and_replaced_and_each_alone_
     }
 }
 
-/// The lines of the README, on a free port.
+/// The lines of the first steps, on a free port.
 fn own_buckets() -> String {
-    let (_, rest) = include_str!("../../../../README.md").split_once("<!-- own buckets -->\n```\n").unwrap();
+    let (_, rest) = include_str!("../../../../docs/start/FIRST_STEPS.md").split_once("<!-- own buckets -->\n```\n").unwrap();
     rest.split_once("```").unwrap().0.replace(":7611", &format!(":{}", topology::free_port()))
 }
 

@@ -1,4 +1,4 @@
-//! A world on hosts of its own, by the README's words, with 80 ms each way between its regions.
+//! A world on hosts of its own, by the words of the first steps, with 80 ms each way between its regions.
 
 use farshore_bucket::BucketConfig;
 use farshore_live::hosts::{HostSpec, Hosts, MOUNT_LOGS};
@@ -24,13 +24,13 @@ pub const HOSTS: [HostSpec; 10] = [
     ("ap1", "asia", "10.3.0.11:7411"),
 ];
 
-/// The lines of the README, with slower elections for a machine that runs other worlds too.
+/// The lines of the first steps, with slower elections for a machine that runs other worlds too.
 pub fn readme() -> String {
-    let (_, rest) = include_str!("../../../../README.md").split_once("<!-- real machines -->\n```\n").unwrap();
+    let (_, rest) = include_str!("../../../../docs/start/FIRST_STEPS.md").split_once("<!-- real machines -->\n```\n").unwrap();
     rest.split_once("```").unwrap().0.replace("[volume.", &format!("{}[volume.", topology::RAFT))
 }
 
-/// The README's loop, for one more node.
+/// The loop of the first steps, for one more node.
 fn deploy(node: &str) -> String {
     let script = readme();
     let (_, body) = script.split_once("; do\n").unwrap();

@@ -147,7 +147,7 @@ fn assert_in_both_regions(hosts: &Hosts, check: impl Fn(&Path)) {
 }
 
 impl Deployment {
-    /// Follows the README with the old program. Only workers copy blocks, so that the old ones must.
+    /// Follows the first steps with the old program. Only workers copy blocks, so that the old ones must.
     fn found(release: &str, old_version: u32) -> Deployment {
         let old_program = std::env::var_os("FARSHORE_BEFORE").and_then(|path| fs::canonicalize(path).ok());
         let old_program = old_program
