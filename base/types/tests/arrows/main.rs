@@ -1,4 +1,5 @@
-//! Checks the repository itself: dependencies between crates (`arrows`), forbidden text and other rules for files (`tidy`),
+//! Checks the repository itself: dependencies between crates (`arrows`) and between the client's modules (`floors`), forbidden text
+//! and other rules for files (`tidy`), links and indexes of the manual (`pages`),
 //! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), tests that nobody runs (`unrun`), the
 //! programs that are never edited (`frozen`), additions to a frozen version (`versions`), what `./verify --quick` chooses
 //! (`affected`), and what the compiler is told (`wrapper`).
@@ -8,9 +9,11 @@
 
 mod affected;
 mod arrows;
+mod floors;
 mod frozen;
 mod graph;
 mod laws;
+mod pages;
 mod reference;
 mod tidy;
 mod tree;

@@ -4,7 +4,6 @@
 
 use crate::tree::{self, File};
 use crate::{none_of, root};
-use std::path::Path;
 
 /// Most lines of a Rust file.
 const LINES_MAX: usize = 500;
@@ -12,7 +11,6 @@ const LINES_MAX: usize = 500;
 const LONGER: [(&str, &str); 0] = [];
 /// Files that others wrote, or that a tool writes.
 const NOT_OURS: [&str; 3] = ["LICENSE", "Cargo.lock", "control/console/assets/vendor/uPlot.iife.min.js"];
-const DECISIONS: &str = "docs/internals/decisions/";
 const RESULTS: &str = "bench/results/";
 /// The suffixes that the scripts in `bench` put after DATE-COMMIT in the names of their results.
 const RUNS: [&str; 3] = ["", "-data", "-lines"];
@@ -103,64 +101,10 @@ fn results(files: &[File]) -> Vec<String> {
     uncited.map(|name| format!("{RESULTS}{name}:1: no page names this result: cite it in docs, or remove it")).collect()
 }
 
-/// Checks that a decision record is named `NNNN-title.md` with a unique number, by which pages and comments cite it.
-fn decisions(files: &[File]) -> Vec<String> {
-    let mut found = vec![];
-    let mut numbers = std::collections::BTreeMap::new();
-    for file in files {
-        let Some(name) = file.path.strip_prefix(DECISIONS) else { continue };
-        let number = name.get(..5).filter(|head| head.ends_with('-') && head[..4].bytes().all(|b| b.is_ascii_digit()));
-        match number {
-            None => found.push(format!("{}:1: a decision is named NNNN-title.md: rename it", file.path)),
-            Some(number) => {
-                if let Some(other) = numbers.insert(number, &file.path) {
-                    found.push(format!("{}:1: has the number of {other}: take the next free one", file.path));
-                }
-            }
-        }
-    }
-    found
-}
-
 fn is_date(text: &str) -> bool {
     let parts: Vec<&str> = text.split('-').collect();
     let digits = |part: &str, length: usize| part.len() == length && part.bytes().all(|b| b.is_ascii_digit());
     matches!(parts.as_slice(), [year, month, day] if digits(year, 4) && digits(month, 2) && digits(day, 2))
-}
-
-/// Checks that links to files of the repository lead to existing files.
-fn links(files: &[File], is_there: impl Fn(&Path) -> bool) -> Vec<String> {
-    let mut found = vec![];
-    for file in files.iter().filter(|file| file.path.ends_with(".md")) {
-        let folder = Path::new(&file.path).parent().unwrap_or(Path::new(""));
-        for (number, line) in file.text.lines().enumerate() {
-            for rest in line.split("](").skip(1) {
-                let target = rest.split(')').next().unwrap_or_default();
-                let target = target.split('#').next().unwrap_or_default();
-                if !target.is_empty() && !target.contains("://") && !is_there(&folder.join(target)) {
-                    found.push(format!("{}:{}: links to {target:?}, which is not there: mend the link", file.path, number + 1));
-                }
-            }
-        }
-    }
-    found
-}
-
-/// Checks that source files named in backticks exist. Decisions are exempt, since they may name files that are gone.
-fn sources(files: &[File], is_there: impl Fn(&Path) -> bool) -> Vec<String> {
-    let mut found = vec![];
-    let ours = |file: &&File| file.path.ends_with(".md") && !file.path.starts_with(DECISIONS);
-    for file in files.iter().filter(ours) {
-        for (number, line) in file.text.lines().enumerate() {
-            let quoted = line.split('`').skip(1).step_by(2);
-            for path in quoted.filter(|text| text.contains('/') && text.ends_with(".rs") && !text.contains(' ')) {
-                if !is_there(Path::new(path)) {
-                    found.push(format!("{}:{}: names {path}, which is not there: name what is", file.path, number + 1));
-                }
-            }
-        }
-    }
-    found
 }
 
 /// Checks that every metric has a help text. Without it nobody but its author knows what it means.
@@ -215,24 +159,7 @@ fn every_result_is_cited() {
     none_of(results(&tree::files(&root())));
 }
 
-#[test]
-fn every_decision_has_a_number_of_its_own() {
-    let files = tree::files(&root());
-    assert!(files.iter().any(|file| file.path.starts_with(DECISIONS)), "no decisions were found: was the tree read?");
-    none_of(decisions(&files));
-}
-
-#[test]
-fn links_between_pages_lead_somewhere() {
-    none_of(links(&tree::files(&root()), |path| root().join(path).exists()));
-}
-
-#[test]
-fn sources_that_pages_name_are_there() {
-    none_of(sources(&tree::files(&root()), |path| root().join(path).exists()));
-}
-
-fn file(path: &str, text: impl Into<String>) -> File {
+pub fn file(path: &str, text: impl Into<String>) -> File {
     File { path: path.into(), text: text.into() }
 }
 
@@ -263,26 +190,4 @@ fn a_result_that_no_page_names_is_found() {
     let files: Vec<File> = cited.into_iter().chain(last).chain(old).map(result).chain([page]).collect();
     let sentence = |name| format!("{RESULTS}{name}:1: no page names this result: cite it in docs, or remove it");
     assert_eq!(results(&files), old.map(sentence));
-}
-
-#[test]
-fn a_planted_decision_is_found() {
-    let good = |name: &str| file(&format!("{DECISIONS}{name}"), "");
-    assert_eq!(decisions(&[good("0001-a.md"), good("0002-b.md")]), Vec::<String>::new());
-    assert!(decisions(&[good("0001-a.md"), good("0001-b.md")])[0].contains("has the number of docs/decisions/0001-a.md"));
-    assert!(decisions(&[good("first.md")])[0].contains("rename it"));
-}
-
-#[test]
-fn a_planted_link_is_found() {
-    let page = file("docs/a.md", "[x](b.md) [y](https://example.net/) [z](#part)\n[gone](../gone.md#here)\n");
-    let found = links(&[page], |path| path == Path::new("docs/b.md"));
-    assert_eq!(found, ["docs/a.md:2: links to \"../gone.md\", which is not there: mend the link"]);
-}
-
-#[test]
-fn a_planted_source_is_found() {
-    let page = file("docs/a.md", "see `b/c.rs`, `c.rs` and\n`b/gone.rs`, not b/d.rs\n");
-    let found = sources(&[page, file("docs/decisions/0001-a.md", "`b/gone.rs`")], |path| path == Path::new("b/c.rs"));
-    assert_eq!(found, ["docs/a.md:2: names b/gone.rs, which is not there: name what is"]);
 }
