@@ -39,7 +39,7 @@ fn a_test_affects_only_itself() {
 
 #[test]
 fn another_file_affects_the_tests_that_read_it() {
-    assert_eq!(after_a_change_of("docs/access/PYTHON.md"), ["scenario python::"]);
+    assert_eq!(after_a_change_of("docs/access/PYTHON.md"), ["scenario documents::first_examples::", "scenario python::"]);
     expect("interface/routes.txt", &["crate farshore-console", "scenario interface::"], &["crate farshore-client"]);
     expect("python/farshore/_files.py", &["part python", "scenario python::"], &["part java"]);
     expect("chaos/live/tests/live/protocols/support.py", &["part python", "scenario protocols::"], &[]);

@@ -4,6 +4,7 @@
 //! world from its drill to its last line.
 
 mod faults;
+mod first_examples;
 mod modes;
 mod readme;
 
@@ -24,6 +25,8 @@ use std::time::Duration;
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
 const SEMANTICS: &str = "docs/concepts/SEMANTICS.md";
+/// The folders of the manual.
+const SECTIONS: [&str; 7] = ["start", "concepts", "guides", "access", "operating", "reference", "internals"];
 /// Every page in `runbooks` must have a test below or in `faults`, and its name in this list.
 const RUNBOOKS: [&str; 18] = [
     "block-failing",
@@ -338,8 +341,8 @@ fn no_document_with_executable_blocks_is_left_out() {
     for name in RUNBOOKS {
         assert!(index.contains(&format!("({name}.md)")), "runbooks/README.md does not name {name}");
     }
-    let sections = ["start", "concepts", "guides", "access", "operating", "reference", "internals", "internals/decisions"];
-    for directory in [".", "docs"].map(str::to_owned).into_iter().chain(sections.map(|section| format!("docs/{section}"))) {
+    let others = [".", "docs", "docs/internals/decisions"].map(str::to_owned);
+    for directory in others.into_iter().chain(SECTIONS.map(|section| format!("docs/{section}"))) {
         for name in pages_in(&directory) {
             let path = format!("{directory}/{name}.md");
             let has_blocks = page(&path).lines().any(|line| line.trim().starts_with("```farshore"));
