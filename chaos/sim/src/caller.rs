@@ -284,7 +284,7 @@ impl Session {
     }
 
     fn ask(&mut self, query: Query, flight: Flight) -> QueryRequest {
-        let request = QueryRequest { id: self.next_question, query: encode(&query), fresh: false };
+        let request = QueryRequest { id: self.next_question, query: encode(&query), fresh: false, barrier: false };
         self.questions.insert(self.next_question, (query, flight));
         self.next_question += 1;
         request
@@ -298,7 +298,12 @@ impl Session {
             open: false,
             at_us: 0,
         });
-        let queries = self.questions.iter().map(|(id, (query, _))| QueryRequest { id: *id, query: encode(query), fresh: false });
+        let queries = self.questions.iter().map(|(id, (query, _))| QueryRequest {
+            id: *id,
+            query: encode(query),
+            fresh: false,
+            barrier: false,
+        });
         self.send(requests.collect(), queries.collect(), connection).await
     }
 

@@ -33,7 +33,12 @@ impl Driver {
             let opens = self.shared.opens();
             closing.into_iter().filter(|ino| !opens.contains_key(ino)).collect()
         };
-        let close = |ino| QueryRequest { query: Query::Close { ino }, class: QueryClass::Primary, answer: oneshot::channel().0 };
+        let close = |ino| QueryRequest {
+            query: Query::Close { ino },
+            class: QueryClass::Primary,
+            barrier: false,
+            answer: oneshot::channel().0,
+        };
         self.ask_new(closed.into_iter().map(close));
     }
 }

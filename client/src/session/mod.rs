@@ -115,6 +115,8 @@ pub(crate) struct OpWaiter {
 pub(crate) struct QueryRequest {
     pub query: Query,
     pub class: QueryClass,
+    /// See [`Session::query_behind_barrier`].
+    pub barrier: bool,
     pub answer: oneshot::Sender<QueryAnswer>,
 }
 
@@ -311,10 +313,10 @@ impl Session {
     pub(crate) async fn query_as(&self, query: Query, class: QueryClass) -> QueryAnswer {
         self.check_version(query.since())?;
         if let Some(region) = &self.shared.region {
-            return self.query_source(region, query, class).await;
+            return self.query_source(region, query, class, false).await;
         }
         let (answer, receiver) = oneshot::channel();
-        self.ask(&self.queries, QueryRequest { query, class, answer }, receiver).await
+        self.ask(&self.queries, QueryRequest { query, class, barrier: false, answer }, receiver).await
     }
 
     async fn ask<R, T>(

@@ -108,7 +108,8 @@ impl Driver {
     fn ask_ids(&mut self, ids: &[u64]) {
         for ids in ids.chunks(BATCH_MAX) {
             let query = |id| encode(&self.asked[id].query.clone().translated(&self.grant));
-            let queries = ids.iter().map(|id| v1::QueryRequest { id: *id, query: query(id), fresh: false }).collect();
+            let queries =
+                ids.iter().map(|id| v1::QueryRequest { id: *id, query: query(id), fresh: false, barrier: false }).collect();
             self.outbox.push_back(frame(Send::Queries(v1::Queries { queries })));
         }
     }

@@ -4,7 +4,16 @@ use crate::fs::{as_root, errno};
 use crate::world::*;
 use farshore_client::fs::{Caller, FileSystem, OpenOptions};
 use farshore_client::{ClusterEndpoints, Consistency, MetadataChoice, Volume};
-use farshore_types::{Ino, Query};
+use farshore_types::{ErrorKind, Ino, Query};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+async fn far_client(world: &World) -> Arc<Volume> {
+    let mut config = world.config("eu-west");
+    config.clusters.push(ClusterEndpoints { region: "eu-west".to_owned(), nodes: vec![world.cluster.address.to_string()] });
+    config.metadata = MetadataChoice::Region { region: "eu-west".to_owned(), consistency: Consistency::CloseToOpen };
+    Volume::connect(config).await.unwrap()
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_primary_decides_whether_a_new_name_exists() {
@@ -19,12 +28,30 @@ async fn the_primary_decides_whether_a_new_name_exists() {
     }
     near.remove_dir("d").await.unwrap();
     near.remove_file("f").await.unwrap();
-    let mut config = world.config("eu-west");
-    config.clusters.push(ClusterEndpoints { region: "eu-west".to_owned(), nodes: vec![world.cluster.address.to_string()] });
-    config.metadata = MetadataChoice::Region { region: "eu-west".to_owned(), consistency: Consistency::CloseToOpen };
-    let far = FileSystem::new(Volume::connect(config).await.unwrap()).as_caller(Caller::root());
+    let far = FileSystem::new(far_client(&world).await).as_caller(Caller::root());
     for expected in [0, libc::EEXIST] {
         let created = far.open_with("f", OpenOptions::new().write(true).create_new(true)).await;
         assert_eq!([errno(created), errno(far.create_dir("d").await)], [expected; 2]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_34_a_current_lookup_is_one_query_behind_a_barrier_and_two_at_an_older_mirror() {
+    let world = World::start().await;
+    let (near, state) = (as_root(&world).await, &world.cluster.state);
+    near.write("f", "old").await.unwrap();
+    let lookup = Query::Lookup { parent: Ino::ROOT, name: "f".into() };
+    let found = state.query(lookup.clone()).unwrap();
+    near.remove_file("f").await.unwrap();
+    for (is_older, expected) in [(true, &[false, true][..]), (false, &[true][..])] {
+        state.faults.knows_no_barrier.store(is_older, Ordering::Relaxed);
+        state.faults.old_answers.lock().unwrap().extend((!is_older).then(|| (lookup.clone(), found.clone())));
+        let far = far_client(&world).await;
+        far.getattr(Ino::ROOT).await.unwrap();
+        state.asked.lock().unwrap().clear();
+        assert!(far.lookup_current(Ino::ROOT, b"f").await.unwrap_err().is(ErrorKind::NotFound));
+        let asked = state.asked.lock().unwrap();
+        let lookups = asked.iter().filter(|query| matches!(query, Query::Lookup { .. }));
+        assert_eq!(Vec::from_iter(lookups.map(|query| *query == lookup)), expected, "{asked:?}");
     }
 }

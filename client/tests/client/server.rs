@@ -68,6 +68,7 @@ pub struct Faults {
     pub clock_stands: AtomicBool,
     /// Answer these queries of a reading stream from an earlier state, as a late mirror does.
     pub old_answers: Mutex<Vec<(Query, QueryReply)>>,
+    pub knows_no_barrier: AtomicBool,
 }
 
 /// The cluster's clock at its start, in microseconds. It is not that of clients.
@@ -363,6 +364,7 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
         volume: encode(&state.record),
         mirror: state.faults.mirror.load(Ordering::Relaxed),
         machine: if state.faults.names_no_version.load(Ordering::Relaxed) { 0 } else { MACHINE_VERSION },
+        takes_barriers: !state.faults.knows_no_barrier.load(Ordering::Relaxed),
         ..Default::default()
     };
     out.try_send(state.message(Out::Welcome(welcome))).unwrap();

@@ -107,7 +107,10 @@ impl Stream {
     /// The query's id is 1 if it is fresh, and else 0.
     async fn look_up(&self, name: &str, fresh: bool) {
         let query = encode(&Query::Lookup { parent: Ino::ROOT, name: name.into() });
-        self.send(In::Queries(v1::Queries { queries: vec![v1::QueryRequest { id: fresh.into(), query, fresh }] })).await;
+        self.send(In::Queries(v1::Queries {
+            queries: vec![v1::QueryRequest { id: fresh.into(), query, fresh, barrier: false }],
+        }))
+        .await;
     }
 
     /// Whether the next answer is to a fresh lookup, and whether it found the name.

@@ -317,7 +317,7 @@ impl Session {
     /// Gives the query the id `last_query`.
     fn send_query(&mut self, source: Source, query: &Query, fresh: bool) {
         self.last_query += 1;
-        let queries = vec![v1::QueryRequest { id: self.last_query, query: encode(query), fresh }];
+        let queries = vec![v1::QueryRequest { id: self.last_query, query: encode(query), fresh, barrier: false }];
         self.send(source, In::Queries(v1::Queries { queries }));
     }
 }

@@ -149,17 +149,26 @@ impl Shared {
 }
 
 impl Session {
+    /// Asks for a lookup that a mirror answers only when it has caught up, also if the name exists (law 34). A mirror of the release
+    /// e34e12a9 cannot do that, and the query is then refused as unsupported.
+    pub(crate) async fn query_behind_barrier(&self, lookup: Query) -> QueryAnswer {
+        match &self.shared.region {
+            Some(region) => self.query_source(region, lookup, QueryClass::Names, true).await,
+            None => self.query_at(lookup).await,
+        }
+    }
+
     /// Asks the stream that is the source, again after each change of the source.
-    pub(super) async fn query_source(&self, region: &Region, query: Query, class: QueryClass) -> QueryAnswer {
+    pub(super) async fn query_source(&self, region: &Region, query: Query, class: QueryClass, barrier: bool) -> QueryAnswer {
         let asking = async {
-            match self.query_routed(region, &query, class).await {
+            match self.query_routed(region, &query, class, barrier).await {
                 // Only the primary can recall a lease.
                 Err(OpError::Refused(ErrorKind::Leased)) => {}
                 // A file that this client has created may have lost its name before the region has heard that it is open.
                 Err(OpError::Refused(ErrorKind::Stale)) if self.reopens(&query) => {}
                 answer => return answer,
             }
-            let answer = self.query_routed(region, &query, QueryClass::Referred).await;
+            let answer = self.query_routed(region, &query, QueryClass::Referred, barrier).await;
             if let Query::Open { ino } = query {
                 self.shared.tell_region(ino);
             }
@@ -177,14 +186,14 @@ impl Session {
         answer
     }
 
-    async fn query_routed(&self, region: &Region, query: &Query, class: QueryClass) -> QueryAnswer {
+    async fn query_routed(&self, region: &Region, query: &Query, class: QueryClass, barrier: bool) -> QueryAnswer {
         loop {
             let route = region.next_route(class, None).await;
             let queue = if route.source == Source::Region { &region.queries } else { &self.queries };
             let (answer, receiver) = oneshot::channel();
             // A stream drops the query if its answer must not be used.
             let asking = async {
-                match queue.send(QueryRequest { query: query.clone(), class, answer }).await {
+                match queue.send(QueryRequest { query: query.clone(), class, barrier, answer }).await {
                     Ok(()) => receiver.await.ok(),
                     Err(_) => Some(Err(OpError::Closed)),
                 }

@@ -51,6 +51,7 @@ struct Connection<'a> {
     shared: &'a Shared,
     observer: &'a dyn Observer,
     grant: Grant,
+    takes_barriers: bool,
     asked: BTreeMap<u64, (Question, oneshot::Sender<QueryAnswer>)>,
     last_query: u64,
     /// The highest index that the region was asked to report.
@@ -125,7 +126,7 @@ impl Reader {
                 Ok(link) => {
                     self.finder.served();
                     self.finder.learn(&link.welcome.nodes);
-                    let mut connection = Connection::new(&region, shared, observer, link.grant);
+                    let mut connection = Connection::new(&region, shared, observer, &link);
                     let end = self.serve(link, wanted, &mut connection).await;
                     // The route changes before the unanswered queries are dropped, so that their callers wait for the next one.
                     region.update(|streams, _| streams.reading_lost());
@@ -204,11 +205,12 @@ impl Reader {
 }
 
 impl<'a> Connection<'a> {
-    fn new(region: &'a Region, shared: &'a Shared, observer: &'a dyn Observer, grant: Grant) -> Self {
+    fn new(region: &'a Region, shared: &'a Shared, observer: &'a dyn Observer, link: &Link) -> Self {
+        let (grant, takes_barriers) = (link.grant, link.welcome.takes_barriers);
         // A client that has not reached the primary yet knows its rights only from the region.
         *shared.grant.locked() = grant;
         let (asked, outbox) = (BTreeMap::new(), VecDeque::new());
-        Connection { region, shared, observer, grant, asked, last_query: 0, awaited: None, outbox }
+        Connection { region, shared, observer, grant, takes_barriers, asked, last_query: 0, awaited: None, outbox }
     }
 
     fn await_index(&mut self, awaited: Option<LogIndex>) {
@@ -218,9 +220,9 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn request(&mut self, query: Query, fresh: bool) -> v1::QueryRequest {
+    fn request(&mut self, query: Query, fresh: bool, barrier: bool) -> v1::QueryRequest {
         self.last_query += 1;
-        v1::QueryRequest { id: self.last_query, query: encode(&query.translated(&self.grant)), fresh }
+        v1::QueryRequest { id: self.last_query, query: encode(&query.translated(&self.grant)), fresh, barrier }
     }
 
     fn push_queries(&mut self, queries: &[v1::QueryRequest]) {
@@ -230,9 +232,14 @@ impl<'a> Connection<'a> {
 
     fn ask(&mut self, requests: impl Iterator<Item = QueryRequest>) {
         let mut queries = Vec::new();
-        for QueryRequest { query, class, answer } in requests.filter(|request| !request.answer.is_closed()) {
+        for QueryRequest { query, class, barrier, answer } in requests.filter(|request| !request.answer.is_closed()) {
             let question = self.region.read(|streams| streams.question(class));
-            queries.push(self.request(query, question.is_fresh));
+            let barrier = barrier && question.is_fresh;
+            if barrier && !self.takes_barriers {
+                let _ = answer.send(Err(OpError::Refused(ErrorKind::Unsupported)));
+                continue;
+            }
+            queries.push(self.request(query, question.is_fresh, barrier));
             self.asked.insert(self.last_query, (question, answer));
         }
         self.push_queries(&queries);
@@ -247,7 +254,7 @@ impl<'a> Connection<'a> {
             let news_of = |ino| if opens.contains_key(&ino) { Query::Open { ino } } else { Query::Close { ino } };
             unreported.into_iter().map(news_of).collect()
         };
-        let queries: Vec<_> = news.into_iter().map(|query| self.request(query, false)).collect();
+        let queries: Vec<_> = news.into_iter().map(|query| self.request(query, false, false)).collect();
         self.push_queries(&queries);
     }
 

@@ -68,6 +68,7 @@ impl Driver {
                 id,
                 query: encode(&Query::Open { ino: grant.translate(*ino) }),
                 fresh: false,
+                barrier: false,
             };
             let queries = (self.next_query..).zip(inos).map(open).collect();
             self.next_query += inos.len() as u64;

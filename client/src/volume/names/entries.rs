@@ -103,15 +103,20 @@ impl Volume {
     #[boxed]
     pub async fn lookup_current(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
-        let ask = async || Ok::<_, FsError>(self.ask_attr_at(Query::Lookup { parent, name: name.to_vec() }, context).await?.0);
-        let found = ask().await?;
-        if !self.reads_at_mirror() {
-            return Ok(found);
+        let lookup = || Query::Lookup { parent, name: name.to_vec() };
+        self.creations.wait_for_query(&lookup()).await;
+        match self.session.query_behind_barrier(lookup()).await {
+            Ok((QueryReply::Attr(attr), _)) => return Ok(attr),
+            Ok((other, _)) => return Err(unexpected(&other, context())),
+            Err(OpError::Refused(ErrorKind::Unsupported)) => {}
+            Err(error) => return Err(FsError::of_op(error, context())),
         }
-        // A mirror catches up before it says that a name is missing, and no directory has this one.
-        let _ =
-            self.ask_attr_at(Query::Lookup { parent, name: format!(".{:032x}", rand::random::<u128>()).into() }, context).await;
-        ask().await
+        // An older mirror catches up only before it says that a name is missing, and no directory has this one.
+        let missing = Query::Lookup { parent, name: format!(".{:032x}", rand::random::<u128>()).into() };
+        match self.ask_attr_at(missing, context).await {
+            Err(error) if !error.is(ErrorKind::NotFound) => Err(error),
+            _ => Ok(self.ask_attr_at(lookup(), context).await?.0),
+        }
     }
 
     #[boxed]

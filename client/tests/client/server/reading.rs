@@ -28,7 +28,8 @@ pub(super) async fn serve(state: &State, mut inbound: Streaming<v1::ClientFrame>
 
 fn answer(state: &State, request: &v1::QueryRequest) -> v1::Answer {
     let query: Query = decode(&request.query).unwrap();
+    state.asked.lock().unwrap().push(query.clone());
     let old = state.faults.old_answers.lock().unwrap().iter().find(|(of, _)| *of == query).map(|(_, reply)| reply.clone());
-    let result = old.map_or_else(|| state.query(query), Ok);
+    let result = old.filter(|_| !request.barrier).map_or_else(|| state.query(query), Ok);
     v1::Answer { id: request.id, log_index: state.index(), result: encode(&result) }
 }

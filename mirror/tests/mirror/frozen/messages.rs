@@ -45,7 +45,7 @@ pub fn client() -> Named {
     let make = Op::Make { parent: Ino::ROOT, name: b"frozen".to_vec(), node: NewNode::File, mode: 0o644, uid: 1, gid: 2 };
     let request = v1::Request { sequence: 1, op: encode(&make), open: false, at_us: 0 };
     let lookup = Query::Lookup { parent: Ino::ROOT, name: b"frozen".to_vec() };
-    let query = v1::QueryRequest { id: 9, query: encode(&lookup), fresh: false };
+    let query = v1::QueryRequest { id: 9, query: encode(&lookup), fresh: false, barrier: false };
     let fresh = v1::QueryRequest { id: 9, fresh: true, ..Default::default() };
     let copied = v1::completion::Result::Copied(v1::Copied { length: 4, crc32c: 5, from_region: 1 });
     let completion = v1::Completion { task: vec![1; 16].into(), result: Some(copied) };

@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::plant::{self, PromiseFault};
 use crate::telemetry;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Ino, LocalTime, LogIndex, Query, SessionId};
+use farshore_types::{Ino, LocalTime, LogIndex, Query, QueryReply, SessionId};
 use farshore_wire::v1::refused::Kind as Why;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -99,9 +99,14 @@ fn needs_mark(
     asked: &QueuedQuery,
     protected: &mut BTreeMap<SessionId, bool>,
 ) -> Result<bool, StorageError> {
-    let directory: Option<Ino> = match asked.query {
-        Query::Open { ino } if asked.fresh => farshore_meta::deciding_directory(kv, ino)?,
-        Query::Lookup { parent, .. } if asked.fresh && farshore_meta::query(kv, &asked.query)?.is_err() => Some(parent),
+    // The directories whose promises cover the query together; `None` if no promise does.
+    let directories: Option<[Ino; 2]> = match asked.query {
+        Query::Open { ino } if asked.fresh => farshore_meta::deciding_directory(kv, ino)?.map(|directory| [directory; 2]),
+        Query::Lookup { parent, .. } if asked.fresh => match farshore_meta::query(kv, &asked.query)? {
+            Ok(_) if !asked.barrier => return Ok(false),
+            Ok(QueryReply::Attr(found)) => farshore_meta::deciding_directory(kv, found.ino)?.map(|own| [parent, own]),
+            _ => Some([parent; 2]),
+        },
         _ => return Ok(false),
     };
     let is_protected = match protected.get(&asked.session) {
@@ -109,13 +114,12 @@ fn needs_mark(
         None => grace::protects(kv, node.config.cluster, asked.session)?,
     };
     protected.insert(asked.session, is_protected);
-    let directory = directory.filter(|_| is_protected);
     Ok(node.registry.holder(|holder, now| {
-        let is_promised = directory.is_some_and(|directory| holder.is_promised(directory, applied, now));
-        if !is_promised {
-            holder.miss(directory);
-        }
-        !is_promised
+        let lacking = match directories.filter(|_| is_protected) {
+            Some(both) => both.into_iter().find(|directory| !holder.is_promised(*directory, applied, now)).map(Some),
+            None => Some(None),
+        };
+        lacking.inspect(|directory| holder.miss(*directory)).is_some()
     }))
 }
 
@@ -176,6 +180,10 @@ mod tests {
 
         /// Returns the frame that the client gets at once.
         async fn ask(&mut self, query: Query, fresh: bool) -> Option<Frame> {
+            self.ask_with(query, fresh, false).await
+        }
+
+        async fn ask_with(&mut self, query: Query, fresh: bool, barrier: bool) -> Option<Frame> {
             let asked = QueuedQuery {
                 session: SESSION,
                 id: 1,
@@ -183,6 +191,7 @@ mod tests {
                 first: false,
                 has_waited: false,
                 fresh,
+                barrier,
                 connection: self.connection,
                 grant: Grant::ALL,
                 capabilities: Capabilities::CURRENT,
@@ -233,6 +242,27 @@ mod tests {
         let link = farshore_types::Op::Link { ino: reader.file, new_parent: Ino::ROOT, new_name: b"h".to_vec() };
         fake::ask(&reader.node, 5, link).await;
         assert_eq!(reader.ask(open, true).await, None, "a file with two names needs a mark of its own");
+    }
+
+    #[tokio::test]
+    async fn law_34_behind_a_barrier_a_name_that_exists_needs_a_mark_or_a_promise_too() {
+        let mut reader = Reader::writing_to(RegionId(0)).await;
+        assert_eq!(reader.ask_with(lookup("f"), true, true).await, None);
+        reader.mark(0);
+        assert!(reader.next().is_some() && reader.ask_with(lookup("f"), true, true).await.is_some());
+        let link = farshore_types::Op::Link { ino: reader.file, new_parent: Ino::ROOT, new_name: b"h".to_vec() };
+        fake::ask(&reader.node, 4, link).await;
+        assert_eq!(reader.ask_with(lookup("f"), true, true).await, None, "no promise covers a file with two names");
+        let make = farshore_types::Op::Make {
+            parent: Ino::ROOT,
+            name: b"d".to_vec(),
+            node: farshore_types::NewNode::Directory,
+            mode: 0o755,
+            uid: 0,
+            gid: 0,
+        };
+        fake::ask(&reader.node, 5, make).await;
+        assert_eq!(reader.ask_with(lookup("d"), true, true).await, None, "a directory's attributes need its own promise");
     }
 
     #[tokio::test]

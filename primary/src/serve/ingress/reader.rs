@@ -30,6 +30,8 @@ pub struct QueuedQuery {
     pub(super) has_waited: bool,
     /// Whether it came on a reading stream, and must see every completed change (law 34).
     pub(super) fresh: bool,
+    /// Whether that also holds for a lookup that finds its name.
+    pub(super) barrier: bool,
     pub(super) connection: u64,
     pub(super) grant: Grant,
     pub(super) capabilities: Capabilities,

@@ -184,6 +184,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         grant: Some(principal.grant).filter(|grant| *grant != Grant::ALL).map(|grant| encode(&grant)).unwrap_or_default(),
         keyring: node.state.read(crate::machine::keyring::newest)?.map(|keyring| encode(&keyring)).unwrap_or_default(),
         lacks_blocks: node.may_lack_blocks()?,
+        takes_barriers: true,
     };
     node.registry.send(session, Out::Welcome(welcome));
     route::begin(node, session, connection, route)?;
@@ -459,7 +460,20 @@ async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries
         let Admitted { session, capabilities, tenure, route, connection, .. } = *client;
         let queue = if route == Route::Reading { &node.ingress.far_queries } else { &node.ingress.queries };
         let (id, fresh, first, has_waited) = (asked.id, asked.fresh && route == Route::Reading, false, false);
-        let queued = QueuedQuery { session, id, query, first, has_waited, fresh, connection, grant, capabilities, tenure, actor };
+        let queued = QueuedQuery {
+            session,
+            id,
+            query,
+            first,
+            has_waited,
+            fresh,
+            barrier: fresh && asked.barrier,
+            connection,
+            grant,
+            capabilities,
+            tenure,
+            actor,
+        };
         queue.send(queued).await.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }
     Ok(())
