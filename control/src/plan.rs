@@ -1,9 +1,8 @@
 //! Says what must change so that the running deployment is as declared, and what that takes. Changes nothing.
 
-use crate::apply::several;
+use crate::apply::Difference;
 use crate::deployment::hosts;
 use crate::deployment::record::Record;
-use crate::deployment::running::Running;
 pub use crate::deployment::steps::Step;
 use crate::text::{bytes, seconds};
 use crate::{Deployment, Error};
@@ -133,14 +132,10 @@ impl Deployment {
         if let Some(why) = absence(&mut deployment).await? {
             return Ok(Comparison::NoDeployment { why });
         }
-        let all = match several::is_needed(&deployment)? {
-            true => Some(Box::pin(several::Several::compare(&deployment, &options.lost)).await?.steps()),
-            false => None,
-        };
+        let difference = Difference::of(deployment.clone(), &options.lost).await?;
         // The primary and the costs are those of the first volume that runs.
-        let deployment = deployment.created_volumes(None)?.into_iter().next().unwrap_or(deployment);
-        let running = Running::load(&deployment).await?;
-        let steps = all.map_or_else(|| running.steps(&deployment, &options.lost), Ok)?;
+        let (steps, running) = (difference.steps(), difference.first_volume());
+        let deployment = deployment.for_volume(Some(&running.volume.name))?;
         let status = running.status().await?;
         let problem_line =
             |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));

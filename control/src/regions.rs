@@ -1,9 +1,7 @@
 //! Adds and removes mirrors, and targets, which are regions that have only a bucket. Each change edits the topology file and applies it, so
 //! that the file remains the source of truth.
 
-use crate::apply::several::{self, Several};
 use crate::apply::{Applied, ApplyOptions, Change};
-use crate::deployment::dir::DirectoryLock;
 use crate::deployment::edit::Edit;
 use crate::deployment::running::Running;
 use crate::deployment::steps::Step;
@@ -96,41 +94,11 @@ pub struct Mirror {
     pub blocks_behind: Option<u64>,
 }
 
-/// A change that was found possible. It holds the lock on changes.
-enum Checked {
-    One(Box<Change>),
-    Several { change: Box<Several>, options: ApplyOptions, preview: Preview, _lock: DirectoryLock },
-}
-
-impl Checked {
-    /// `volume` is the one that the change is about.
-    async fn of(declared: Deployment, volume: &Running, options: ApplyOptions) -> Result<Checked, Error> {
-        if !several::is_needed(&declared)? {
-            return Ok(Checked::One(Box::new(Change::plan(declared, options).await?)));
-        }
-        let _lock = declared.dir.lock_for_change()?;
-        let change = Box::new(Box::pin(Several::compare(&declared, &[])).await?);
-        Box::pin(change.check(&options)).await?;
-        let preview = Preview::new(&change.steps(), &declared.topology, volume.status().await?.volume.as_ref());
-        Ok(Checked::Several { change, options, preview, _lock })
-    }
-
-    fn steps(&self) -> Vec<Step> {
-        match self {
-            Checked::One(change) => change.steps.clone(),
-            Checked::Several { change, .. } => change.steps(),
-        }
-    }
-}
-
 impl Deployment {
     /// Checks a change of a region, and returns its steps. Changes nothing.
     #[boxed]
     pub async fn preview_region_change(&self, request: &RegionRequest) -> Result<Preview, Error> {
-        match request.plan(self).await?.0 {
-            Checked::One(change) => change.preview().await,
-            Checked::Several { preview, .. } => Ok(preview),
-        }
+        request.plan(self).await?.0.preview(request.volume.as_deref()).await
     }
 
     /// Changes a region. When the change was found possible, it is written to the file from which [`crate::Location::declared`] has read the
@@ -138,14 +106,9 @@ impl Deployment {
     #[boxed]
     pub async fn change_region(&self, request: &RegionRequest) -> Result<Applied, Error> {
         let (change, text) = request.plan(self).await?;
-        if let Checked::One(change) = &change {
-            change.check_supervised()?;
-        }
+        change.difference.check_supervised()?;
         self.write_topology(&text, "is changed")?;
-        match change {
-            Checked::One(change) => change.make().await,
-            Checked::Several { change, options, _lock, .. } => Box::pin(change.make(&options)).await,
-        }
+        change.make().await
     }
 
     /// Lists the mirrors of a volume; `None` means the only one. It needs no primary, so that it works from any region that is left.
@@ -259,7 +222,7 @@ impl RegionRequest {
     }
 
     /// Returns the change, and the text of the edited topology.
-    async fn plan(&self, deployment: &Deployment) -> Result<(Checked, String), Error> {
+    async fn plan(&self, deployment: &Deployment) -> Result<(Change, String), Error> {
         let before = deployment.adopted().await?;
         let mut edit = self.edit(&before)?;
         let state = Running::load(&before.for_volume(self.volume.as_deref())?).await?;
@@ -288,14 +251,14 @@ impl RegionRequest {
         let options = ApplyOptions { lost: vec![], destroyed, wait: self.wait, preflight: self.preflight };
         let mut declared = before.clone();
         declared.topology = topology;
-        let change = Checked::of(declared, &state, options).await?;
+        let change = Change::plan(declared, options).await?;
         let heir = if let RegionEdit::RemoveTarget { hand_to } = &self.edit { hand_to.as_deref() } else { None };
         let is_asked_for = |step: &Step| match step {
             Step::RestartConsole | Step::SetWorkers { .. } => true,
             Step::RestartNodes { settings } => has_same_backup && settings == &["backup"],
             step => step.region().is_some_and(|region| region == self.region || Some(region) == heir),
         };
-        if let Some(other) = change.steps().iter().find(|step| !is_asked_for(step)) {
+        if let Some(other) = change.difference.steps().iter().find(|step| !is_asked_for(step)) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
         }

@@ -4,7 +4,7 @@
 //! volume's ids until the end, so an interrupted run can be repeated, and the name is not used again before.
 
 use super::{edited, no_deployment};
-use crate::apply::shared_regions::{call_each, members_of};
+use crate::apply::groups::{call_each, members_of};
 use crate::deployment::record::{Change, Record};
 use crate::deployment::{bootstrap, hosts};
 use crate::progress::Unit;

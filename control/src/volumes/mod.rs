@@ -8,8 +8,7 @@ pub use blocks::BlockOptions;
 pub use destroy::{DestroyOptions, Destroyed};
 pub use single::Storage;
 
-use crate::apply::ApplyOptions;
-use crate::apply::several::Several;
+use crate::apply::{ApplyOptions, Change};
 use crate::deployment::bootstrap;
 use crate::deployment::record::Record;
 use crate::deployment::steps::Step;
@@ -116,18 +115,16 @@ impl Deployment {
         if record.running(&self.dir)?.volume(&new.name).is_some() {
             return Box::pin(declared.create_volume(&new.name, new.preflight)).await;
         }
-        let _lock = self.dir.lock_for_change()?;
-        let change = Box::pin(Several::compare(&declared, &[])).await?;
+        let change = Change::plan(declared.clone(), ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() }).await?;
         let is_asked_for = |step: &Step| *step == Step::RestartConsole || *step == Step::AddVolume { volume: new.name.clone() };
-        if let Some(other) = change.steps().iter().find(|step| !is_asked_for(step)) {
+        if let Some(other) = change.difference.steps().iter().find(|step| !is_asked_for(step)) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
         }
-        let options = ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() };
-        Box::pin(change.check(&options)).await?;
+        change.difference.check_supervised()?;
         Box::pin(declared.for_volume(Some(&new.name))?.check_name_in_buckets(&new.name)).await?;
         self.write_topology(&declared.topology.text, "is changed")?;
-        Box::pin(change.make(&options)).await?;
+        change.make().await?;
         declared.for_volume(Some(&new.name))?.volume_record().await
     }
 

@@ -119,8 +119,18 @@ fn law_37_an_import_with_copies_succeeds_only_when_the_mirror_has_them_and_copie
 
 #[test]
 fn law_37_apply_says_that_a_former_bucket_is_needed_and_its_waits_name_a_pause() {
+    replace_a_bucket_during_a_pause(&[]);
+}
+
+#[test]
+fn law_37_apply_says_the_same_beside_a_second_volume() {
+    replace_a_bucket_during_a_pause(&["more"]);
+}
+
+fn replace_a_bucket_during_a_pause(further_volumes: &[&str]) {
     let world = World::start_with(SINGLE, &topology::data_region());
     let run = |line: &str| world.operate(PRIMARY, &format!("{line} --topology topology.toml"));
+    further_volumes.iter().for_each(|name| drop(run(&format!("format {name} --primary eu-west")).done()));
     run("replication pause demo").done();
     write(&world, "file");
     let moved = format!("url = \"file://{}\" }}", world.scratch("moved").display());
