@@ -4,6 +4,7 @@
 //! - `writer` fills and flushes that buffer. All handles of an inode share it.
 //! - `upload` stores frozen blocks in the first bucket, in the background, with ids from `ids`. The volume's flusher
 //!   commits old data, and all data when the buffer is full.
+//! - `refusal` says what becomes of data whose commit has failed.
 //! - `tails` caches the last slices of files, so that short appends make few slices.
 //! - `progress` tracks whether uploads and commits advance, and `pressure` whether writers wait for buffer space.
 //!
@@ -14,12 +15,14 @@ mod ids;
 mod pending;
 mod pressure;
 mod progress;
+mod refusal;
 mod stream;
 mod tails;
 mod upload;
 mod writer;
 
 pub(crate) use ids::{Issued, SliceIds};
+pub(crate) use refusal::CommitFailure;
 pub(crate) use stream::SliceStream;
 pub(crate) use tails::Tails;
 pub(crate) use upload::{Uploads, WriteOptions};

@@ -448,7 +448,7 @@ impl Uploads {
     }
 
     /// Discards the slice ids that the client has, because the cluster refuses them.
-    pub async fn discard_ids(&self) {
+    pub(super) async fn discard_ids(&self) {
         self.ids.discard().await;
     }
 

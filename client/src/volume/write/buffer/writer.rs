@@ -7,6 +7,7 @@
 mod append;
 mod at_end;
 mod batch;
+mod failed;
 mod keep;
 mod stranded;
 mod uncommitted;
@@ -423,31 +424,9 @@ impl Writer {
                 Ok(Attempt::Done)
             }
             Ok((other, _)) => Err(FsError::io(format!("{}: unexpected answer {other:?}", context()))),
-            Err(OpError::SessionLost) => Ok(Attempt::Again),
             Err(OpError::Refused(ErrorKind::Unsupported)) if is_appended => Ok(Attempt::Again),
             Err(OpError::Refused(_)) if batch.iter().any(|slice| self.uploads.is_too_new(&slice.upload)) => Ok(Attempt::Again),
-            Err(OpError::Refused(ErrorKind::SliceOfOlderEpoch | ErrorKind::SliceConflict)) => {
-                self.uploads.discard_ids().await;
-                Ok(Attempt::Again)
-            }
-            // The token has ended, and the next one may commit the data. Only an appender is denied for what it writes.
-            Err(error @ OpError::Refused(ErrorKind::Denied)) if !self.uploads.session.only_appends() => {
-                Err(FsError::of_op(error, context()))
-            }
-            Err(error @ OpError::Refused(_)) => {
-                // The cluster would refuse the data every time, so keeping it would only fill the buffer.
-                let error = FsError::of_op(error, context());
-                self.check_refusal(&error)?;
-                tracing::warn!(ino = %self.ino, slices = batch.len(), "the cluster refused written data, which is lost: {error}");
-                self.forget_first(batch.len());
-                self.lock().lost = Some(error.clone());
-                // Staged data of a file that is gone becomes a conflict copy.
-                if !error.is(ErrorKind::Stale) {
-                    self.unstage(&serials, None).await;
-                }
-                Err(error)
-            }
-            Err(error) => Err(FsError::of_op(error, context())),
+            Err(error) => self.failed(&serials, error, context()).await,
         };
         Ok((attempt?, behind))
     }

@@ -16,6 +16,7 @@ use crate::volume::OpenFlags;
 use crate::volume::Volume;
 use crate::volume::names::entries::unexpected;
 use crate::volume::read::content::READ_MAX;
+use crate::volume::write::buffer::CommitFailure;
 use crate::volume::write::staging;
 use bytes::Bytes;
 use farshore_macros::boxed;
@@ -266,16 +267,14 @@ impl Volume {
             match self.session.call_at(op, Some(file.record.modified)).await {
                 Ok((Reply::Attr(attr), _)) => file.record.version = attr.version,
                 Ok((other, _)) => return Err(unexpected(&other, format!("commit staged data of {ino}"))),
-                Err(OpError::SessionLost | OpError::Refused(ErrorKind::Changed | ErrorKind::Stale)) => return Ok(false),
-                Err(OpError::Refused(ErrorKind::Protected)) => {
-                    file.record.version = UNMATCHED;
-                    return Ok(false);
-                }
-                Err(OpError::Refused(ErrorKind::SliceOfOlderEpoch | ErrorKind::SliceConflict)) => {
-                    self.uploads.discard_ids().await;
-                    return Ok(false);
-                }
-                Err(error) => return Err(FsError::of_op(error, format!("commit staged data of {ino}"))),
+                Err(error) => match self.uploads.commit_failed(error).await {
+                    CommitFailure::VoidIds | CommitFailure::Refused(ErrorKind::Changed | ErrorKind::Stale) => return Ok(false),
+                    CommitFailure::Refused(ErrorKind::Protected) => {
+                        file.record.version = UNMATCHED;
+                        return Ok(false);
+                    }
+                    _ => return Err(FsError::of_op(error, format!("commit staged data of {ino}"))),
+                },
             }
             remove(directory, file, serials).await?;
         }

@@ -7,7 +7,7 @@ use crate::backoff;
 use crate::error::FsError;
 use crate::invalidation::Invalidation;
 use crate::session::{Done, OpError};
-use crate::volume::write::buffer::{Issued, SliceStream};
+use crate::volume::write::buffer::{CommitFailure, Issued, SliceStream};
 use crate::volume::write::staging::Stored;
 use farshore_types::{Change, ErrorKind, JournalAction, Locked, NewSlice, Op, Reply};
 use farshore_wire::boot_us;
@@ -236,17 +236,13 @@ impl Journal {
                 });
                 Ok(())
             }
-            Err(error @ OpError::Refused(ErrorKind::SliceConflict | ErrorKind::SliceOfOlderEpoch)) => {
-                self.journals.uploads.discard_ids().await;
-                Err(error.into())
-            }
-            // Another token, or the other client's release, lets the step pass.
-            Err(error @ OpError::Refused(ErrorKind::Denied | ErrorKind::Leased)) => Err(error.into()),
-            Err(OpError::Refused(ErrorKind::Changed)) => {
-                Err(Stop::Conflict("another client has changed the same file".to_owned()))
-            }
-            Err(OpError::Refused(kind)) => Err(Stop::Conflict(format!("the cluster refused one of them: {kind}"))),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(match self.journals.uploads.commit_failed(error).await {
+                CommitFailure::Refused(ErrorKind::Changed) => {
+                    Stop::Conflict("another client has changed the same file".to_owned())
+                }
+                CommitFailure::Refused(kind) => Stop::Conflict(format!("the cluster refused one of them: {kind}")),
+                CommitFailure::VoidIds | CommitFailure::NotNow | CommitFailure::Unknown => error.into(),
+            }),
         }
     }
 

@@ -192,8 +192,9 @@ impl Journal {
 
     async fn commit_saved(&self, ino: Ino, slices: Vec<NewSlice>) -> Result<(), Stop> {
         let committed = self.journals.session.call(Op::CommitSlices { ino, slices, clear_set_id: false }).await;
-        if matches!(committed, Err(OpError::Refused(ErrorKind::SliceConflict | ErrorKind::SliceOfOlderEpoch))) {
-            self.journals.uploads.discard_ids().await;
+        // There is no further place for the data, so the rescue begins again after any failure.
+        if let Err(error) = committed {
+            self.journals.uploads.commit_failed(error).await;
         }
         Ok(committed.map(drop)?)
     }

@@ -89,9 +89,8 @@ impl Writer {
                 // Usually another client has changed the end of the file, or the slices were merged.
                 tracing::debug!(ino = %self.ino, "an append cannot coalesce earlier slices: {kind}");
                 self.tails.forget(self.ino);
-                if matches!(kind, ErrorKind::SliceOfOlderEpoch | ErrorKind::SliceConflict) {
-                    self.uploads.discard_ids().await;
-                }
+                // Whatever the reason is, the ordinary commit follows.
+                self.uploads.commit_failed(OpError::Refused(kind)).await;
                 // After a conflict a file has a slice with this id, and perhaps these objects.
                 for (index, block) in (0..).zip(&blocks).filter(|_| kind != ErrorKind::SliceConflict) {
                     self.uploads.withdraw(&BlockKey { slice: id, index, size: block.len() as u32 }).await;
