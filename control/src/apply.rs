@@ -17,7 +17,6 @@ use crate::deployment::record::Record;
 use crate::deployment::steps::Step;
 use crate::deployment::{filling, hosts, secrets};
 use crate::doctor::Preflight;
-use crate::plan::Preview;
 use crate::progress::Unit;
 use crate::{Deployment, Error};
 use execute::Executor;
@@ -86,6 +85,8 @@ fn recorded(deployment: &Deployment) -> Result<Record, Error> {
 /// A change from what runs to what is declared, which was found possible.
 pub(crate) struct Change {
     pub difference: Difference,
+    /// The volume that the command has named. It then follows the copies of no other volume that has no step.
+    pub subject: Option<String>,
     options: ApplyOptions,
     /// The lock on changes, held from planning until the steps are done.
     lock: Option<DirectoryLock>,
@@ -98,14 +99,7 @@ impl Change {
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
         let difference = Difference::of(deployment, &options.lost).await?;
         difference.check(&options).await?;
-        Ok(Change { difference, options, lock })
-    }
-
-    /// The steps, with their costs for the volume of this name; `None` means the first.
-    pub async fn preview(&self, volume: Option<&str>) -> Result<Preview, Error> {
-        let Difference { deployment, volumes, .. } = &self.difference;
-        let running = volumes.iter().find(|running| Some(running.volume.name.as_str()) == volume).unwrap_or(&volumes[0]);
-        Ok(Preview::new(&self.difference.steps(), &deployment.topology, running.status().await?.volume.as_ref()))
+        Ok(Change { difference, subject: None, options, lock })
     }
 
     /// Carries out the steps.
@@ -198,9 +192,13 @@ impl Change {
         for at in 0..self.difference.volumes.len() {
             let (steps, label) = (Vec::from_iter(self.difference.steps_of(at).cloned()), self.difference.label(at));
             let (changed, running) = (filled_by(&steps), &mut self.difference.volumes[at]);
+            if steps.is_empty() && self.subject.as_ref().is_some_and(|subject| *subject != running.volume.name) {
+                continue;
+            }
             let part = self.difference.deployment.for_volume(Some(&running.volume.name))?;
             if self.options.wait {
-                for region in filling::wait(&part, running, &changed, COPIES_WITHIN).await? {
+                let filled = filling::wait(&part, running, &changed, COPIES_WITHIN).await;
+                for region in filled.map_err(|error| Error { what: format!("{label}{}", error.what), ..error })? {
                     part.context.done(&format!("{label}{region} has a copy of all data"));
                 }
                 continue;

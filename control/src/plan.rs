@@ -11,6 +11,7 @@ use farshore_types::counted;
 use farshore_types::topology::Topology;
 use farshore_wire::view::{SessionView, VolumeView};
 use serde::Serialize;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::fmt;
 use std::num::NonZeroU32;
 
@@ -87,6 +88,9 @@ impl Cost {
 pub struct Planned {
     #[serde(flatten)]
     pub step: Step,
+    /// The volume that takes the step, if the deployment has several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume: Option<String>,
     /// `None` for a step that touches no block.
     pub cost: Option<Cost>,
 }
@@ -133,15 +137,15 @@ impl Deployment {
             return Ok(Comparison::NoDeployment { why });
         }
         let difference = Difference::of(deployment.clone(), &options.lost).await?;
-        // The primary and the costs are those of the first volume that runs.
-        let (steps, running) = (difference.steps(), difference.first_volume());
+        // The primary and the clients are those of the first volume that runs.
+        let running = difference.first_volume();
         let deployment = deployment.for_volume(Some(&running.volume.name))?;
         let status = running.status().await?;
         let problem_line =
             |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));
         Ok(Comparison::Plan(Plan {
             primary: running.primary.clone(),
-            steps: with_costs(&steps, &deployment.topology, status.volume.as_ref(), options.rates),
+            steps: with_costs(&difference, options.rates).await?,
             interrupted: running.record.is_changing(),
             clients: status.sessions.iter().filter_map(problem_line).collect(),
             initial_primary: deployment.volume(None)?.initial_primary.clone(),
@@ -150,9 +154,20 @@ impl Deployment {
     }
 }
 
-fn with_costs(steps: &[Step], declared: &Topology, volume: Option<&VolumeView>, rates: Rates) -> Vec<Planned> {
-    let cost = |step: &Step| Cost::of(step, declared, volume?, rates);
-    steps.iter().map(|step| Planned { cost: cost(step), step: step.clone() }).collect()
+async fn with_costs(difference: &Difference, rates: Rates) -> Result<Vec<Planned>, Error> {
+    let (mut planned, mut sizes) = (Vec::new(), BTreeMap::new());
+    for (owner, step) in &difference.owned_steps {
+        let (running, mut cost) = (owner.map(|at| &difference.volumes[at]), None);
+        if let Some(running) = running {
+            if let Entry::Vacant(size) = sizes.entry(*owner) {
+                size.insert(running.status().await?.volume);
+            }
+            cost = sizes[owner].as_ref().and_then(|size| Cost::of(step, &difference.deployment.topology, size, rates));
+        }
+        let volume = running.filter(|_| !difference.is_alone).map(|running| running.volume.name.clone());
+        planned.push(Planned { step: step.clone(), volume, cost });
+    }
+    Ok(planned)
 }
 
 /// Why there is no deployment to compare the topology with; `None` if there is one.
@@ -170,8 +185,8 @@ async fn absence(deployment: &mut Deployment) -> Result<Option<String>, Error> {
 }
 
 impl Preview {
-    pub(crate) fn new(steps: &[Step], declared: &Topology, volume: Option<&VolumeView>) -> Preview {
-        Preview { dry_run: true, steps: with_costs(steps, declared, volume, Rates::default()) }
+    pub(crate) async fn of(difference: &Difference) -> Result<Preview, Error> {
+        Ok(Preview { dry_run: true, steps: with_costs(difference, Rates::default()).await? })
     }
 }
 
@@ -188,8 +203,8 @@ impl fmt::Display for Preview {
 
 fn numbered(steps: &[Planned], rate: u64) -> String {
     let mut text = String::new();
-    for (number, Planned { step, cost }) in (1..).zip(steps) {
-        text += &format!("{number}. {step}\n");
+    for (number, Planned { step, volume, cost }) in (1..).zip(steps) {
+        text += &format!("{number}. {}{step}\n", volume.as_ref().map(|name| format!("{name}: ")).unwrap_or_default());
         if let Some(Cost { blocks, bytes: size, requests, seconds: time, requests_per_second, is_compressed }) = cost {
             let size = bytes(*size) + if *is_compressed { " before compression" } else { "" };
             let (time, rate) = (seconds(*time), bytes(rate));
@@ -241,8 +256,8 @@ mod tests {
         let cost = cost(Step::AddRegion { region: "us-east".into() }, 20).unwrap();
         assert_eq!((cost.blocks, cost.requests, cost.seconds), (120, 240, 4.0));
         let steps = vec![
-            Planned { step: Step::AddRegion { region: "gcp-us".into() }, cost: Some(cost) },
-            Planned { step: Step::RestartConsole, cost: None },
+            Planned { step: Step::AddRegion { region: "gcp-us".into() }, volume: None, cost: Some(cost) },
+            Planned { step: Step::RestartConsole, volume: None, cost: None },
         ];
         let plan = Plan {
             primary: "eu-west".into(),

@@ -98,7 +98,7 @@ impl Deployment {
     /// Checks a change of a region, and returns its steps. Changes nothing.
     #[boxed]
     pub async fn preview_region_change(&self, request: &RegionRequest) -> Result<Preview, Error> {
-        request.plan(self).await?.0.preview(request.volume.as_deref()).await
+        Preview::of(&request.plan(self).await?.0.difference).await
     }
 
     /// Changes a region. When the change was found possible, it is written to the file from which [`crate::Location::declared`] has read the
@@ -251,7 +251,8 @@ impl RegionRequest {
         let options = ApplyOptions { lost: vec![], destroyed, wait: self.wait, preflight: self.preflight };
         let mut declared = before.clone();
         declared.topology = topology;
-        let change = Change::plan(declared, options).await?;
+        let mut change = Change::plan(declared, options).await?;
+        change.subject = Some(volume.name.clone());
         let heir = if let RegionEdit::RemoveTarget { hand_to } = &self.edit { hand_to.as_deref() } else { None };
         let is_asked_for = |step: &Step| match step {
             Step::RestartConsole | Step::SetWorkers { .. } => true,

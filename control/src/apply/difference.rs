@@ -12,14 +12,14 @@ use farshore_types::topology::Topology;
 
 /// The difference between the running deployment and a declared one.
 pub(crate) struct Difference {
-    pub(super) deployment: Deployment,
+    pub deployment: Deployment,
     pub(super) running: Topology,
     /// The volumes that run, in the order of the declared topology. There is at least one.
-    pub(super) volumes: Vec<Running>,
+    pub volumes: Vec<Running>,
     /// Each step with the position of its volume, or with `None` if the volumes share it.
-    pub(super) owned_steps: Vec<(Option<usize>, Step)>,
+    pub owned_steps: Vec<(Option<usize>, Step)>,
     /// Whether the deployment has one volume, before the change and after it.
-    pub(super) is_alone: bool,
+    pub is_alone: bool,
 }
 
 /// Refuses a topology in which a volume is missing.

@@ -146,4 +146,11 @@ fn replace_a_bucket_during_a_pause(further_volumes: &[&str]) {
         let said = run(line);
         assert!(said.status.code() == Some(1) && said.stderr.contains("is paused by"), "{line}: {said:?}");
     }
+    for name in further_volumes {
+        let bucket = world.scratch(name).display().to_string();
+        let line = format!("replication enable {name} --target far --bucket file://{bucket}");
+        let planned = run(&format!("{line} --dry-run")).done().text();
+        assert!(planned.contains(&format!("1. {name}: add region far")), "{planned}");
+        run(&format!("{line} --wait --timeout 5m")).done();
+    }
 }
