@@ -284,7 +284,11 @@ fn render(info: &Info) -> String {
 }
 
 pub async fn locate(args: LocateArgs) -> Done {
-    let world = args.world.location().running()?.for_volume(args.volume.as_deref())?;
+    let whole = args.world.location().running()?;
+    if let (None, [first, _, ..]) = (&args.volume, whole.topology.volumes()) {
+        note(&format!("these are the files of {} alone; name each other volume in a command of its own", first.name));
+    }
+    let world = whole.for_volume(args.volume.as_deref())?;
     let (only, observer) = (world.region(&args.only_in)?, world.observer(args.volume.as_deref())?);
     let others: Vec<_> = world.topology.regions().iter().filter(|region| region.name != only.name).collect();
     let mut walk = Walk::begin(&observer, args.path.as_bytes()).await?;

@@ -37,6 +37,9 @@ impl Admin {
             Some(region) if region.cluster.is_none() => {
                 format!("region `{name}` has only a bucket, and the primary keeps its ledger: ask the cluster that takes writes")
             }
+            Some(_) if own == name => {
+                format!("this cluster has left `{name}`, and keeps no ledger: finish that with `farshore apply`")
+            }
             Some(_) => format!("this cluster keeps the ledger of `{own}`, not that of `{name}`: ask the cluster there"),
         }))
     }
