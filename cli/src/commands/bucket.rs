@@ -16,6 +16,7 @@ pub struct Args {
 
 pub async fn run(args: Args) -> Done {
     let world = args.world.location().running()?;
+    let world = world.with_embedded_bucket(&args.region)?.unwrap_or(world);
     let region = world.region(&args.region)?;
     let Some(embedded) = &region.bucket.embedded else {
         let what = format!("the bucket of {} is not embedded: {}", region.name, region.bucket.declared);

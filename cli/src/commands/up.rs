@@ -192,6 +192,7 @@ pub async fn bring_up(world: &Deployment, regions: &[&RegionSpec], progress: &Pr
         record.save(dir)?;
     }
     drop(lock);
+    world.start_former_buckets(regions).await?;
     world.add_standby_nodes(regions).await?;
     report.world = topology.name.clone();
     report.dir = dir.root().display().to_string();

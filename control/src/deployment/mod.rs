@@ -5,6 +5,7 @@ pub mod bootstrap;
 pub mod dir;
 pub(crate) mod edit;
 pub(crate) mod filling;
+mod former_buckets;
 #[doc(hidden)]
 pub mod hosts;
 mod location;

@@ -142,6 +142,9 @@ fn replace_a_bucket_during_a_pause(further_volumes: &[&str]) {
         let applied = run("apply").done();
         assert!(applied.stderr.contains("keep the former bucket of us-east"), "{applied:?}");
     }
+    world.down();
+    world.up();
+    assert_eq!(world.operate(PRIMARY, "cat demo:/file").done().text(), "file", "only the former bucket has it");
     for line in ["apply --wait --timeout 5m", "replication disable demo --region gcp-us --timeout 5m"] {
         let said = run(line);
         assert!(said.status.code() == Some(1) && said.stderr.contains("is paused by"), "{line}: {said:?}");
