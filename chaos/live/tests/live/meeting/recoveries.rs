@@ -109,7 +109,7 @@ fn a_mount_of_a_destroyed_volume_fails_at_once_although_its_name_is_used_again()
     shell(old.path(), "echo text > file");
     world.operate(PRIMARY, "destroy more --confirm more --force --topology topology.toml").done();
     format();
-    let said = shell(old.path(), "timeout -s KILL 60 touch other 2>&1 || echo $?");
+    let said = shell(&world.scratch(""), "timeout -s KILL 60 touch mount-old/other 2>&1 || echo $?");
     assert!(said.ends_with("\n1\n") && world.client_logs().contains("destroyed"), "{said}{}", world.client_logs());
 }
 
