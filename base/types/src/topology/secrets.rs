@@ -37,7 +37,9 @@ fn walk_table(origin: &str, path: &str, table: &Table) -> Result<(), TopologyErr
     for (name, value) in table {
         let key = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
         let plain = name.to_ascii_lowercase().replace('-', "_");
-        if SECRET_KEYS.contains(&plain.as_str()) || (plain == "token" && value.is_str()) {
+        // Users choose the names of volumes and regions.
+        let is_name = value.is_table() && matches!(path.rsplit('.').next(), Some("volume" | "region" | "mirrors" | "targets"));
+        if (SECRET_KEYS.contains(&plain.as_str()) && !is_name) || (plain == "token" && value.is_str()) {
             return Err(literal(origin, key));
         }
         walk(origin, &key, value)?;
@@ -80,6 +82,14 @@ fn looks_secret(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_volume_or_a_region_may_have_the_name_of_a_secret_key() {
+        let refused = |text: &str| refuse("t", &text.parse().unwrap()).err().map(|error| error.key);
+        assert_eq!(refused("[region.passwd]\n[volume.secret]\nmirrors = { passwd = {} }"), None);
+        assert_eq!(refused("[volume]\nsecret = \"a\"").as_deref(), Some("volume.secret"));
+        assert_eq!(refused("[volume.secret]\npassword = { a = 1 }").as_deref(), Some("volume.secret.password"));
+    }
 
     #[test]
     fn shapes_of_secrets_are_known_and_ordinary_values_pass() {
