@@ -145,15 +145,15 @@ fn replace_a_bucket_during_a_pause(further_volumes: &[&str]) {
     world.down();
     world.up();
     assert_eq!(world.operate(PRIMARY, "cat demo:/file").done().text(), "file", "only the former bucket has it");
-    for line in ["apply --wait --timeout 5m", "replication disable demo --region gcp-us --timeout 5m"] {
-        let said = run(line);
-        assert!(said.status.code() == Some(1) && said.stderr.contains("is paused by"), "{line}: {said:?}");
-    }
     for name in further_volumes {
         let bucket = world.scratch(name).display().to_string();
         let line = format!("replication enable {name} --target far --bucket file://{bucket}");
         let planned = run(&format!("{line} --dry-run")).done().text();
         assert!(planned.contains(&format!("1. {name}: add region far")), "{planned}");
         run(&format!("{line} --wait --timeout 5m")).done();
+    }
+    for line in ["apply --wait --timeout 5m", "replication disable demo --region gcp-us --timeout 5m"] {
+        let said = run(line);
+        assert!(said.status.code() == Some(1) && said.stderr.contains("is paused by"), "{line}: {said:?}");
     }
 }
