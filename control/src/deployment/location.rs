@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(deployment.volume(None).unwrap().name, "demo");
         assert!(deployment.volume(Some("dem")).unwrap_err().fix.contains("\"demo\""));
         assert!(deployment.region("us-eats").unwrap_err().fix.contains("us-east"));
-        assert!(deployment.volume(Some("farshore://h:1/v")).unwrap_err().what.contains("only `mount`"));
+        assert!(deployment.volume(Some("farshore://h:1/v")).unwrap_err().what.contains("takes no URL"));
         let missing = args(Some(Path::new("/nonexistent/t.toml")), None).declared().unwrap_err();
         assert_eq!(missing.kind, crate::ErrorKind::Invalid);
     }

@@ -177,7 +177,13 @@ fn a_snapshot_of_a_directory_has_only_the_way_to_it_and_an_entry_named_snapshots
 
 #[test]
 fn a_schedule_runs_once_a_period_and_deletes_only_its_own_oldest() {
-    let (mut h, ..) = one_file();
+    [2, farshore_types::MACHINE_VERSION].into_iter().for_each(run_a_schedule_three_times);
+}
+
+/// At version 2 apply deletes the oldest snapshot. At later versions the leader does, when it is old enough.
+fn run_a_schedule_three_times(version: u32) {
+    let mut h = History::in_memory();
+    h.control(Control::Version(version)).unwrap();
     begin(&mut h, "manual", "/");
     finish_jobs(&mut h);
     let rule = SnapshotRule { name: "hourly".to_owned(), path: "/".to_owned(), every_seconds: 3600, keep: 2 };
@@ -192,6 +198,10 @@ fn a_schedule_runs_once_a_period_and_deletes_only_its_own_oldest() {
         finish_jobs(&mut h);
         assert_eq!(due_snapshot(&*h.store.read().unwrap(), time).unwrap(), None);
     }
+    let expired = expired_snapshot(&*h.store.read().unwrap(), |_| u64::MAX).unwrap();
+    assert_eq!(expired.is_some(), version > 2);
+    expired.into_iter().for_each(|delete| drop(change(&mut h, delete).unwrap()));
+    finish_jobs(&mut h);
     let names: Vec<String> = listed(&h).into_iter().map(|snapshot| snapshot.name).collect();
     assert_eq!(names, ["manual", taken[1].as_str(), "hourly-20270115T100000Z"]);
 }
