@@ -200,7 +200,9 @@ fn run_a_schedule_three_times(version: u32) {
     }
     let expired = expired_snapshot(&*h.store.read().unwrap(), |_| u64::MAX).unwrap();
     assert_eq!(expired.is_some(), version > 2);
-    expired.into_iter().for_each(|delete| drop(change(&mut h, delete).unwrap()));
+    if let Some(delete) = expired {
+        change(&mut h, delete).unwrap();
+    }
     finish_jobs(&mut h);
     let names: Vec<String> = listed(&h).into_iter().map(|snapshot| snapshot.name).collect();
     assert_eq!(names, ["manual", taken[1].as_str(), "hourly-20270115T100000Z"]);
