@@ -7,10 +7,12 @@ use super::Apply;
 use crate::change::Changes;
 use crate::header::Header;
 use crate::row::Usage;
-use farshore_types::Ino;
+use farshore_types::{Ino, Lineage};
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 pub(super) struct Savepoint {
+    /// Without its lists of epochs, which no operation of a client changes.
     header: Header,
     usage: Usage,
     sub: u16,
@@ -24,7 +26,7 @@ impl Apply<'_> {
     pub(super) fn savepoint(&self) -> Savepoint {
         let Changes { added, dropped, removed, touched, scopes, events, rewound: _ } = &self.changes;
         Savepoint {
-            header: self.header.clone(),
+            header: Header { lineage: Lineage::default(), slots: Vec::new(), ..self.header },
             usage: self.usage,
             sub: self.sub,
             changed_chunks: self.changed_chunks.clone(),
@@ -58,8 +60,9 @@ impl Apply<'_> {
             // No quota refuses the opening of a journal.
             has_journals: _,
         } = self;
+        *header = Header { lineage: take(&mut header.lineage), slots: take(&mut header.slots), ..saved.header };
         Savepoint {
-            header: *header,
+            header: _,
             usage: *usage,
             sub: *sub,
             changed_chunks: *changed_chunks,
