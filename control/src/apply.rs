@@ -14,6 +14,7 @@ pub(crate) use difference::Difference;
 use crate::backup::moving::withdraw_ended;
 use crate::deployment::dir::DirectoryLock;
 use crate::deployment::record::Record;
+use crate::deployment::running::recorded;
 use crate::deployment::steps::Step;
 use crate::deployment::{filling, hosts, secrets};
 use crate::doctor::Preflight;
@@ -76,10 +77,6 @@ impl Deployment {
         hosts::bootstrap(&deployment).await?;
         Ok(Applied { bootstrapped: Some(deployment.volume(None)?.name.clone()), done: vec![] })
     }
-}
-
-fn recorded(deployment: &Deployment) -> Result<Record, Error> {
-    Record::load(&deployment.dir)?.ok_or_else(|| crate::volumes::no_deployment(deployment))
 }
 
 /// A change from what runs to what is declared, which was found possible.

@@ -88,6 +88,12 @@ impl<'a> Buckets<'a> {
         self.lacks_source.load(Relaxed) || sources.any(|source| source.given_up.load(Relaxed) || source.failed.load(Relaxed))
     }
 
+    /// Whether all buckets can be opened, and answer. A note names each one that does not.
+    pub(crate) async fn all_answer(&self) -> bool {
+        self.sources().await;
+        !self.may_have_more()
+    }
+
     fn do_without(&self, region: &str, why: &str) {
         self.lacks_source.store(true, Relaxed);
         left_out(&self.deployment.context, region, why);

@@ -1,7 +1,6 @@
 //! Creates a volume, reads its settings, and sets the bucket to which the clients of a region write.
 
 use crate::deployment::bootstrap;
-use crate::deployment::record::Record;
 use crate::deployment::running::Running;
 use crate::doctor::Preflight;
 use crate::{Deployment, Error};
@@ -14,10 +13,7 @@ impl Deployment {
     #[boxed]
     pub async fn create_volume(&self, volume: &str, preflight: Preflight) -> Result<VolumeRecord, Error> {
         self.volume(Some(volume))?;
-        let mut record = Record::load(&self.dir)?.ok_or_else(|| {
-            let what = format!("no deployment lives in {}", self.dir.root().display());
-            Error::invalid(what, "`farshore up` makes it; name its directory with --dir or $FARSHORE_DIR")
-        })?;
+        let mut record = crate::deployment::running::recorded(self)?;
         record.change(&self.dir, &self.topology)?;
         if record.is_changing() {
             return Err(Error::refused("an `apply` was interrupted", "repeat `farshore apply` to finish it"));

@@ -11,6 +11,7 @@ use farshore_types::counted;
 use farshore_types::topology::Topology;
 use farshore_wire::view::{SessionView, VolumeView};
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::fmt;
 use std::num::NonZeroU32;
@@ -109,6 +110,9 @@ pub struct Plan {
     initial_primary: String,
     #[serde(skip)]
     rates: Rates,
+    /// The regions whose former buckets are still read.
+    #[serde(skip)]
+    moving: BTreeSet<String>,
 }
 
 /// The outcome of [`Deployment::plan`].
@@ -141,28 +145,35 @@ impl Deployment {
         let running = difference.first_volume();
         let deployment = deployment.for_volume(Some(&running.volume.name))?;
         let status = running.status().await?;
+        let regions = difference.volumes.iter().flat_map(|running| running.volume.present());
         let problem_line =
             |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));
         Ok(Comparison::Plan(Plan {
             primary: running.primary.clone(),
-            steps: with_costs(&difference, options.rates).await?,
+            steps: with_costs(&difference, options.rates, [(0, status.volume)].into()).await?,
             interrupted: running.record.is_changing(),
             clients: status.sessions.iter().filter_map(problem_line).collect(),
             initial_primary: deployment.volume(None)?.initial_primary.clone(),
             rates: options.rates,
+            moving: regions.filter(|region| !region.former.is_empty()).map(|region| region.name.clone()).collect(),
         }))
     }
 }
 
-async fn with_costs(difference: &Difference, rates: Rates) -> Result<Vec<Planned>, Error> {
-    let (mut planned, mut sizes) = (Vec::new(), BTreeMap::new());
+/// `sizes` has what is known of the volumes already, by their positions.
+async fn with_costs(
+    difference: &Difference,
+    rates: Rates,
+    mut sizes: BTreeMap<usize, Option<VolumeView>>,
+) -> Result<Vec<Planned>, Error> {
+    let mut planned = Vec::new();
     for (owner, step) in &difference.owned_steps {
         let (running, mut cost) = (owner.map(|at| &difference.volumes[at]), None);
-        if let Some(running) = running {
-            if let Entry::Vacant(size) = sizes.entry(*owner) {
+        if let Some((at, running)) = owner.zip(running) {
+            if let Entry::Vacant(size) = sizes.entry(at) {
                 size.insert(running.status().await?.volume);
             }
-            cost = sizes[owner].as_ref().and_then(|size| Cost::of(step, &difference.deployment.topology, size, rates));
+            cost = sizes[&at].as_ref().and_then(|size| Cost::of(step, &difference.deployment.topology, size, rates));
         }
         let volume = running.filter(|_| !difference.is_alone).map(|running| running.volume.name.clone());
         planned.push(Planned { step: step.clone(), volume, cost });
@@ -186,7 +197,7 @@ async fn absence(deployment: &mut Deployment) -> Result<Option<String>, Error> {
 
 impl Preview {
     pub(crate) async fn of(difference: &Difference) -> Result<Preview, Error> {
-        Ok(Preview { dry_run: true, steps: with_costs(difference, Rates::default()).await? })
+        Ok(Preview { dry_run: true, steps: with_costs(difference, Rates::default(), BTreeMap::new()).await? })
     }
 }
 
@@ -227,6 +238,12 @@ impl fmt::Display for Plan {
         if self.primary != self.initial_primary {
             writeln!(f, "the primary is still {}: `initial_primary` counts only when the volume is created", self.primary)?;
         }
+        for region in &self.moving {
+            writeln!(
+                f,
+                "note: the former bucket of {region} may have the only copies of blocks; `farshore apply --wait` waits for them"
+            )?;
+        }
         self.clients.iter().try_for_each(|client| writeln!(f, "note: {client}"))
     }
 }
@@ -266,6 +283,7 @@ mod tests {
             clients: vec!["h:/m: no keys".into()],
             initial_primary: "us-east".into(),
             rates: Rates::default(),
+            moving: BTreeSet::new(),
         };
         let said = plan.to_string();
         assert!(said.contains("400.0 MiB in about 120 blocks: 240 requests, 4.0 s at 100.0 MiB/s"), "{said}");

@@ -6,7 +6,6 @@ use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_types::topology::units;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::health::PauseView;
 use farshore_wire::view::RegionFigures;
 use serde::Serialize;
 use std::fmt;
@@ -133,9 +132,7 @@ impl fmt::Display for Steered {
 
 /// Refuses to wait for a region's workers if a pause stops them for longer than the time that is `left`.
 pub(crate) fn check_unpaused(volume: &str, region: &str, figures: &RegionFigures, left: Duration) -> Result<(), Error> {
-    let remaining = |pause: &PauseView| Duration::from_micros(pause.until_us.saturating_sub(farshore_wire::wall_us()));
-    let Some(pause) = figures.pause.as_ref().filter(|pause| remaining(pause) > left) else { return Ok(()) };
-    let what = format!("copying to {region} is paused by {} until {}", pause.by, farshore_types::rfc3339(pause.until_us));
+    let Some((what, true)) = figures.pause.as_ref().map(|pause| pause.holds_up(region, left)) else { return Ok(()) };
     Err(Error::refused(what, format!("run `farshore replication resume {volume} --target {region}`, and repeat the command")))
 }
 

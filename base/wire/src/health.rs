@@ -115,6 +115,15 @@ pub struct PauseView {
     pub until_us: u64,
 }
 
+impl PauseView {
+    /// Says that it stops the copies to a region, and whether it lasts for longer than the time that is `left`.
+    #[doc(hidden)]
+    pub fn holds_up(&self, region: &str, left: std::time::Duration) -> (String, bool) {
+        let what = format!("copying to {region} is paused by {} until {}", self.by, farshore_types::rfc3339(self.until_us));
+        (what, u128::from(self.until_us.saturating_sub(crate::wall_us())) > left.as_micros())
+    }
+}
+
 /// A bound on what all workers together copy into a region's bucket. It ends by itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitView {

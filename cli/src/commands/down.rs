@@ -1,6 +1,6 @@
 //! `farshore down`: stops what `up` started, and keeps the data.
 
-use super::up::processes;
+use super::up::{processes, spec_of};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
@@ -10,6 +10,7 @@ use farshore_client::fuse;
 use farshore_control::connect::hostname;
 use farshore_control::deployment::Directory;
 use farshore_control::deployment::record::Record;
+use farshore_control::supervisor::Process;
 use farshore_types::counted;
 use farshore_types::name::quoted;
 use serde::Serialize;
@@ -60,7 +61,10 @@ pub async fn run(args: Args) -> Done {
     }
     let only = args.region.as_ref().map(|region| {
         let world = args.world.location().running()?;
-        Ok::<_, CliError>(processes(&world.topology, &[world.region(region)?]))
+        let mut specs = processes(&world.topology, &[world.region(region)?]);
+        // The server of a former embedded bucket may run too.
+        specs.extend(world.region(region)?.bucket.embedded.is_none().then(|| spec_of(&Process::Bucket(region.clone()))));
+        Ok::<_, CliError>(specs)
     });
     let only = only.transpose()?;
     let Unrecorded { here, elsewhere } = unrecorded(&args.world, &dir).await;

@@ -56,7 +56,7 @@ impl Difference {
                 continue;
             }
             let part = deployment.for_volume(Some(&spec.name))?;
-            let state = Running::load(&part).await?;
+            let state = Running::with(&part, record.clone()).await?;
             let lost: Vec<String> = lost.iter().filter(|region| part.topology.region(region).is_some()).cloned().collect();
             for step in state.steps(&part, &lost)? {
                 match step {

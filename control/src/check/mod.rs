@@ -7,6 +7,7 @@ mod juicefs;
 
 pub use gc::{Collected, RegionGarbage};
 
+use crate::buckets::Buckets;
 use crate::heal::Healed;
 use crate::observe::Observer;
 use crate::progress::Unit;
@@ -95,6 +96,14 @@ impl Deployment {
         for region in paused {
             let what = format!("the bucket of {region} was not listed, because its replication is paused");
             healed.errors.push(Error::refused(what, "run `farshore replication resume`, then repeat the command"));
+        }
+        // A full sync lists only a region's present bucket, and the former one may have the only copies (law 37).
+        if let AdminAnswer::Volume { volume } = ask_primary(&self.context, observer, &AdminCall::Volume).await?
+            && volume.present().any(|region| !region.former.is_empty())
+            && !Buckets::new(self, &volume).all_answer().await
+        {
+            let what = "a bucket does not answer while a region moves, and its former bucket may have the only copies of blocks";
+            healed.errors.push(Error::unavailable(what, "bring that bucket back, or see runbooks/bucket-lost.md"));
         }
         Ok(healed)
     }

@@ -2,15 +2,12 @@
 //! until no volume reads from it any more (law 37).
 
 use super::record::Record;
-use super::running::ask_primary;
+use super::running::{CALL_DEADLINE, ask_primary};
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use std::time::Duration;
-
-const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 impl Deployment {
     /// The deployment as it was when the region last had an embedded bucket; `None` if it never had one.
@@ -37,7 +34,8 @@ impl Deployment {
         Ok(())
     }
 
-    /// A volume whose primary does not answer may. So may one that an interrupted `apply` has not given its new bucket yet.
+    /// Whether a volume may still read from a former bucket of the region. That includes a volume whose primary does not answer, and one to
+    /// which an interrupted `apply` has not given its new bucket yet.
     async fn may_read_former_bucket(&self, name: &str) -> Result<bool, Error> {
         let address = self.region(name)?.bucket.url.to_string();
         for part in self.created_volumes(Some(name))? {

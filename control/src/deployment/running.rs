@@ -14,7 +14,7 @@ use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use std::time::Duration;
 
 /// How long one node may take; a change waits for a majority's disks.
-const CALL_DEADLINE: Duration = Duration::from_secs(5);
+pub(crate) const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// How long the volume may be without a primary that answers; an election takes much less.
 const SILENT_MAX: Duration = Duration::from_secs(60);
 
@@ -34,11 +34,12 @@ impl Running {
     /// Reads the record in the declared deployment's directory, and asks the primary for the volume's record.
     #[boxed]
     pub async fn load(declared: &Deployment) -> Result<Running, Error> {
+        Running::with(declared, recorded(declared)?).await
+    }
+
+    /// As [`Running::load`], with the record at hand.
+    pub(crate) async fn with(declared: &Deployment, record: Record) -> Result<Running, Error> {
         let dir = &declared.dir;
-        let record = Record::load(dir)?.ok_or_else(|| {
-            let what = format!("no deployment lives in {}", dir.root().display());
-            Error::invalid(what, "`farshore up` makes it; name its directory with --dir or $FARSHORE_DIR")
-        })?;
         record.check_name(dir, &declared.topology)?;
         let topology = record.running(dir)?;
         let topology = topology.only(&declared.volume(None)?.name).unwrap_or(topology);
@@ -115,6 +116,11 @@ impl Running {
             other => Err(unexpected(&self.primary, &other).into()),
         }
     }
+}
+
+/// The record in a deployment's directory, which must have one.
+pub(crate) fn recorded(deployment: &Deployment) -> Result<Record, Error> {
+    Record::load(&deployment.dir)?.ok_or_else(|| crate::volumes::no_deployment(deployment))
 }
 
 pub(crate) async fn ask_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, AdminError> {

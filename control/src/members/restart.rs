@@ -49,10 +49,9 @@ impl Deployment {
             return Err(Error::invalid("the nodes of this deployment run on their own hosts", fix));
         }
         if !self.dir.exists() {
-            let what = format!("no deployment lives in {}", self.dir.root().display());
             let fix =
                 "name the deployment's directory with --dir; elsewhere, `systemctl restart` does it: a node hands over first";
-            return Err(Error::invalid(what, fix));
+            return Err(Error { fix: fix.to_owned(), ..crate::volumes::no_deployment(self) });
         }
         let members: Vec<NodeInRegion<'_>> = match names {
             Some(names) => names.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?,

@@ -26,6 +26,9 @@ fn plan(script: &mut Script) {
     });
     script.run("plan", "");
     script.run("plan --check", "");
+    // With several volumes, a step names its own.
+    world.edit_topology(|text| format!("{text}[volume.more]\ninitial_primary = \"us-east\"\n"));
+    script.run("plan", "");
     world.edit_topology(|_| before);
 }
 

@@ -145,6 +145,14 @@ fn replace_a_bucket_during_a_pause(further_volumes: &[&str]) {
     world.down();
     world.up();
     assert_eq!(world.operate(PRIMARY, "cat demo:/file").done().text(), "file", "only the former bucket has it");
+    assert!(run("plan").done().text().contains("the former bucket of us-east may have the only copies"));
+    world.kill_bucket(PRIMARY);
+    let checked = run("fsck demo");
+    assert!(checked.status.code() == Some(1) && checked.stderr.contains("while a region moves"), "{checked:?}");
+    world.up();
+    run("down --region us-east").done();
+    assert!(!world.pids().contains_key("bucket-us-east"), "the former bucket stops with its region");
+    world.up();
     for name in further_volumes {
         let bucket = world.scratch(name).display().to_string();
         let line = format!("replication enable {name} --target far --bucket file://{bucket}");

@@ -42,8 +42,14 @@ fn switch_over(stage: &mut Stage) {
 }
 
 fn steer_copies(stage: &mut Stage) {
-    stage.site.run("replication pause demo");
+    let (site, name) = (stage.site, stage.site.fresh("uncopied"));
+    site.run("replication pause demo");
     stage.let_pass(500, 1500);
+    fs::write(site.world.scratch("").join("probe"), "text").unwrap();
+    site.run(&format!("cp probe demo:/{name} --region {}", site.primary()));
+    if !site.attempt(&format!("locate demo --only-in {}", site.primary())).text().lines().any(|path| path[1..] == name) {
+        site.find("`locate` misses a file that was written while the copies were paused");
+    }
     for line in ["limit demo --bandwidth 1MiB/s", "resume demo", "retry demo", "limit demo --bandwidth none"] {
         stage.site.run(&format!("replication {line}"));
     }
@@ -121,6 +127,14 @@ fn change_guest(stage: &mut Stage) {
     if stage.past.has_guest {
         let bucket = site.world.scratch(&site.fresh("guest"));
         site.run(&format!("replication enable demo --region guest --bucket file://{} --wait", bucket.display()));
+        // Its bucket moves, and the nodes restart before that has ended.
+        let old = format!("{}\"", bucket.display());
+        site.world.edit_topology(|text| text.replace(&old, &format!("{}-moved\"", bucket.display())));
+        site.run("apply");
+        if site.has(ThreeNodes) {
+            site.run("node restart --all");
+        }
+        site.run("apply --wait");
     } else {
         site.run("replication disable demo --region guest");
     }
