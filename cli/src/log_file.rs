@@ -1,6 +1,7 @@
 //! Keeps the log of a process that runs for years from filling the disk: a full `NAME.log` becomes `NAME.log.1`, in place of the one
 //! before.
 
+use crate::mounting::{ROOT, user};
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -19,7 +20,7 @@ const SYSTEM_DIR: &str = "/var/log/farshore";
 
 /// Makes the directory for this user's logs on a machine without a world. No other user can prepare a name in it.
 pub fn own_dir() -> io::Result<PathBuf> {
-    let usual = usual_dir(is_root(), variable);
+    let usual = usual_dir(user() == ROOT, variable);
     // A container may have neither a home nor a writable /var.
     let fresh = || tempfile::Builder::new().prefix("farshore-logs-").permissions(fs::Permissions::from_mode(0o700)).tempdir();
     usual.filter(|dir| prepare_private(dir).is_ok()).map_or_else(|| Ok(fresh()?.keep()), Ok)
@@ -33,12 +34,7 @@ pub fn prepare_private(directory: &Path) -> io::Result<()> {
 
 /// The directory for what an ordinary user's processes keep; `None` for root, and for a user without a home.
 pub fn user_state_dir() -> Option<PathBuf> {
-    usual_dir(false, variable).filter(|_| !is_root())
-}
-
-fn is_root() -> bool {
-    // SAFETY: geteuid has no preconditions.
-    unsafe { libc::geteuid() == 0 }
+    usual_dir(false, variable).filter(|_| user() != ROOT)
 }
 
 fn variable(name: &str) -> Option<PathBuf> {

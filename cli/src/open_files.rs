@@ -1,21 +1,18 @@
 //! The limit of open files. The usual soft limit of 1024 is there for old programs, which `select` on their files. A mount needs a
 //! connection for each read that waits, and a node one for each client.
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 /// Enough for any service. A higher hard limit only makes programs slow that close every possible file.
-const WANTED: libc::rlim_t = 1 << 20;
+const WANTED: u64 = 1 << 20;
 
 /// Raises the soft limit of this process, as far as the hard limit allows.
 pub fn raise_limit() {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the call fills the structure, and keeps no reference to it.
-    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } != 0 {
-        return;
-    }
-    let wanted = WANTED.min(limit.rlim_max);
-    if limit.rlim_cur < wanted {
-        limit.rlim_cur = wanted;
-        // SAFETY: the call reads the structure, and keeps no reference to it. If it fails, the old limit stays.
-        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) };
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.map_or(WANTED, |most| most.min(WANTED));
+    if limit.current.is_some_and(|current| current < wanted) {
+        // If this fails, the old limit stays.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), ..limit });
     }
 }
 

@@ -75,6 +75,12 @@ impl FsError {
         self.is(ErrorKind::NotFound) || self.is(ErrorKind::Stale)
     }
 
+    /// Whether the error says that a name, or the directory in which it was looked for, is not there.
+    #[doc(hidden)]
+    pub fn is_missing(&self) -> bool {
+        [ErrorKind::NotFound, ErrorKind::Stale, ErrorKind::NotDirectory].into_iter().any(|kind| self.is(kind))
+    }
+
     /// Whether the error concerns the client or the whole volume, so that work on other files would fail as well.
     pub fn is_general(&self) -> bool {
         match self.kind {

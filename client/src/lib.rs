@@ -70,6 +70,8 @@ mod backoff;
 mod buckets;
 mod config;
 pub mod connecting;
+#[doc(hidden)]
+pub mod copies;
 mod counters;
 mod error;
 pub mod fs;
@@ -81,6 +83,7 @@ pub mod paths;
 mod session;
 mod stats;
 mod timer;
+mod user;
 mod volume;
 mod warmup;
 mod worker;
@@ -100,6 +103,8 @@ pub use layout::{BlockRef, Fragment, chunk_fragments};
 pub use session::{Session, streams};
 pub use stats::MountStats;
 pub use timer::Timed;
+#[doc(hidden)]
+pub use user::process_owner;
 pub use volume::read::imported;
 pub use volume::write::staging::{
     Export, Exported, JournalListing, StagedListing, export_staged, export_staged_with, list_journals, list_staged,

@@ -1,19 +1,17 @@
-//! Operations on paths of a volume, for the commands that need no mount: `ls cat cp rm stat` on `VOLUME:/PATH`. [`crate::fs`] uses the
-//! same resolver.
+//! Operations on paths of a volume, for the commands that need no mount: `ls cat cp rm stat` on `VOLUME:/PATH`.
 //!
 //! Paths are bytes, and absolute on the volume. Symbolic links are followed, at most `LINKS_MAX`.
 
 use crate::error::FsError;
-use crate::volume::PAGE;
-use crate::volume::{Permissions, Volume};
+use crate::volume::{LINKS_MAX, PAGE, Volume, WalkError};
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NodeKind, RenameMode};
 use futures::stream::{self, StreamExt};
-use std::collections::VecDeque;
 
-/// Symbolic links followed on one path, as in the kernel.
-const LINKS_MAX: u32 = 40;
+#[doc(hidden)]
+pub use crate::volume::{Links, Walk};
+
 /// Names that a recursive removal removes at once.
 const REMOVALS_AT_ONCE: usize = 64;
 /// Depth limit of a recursive removal. The removal first moves a deeper directory up, so memory stays bounded for any tree.
@@ -44,93 +42,19 @@ fn refused(path: &[u8], kind: ErrorKind) -> PathError {
     at(path)(FsError::refused(kind, "resolve"))
 }
 
-fn parts(path: &[u8]) -> impl DoubleEndedIterator<Item = Vec<u8>> + '_ {
-    path.split(|byte| *byte == b'/').filter(|part| !part.is_empty() && *part != b".").map(<[u8]>::to_vec)
-}
-
 /// Resolves `path` to an inode. Follows a symbolic link at its end only with `follow`.
 #[boxed]
 pub async fn resolve(volume: &Volume, path: &[u8], follow: bool) -> Result<Attr, PathError> {
-    match walk(volume, path, follow, &|_| true).await {
-        Ok(resolved) => resolved.found.map_err(at(path)),
-        Err(WalkError::Volume(source)) => Err(at(path)(source)),
-        Err(WalkError::TooManyLinks) => Err(PathError::TooManyLinks { path: path.to_owned() }),
-        Err(WalkError::Denied) => Err(refused(path, ErrorKind::Denied)),
+    let trail = volume.walk(Ino::ROOT, path, following(follow)).await;
+    match trail.stop {
+        Some(WalkError::TooManyLinks) => Err(PathError::TooManyLinks { path: path.to_owned() }),
+        _ => Ok(trail.end().map_err(at(path))?.expect("a walk that follows links looks at its top").clone()),
     }
 }
 
-/// A name in a directory. It need not exist.
-pub(crate) struct Entry {
-    pub directory: Permissions,
-    pub name: Vec<u8>,
-}
-
-/// Where a path ends.
-pub(crate) struct Resolved {
-    /// The last name that was looked up. `None` for the root, and for a path that ends in `..`.
-    pub entry: Option<Entry>,
-    /// The inode there, or the error which says that the last name does not exist.
-    pub found: Result<Attr, FsError>,
-}
-
-pub(crate) enum WalkError {
-    Volume(FsError),
-    TooManyLinks,
-    /// A directory on the way may not be searched.
-    Denied,
-}
-
-impl From<FsError> for WalkError {
-    fn from(error: FsError) -> WalkError {
-        WalkError::Volume(error)
-    }
-}
-
-/// Resolves a path whose last name need not exist. Looks only into directories that `may_search` allows.
-pub(crate) async fn walk(
-    volume: &Volume,
-    path: &[u8],
-    follow: bool,
-    may_search: &(dyn Fn(&Permissions) -> bool + Sync),
-) -> Result<Resolved, WalkError> {
-    let mut remaining: VecDeque<Vec<u8>> = parts(path).collect();
-    let mut here = volume.getattr(Ino::ROOT).await?;
-    let mut links = 0;
-    while let Some(name) = remaining.pop_front() {
-        if here.kind != NodeKind::Directory {
-            return Err(FsError::refused(ErrorKind::NotDirectory, "resolve").into());
-        }
-        let directory = volume.permissions(&here).await?;
-        if !may_search(&directory) {
-            return Err(WalkError::Denied);
-        }
-        if name == b".." {
-            here = volume.getattr(volume.parent(here.ino).await?).await?;
-            continue;
-        }
-        let is_last = remaining.is_empty();
-        let link = match volume.lookup(here.ino, &name).await {
-            Ok(found) if found.kind == NodeKind::Symlink && (follow || !is_last) => found,
-            Ok(found) if !is_last => {
-                here = found;
-                continue;
-            }
-            Err(error) if !is_last || !error.is(ErrorKind::NotFound) => return Err(error.into()),
-            found => return Ok(Resolved { entry: Some(Entry { directory, name }), found }),
-        };
-        links += 1;
-        if links > LINKS_MAX {
-            return Err(WalkError::TooManyLinks);
-        }
-        let target = volume.readlink(link.ino).await?;
-        if target.first() == Some(&b'/') {
-            here = volume.getattr(Ino::ROOT).await?;
-        }
-        for part in parts(&target).rev() {
-            remaining.push_front(part);
-        }
-    }
-    Ok(Resolved { entry: None, found: Ok(here) })
+/// The walk of the kernel, which follows a link at the end of the path only with `follow`.
+pub(crate) fn following(follow: bool) -> Walk {
+    Walk { links: if follow { Links::All } else { Links::OnTheWay }, ..Walk::default() }
 }
 
 /// Resolves the directory of the last part of `path`. Returns it with that part.

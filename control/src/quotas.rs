@@ -9,14 +9,13 @@ use farshore_types::{Attr, Ino, NodeKind, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 pub use farshore_wire::quota::{NEARLY_FULL, QuotaList, QuotaView};
+use futures::StreamExt;
 use serde::Serialize;
 use std::time::Duration;
 
 /// How long the count of a volume's usage may usually take.
 const COUNT_WITHIN: Duration = Duration::from_secs(24 * 3600);
 const POLL_EVERY: Duration = Duration::from_millis(250);
-/// Entries that a walk lists at once.
-const PAGE: u32 = 4096;
 
 /// What a quota limits, as an operator names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -160,17 +159,13 @@ pub async fn summary(volume: &Volume, top: &Attr) -> Result<Summary, FsError> {
 }
 
 async fn walk(volume: &Volume, top: Ino) -> Result<Summary, FsError> {
-    let (mut total, mut pages) = (Summary { is_walked: true, ..Summary::EMPTY }, vec![(top, None::<Vec<u8>>)]);
-    while let Some((directory, after)) = pages.pop() {
-        let (entries, more) = match volume.readdir(directory, after, PAGE).await {
+    let (mut total, mut tree) = (Summary { is_walked: true, ..Summary::EMPTY }, volume.tree(top, Vec::new()));
+    while let Some((path, found)) = tree.next().await {
+        match found {
             // It was removed since its parent was listed.
-            Err(error) if directory != top && error.is(farshore_types::ErrorKind::Stale) => continue,
-            page => page?,
-        };
-        pages.extend(entries.last().filter(|_| more).map(|last| (directory, Some(last.name.clone()))));
-        for entry in entries {
-            total = total.with(&entry.attr);
-            pages.extend((entry.attr.kind == NodeKind::Directory).then_some((entry.attr.ino, None)));
+            Err(error) if !path.is_empty() && error.is(farshore_types::ErrorKind::Stale) => {}
+            Ok(_) if path.is_empty() => {}
+            found => total = total.with(&found?),
         }
     }
     Ok(total)

@@ -8,6 +8,7 @@ use crate::clones::clone_tree;
 use crate::deployment::running::{call_primary, call_primary_extended};
 use crate::{Deployment, Error, connect, journals, volume_error};
 use farshore_client::Volume;
+use farshore_client::paths::Walk;
 use farshore_macros::boxed;
 use farshore_types::snapshot::{
     MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
@@ -243,11 +244,9 @@ async fn copy_back(
 }
 
 /// Follows no symbolic link, because a client may have made it.
-async fn walk(client: &Volume, mut at: Ino, names: &[&str], shown: &str) -> Result<Ino, Error> {
-    for name in names {
-        at = client.lookup(at, name.as_bytes()).await.map_err(|error| volume_error(shown, &error))?.ino;
-    }
-    Ok(at)
+async fn walk(client: &Volume, top: Ino, names: &[&str], shown: &str) -> Result<Ino, Error> {
+    let trail = client.walk(top, names.join("/").as_bytes(), Walk::default()).await;
+    Ok(trail.end().map_err(|error| volume_error(shown, &error))?.map_or(top, |attr| attr.ino))
 }
 
 fn names_of<'a>(flag: &str, path: &'a str) -> Result<Vec<&'a str>, Error> {

@@ -71,7 +71,7 @@ pub use holes::MAX_SCANNED;
 pub use jobs::next_job;
 pub use journals::{JournalRecord, LeaseInTheWay, journals, lease_holder, leases_in_the_way};
 pub use locks::{locked_files, locks_of};
-pub use paths::{Paths, paths_of};
+pub use paths::{Paths, paths_of, resolve};
 pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,
     session, session_ids, sessions, staged_reports,

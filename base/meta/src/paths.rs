@@ -1,13 +1,14 @@
-//! Finds the paths of many inodes, as bytes. An inode stores its parent but not its name, so this module scans each directory
+//! Finds the inode at a path, and the paths of many inodes, as bytes. An inode stores its parent but not its name, so this module scans each directory
 //! once and caches the names. For a single message [`crate::path_of`] is cheaper, and gives up sooner.
 
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
-use crate::query::{MAX_PATH_DEPTH, a_parent};
+use crate::query::{MAX_PATH_DEPTH, a_parent, query};
 use crate::row::{Dentry, decode};
 use crate::txn::SharedRead;
-use farshore_types::Ino;
+use farshore_types::name::names_of;
+use farshore_types::{Attr, ErrorKind, Ino, Query, QueryReply};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most names that are remembered. At the bound all are forgotten, and directories are read again.
@@ -15,6 +16,19 @@ pub(crate) const NAMES_MAX: usize = 1 << 20;
 
 /// One directory and name for each inode.
 pub(crate) type Names = BTreeMap<Ino, (Ino, Vec<u8>)>;
+
+/// The inode at a path from the root. It follows no symbolic link, because a client may have made it.
+pub fn resolve(kv: &dyn KvRead, path: &[u8]) -> Result<Result<Attr, ErrorKind>, StorageError> {
+    let mut names = names_of(path);
+    let mut next = Query::GetAttr { ino: Ino::ROOT };
+    loop {
+        next = match (query(kv, &next)?, names.next()) {
+            (Ok(QueryReply::Attr(found)), Some(name)) => Query::Lookup { parent: found.ino, name: name.to_vec() },
+            (Ok(QueryReply::Attr(found)), None) => return Ok(Ok(found)),
+            (other, _) => return Ok(Err(other.err().unwrap_or(ErrorKind::NotFound))),
+        };
+    }
+}
 
 /// A cache of the names read from one state.
 #[derive(Default)]

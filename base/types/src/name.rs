@@ -3,6 +3,11 @@
 
 use std::fmt::Write;
 
+/// The names in a path, from the top down. Slashes at its ends and repeated slashes add none.
+pub fn names_of(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    path.split(|byte| *byte == b'/').filter(|name| !name.is_empty())
+}
+
 /// Whether `path` is `top`, or lies below it. Slashes at the end of `top` do not count.
 pub fn is_at_or_below(path: &[u8], top: &[u8]) -> bool {
     let length = top.iter().rposition(|byte| *byte != b'/').map_or(0, |last| last + 1);

@@ -28,6 +28,19 @@ pub enum NewNode {
 }
 
 impl NewNode {
+    /// The node of this kind. Only a device has a number, and only a symbolic link a target.
+    pub fn of(kind: NodeKind, device: u32, target: Vec<u8>) -> NewNode {
+        match kind {
+            NodeKind::File => NewNode::File,
+            NodeKind::Directory => NewNode::Directory,
+            NodeKind::Symlink => NewNode::Symlink(target),
+            NodeKind::Fifo => NewNode::Fifo,
+            NodeKind::Socket => NewNode::Socket,
+            NodeKind::CharDevice => NewNode::CharDevice(device),
+            NodeKind::BlockDevice => NewNode::BlockDevice(device),
+        }
+    }
+
     /// The kind of inode that it makes.
     pub fn kind(&self) -> NodeKind {
         match self {

@@ -9,10 +9,10 @@ use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
 use farshore_control::observe::Observer;
 use farshore_control::silence::{self, Silence};
 use farshore_control::wait::Wait;
-use farshore_types::name::{printable, text};
+use farshore_types::name::{names_of, printable, text};
 use farshore_types::topology::RegionSpec;
 use farshore_types::trash::{SNAPSHOTS_NAMES, TRASH_NAMES};
-use farshore_types::{BlockKey, Presence, Role, counted, rfc3339};
+use farshore_types::{BlockKey, Presence, Role, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::inventory::{FilePage, WalkCursor};
@@ -292,7 +292,8 @@ pub async fn locate(args: LocateArgs) -> Done {
     let (only, observer) = (world.region(&args.only_in)?, world.observer(args.volume.as_deref())?);
     let others: Vec<_> = world.topology.regions().iter().filter(|region| region.name != only.name).collect();
     let mut walk = Walk::begin(&observer, args.path.as_bytes()).await?;
-    // A walk of the root leaves out the directories with reserved names, but not entries that have those names.
+    // A walk of the root leaves out the directories with reserved names, but not entries that have those names. Nodes of earlier releases
+    // walk in the same way, so this command asks for each of those directories itself.
     let is_root = walk.path.iter().all(|byte| *byte == b'/');
     let mut reserved: BTreeSet<&[u8]> =
         TRASH_NAMES.iter().chain(&SNAPSHOTS_NAMES).filter(|_| is_root).map(|it| it.as_bytes()).collect();
@@ -300,7 +301,7 @@ pub async fn locate(args: LocateArgs) -> Done {
         print_bytes(&if args.null { [path, b"\0"].concat() } else { (printable(&text(path)) + "\n").into_bytes() });
     };
     walk.files_lacking(&others, |path| {
-        reserved.retain(|name| path.split(|byte| *byte == b'/').find(|top| !top.is_empty()) != Some(*name));
+        reserved.retain(|name| names_of(path).next() != Some(*name));
         show(path);
     })
     .await?;
@@ -350,8 +351,9 @@ impl Waiter<'_> {
     /// Adds a pause of the copies to the reason of the wait. Fails as a timeout would, if the pause outlasts that (law 41).
     fn with_pause(&self, why: String, line: &RegionLag) -> Result<String, CliError> {
         let Some(pause) = line.pause.as_ref().filter(|_| line.blocks_behind > Some(0)) else { return Ok(why) };
-        let what = format!("{why}; copying to {} is paused by {} until {}", line.region, pause.by, rfc3339(pause.until_us));
-        if Duration::from_micros(pause.until_us.saturating_sub(farshore_wire::wall_us())) <= self.wait.left() {
+        let (paused, outlasts) = pause.holds_up(&line.region, self.wait.left());
+        let what = format!("{why}; {paused}");
+        if !outlasts {
             return Ok(what);
         }
         Err(CliError { exit: EXIT_LATE, what, mend: "run `farshore replication resume`, and repeat the command".to_owned() })

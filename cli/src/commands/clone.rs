@@ -59,9 +59,9 @@ pub async fn run(args: Args) -> Done {
     };
     let work = async |volume: &Arc<Volume>| -> Result<Cloned, CliError> {
         let source = files::resolve(volume, &from).await?;
-        let (parent, name) = files::parent_of(volume, &to).await?;
+        let (_, parent, name) = files::parent_of(volume, &to).await?;
         let report = |done: CloneProgress| progress.set_position(done.inodes);
-        Ok(clone_tree(volume, (source.ino, from.shown()), (parent.ino, name.as_slice(), to.shown()), cloner, report).await?)
+        Ok(clone_tree(volume, (source.ino, from.shown()), (parent, name.as_slice(), to.shown()), cloner, report).await?)
     };
     let cloned = with_client(connecting, &Drafts::default(), work).await;
     progress.finish();

@@ -2,22 +2,22 @@
 
 use super::down::unrecorded;
 use super::mount::fsname;
-use super::paths::{Where, connect_in_deployment, parse_all, so_far, with_client, with_content};
-use crate::error::{CliError, Done};
-use crate::files::copy::{About, Copier, Counted, Job, Source, Target};
-use crate::files::{self, Drafts, Failure, InodePath, LocalTree, OutputFile, Remote, Tally, VolumeTree};
+use super::paths::{Where, connect, connect_in_deployment, parse_all, so_far, with_client};
+use crate::error::{CliError, Done, io_error};
+use crate::files::{self, Drafts, Failure, OutputFile, Remote, Tally};
 use crate::progress::{Progress, Unit};
 use crate::world::mounts;
 use farshore_client::{Volume, fuse};
-use farshore_types::name::quoted;
-use farshore_types::{NodeKind, Timestamp};
+use farshore_treesync::cp::{Cp, Item};
+use farshore_treesync::{Directory, Entry, Event, Kind, Monitor, Store, VolumeDirectory};
+use farshore_types::NodeKind;
+use farshore_types::name::{names_of, quoted};
+use futures::TryStreamExt;
 use std::ffi::{OsStr, OsString};
 use std::io::IsTerminal;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-
-/// Mode of a file that is read from stdin.
-const STDIN_MODE: u16 = 0o644;
+use std::sync::Arc;
 
 pub const CP_HELP: &str = "\
 A file appears under its name only when it is complete. One that is there with the same size, mode and time of modification is not copied \
@@ -59,21 +59,28 @@ pub async fn cat(args: CatArgs) -> Done {
     let (volume, paths) = parse_all(&args.paths)?;
     let tally = Tally::new(Progress::new(Unit::Bytes, true));
     let mut out = OutputFile::stdout()?;
-    let print = async |volume: &Volume| print_all(volume, &paths, &mut out, &tally).await;
-    with_content((&args.at, &args.key), &volume, false, &Drafts::default(), print).await?;
+    let print = async |volume: &Arc<Volume>| print_all(volume, &paths, &mut out, &tally).await;
+    with_client(connect(&args.at, Some(&args.key), &volume, false), &Drafts::default(), print).await?;
     Ok(tally.exit_code())
 }
 
-async fn print_all(volume: &Volume, paths: &[Remote], out: &mut OutputFile, tally: &Tally) -> Result<(), CliError> {
-    let drafts = Drafts::default();
-    let tree = VolumeTree { volume, drafts: &drafts };
+async fn find(volume: &Arc<Volume>, path: &Remote, follows: bool) -> Result<(VolumeDirectory, Entry), Failure> {
+    let attr = if follows { files::resolve_followed(volume, path).await? } else { files::resolve(volume, path).await? };
+    Ok(VolumeDirectory::found(volume.clone(), &path.volume, &path.parts, &attr))
+}
+
+async fn print_all(volume: &Arc<Volume>, paths: &[Remote], out: &mut OutputFile, tally: &Tally) -> Result<(), CliError> {
     tally.progress.begin("reading", None);
     for path in paths {
         let printed = async {
-            let attr = files::resolve_followed(volume, path).await?;
-            let mut counted = Counted { sink: &mut *out, bytes: 0, tally };
-            tree.read(&InodePath { ino: attr.ino, path: path.whole() }, &mut counted).await?;
-            Ok::<u64, Failure>(counted.bytes)
+            let (store, file) = find(volume, path, true).await?;
+            let (mut segments, mut end) = (store.read(&file), 0);
+            while let Some((offset, data)) = segments.try_next().await? {
+                out.write(offset - end, &data).await?;
+                tally.progress.advance(offset - end + data.len() as u64);
+                end = offset + data.len() as u64;
+            }
+            Ok::<u64, Failure>(end)
         };
         match printed.await {
             Ok(bytes) => tally.add(bytes),
@@ -87,7 +94,7 @@ pub async fn cp(args: CpArgs) -> Done {
     let (to, from) = args.paths.split_last().expect("clap asks for two paths at least");
     // A progress bar would be mixed into the file's content on the terminal.
     let prints = to == "-" && std::io::stdout().is_terminal();
-    let tally = Tally::new(Progress::new(Unit::Bytes, prints));
+    let tally = Arc::new(Tally::new(Progress::new(Unit::Bytes, prints)));
     let remote = from.iter().filter(|from| files::is_remote(from)).count();
     let copied = match (files::is_remote(to), remote) {
         (true, 0) => upload(&args, from, to, &tally).await,
@@ -104,113 +111,67 @@ pub async fn cp(args: CpArgs) -> Done {
     Ok(tally.exit_code())
 }
 
-async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> Result<(), CliError> {
+async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Arc<Tally>) -> Result<(), CliError> {
     let to = files::parse(to)?;
-    let (drafts, mounts) = (&Drafts::default(), &mounts_of(args, &to.volume).await?);
-    let work = async |volume: &Volume| {
-        let (local, remote) = (LocalTree { drafts, mounts }, VolumeTree { volume, drafts });
-        let failovers = volume.failovers();
-        let into = match files::resolve_followed(volume, &to).await {
-            Ok(attr) if attr.kind == NodeKind::Directory => Some(InodePath { ino: attr.ino, path: to.whole() }),
+    let (drafts, mounts) = (Arc::new(Drafts::default()), mounts_of(args, &to.volume).await?);
+    let work = async |volume: &Arc<Volume>| {
+        let (directory, new_name) = match files::resolve_followed(volume, &to).await {
+            Ok(attr) if attr.kind == NodeKind::Directory => (to.clone(), None),
             Err(failure) if failure.general || (to.slash && !args.recursive) => return Err(failure.error),
-            _ => None,
+            _ if from.len() > 1 => return Err(not_a_directory(&to.shown())),
+            _ => files::parent_of(volume, &to).await.map(|(directory, _, name)| (directory, Some(name)))?,
         };
-        if from.len() > 1 && into.is_none() {
-            return Err(not_a_directory(&to.shown()));
-        }
-        let mut jobs = Vec::new();
+        let destination = VolumeDirectory::new(volume.clone(), &to.volume, &directory.parts).for_cp(drafts.clone());
+        let (cp, mut items) = (engine(args, Arc::new(destination), mounts, tally), Vec::new());
         for from in from {
             if from == "-" {
-                if into.is_some() {
-                    return Err(CliError::usage(format!("{} is a directory", to.shown()), "name the file that stdin goes to"));
-                }
-                let (directory, name) = files::parent_of(volume, &to).await?;
-                return copy_stdin(&remote, &directory, &name, tally).await;
+                let is_directory =
+                    || CliError::usage(format!("{} is a directory", to.shown()), "name the file that stdin goes to");
+                tally.progress.begin("copying stdin", None);
+                tally.add(cp.store(&new_name.ok_or_else(is_directory)?, files::stdin()?).await.map_err(Failure::from)?);
+                return Ok(());
             }
-            let node = PathBuf::from(from);
-            let about = match files::about_local(&node, !args.recursive || from.as_bytes().ends_with(b"/")) {
-                Ok(about) => about,
-                Err(failure) => {
-                    tally.leave_out(failure)?;
-                    continue;
-                }
-            };
-            let (directory, name) = match &into {
-                Some(into) => (into.clone(), files::base_name(&node)),
-                None => files::parent_of(volume, &to).await.map(|(directory, name)| (directory, Some(name)))?,
-            };
-            jobs.push(Job { node, about, directory, name });
+            let found =
+                Directory::find(Path::new(from), !args.recursive || from.as_bytes().ends_with(b"/")).map_err(Failure::from);
+            let name = new_name.clone().or_else(|| base_name(Path::new(from)));
+            items.extend(item(args, found, from.as_bytes(), name, tally)?);
         }
-        copier(args, &local, &remote, tally).run(jobs).await?;
-        if volume.may_have_lost_writes(failovers) {
-            return Err(CliError::failed("a failover may have undone some of the copies", "repeat the command"));
-        }
-        Ok(())
+        tally.progress.begin("copying", None);
+        Ok(cp.copy(&items).await.map_err(Failure::from)?)
     };
-    with_content((&args.at, &args.key), &to.volume, true, drafts, work).await
+    with_client(connect(&args.at, Some(&args.key), &to.volume, true), &drafts, work).await
 }
 
-async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tally: &Tally) -> Result<(), CliError> {
-    let mtime = Timestamp::from_log_time(farshore_types::LogTime(farshore_wire::wall_us()));
-    // The new file has no ACL, without which the old one's mode may allow too much.
-    let old = to.volume.lookup(directory.ino, name).await.ok().filter(|old| old.kind == NodeKind::File);
-    let mode = old.map_or(STDIN_MODE, |old| old.mode_without_acl() & 0o777);
-    let about = About { kind: NodeKind::File, mode, size: 0, rdev: 0, mtime, may_have_xattrs: false, has_acl: false };
-    to.clear(directory).await;
-    let mut counted = Counted { sink: to.begin_inheriting(directory, name, &about, false).await?.0, bytes: 0, tally };
-    tally.progress.begin("copying stdin", None);
-    let failed = |error| crate::error::io_failed("read stdin", &error).into();
-    let read = files::copy_to_sink(&mut files::standard(std::io::stdin())?, failed, &mut counted).await;
-    let Counted { sink: draft, bytes, .. } = counted;
-    if let Err(failure) = read {
-        to.discard(draft).await;
-        return Err(failure.error);
-    }
-    to.finish(draft).await?;
-    tally.add(bytes);
-    Ok(())
-}
-
-async fn download(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> Result<(), CliError> {
+async fn download(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Arc<Tally>) -> Result<(), CliError> {
     let (volume, paths) = parse_all(from)?;
     let mut to = PathBuf::from(to);
     let there = std::fs::metadata(&to).ok();
     let into = there.as_ref().is_some_and(|there| there.is_dir());
     let in_place = to == Path::new("-") || there.as_ref().is_some_and(|there| !there.is_dir() && !there.is_file());
-    if paths.len() > 1 && !into && !in_place {
-        return Err(not_a_directory(&quoted(to.as_os_str().as_bytes())));
-    }
-    if there.is_some_and(|there| there.is_file()) {
+    if there.is_some_and(|there| there.is_file()) && !in_place {
         // A link to a file stays a link, as with cp(1).
         to = to.canonicalize().unwrap_or(to);
     }
-    let (drafts, mounts) = (&Drafts::default(), &mounts_of(args, &volume).await?);
-    let work = async |volume: &Volume| {
+    let new_name = base_name(&to).filter(|_| !into);
+    if !into && !in_place && (paths.len() > 1 || new_name.is_none()) {
+        return Err(not_a_directory(&quoted(to.as_os_str().as_bytes())));
+    }
+    let (drafts, mounts) = (Arc::new(Drafts::default()), mounts_of(args, &volume).await?);
+    let work = async |volume: &Arc<Volume>| {
         if in_place {
             let mut out = if to == Path::new("-") { OutputFile::stdout()? } else { OutputFile::open(&to).await? };
             return print_all(volume, &paths, &mut out, tally).await;
         }
-        let mut jobs = Vec::new();
+        let mut items = Vec::new();
         for path in &paths {
-            let found = match args.recursive {
-                true => files::resolve(volume, path).await,
-                false => files::resolve_followed(volume, path).await,
-            };
-            let attr = match found {
-                Ok(attr) => attr,
-                Err(failure) => {
-                    tally.leave_out(failure)?;
-                    continue;
-                }
-            };
-            let (directory, name) = match files::base_name(&to) {
-                _ if into => (to.clone(), path.parts.last().cloned()),
-                Some(name) => (parent_here(&to), Some(name)),
-                None => return Err(not_a_directory(&quoted(to.as_os_str().as_bytes()))),
-            };
-            jobs.push(Job { node: InodePath { ino: attr.ino, path: path.whole() }, about: About::from(&attr), directory, name });
+            let (found, name) = (find(volume, path, !args.recursive).await, new_name.as_ref().or(path.parts.last()).cloned());
+            items.extend(item(args, found, &path.whole(), name, tally)?);
         }
-        copier(args, &VolumeTree { volume, drafts }, &LocalTree { drafts, mounts }, tally).run(jobs).await
+        let directory = if into { to.clone() } else { parent_here(&to) };
+        std::fs::metadata(directory.join("")).map_err(|error| io_error("write", &to, &error))?;
+        let destination = Directory::with_drafts(&directory, drafts.clone()).map_err(Failure::from)?;
+        tally.progress.begin("copying", None);
+        Ok(engine(args, Arc::new(destination), mounts, tally).copy(&items).await.map_err(Failure::from)?)
     };
     let connecting = async {
         let (deployment, client) = connect_in_deployment(&args.at, Some(&args.key), &volume, false).await?;
@@ -219,7 +180,7 @@ async fn download(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -
         }
         Ok(client)
     };
-    with_client(connecting, drafts, async |volume| work(volume).await).await
+    with_client(connecting, &drafts, work).await
 }
 
 /// Devices of the volume's mounts on this machine, through which a tree may lead to its own copy.
@@ -241,8 +202,45 @@ async fn mounts_of(args: &CpArgs, volume: &str) -> Result<Vec<u64>, CliError> {
     Ok(mounted.into_iter().map(|(_, device)| device).collect())
 }
 
-fn copier<'a, S: Source, T: Target>(args: &CpArgs, from: &'a S, to: &'a T, tally: &'a Tally) -> Copier<'a, S, T> {
-    Copier { from, to, tally, recursive: args.recursive, everything: args.ignore_times }
+/// What was `found` at `path`, unless it cannot be copied.
+fn item(
+    args: &CpArgs,
+    found: Result<(impl Store + 'static, Entry), Failure>,
+    path: &[u8],
+    name: Option<Vec<u8>>,
+    tally: &Tally,
+) -> Result<Option<Item>, CliError> {
+    let failure = match found {
+        Ok((_, entry)) if entry.kind == Kind::Directory && !args.recursive => {
+            CliError::failed(format!("{} is a directory", quoted(path)), "copy it with -r").into()
+        }
+        Ok((source, entry)) => return Ok(Some(Item { source: Arc::new(source), entry, name })),
+        Err(failure) => failure,
+    };
+    tally.leave_out(failure).map(|()| None)
+}
+
+fn engine(args: &CpArgs, destination: Arc<dyn Store>, mounts: Vec<u64>, tally: &Arc<Tally>) -> Cp {
+    let tally = tally.clone();
+    let monitor = Monitor::new(move |event| match event {
+        Event::Begun(file) => tally.progress.set_message(&quoted(&file.key)),
+        Event::Read(bytes) => tally.progress.advance(bytes),
+        Event::Total(bytes) => tally.progress.set_total(bytes),
+        Event::Copied(entry) if entry.kind != Kind::Directory => tally.add(entry.size),
+        Event::Unchanged(entry) => {
+            tally.progress.spare(entry.size);
+            tally.add_unchanged();
+        }
+        // The engine returns an error that concerns all entries, instead of reporting it.
+        Event::Failed(error) => drop(tally.leave_out(error.clone())),
+        _ => {}
+    });
+    Cp { destination, ignores_times: args.ignore_times, mounts, monitor: Arc::new(monitor) }
+}
+
+/// The name under which a copy of a path appears in a directory. `None` for paths such as `.`, whose content is copied.
+fn base_name(path: &Path) -> Option<Vec<u8>> {
+    names_of(path.as_os_str().as_bytes()).next_back().filter(|last| !matches!(*last, b"." | b"..")).map(<[u8]>::to_vec)
 }
 
 fn parent_here(path: &Path) -> PathBuf {
@@ -251,4 +249,18 @@ fn parent_here(path: &Path) -> PathBuf {
 
 fn not_a_directory(path: &str) -> CliError {
     CliError::usage(format!("{path} is not a directory"), "to copy several files, name a directory that exists")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_has_a_name_unless_its_content_is_meant() {
+        let name = |path: &str| base_name(Path::new(path)).map(|name| String::from_utf8(name).unwrap());
+        assert_eq!((name("a/b").as_deref(), name("a/b//").as_deref()), (Some("b"), Some("b")));
+        for content in [".", "..", "a/.", "a/./", "/"] {
+            assert_eq!(name(content), None, "{content}");
+        }
+    }
 }

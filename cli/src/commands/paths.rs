@@ -72,30 +72,17 @@ pub struct StatArgs {
     pub at: Where,
 }
 
-/// Connects a client without a mount and without background work, does `work`, and ends the session. A signal breaks the work
-/// off; no draft is left then.
+/// Connects a client without a mount and without background work, does `work`, and ends the session. A signal breaks the work off.
 pub async fn with_volume<T>(
     at: &Where,
     volume: &str,
     writes: bool,
-    drafts: &Drafts,
     work: impl AsyncFnOnce(&Volume) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    with_client(connect(at, None, volume, writes), drafts, async |volume| work(volume).await).await
+    with_client(connect(at, None, volume, writes), &Drafts::default(), async |volume| work(volume).await).await
 }
 
-/// Like [`with_volume`], for work on the content of files, which needs the key of an encrypted volume.
-pub async fn with_content<T>(
-    (at, key): (&Where, &KeyArgs),
-    volume: &str,
-    writes: bool,
-    drafts: &Drafts,
-    work: impl AsyncFnOnce(&Volume) -> Result<T, CliError>,
-) -> Result<T, CliError> {
-    with_client(connect(at, Some(key), volume, writes), drafts, async |volume| work(volume).await).await
-}
-
-/// Like [`with_volume`], with the client that `connecting` returns.
+/// Like [`with_volume`], with the client that `connecting` returns. After an error or a signal it removes the `drafts`.
 pub async fn with_client<T>(
     connecting: impl Future<Output = Result<Arc<Volume>, CliError>>,
     drafts: &Drafts,
@@ -164,7 +151,7 @@ pub fn parse_all(words: &[OsString]) -> Result<(String, Vec<Remote>), CliError> 
 
 pub async fn ls(args: LsArgs) -> Done {
     let path = files::parse(&args.path)?;
-    with_volume(&args.at, &path.volume, false, &Drafts::default(), async |volume| list(volume, &path, &args).await).await?;
+    with_volume(&args.at, &path.volume, false, async |volume| list(volume, &path, &args).await).await?;
     Ok(EXIT_DONE)
 }
 
@@ -280,7 +267,7 @@ pub async fn stat(args: StatArgs) -> Done {
         }
         Ok(())
     };
-    with_volume(&args.at, &volume, false, &Drafts::default(), stat_all).await?;
+    with_volume(&args.at, &volume, false, stat_all).await?;
     Ok(tally.exit_code())
 }
 
@@ -306,7 +293,7 @@ pub async fn rm(args: RmArgs) -> Done {
         }
         Ok(())
     };
-    let done = with_volume(&args.at, &volume, true, &Drafts::default(), remove).await;
+    let done = with_volume(&args.at, &volume, true, remove).await;
     tally.progress.finish();
     done.map_err(|error| so_far(error, &tally, &format!("{} removed", farshore_types::counted(tally.done(), "name"))))?;
     Ok(tally.exit_code())

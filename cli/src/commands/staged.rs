@@ -125,9 +125,7 @@ pub fn default_dir(world: &Deployment) -> PathBuf {
 /// Whether this user can write to a directory, or can make it.
 pub fn may_write(directory: &Path) -> bool {
     let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-    let Ok(path) = std::ffi::CString::new(existing.as_os_str().as_encoded_bytes()) else { return false };
-    // SAFETY: the path ends with a NUL, and outlives the call.
-    unsafe { libc::access(path.as_ptr(), libc::W_OK | libc::X_OK) == 0 }
+    rustix::fs::access(existing, rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK).is_ok()
 }
 
 async fn status(world: &Deployment, volume: Option<&str>) -> Result<StatusView, CliError> {

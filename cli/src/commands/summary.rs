@@ -2,7 +2,7 @@
 
 use super::paths::{Where, with_volume};
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::files::{self, Drafts};
+use crate::files;
 use crate::mounting::path::resolve;
 use crate::output::{bytes, print, print_json};
 use farshore_client::Volume;
@@ -28,7 +28,7 @@ pub async fn run(args: Args) -> Done {
         let top = files::resolve(volume, &place).await?;
         summary(volume, &top).await.map_err(|error| files::failed(&place.shown(), &error))
     };
-    let totals = with_volume(&at, &place.volume, false, &Drafts::default(), work).await?;
+    let totals = with_volume(&at, &place.volume, false, work).await?;
     if args.json {
         print_json(&totals);
     } else {

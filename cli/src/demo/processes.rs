@@ -63,8 +63,7 @@ fn own_dir() -> io::Result<PathBuf> {
 
 fn has_fuse() -> bool {
     let device = std::fs::OpenOptions::new().read(true).write(true).open("/dev/fuse").is_ok();
-    // SAFETY: geteuid has no preconditions.
-    let root = unsafe { libc::geteuid() } == 0;
+    let root = crate::mounting::user() == crate::mounting::ROOT;
     let helper =
         std::env::var_os("PATH").is_some_and(|path| std::env::split_paths(&path).any(|dir| dir.join("fusermount3").exists()));
     device && (root || helper)
@@ -253,9 +252,7 @@ impl Drop for DemoWorld {
 fn end(process: &mut DemoProcess, within: Duration) -> io::Result<()> {
     process::end_child(&mut process.child, within)?;
     if let Some(point) = process.mount.as_deref().filter(|point| is_mounted(point)) {
-        let path = std::ffi::CString::new(point.as_os_str().as_encoded_bytes())?;
-        // SAFETY: the path is a C string that lives over the call.
-        unsafe { libc::umount2(path.as_ptr(), libc::MNT_DETACH) };
+        let _ = rustix::mount::unmount(point, rustix::mount::UnmountFlags::DETACH);
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Parses `VOLUME:/PATH`, and finds the inode at such a path. The path is bytes, as in the volume.
 
-use super::{Failure, InodePath, Tally};
+use super::{Failure, Tally};
 use crate::error::CliError;
 use farshore_client::Volume;
 use farshore_client::paths::{self, PathError, Removal};
-use farshore_types::name::quoted;
-use farshore_types::{Attr, ErrorKind, NodeKind};
+use farshore_types::name::{names_of, quoted};
+use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
@@ -62,7 +62,7 @@ pub fn parse(word: &OsStr) -> Result<Remote, CliError> {
         return Err(CliError::usage(what, "write VOLUME:/PATH, for example demo:/home"));
     };
     let mut parts: Vec<Vec<u8>> = Vec::new();
-    for part in path.split(|byte| *byte == b'/').filter(|part| !part.is_empty() && *part != b".") {
+    for part in names_of(path).filter(|part| *part != b".") {
         match part {
             b".." => drop(parts.pop()),
             part => parts.push(part.to_owned()),
@@ -107,14 +107,14 @@ pub async fn remove(volume: &Volume, path: &Remote, recursive: bool, tally: &Tal
     }
 }
 
-/// The directory that a path is in, and its name there.
-pub async fn parent_of(volume: &Volume, path: &Remote) -> Result<(InodePath, Vec<u8>), CliError> {
+/// The directory that a path is in, that one's inode, and the path's name there.
+pub async fn parent_of(volume: &Volume, path: &Remote) -> Result<(Remote, Ino, Vec<u8>), CliError> {
     let Some((name, parts)) = path.parts.split_last() else {
         return Err(CliError::usage(format!("{} is the root itself", path.shown()), "name something below it"));
     };
     let parent = Remote { parts: parts.to_vec(), slash: true, ..path.clone() };
     let ino = resolve_followed(volume, &parent).await?.ino;
-    Ok((InodePath { ino, path: parent.whole() }, name.clone()))
+    Ok((parent, ino, name.clone()))
 }
 
 #[cfg(test)]

@@ -5,33 +5,33 @@ use crate::error::{CliError, EXIT_DONE, EXIT_FAILED};
 use crate::output::bytes;
 use crate::progress::Progress;
 use farshore_types::counted;
-use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Counts entries. Each that was left out is named on stderr at once, with its reason.
 pub struct Tally {
     pub progress: Progress,
-    done: Cell<u64>,
-    bytes: Cell<u64>,
-    unchanged: Cell<u64>,
-    left_out: Cell<u64>,
+    done: AtomicU64,
+    bytes: AtomicU64,
+    unchanged: AtomicU64,
+    left_out: AtomicU64,
 }
 
 impl Tally {
     pub fn new(progress: Progress) -> Tally {
-        Tally { progress, done: Cell::default(), bytes: Cell::default(), unchanged: Cell::default(), left_out: Cell::default() }
+        Tally { progress, done: 0.into(), bytes: 0.into(), unchanged: 0.into(), left_out: 0.into() }
     }
 
     pub fn add(&self, bytes: u64) {
-        self.done.set(self.done.get() + 1);
-        self.bytes.set(self.bytes.get() + bytes);
+        self.done.fetch_add(1, Relaxed);
+        self.bytes.fetch_add(bytes, Relaxed);
     }
 
     pub fn done(&self) -> u64 {
-        self.done.get()
+        self.done.load(Relaxed)
     }
 
     pub fn add_unchanged(&self) {
-        self.unchanged.set(self.unchanged.get() + 1);
+        self.unchanged.fetch_add(1, Relaxed);
     }
 
     /// Goes on after a failure, unless its cause concerns everything.
@@ -41,26 +41,26 @@ impl Tally {
             return Err(error);
         }
         self.progress.print_error(&error);
-        self.left_out.set(self.left_out.get() + 1);
+        self.left_out.fetch_add(1, Relaxed);
         Ok(())
     }
 
     /// `12 files, 3.0 MiB copied; 4 were there already; 1 left out`.
     pub fn summary(&self, did: &str) -> String {
-        let mut text = format!("{}, {} {did}", counted(self.done.get(), "file"), bytes(self.bytes.get()));
-        if self.unchanged.get() > 0 {
-            text +=
-                &format!("; {} {} there already", self.unchanged.get(), if self.unchanged.get() == 1 { "was" } else { "were" });
+        let (unchanged, left_out) = (self.unchanged.load(Relaxed), self.left_out.load(Relaxed));
+        let mut text = format!("{}, {} {did}", counted(self.done(), "file"), bytes(self.bytes.load(Relaxed)));
+        if unchanged > 0 {
+            text += &format!("; {unchanged} {} there already", if unchanged == 1 { "was" } else { "were" });
         }
-        if self.left_out.get() > 0 {
-            text += &format!("; {} left out, see above", self.left_out.get());
+        if left_out > 0 {
+            text += &format!("; {left_out} left out, see above");
         }
         text
     }
 
     /// The command has done its work only if nothing was left out.
     pub fn exit_code(&self) -> u8 {
-        if self.left_out.get() == 0 { EXIT_DONE } else { EXIT_FAILED }
+        if self.left_out.load(Relaxed) == 0 { EXIT_DONE } else { EXIT_FAILED }
     }
 }
 

@@ -104,8 +104,7 @@ impl FileSystem for Local {
 
     /// Drops the caches of the whole machine, because the kernel has no narrower way. Only root can.
     fn drop_caches(&self) -> bool {
-        // SAFETY: sync has no preconditions.
-        unsafe { libc::sync() };
+        rustix::fs::sync();
         fs::write("/proc/sys/vm/drop_caches", "3").is_ok()
     }
 }

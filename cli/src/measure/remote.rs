@@ -38,14 +38,9 @@ impl Session {
     }
 
     fn make(&self, parent: Ino, name: &str, node: NewNode, mode: u16) -> Result<Ino, CliError> {
-        let (uid, gid) = owner();
+        let (uid, gid) = farshore_client::process_owner();
         Ok(self.wait(name, self.volume.make(parent, name.as_bytes(), node, mode, uid, gid))?.ino)
     }
-}
-
-fn owner() -> (u32, u32) {
-    // SAFETY: neither has preconditions, and neither can fail.
-    unsafe { (libc::getuid(), libc::getgid()) }
 }
 
 impl FileSystem for Session {
@@ -83,7 +78,7 @@ impl FileSystem for Session {
         count: u64,
         wrote: &dyn Fn() -> Result<(), CliError>,
     ) -> Result<(), CliError> {
-        let created = self.volume.create(*parent, name.as_bytes(), FILE, owner(), OpenFlags::READ_WRITE);
+        let created = self.volume.create(*parent, name.as_bytes(), FILE, farshore_client::process_owner(), OpenFlags::READ_WRITE);
         let (handle, _) = self.wait(name, created)?;
         let mut done = Ok(());
         let mut offset = 0;

@@ -20,8 +20,7 @@ pub mod subdir;
 
 /// The effective user of this process.
 pub fn user() -> u32 {
-    // SAFETY: geteuid has no preconditions and cannot fail.
-    unsafe { libc::geteuid() }
+    farshore_client::process_owner().0
 }
 
 pub const ROOT: u32 = 0;

@@ -4,8 +4,8 @@ use crate::error::CliError;
 use crate::output::note;
 use farshore_client::Volume;
 use farshore_client::fs::Caller;
-use farshore_client::paths::{self, PathError};
-use farshore_types::{Attr, ErrorKind, Ino, NewNode, NodeKind};
+use farshore_client::paths::{self, Links, PathError, Walk};
+use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use std::sync::Arc;
 
 /// The mode of the directories that a mount makes.
@@ -67,17 +67,9 @@ impl Subdir {
 }
 
 /// Makes the directories of an absolute path that do not exist. Other mounts may make them at the same time.
-async fn make(volume: &Volume, path: &str, (uid, gid): (u32, u32)) -> Result<Attr, PathError> {
-    let (mut parent, mut done) = (paths::resolve(volume, b"/", true).await?, String::new());
-    for name in path.split('/').filter(|name| !name.is_empty()) {
-        done = format!("{done}/{name}");
-        if paths::resolve(volume, done.as_bytes(), true).await.is_err_and(|error| is_missing(&error))
-            && let Err(source) = volume.make(parent.ino, name.as_bytes(), NewNode::Directory, MODE, uid, gid).await
-            && !source.is(ErrorKind::Exists)
-        {
-            return Err(PathError::Volume { path: done.into_bytes(), source });
-        }
-        parent = paths::resolve(volume, done.as_bytes(), true).await?;
-    }
-    Ok(parent)
+async fn make(volume: &Volume, path: &str, owner: (u32, u32)) -> Result<Attr, PathError> {
+    let how = Walk { links: Links::All, makes: Some((MODE, owner)), ..Walk::default() };
+    let trail = volume.walk(Ino::ROOT, path.as_bytes(), how).await;
+    trail.end().map_err(|source| PathError::Volume { path: path.into(), source })?;
+    paths::resolve(volume, path.as_bytes(), true).await
 }

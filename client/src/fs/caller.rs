@@ -58,13 +58,8 @@ impl Caller {
 
     /// The effective user and the groups of this process, with the umask 022.
     pub fn process() -> Caller {
-        // SAFETY: these calls only read the process's ids. With a size of 0, `getgroups` writes nothing.
-        let (uid, gid, count) = unsafe { (libc::geteuid(), libc::getegid(), libc::getgroups(0, std::ptr::null_mut())) };
-        let mut groups = vec![0; usize::try_from(count).unwrap_or(0)];
-        // SAFETY: it writes at most `count` ids, for which the vector has room.
-        let count = unsafe { libc::getgroups(count.max(0), groups.as_mut_ptr()) };
-        groups.truncate(usize::try_from(count).unwrap_or(0));
-        Caller::new(uid, gid).with_groups(groups)
+        let ((uid, gid), groups) = (crate::user::process_owner(), rustix::process::getgroups().unwrap_or_default());
+        Caller::new(uid, gid).with_groups(groups.into_iter().map(|group| group.as_raw()))
     }
 
     /// Replaces the supplementary groups.

@@ -1,7 +1,7 @@
 //! Clones of files and trees.
 
 use super::{Cause, FileSystem, Result};
-use crate::paths::Entry;
+use crate::volume::Entry;
 use std::path::Path;
 
 impl FileSystem {

@@ -54,12 +54,13 @@ pub(crate) use need::Need;
 pub use open::OpenOptions;
 pub use stream::FileStream;
 
-use crate::paths::{self, Resolved, WalkError};
-use crate::volume::{Permissions, StatFs, Volume};
+use crate::error::FsError;
+use crate::paths;
+use crate::volume::{Entry, Permissions, StatFs, Volume, WalkError};
 use caller::SEARCH;
 use calls::{Call, Calls};
 use farshore_macros::boxed;
-use farshore_types::ErrorKind;
+use farshore_types::{ErrorKind, Ino};
 use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -80,6 +81,14 @@ impl fmt::Debug for FileSystem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FileSystem").field("volume", &self.volume.record().name).field("caller", &self.caller).finish()
     }
+}
+
+/// Where a path ends.
+struct Resolved {
+    /// The last name that was looked up. `None` for the root, and for a path that ends in `..`.
+    entry: Option<Entry>,
+    /// The inode there, or the error which says that the last name does not exist.
+    found: std::result::Result<Attr, FsError>,
 }
 
 impl FileSystem {
@@ -153,13 +162,19 @@ impl FileSystem {
             return Err(Cause::refused(ErrorKind::NotFound, "an empty path"));
         }
         let may_search = |directory: &Permissions| self.caller.may(SEARCH, directory);
-        let resolved = paths::walk(&self.volume, bytes(path), follow, &may_search).await.map_err(|error| match error {
+        let mut trail = self.volume.walk_for(Ino::ROOT, bytes(path), paths::following(follow), Some(&may_search)).await;
+        let found = match trail.stop {
+            None => Ok(trail.reached.pop().expect("a walk that follows links looks at its top")),
+            Some(WalkError::Volume(error)) if trail.entry.is_some() && error.is(ErrorKind::NotFound) => Err(error),
             // Another client has removed a directory on the way.
-            WalkError::Volume(error) if error.is(ErrorKind::Stale) => Cause::refused(ErrorKind::NotFound, error.context),
-            WalkError::Volume(error) => Cause::Volume(error),
-            WalkError::TooManyLinks => Cause::TooManyLinks,
-            WalkError::Denied => Cause::PermissionDenied("search a directory on the way"),
-        })?;
+            Some(WalkError::Volume(error)) if error.is(ErrorKind::Stale) => {
+                return Err(Cause::refused(ErrorKind::NotFound, error.context));
+            }
+            Some(WalkError::Volume(error)) => return Err(Cause::Volume(error)),
+            Some(WalkError::TooManyLinks) => return Err(Cause::TooManyLinks),
+            Some(WalkError::Denied) => return Err(Cause::PermissionDenied("search a directory on the way")),
+        };
+        let resolved = Resolved { entry: trail.entry, found };
         if names_directory(path) && resolved.found.as_ref().is_ok_and(|attr| attr.kind != NodeKind::Directory) {
             return Err(Cause::refused(ErrorKind::NotDirectory, "the path ends in a slash"));
         }

@@ -1,10 +1,11 @@
 //! Creates, removes and renames names.
 
+use super::Resolved;
 use super::caller::WRITE;
 use super::{Cause, FileSystem, Result, Step, bytes, names_directory};
 use crate::error::FsError;
-use crate::paths::{Entry, Resolved};
 use crate::session::streams::{Consistency, Source};
+use crate::volume::Entry;
 use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, NewNode, NodeKind, RenameMode};
 use std::ffi::OsString;

@@ -1,10 +1,11 @@
 //! Opens and creates files, and reads or writes whole ones.
 
+use super::Resolved;
 use super::caller::{READ, WRITE};
 use super::calls::Call;
 use super::{Cause, File, FileSystem, Result, Step, names_directory};
 use crate::error::FsError;
-use crate::paths::{Entry, Resolved};
+use crate::volume::Entry;
 use crate::volume::{OpenFlags, Permissions, READ_MAX};
 use bytes::Bytes;
 use farshore_macros::boxed;

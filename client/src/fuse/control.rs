@@ -58,9 +58,7 @@ impl Controls {
 impl Shared {
     /// Answers a message.
     pub(super) fn control(&self, request: &Request, handle: FileHandle, command: u32, data: &[u8]) -> Result<Vec<u8>, Errno> {
-        // SAFETY: geteuid has no preconditions and cannot fail.
-        let owner = unsafe { libc::geteuid() };
-        if ![Some(owner), Some(0)].contains(&request.uid()) {
+        if ![Some(crate::user::process_owner().0), Some(0)].contains(&request.uid()) {
             return Err(Errno::EPERM);
         }
         if command == STATS {

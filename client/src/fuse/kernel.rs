@@ -4,11 +4,13 @@
 //! its session ends, even if another mount is on it by then. Other users mount through fuser and `fusermount3`.
 
 use super::flags::MountFlags;
-use std::ffi::{CString, OsStr, OsString};
+use rustix::mount::{self, UnmountFlags};
+use rustix::process::{getgid, getuid};
+use std::ffi::{CString, OsString};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -161,48 +163,30 @@ fn unescape(field: &[u8]) -> Vec<u8> {
     plain
 }
 
-fn c_string(text: &OsStr) -> io::Result<CString> {
-    CString::new(text.as_bytes()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))
-}
-
-/// Whether this process runs as root.
-pub(super) fn is_root() -> bool {
-    // SAFETY: geteuid has no preconditions and cannot fail.
-    unsafe { libc::geteuid() == 0 }
-}
-
 /// Mounts on `point` as root. Returns the descriptor of the FUSE connection.
 pub(super) fn mount_as_root(point: &Path, source: &str, flags: MountFlags, allow_other: bool) -> io::Result<OwnedFd> {
     let device = File::options().read(true).write(true).open(DEVICE)?;
-    // SAFETY: getuid and getgid have no preconditions and cannot fail.
-    let (uid, gid) = unsafe { (libc::getuid(), libc::getgid()) };
+    let (uid, gid) = (getuid().as_raw(), getgid().as_raw());
     let mut options = format!("fd={},rootmode=40000,user_id={uid},group_id={gid},default_permissions", device.as_raw_fd());
     if allow_other {
         options.push_str(",allow_other");
     }
-    let source = c_string(OsStr::new(source))?;
-    let target = c_string(point.as_os_str())?;
-    let kind = c_string(OsStr::new(&format!("fuse.{SUBTYPE}")))?;
-    let options = c_string(OsStr::new(&options))?;
-    // SAFETY: all four are strings that live until the call returns.
-    let done = unsafe { libc::mount(source.as_ptr(), target.as_ptr(), kind.as_ptr(), flags.0, options.as_ptr().cast()) };
-    if done == 0 { Ok(device.into()) } else { Err(io::Error::last_os_error()) }
+    mount::mount(source, point, format!("fuse.{SUBTYPE}"), bits(flags), &*CString::new(options)?)?;
+    Ok(device.into())
+}
+
+fn bits(flags: MountFlags) -> mount::MountFlags {
+    mount::MountFlags::from_bits_retain(flags.0 as u32)
 }
 
 /// Replaces the flags of the mount on `point`. Only root may.
 pub fn remount(point: &Path, flags: MountFlags) -> io::Result<()> {
-    let (target, none) = (c_string(point.as_os_str())?, std::ptr::null::<libc::c_char>());
-    // SAFETY: the string lives until the call returns, and a remount needs no other.
-    let done = unsafe { libc::mount(none, target.as_ptr(), none, libc::MS_REMOUNT | flags.0, none.cast()) };
-    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    Ok(mount::mount_remount(point, bits(flags), "")?)
 }
 
-/// Calls umount2(2). With `flags` 0 it fails while a file below the mount is open.
-pub(super) fn unmount_point(point: &Path, flags: libc::c_int) -> io::Result<()> {
-    let target = c_string(point.as_os_str())?;
-    // SAFETY: the string lives until the call returns.
-    let done = unsafe { libc::umount2(target.as_ptr(), flags | libc::UMOUNT_NOFOLLOW) };
-    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+/// Without `flags` it fails while a file below the mount is open.
+pub(super) fn unmount_point(point: &Path, flags: UnmountFlags) -> io::Result<()> {
+    Ok(mount::unmount(point, flags | UnmountFlags::NOFOLLOW)?)
 }
 
 /// Unmounts with the helper program, as ordinary users must.
@@ -248,7 +232,7 @@ pub fn unmount_dir(dir: &Path, force: bool) -> Result<(), UnmountError> {
 fn unmount(dir: &Path, point: &Path, lazy: bool) -> Result<(), UnmountError> {
     let is = |error: &io::Error, number| error.raw_os_error() == Some(number);
     let dir = || dir.to_owned();
-    match unmount_point(point, if lazy { libc::MNT_DETACH } else { 0 }) {
+    match unmount_point(point, if lazy { UnmountFlags::DETACH } else { UnmountFlags::empty() }) {
         Err(error) if is(&error, libc::EPERM) => match unmount_by_helper(point, lazy) {
             Err(error) if is(&error, libc::EBUSY) => Err(UnmountError::Busy { dir: dir() }),
             done => done.map_err(|source| UnmountError::Refused { dir: dir(), source }),

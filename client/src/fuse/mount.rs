@@ -18,6 +18,7 @@ use super::{atime, open_cache, read};
 use crate::{InvalidationStream, Volume};
 use farshore_macros::boxed;
 use fuser::{Config, MountOption, Notifier, Session, SessionACL};
+use rustix::mount::UnmountFlags;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::path::{Path, PathBuf};
@@ -248,12 +249,12 @@ fn check_device() -> Result<(), MountError> {
 fn start_session(adapter: Adapter, point: &Path, fsname: &str, setup: Setup) -> Result<Session<Adapter>, MountError> {
     let mut config = setup.config();
     let refused = |source| MountError::Refused { dir: point.to_owned(), source };
-    if kernel::is_root() {
+    if crate::user::process_owner().0 == 0 {
         let device = kernel::mount_as_root(point, fsname, setup.flags, setup.allow_other).map_err(refused)?;
         let acl = config.acl;
         return Session::from_fd(adapter, device, acl, config).map_err(|source| {
             // The mount exists, but nothing serves it. Unmounts it, so that no dead mount is left.
-            let _ = kernel::unmount_point(point, libc::MNT_DETACH);
+            let _ = kernel::unmount_point(point, UnmountFlags::DETACH);
             refused(source)
         });
     }
@@ -371,7 +372,7 @@ fn detach(point: &Path, connection: &Connection) -> io::Result<()> {
         _ => return Ok(()),
     }
     // `MNT_FORCE` aborts the connection too. The root of a user namespace may not be allowed to use it.
-    for flags in [libc::MNT_FORCE | libc::MNT_DETACH, libc::MNT_DETACH] {
+    for flags in [UnmountFlags::FORCE | UnmountFlags::DETACH, UnmountFlags::DETACH] {
         match kernel::unmount_point(point, flags) {
             Err(error) if error.raw_os_error() == Some(libc::EPERM) => {}
             done => return done,

@@ -4,24 +4,25 @@
 //! without asking the cluster.
 //!
 //! `names`, `read` and `write` have the operations. They share `files` and `table`, which have the open files, and `cache`, which decides
-//! what the client may answer without the cluster. `reading` says at which cluster the client reads, and `takeover` passes the session and
+//! what the client may answer without the cluster. `consistency` says at which cluster the client reads, and `takeover` passes the session and
 //! the open files to another process.
 
 mod cache;
 mod connect;
+mod consistency;
 mod files;
 mod locks;
 mod names;
 mod observer;
 mod quotas;
 pub(crate) mod read;
-mod reading;
 mod table;
 #[cfg(feature = "fuse")]
 mod takeover;
 pub(crate) mod write;
 
 pub use cache::ATTRIBUTE_TTL;
+pub use consistency::Reading;
 pub use files::{FileHandle, OpenFlags};
 #[cfg(feature = "fuse")]
 pub(crate) use locks::LockOutcome;
@@ -30,10 +31,11 @@ pub(crate) use names::entries::PAGE;
 pub use names::entries::StatFs;
 #[cfg(feature = "fuse")]
 pub(crate) use names::removals::Remover;
+pub(crate) use names::walk::{Entry, LINKS_MAX, WalkError};
+pub use names::walk::{Links, Walk};
 pub(crate) use names::xattrs::Permissions;
 pub use read::at_once::{ReadBuffer, ReadData};
 pub use read::content::READ_MAX;
-pub use reading::Reading;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{Adoption, VolumeState};
 pub use write::staging::recover::Recovered;

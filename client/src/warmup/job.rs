@@ -1,7 +1,6 @@
 //! Runs a cache job. The job handles files concurrently, and also the blocks of each file. It records each file or directory that it cannot
 //! read, and goes on.
 
-use super::walk::{self, Missed, WalkEntry};
 use super::{CacheAction, CacheFigures, CacheReport, CacheStart, CacheTarget};
 use crate::buckets::concurrency::Slots;
 use crate::error::FsError;
@@ -10,7 +9,7 @@ use crate::volume::FileHandle;
 use crate::volume::read::blocks::{BlockError, NotKept};
 use crate::{OpenFlags, Volume};
 use farshore_types::name::quoted;
-use farshore_types::{CHUNK_SIZE, ErrorKind, Locked};
+use farshore_types::{Attr, CHUNK_SIZE, ErrorKind, Ino, Locked, NodeKind};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -116,16 +115,18 @@ impl Job {
     }
 
     async fn run(&self, targets: Vec<CacheTarget>) {
-        let files = walk::files(&self.volume, targets.clone()).take_until(self.stopped());
-        let work = files.for_each_concurrent(self.start.threads as usize, |found| async {
-            match found {
-                Ok(file) => self.file(file).await,
-                Err(Missed { path, error }) => self.missed(&path, error.into()),
-            }
-        });
+        let inodes = || stream::iter(targets.clone()).flat_map(|it| self.volume.tree(Ino(it.ino), it.path.into_bytes())).boxed();
+        let work =
+            inodes().take_until(self.stopped()).for_each_concurrent(self.start.threads as usize, |(path, found)| async move {
+                match found {
+                    Ok(file) if file.kind == NodeKind::File => self.file(&path, &file).await,
+                    Ok(_) => {}
+                    Err(error) => self.missed(&path, error.into()),
+                }
+            });
         let count = async {
             tokio::time::sleep(COUNT_AFTER).await;
-            let sizes = walk::files(&self.volume, targets).map(|found| found.map_or(0, |file| file.size));
+            let sizes = inodes().map(|(_, found)| found.ok().filter(|it| it.kind == NodeKind::File).map_or(0, |file| file.size));
             let total = sizes.fold(0, |total, size| std::future::ready(total + size)).await;
             self.state().figures.total_bytes = Some(total);
             std::future::pending::<()>().await;
@@ -173,7 +174,7 @@ impl Job {
         }
     }
 
-    async fn file(&self, file: WalkEntry) {
+    async fn file(&self, path: &[u8], file: &Attr) {
         // The open is never cancelled, so that its handle is released even if the job stops.
         let flags = OpenFlags { read: true, ..OpenFlags::default() };
         let done = match self.volume.open(file.ino, flags).await {
@@ -191,7 +192,7 @@ impl Job {
         };
         match done {
             Ok(()) => self.state().figures.files += 1,
-            Err(why) => self.missed(&file.path, why),
+            Err(why) => self.missed(path, why),
         }
     }
 

@@ -4,7 +4,6 @@
 //! process. Command and mount may be of different versions, so messages are JSON, and new fields have defaults.
 
 pub(crate) mod job;
-mod walk;
 
 use crate::Volume;
 use job::Job;

@@ -8,6 +8,7 @@ use super::shared::Copies;
 use crate::buckets::Buckets;
 use crate::progress::Task;
 use crate::{Context, Error, volume_error};
+use farshore_client::copies::Attributes;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
 use farshore_meta::kv::{KvRead, Lmdb, StorageError, Store};
 use farshore_types::name::quoted;
@@ -97,7 +98,7 @@ impl TreeCopy<'_> {
                     break;
                 }
             }
-            self.set_attributes(directory.copy, &directory.attr, &directory.path).await?;
+            self.finish(directory.copy, &directory.attr, &directory.path).await?;
         }
         for (copy, flags) in protected.into_iter().chain(of_top) {
             self.to.set_flags(copy, flags.protections()).await.map_err(refused)?;
@@ -176,54 +177,53 @@ impl TreeCopy<'_> {
     /// Makes the copy of an inode under its name, and returns its number.
     pub async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, Error> {
         let refused = |error: FsError| volume_error(&quoted(path), &error);
-        let node = match attr.kind {
-            NodeKind::File => NewNode::File,
-            NodeKind::Directory => NewNode::Directory,
+        let target = match attr.kind {
             NodeKind::Symlink => match ask(self.store, path, &Query::ReadLink { ino: attr.ino })? {
-                QueryReply::Target(target) => NewNode::Symlink(target),
+                QueryReply::Target(target) => target,
                 other => unreachable!("a link's target is answered by {other:?}"),
             },
-            NodeKind::Fifo => NewNode::Fifo,
-            NodeKind::Socket => NewNode::Socket,
-            NodeKind::CharDevice => NewNode::CharDevice(attr.rdev),
-            NodeKind::BlockDevice => NewNode::BlockDevice(attr.rdev),
+            _ => Vec::new(),
         };
         let has_content =
             |found: &Attr| (found.size, found.mtime) == (attr.size, attr.mtime) && !self.journal.has_holes(attr.ino);
         let is_finished = |found: &Attr| found.kind == attr.kind && (attr.kind != NodeKind::File || has_content(found));
         let copy = if let Some(found) = self.earlier(parent, name, is_finished).await.map_err(refused)? {
-            if found.kind == NodeKind::File {
-                self.counts.kept_bytes.fetch_add(found.size, Relaxed);
+            self.counts.kept_bytes.fetch_add(if found.kind == NodeKind::File { found.size } else { 0 }, Relaxed);
+            // Only extended attributes may come after the time.
+            if found.kind == NodeKind::File && !attr.flags.has_any(InodeFlags::XATTRS) {
                 return Ok(found.ino);
             }
-            found.ino
-        } else if node == NewNode::File {
+            found
+        } else if attr.kind == NodeKind::File {
             self.file(parent, name, attr, path).await?
         } else {
-            self.to.make(parent, name, node, attr.mode, attr.uid, attr.gid).await.map_err(refused)?.ino
+            let node = NewNode::of(attr.kind, attr.rdev, target);
+            self.to.make(parent, name, node, attr.mode_without_acl(), attr.uid, attr.gid).await.map_err(refused)?
         };
         // A directory gets its attributes after its entries, which would inherit its default ACL.
         if attr.kind != NodeKind::Directory {
-            self.set_attributes(copy, attr, path).await?;
+            self.attributes(attr, path)?.give_to(self.to, &copy).await.map_err(refused)?;
         }
-        Ok(copy)
+        Ok(copy.ino)
     }
 
     /// Makes a file with its content.
-    async fn file(&self, parent: Ino, name: &[u8], attr: &Attr, path: &[u8]) -> Result<Ino, Error> {
+    async fn file(&self, parent: Ino, name: &[u8], attr: &Attr, path: &[u8]) -> Result<Attr, Error> {
         let (refused, layout) = (|error: FsError| volume_error(&quoted(path), &error), self.layout(attr, path)?);
         if let Some(made) = self.share(layout, parent, name).await.map_err(refused)? {
-            self.to.replace_xattrs(&made, &[], |_| true).await.map_err(refused)?;
-            return Ok(made.ino);
+            return Ok(made);
         }
-        let (file, made) =
-            self.to.create(parent, name, attr.mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await.map_err(refused)?;
+        let (file, made) = self
+            .to
+            .create(parent, name, attr.mode_without_acl(), (attr.uid, attr.gid), OpenFlags::READ_WRITE)
+            .await
+            .map_err(refused)?;
         let filled = self.fill(&file, attr, path).await;
         filled.and(self.to.release(file).await.map_err(refused))?;
         if let Some(layout) = layout {
             self.copies.add(layout, attr.ino, made.ino);
         }
-        Ok(made.ino)
+        Ok(made)
     }
 
     async fn fill(&self, file: &FileHandle, attr: &Attr, path: &[u8]) -> Result<(), Error> {
@@ -261,21 +261,21 @@ impl TreeCopy<'_> {
         if end < attr.size { self.to.extend(file, attr.size).await.map_err(refused) } else { Ok(()) }
     }
 
-    pub async fn set_attributes(&self, copy: Ino, attr: &Attr, path: &[u8]) -> Result<(), Error> {
-        let refused = |error: FsError| volume_error(&quoted(path), &error);
-        let mut owner = SetAttr { uid: Some(attr.uid), gid: Some(attr.gid), ..SetAttr::default() };
-        // What a repeated copy makes may inherit an ACL from a directory that was finished before.
-        if attr.flags.has_any(InodeFlags::XATTRS) || self.is_resumed {
-            // The owner comes first, because setting it clears capabilities.
-            let owned = self.to.setattr(copy, std::mem::take(&mut owner)).await.map_err(refused)?;
-            let xattrs = match ask(self.store, path, &Query::Xattrs { ino: attr.ino })? {
-                QueryReply::Xattrs { xattrs, .. } => xattrs,
-                other => unreachable!("extended attributes are answered by {other:?}"),
-            };
-            self.to.replace_xattrs(&owned, &xattrs, |_| true).await.map_err(refused)?;
-        }
+    /// Gives the copy of a directory its attributes.
+    pub async fn finish(&self, copy: Ino, attr: &Attr, path: &[u8]) -> Result<(), Error> {
+        let attributes = self.attributes(attr, path)?;
+        let given = async { attributes.give_to(self.to, &self.to.getattr(copy).await?).await };
+        given.await.map_err(|error| volume_error(&quoted(path), &error))
+    }
+
+    /// A copy loses all other extended attributes. It may have inherited an ACL from a directory that an earlier run has finished.
+    fn attributes(&self, attr: &Attr, path: &[u8]) -> Result<Attributes, Error> {
+        let QueryReply::Xattrs { xattrs, .. } = ask(self.store, path, &Query::Xattrs { ino: attr.ino })? else {
+            unreachable!("extended attributes are answered by their own reply")
+        };
         let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));
         let mode = Some(attr.mode).filter(|_| attr.kind != NodeKind::Symlink);
-        self.to.setattr(copy, SetAttr { mode, atime, mtime, ..owner }).await.map(drop).map_err(refused)
+        let change = SetAttr { mode, uid: Some(attr.uid), gid: Some(attr.gid), atime, mtime, size: None };
+        Ok(Attributes { change, xattrs, replaces: Some(|_| true) })
     }
 }

@@ -8,10 +8,11 @@ use super::copy::{AT_ONCE, ENTRIES_AT_ONCE, TreeCopy, ask, read};
 use crate::deployment::running::call_primary;
 use crate::trash::TrashFilter;
 use crate::{Deployment, Error, volume_error};
+use farshore_client::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_meta::TRASH_PAGE;
 use farshore_meta::kv::Lmdb;
-use farshore_types::name::quoted;
+use farshore_types::name::{names_of, quoted};
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, is_valid_name};
 use farshore_types::trash::TrashCursor;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply};
@@ -121,7 +122,7 @@ impl Past {
             tree.counts.names.fetch_add(batch.len() as u64, Relaxed);
             let Some(first) = batch.first() else {
                 if let Some(attr) = &attr {
-                    tree.set_attributes(visit.copy, attr, &visit.path).await?;
+                    tree.finish(visit.copy, attr, &visit.path).await?;
                 }
                 if let Some((parent, name)) = &visit.removed_as {
                     tree.to.rmdir(*parent, name).await.map_err(|error| volume_error(&quoted(&visit.path), &error))?;
@@ -177,16 +178,14 @@ fn attr_of(store: &Lmdb, ino: Ino, path: &[u8]) -> Result<Attr, Error> {
 
 /// The directory at a path. Makes it, and those above it, unless they exist.
 async fn make_way(volume: &Volume, path: &[u8]) -> Result<Ino, FsError> {
-    let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').filter(|name| !name.is_empty()).collect();
-    let mut at = Ino::ROOT;
-    for name in names {
-        // Where an entry has a reserved name, a lookup would find the trash or the snapshots in its place.
-        at = match volume.make(at, name, NewNode::Directory, CLOSED, 0, 0).await {
-            Err(error) if error.is(ErrorKind::Exists) => volume.lookup(at, name).await?.ino,
-            made => made?.ino,
-        };
+    // Where an entry has a reserved name, a lookup would find the trash or the snapshots in its place.
+    if let Some(first) = names_of(path).next()
+        && let Err(error) = volume.make(Ino::ROOT, first, NewNode::Directory, CLOSED, 0, 0).await
+        && !error.is(ErrorKind::Exists)
+    {
+        return Err(error);
     }
-    Ok(at)
+    volume.walk(Ino::ROOT, path, Walk { makes: Some((CLOSED, (0, 0))), ..Walk::default() }).await.directory()
 }
 
 async fn snapshots_of(target: &Deployment) -> Result<Vec<TreeSnapshot>, Error> {

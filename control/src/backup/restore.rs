@@ -1,7 +1,7 @@
 //! Restores a moment of a backup as a new volume.
 
 use super::beside::{self, Launcher};
-use super::copy::{Counts, TreeCopy, ask};
+use super::copy::{Counts, TreeCopy, read};
 use super::journal::{Journal, Plan, Request};
 use super::list::{RegionBackup, find};
 use super::past::Past;
@@ -17,7 +17,7 @@ use farshore_client::Durable;
 use farshore_macros::boxed;
 use farshore_meta::JournalRecord;
 use farshore_meta::kv::{StorageError, Store};
-use farshore_types::{Attr, BlockKey, Ino, NodeKind, Query, QueryReply, SliceId, VolumeRecord, blocks_of, rfc3339};
+use farshore_types::{Attr, BlockKey, Ino, NodeKind, SliceId, VolumeRecord, blocks_of, rfc3339};
 use futures::future::join_all;
 use std::path::PathBuf;
 
@@ -263,14 +263,9 @@ fn begin(context: &Context, journal: &mut Journal, request: Request, moment: &Mo
 
 /// The directory at a path of the moment.
 fn directory(moment: &Moment, path: &str) -> Result<Attr, Error> {
-    let attr = |query: Query| match ask(&moment.store, path.as_bytes(), &query)? {
-        QueryReply::Attr(attr) if attr.kind == NodeKind::Directory => Ok(attr),
-        _ => Err(Error::invalid(format!("--path: {path} was no directory then"), "name the directory that has it")),
-    };
-    let mut names = path.split('/').filter(|name| !name.is_empty());
-    names.try_fold(attr(Query::GetAttr { ino: Ino::ROOT })?, |parent, name| {
-        attr(Query::Lookup { parent: parent.ino, name: name.into() })
-    })
+    let found = read(&moment.store, |kv| farshore_meta::resolve(kv, path.as_bytes()))?.ok();
+    let refused = || Error::invalid(format!("--path: {path} was no directory then"), "name the directory that has it");
+    found.filter(|attr| attr.kind == NodeKind::Directory).ok_or_else(refused)
 }
 
 /// The directory of the backup that becomes the new root.

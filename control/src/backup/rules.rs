@@ -5,10 +5,11 @@
 use super::copy::{TreeCopy, read};
 use crate::deployment::running::call_primary;
 use crate::{Deployment, Error, volume_error};
+use farshore_client::paths::Walk;
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::quota::{Limits, QuotaChange, QuotaTarget};
-use farshore_types::{ErrorKind, Ino, InodeFlags, NodeKind};
+use farshore_types::{Ino, InodeFlags};
 use farshore_wire::admin::AdminCall;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -106,14 +107,9 @@ async fn quotas(tree: &TreeCopy<'_>) -> Result<Quotas, Error> {
 
 /// The directory at a path of the new volume, outside its trash.
 async fn find(tree: &TreeCopy<'_>, path: &[u8]) -> Result<Option<Ino>, Error> {
-    let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').filter(|name| !name.is_empty()).collect();
-    let mut at = Ino::ROOT;
-    for name in names {
-        match tree.to.lookup(at, name).await {
-            Ok(attr) if attr.kind == NodeKind::Directory && !attr.flags.has_any(InodeFlags::TRASH) => at = attr.ino,
-            Err(error) if !error.is(ErrorKind::NotFound) => return Err(volume_error(&quoted(path), &error)),
-            _ => return Ok(None),
-        }
+    let trail = tree.to.walk(Ino::ROOT, path, Walk::default()).await;
+    match trail.directory() {
+        Err(error) if !error.is_missing() => Err(volume_error(&quoted(path), &error)),
+        found => Ok(found.ok().filter(|_| !trail.reached.iter().any(|attr| attr.flags.has_any(InodeFlags::TRASH)))),
     }
-    Ok(Some(at))
 }

@@ -3,7 +3,8 @@
 
 use crate::drafts::{draft_name, is_abandoned};
 use farshore_types::Timestamp;
-use std::ffi::{CString, OsStr};
+use rustix::fs::{AtFlags, CWD};
+use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -40,12 +41,8 @@ fn open_plain(path: &Path, flags: i32) -> io::Result<File> {
 
 /// Gives an open file that has no name its first one.
 fn link(file: &File, target: &Path) -> io::Result<()> {
-    let (from, to) = (CString::new(format!("/proc/self/fd/{}", file.as_raw_fd()))?, CString::new(target.as_os_str().as_bytes())?);
-    // SAFETY: both are strings that live until the call returns.
-    match unsafe { libc::linkat(libc::AT_FDCWD, from.as_ptr(), libc::AT_FDCWD, to.as_ptr(), libc::AT_SYMLINK_FOLLOW) } {
-        0 => file.sync_all(),
-        _ => Err(io::Error::last_os_error()),
-    }
+    rustix::fs::linkat(CWD, format!("/proc/self/fd/{}", file.as_raw_fd()), CWD, target, AtFlags::SYMLINK_FOLLOW)?;
+    file.sync_all()
 }
 
 impl ExportDir {

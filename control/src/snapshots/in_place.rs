@@ -5,6 +5,7 @@
 
 use crate::anchors::Anchor;
 use crate::{Deployment, Error, volume_error};
+use farshore_client::paths::Walk;
 use farshore_client::{FsError, SetAttr, Volume};
 use farshore_types::name::{is_at_or_below, quoted};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode, TimeChange, Xattr};
@@ -50,10 +51,9 @@ async fn is_stranger(client: &Volume, (ino, first_path): (Ino, &str), source: In
     if now == first_path || !is_at_or_below(now.as_bytes(), path.as_bytes()) {
         return Ok(false);
     }
-    let (mut there, born) = (client.getattr(source).await?, client.getattr(ino).await?.btime);
-    for name in now[path.len()..].split('/').filter(|name| !name.is_empty()) {
-        there = client.lookup(there.ino, name.as_bytes()).await?;
-    }
+    let trail = client.walk(source, &now.as_bytes()[path.len()..], Walk::default()).await;
+    let there = trail.end()?.map_or(source, |attr| attr.ino);
+    let (there, born) = (client.getattr(there).await?, client.getattr(ino).await?.btime);
     Ok(born.is_none() || born != there.btime)
 }
 

@@ -61,7 +61,7 @@ fn depth(entry: &TrashEntry) -> usize {
 impl Selection {
     pub fn of(filter: &TrashFilter) -> Result<Selection, Error> {
         let mut path = Vec::new();
-        for name in filter.path.split(|byte| *byte == b'/').filter(|name| !name.is_empty()) {
+        for name in farshore_types::name::names_of(&filter.path) {
             if matches!(name, b"." | b"..") {
                 let what = format!("{} has `.` or `..` in it", quoted(&filter.path));
                 return Err(Error::invalid(what, "write the path from the volume's root, such as /projects/ada"));

@@ -5,13 +5,15 @@
 //! of abandoned receipts, and so never those of other programs.
 
 use crate::entry::{is_own, names};
-use crate::{Attributes, Content, Entry, Error, ErrorKind, Kind, Listing, Missing, PART_BYTES, Reader, Scan, Store};
+use crate::{
+    Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Listing, Missing, OwnNames, PART_BYTES, Reader, Scan, Store,
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_control::drafts::{DRAFT, draft_name, is_abandoned};
 use farshore_objects::{BucketError, BucketUrl, Credentials, Multipart, ObjectMeta, PinnedError, PlainBucket, Tag, Verifier};
-use farshore_types::Timestamp;
 use farshore_types::name::quoted;
+use farshore_types::{NewNode, Timestamp};
 use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use std::ops::Range;
 use std::pin::pin;
@@ -38,7 +40,7 @@ impl Bucket {
     }
 
     /// Aborts the uploads of commands that were killed. A receipt stays until that has succeeded.
-    async fn sweep(&self) -> Result<(), BucketError> {
+    async fn abort_abandoned(&self) -> Result<(), BucketError> {
         let mut receipts = pin!(self.objects.list(DRAFT, None));
         while let Some(receipt) = receipts.try_next().await? {
             if receipt.size > RECEIPT_BYTES_MAX || !is_abandoned(receipt.name.as_bytes(), modified(&receipt)) {
@@ -134,7 +136,7 @@ fn modified(object: &ObjectMeta) -> Timestamp {
 fn entry_of(object: ObjectMeta) -> Entry {
     let kind = if object.size == 0 && object.name.ends_with('/') { Kind::Directory } else { Kind::File };
     let (modified, tag) = (modified(&object), object.tag.map(|tag| tag.0));
-    Entry { key: object.name.into_bytes(), kind, size: object.size, modified, permissions: None, tag }
+    Entry { tag, ..Entry::new(object.name.into_bytes(), kind, object.size, modified) }
 }
 
 fn no_links() -> Error {
@@ -162,8 +164,8 @@ impl Store for Bucket {
         before.pop();
         let bucket = self.clone();
         let objects = stream::once(async move {
-            if scan.sweeps {
-                bucket.sweep().await?;
+            if scan.own_names == OwnNames::Sweep {
+                bucket.abort_abandoned().await?;
             }
             Ok::<_, BucketError>(bucket.objects.list("", Some(before.as_str()).filter(|before| !before.is_empty())))
         });
@@ -181,11 +183,11 @@ impl Store for Bucket {
         Ok(Arc::new(Object { objects: self.objects.clone(), entry: entry.clone(), version }))
     }
 
-    async fn read_link(&self, _: &[u8]) -> Result<Vec<u8>, Error> {
+    async fn read_link(&self, _: &Entry) -> Result<Vec<u8>, Error> {
         Err(no_links())
     }
 
-    async fn write(&self, key: &[u8], mut content: Content, _: Attributes) -> Result<(), Error> {
+    async fn write(&self, key: &[u8], mut content: Content, _: Attributes, _: Inherit) -> Result<(), Error> {
         let name = name(key)?;
         if content.size > OBJECT_BYTES_MAX {
             return Err(Error::new(
@@ -203,12 +205,11 @@ impl Store for Bucket {
         }
     }
 
-    async fn make_directory(&self, key: &[u8]) -> Result<(), Error> {
+    async fn make(&self, key: &[u8], node: NewNode, _: Attributes) -> Result<(), Error> {
+        if node != NewNode::Directory {
+            return Err(no_links());
+        }
         self.objects.put(name(key)?, Bytes::new()).await.map_err(refused)
-    }
-
-    async fn make_link(&self, _: &[u8], _: &[u8], _: Option<(u32, u32)>) -> Result<(), Error> {
-        Err(no_links())
     }
 
     async fn set_attributes(&self, _: &[u8], _: Attributes) -> Result<(), Error> {

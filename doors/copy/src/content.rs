@@ -4,7 +4,7 @@
 //! waits for never waits for a later one.
 
 use crate::check::Check;
-use crate::{Error, Event, Monitor, Options, Reader};
+use crate::{Error, Event, Monitor, Options, Reader, Segments};
 use bytes::Bytes;
 use farshore_objects::Pace;
 use futures::stream::{self, BoxStream};
@@ -27,19 +27,24 @@ const PACED_BYTES: u64 = 64 << 10;
 pub struct Part<T = Bytes> {
     pub offset: u64,
     pub data: T,
-    _memory: OwnedSemaphorePermit,
+    _memory: Option<OwnedSemaphorePermit>,
 }
 
-/// A file's parts in order. There is at least one.
+/// A file's parts in order. For a file system they may have gaps, as [`Segments`] do. A bucket gets at least one part.
 pub struct Content {
+    /// `u64::MAX` if only the end of the parts shows it.
     pub size: u64,
     pub parts: BoxStream<'static, Result<Part, Error>>,
 }
 
 impl Content {
     pub(crate) fn empty() -> Content {
-        let memory = Arc::new(Semaphore::new(1)).try_acquire_owned().expect("it has one permit");
-        Content { size: 0, parts: stream::iter([Ok(Part { offset: 0, data: Bytes::new(), _memory: memory })]).boxed() }
+        Content { size: 0, ..Content::of(stream::iter([Ok((0, Bytes::new()))]).boxed()) }
+    }
+
+    /// One segment is in memory at a time.
+    pub(crate) fn of(segments: Segments) -> Content {
+        Content { size: u64::MAX, parts: segments.map_ok(|(offset, data)| Part { offset, data, _memory: None }).boxed() }
     }
 }
 
@@ -97,9 +102,12 @@ impl Budget {
             _ => self.cut(size),
         };
         let parts = self.parts(cut, 1, move |range| reader.clone().read(range)).boxed();
-        let checked = stream::try_unfold((parts, check), |(mut parts, mut check)| async move {
-            let Some(part) = parts.try_next().await? else { return Ok(None) };
+        let checked = stream::try_unfold((parts, check), move |(mut parts, mut check)| async move {
+            let Some(mut part) = parts.try_next().await? else { return Ok(None) };
             check.add(part.offset, &part.data).await?;
+            if is_for_file_system && is_hole(&part.data) {
+                part.offset += std::mem::take(&mut part.data).len() as u64;
+            }
             Ok(Some((part, (parts, check))))
         });
         Ok(Content { size, parts: checked.boxed() })
@@ -138,7 +146,7 @@ impl Budget {
                 let task = tokio::spawn(async move {
                     let data = budget.monitor.unless_ended(read).await??;
                     budget.monitor.report(Event::Read(range.end - range.start));
-                    Ok(Part { offset: range.start, data, _memory: memory })
+                    Ok(Part { offset: range.start, data, _memory: Some(memory) })
                 });
                 Ok(async { task.await? })
             }

@@ -1,7 +1,8 @@
 //! What a listing says about a file or an object, and which keys a destination takes.
 
 use farshore_server::names::OWN_PREFIX;
-use farshore_types::{MAX_NAME, Timestamp};
+use farshore_types::xattr::Namespace;
+use farshore_types::{MAX_NAME, NodeKind, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Longest key of a file, which is the longest path of Linux.
@@ -14,8 +15,8 @@ pub enum Kind {
     File,
     Directory,
     Link,
-    /// A FIFO, a socket or a device.
-    Special,
+    /// A FIFO, a socket or a device, with its number as the kernel encodes it for FUSE.
+    Special(NodeKind, u32),
     /// A symbolic link that was to be followed, and leads nowhere or in a circle.
     BrokenLink,
 }
@@ -39,9 +40,29 @@ pub struct Entry {
     pub permissions: Option<Permissions>,
     /// An object's version.
     pub tag: Option<String>,
+    /// Its device and its inode. The device is 0 in a volume, and both are in a bucket.
+    pub identity: (u64, u64),
+    /// If not, it certainly has no extended attributes.
+    pub may_have_xattrs: bool,
+    /// Its key in its own store, if it is copied under another one.
+    pub origin: Option<Vec<u8>>,
 }
 
 impl Entry {
+    /// An entry that has no more attributes than a bucket keeps.
+    pub fn new(key: Vec<u8>, kind: Kind, size: u64, modified: Timestamp) -> Entry {
+        Entry { key, kind, size, modified, permissions: None, tag: None, identity: (0, 0), may_have_xattrs: false, origin: None }
+    }
+
+    pub(crate) fn own_key(&self) -> &[u8] {
+        self.origin.as_deref().unwrap_or(&self.key)
+    }
+
+    /// The same entry, to be copied under this key.
+    pub(crate) fn renamed(self, key: Vec<u8>) -> Entry {
+        Entry { key, origin: Some(self.key), ..self }
+    }
+
     /// Whether a later look at the same key has found the same content, as far as attributes tell.
     pub(crate) fn is_unchanged(&self, now: &Entry) -> bool {
         let is_same = match (&self.tag, &now.tag) {
@@ -67,6 +88,11 @@ pub(crate) fn split(key: &[u8]) -> (Vec<&[u8]>, &[u8]) {
 /// Whether Farshore keeps this name for itself, as for the unfinished files of `cp`, `sync` and the servers.
 pub(crate) fn is_own(name: &[u8]) -> bool {
     name.starts_with(OWN_PREFIX.as_bytes())
+}
+
+/// Whether a copy may take this extended attribute along. An SELinux label stays behind, because each machine's policy assigns its own.
+pub(crate) fn is_portable(xattr: &[u8]) -> bool {
+    Namespace::of(xattr).is_ok() && xattr != b"security.selinux"
 }
 
 /// The rule that keeps a key out of a file system or of a bucket, if there is one. A server or a proxy may resolve `..` as a file system does.

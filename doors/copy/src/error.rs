@@ -30,6 +30,11 @@ impl Error {
         Error { kind, message: message.into() }
     }
 
+    /// Takes the cause and the fix of an operator's error.
+    pub(crate) fn of(kind: ErrorKind, error: farshore_control::Error) -> Error {
+        Error::new(kind, if error.fix.is_empty() { error.what } else { format!("{}; {}", error.what, error.fix) })
+    }
+
     pub(crate) fn stopped() -> Error {
         Error::new(ErrorKind::Stopped, "the sync was stopped")
     }
@@ -41,7 +46,7 @@ impl Error {
     /// `path` is the destination of an entry.
     pub(crate) fn in_the_way(path: &str) -> Error {
         let rule = "a directory has this name, or a file or a symbolic link has the name of a directory above it";
-        Error::new(ErrorKind::InTheWay, format!("{path}: {rule}; move that away, or let --delete-dst remove it"))
+        Error::new(ErrorKind::InTheWay, format!("{path}: {rule}; move that away"))
     }
 
     pub(crate) fn behind_link(path: &str) -> Error {

@@ -2,23 +2,41 @@
 
 use crate::content::Budget;
 use crate::entry::broken_rule;
-use crate::options::Action;
+use crate::options::{Action, CP_MODE};
 use crate::stack::Stack;
 use crate::store::TOP;
-use crate::{Attributes, Entry, Error, ErrorKind, Event, Kind, Monitor, Options, Replace, Store};
+use crate::{Attributes, Entry, Error, ErrorKind, Event, Inherit, Kind, Monitor, Options, Replace, Store, cp};
+use farshore_client::SetAttr;
+use farshore_client::copies::OWNER_BITS;
 use farshore_types::name::quoted;
+use farshore_types::xattr::ACCESS_ACL;
+use farshore_types::{NewNode, TimeChange, Xattr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Attempts at a copy whose failure may pass, and the pause between them.
+/// Attempts of a sync at a copy whose failure may pass, and the pause between them.
 const ATTEMPTS_MAX: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
+/// Memory for the directories that wait for their attributes. It holds about 100,000, so that most copies need no temporary file.
+const DIRECTORIES_BYTES: usize = 16 << 20;
 /// The bits of its mode that a file keeps when it is replaced without `--perms`.
-const MODE_KEPT: u16 = 0o777;
-/// The bits of the group and of others. Without the ACL that goes with them they may allow too much (law 36).
-pub(crate) const SHARED_BITS: u16 = 0o077;
-/// The bits that a new directory has until its entries are written.
-const OWNER_BITS: u16 = 0o700;
+pub(crate) const MODE_KEPT: u16 = 0o777;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Command {
+    /// Copies one version of each file, and its time. With `--perms` also its mode, owner and ACL.
+    Sync,
+    /// Copies special files too, with modes and all extended attributes. Reads a file to wherever it ends, and tries it once.
+    Cp,
+}
+
+pub(crate) fn is_acl(name: &[u8]) -> bool {
+    name == ACCESS_ACL
+}
+
+pub(crate) fn acl(xattrs: &[Xattr]) -> Option<&Xattr> {
+    xattrs.iter().find(|xattr| is_acl(&xattr.name))
+}
 
 #[derive(Default)]
 pub(crate) struct Deletions {
@@ -46,6 +64,7 @@ pub(crate) struct Postponed {
 }
 
 pub(crate) struct Job {
+    pub command: Command,
     pub source: Arc<dyn Store>,
     pub destination: Arc<dyn Store>,
     pub options: Options,
@@ -55,11 +74,29 @@ pub(crate) struct Job {
 }
 
 impl Job {
+    pub fn new(
+        command: Command,
+        source: Arc<dyn Store>,
+        destination: Arc<dyn Store>,
+        options: Options,
+        monitor: Arc<Monitor>,
+    ) -> Job {
+        let budget = Budget::new(&options, monitor.clone());
+        let postponed = Postponed { directories: Stack::with_memory(DIRECTORIES_BYTES), ..Postponed::default() };
+        Job { command, source, destination, options, monitor, budget, postponed }
+    }
+
+    pub fn keeps_modes(&self) -> bool {
+        self.options.perms || self.command == Command::Cp
+    }
+
     /// Takes the outcome of the work on one entry.
     pub fn settle(&self, outcome: Result<(), Error>) {
         match outcome {
             Ok(()) => {}
-            Err(error) if error.kind == ErrorKind::Gone => self.monitor.count(|counts| counts.skipped += 1),
+            Err(error) if error.kind == ErrorKind::Gone && self.command == Command::Sync => {
+                self.monitor.count(|counts| counts.skipped += 1)
+            }
             Err(error) => self.fail(error),
         }
     }
@@ -94,6 +131,11 @@ impl Job {
         Ok(())
     }
 
+    pub async fn look_and_bring(&self, source: &Entry) -> Result<(), Error> {
+        let there = self.destination.stat(&source.key, false).await?;
+        self.bring(self.options.decide(source, there.as_ref()), source, there.as_ref()).await
+    }
+
     pub async fn bring(&self, action: Action, source: &Entry, there: Option<&Entry>) -> Result<(), Error> {
         self.check_key(source, "copied")?;
         let is_taken = matches!(action, Action::Accept | Action::Compare) && source.kind == Kind::File;
@@ -103,6 +145,9 @@ impl Job {
             (Action::Compare, Some(there)) if self.is_equal(source, there).await? => self.accept(source, there).await,
             _ => match self.copy(source, there).await {
                 Err(error) if error.kind == ErrorKind::InTheWay && self.options.delete_dst => self.postponed.blocked.push(source),
+                Err(error) if error.kind == ErrorKind::InTheWay && self.command == Command::Sync => {
+                    Err(Error { message: error.message + ", or let --delete-dst remove it", ..error })
+                }
                 copied => copied,
             },
         }
@@ -112,7 +157,7 @@ impl Job {
     async fn is_equal(&self, source: &Entry, there: &Entry) -> Result<bool, Error> {
         let compare = async {
             if source.kind == Kind::Link {
-                return Ok(self.source.read_link(&source.key).await? == self.destination.read_link(&there.key).await?);
+                return Ok(self.source.read_link(source).await? == self.destination.read_link(there).await?);
             }
             let one = self.source.open(source, !self.options.links).await?;
             let is_equal = self.budget.compare(one, self.destination.open(there, false).await?).await?;
@@ -127,11 +172,18 @@ impl Job {
             match source.kind {
                 _ if self.options.dry => {}
                 Kind::Directory => self.postponed.directories.push(source)?,
-                _ => self.set_attributes(source, Attributes::of(source.permissions)).await?,
+                _ => self.amend(there, self.attributes(source).await?).await?,
             }
             self.monitor.report(Event::Updated(source));
         } else {
-            self.monitor.count(|counts| counts.skipped += 1);
+            self.monitor.report(Event::Unchanged(source));
+            if self.command == Command::Cp {
+                let mut attributes = self.attributes(source).await?;
+                attributes.change.mode = there.permissions.map(|it| it.mode);
+                if there.may_have_xattrs || !attributes.xattrs.is_empty() {
+                    self.amend(there, attributes).await?;
+                }
+            }
         }
         let is_moved = self.options.deletes_sources() && source.kind != Kind::Directory;
         if is_moved { self.postponed.sources.push(source) } else { Ok(()) }
@@ -141,7 +193,9 @@ impl Job {
         let mut attempts = 1;
         let copied = loop {
             match self.attempt(source, there).await {
-                Err(error) if error.kind == ErrorKind::Again && attempts < ATTEMPTS_MAX => attempts += 1,
+                Err(error) if error.kind == ErrorKind::Again && self.command == Command::Sync && attempts < ATTEMPTS_MAX => {
+                    attempts += 1
+                }
                 copied => break copied?,
             }
             self.monitor.unless_ended(tokio::time::sleep(PAUSE)).await?;
@@ -153,97 +207,106 @@ impl Job {
 
     /// Returns the version that was copied, which may be later than the one that was listed.
     async fn attempt(&self, source: &Entry, there: Option<&Entry>) -> Result<Entry, Error> {
-        let (key, wanted) = (&source.key, self.attributes(source));
-        match source.kind {
-            _ if self.options.dry => {}
-            Kind::Directory => self.make_directory(source).await?,
-            Kind::Link => self.destination.make_link(key, &self.source.read_link(key).await?, wanted.owner).await?,
+        let node = match source.kind {
+            _ if self.options.dry => return Ok(source.clone()),
+            Kind::Directory => return self.open_directory(source, there).await.map(|_| source.clone()),
+            Kind::Link => NewNode::Symlink(self.source.read_link(source).await?),
+            Kind::Special(kind, device) => NewNode::of(kind, device, Vec::new()),
+            _ if self.command == Command::Cp => return self.stream_file(source, there).await,
             _ => return self.copy_file(source, there).await,
-        }
+        };
+        self.destination.make(&source.key, node, self.attributes(source).await?).await?;
         Ok(source.clone())
     }
 
-    /// With `--perms`, the directory is closed to others before it gets any entry (law 36).
-    async fn make_directory(&self, source: &Entry) -> Result<(), Error> {
-        if source.key != TOP {
-            self.destination.make_directory(&source.key).await?;
+    /// Makes a directory ready for its entries: its owner may fill it, and others get no more than its source allows (law 36). Says whether
+    /// that has changed it. One that has its source's permissions keeps its ACL, so that its users are not shut out meanwhile.
+    async fn open_directory(&self, source: &Entry, there: Option<&Entry>) -> Result<bool, Error> {
+        let wanted = self.attributes(source).await;
+        if let Some(there) = there {
+            let is_open = source.permissions.is_none_or(|it| it.mode & OWNER_BITS == OWNER_BITS);
+            // An ACL that cannot be read counts as different, so that the attempt to copy it reports the failure.
+            let is_alike = match (&wanted, self.destination.xattrs(there).await) {
+                (Ok(wanted), Ok(xattrs)) => self.has_same_bits(source, there) && acl(&wanted.xattrs) == acl(&xattrs),
+                _ => false,
+            };
+            if if is_alike { is_open } else { self.options.replace == Replace::Never } {
+                return Ok(false);
+            }
         }
-        let Some(mode) = self.with_acl(source, self.attributes(source)).await?.0.mode else { return Ok(()) };
-        self.destination
-            .set_attributes(&source.key, Attributes { mode: Some(mode | OWNER_BITS), ..Attributes::default() })
-            .await?;
-        self.set_acl(&source.key, None).await
+        match async { self.destination.make(&source.key, NewNode::Directory, wanted?).await }.await {
+            // Such a failure is reported with the directory's entries, or at the end.
+            Err(error) if there.is_some() && error.kind != ErrorKind::General => Ok(true),
+            made => made.map(|()| true),
+        }
     }
 
-    /// Gives a directory the permissions of its source, before anything in it is copied. `is_due` says that they must also be set at the end.
-    pub async fn enter_directory(&self, source: &Entry, there: Option<&Entry>, is_due: bool) -> Result<(), Error> {
-        let is_open = source.permissions.is_none_or(|it| it.mode & OWNER_BITS == OWNER_BITS);
-        let is_never = self.options.replace == Replace::Never;
+    fn has_same_bits(&self, source: &Entry, there: &Entry) -> bool {
+        let mode = |entry: &Entry| entry.permissions.map(|it| it.mode & CP_MODE);
+        if self.command == Command::Cp { mode(source) == mode(there) } else { source.permissions == there.permissions }
+    }
+
+    /// [Opens](Job::open_directory) a directory that is not copied itself, before anything in it is.
+    pub async fn enter_directory(&self, source: &Entry, there: Option<&Entry>) -> Result<(), Error> {
         if self.options.dry || (source.key != TOP && self.check_key(source, "copied").is_err()) {
             return Ok(());
         }
-        if let Some(there) = there {
-            let is_alike = there.permissions == source.permissions && self.has_same_acl(&source.key).await;
-            let is_kept = if is_alike { is_open } else { is_never };
-            if is_kept {
-                return Ok(());
-            }
+        match self.open_directory(source, there).await {
+            Ok(false) => Ok(()),
+            Err(error) if error.kind == ErrorKind::General => Err(error),
+            _ => self.postponed.directories.push(source),
         }
-        if is_due {
-            self.postponed.directories.push(source)?;
-        }
-        // Any other failure is reported with the directory's entries, or at the end.
-        self.make_directory(source).await.or_else(|error| if error.kind == ErrorKind::General { Err(error) } else { Ok(()) })
-    }
-
-    /// An ACL that cannot be read counts as different, so that the attempt to copy it reports the failure.
-    async fn has_same_acl(&self, key: &[u8]) -> bool {
-        matches!(futures::join!(self.source.acl(key), self.destination.acl(key)), (Ok(wanted), Ok(there)) if wanted == there)
     }
 
     /// With `--perms`, lets its owner empty a directory that is to be deleted. A failure is reported with the directory's entries.
     pub async fn open_extra(&self, there: &Entry) {
-        let is_closed = there.permissions.is_some_and(|it| it.mode & OWNER_BITS != OWNER_BITS);
-        if there.kind == Kind::Directory && is_closed && !self.options.dry && self.check_key(there, "deleted").is_ok() {
-            let mode = self.attributes(there).mode.map(|mode| mode | OWNER_BITS);
-            let _ = self.destination.set_attributes(&there.key, Attributes { mode, ..Attributes::default() }).await;
+        let closed = there.permissions.filter(|it| self.options.perms && it.mode & OWNER_BITS != OWNER_BITS);
+        if there.kind == Kind::Directory && closed.is_some() && !self.options.dry && self.check_key(there, "deleted").is_ok() {
+            let change = SetAttr { mode: closed.map(|it| it.mode | OWNER_BITS), ..SetAttr::default() };
+            let _ = self.destination.set_attributes(&there.key, Attributes { change, ..Attributes::default() }).await;
         }
     }
 
-    fn attributes(&self, source: &Entry) -> Attributes {
-        Attributes {
-            modified: Some(source.modified).filter(|_| source.key != TOP),
-            ..Attributes::of(source.permissions.filter(|_| self.options.perms))
+    /// What the copy of an entry gets. If modes are kept, it also loses an ACL that it had before, or has inherited.
+    async fn attributes(&self, source: &Entry) -> Result<Attributes, Error> {
+        let is_timed = matches!(source.kind, Kind::File | Kind::Directory) && source.key != TOP;
+        let mut change = SetAttr { mtime: is_timed.then_some(TimeChange::At(source.modified)), ..SetAttr::default() };
+        let Some(permissions) = source.permissions.filter(|_| self.keeps_modes()) else {
+            return Ok(Attributes { change, ..Attributes::default() });
+        };
+        let mut xattrs = self.source.xattrs(source).await?;
+        if self.command == Command::Cp {
+            change.mode = Some(permissions.mode & CP_MODE);
+        } else {
+            (change.mode, change.uid, change.gid) = (Some(permissions.mode), Some(permissions.uid), Some(permissions.gid));
+            xattrs.retain(|xattr| is_acl(&xattr.name));
         }
+        change.mode = change.mode.filter(|_| source.kind != Kind::Link);
+        Ok(Attributes { change, xattrs, replaces: Some(is_acl) })
     }
 
-    /// With `--perms`, the source's ACL, and the attributes that its copy has until it has that.
-    async fn with_acl(&self, source: &Entry, attributes: Attributes) -> Result<(Attributes, Option<Vec<u8>>), Error> {
-        let acl = if self.options.perms { self.source.acl(&source.key).await? } else { None };
-        let mode = attributes.mode.map(|mode| if acl.is_some() { mode & !SHARED_BITS } else { mode });
-        Ok((Attributes { mode, ..attributes }, acl))
+    /// Gives an existing copy its attributes, and leaves it its time.
+    async fn amend(&self, there: &Entry, mut attributes: Attributes) -> Result<(), Error> {
+        attributes.change.mtime = None;
+        self.destination.set_attributes(&there.key, attributes).await
     }
 
-    /// With `--perms`, a copy also loses an ACL that it had before, or has inherited.
-    async fn set_acl(&self, key: &[u8], acl: Option<Vec<u8>>) -> Result<(), Error> {
-        let is_due = acl.is_some() || (self.options.perms && self.destination.acl(key).await?.is_some());
-        if is_due { self.destination.set_acl(key, acl).await } else { Ok(()) }
-    }
-
-    async fn set_attributes(&self, source: &Entry, attributes: Attributes) -> Result<(), Error> {
-        let (attributes, acl) = self.with_acl(source, attributes).await?;
-        self.destination.set_attributes(&source.key, attributes).await?;
-        self.set_acl(&source.key, acl).await
+    async fn stream_file(&self, source: &Entry, there: Option<&Entry>) -> Result<Entry, Error> {
+        self.monitor.report(Event::Begun(source));
+        let (destination, attributes) = (&*self.destination, self.attributes(source).await?);
+        let size = cp::write(destination, (&source.key, there), self.source.read(source), attributes, &self.monitor).await?;
+        Ok(Entry { size, ..source.clone() })
     }
 
     async fn copy_file(&self, source: &Entry, there: Option<&Entry>) -> Result<Entry, Error> {
         let reader = self.source.open(source, !self.options.links).await?;
-        let (key, (wanted, acl)) = (&source.key, self.with_acl(source, self.attributes(reader.entry())).await?);
-        let kept =
-            there.filter(|there| there.kind == Kind::File).and_then(|there| there.permissions).map(|it| it.mode & MODE_KEPT);
+        let (key, mut attributes) = (&source.key, self.attributes(reader.entry()).await?);
+        let old = there.filter(|there| there.kind == Kind::File).and_then(|there| there.permissions);
+        attributes.change.mode = attributes.change.mode.or(old.map(|it| it.mode & MODE_KEPT));
         let content = self.budget.content(reader.clone(), self.destination.is_file_system()).await?;
-        self.destination.write(key, content, Attributes { mode: wanted.mode.or(kept), ..wanted }).await?;
-        self.set_acl(key, acl).await?;
+        self.destination
+            .write(key, content, attributes, if self.options.perms { Inherit::Nothing } else { Inherit::Access })
+            .await?;
         if self.options.check_all || self.options.check_new {
             let is_equal = match self.destination.stat(key, false).await? {
                 Some(copy) => self.budget.compare(reader.clone(), self.destination.open(&copy, false).await?).await?,
@@ -258,10 +321,11 @@ impl Job {
         Ok(reader.entry().clone())
     }
 
+    /// Its entries must not inherit its default ACL, and its mode may forbid to write them. So it gets its attributes after them.
     pub async fn finish_directory(&self, source: &Entry) -> Result<(), Error> {
-        match self.set_attributes(source, self.attributes(source)).await {
+        match async { self.destination.set_attributes(&source.key, self.attributes(source).await?).await }.await {
             // Its creation has failed, which was reported.
-            Err(error) if matches!(error.kind, ErrorKind::Gone | ErrorKind::InTheWay) => Ok(()),
+            Err(error) if matches!(error.kind, ErrorKind::Gone | ErrorKind::InTheWay) && self.command == Command::Sync => Ok(()),
             finished => finished,
         }
     }

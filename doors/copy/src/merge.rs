@@ -2,7 +2,7 @@
 
 use crate::{Entry, Error, ErrorKind, Listing, Selection};
 use farshore_types::name::quoted;
-use futures::StreamExt;
+use futures::stream::{self, BoxStream, StreamExt};
 use std::cmp::Ordering;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -14,10 +14,15 @@ const AHEAD_MAX: usize = 1000;
 pub(crate) enum Pair {
     /// An entry of the source, and what the destination has under its key.
     Source(Entry, Option<Entry>),
+    /// An entry of the source that is no directory, and whose key is still to be looked up in the destination.
+    Unpaired(Entry),
     OnlyDestination(Entry),
     /// A part of the source could not be listed.
     Gap(Error),
 }
+
+/// In the order of their keys.
+pub(crate) type Pairs = BoxStream<'static, Result<Pair, Error>>;
 
 /// `None` ends a listing. A channel that merely closes is a failure.
 type Listed = Result<Option<Entry>, Error>;
@@ -64,27 +69,30 @@ async fn forward(mut listing: Listing, selection: Arc<Selection>, sender: mpsc::
     let _ = sender.send(Ok(None)).await;
 }
 
-pub(crate) struct Merge {
+struct Merge {
     source: Side,
     destination: Side,
     /// Dropping them ends the listings.
     _tasks: JoinSet<()>,
 }
 
-impl Merge {
-    pub fn start(source: Listing, destination: Listing, selection: &Arc<Selection>) -> Merge {
+/// The listings begin when the first pair is asked for. Without `wants_extras` the pairs end with the source, so the rest of a large
+/// destination is not listed.
+pub(crate) fn merge(source: Listing, destination: Listing, selection: Arc<Selection>, wants_extras: bool) -> Pairs {
+    let start = async move {
         let mut tasks = JoinSet::new();
         let [source, destination] = [source, destination].map(|listing| Side::start(listing, selection.clone(), &mut tasks));
-        Merge { source, destination, _tasks: tasks }
-    }
+        stream::try_unfold(Merge { source, destination, _tasks: tasks }, move |mut merge| async move {
+            let pair = merge.next().await?.filter(|_| wants_extras || !merge.source.has_ended);
+            Ok(pair.map(|pair| (pair, merge)))
+        })
+    };
+    stream::once(start).flatten().boxed()
+}
 
-    /// Whether the source has no further entry.
-    pub fn has_passed_source(&self) -> bool {
-        self.source.has_ended
-    }
-
+impl Merge {
     /// Any error of the destination's listing is final, because files that it hides would be replaced as if they were absent.
-    pub async fn next(&mut self) -> Result<Option<Pair>, Error> {
+    async fn next(&mut self) -> Result<Option<Pair>, Error> {
         match self.source.fill().await {
             Err(error) if error.kind != ErrorKind::General => return Ok(Some(Pair::Gap(error))),
             filled => filled?,

@@ -1,4 +1,4 @@
-//! Counts what a sync does, tells its caller, and lets the caller stop it.
+//! Counts what a copy does, tells its caller, and lets the caller stop it.
 
 use crate::{Entry, Error};
 use farshore_types::Locked;
@@ -24,7 +24,11 @@ pub struct Counts {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
+    /// The copy of a file begins.
+    Begun(&'a Entry),
     Copied(&'a Entry),
+    /// The destination has it already.
+    Unchanged(&'a Entry),
     Updated(&'a Entry),
     DeletedFromDestination(&'a Entry),
     DeletedFromSource(&'a Entry),
@@ -33,6 +37,8 @@ pub enum Event<'a> {
     Failed(&'a Error),
     /// So many more bytes were read.
     Read(u64),
+    /// The files of the source have so many bytes. Only a long `cp` counts them.
+    Total(u64),
 }
 
 pub struct Monitor {
@@ -85,9 +91,9 @@ impl Monitor {
             Event::Updated(_) => counts.updated += 1,
             Event::DeletedFromDestination(_) => counts.deleted_dst += 1,
             Event::DeletedFromSource(_) => counts.deleted_src += 1,
-            Event::Ignored(_) => counts.skipped += 1,
+            Event::Ignored(_) | Event::Unchanged(_) => counts.skipped += 1,
             Event::Failed(_) => counts.failed += 1,
-            Event::Read(_) => {}
+            Event::Begun(_) | Event::Read(_) | Event::Total(_) => {}
         });
         (self.on_event)(event);
     }

@@ -10,6 +10,10 @@ pub enum Replace {
     IfSizeDiffers,
     /// If the source's time is later, in whole seconds.
     IfNewer,
+    /// As `cp` does: `always`, or unless the size, the mode and the time are the same. Directories and links are always made again.
+    IfAttributesDiffer {
+        always: bool,
+    },
     Always,
     Never,
 }
@@ -69,6 +73,15 @@ pub(crate) enum Action {
     Copy,
 }
 
+/// The bits of a mode that `cp` keeps. The copy may have another owner, so it gets no set-id bits.
+pub(crate) const CP_MODE: u16 = 0o1777;
+
+fn is_copy(source: &Entry, there: &Entry) -> bool {
+    let mode = |entry: &Entry| entry.permissions.map(|it| it.mode & CP_MODE);
+    let is_file = source.kind == Kind::File && source.modified == there.modified;
+    mode(source) == mode(there) && (is_file || matches!(source.kind, Kind::Special(..)))
+}
+
 impl Options {
     pub(crate) fn deletes_sources(&self) -> bool {
         self.delete_src || self.delete_src_after
@@ -81,6 +94,8 @@ impl Options {
         let compares = self.check_all || self.delete_src_after || source.kind == Kind::Link;
         match self.replace {
             Replace::Never => Action::Skip,
+            Replace::IfAttributesDiffer { always: false } if is_alike && is_copy(source, there) => Action::Accept,
+            Replace::IfAttributesDiffer { .. } => Action::Copy,
             _ if is_alike && source.kind == Kind::Directory => Action::Accept,
             Replace::Always => Action::Copy,
             Replace::IfNewer if source.modified.secs > there.modified.secs => Action::Copy,

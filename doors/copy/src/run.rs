@@ -1,68 +1,22 @@
-//! The phases of a sync: check both sides, compare and copy, delete in the destination, finish directories, delete in the source.
+//! The phases of a copy: compare and copy, delete in the destination, finish directories, delete in the source.
 
-use crate::content::Budget;
-use crate::job::{Deletions, Job, Postponed};
-use crate::merge::{Merge, Pair};
+use crate::job::{Command, Deletions, Job};
+use crate::merge::{Pair, Pairs};
 use crate::options::Action;
 use crate::store::TOP;
-use crate::{Attributes, Content, Entry, Error, ErrorKind, Event, Kind, Missing, Monitor, Options, Scan, Store};
-use farshore_control::drafts::draft_name;
+use crate::{Entry, Error, ErrorKind, Event, Kind};
+use futures::TryStreamExt;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// Makes `destination` like `source`. An entry that fails is reported to `monitor` and counted, and the others go on. An error ends the
-/// sync early, with no unfinished file left.
-pub async fn sync(
-    source: Arc<dyn Store>,
-    destination: Arc<dyn Store>,
-    options: Options,
-    monitor: Arc<Monitor>,
-) -> Result<(), Error> {
-    check(&*source, &*destination, &options)?;
-    source.prepare(Missing::Refuse).await?;
-    destination.prepare(if options.dry { Missing::Accept } else { Missing::Create }).await?;
-    if options.deletes_sources() && !options.dry {
-        check_alias(&*source, &*destination).await?;
-    }
-    let budget = Budget::new(&options, monitor.clone());
-    let job = Arc::new(Job { source, destination, options, monitor, budget, postponed: Postponed::default() });
-    let mut run = Run { job: job.clone(), tasks: JoinSet::new(), shadows: Vec::new(), unentered: Vec::new(), taken: 0 };
-    if let Err(error) = run.phases().await {
-        job.monitor.end(error);
+/// An entry that fails is reported and counted, and the others go on. An error ends the run early, with no unfinished file left.
+pub(crate) async fn run(job: Job, pairs: Pairs) -> Result<(), Error> {
+    let mut run = Run { job: Arc::new(job), tasks: JoinSet::new(), shadows: vec![], unentered: vec![], left_out: None, taken: 0 };
+    if let Err(error) = run.phases(pairs).await {
+        run.job.monitor.end(error);
     }
     // What is under way removes its unfinished files.
-    drop(run.drain().await);
-    job.monitor.outcome()
-}
-
-fn check(source: &dyn Store, destination: &dyn Store, options: &Options) -> Result<(), Error> {
-    let (from, to) = (source.place(), destination.place());
-    if from.starts_with(&to) || to.starts_with(&from) {
-        return Err(overlap());
-    }
-    let flag = [("--perms", options.perms), ("--links", options.links)].into_iter().find(|(_, is_set)| *is_set);
-    match flag.filter(|_| !(source.is_file_system() && destination.is_file_system())) {
-        Some((flag, _)) => {
-            Err(Error::new(ErrorKind::Usage, format!("a bucket has no permissions and no links; leave {flag} out")))
-        }
-        None => Ok(()),
-    }
-}
-
-fn overlap() -> Error {
-    Error::new(
-        ErrorKind::Usage,
-        "the source and the destination are the same, or one lies in the other; choose two separate places",
-    )
-}
-
-/// One place can have two names, such as a mount and its volume. Each file would then count as its own copy, and be deleted.
-async fn check_alias(source: &dyn Store, destination: &dyn Store) -> Result<(), Error> {
-    let key = draft_name().into_bytes();
-    destination.write(&key, Content::empty(), Attributes::default()).await?;
-    let found = source.stat(&key, false).await;
-    destination.remove(&key).await?;
-    found?.map_or(Ok(()), |_| Err(overlap()))
+    run.drain().await
 }
 
 /// A name that is no directory in the source. The destination may have a directory there.
@@ -79,22 +33,24 @@ struct Run {
     tasks: JoinSet<()>,
     /// Those that the merge has not passed yet. Each one's name is a prefix of the next one's.
     shadows: Vec<Shadow>,
-    /// With `--perms`: the directories above the present key in which nothing was copied yet, each with the destination's.
+    /// If modes are kept: the directories above the present key in which nothing was copied yet, each with the destination's.
     unentered: Vec<(Entry, Option<Entry>)>,
+    /// The last directory that `cp` could not make. Its entries are passed over, whereas a sync counts each as failed.
+    left_out: Option<Vec<u8>>,
     /// Entries that count towards the limit.
     taken: u64,
 }
 
 impl Run {
-    async fn phases(&mut self) -> Result<(), Error> {
+    async fn phases(&mut self, pairs: Pairs) -> Result<(), Error> {
         let job = self.job.clone();
         let postponed = &job.postponed;
         if job.options.perms
             && let Some(top) = job.source.stat(TOP, false).await?
         {
-            job.enter_directory(&top, job.destination.stat(TOP, false).await?.as_ref(), true).await?;
+            job.enter_directory(&top, job.destination.stat(TOP, false).await?.as_ref()).await?;
         }
-        let is_complete = self.compare().await?;
+        let is_complete = self.compare(pairs).await?;
         self.drain().await?;
         if is_complete {
             self.delete(&postponed.extras, Job::delete_extra).await?;
@@ -120,23 +76,20 @@ impl Run {
         self.delete(&postponed.sources, Job::delete_source).await
     }
 
-    /// Merges the listings, and starts the copies. Says whether all of the source could be listed.
-    async fn compare(&mut self) -> Result<bool, Error> {
-        let job = self.job.clone();
-        let (options, monitor, selection) = (&job.options, &job.monitor, Arc::new(job.options.selection.clone()));
-        let source = job.source.list(Scan { selection: selection.clone(), follows_links: !options.links, sweeps: false });
-        let there = job.destination.list(Scan { selection: selection.clone(), follows_links: false, sweeps: !options.dry });
-        let (mut merge, mut is_complete) = (Merge::start(source, there, &selection), true);
-        while options.limit.is_none_or(|limit| self.taken < limit) {
-            match monitor.unless_ended(merge.next()).await?? {
+    /// Starts the copies. Says whether all of the source could be listed.
+    async fn compare(&mut self, mut pairs: Pairs) -> Result<bool, Error> {
+        let (job, mut is_complete) = (self.job.clone(), true);
+        while job.options.limit.is_none_or(|limit| self.taken < limit) {
+            let is_left_out = |entry: &Entry| self.left_out.as_ref().is_some_and(|directory| entry.key.starts_with(directory));
+            match job.monitor.unless_ended(pairs.try_next()).await?? {
                 None => break,
                 Some(Pair::Gap(error)) => {
                     is_complete = false;
                     job.fail(error);
                 }
+                Some(Pair::Source(source, _) | Pair::Unpaired(source)) if is_left_out(&source) => {}
                 Some(Pair::Source(source, there)) => self.meet(source, there).await?,
-                // The rest of a large destination need not be listed.
-                Some(Pair::OnlyDestination(_)) if merge.has_passed_source() && !options.delete_dst => break,
+                Some(Pair::Unpaired(source)) => self.start(|job| async move { job.look_and_bring(&source).await }).await?,
                 Some(Pair::OnlyDestination(there)) => self.meet_extra(&there).await?,
             }
         }
@@ -145,15 +98,16 @@ impl Run {
 
     /// The source's entry alone decides whether a key is selected. So a file that has outgrown `--max-size` keeps its old copy.
     async fn meet(&mut self, source: Entry, there: Option<Entry>) -> Result<(), Error> {
-        let (options, monitor) = (&self.job.options, &self.job.monitor);
+        let job = self.job.clone();
+        let (options, monitor) = (&job.options, &job.monitor);
         let is_selected = options.selection.selects(&source);
-        let is_ignored = matches!(source.kind, Kind::Special | Kind::BrokenLink);
+        let is_ignored = job.command == Command::Sync && matches!(source.kind, Kind::Special(..) | Kind::BrokenLink);
         if source.kind != Kind::Directory && options.delete_dst {
             self.shadows.retain(|shadow| shadow.prefix > source.key);
             self.shadows.push(Shadow { prefix: [&source.key[..], b"/"].concat(), is_copied: is_selected && !is_ignored });
         }
         self.unentered.retain(|(directory, _)| source.key.starts_with(&directory.key));
-        if source.kind == Kind::Directory && options.perms {
+        if source.kind == Kind::Directory && job.keeps_modes() {
             self.unentered.push((source.clone(), there.clone()));
         }
         if source.kind == Kind::Directory && !options.dirs {
@@ -167,17 +121,24 @@ impl Run {
         }
         self.taken += 1;
         let action = options.decide(&source, there.as_ref());
+        // A directory that gets a mode must have it before it gets any entry (law 36).
+        let is_made_first =
+            action == Action::Copy && self.unentered.pop_if(|(directory, _)| directory.key == source.key).is_some();
         if action != Action::Skip {
             for (directory, there) in self.unentered.drain(..) {
-                self.job
-                    .enter_directory(&directory, there.as_ref(), directory.key != source.key || action != Action::Copy)
-                    .await?;
+                job.enter_directory(&directory, there.as_ref()).await?;
             }
         }
+        if is_made_first && let Err(error) = job.bring(action, &source, there.as_ref()).await {
+            job.settle(Err(error));
+            self.left_out = Some(source.key).filter(|_| job.command == Command::Cp);
+            return Ok(());
+        }
         // What `start` runs ends in any order, and a directory must follow its entries.
-        self.job.postpone_directory(&source, there.as_ref())?;
+        job.postpone_directory(&source, there.as_ref())?;
         match action {
             Action::Skip => monitor.count(|counts| counts.skipped += 1),
+            _ if is_made_first => {}
             action => self.start(move |job| async move { job.bring(action, &source, there.as_ref()).await }).await?,
         }
         Ok(())
@@ -195,7 +156,7 @@ impl Run {
             // Only root can delete in a read-only directory.
             self.unentered.retain(|(directory, _)| there.key.starts_with(&directory.key));
             for (directory, its) in self.unentered.drain(..) {
-                self.job.enter_directory(&directory, its.as_ref(), true).await?;
+                self.job.enter_directory(&directory, its.as_ref()).await?;
             }
             self.job.open_extra(there).await;
             return self.job.postponed.extras.push(there);

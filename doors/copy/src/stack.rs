@@ -4,15 +4,20 @@
 
 use crate::{Entry, Error, ErrorKind};
 use farshore_types::Locked;
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt;
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::sync::Mutex;
+use tempfile::SpooledTempFile;
 
 const LENGTH_BYTES: usize = size_of::<u32>();
 
-#[derive(Default)]
-pub(crate) struct Stack(Mutex<Option<(File, u64)>>);
+/// The records, and their length.
+pub(crate) struct Stack(Mutex<(SpooledTempFile, u64)>);
+
+impl Default for Stack {
+    fn default() -> Stack {
+        Stack::with_memory(0)
+    }
+}
 
 fn failed(error: io::Error) -> Error {
     let directory = std::env::temp_dir();
@@ -21,26 +26,26 @@ fn failed(error: io::Error) -> Error {
 }
 
 impl Stack {
+    /// It needs a file only beyond so many bytes.
+    pub fn with_memory(bytes: usize) -> Stack {
+        Stack(Mutex::new((SpooledTempFile::new(bytes), 0)))
+    }
+
     pub fn push(&self, entry: &Entry) -> Result<(), Error> {
         let mut record = postcard::to_stdvec(entry).expect("an entry can be encoded");
         record.extend((record.len() as u32).to_le_bytes());
-        let mut state = self.0.locked();
-        let (file, end) = match &mut *state {
-            Some(state) => state,
-            None => state.insert((tempfile::tempfile().map_err(failed)?, 0)),
-        };
-        file.write_all_at(&record, *end).map_err(failed)?;
+        let (file, end) = &mut *self.0.locked();
+        file.seek(SeekFrom::Start(*end)).and_then(|_| file.write_all(&record)).map_err(failed)?;
         *end += record.len() as u64;
         Ok(())
     }
 
     pub fn pop(&self) -> Result<Option<Entry>, Error> {
-        let mut state = self.0.locked();
-        let Some((file, end @ 1..)) = &mut *state else { return Ok(None) };
+        let (file, end @ 1..) = &mut *self.0.locked() else { return Ok(None) };
         let mut take = |bytes: usize| {
             *end = end.checked_sub(bytes as u64).ok_or(io::ErrorKind::InvalidData)?;
             let mut data = vec![0; bytes];
-            file.read_exact_at(&mut data, *end).map(|()| data)
+            file.seek(SeekFrom::Start(*end)).and_then(|_| file.read_exact(&mut data)).map(|()| data)
         };
         let length = take(LENGTH_BYTES).map_err(failed)?.try_into().expect("it has that length");
         let record = take(u32::from_le_bytes(length) as usize).map_err(failed)?;

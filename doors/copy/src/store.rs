@@ -1,16 +1,22 @@
-//! The trait that each side of a sync implements.
+//! The trait that each side of a copy implements.
 
-use crate::{Content, Entry, Error, Permissions, Selection};
+use crate::{Attributes, Content, Entry, Error, ErrorKind, Selection};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_objects::Verifier;
-use farshore_types::Timestamp;
-use futures::stream::BoxStream;
+use farshore_types::{NewNode, Xattr};
+use futures::stream::{self, BoxStream, StreamExt};
 use std::ops::Range;
 use std::sync::Arc;
 
 /// Entries in the byte order of their keys. After an error that is not general, it goes on behind what could not be listed.
 pub type Listing = BoxStream<'static, Result<Entry, Error>>;
+
+/// A file's data with its offsets, in order. The gaps are holes, and a file that ends in one ends in a segment without data.
+pub type Segments = BoxStream<'static, Result<(u64, Bytes), Error>>;
+
+/// Most bytes of a segment.
+pub(crate) const SEGMENT_BYTES: u64 = 4 << 20;
 
 /// The key by which [`Store::stat`] and [`Store::set_attributes`] of a file system reach its top directory.
 pub(crate) const TOP: &[u8] = b"./";
@@ -29,22 +35,26 @@ pub struct Scan {
     /// A listing may leave out what this does not select.
     pub selection: Arc<Selection>,
     pub follows_links: bool,
-    /// Whether the listing removes the unfinished files and uploads of commands that were killed.
-    pub sweeps: bool,
+    pub own_names: OwnNames,
 }
 
-/// What a file system gives to a new entry. A bucket keeps none of it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Attributes {
-    pub modified: Option<Timestamp>,
-    pub mode: Option<u16>,
-    pub owner: Option<(u32, u32)>,
+/// What a listing does with the names that Farshore keeps for itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnNames {
+    Hide,
+    /// Hide them, and remove the unfinished files and uploads of commands that were killed.
+    Sweep,
+    Show,
 }
 
-impl Attributes {
-    pub(crate) fn of(permissions: Option<Permissions>) -> Attributes {
-        Attributes { modified: None, mode: permissions.map(|it| it.mode), owner: permissions.map(|it| (it.uid, it.gid)) }
-    }
+/// What a file takes from the one that it replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Inherit {
+    Nothing,
+    /// This owner, and perhaps this group, as far as the user may give them.
+    Owner(u32, Option<u32>),
+    /// Its owner, its group and its ACL (law 36). The attributes have its mode.
+    Access,
 }
 
 /// One version of a file or an object.
@@ -89,27 +99,30 @@ pub trait Store: Send + Sync {
 
     async fn open(&self, entry: &Entry, follows_links: bool) -> Result<Arc<dyn Reader>, Error>;
 
-    async fn read_link(&self, key: &[u8]) -> Result<Vec<u8>, Error>;
+    /// Reads a file from its beginning to wherever it ends, even if it changes meanwhile. Nothing happens before the first segment is asked for.
+    fn read(&self, _file: &Entry) -> Segments {
+        stream::iter([Err(Error::new(ErrorKind::Usage, "an object is read by ranges"))]).boxed()
+    }
 
-    /// The key gets the whole content, or keeps what it had.
-    async fn write(&self, key: &[u8], content: Content, attributes: Attributes) -> Result<(), Error>;
+    async fn read_link(&self, link: &Entry) -> Result<Vec<u8>, Error>;
 
-    async fn make_directory(&self, key: &[u8]) -> Result<(), Error>;
+    /// The extended attributes that a copy may take along.
+    async fn xattrs(&self, _entry: &Entry) -> Result<Vec<Xattr>, Error> {
+        Ok(Vec::new())
+    }
 
-    /// Replaces a file or a link.
-    async fn make_link(&self, key: &[u8], target: &[u8], owner: Option<(u32, u32)>) -> Result<(), Error>;
+    /// The key gets the whole content, or keeps what it had. It also gets it if an extended attribute is refused, which is an error.
+    /// A bucket keeps no attributes.
+    async fn write(&self, key: &[u8], content: Content, attributes: Attributes, inherit: Inherit) -> Result<(), Error>;
+
+    /// Makes anything but a file, in place of anything but a directory. A directory may exist, and is left
+    /// [unfinished](Attributes::unfinished).
+    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes) -> Result<(), Error>;
 
     async fn set_attributes(&self, key: &[u8], attributes: Attributes) -> Result<(), Error>;
 
-    /// The access ACL of a file or a directory, as Linux stores it.
-    async fn acl(&self, _key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        Ok(None)
-    }
-
-    /// Sets the access ACL, and with it the permission bits, or removes it.
-    async fn set_acl(&self, _key: &[u8], _acl: Option<Vec<u8>>) -> Result<(), Error> {
-        Ok(())
-    }
+    /// Removes the unfinished files that killed commands have left in one directory, as far as that is possible.
+    async fn sweep(&self, _directory: &[u8]) {}
 
     /// Whether a file is known to have lost some of its content (law 35).
     async fn is_damaged(&self, _key: &[u8]) -> Result<bool, Error> {

@@ -4,7 +4,7 @@
 //! holds a directory back until a name comes that sorts after it.
 
 use crate::entry::{PATH_BYTES_MAX, is_own};
-use crate::{Entry, Error, ErrorKind, Kind, Listing, Scan};
+use crate::{Entry, Error, ErrorKind, Kind, Listing, OwnNames, Scan};
 use farshore_control::drafts::is_abandoned;
 use farshore_types::Timestamp;
 use farshore_types::name::quoted;
@@ -14,13 +14,12 @@ use std::collections::VecDeque;
 /// Entries of a directory that are fetched at once.
 pub(crate) const PAGE: usize = 1000;
 
-/// Tells a directory from all others: its device and its inode.
+/// See [`Entry::identity`].
 pub(crate) type Identity = (u64, u64);
 
 pub(crate) struct Child {
     /// Its key is only its name.
     pub entry: Entry,
-    pub identity: Identity,
     /// Whether a symbolic link has led to it.
     pub is_followed: bool,
     pub changed: Timestamp,
@@ -85,7 +84,7 @@ impl<T: Tree> Walk<T> {
             if key.len() > PATH_BYTES_MAX {
                 return Err(Error::new(ErrorKind::Entry, format!("{} is longer than a path may be", quoted(&key))));
             }
-            self.levels.push(Level::new(self.tree.enter(&parent.cursor, &child).await?, child.identity, key));
+            self.levels.push(Level::new(self.tree.enter(&parent.cursor, &child).await?, child.entry.identity, key));
         }
         while let Some(level) = self.levels.last_mut() {
             if level.listed.is_empty() && !level.has_ended {
@@ -114,12 +113,12 @@ impl<T: Tree> Walk<T> {
         let page = self.tree.page(&mut level.cursor, self.scan.follows_links).await?;
         level.has_ended = page.is_none();
         for mut child in page.into_iter().flatten() {
-            if child.is_followed && self.levels.iter().chain([&level]).any(|above| above.identity == child.identity) {
+            if child.is_followed && self.levels.iter().chain([&level]).any(|above| above.identity == child.entry.identity) {
                 child.entry.kind = Kind::BrokenLink;
             }
-            if !is_own(&child.entry.key) {
+            if !is_own(&child.entry.key) || self.scan.own_names == OwnNames::Show {
                 level.listed.push_back(child);
-            } else if self.scan.sweeps && is_abandoned(&child.entry.key, child.changed) {
+            } else if self.scan.own_names == OwnNames::Sweep && is_abandoned(&child.entry.key, child.changed) {
                 self.tree.sweep(&level.cursor, &child.entry.key).await;
             }
         }

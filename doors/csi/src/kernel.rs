@@ -1,11 +1,11 @@
 //! Asks for and changes the mounts of this machine. A call waits as long as the mount's process does, so each has a thread.
 
 use crate::calls::internal;
-use std::ffi::CString;
+use rustix::fs::StatVfs;
+use rustix::mount::{self, MountFlags, UnmountFlags};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::ptr::null;
 use tonic::Status;
 
 /// Runs calls of this module. Their error names the path.
@@ -19,14 +19,6 @@ pub(crate) async fn at<T: Send + 'static>(
         .map_err(internal)?
 }
 
-fn text(path: &Path) -> io::Result<CString> {
-    Ok(CString::new(path.as_os_str().as_bytes())?)
-}
-
-fn checked(result: libc::c_int) -> io::Result<()> {
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-}
-
 /// It does not touch the path itself, so it also answers for a mount whose process is dead.
 pub(crate) fn is_mounted(path: &Path) -> io::Result<bool> {
     let (Some(Ok(parent)), Some(name)) = (path.parent().map(Path::canonicalize), path.file_name()) else { return Ok(false) };
@@ -36,17 +28,13 @@ pub(crate) fn is_mounted(path: &Path) -> io::Result<bool> {
     Ok(table.split(|byte| *byte == b'\n').any(|line| line.split(|byte| *byte == b' ').nth(4) == Some(&wanted)))
 }
 
-pub(crate) fn space(path: &Path) -> io::Result<libc::statvfs> {
-    let (path, mut found) = (text(path)?, std::mem::MaybeUninit::uninit());
-    // SAFETY: the path ends in a zero, and the call fills the structure if it succeeds.
-    checked(unsafe { libc::statvfs(path.as_ptr(), found.as_mut_ptr()) }).map(|()| unsafe { found.assume_init() })
+pub(crate) fn space(path: &Path) -> io::Result<StatVfs> {
+    Ok(rustix::fs::statvfs(path)?)
 }
 
 pub(crate) fn unmount(path: &Path) -> io::Result<()> {
     while is_mounted(path)? {
-        let path = text(path)?;
-        // SAFETY: the path ends in a zero.
-        checked(unsafe { libc::umount2(path.as_ptr(), libc::MNT_DETACH | libc::UMOUNT_NOFOLLOW) })?;
+        mount::unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
     }
     Ok(())
 }
@@ -61,22 +49,17 @@ pub(crate) fn is_served(path: &Path) -> io::Result<bool> {
     }
 }
 
-fn mount(source: &Path, target: &Path, flags: libc::c_ulong) -> io::Result<()> {
-    let (source, target) = (text(source)?, text(target)?);
-    // SAFETY: both paths end in a zero, and a bind takes neither a type nor data.
-    checked(unsafe { libc::mount(source.as_ptr(), target.as_ptr(), null(), libc::MS_BIND | flags, null()) })
-}
-
 /// Shows the mount at `source` also at `target`. A second call completes an interrupted one.
 pub(crate) fn bind(source: &Path, target: &Path, is_read_only: bool) -> io::Result<()> {
     if !is_served(target)? {
         std::fs::create_dir_all(target)?;
-        mount(source, target, 0)?;
+        mount::mount_bind(source, target)?;
     }
     if is_read_only {
         // These three flags have the same numbers in both calls.
-        let kept = space(target)?.f_flag & (libc::ST_NOSUID | libc::ST_NODEV | libc::ST_NOEXEC);
-        mount(source, target, libc::MS_REMOUNT | libc::MS_RDONLY | kept)?;
+        let kept = MountFlags::from_bits_retain(space(target)?.f_flag.bits() as u32)
+            & (MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC);
+        mount::mount_remount(target, MountFlags::BIND | MountFlags::RDONLY | kept, "")?;
     }
     Ok(())
 }

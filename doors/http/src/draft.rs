@@ -1,4 +1,4 @@
-//! A new file that appears whole or not at all. It has no name until it is complete, so it ends with a server that is killed.
+//! A new file that appears whole or not at all. Usually it has no name until it is complete, so it ends with a program that is killed.
 
 use crate::Access;
 use crate::names::{self, FILE_MODE, OWN_PREFIX};
@@ -22,7 +22,9 @@ pub enum Expected {
 
 pub struct Draft {
     opened: Opened,
-    /// A second name, from which a rename replaces the file that has the first one.
+    /// Its attributes when it was created.
+    pub created: Attr,
+    /// A temporary name, from which a rename replaces the file that has the final one.
     aside: Option<(Ino, Vec<u8>)>,
     /// How many failovers the volume had when the file was begun.
     failovers: u32,
@@ -40,8 +42,27 @@ impl Draft {
     pub async fn create_copy(volume: &Arc<Volume>, directory: Ino, sources: &[&Attr]) -> Result<Draft, FsError> {
         let (mode, owner) = names::access_of_copy(volume, directory, FILE_MODE, sources).await?;
         let failovers = volume.failovers();
-        let (handle, _) = volume.create_unnamed(directory, mode, owner, OpenFlags::READ_WRITE).await?;
-        Ok(Draft { opened: Opened { volume: volume.clone(), handle }, aside: None, failovers })
+        let (handle, created) = volume.create_unnamed(directory, mode, owner, OpenFlags::READ_WRITE).await?;
+        Ok(Draft { opened: Opened { volume: volume.clone(), handle }, created, aside: None, failovers })
+    }
+
+    /// A draft with a temporary name, which a volume of version 1 can have too. It is published in place of [`Expected::Anything`].
+    #[boxed]
+    pub async fn create_named(
+        volume: &Arc<Volume>,
+        directory: Ino,
+        name: &[u8],
+        mode: u16,
+        owner: (u32, u32),
+    ) -> Result<Draft, FsError> {
+        let failovers = volume.failovers();
+        let (handle, created) = volume.create(directory, name, mode, owner, OpenFlags::READ_WRITE).await?;
+        Ok(Draft {
+            opened: Opened { volume: volume.clone(), handle },
+            created,
+            aside: Some((directory, name.to_vec())),
+            failovers,
+        })
     }
 
     pub fn ino(&self) -> Ino {
@@ -74,10 +95,15 @@ impl Draft {
         Ok(())
     }
 
-    /// Commits the content, and returns the attributes that the file then has.
+    /// Commits the content, and the attributes that wait for it.
+    pub async fn flush(&self) -> Result<(), FsError> {
+        self.opened.volume.fsync(&self.opened.handle).await
+    }
+
+    /// As [`Draft::flush`], and returns the attributes that the file then has.
     #[boxed]
     pub async fn commit(&self) -> Result<Attr, FsError> {
-        self.opened.volume.fsync(&self.opened.handle).await?;
+        self.flush().await?;
         self.opened.volume.getattr(self.ino()).await
     }
 
@@ -130,6 +156,7 @@ impl Draft {
         let (volume, ino) = (self.opened.volume.clone(), self.ino());
         let mode = match expected {
             Expected::Version(Attr { ino, version, .. }) => RenameMode::ReplaceVersion { ino: *ino, version: *version },
+            Expected::Anything if self.aside.is_some() => RenameMode::Replace,
             Expected::Anything | Expected::Nothing => match volume.link(ino, parent, name).await {
                 Err(error) if error.is(ErrorKind::Exists) && matches!(expected, Expected::Anything) => RenameMode::Replace,
                 Err(error) if error.is(ErrorKind::Exists) => return Err(FsError::refused(ErrorKind::Changed, error.context)),

@@ -3,7 +3,8 @@
 //! No symbolic link is followed, and `..` is no name, so no request leaves the directory in which it begins. Each lookup asks the cluster,
 //! because clients of HTTP expect to find at one server what they have just written at another.
 
-use farshore_client::{FsError, Volume};
+use farshore_client::paths::{Links, Walk};
+use farshore_client::{FsError, Volume, process_owner};
 use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NewNode, NodeKind, SET_GID, Timestamp};
 use std::time::{Duration, SystemTime};
 
@@ -11,14 +12,9 @@ use std::time::{Duration, SystemTime};
 pub const OWN_PREFIX: &str = ".farshore-";
 pub const FILE_MODE: u16 = 0o644;
 pub const DIRECTORY_MODE: u16 = 0o755;
+const CURRENT: Walk = Walk { links: Links::Never, is_current: true, makes: None };
 /// The end of the year 9999, after which HTTP has no dates.
 const LAST_SECOND: i64 = 253_402_300_799;
-
-/// The user and the group of what the servers create: those of this process.
-pub fn owner() -> (u32, u32) {
-    // SAFETY: neither call takes an argument or can fail.
-    unsafe { (libc::geteuid(), libc::getegid()) }
-}
 
 /// Whether requests may see and use this name in this directory.
 pub fn is_public(parent: Ino, name: &[u8]) -> bool {
@@ -27,15 +23,10 @@ pub fn is_public(parent: Ino, name: &[u8]) -> bool {
     is_name && !name.starts_with(OWN_PREFIX.as_bytes()) && !(parent == Ino::ROOT && farshore_types::trash::is_reserved_name(name))
 }
 
-/// Whether the error says that a name, or the directory in which it was looked for, is not there.
-pub fn is_missing(error: &FsError) -> bool {
-    [ErrorKind::NotFound, ErrorKind::Stale, ErrorKind::NotDirectory].into_iter().any(|kind| error.is(kind))
-}
-
 /// What a directory has under any name.
 pub async fn entry(volume: &Volume, parent: Ino, name: &[u8]) -> Result<Option<Attr>, FsError> {
     match volume.lookup_current(parent, name).await {
-        Err(error) if is_missing(&error) => Ok(None),
+        Err(error) if error.is_missing() => Ok(None),
         found => found.map(Some),
     }
 }
@@ -48,14 +39,10 @@ pub async fn find(volume: &Volume, parent: Ino, name: &[u8]) -> Result<Option<At
 
 /// The directories that these names lead through from `top`, as far as they exist.
 pub async fn directories(volume: &Volume, top: Ino, names: &[impl AsRef<[u8]>]) -> Result<Vec<Attr>, FsError> {
-    let mut found: Vec<Attr> = Vec::with_capacity(names.len());
-    for name in names {
-        match find(volume, found.last().map_or(top, |attr| attr.ino), name.as_ref()).await? {
-            Some(attr) if attr.kind == NodeKind::Directory => found.push(attr),
-            _ => break,
-        }
-    }
-    Ok(found)
+    let above = std::iter::once(top).chain(std::iter::repeat(Ino(0)));
+    let public = names.iter().map(AsRef::as_ref).zip(above).map_while(|(name, above)| is_public(above, name).then_some(name));
+    let path = Vec::from_iter(public).join(&b'/');
+    volume.walk(top, &path, CURRENT).await.directories()
 }
 
 /// The directory at the end of these names.
@@ -82,7 +69,7 @@ pub(crate) async fn access_of_copy(
     mut mode: u16,
     sources: &[&Attr],
 ) -> Result<(u16, (u32, u32)), FsError> {
-    let (uid, mut gid) = owner();
+    let (uid, mut gid) = process_owner();
     if !sources.is_empty() {
         gid = Some(volume.getattr(directory).await?).filter(|attr| attr.mode & SET_GID != 0).map_or(gid, |attr| attr.gid);
     }
@@ -94,18 +81,16 @@ pub(crate) async fn access_of_copy(
     Ok((mode, (uid, gid)))
 }
 
-/// Finds a directory or makes it, and says whether this call has made it. Fails with [`ErrorKind::NotDirectory`] if something else has the name.
-pub async fn ensure_directory(volume: &Volume, parent: Ino, name: &[u8]) -> Result<(Attr, bool), FsError> {
-    loop {
-        match entry(volume, parent, name).await? {
-            Some(attr) if attr.kind == NodeKind::Directory => return Ok((attr, false)),
-            Some(_) => return Err(FsError::refused(ErrorKind::NotDirectory, "make a directory")),
-            None => match make_directory(volume, parent, name).await {
-                Err(error) if error.is(ErrorKind::Exists) => {}
-                made => return Ok((made?, true)),
-            },
-        }
-    }
+/// The walk that makes missing directories.
+pub fn making() -> Walk {
+    Walk { makes: Some((DIRECTORY_MODE, process_owner())), ..CURRENT }
+}
+
+/// Finds or makes the directory at a path below `top`. Fails with [`ErrorKind::NotDirectory`] if something else has one of its names.
+pub async fn ensure_directory(volume: &Volume, top: Ino, path: &[u8]) -> Result<Attr, FsError> {
+    let mut trail = volume.walk(top, path, making()).await;
+    trail.directory()?;
+    trail.reached.pop().ok_or_else(|| FsError::refused(ErrorKind::InvalidArgument, "make a directory without a name"))
 }
 
 /// A file's time, moved into the years that HTTP can name.

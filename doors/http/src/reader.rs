@@ -51,7 +51,7 @@ impl Reader {
             };
             match Reader::open(volume, attr.ino).await {
                 // Another file has replaced it since the lookup.
-                Err(error) if names::is_missing(&error) && gone.replace(attr.ino) != Some(attr.ino) => {}
+                Err(error) if error.is_missing() && gone.replace(attr.ino) != Some(attr.ino) => {}
                 opened => return opened.map(Some),
             }
         }

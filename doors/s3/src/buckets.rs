@@ -83,7 +83,7 @@ impl Buckets {
         }
         match remove_directory(&self.volume, Ino::ROOT, name, bucket.top).await {
             Err(error) if error.is(ErrorKind::NotEmpty) => Err(s3_error!(BucketNotEmpty, "the bucket's directory is not empty")),
-            Err(error) if names::is_missing(&error) => Err(no_such_bucket()),
+            Err(error) if error.is_missing() => Err(no_such_bucket()),
             removed => removed.or_s3(),
         }
     }

@@ -71,7 +71,7 @@ enum Item {
 /// Whether a directory is listed as an object: if a PUT has made it, or if it would otherwise not show.
 async fn is_object(bucket: &Bucket, directory: &Found) -> Result<bool, FsError> {
     let xattrs = match bucket.volume.xattrs(&directory.attr).await {
-        Err(error) if names::is_missing(&error) => return Ok(false),
+        Err(error) if error.is_missing() => return Ok(false),
         xattrs => xattrs?,
     };
     let was_put = xattrs.iter().any(|xattr| xattr.name == DIGESTS.as_bytes());
@@ -123,7 +123,7 @@ async fn page(bucket: &Bucket, asked: &Asked<'_>) -> S3Result<Page> {
     let object = async |Found { key, attr }: Found| {
         let xattrs = match bucket.volume.xattrs(&attr).await {
             // It was removed or replaced since it was listed.
-            Err(error) if names::is_missing(&error) => Default::default(),
+            Err(error) if error.is_missing() => Default::default(),
             xattrs => xattrs.or_s3()?,
         };
         S3Result::<_>::Ok(Object {

@@ -10,7 +10,7 @@ use crate::listing::{Asked, page_size};
 use crate::place::Bucket;
 use crate::uploads::{Multipart, UploadRecord, no_such_upload, part_name};
 use farshore_client::FsError;
-use farshore_server::names::{FILE_MODE, is_missing, system_time};
+use farshore_server::names::{FILE_MODE, system_time};
 use farshore_server::{Draft, Expected, Reader};
 use farshore_types::Attr;
 use futures::future::try_join_all;
@@ -26,7 +26,7 @@ const PART_BYTES_MIN: u64 = 5 << 20;
 const JOINED_AT_ONCE: usize = 16;
 
 fn unless_ended<T>(done: Result<T, FsError>) -> S3Result<T> {
-    if done.as_ref().is_err_and(is_missing) { Err(no_such_upload()) } else { done.or_s3() }
+    if done.as_ref().is_err_and(FsError::is_missing) { Err(no_such_upload()) } else { done.or_s3() }
 }
 
 pub(crate) async fn create(
@@ -162,7 +162,7 @@ fn composite(algorithm: Algorithm, parts: &[(Attr, Digests)]) -> Checksum {
 
 async fn join(bucket: &Bucket, draft: &Draft, parts: &[(Attr, Digests)]) -> S3Result<()> {
     let add = async |attr: &Attr, offset: u64| match Reader::open(&bucket.volume, attr.ino).await {
-        Err(error) if is_missing(&error) => Err(s3_error!(InvalidPart, "a part was replaced or removed meanwhile")),
+        Err(error) if error.is_missing() => Err(s3_error!(InvalidPart, "a part was replaced or removed meanwhile")),
         part => draft.copy(offset, &part.or_s3()?, 0..attr.size).await.or_s3(),
     };
     let (mut additions, mut offset) = (Vec::new(), 0);

@@ -9,7 +9,7 @@ use crate::description::{Description, Digests};
 use crate::error::{OrS3, of_volume};
 use farshore_client::paths::IMPLICIT;
 use farshore_client::{FsError, Volume};
-use farshore_server::names::{self, OWN_PREFIX, is_missing};
+use farshore_server::names::{self, OWN_PREFIX};
 use farshore_server::{Draft, Expected, Reader};
 use farshore_types::xattr::{ACCESS_ACL, DEFAULT_ACL};
 use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NodeKind, Xattr, XattrMode};
@@ -62,7 +62,7 @@ fn access_of(attr: &Attr, xattrs: &[Xattr]) -> Vec<u8> {
 
 /// Whether a directory goes with its last object. Release e34e12a9 leaves the attribute empty, which stands for the usual access.
 fn may_go(attr: &Attr, xattrs: &[Xattr]) -> bool {
-    let (uid, gid) = names::owner();
+    let (uid, gid) = farshore_client::process_owner();
     let usual = || access_of(&Attr { mode: names::DIRECTORY_MODE, uid, gid, ..attr.clone() }, &[]);
     let implicit = xattrs.iter().find(|xattr| xattr.name == IMPLICIT.as_bytes());
     implicit.is_some_and(|it| access_of(attr, xattrs) == if it.value.is_empty() { usual() } else { it.value.clone() })
@@ -99,7 +99,7 @@ impl Bucket {
             let attr = found.filter(|attr| (attr.kind == NodeKind::Directory) == key.is_directory).ok_or_else(no_such_key)?;
             match self.volume.xattrs(&attr).await {
                 // It was replaced since the lookup.
-                Err(error) if is_missing(&error) => {}
+                Err(error) if error.is_missing() => {}
                 Ok(xattrs) if key.is_directory && is_implicit(&xattrs) => return Err(no_such_key()),
                 xattrs => return Ok((attr, xattrs.or_s3()?)),
             }
@@ -129,8 +129,8 @@ impl Bucket {
                 None => conditions.check_write(None)?,
             }
             match Draft::create_copy(&self.volume, nearest, sources).await {
-                Err(error) if is_missing(&error) && above.is_empty() => return Err(crate::buckets::no_such_bucket()),
-                Err(error) if is_missing(&error) => {}
+                Err(error) if error.is_missing() && above.is_empty() => return Err(crate::buckets::no_such_bucket()),
+                Err(error) if error.is_missing() => {}
                 draft => return Ok(Upload { draft: draft.or_s3()?, parent }),
             }
         }
@@ -147,7 +147,7 @@ impl Bucket {
         };
         match self.volume.xattrs(&attr).await {
             // The file is gone, so the write will begin again.
-            Err(error) if is_missing(&error) => {}
+            Err(error) if error.is_missing() => {}
             xattrs => conditions.check_write(Some(&Digests::of(&attr, &xattrs.or_s3()?).etag))?,
         }
         Ok(Expected::Version(attr))
@@ -183,7 +183,7 @@ impl Bucket {
                 None => self.make_directories(&key.parents).await?,
             };
             match draft.overwrite(parent, key.name.as_bytes(), &self.expected(parent, key.name, conditions).await?).await {
-                Err(error) if error.is(ErrorKind::Changed) || is_missing(&error) => {}
+                Err(error) if error.is(ErrorKind::Changed) || error.is_missing() => {}
                 published => return published.or_s3(),
             }
         }
@@ -192,23 +192,20 @@ impl Bucket {
 
     /// Never makes the bucket itself, so a PUT does not bring back one that was deleted meanwhile.
     async fn make_directories(&self, names: &[&str]) -> S3Result<Ino> {
-        let is_gone = |error: &FsError| is_missing(error) && !error.is(ErrorKind::NotDirectory);
-        'again: for _ in 0..ATTEMPTS_MAX {
-            let mut at = self.top;
-            for name in names {
-                let (attr, is_new) = match names::ensure_directory(&self.volume, at, name.as_bytes()).await {
-                    Err(error) if is_gone(&error) && at == self.top => return Err(crate::buckets::no_such_bucket()),
-                    Err(error) if is_gone(&error) => continue 'again,
-                    found => found.or_s3()?,
-                };
-                if is_new && let Ok(xattrs) = self.volume.xattrs(&attr).await {
+        let is_gone = |error: &FsError| error.is_missing() && !error.is(ErrorKind::NotDirectory);
+        for _ in 0..ATTEMPTS_MAX {
+            let trail = self.volume.walk(self.top, names.join("/").as_bytes(), names::making()).await;
+            for attr in &trail.made {
+                if let Ok(xattrs) = self.volume.xattrs(attr).await {
                     // Without the attribute, which some tokens may not set, the directory only stays when it is empty.
-                    let _ =
-                        self.volume.set_xattr(attr.ino, IMPLICIT.as_bytes(), &access_of(&attr, &xattrs), XattrMode::Set).await;
+                    let _ = self.volume.set_xattr(attr.ino, IMPLICIT.as_bytes(), &access_of(attr, &xattrs), XattrMode::Set).await;
                 }
-                at = attr.ino;
             }
-            return Ok(at);
+            match trail.directory() {
+                Err(error) if is_gone(&error) && trail.reached.is_empty() => return Err(crate::buckets::no_such_bucket()),
+                Err(error) if is_gone(&error) => {}
+                found => return found.or_s3(),
+            }
         }
         Err(contended())
     }
@@ -216,7 +213,7 @@ impl Bucket {
     /// Stores an object whose key ends in a slash.
     pub async fn put_directory(&self, key: &Key<'_>, description: &Description) -> S3Result<()> {
         let parent = self.make_directories(&key.parents).await?;
-        let (attr, _) = names::ensure_directory(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
+        let attr = names::ensure_directory(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
         let xattrs = [description.xattrs(), vec![Digests::of_directory().xattr(&attr)]].concat();
         let xattrs: Vec<Xattr> =
             xattrs.into_iter().map(|(name, value)| Xattr { name: name.into(), value: value.into() }).collect();
@@ -244,7 +241,7 @@ impl Bucket {
                 removed => removed,
             },
         };
-        if let Some(error) = removed.err().filter(|error| !is_missing(error)) {
+        if let Some(error) = removed.err().filter(|error| !error.is_missing()) {
             return Err(of_volume(&error));
         }
         self.prune(&key.parents).await;

@@ -60,7 +60,7 @@ pub(crate) fn part_name(number: i32) -> String {
 /// A directory that another gateway has removed has no entries.
 async fn entries(volume: &Volume, directory: Ino) -> Result<Vec<DirEntry>, FsError> {
     match Volume::entries(volume, directory, None).boxed().try_collect().await {
-        Err(error) if names::is_missing(&error) => Ok(Vec::new()),
+        Err(error) if error.is_missing() => Ok(Vec::new()),
         all => all,
     }
 }
@@ -80,18 +80,18 @@ impl Multipart {
     pub async fn create(volume: &Volume, record: &UploadRecord) -> Result<String, FsError> {
         let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
         let id = format!("{micros:016x}{:032x}~{}", rand::random::<u128>(), in_id(&record.key));
-        let (top, _) = names::ensure_directory(volume, Ino::ROOT, TOP).await?;
+        let top = names::ensure_directory(volume, Ino::ROOT, TOP).await?;
         if top.mode != UPLOAD_MODE {
             volume.setattr(top.ino, SetAttr { mode: Some(UPLOAD_MODE), ..SetAttr::default() }).await?;
         }
-        let (uid, gid) = names::owner();
+        let (uid, gid) = farshore_client::process_owner();
         let made = volume.make(top.ino, id.as_bytes(), NewNode::Directory, UPLOAD_MODE, uid, gid).await?;
         volume.set_xattr(made.ino, RECORD, json(record).as_bytes(), XattrMode::Set).await.map(|_| id)
     }
 
     async fn read(volume: &Volume, parent: Ino, DirEntry { name, attr }: DirEntry) -> Result<Option<Multipart>, FsError> {
         let record = match volume.xattr(&attr, RECORD).await {
-            Err(error) if names::is_missing(&error) => None,
+            Err(error) if error.is_missing() => None,
             found => found?.and_then(|json| serde_json::from_slice(&json).ok()),
         };
         Ok(record.map(|record| Multipart { id: String::from_utf8_lossy(&name).into_owned(), attr, record, parent }))
@@ -128,7 +128,7 @@ impl Multipart {
 }
 
 async fn remove(volume: &Volume, parent: Ino, name: &[u8], ino: Ino) -> Result<(), FsError> {
-    let unless_gone = |error: FsError| if names::is_missing(&error) { Ok(()) } else { Err(error) };
+    let unless_gone = |error: FsError| if error.is_missing() { Ok(()) } else { Err(error) };
     // Without its record the upload is over, also if the rest fails.
     let _ = volume.remove_xattr(ino, RECORD).await;
     for page in entries(volume, ino).await?.chunks(AT_ONCE) {

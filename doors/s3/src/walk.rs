@@ -31,7 +31,7 @@ impl Tree for Volume {
 
     async fn page(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
         match self.readdir(ino, after, limit).await {
-            Err(error) if names::is_missing(&error) => Ok((vec![], false)),
+            Err(error) if error.is_missing() => Ok((vec![], false)),
             page => page,
         }
     }

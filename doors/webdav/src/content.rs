@@ -142,7 +142,7 @@ async fn keep_properties(volume: &Volume, old: &Attr, new: &Attr) -> Result<(), 
     }
     let kept: Vec<_> = match volume.xattrs(old).await {
         // Another client has replaced it meanwhile.
-        Err(error) if names::is_missing(&error) => return Ok(()),
+        Err(error) if error.is_missing() => return Ok(()),
         xattrs => xattrs?.iter().filter(|xattr| is_kept(&xattr.name)).cloned().collect(),
     };
     volume.replace_xattrs(new, &kept, is_kept).await

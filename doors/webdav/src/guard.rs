@@ -18,7 +18,7 @@ const PATH_BYTES_MAX: usize = 4096;
 pub(crate) type Names = Vec<Vec<u8>>;
 
 pub(crate) fn names_of(path: &DavPath) -> Names {
-    path.as_bytes().split(|byte| *byte == b'/').filter(|name| !name.is_empty()).map(<[u8]>::to_vec).collect()
+    farshore_types::name::names_of(path.as_bytes()).map(<[u8]>::to_vec).collect()
 }
 
 /// What the library does not tell a file system about a request.

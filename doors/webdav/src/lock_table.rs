@@ -52,8 +52,8 @@ impl LockRecord {
     }
 
     async fn shard(&self, volume: &Volume) -> Result<Ino, FsError> {
-        let (top, _) = names::ensure_directory(volume, Ino::ROOT, TOP).await?;
-        Ok(names::ensure_directory(volume, top.ino, &self.token.as_bytes()[self.token.len() - 1..]).await?.0.ino)
+        let path = [TOP, b"/", &self.token.as_bytes()[self.token.len() - 1..]].concat();
+        Ok(names::ensure_directory(volume, Ino::ROOT, &path).await?.ino)
     }
 
     fn attribute(&self) -> Vec<u8> {

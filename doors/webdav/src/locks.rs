@@ -8,7 +8,6 @@ use crate::visit::Visit;
 use dav_server::davpath::DavPath;
 use dav_server::ls::{DavLock, DavLockSystem, LsFuture};
 use farshore_client::{FsError, Volume};
-use farshore_server::names::is_missing;
 use farshore_types::{ErrorKind, XattrMode};
 use futures::FutureExt;
 use http::StatusCode;
@@ -94,7 +93,7 @@ impl Visit {
         if let Some(ino) = self.volume.confined_to().filter(|ino| Some(*ino) != own.confined_to()) {
             let outside =
                 || Refusal::forbidden("the directory of this login is gone, or the server's own token does not reach it");
-            let path = own.path_of(ino).await.or_else(|error| if is_missing(&error) { Ok(None) } else { Err(error) })?;
+            let path = own.path_of(ino).await.or_else(|error| if error.is_missing() { Ok(None) } else { Err(error) })?;
             top = path.ok_or_else(outside)?.split('/').filter(|name| !name.is_empty()).map(Vec::from).collect();
         } else if own.is_confined() && !self.volume.is_confined() {
             return Err(Refusal::forbidden("this login reaches further than the server's own token"));

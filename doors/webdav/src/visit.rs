@@ -68,7 +68,7 @@ impl Visit {
     /// Passes on the errors that the protocol expects, and makes any other the answer.
     pub fn of<T>(&self, result: Result<T, FsError>) -> FsResult<T> {
         result.map_err(|error| match error {
-            _ if names::is_missing(&error) => DavError::NotFound,
+            _ if error.is_missing() => DavError::NotFound,
             _ if error.is(ErrorKind::Exists) || error.is(ErrorKind::NotEmpty) => DavError::Exists,
             _ => self.refuse(error),
         })

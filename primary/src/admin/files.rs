@@ -7,7 +7,7 @@ use crate::machine::local;
 use crate::replicate::ledgers;
 use farshore_meta::kv::KvRead;
 use farshore_types::name::quoted;
-use farshore_types::{Attr, BlockKey, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
+use farshore_types::{Attr, BlockKey, ErrorKind, Ino, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::NO_SUCH_PATH;
 use farshore_wire::inventory::{FileBlocks, FilePage, PAGE_BLOCKS, TreeEntry, TreeView, WalkCursor};
@@ -23,7 +23,15 @@ const TREE_PAUSE: Duration = Duration::from_millis(1);
 impl Admin {
     pub(super) fn resolve(&self, path: &[u8]) -> Result<Attr, Failure> {
         let missing = || Failure::Message(format!("{NO_SUCH_PATH} {}; symbolic links are not followed here", quoted(path)));
-        self.state.read(|kv| walk::resolve(kv, path))?.ok_or_else(missing)
+        self.state.read(|kv| farshore_meta::resolve(kv, path))?.map_err(|_| missing())
+    }
+
+    /// The directory that the operator has named by `flag`. A refusal ends with `fix`.
+    pub(super) fn directory_at(&self, flag: &str, path: &str, fix: &str) -> Result<Ino, Failure> {
+        match self.state.read(|kv| farshore_meta::resolve(kv, path.as_bytes()))? {
+            Ok(attr) if attr.kind == NodeKind::Directory => Ok(attr.ino),
+            other => Err(Failure::Message(format!("{flag} {path}: {}; {fix}", other.err().unwrap_or(ErrorKind::NotDirectory)))),
+        }
     }
 
     /// Refuses the call if this cluster's state is not a part of the primary's history.

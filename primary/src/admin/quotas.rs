@@ -4,7 +4,7 @@ use super::{Admin, Failure, accepted};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_meta::{MAX_PATH_NAMES, MAX_QUOTAS, QuotaRecord};
 use farshore_types::quota::{QUOTAS_SINCE, QuotaChange, QuotaTarget};
-use farshore_types::{Control, ErrorKind, Ino, NodeKind, Query, QueryReply, SharedBody};
+use farshore_types::{Control, Ino, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::quota::{QuotaList, QuotaView};
 
@@ -19,21 +19,9 @@ impl Admin {
         Ok(AdminAnswer::Quotas(self.state.read(list)?))
     }
 
-    /// Follows no symbolic link, because a client may have made it.
     pub(super) fn quota_target(&self, path: &str) -> Result<AdminAnswer, Failure> {
-        let mut parent = Ino::ROOT;
-        for name in path.split('/').filter(|name| !name.is_empty()) {
-            parent = match self.state.read(|kv| farshore_meta::query(kv, &Query::Lookup { parent, name: name.into() }))? {
-                Ok(QueryReply::Attr(attr)) if attr.kind == NodeKind::Directory => attr.ino,
-                other => {
-                    let why = other.err().unwrap_or(ErrorKind::NotDirectory);
-                    return Err(Failure::Message(format!(
-                        "--path {path}: {name}: {why}; name a directory from the volume's root"
-                    )));
-                }
-            };
-        }
-        let target = if parent == Ino::ROOT { QuotaTarget::Volume } else { QuotaTarget::Directory(parent) };
+        let directory = self.directory_at("--path", path, "name a directory from the volume's root")?;
+        let target = if directory == Ino::ROOT { QuotaTarget::Volume } else { QuotaTarget::Directory(directory) };
         Ok(AdminAnswer::QuotaTarget { target })
     }
 

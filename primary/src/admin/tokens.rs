@@ -1,7 +1,7 @@
 //! Answers the calls about tokens.
 
 use super::{Admin, Failure, accepted};
-use farshore_types::{Control, ErrorKind, Ino, NodeKind, Query, QueryReply, Role, SharedBody, Token, TokenId};
+use farshore_types::{Control, Role, SharedBody, Token, TokenId};
 use farshore_wire::admin::AdminAnswer;
 
 impl Admin {
@@ -10,7 +10,7 @@ impl Admin {
         if self.token(token.id)?.is_some_and(|known| known.hash == token.hash) {
             return Ok(AdminAnswer::Done);
         }
-        token.grant.root = self.directory_at(&token.subdir)?;
+        token.grant.root = self.directory_at("--subdir", &token.subdir, "make the directory first")?;
         accepted(self.shared_log.propose(SharedBody::Control(Control::AddToken(token))).await?)
     }
 
@@ -35,19 +35,5 @@ impl Admin {
 
     fn token(&self, id: TokenId) -> Result<Option<Token>, Failure> {
         Ok(self.state.read(|kv| farshore_meta::token(kv, id))?)
-    }
-
-    /// Follows no symbolic link, because a client may have made it.
-    fn directory_at(&self, path: &str) -> Result<Ino, Failure> {
-        path.split('/').filter(|name| !name.is_empty()).try_fold(Ino::ROOT, |parent, name| {
-            let found = self.state.read(|kv| farshore_meta::query(kv, &Query::Lookup { parent, name: name.into() }))?;
-            match found {
-                Ok(QueryReply::Attr(attr)) if attr.kind == NodeKind::Directory => Ok(attr.ino),
-                other => {
-                    let why = other.err().unwrap_or(ErrorKind::NotDirectory);
-                    Err(Failure::Message(format!("--subdir {path}: {name}: {why}; make the directory first")))
-                }
-            }
-        })
     }
 }

@@ -52,16 +52,6 @@ fn attributes(kv: &dyn KvRead, query: &Query) -> Result<Option<Attr>, StorageErr
     Ok(if let Ok(QueryReply::Attr(attr)) = farshore_meta::query(kv, query)? { Some(attr) } else { None })
 }
 
-/// The inode at a path from the root. Symbolic links are not followed.
-pub fn resolve(kv: &dyn KvRead, path: &[u8]) -> Result<Option<Attr>, StorageError> {
-    let mut found = attributes(kv, &Query::GetAttr { ino: Ino::ROOT })?;
-    for name in path.split(|byte| *byte == b'/').filter(|name| !name.is_empty()) {
-        let Some(parent) = found else { break };
-        found = attributes(kv, &Query::Lookup { parent: parent.ino, name: name.to_vec() })?;
-    }
-    Ok(found)
-}
-
 /// The next regular files at and below `top`, and where the next page begins. Their blocks are listed if `block_size` is given.
 pub fn page(
     kv: &dyn KvRead,
@@ -171,7 +161,7 @@ mod tests {
         let Reply::Slices { first, .. } = ask(Op::AllocSlices { count: 1 }).await else { panic!() };
         let slices = vec![NewSlice { chunk: 1 << 30, position: 0, id: first, size: 5000, checksums: vec![7] }];
         ask(Op::CommitSlices { ino: big, slices, clear_set_id: false }).await;
-        let next = |after| node.state.read(|kv| page(kv, &resolve(kv, b"/")?.unwrap(), after, Some(1))).unwrap();
+        let next = |after| node.state.read(|kv| page(kv, &farshore_meta::resolve(kv, b"/")?.unwrap(), after, Some(1))).unwrap();
         let (mut files, cursor) = next(None);
         let mut after = cursor.clone();
         while after.is_some() {

@@ -1,5 +1,5 @@
 //! The reports that connected clients send when they renew their sessions: how buckets answer them, and the outcomes of their reads and
-//! writes. Nodes never talk to buckets, so this is all that a cluster knows about them.
+//! writes. Nodes neither read nor write blocks, so this is all that a cluster knows about the health of buckets.
 //!
 //! The leader keeps the last report of each client, at most [`CLIENTS_MAX`], until the client has not reported for [`REPORT_US`] or has
 //! been gone for [`GONE_US`]. A client that connects again reports at once. The reports are combined at most once a second, so that asking costs the same with any number of clients.

@@ -4,7 +4,6 @@
 //! gets a reference from the snapshot's holder instead, so it is still live when the job reaches the extent that showed it.
 
 use super::Apply;
-use super::snapshots::names_of;
 use crate::change::Touched;
 use crate::inode::{Body, Inode};
 use crate::key::{self, Key};
@@ -14,6 +13,7 @@ use crate::slice_index::{self, ExtentKey};
 use crate::snapshots::{TASKS, Taking, Task, first_past, kept_key, linked_key, past, prefix, task_key};
 use crate::txn::SharedRead;
 use crate::xattrs::XattrRow;
+use farshore_types::name::names_of;
 use farshore_types::snapshot::{SNAPSHOTS_SINCE, TreeSnapshot};
 use farshore_types::{ExtentOrder, ExtentView, Ino, InodeFlags, JobId, LogIndex, NodeKind, Slice, SliceId, Xattr};
 
@@ -117,7 +117,7 @@ impl Apply<'_> {
     fn work_on(&mut self, snapshot: &mut TreeSnapshot, mut task: Task, source: &Inode) -> Result<(), StorageError> {
         if source.is_directory() {
             // Above the snapshot's directory, only the way to it is copied. So the permissions along that way still hold.
-            let only = names_of(&snapshot.path).nth(task.depth as usize).map(<[u8]>::to_vec);
+            let only = names_of(snapshot.path.as_bytes()).nth(task.depth as usize).map(<[u8]>::to_vec);
             if let Some(name) = only {
                 let key = key::entry(task.source, &name);
                 let Some(value) = past(&self.txn, &key)? else { return Ok(()) };

@@ -13,6 +13,7 @@ use crate::reserved;
 use crate::row::{Dentry, encode};
 use crate::snapshots::{RECORDS, SCHEDULES, Taking, Task, all, record_key, schedule_key, surplus, task_key, withheld_key};
 use crate::txn::SharedRead;
+use farshore_types::name::names_of;
 use farshore_types::snapshot::{
     MAX_SCHEDULES, MAX_SNAPSHOT_PATH, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SCHEDULES_EXPIRE_SINCE, SnapshotChange, SnapshotRule,
     SnapshotSchedule, SnapshotState, TreeSnapshot, is_valid_name, timed_name,
@@ -24,11 +25,6 @@ const DIRECTORY_MODE: u16 = 0o555;
 /// Most clients that a snapshot names, and most bytes of a host's name and of a mount point.
 const WITHHELD_MAX: usize = 8;
 const WITHHELD_TEXT: usize = 128;
-
-/// The names of the directories that lead from the root to a path.
-pub(super) fn names_of(path: &str) -> impl Iterator<Item = &[u8]> {
-    path.split('/').filter(|name| !name.is_empty()).map(str::as_bytes)
-}
 
 /// The name that a snapshot's tree has now.
 fn entry_name(snapshot: &TreeSnapshot) -> Vec<u8> {
@@ -66,7 +62,7 @@ impl Apply<'_> {
         }
         let mut at = Ino::ROOT;
         self.inode(at)?;
-        for name in names_of(path) {
+        for name in names_of(path.as_bytes()) {
             super::op::check_name(name)?;
             let dentry = self.dentry(at, name)?.ok_or(ErrorKind::NotFound)?;
             if dentry.kind != NodeKind::Directory {

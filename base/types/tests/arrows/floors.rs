@@ -9,11 +9,11 @@ use crate::{none_of, root};
 const CLIENT: &str = "client/src/";
 /// From the bottom up.
 const FLOORS: [&[&str]; 5] = [
-    &["backoff", "config", "error", "invalidation", "layout", "timer"],
+    &["backoff", "config", "error", "invalidation", "layout", "timer", "user"],
     &["buckets", "counters"],
     &["session"],
     &["volume", "worker"],
-    &["connecting", "fs", "fuse", "paths", "stats", "warmup"],
+    &["connecting", "copies", "fs", "fuse", "paths", "stats", "warmup"],
 ];
 
 fn floor_of(module: &str) -> Option<usize> {

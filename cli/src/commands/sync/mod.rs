@@ -89,6 +89,7 @@ fn monitor(progress: Arc<Progress>, prints: bool) -> Monitor {
     Monitor::new(move |event| {
         let (verb, entry) = match event {
             Event::Read(bytes) => return progress.advance(bytes),
+            Event::Begun(_) | Event::Unchanged(_) | Event::Total(_) => return,
             Event::Failed(error) => return progress.print_error(&failed(error.clone())),
             Event::Ignored(entry) => {
                 let what = if entry.kind == Kind::BrokenLink { "a link that cannot be followed" } else { "a special file" };

@@ -85,8 +85,7 @@ pub fn run(args: &Args, dir: &Directory) -> Done {
 /// New files belong to the user who converts, and the nodes must be able to write them.
 fn check_owner(dir: &Directory) -> Result<(), CliError> {
     let owner = fs::metadata(dir.record()).map_err(|error| io_error("read", &dir.record(), &error))?.uid();
-    // SAFETY: the call has no arguments and cannot fail.
-    if owner == unsafe { libc::geteuid() } {
+    if owner == crate::mounting::user() {
         return Ok(());
     }
     let what = format!("{} belongs to user {owner}", dir.root().display());

@@ -1,7 +1,7 @@
 //! The health of this client's buckets, and the reports that the client sends to the clusters when it renews a session.
 //!
 //! Every request counts ([`ObservedBucket`]). [`watch`] also asks buckets that nobody uses, so that an idle client notices that a
-//! bucket is down or emptied, and that it is back. Nodes never talk to buckets: they know only what clients report ([`Reports`]).
+//! bucket is down or emptied, and that it is back. Nodes know only what clients report about that ([`Reports`]).
 
 mod bucket;
 mod operations;

@@ -14,10 +14,8 @@ use crate::fuse::adapter::Adapter;
 use farshore_types::{LockFamily, LockMode, Locked};
 use fuser::{Config, Filesystem, INodeNo, InitFlags, KernelConfig, Request, Session};
 use serde::{Deserialize, Serialize};
-use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -97,12 +95,10 @@ impl Readers {
 
     /// Starts a thread that calls statfs on the mount until all readers are parked. Its last call may wait for the next process.
     pub(super) fn poke(&self, point: &Path, threads: usize) -> io::Result<()> {
-        let (readers, point) = (self.clone(), CString::new(point.as_os_str().as_bytes())?);
+        let (readers, point) = (self.clone(), point.to_owned());
         let poke = move || {
-            let mut figures = std::mem::MaybeUninit::<libc::statfs>::uninit();
             while readers.lacks(threads) {
-                // SAFETY: the string and the buffer live until the call returns.
-                unsafe { libc::statfs(point.as_ptr(), figures.as_mut_ptr()) };
+                let _ = rustix::fs::statfs(&point);
                 std::thread::sleep(POLL_EVERY);
             }
         };
@@ -167,8 +163,7 @@ impl StandIn {
     }
 
     fn send(&self, opcode: u32, (request, node, thread): (u64, u64, u32), body: &[u8]) -> io::Result<()> {
-        // SAFETY: geteuid and getegid have no preconditions and cannot fail.
-        let (uid, gid) = unsafe { (libc::geteuid(), libc::getegid()) };
+        let (uid, gid) = crate::user::process_owner();
         let mut message = [(HEADER_BYTES + body.len()) as u32, opcode].map(u32::to_ne_bytes).concat();
         message.extend([request, node].map(u64::to_ne_bytes).concat());
         message.extend([uid, gid, thread, 0].map(u32::to_ne_bytes).concat());

@@ -6,5 +6,7 @@ pub(super) mod attributes;
 pub(super) mod clones;
 pub(super) mod entries;
 pub(super) mod removals;
+mod tree;
 pub(super) mod unnamed;
+pub(super) mod walk;
 pub(super) mod xattrs;

@@ -11,7 +11,7 @@ use crate::volume::names::entries::unexpected;
 use crate::volume::read::blocks::Access;
 use crate::volume::read::blocks::BlockError;
 use farshore_macros::boxed;
-use farshore_types::{Attr, CHUNK_SIZE, ErrorKind, ExtentView, Ino, InodeFlags, Locked, NodeKind, Query, QueryReply};
+use farshore_types::{CHUNK_SIZE, ErrorKind, ExtentView, Ino, InodeFlags, Locked, NodeKind, Query, QueryReply};
 use futures::StreamExt;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,8 +21,6 @@ use std::sync::Mutex;
 const RANGES_MAX: usize = 1024;
 /// Blocks that are looked for at once.
 const AT_ONCE: usize = 16;
-/// Entries of a directory that are listed at once.
-const PAGE: u32 = 1024;
 
 /// The ranges of an open file that were written since its last fsync.
 #[derive(Debug, Default)]
@@ -110,17 +108,14 @@ impl Volume {
         if !self.session.may_lack_blocks() {
             return Ok(());
         }
-        let top = self.getattr(top).await?;
-        let mut open: Vec<(Attr, Option<Vec<u8>>)> =
-            Vec::from_iter((!top.flags.has_any(InodeFlags::SNAPSHOT)).then_some((top, None)));
-        while let Some((attr, after)) = open.pop() {
-            let looked = match attr.kind {
-                NodeKind::File => self.vouch_for(attr.ino, 0..attr.size, 0).await,
-                NodeKind::Directory => self.readdir(attr.ino, after, PAGE).await.map(|(entries, more)| {
-                    open.extend(entries.last().filter(|_| more).map(|last| (attr, Some(last.name.clone()))));
-                    open.extend(entries.into_iter().map(|entry| (entry.attr, None)));
-                }),
-                _ => Ok(()),
+        if self.getattr(top).await?.flags.has_any(InodeFlags::SNAPSHOT) {
+            return Ok(());
+        }
+        let mut tree = self.tree(top, Vec::new());
+        while let Some((_, found)) = tree.next().await {
+            let looked = match found {
+                Ok(attr) if attr.kind == NodeKind::File => self.vouch_for(attr.ino, 0..attr.size, 0).await,
+                other => other.map(drop),
             };
             // What was removed meanwhile is not copied.
             looked.or_else(|error| if error.is(ErrorKind::Stale) { Ok(()) } else { Err(error) })?;

@@ -1,94 +1,115 @@
-//! Local files and links that appear whole. Each is made under a temporary name of `farshore cp`'s kind, and then renamed.
+//! Local files, links and special files that appear whole. Each is made under a temporary name, and then renamed.
 
-use super::acl;
-use super::top::Top;
-use crate::Attributes;
-use crate::content::is_hole;
-use crate::job::SHARED_BITS;
-use farshore_control::drafts::draft_name;
-use rustix::fs::{self, AtFlags, Gid, Mode, OFlags, Timespec, Timestamps, UTIME_OMIT, Uid};
+use super::attributes::{offer, xattrs};
+use super::top::{Top, decode_device};
+use crate::job::is_acl;
+use crate::{Attributes, Inherit};
+use farshore_client::copies::SHARED_BITS;
+use farshore_control::drafts::{Drafts, draft_name};
+use farshore_types::NewNode;
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags};
+use rustix::io::Errno;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::os::fd::{IntoRawFd, OwnedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, MetadataExt, fchown};
+use std::path::PathBuf;
 use std::sync::Arc;
+
+/// The mode of a draft that will get one of its own.
+const PRIVATE: u32 = 0o600;
 
 /// A temporary name, which is removed when this is dropped.
 struct Temporary {
     parent: Arc<OwnedFd>,
-    /// `None` after the rename.
-    name: Option<String>,
+    name: String,
     final_name: Vec<u8>,
+    is_renamed: bool,
+    /// A command that is interrupted drops nothing, and removes the paths that it has noted here.
+    noted: (Arc<Drafts>, PathBuf),
 }
 
 impl Temporary {
-    fn new<T>(top: &Top, key: &[u8], make: impl FnOnce(&OwnedFd, &str) -> rustix::io::Result<T>) -> io::Result<(Temporary, T)> {
+    fn new(top: &Top, key: &[u8]) -> io::Result<Temporary> {
         let ((parent, final_name), name) = (top.parent(key, true)?, draft_name());
-        let made = make(&parent, &name)?;
-        Ok((Temporary { parent, name: Some(name), final_name: final_name.to_vec() }, made))
+        let path = top.path.join(OsStr::from_bytes(key)).with_file_name(&name);
+        top.drafts.begin_here(path.clone());
+        Ok(Temporary { parent, name, final_name: final_name.to_vec(), is_renamed: false, noted: (top.drafts.clone(), path) })
     }
 
-    fn name(&self) -> &str {
-        self.name.as_deref().expect("the rename consumes it")
+    fn open(&self, name: &[u8]) -> io::Result<File> {
+        Ok(fs::openat(&self.parent, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
     }
 
-    fn rename(mut self) -> io::Result<()> {
-        fs::renameat(&self.parent, self.name(), &self.parent, &self.final_name)?;
-        self.name = None;
-        Ok(())
+    /// Gives `file`, which has this name, its attributes and then its final name.
+    fn publish(mut self, file: &File, attributes: &Attributes) -> io::Result<()> {
+        let outcome = offer(file, attributes)?;
+        fs::renameat(&self.parent, &self.name, &self.parent, &self.final_name)?;
+        self.is_renamed = true;
+        outcome
     }
 }
 
 impl Drop for Temporary {
     fn drop(&mut self) {
-        if let Some(name) = &self.name {
-            // If this fails, a later sync sweeps it.
-            let _ = fs::unlinkat(&self.parent, name, AtFlags::empty());
+        if !self.is_renamed {
+            // If this fails, a later copy sweeps it.
+            let _ = fs::unlinkat(&self.parent, &self.name, AtFlags::empty());
         }
+        self.noted.0.end_here(&self.noted.1);
     }
 }
 
 pub(super) struct Draft {
     temporary: Temporary,
     file: File,
+    attributes: Attributes,
+    inherit: Inherit,
 }
 
 impl Draft {
-    /// A file that will get a mode of its own is private until then.
-    pub fn create(top: &Top, key: &[u8], attributes: Attributes) -> io::Result<Draft> {
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let mode = Mode::from(if attributes.mode.is_some() { 0o600 } else { 0o666 });
-        let (temporary, file) = Temporary::new(top, key, |parent, name| fs::openat(parent, name, flags, mode))?;
-        Ok(Draft { temporary, file: file.into() })
+    pub fn create(top: &Top, key: &[u8], attributes: Attributes, inherit: Inherit) -> io::Result<Draft> {
+        let (temporary, flags) = (Temporary::new(top, key)?, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC);
+        let mode = Mode::from(if attributes.change.mode.is_some() { PRIVATE } else { 0o666 });
+        Ok(Draft { file: fs::openat(&temporary.parent, &temporary.name, flags, mode)?.into(), temporary, attributes, inherit })
     }
 
-    /// Appends a part.
+    /// Appends a part. One without data ends a hole.
     pub fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        if is_hole(data) { self.file.set_len(offset + data.len() as u64) } else { self.file.write_all_at(data, offset) }
+        if data.is_empty() { self.file.set_len(offset) } else { self.file.write_all_at(data, offset) }
     }
 
-    /// A mode without an owner is that of a file which this one replaces.
-    pub fn publish(self, mut attributes: Attributes) -> io::Result<()> {
+    pub fn publish(mut self) -> io::Result<()> {
         // A file system behind a network reports a failed write when a descriptor is closed, which `drop` would ignore.
         flush(&self.file)?;
-        if attributes.mode.is_some() && attributes.owner.is_none() && self.inherit().is_err() {
-            attributes.mode = attributes.mode.map(|mode| mode & !SHARED_BITS);
+        match (self.inherit, self.attributes.change.mode) {
+            (Inherit::Owner(uid, gid), _) => drop(self.give_away(uid, gid)),
+            (Inherit::Access, Some(mode)) if self.take_access().is_err() => {
+                self.attributes.change.mode = Some(mode & !SHARED_BITS)
+            }
+            _ => {}
         }
-        apply(&self.file, attributes)?;
-        self.temporary.rename()
+        self.temporary.publish(&self.file, &self.attributes)
     }
 
-    /// Takes the group and the ACL of the file that has the name, and its owner if this user may give files away (law 36).
-    fn inherit(&self) -> io::Result<()> {
-        let Temporary { parent, final_name, .. } = &self.temporary;
-        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let old = File::from(fs::openat(parent, final_name, flags, Mode::empty())?);
+    /// Only root gives files to other owners. Other users give them to their own groups.
+    fn give_away(&self, uid: u32, gid: Option<u32>) -> io::Result<()> {
+        fchown(&self.file, Some(uid), gid).or_else(|_| fchown(&self.file, None, gid))
+    }
+
+    fn take_access(&mut self) -> io::Result<()> {
+        let old = self.temporary.open(&self.temporary.final_name)?;
         let (was, is) = (old.metadata()?, self.file.metadata()?);
-        if (was.uid(), was.gid()) != (is.uid(), is.gid()) {
-            let chown = |uid| std::os::unix::fs::fchown(&self.file, uid, Some(was.gid()));
-            chown(Some(was.uid())).or_else(|_| chown(None))?;
+        if !was.is_file() {
+            return Err(Errno::LOOP.into());
+        } else if (was.uid(), was.gid()) != (is.uid(), is.gid()) {
+            self.give_away(was.uid(), Some(was.gid()))?;
         }
-        acl::write(&self.file, acl::read(|name, value| fs::fgetxattr(&old, name, value))?.as_deref())
+        self.attributes.xattrs = xattrs(&old)?.into_iter().filter(|xattr| is_acl(&xattr.name)).collect();
+        self.attributes.replaces = Some(is_acl);
+        Ok(())
     }
 }
 
@@ -97,26 +118,19 @@ fn flush(file: &File) -> io::Result<()> {
     if unsafe { libc::close(file.try_clone()?.into_raw_fd()) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-pub(super) fn link(top: &Top, key: &[u8], target: &[u8], owner: Option<(u32, u32)>) -> io::Result<()> {
-    let (temporary, ()) = Temporary::new(top, key, |parent, name| fs::symlinkat(target, parent, name))?;
-    if let Some((uid, gid)) = owner {
-        let (uid, gid) = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
-        fs::chownat(&temporary.parent, temporary.name(), uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;
-    }
-    temporary.rename()
-}
-
-/// The owner comes first, because its change clears the set-id bits.
-pub(super) fn apply(file: &File, attributes: Attributes) -> io::Result<()> {
-    if let Some((uid, gid)) = attributes.owner {
-        std::os::unix::fs::fchown(file, Some(uid), Some(gid))?;
-    }
-    if let Some(mode) = attributes.mode {
-        fs::fchmod(file, Mode::from(u32::from(mode)))?;
-    }
-    if let Some(time) = attributes.modified {
-        let last_modification = Timespec { tv_sec: time.secs, tv_nsec: time.nanos.into() };
-        fs::futimens(file, &Timestamps { last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT }, last_modification })?;
-    }
-    Ok(())
+/// Makes a symbolic link, a FIFO, a socket or a device.
+pub(super) fn make(top: &Top, key: &[u8], node: &NewNode, attributes: &Attributes) -> io::Result<()> {
+    let temporary = Temporary::new(top, key)?;
+    let special =
+        |kind, device| fs::mknodat(&temporary.parent, &temporary.name, kind, Mode::from(PRIVATE), decode_device(device));
+    match node {
+        NewNode::Symlink(target) => fs::symlinkat(&target[..], &temporary.parent, &temporary.name),
+        NewNode::Fifo => special(FileType::Fifo, 0),
+        NewNode::Socket => special(FileType::Socket, 0),
+        NewNode::CharDevice(device) => special(FileType::CharacterDevice, *device),
+        NewNode::BlockDevice(device) => special(FileType::BlockDevice, *device),
+        NewNode::File | NewNode::Directory => Err(Errno::INVAL),
+    }?;
+    let made = temporary.open(temporary.name.as_bytes())?;
+    temporary.publish(&made, attributes)
 }

@@ -4,8 +4,10 @@
 //! of more memory.
 
 use super::top::{Top, entry_of};
+use crate::entry::is_own;
 use crate::walk::{Child, Identity, PAGE, Tree};
 use crate::{Entry, Error, Kind};
+use farshore_control::drafts::is_abandoned;
 use farshore_types::Timestamp;
 use rustix::fs::{self, AtFlags, Dir, Mode, OFlags};
 use std::collections::BinaryHeap;
@@ -94,6 +96,18 @@ impl Tree for Names {
     }
 }
 
+/// Removes the abandoned drafts of a directory.
+pub(super) fn sweep(directory: File) -> io::Result<()> {
+    let directory = OwnedFd::from(directory);
+    for found in Dir::read_from(&directory)? {
+        let name = found?.file_name().to_bytes().to_vec();
+        if is_own(&name) && child(&directory, name.clone(), false)?.is_some_and(|left| is_abandoned(&name, left.changed)) {
+            let _ = fs::unlinkat(&directory, name, AtFlags::empty());
+        }
+    }
+    Ok(())
+}
+
 /// The `most` smallest names after `after`, the smallest last.
 fn smallest(directory: &OwnedFd, after: &[u8], most: usize) -> io::Result<Vec<Box<[u8]>>> {
     let mut names: BinaryHeap<Box<[u8]>> = BinaryHeap::new();
@@ -128,14 +142,14 @@ fn child(directory: &OwnedFd, name: Vec<u8>, follows_links: bool) -> io::Result<
     let found = if is_followed { stat(directory, &name, OFlags::empty()).unwrap_or(own) } else { own };
     let entry = entry_of(name, &found);
     let kind = if is_followed && entry.kind == Kind::Link { Kind::BrokenLink } else { entry.kind };
-    let (identity, changed) = ((found.dev(), found.ino()), Timestamp { secs: found.ctime(), nanos: 0 });
-    Ok(Some(Child { entry: Entry { kind, ..entry }, identity, is_followed, changed }))
+    let changed = Timestamp { secs: found.ctime(), nanos: 0 };
+    Ok(Some(Child { entry: Entry { kind, ..entry }, is_followed, changed }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Missing, Scan, walk};
+    use crate::{Missing, OwnNames, Scan, walk};
     use futures::TryStreamExt;
 
     #[tokio::test]
@@ -146,10 +160,10 @@ mod tests {
             let path = directory.path().join(key);
             if key.ends_with('/') { std::fs::create_dir(path) } else { std::fs::write(path, "") }.unwrap();
         }
-        let top = Arc::new(Top::new(directory.path()).unwrap());
+        let top = Arc::new(Top::new(directory.path(), Arc::default()).unwrap());
         top.prepare(Missing::Refuse).unwrap();
         for names_max in 1..9 {
-            let scan = Scan { selection: Arc::default(), follows_links: false, sweeps: false };
+            let scan = Scan { selection: Arc::default(), follows_links: false, own_names: OwnNames::Hide };
             let listing =
                 walk::list(Names { top: top.clone(), names_max }, scan).map_ok(|entry| String::from_utf8(entry.key).unwrap());
             assert_eq!(listing.try_collect::<Vec<_>>().await.unwrap(), keys, "{names_max}");

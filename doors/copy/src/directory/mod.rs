@@ -3,25 +3,30 @@
 //! Each change reaches its directory name by name from the open top, and follows no symbolic link. So it stays inside even if somebody
 //! exchanges a directory for a link meanwhile.
 
-mod acl;
+mod attributes;
 mod draft;
 mod listing;
+mod reading;
 mod top;
 
-use crate::{Attributes, Content, Entry, Error, ErrorKind, Kind, Listing, Missing, Reader, Scan, Store, VolumeDirectory, walk};
+use crate::store::TOP;
+use crate::{
+    Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Listing, Missing, Reader, Scan, Segments, Store,
+    VolumeDirectory, walk,
+};
 use async_trait::async_trait;
-use bytes::Bytes;
 use draft::Draft;
-use farshore_types::Ino;
+use farshore_client::copies::OWNER_BITS;
+use farshore_control::drafts::Drafts;
+use farshore_types::{Ino, NewNode, Xattr};
 use futures::TryStreamExt;
+use reading::OpenFile;
 use rustix::fs::{self, AtFlags, Mode, OFlags};
 use rustix::io::Errno;
-use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
-use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use top::{Top, entry_of};
@@ -41,7 +46,24 @@ struct Mount {
 impl Directory {
     /// The directory need not exist. Symbolic links in this path are followed.
     pub fn new(path: &Path) -> Result<Directory, Error> {
-        Top::new(path).map(|top| Directory { top: Arc::new(top), mounts: Vec::new() })
+        Directory::with_drafts(path, Arc::default())
+    }
+
+    /// As [`Directory::new`], and notes its unfinished files in `drafts`.
+    pub fn with_drafts(path: &Path, drafts: Arc<Drafts>) -> Result<Directory, Error> {
+        Top::new(path, drafts).map(|top| Directory { top: Arc::new(top), mounts: Vec::new() })
+    }
+
+    /// What is at a path, as an [`Item`](crate::cp::Item) has it. A symbolic link at the path's end is followed only with `follows`.
+    pub fn find(path: &Path, follows: bool) -> Result<(Directory, Entry), Error> {
+        let unread = |error| Error::of(ErrorKind::Entry, farshore_control::io_error("read", path, &error));
+        let found = if follows { path.metadata() } else { path.symlink_metadata() }.map_err(unread)?;
+        let path = if found.is_symlink() { std::path::absolute(path) } else { path.canonicalize() }.map_err(unread)?;
+        let above = path.parent().zip(path.file_name()).filter(|_| !found.is_dir());
+        let (top, key) = above.map_or((&*path, TOP), |(parent, name)| (parent, name.as_bytes()));
+        let store = Directory::new(top)?;
+        store.top.prepare(Missing::Refuse)?;
+        Ok((store, entry_of(key.to_vec(), &found)))
     }
 
     /// Absolute, and without symbolic links as far as it exists.
@@ -118,60 +140,66 @@ impl Store for Directory {
         }
     }
 
-    async fn read_link(&self, key: &[u8]) -> Result<Vec<u8>, Error> {
-        let read = self.call("read", key, |top, key| {
+    fn read(&self, file: &Entry) -> Segments {
+        reading::segments(self.top.clone(), file.own_key().to_vec())
+    }
+
+    async fn read_link(&self, link: &Entry) -> Result<Vec<u8>, Error> {
+        let read = self.call("read", link.own_key(), |top, key| {
             let (parent, name) = top.parent(key, false)?;
             Ok(fs::readlinkat(parent, name, [])?.into_bytes())
         });
         read.await
     }
 
-    /// A file of one part takes one turn on another thread.
-    async fn write(&self, key: &[u8], mut content: Content, attributes: Attributes) -> Result<(), Error> {
-        let (mut draft, size): (Option<Draft>, u64) = (None, content.size);
-        while let Some(part) = content.parts.try_next().await? {
+    async fn xattrs(&self, entry: &Entry) -> Result<Vec<Xattr>, Error> {
+        let follows = entry.kind != Kind::Link;
+        let read = move |top: &Top, key: &[u8]| attributes::xattrs(&top.open(key, OFlags::PATH, follows)?);
+        self.call("read the extended attributes of", entry.own_key(), read).await
+    }
+
+    /// A file of one part, whose size is known, takes one turn on another thread.
+    async fn write(&self, key: &[u8], mut content: Content, attributes: Attributes, inherit: Inherit) -> Result<(), Error> {
+        let mut draft: Option<Draft> = None;
+        loop {
+            let (part, attributes) = (content.parts.try_next().await?, attributes.clone());
             let step = self.create(key, move |top, key| {
-                let draft = draft.map_or_else(|| Draft::create(top, key, attributes), Ok)?;
-                draft.write(part.offset, &part.data)?;
-                if part.offset + (part.data.len() as u64) < size {
-                    Ok(Some(draft))
-                } else {
-                    draft.publish(attributes).map(|()| None)
-                }
+                let draft = draft.map_or_else(|| Draft::create(top, key, attributes, inherit), Ok)?;
+                part.iter().try_for_each(|part| draft.write(part.offset, &part.data))?;
+                let has_more = part.is_some_and(|part| part.offset + (part.data.len() as u64) < content.size);
+                if has_more { Ok(Some(draft)) } else { draft.publish().map(|()| None) }
             });
             draft = step.await?;
+            if draft.is_none() {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
-    async fn make_directory(&self, key: &[u8]) -> Result<(), Error> {
-        self.create(&[key, b"."].concat(), |top, key| top.parent(key, true).map(drop)).await
-    }
-
-    async fn make_link(&self, key: &[u8], target: &[u8], owner: Option<(u32, u32)>) -> Result<(), Error> {
-        let target = target.to_vec();
-        self.create(key, move |top, key| draft::link(top, key, &target, owner)).await
+    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes) -> Result<(), Error> {
+        if node != NewNode::Directory {
+            return self.create(key, move |top, key| draft::make(top, key, &node, &attributes)).await;
+        }
+        let make = move |top: &Top, key: &[u8]| {
+            let ((parent, name), mode) = (top.parent(key, true)?, attributes.closed_mode().unwrap_or(0o777) | OWNER_BITS);
+            fs::mkdirat(parent, name, Mode::from(u32::from(mode)))
+                .or_else(|error| (error == Errno::EXIST).then_some(()).ok_or(error))?;
+            let directory = top.open(key, OFlags::PATH, false)?;
+            attributes::offer(&directory, &attributes.unfinished(true, directory.metadata()?.mode() as u16))?
+        };
+        self.create(key, make).await
     }
 
     async fn set_attributes(&self, key: &[u8], attributes: Attributes) -> Result<(), Error> {
-        self.call("change", key, move |top, key| {
-            draft::apply(&top.open(key, OFlags::RDONLY | OFlags::NONBLOCK, false)?, attributes)
-        })
-        .await
-    }
-
-    async fn acl(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        let read = |top: &Top, key: &[u8]| {
-            let path = top.path.join(OsStr::from_bytes(key));
-            acl::read(|name, value| fs::getxattr(&path, name, value))
+        let set = move |top: &Top, key: &[u8]| {
+            let file = top.open(key, OFlags::PATH, false)?;
+            if file.metadata()?.is_symlink() { Err(Errno::LOOP.into()) } else { attributes::offer(&file, &attributes)? }
         };
-        self.call("read the ACL of", key, read).await
+        self.call("change", key, set).await
     }
 
-    async fn set_acl(&self, key: &[u8], value: Option<Vec<u8>>) -> Result<(), Error> {
-        let set =
-            move |top: &Top, key: &[u8]| acl::write(&top.open(key, OFlags::RDONLY | OFlags::NONBLOCK, false)?, value.as_deref());
-        self.call("set the ACL of", key, set).await
+    async fn sweep(&self, directory: &[u8]) {
+        let _ = self.call("list", directory, |top, key| listing::sweep(top.open(key, OFlags::RDONLY, false)?)).await;
     }
 
     /// A mount shows the volume's inode numbers.
@@ -220,35 +248,5 @@ impl Store for Directory {
             volume.persist().await?;
         }
         Ok(())
-    }
-}
-
-struct OpenFile {
-    top: Arc<Top>,
-    entry: Entry,
-    file: File,
-}
-
-#[async_trait]
-impl Reader for OpenFile {
-    fn entry(&self) -> &Entry {
-        &self.entry
-    }
-
-    fn is_local(&self) -> bool {
-        true
-    }
-
-    async fn read(self: Arc<Self>, range: Range<u64>) -> Result<Bytes, Error> {
-        let read = move || {
-            let (key, mut data) = (&self.entry.key, vec![0; (range.end - range.start) as usize]);
-            let read = self.file.read_exact_at(&mut data, range.start);
-            let failed = |error| self.top.failed("read", key, &error);
-            if !self.entry.is_unchanged(&entry_of(vec![], &self.file.metadata().map_err(failed)?)) {
-                return Err(Error::changed(&self.top.shown(key)));
-            }
-            read.map(|()| data.into()).map_err(failed)
-        };
-        tokio::task::spawn_blocking(read).await?
     }
 }

@@ -1,16 +1,18 @@
 //! The open top of a local tree, and the way from it to a key.
 
 use crate::entry::split;
+use crate::store::TOP;
 use crate::{Entry, Error, ErrorKind, Kind, Missing, Permissions};
-use farshore_types::Timestamp;
+use farshore_control::drafts::Drafts;
 use farshore_types::name::quoted;
+use farshore_types::{NodeKind, Timestamp};
 use rustix::fs::{self, Mode, OFlags};
 use rustix::io::Errno;
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -19,6 +21,7 @@ const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CL
 pub(super) struct Top {
     /// Absolute, and without symbolic links as far as it exists.
     pub path: PathBuf,
+    pub drafts: Arc<Drafts>,
     /// Unset while the directory does not exist.
     opened: OnceLock<Arc<OwnedFd>>,
 }
@@ -36,9 +39,9 @@ fn no_directory(path: &Path, error: &io::Error) -> Error {
 }
 
 impl Top {
-    pub fn new(path: &Path) -> Result<Top, Error> {
+    pub fn new(path: &Path, drafts: Arc<Drafts>) -> Result<Top, Error> {
         let path = std::path::absolute(path).and_then(|path| resolved(&path)).map_err(|error| no_directory(path, &error))?;
-        Ok(Top { path, opened: OnceLock::new() })
+        Ok(Top { path, drafts, opened: OnceLock::new() })
     }
 
     pub fn prepare(&self, missing: Missing) -> Result<(), Error> {
@@ -84,7 +87,7 @@ impl Top {
     }
 
     pub fn shown(&self, key: &[u8]) -> String {
-        quoted(&[self.path.join("").as_os_str().as_bytes(), key].concat())
+        quoted(&[self.path.join("").as_os_str().as_bytes(), if key == TOP { b"" } else { key }].concat())
     }
 
     pub fn failed(&self, verb: &str, key: &[u8], error: &io::Error) -> Error {
@@ -95,7 +98,7 @@ impl Top {
             Some(Errno::NOSPC | Errno::DQUOT | Errno::ROFS) => ErrorKind::General,
             _ => ErrorKind::Entry,
         };
-        Error::new(kind, format!("cannot {verb} {}: {error}", self.shown(key)))
+        Error::of(kind, farshore_control::io_failed(&format!("{verb} {}", self.shown(key)), error))
     }
 }
 
@@ -104,9 +107,35 @@ pub(super) fn entry_of(key: Vec<u8>, found: &Metadata) -> Entry {
         kind if kind.is_file() => Kind::File,
         kind if kind.is_dir() => Kind::Directory,
         kind if kind.is_symlink() => Kind::Link,
-        _ => Kind::Special,
+        kind if kind.is_fifo() => Kind::Special(NodeKind::Fifo, 0),
+        kind if kind.is_socket() => Kind::Special(NodeKind::Socket, 0),
+        kind if kind.is_char_device() => Kind::Special(NodeKind::CharDevice, encode_device(found.rdev())),
+        _ => Kind::Special(NodeKind::BlockDevice, encode_device(found.rdev())),
     };
     let permissions = Some(Permissions { mode: (found.mode() & 0o7777) as u16, uid: found.uid(), gid: found.gid() });
     let modified = Timestamp { secs: found.mtime(), nanos: found.mtime_nsec() as u32 };
-    Entry { key, kind, size: if kind == Kind::File { found.len() } else { 0 }, modified, permissions, tag: None }
+    let entry = Entry::new(key, kind, if kind == Kind::File { found.len() } else { 0 }, modified);
+    Entry { permissions, identity: (found.dev(), found.ino()), may_have_xattrs: true, ..entry }
+}
+
+/// The device number as the kernel encodes it for FUSE, in 32 bits.
+fn encode_device(device: u64) -> u32 {
+    let (major, minor) = (fs::major(device), fs::minor(device));
+    (minor & 0xff) | (major << 8) | ((minor & !0xff) << 12)
+}
+
+pub(super) fn decode_device(device: u32) -> u64 {
+    fs::makedev((device & 0xfff00) >> 8, (device & 0xff) | ((device >> 12) & 0xfff00))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn device_numbers_come_back() {
+        for device in [0, fs::makedev(8, 1), fs::makedev(259, 70_000), fs::makedev(4095, 0xfffff)] {
+            assert_eq!(decode_device(encode_device(device)), device);
+        }
+    }
 }

@@ -126,7 +126,7 @@ impl Importer {
             check.add(start, &data).await?;
             draft.write(start, data).await.map_err(failed)?;
         }
-        draft.commit().await.map(drop).map_err(failed)
+        draft.flush().await.map_err(failed)
     }
 
     /// Gives a draft its reference and its time, and the permissions of the file that it replaces.
@@ -158,7 +158,7 @@ impl Importer {
         };
         match unlink.await {
             Ok(true) => {}
-            Err(error) if !names::is_missing(&error) && !error.is(Refusal::Changed) => {
+            Err(error) if !error.is_missing() && !error.is(Refusal::Changed) => {
                 return Err(self.destination.failed(key, &error));
             }
             _ => return Ok(None),

@@ -5,8 +5,8 @@
 
 mod file;
 
-use crate::merge::{Merge, Pair};
-use crate::{Bucket, Entry, Error, ErrorKind, Kind, Missing, Scan, Store, VolumeDirectory};
+use crate::merge::{Pair, merge};
+use crate::{Bucket, Entry, Error, ErrorKind, Kind, Missing, OwnNames, Scan, Store, VolumeDirectory};
 use farshore_client::Volume;
 use farshore_client::imported::is_same_bucket;
 use farshore_objects::{BucketUrl, Credentials};
@@ -69,19 +69,20 @@ pub async fn import(
 ) -> Result<(), Error> {
     let own = own_prefixes(&destination.volume, url)?;
     check_volume(&destination.volume, options)?;
-    let (source, scan) =
-        (Bucket::open(url, Some(credentials)).await?, Scan { selection: Arc::default(), follows_links: false, sweeps: false });
+    let (source, scan) = (
+        Bucket::open(url, Some(credentials)).await?,
+        Scan { selection: Arc::default(), follows_links: false, own_names: OwnNames::Hide },
+    );
     let is_wanted = move |entry: &Entry| entry.kind == Kind::File && !own.iter().any(|own| entry.key.starts_with(own.as_bytes()));
     let mut objects = source.list(scan.clone()).try_filter(move |entry| future::ready(is_wanted(entry)));
     // A bucket that cannot be listed leaves no directory behind.
     let first = objects.try_next().await?;
     destination.prepare(Missing::Create).await?;
-    let merge = Merge::start(stream::iter(first.map(Ok)).chain(objects).boxed(), destination.list(scan.clone()), &scan.selection);
-    let pairs = stream::try_unfold(merge, async |mut merge| Ok::<_, Error>(merge.next().await?.map(|pair| (pair, merge))));
+    let pairs = merge(stream::iter(first.map(Ok)).chain(objects).boxed(), destination.list(scan.clone()), scan.selection, true);
     let importer = &Importer { url: url.clone(), source, destination, options };
     let steps = pairs.map_ok(async |pair| {
         Ok(match pair {
-            Pair::Source(object, _) => (importer.import(&object).await.map(Some), Some(object)),
+            Pair::Source(object, _) | Pair::Unpaired(object) => (importer.import(&object).await.map(Some), Some(object)),
             Pair::OnlyDestination(file) if file.kind == Kind::File => (importer.remove(&file.key).await, None),
             Pair::OnlyDestination(_) => (Ok(None), None),
             Pair::Gap(error) => return Err(error),

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "these are tests")]
 
 mod buckets;
+mod cp;
 mod flags;
 mod memory;
 mod safety;

@@ -39,14 +39,7 @@ static ALLOCATOR: Counting = Counting;
 
 fn generated(keys: u64, step: u64) -> Listing {
     let modified = Timestamp { secs: 0, nanos: 0 };
-    let entry = move |number| Entry {
-        key: format!("{number:020}").into(),
-        kind: Kind::File,
-        size: 1,
-        modified,
-        permissions: None,
-        tag: None,
-    };
+    let entry = move |number| Entry::new(format!("{number:020}").into(), Kind::File, 1, modified);
     stream::iter((0..keys).map(move |number| Ok(entry(number * step)))).boxed()
 }
 

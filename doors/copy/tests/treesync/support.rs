@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use farshore_bucket::{BucketConfig, Server};
 use farshore_objects::{BucketUrl, Credentials, PlainBucket};
 use farshore_treesync::*;
+use farshore_types::NewNode;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -190,20 +191,16 @@ impl Store for Planted {
         self.store.open(entry, follows_links).await
     }
 
-    async fn read_link(&self, key: &[u8]) -> Result<Vec<u8>, Error> {
-        self.store.read_link(key).await
+    async fn read_link(&self, link: &Entry) -> Result<Vec<u8>, Error> {
+        self.store.read_link(link).await
     }
 
-    async fn write(&self, key: &[u8], content: Content, attributes: Attributes) -> Result<(), Error> {
-        self.store.write(key, (self.content)(content), attributes).await
+    async fn write(&self, key: &[u8], content: Content, attributes: Attributes, inherit: Inherit) -> Result<(), Error> {
+        self.store.write(key, (self.content)(content), attributes, inherit).await
     }
 
-    async fn make_directory(&self, key: &[u8]) -> Result<(), Error> {
-        self.store.make_directory(key).await
-    }
-
-    async fn make_link(&self, key: &[u8], target: &[u8], owner: Option<(u32, u32)>) -> Result<(), Error> {
-        self.store.make_link(key, target, owner).await
+    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes) -> Result<(), Error> {
+        self.store.make(key, node, attributes).await
     }
 
     async fn set_attributes(&self, key: &[u8], attributes: Attributes) -> Result<(), Error> {

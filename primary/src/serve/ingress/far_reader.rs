@@ -115,11 +115,12 @@ fn needs_mark(
     };
     protected.insert(asked.session, is_protected);
     Ok(node.registry.holder(|holder, now| {
-        let lacking = match directories.filter(|_| is_protected) {
-            Some(both) => both.into_iter().find(|directory| !holder.is_promised(*directory, applied, now)).map(Some),
-            None => Some(None),
+        let Some(both) = directories.filter(|_| is_protected) else {
+            holder.miss(None);
+            return true;
         };
-        lacking.inspect(|directory| holder.miss(*directory)).is_some()
+        let lacking = both.into_iter().find(|directory| !holder.is_promised(*directory, applied, now));
+        lacking.inspect(|directory| holder.miss(Some(*directory))).is_some()
     }))
 }
 

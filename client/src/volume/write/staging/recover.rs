@@ -12,12 +12,11 @@ use crate::backoff;
 use crate::error::FsError;
 use crate::invalidation::Invalidation;
 use crate::session::{Observer, OpError};
-use crate::volume::OpenFlags;
-use crate::volume::Volume;
 use crate::volume::names::entries::unexpected;
 use crate::volume::read::content::READ_MAX;
 use crate::volume::write::buffer::CommitFailure;
 use crate::volume::write::staging;
+use crate::volume::{OpenFlags, Volume, Walk};
 use bytes::Bytes;
 use farshore_macros::boxed;
 use farshore_types::{
@@ -360,21 +359,8 @@ impl Volume {
 
     /// The deepest directory on a path that still exists, and is neither immutable nor append-only.
     async fn nearest_directory(&self, path: &str) -> Result<Ino, FsError> {
-        let (mut here, mut found) = (Ino::ROOT, Ino::ROOT);
-        for part in path.split('/').filter(|part| !part.is_empty()) {
-            match self.lookup(here, part.as_bytes()).await {
-                Ok(attr) if attr.kind == NodeKind::Directory => {
-                    here = attr.ino;
-                    if attr.flags.protections().is_empty() {
-                        found = here;
-                    }
-                }
-                Ok(_) => break,
-                Err(error) if error.is(ErrorKind::NotFound) => break,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(found)
+        let directories = self.walk(Ino::ROOT, path.as_bytes(), Walk::default()).await.directories()?;
+        Ok(directories.iter().rfind(|attr| attr.flags.protections().is_empty()).map_or(Ino::ROOT, |attr| attr.ino))
     }
 }
 

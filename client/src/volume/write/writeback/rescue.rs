@@ -115,8 +115,7 @@ impl Journal {
 
     /// Returns the path of the conflict directory.
     async fn save(&self, records: &[Record]) -> Result<String, Stop> {
-        // SAFETY: both calls take no arguments, and cannot fail.
-        let user = unsafe { (libc::geteuid(), libc::getegid()) };
+        let user = crate::user::process_owner();
         let (directories, files): (Vec<Saved>, Vec<Saved>) =
             saved_of(records, user).into_iter().partition(|saved| saved.node == NewNode::Directory);
         let name = format!("conflict-{}", &self.id.to_string()[..8]);

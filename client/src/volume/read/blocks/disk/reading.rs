@@ -20,10 +20,8 @@ const FILES_SHARE: u64 = 4;
 
 /// Most files that stay open in all cache directories together.
 pub(crate) fn open_files_max() -> usize {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the call fills the structure, and keeps no reference to it. If it fails, one file stays open.
-    unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) };
-    (limit.rlim_cur / FILES_SHARE).clamp(1, FILES_MAX) as usize
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
+    (limit / FILES_SHARE).clamp(1, FILES_MAX) as usize
 }
 
 #[derive(Debug)]
