@@ -12,6 +12,11 @@ pub fn is_reserved_name(name: &[u8]) -> bool {
     TRASH_NAMES.iter().chain(&SNAPSHOTS_NAMES).any(|reserved| reserved.as_bytes() == name)
 }
 
+/// The directory in which gateways keep the parts of multipart uploads, each upload in a directory of its own.
+pub const UPLOADS_NAME: &[u8] = b".farshore-uploads";
+/// The version from which on uploads and their parts do not go to the trash.
+pub const UPLOADS_SKIP_SINCE: u32 = 3;
+
 /// The version that introduced the trash.
 pub const TRASH_SINCE: u32 = 2;
 /// The version from which on the trash remembers the removed names of files that have others.

@@ -14,7 +14,9 @@ use crate::reserved;
 use crate::row::{Dentry, encode};
 use crate::trash::{HOUR_AFTER_BINS_US, MAX_EVICTED, Origin, origin, origin_key, queue, queue_key};
 use crate::txn::SharedRead;
-use farshore_types::trash::{HOUR_US, MAX_TRASH_DAYS, TrashCursor, hour_name, hour_of, name_in_trash};
+use farshore_types::trash::{
+    HOUR_US, MAX_TRASH_DAYS, TrashCursor, UPLOADS_NAME, UPLOADS_SKIP_SINCE, hour_name, hour_of, name_in_trash,
+};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JobId, LogTime, NodeKind, SET_TIME_SINCE};
 
 /// The levels of the trash's directories: the top, an hour and a bin.
@@ -44,7 +46,7 @@ impl Apply<'_> {
 
     /// Like [`Apply::drop_name`], but an inode that loses its last name goes to the trash, if the volume has one.
     pub(super) fn remove_name(&mut self, dentry: Dentry, parent: Ino, name: &[u8]) -> Result<Attr, StorageError> {
-        if self.volume.as_ref().is_none_or(|volume| volume.trash_days == 0) {
+        if self.volume.as_ref().is_none_or(|volume| volume.trash_days == 0) || self.holds_uploads(parent)? {
             return self.drop_name(dentry, parent);
         }
         let (ino, time) = (dentry.ino, self.header.time);
@@ -70,6 +72,22 @@ impl Apply<'_> {
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         Ok(inode.attr(ino))
+    }
+
+    /// Whether a directory is an upload or has uploads. A part that is removed is in its object or was given up, and in the trash it would
+    /// count in quotas a second time.
+    fn holds_uploads(&self, mut directory: Ino) -> Result<bool, StorageError> {
+        for _ in 0..2 {
+            if self.header.version < UPLOADS_SKIP_SINCE || directory == Ino::ROOT {
+                break;
+            }
+            let above = self.named_inode(directory)?.parent;
+            if self.dentry(above, UPLOADS_NAME)?.is_some_and(|uploads| uploads.ino == directory) {
+                return Ok(true);
+            }
+            directory = above;
+        }
+        Ok(false)
     }
 
     /// Gives an inode its name in the trash. The caller stores the inode.

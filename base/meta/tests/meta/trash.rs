@@ -89,6 +89,20 @@ fn a_removed_tree_lies_in_its_owner_s_bin_and_comes_back_with_its_content() {
 }
 
 #[test]
+fn uploads_and_their_parts_pass_the_trash_by() {
+    let mut h = with_trash();
+    let team = h.make(Ino::ROOT, "team", NewNode::Directory);
+    for name in [".farshore-uploads", "uploads"] {
+        let uploads = h.make(team, name, NewNode::Directory);
+        let upload = h.make(uploads, "id", NewNode::Directory);
+        h.make(upload, "00001", NewNode::File);
+        h.op(unlink(upload, "00001")).unwrap();
+        h.op(rmdir(uploads, "id")).unwrap();
+    }
+    assert_eq!(paths(&h), ["/team/uploads/id/00001", "/team/uploads/id"]);
+}
+
+#[test]
 fn a_replaced_directory_goes_into_the_bin_from_which_its_replacement_comes() {
     let mut h = with_trash();
     let old = h.make(Ino::ROOT, "d", NewNode::Directory);
