@@ -15,7 +15,7 @@ use farshore_server::{AccountError, Accounts, Connect, ListenError, Listener, Tl
 use farshore_types::Access;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ const SECRET_BYTES_MIN: usize = 8;
 pub struct ServerArgs {
     /// The volume's name, or farshore://HOST:PORT,HOST:PORT/VOLUME with --token
     pub volume: String,
-    /// Where to listen, such as 127.0.0.1:9000; any address that other machines reach needs TLS
+    /// Where to listen, such as 127.0.0.1:9000 or localhost:9000; any address that other machines reach needs TLS
+    #[arg(value_parser = address)]
     pub address: SocketAddr,
     /// Accept the keys of each token file in this directory, with that token's rights; `farshore token keys` prints them
     #[arg(long, value_name = "DIR")]
@@ -54,6 +55,12 @@ pub struct ServerArgs {
     pub metrics: MetricsArgs,
     #[command(flatten)]
     pub at: Where,
+}
+
+/// Of a name's addresses, one of IPv4 is taken if it has one.
+fn address(text: &str) -> Result<SocketAddr, String> {
+    let found = text.to_socket_addrs().map_err(|error| format!("{error}; write HOST:PORT"))?;
+    found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| "the name has no address".to_owned())
 }
 
 /// A kind of server.

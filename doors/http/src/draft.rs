@@ -181,9 +181,15 @@ impl Draft {
 
     /// Removes what a [`Draft::publish`] that has failed may have left.
     #[boxed]
-    pub async fn close(self) {
-        if let Some((directory, aside)) = &self.aside
-            && let Err(error) = self.opened.volume.unlink(*directory, aside).await
+    pub async fn close(mut self) {
+        self.retract().await;
+    }
+
+    /// As [`Draft::close`], and the content can still be read.
+    #[boxed]
+    pub async fn retract(&mut self) {
+        if let Some((directory, aside)) = self.aside.take()
+            && let Err(error) = self.opened.volume.unlink(directory, &aside).await
         {
             tracing::warn!("an upload that was refused stays under a hidden name: {error}");
         }

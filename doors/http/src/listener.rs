@@ -1,6 +1,7 @@
 //! Accepts connections of HTTP/1.1, with TLS unless they stay on this machine.
 
 use crate::body::RequestBody;
+use crate::fragment::{Noticed, Watched};
 use crate::stall::Socket;
 use http::{Request, Response};
 use hyper::body::{Body, Incoming};
@@ -169,7 +170,9 @@ async fn converse<F, B>(
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<AnyError> + Send> + Send + 'static,
 {
-    let service = hyper::service::service_fn(|request: Request<Incoming>| {
+    let fragments = Noticed::default();
+    let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
+        fragments.mark(&mut request);
         let method = METHODS.into_iter().find(|known| *known == request.method()).unwrap_or("other");
         let (answering, began) = (answer(request.map(RequestBody::new)), Instant::now());
         // A task of its own, because a change of the volume must not be cancelled halfway when its client hangs up.
@@ -185,7 +188,7 @@ async fn converse<F, B>(
     });
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HEAD_WITHIN).max_buf_size(HEAD_BYTES_MAX).auto_date_header(true);
-    let mut connection = Box::pin(builder.serve_connection(TokioIo::new(&mut stream), service));
+    let mut connection = Box::pin(builder.serve_connection(TokioIo::new(Watched(&mut stream, fragments.clone())), service));
     let ended = tokio::select! {
         ended = &mut connection => ended,
         _ = stopped.changed() => {

@@ -61,7 +61,7 @@ impl Buckets {
         }
         let continuation_token = (found.len() > limit).then(|| found[limit - 1].name.clone()).flatten();
         found.truncate(limit);
-        let owner = Some(dto::Owner { id: Some(self.volume.record().name.clone()), display_name: None });
+        let owner = Some(Bucket::owner(&self.volume));
         Ok(ListBucketsOutput { buckets: Some(found), continuation_token, prefix: input.prefix, owner })
     }
 

@@ -14,7 +14,7 @@ pub(crate) struct Conditions {
     unmodified_since: Option<dto::Timestamp>,
 }
 
-fn lists(header: &str, etag: &str) -> bool {
+pub(crate) fn lists(header: &str, etag: &str) -> bool {
     header.split(',').map(|it| it.trim().trim_start_matches("W/").trim_matches('"')).any(|it| it == "*" || it == etag)
 }
 

@@ -9,9 +9,11 @@ use bytes::Bytes;
 use farshore_client::Volume;
 use farshore_server::{Draft, Reader, Unconsumed};
 use futures::{StreamExt, TryStreamExt};
+use http::{Extensions, HeaderMap};
 use s3s::crypto::{Checksum as _, Md5};
 use s3s::dto::StreamingBlob;
 use s3s::{S3Request, S3Result, TrailingHeaders, s3_error};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Most bytes of one PUT or part, as at Amazon.
@@ -21,7 +23,9 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// What a request says of its body.
 pub(crate) struct Claims {
-    pub length: u64,
+    pub lengths: RangeInclusive<u64>,
+    /// Whether a form's policy has named the lengths, and not the request its own.
+    is_form: bool,
     md5: Option<Vec<u8>>,
     checksum: Option<Checksum>,
     /// The checksum to compute. Its value may follow the body.
@@ -30,38 +34,65 @@ pub(crate) struct Claims {
     unconsumed: Unconsumed,
 }
 
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().trim()
+}
+
 impl Claims {
-    pub fn of<T>(request: &S3Request<T>, length: Option<i64>, md5: Option<&str>, checksum: Option<Checksum>) -> S3Result<Claims> {
-        let header = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().trim();
+    pub fn of<T>(request: &S3Request<T>, length: Option<i64>, checksum: Option<Checksum>) -> S3Result<Claims> {
         // A body in chunks of HTTP has only the length of its content.
-        let length = length.or_else(|| header("x-amz-decoded-content-length").parse().ok());
+        let length = length.or_else(|| text(&request.headers, "x-amz-decoded-content-length").parse().ok());
         let length = length.and_then(|length| u64::try_from(length).ok()).ok_or_else(|| s3_error!(MissingContentLength))?;
         if length > CONTENT_BYTES_MAX {
             return Err(s3_error!(EntityTooLarge, "one request takes at most 5 GiB; use a multipart upload"));
         }
-        let md5 =
-            md5.map(|text| STANDARD.decode(text).ok().filter(|md5| md5.len() == 16).ok_or_else(|| s3_error!(InvalidDigest)));
+        let claims = Claims::new(&request.headers, length..=length, checksum, &request.extensions)?;
+        Ok(Claims { trailers: request.trailing_headers.clone(), ..claims })
+    }
+
+    /// `fields` are those of a form.
+    pub fn of_form(fields: &HeaderMap, lengths: RangeInclusive<u64>, extensions: &Extensions) -> S3Result<Claims> {
+        let mut given = Algorithm::ALL.map(|it| fields.contains_key(it.header()).then(|| text(fields, &it.header()).to_owned()));
+        Ok(Claims { is_form: true, ..Claims::new(fields, lengths, Checksum::take(given.each_mut())?, extensions)? })
+    }
+
+    fn new(
+        headers: &HeaderMap,
+        lengths: RangeInclusive<u64>,
+        checksum: Option<Checksum>,
+        extensions: &Extensions,
+    ) -> S3Result<Claims> {
+        let md5 = headers.contains_key("content-md5").then(|| {
+            STANDARD
+                .decode(text(headers, "content-md5"))
+                .ok()
+                .filter(|md5| md5.len() == 16)
+                .ok_or_else(|| s3_error!(InvalidDigest))
+        });
         let is_named = |it: &Algorithm| {
-            header("x-amz-trailer").eq_ignore_ascii_case(&it.header())
-                || header("x-amz-sdk-checksum-algorithm").eq_ignore_ascii_case(it.name())
+            text(headers, "x-amz-trailer").eq_ignore_ascii_case(&it.header())
+                || text(headers, "x-amz-sdk-checksum-algorithm").eq_ignore_ascii_case(it.name())
         };
         let named: Vec<_> = Algorithm::ALL.into_iter().filter(is_named).chain(checksum.as_ref().map(|it| it.algorithm)).collect();
         if named.iter().any(|algorithm| *algorithm != named[0]) {
             return Err(s3_error!(InvalidRequest, "the request names several checksum algorithms"));
         }
-        Ok(Claims {
-            length,
-            md5: md5.transpose()?,
-            algorithm: named.first().copied(),
-            checksum,
-            trailers: request.trailing_headers.clone(),
-            unconsumed: request.extensions.get().cloned().unwrap_or_default(),
-        })
+        let (algorithm, unconsumed) = (named.first().copied(), extensions.get().cloned().unwrap_or_default());
+        Ok(Claims { lengths, is_form: false, md5: md5.transpose()?, algorithm, checksum, trailers: None, unconsumed })
+    }
+
+    fn wrong_length(&self, received: u64) -> s3s::S3Error {
+        let (least, most) = (*self.lengths.start(), *self.lengths.end());
+        match self.is_form {
+            false => s3_error!(IncompleteBody, "{received} bytes have come, and {most} were announced"),
+            true if received < least => s3_error!(EntityTooSmall, "the form takes a file of at least {least} bytes"),
+            true => s3_error!(EntityTooLarge, "the form takes a file of at most {most} bytes"),
+        }
     }
 
     fn verify(self, received: u64, (md5, hasher): Hashers) -> S3Result<Digests> {
-        if received != self.length {
-            return Err(s3_error!(IncompleteBody, "{received} bytes have come, and {} were announced", self.length));
+        if !self.lengths.contains(&received) {
+            return Err(self.wrong_length(received));
         }
         let (md5, checksum) = (md5.finalize(), hasher.map(Hasher::finish));
         if self.md5.is_some_and(|claimed| claimed != md5) {
@@ -74,7 +105,7 @@ impl Claims {
             let trailing = self.trailers.and_then(read).map(|value| Checksum { algorithm: found.algorithm, value });
             self.checksum.iter().chain(&trailing).try_for_each(|claimed| found.verify(claimed))?;
         }
-        Ok(Digests { etag: hex::encode(md5), checksum })
+        Ok(Digests { etag: hex::encode(md5), checksum, parts: None })
     }
 }
 
@@ -98,10 +129,10 @@ pub(crate) async fn receive(draft: Option<&Draft>, body: Option<StreamingBlob>, 
         claims.unconsumed.reset();
         let offset = received;
         received += data.len() as u64;
-        match draft.filter(|_| received <= claims.length) {
+        match draft.filter(|_| received <= *claims.lengths.end()) {
             Some(draft) => draft.write(offset, data.clone()).await.or_s3()?,
             None if data.is_empty() => {}
-            None => return Err(s3_error!(IncompleteBody, "more than the announced {} bytes have come", claims.length)),
+            None => return Err(claims.wrong_length(received)),
         }
         batch_bytes += data.len();
         batch.push(data);

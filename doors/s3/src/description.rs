@@ -2,13 +2,14 @@
 //!
 //! | attribute | value |
 //! |---|---|
-//! | `user.s3.digests` | JSON: the ETag and the checksum, with the size and the time of modification for which they hold |
+//! | `user.s3.digests` | JSON: the ETag, the checksum and the [`Parts`], with the size and the time of modification for which they hold |
 //! | `user.s3.content-type` and the other [`HEADERS`] | the header's text |
 //! | `user.s3.meta.NAME` | the text of `x-amz-meta-NAME` |
 //! | `user.s3.tags` | JSON: the tags, as one object |
 
 use crate::checksum::Checksum;
 use crate::error::OrS3;
+use crate::parts::Parts;
 use farshore_client::Volume;
 use farshore_types::{Attr, Timestamp, Xattr};
 use http::HeaderMap;
@@ -36,6 +37,8 @@ pub(crate) struct Digests {
     pub etag: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<Checksum>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Parts>,
 }
 
 /// The digests are void once a mount has changed the file.
@@ -50,7 +53,7 @@ struct StoredDigests {
 impl Digests {
     /// Those of an empty object, which a directory stands for.
     pub fn of_directory() -> Digests {
-        Digests { etag: "d41d8cd98f00b204e9800998ecf8427e".to_owned(), checksum: None }
+        Digests { etag: "d41d8cd98f00b204e9800998ecf8427e".to_owned(), checksum: None, parts: None }
     }
 
     /// Those that a gateway has stored for the file's present content.
@@ -58,7 +61,8 @@ impl Digests {
         let stored: StoredDigests =
             serde_json::from_slice(&xattrs.iter().find(|it| it.name == DIGESTS.as_bytes())?.value).ok()?;
         let is_etag = stored.digests.etag.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
-        (is_etag && (stored.size, stored.mtime) == (attr.size, attr.mtime)).then_some(stored.digests)
+        let is_whole = stored.digests.parts.as_ref().is_none_or(|parts| parts.make(attr.size));
+        (is_etag && is_whole && (stored.size, stored.mtime) == (attr.size, attr.mtime)).then_some(stored.digests)
     }
 
     /// The ETag of a file that no gateway has written changes with its version. Its dash tells clients that it is no MD5.
@@ -69,7 +73,7 @@ impl Digests {
         let etag = || {
             format!("{}-1", &blake3::hash(format!("{} {} {:?}", attr.ino, attr.version, attr.ctime).as_bytes()).to_hex()[..32])
         };
-        Digests::stored(attr, xattrs).unwrap_or_else(|| Digests { etag: etag(), checksum: None })
+        Digests::stored(attr, xattrs).unwrap_or_else(|| Digests { etag: etag(), checksum: None, parts: None })
     }
 
     pub async fn read(volume: &Volume, attr: &Attr) -> S3Result<Digests> {
@@ -132,6 +136,21 @@ impl Description {
         Ok(Description { headers: HEADERS.into_iter().filter_map(header).collect(), metadata, tags })
     }
 
+    /// As [`Description::of_request`]. Amazon's SDK for JavaScript moves the metadata and the tags of a presigned request into its query.
+    pub fn of_upload(
+        uri: &http::Uri,
+        headers: &HeaderMap,
+        metadata: Option<Metadata>,
+        tagging: Option<&str>,
+    ) -> S3Result<Description> {
+        let query = crate::guard::pairs(uri.query().unwrap_or_default());
+        let moved = query
+            .iter()
+            .filter_map(|(name, value)| Some((name.to_lowercase().strip_prefix("x-amz-meta-")?.to_owned(), value.clone())));
+        let tagging = tagging.or(query.iter().find(|(name, _)| name == "x-amz-tagging").map(|(_, tags)| tags.as_str()));
+        Description::of_request(headers, Some(moved.chain(metadata.into_iter().flatten()).collect()), tagging)
+    }
+
     /// Leaves out what a mount has written and no header can carry.
     pub fn of_xattrs(xattrs: &[Xattr]) -> Description {
         let mut description = Description::default();
@@ -171,8 +190,11 @@ mod tests {
     #[test]
     fn law_26_digests_have_a_golden_form_and_hold_only_for_their_content() {
         let attr = Attr { size: 3, mtime: Timestamp { secs: 5, nanos: 6 }, ..Attr::zero(Ino(2), NodeKind::File) };
-        let digests =
-            Digests { etag: "ab".into(), checksum: Some(Checksum { algorithm: Algorithm::Crc64Nvme, value: "AA==".into() }) };
+        let digests = Digests {
+            etag: "ab".into(),
+            checksum: Some(Checksum { algorithm: Algorithm::Crc64Nvme, value: "AA==".into() }),
+            parts: None,
+        };
         let (name, value) = digests.xattr(&attr);
         assert_eq!(
             value,

@@ -5,6 +5,13 @@ use farshore_types::ErrorKind;
 use http::StatusCode;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
+const QUOTA_EXCEEDED: &str = "QuotaExceeded";
+const VOLUME_FULL: &str = "InsufficientStorage";
+
+pub(crate) fn lacks_room<T>(outcome: &S3Result<T>) -> bool {
+    outcome.as_ref().is_err_and(|error| [QUOTA_EXCEEDED, VOLUME_FULL].contains(&error.code().as_str()))
+}
+
 pub(crate) trait OrS3<T> {
     fn or_s3(self) -> S3Result<T>;
 }
@@ -33,9 +40,9 @@ pub(crate) fn of_volume(error: &FsError) -> S3Error {
         FsErrorKind::Refused(K::IsDirectory) => {
             return own("ExistingObjectIsDirectory", StatusCode::CONFLICT, "the key names a directory");
         }
-        FsErrorKind::Refused(K::QuotaExceeded) => return own("QuotaExceeded", StatusCode::FORBIDDEN, error.to_string()),
+        FsErrorKind::Refused(K::QuotaExceeded) => return own(QUOTA_EXCEEDED, StatusCode::FORBIDDEN, error.to_string()),
         FsErrorKind::Refused(K::NoSpace) => {
-            return own("InsufficientStorage", StatusCode::INSUFFICIENT_STORAGE, error.to_string());
+            return own(VOLUME_FULL, StatusCode::INSUFFICIENT_STORAGE, error.to_string());
         }
         FsErrorKind::Refused(K::NameTooLong) => S3ErrorCode::KeyTooLongError,
         FsErrorKind::Refused(K::FileTooLarge) => S3ErrorCode::EntityTooLarge,
@@ -57,4 +64,26 @@ pub(crate) fn response(error: S3Error) -> s3s::HttpResponse {
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         response
     })
+}
+
+/// Gives an answer the id of its request, which an error also has in its document. Clients show it, and the log has it for the gateway's faults.
+pub(crate) fn identify(response: &mut s3s::HttpResponse) {
+    let (id, status) = (format!("{:016X}", rand::random::<u64>()), response.status());
+    if status.is_client_error() || status.is_server_error() {
+        edit_document(response, |text| {
+            if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED {
+                tracing::info!(request = id, "{text}");
+            }
+            text.replacen("</Error>", &format!("<RequestId>{id}</RequestId></Error>"), 1)
+        });
+    }
+    response.headers_mut().insert("x-amz-request-id", id.parse().expect("digits fit into a header"));
+}
+
+/// Changes the XML of an answer where the library gives no way to say what it should be.
+pub(crate) fn edit_document(response: &mut s3s::HttpResponse, edit: impl FnOnce(&str) -> String) {
+    if let Some(bytes) = response.body().bytes() {
+        *response.body_mut() = edit(&String::from_utf8_lossy(&bytes)).into();
+        response.headers_mut().remove(http::header::CONTENT_LENGTH);
+    }
 }

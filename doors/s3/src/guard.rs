@@ -1,8 +1,9 @@
 //! Decides whose request it is, and refuses what `s3s` 0.14 lets through or would silently ignore.
 
 use crate::checksum::Algorithm;
-use farshore_server::{AccountError, Accounts};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use farshore_client::Volume;
+use farshore_server::{Account, AccountError, Accounts, HasFragment};
+use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, Method, Request};
 use percent_encoding::percent_decode_str;
 use s3s::access::{S3Access, S3AccessContext};
@@ -11,18 +12,17 @@ use s3s::{S3Result, s3_error};
 use std::sync::Arc;
 
 /// Longest life of a presigned URL, in seconds.
-const EXPIRES_MAX: u64 = 7 * 86_400;
+pub(crate) const EXPIRES_MAX: u64 = 7 * 86_400;
 /// Most bytes of a request's headers, names included.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 /// The beginnings of headers that ask for something which a volume does not do.
-const UNSUPPORTED: [&str; 9] = [
+const UNSUPPORTED: [&str; 8] = [
     "x-amz-server-side-encryption",
     "x-amz-copy-source-server-side-encryption",
     "x-amz-object-lock-",
     "x-amz-grant-",
     "x-amz-write-offset-bytes",
     "x-amz-website-redirect-location",
-    "x-amz-if-match-",
     "x-amz-expected-bucket-owner",
     "x-amz-source-expected-bucket-owner",
 ];
@@ -41,11 +41,8 @@ pub(crate) fn check_head<B>(request: &Request<B>) -> S3Result<()> {
         return Err(s3_error!(RequestHeaderSectionTooLarge, "the headers have more than {HEADER_BYTES_MAX} bytes"));
     }
     let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    // A form is held in memory as a whole, and is read before its signature.
-    if request.method() == Method::POST
-        && text(CONTENT_TYPE).is_some_and(|kind| kind.to_lowercase().contains("multipart/form-data"))
-    {
-        return Err(s3_error!(NotImplemented, "uploads by forms are not available; use a presigned PUT"));
+    if request.extensions().get::<HasFragment>().is_some() {
+        return Err(s3_error!(InvalidURI, "write a # in a key as %23"));
     }
     let parameter = |name: &str| query.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str());
     let is_repeated =
@@ -54,9 +51,15 @@ pub(crate) fn check_head<B>(request: &Request<B>) -> S3Result<()> {
         return Err(s3_error!(InvalidRequest, "the host or a part of the signature is given twice"));
     }
     let authorization = text(AUTHORIZATION);
-    // Version 2 has no check of the time, and its signatures are not compared in constant time.
-    if parameter("Signature").is_some() || authorization.as_ref().is_some_and(|it| !it.starts_with("AWS4-HMAC-SHA256")) {
-        return Err(s3_error!(InvalidRequest, "only signatures of version 4 are accepted: AWS4-HMAC-SHA256"));
+    if authorization.as_ref().is_some_and(|it| !it.starts_with("AWS4-HMAC-SHA256")) {
+        return Err(s3_error!(InvalidRequest, "a header must be signed with version 4: AWS4-HMAC-SHA256"));
+    }
+    // These two kinds have their own checks.
+    if crate::form::is_form(request) || parameter("Signature").is_some() {
+        return match authorization.is_some() || parameter("X-Amz-Signature").is_some() {
+            true => Err(s3_error!(InvalidRequest, "the request is signed in two ways")),
+            false => Ok(()),
+        };
     }
     let signed = match (&authorization, parameter("X-Amz-Signature")) {
         (None, None) => return Err(s3_error!(AccessDenied, "the request is not signed")),
@@ -79,7 +82,7 @@ pub(crate) fn check_head<B>(request: &Request<B>) -> S3Result<()> {
     }
 }
 
-fn check_supported(headers: &HeaderMap, query: &str) -> S3Result<()> {
+pub(crate) fn check_supported(headers: &HeaderMap, query: &str) -> S3Result<()> {
     let is_unsupported = |(name, value): &(&http::HeaderName, &http::HeaderValue)| match name.as_str() {
         "x-amz-acl" => *value != "private" && *value != "bucket-owner-full-control",
         "x-amz-storage-class" => *value != "STANDARD",
@@ -89,6 +92,7 @@ fn check_supported(headers: &HeaderMap, query: &str) -> S3Result<()> {
         }
         "x-amz-trailer" => !Algorithm::ALL.iter().any(|known| value.as_bytes().eq_ignore_ascii_case(known.header().as_bytes())),
         "x-amz-checksum-mode" | "x-amz-checksum-type" => false,
+        "x-amz-if-match-initiated-time" => true,
         name if name.starts_with("x-amz-checksum-") => !Algorithm::ALL.iter().any(|known| known.header() == name),
         "x-amz-bucket-object-lock-enabled" => *value != "false",
         name => UNSUPPORTED.iter().any(|beginning| name.starts_with(beginning)),
@@ -104,12 +108,32 @@ fn check_supported(headers: &HeaderMap, query: &str) -> S3Result<()> {
 
 pub(crate) struct Keys(pub Arc<Accounts>);
 
+/// The account of a request whose signature the gateway has verified itself.
+#[derive(Clone)]
+pub(crate) struct Verified(pub Arc<Account>);
+
+impl Keys {
+    pub fn account(&self, access_key: &str) -> S3Result<Arc<Account>> {
+        self.0.find(access_key).ok_or_else(|| s3_error!(InvalidAccessKeyId, "this gateway does not know the access key"))
+    }
+
+    /// The client of an account whose secret a request has proven.
+    pub async fn volume(&self, account: &Account, method: &Method) -> S3Result<Arc<Volume>> {
+        let volume = self.0.volume(account).await.map_err(|error| match error {
+            AccountError::Refused(why) => s3_error!(AccessDenied, "{why}"),
+            AccountError::Unavailable(why) => s3_error!(ServiceUnavailable, "{why}"),
+        })?;
+        if volume.is_read_only() && ![Method::GET, Method::HEAD].contains(method) {
+            return Err(s3_error!(AccessDenied, "these keys can only read"));
+        }
+        Ok(volume)
+    }
+}
+
 #[async_trait::async_trait]
 impl S3Auth for Keys {
     async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
-        let account =
-            self.0.find(access_key).ok_or_else(|| s3_error!(InvalidAccessKeyId, "this gateway does not know the access key"))?;
-        Ok(account.secret().into())
+        Ok(self.account(access_key)?.secret().into())
     }
 }
 
@@ -117,16 +141,11 @@ impl S3Auth for Keys {
 #[async_trait::async_trait]
 impl S3Access for Keys {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
-        let account = context.credentials().and_then(|signed| self.0.find(&signed.access_key));
+        let verified = context.extensions_mut().remove().map(|Verified(account)| account);
+        let account = verified.or_else(|| self.0.find(&context.credentials()?.access_key));
         let account = account.ok_or_else(|| s3_error!(AccessDenied, "the request is not signed"))?;
         check_supported(context.headers(), context.uri().query().unwrap_or_default())?;
-        let volume = self.0.volume(&account).await.map_err(|error| match error {
-            AccountError::Refused(why) => s3_error!(AccessDenied, "{why}"),
-            AccountError::Unavailable(why) => s3_error!(ServiceUnavailable, "{why}"),
-        })?;
-        if volume.is_read_only() && ![Method::GET, Method::HEAD].contains(context.method()) {
-            return Err(s3_error!(AccessDenied, "these keys can only read"));
-        }
+        let volume = self.volume(&account, context.method()).await?;
         context.extensions_mut().insert(volume);
         Ok(())
     }
@@ -159,7 +178,7 @@ mod tests {
             ("GET", String::new(), &[signed, ("host", "two")], "InvalidRequest"),
             ("GET", String::new(), &[("authorization", "AWS key:signature")], "InvalidRequest"),
             ("GET", "AWSAccessKeyId=a&Expires=1&%53ignature=b".to_owned(), &[signed], "InvalidRequest"),
-            ("POST", String::new(), &[signed, ("content-type", "Multipart/Form-Data; boundary=x")], "NotImplemented"),
+            ("POST", String::new(), &[signed, ("content-type", "Multipart/Form-Data; boundary=x")], "InvalidRequest"),
             ("GET", String::new(), &[], "AccessDenied"),
         ] {
             assert_eq!(refusal(method, &query, headers).as_deref(), Some(code), "{query} {headers:?}");

@@ -1,4 +1,4 @@
-//! Both listings of objects.
+//! Both listings of objects, and that of their versions.
 
 use crate::description::{DIGESTS, Digests};
 use crate::error::OrS3;
@@ -16,7 +16,7 @@ use s3s::{S3Result, s3_error};
 
 /// Most keys in a page, as at Amazon.
 const KEYS_MAX: i32 = 1000;
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'*');
+pub(crate) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'*');
 
 /// What a listing asks for.
 pub(crate) struct Asked<'a> {
@@ -115,7 +115,7 @@ struct Page {
     last: Option<String>,
 }
 
-async fn page(bucket: &Bucket, asked: &Asked<'_>) -> S3Result<Page> {
+async fn page(bucket: &Bucket, asked: &Asked<'_>, names_owner: bool) -> S3Result<Page> {
     let mut items = items(bucket, asked).await.or_s3()?;
     let is_truncated = items.len() > asked.limit;
     items.truncate(asked.limit);
@@ -132,6 +132,7 @@ async fn page(bucket: &Bucket, asked: &Asked<'_>) -> S3Result<Page> {
             e_tag: Digests::of(&attr, &xattrs).e_tag(),
             last_modified: Some(names::system_time(attr.mtime).into()),
             storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
+            owner: names_owner.then(|| Bucket::owner(&bucket.volume)),
             ..Default::default()
         })
     };
@@ -148,7 +149,7 @@ async fn page(bucket: &Bucket, asked: &Asked<'_>) -> S3Result<Page> {
 pub(crate) async fn list(bucket: &Bucket, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
     let asked =
         Asked::new((&input.prefix, &input.delimiter), input.marker.as_deref(), input.max_keys, input.encoding_type.as_ref())?;
-    let Page { contents, prefixes, last } = page(bucket, &asked).await?;
+    let Page { contents, prefixes, last } = page(bucket, &asked, true).await?;
     Ok(ListObjectsOutput {
         name: Some(bucket.name.clone()),
         // Clients do not decode the prefix of this listing.
@@ -173,7 +174,7 @@ pub(crate) async fn list_v2(bucket: &Bucket, input: ListObjectsV2Input) -> S3Res
         .map(|token| decode(token).ok_or_else(|| s3_error!(InvalidArgument, "the token is wrong")));
     let after = token.transpose()?.max(input.start_after.clone());
     let asked = Asked::new((&input.prefix, &input.delimiter), after.as_deref(), input.max_keys, input.encoding_type.as_ref())?;
-    let Page { contents, prefixes, last } = page(bucket, &asked).await?;
+    let Page { contents, prefixes, last } = page(bucket, &asked, input.fetch_owner == Some(true)).await?;
     Ok(ListObjectsV2Output {
         name: Some(bucket.name.clone()),
         prefix: Some(asked.shown(asked.prefix)),
@@ -185,6 +186,47 @@ pub(crate) async fn list_v2(bucket: &Bucket, input: ListObjectsV2Input) -> S3Res
         is_truncated: Some(last.is_some()),
         next_continuation_token: last.map(|key| URL_SAFE_NO_PAD.encode(key)),
         contents: Some(contents),
+        common_prefixes: Some(prefixes),
+        encoding_type: input.encoding_type.clone(),
+        ..Default::default()
+    })
+}
+
+/// As in a bucket that never had versioning, each object has the one version `null`.
+pub(crate) async fn list_versions(bucket: &Bucket, input: ListObjectVersionsInput) -> S3Result<ListObjectVersionsOutput> {
+    const NULL: &str = "null";
+    if input.version_id_marker.as_deref().is_some_and(|id| !id.is_empty() && id != NULL) {
+        return Err(s3_error!(InvalidArgument, "the only version of an object is null"));
+    }
+    let asked =
+        Asked::new((&input.prefix, &input.delimiter), input.key_marker.as_deref(), input.max_keys, input.encoding_type.as_ref())?;
+    let Page { contents, prefixes, last } = page(bucket, &asked, true).await?;
+    let version = |Object { key, size, e_tag, last_modified, owner, .. }| {
+        let (version_id, storage_class) =
+            (Some(NULL.to_owned()), Some(ObjectVersionStorageClass::from_static(ObjectVersionStorageClass::STANDARD)));
+        ObjectVersion {
+            key,
+            size,
+            e_tag,
+            last_modified,
+            owner,
+            version_id,
+            storage_class,
+            is_latest: Some(true),
+            ..Default::default()
+        }
+    };
+    Ok(ListObjectVersionsOutput {
+        name: Some(bucket.name.clone()),
+        prefix: Some(asked.shown(asked.prefix)),
+        key_marker: Some(asked.shown(asked.after)),
+        version_id_marker: Some(input.version_id_marker.clone().unwrap_or_default()),
+        delimiter: asked.delimiter.map(|it| asked.shown(it)),
+        max_keys: Some(asked.limit as i32),
+        is_truncated: Some(last.is_some()),
+        next_version_id_marker: last.as_ref().map(|_| NULL.to_owned()),
+        next_key_marker: last.map(|key| asked.shown(&key)),
+        versions: Some(contents.into_iter().map(version).collect()),
         common_prefixes: Some(prefixes),
         encoding_type: input.encoding_type.clone(),
         ..Default::default()

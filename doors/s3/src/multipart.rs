@@ -6,24 +6,24 @@ use crate::conditions::Conditions;
 use crate::content::{CONTENT_BYTES_MAX, Claims, checksum_of, receive};
 use crate::description::{Description, Digests};
 use crate::error::OrS3;
+use crate::joining::Joining;
 use crate::listing::{Asked, page_size};
+use crate::parts::Parts;
 use crate::place::Bucket;
 use crate::uploads::{Multipart, UploadRecord, no_such_upload, part_name};
 use farshore_client::FsError;
 use farshore_server::names::{FILE_MODE, system_time};
-use farshore_server::{Draft, Expected, Reader};
+use farshore_server::{Draft, Expected};
 use farshore_types::Attr;
 use futures::future::try_join_all;
-use futures::{StreamExt, TryStreamExt};
 use s3s::crypto::{Checksum as _, Md5};
 use s3s::dto::*;
 use s3s::{S3Request, S3Result, s3_error};
 use std::collections::BTreeMap;
 
 /// Amazon's limits: the number of parts, and the least size of all but the last.
-const PARTS_MAX: i32 = 10_000;
+pub(crate) const PARTS_MAX: i32 = 10_000;
 const PART_BYTES_MIN: u64 = 5 << 20;
-const JOINED_AT_ONCE: usize = 16;
 
 fn unless_ended<T>(done: Result<T, FsError>) -> S3Result<T> {
     if done.as_ref().is_err_and(FsError::is_missing) { Err(no_such_upload()) } else { done.or_s3() }
@@ -44,7 +44,7 @@ pub(crate) async fn create(
         (Some(ChecksumType::COMPOSITE), Some(algorithm)) if algorithm != Algorithm::Crc64Nvme => false,
         _ => return Err(s3_error!(InvalidRequest, "this type of checksum does not go with this algorithm")),
     };
-    let description = Description::of_request(&request.headers, input.metadata, input.tagging.as_deref())?;
+    let description = Description::of_upload(&request.uri, &request.headers, input.metadata, input.tagging.as_deref())?;
     let record = UploadRecord { top: bucket.top, key: input.key.clone(), description, algorithm, is_of_whole };
     Ok(CreateMultipartUploadOutput {
         upload_id: Some(Multipart::create(&bucket.volume, &record).await.or_s3()?),
@@ -66,7 +66,7 @@ async fn begin_part(bucket: &Bucket, key: &str, id: &str, number: i32, sources: 
     Ok((upload, draft))
 }
 
-async fn publish_part(upload: &Multipart, mut draft: Draft, number: i32, digests: &Digests) -> S3Result<Attr> {
+pub(crate) async fn publish_part(upload: &Multipart, mut draft: Draft, number: i32, digests: &Digests) -> S3Result<Attr> {
     let attr = draft.commit().await.or_s3()?;
     draft.set_xattrs(&[digests.xattr(&attr)]).await.or_s3()?;
     let published = draft.publish(upload.attr.ino, part_name(number).as_bytes(), &Expected::Anything).await;
@@ -76,7 +76,7 @@ async fn publish_part(upload: &Multipart, mut draft: Draft, number: i32, digests
 
 pub(crate) async fn put_part(bucket: &Bucket, mut request: S3Request<UploadPartInput>) -> S3Result<UploadPartOutput> {
     let checksum = Checksum::take(checksum_fields!(request.input))?;
-    let mut claims = Claims::of(&request, request.input.content_length, request.input.content_md5.as_deref(), checksum)?;
+    let mut claims = Claims::of(&request, request.input.content_length, checksum)?;
     let input = request.input;
     let (upload, draft) = begin_part(bucket, &input.key, &input.upload_id, input.part_number, &[]).await?;
     if claims.algorithm.zip(upload.record.algorithm).is_some_and(|(own, of_upload)| own != of_upload) {
@@ -114,7 +114,8 @@ pub(crate) async fn copy_part(buckets: &Buckets, request: S3Request<UploadPartCo
     // The MD5 of a range is not known without reading it.
     let (of_source, is_all) = (Digests::of(&attr, &xattrs).etag, range == (0..attr.size));
     let of_range = hex::encode(Md5::checksum(format!("{of_source} {range:?}").as_bytes()));
-    let mut digests = Digests { etag: if is_all && !of_source.contains('-') { of_source } else { of_range }, checksum: None };
+    let mut digests =
+        Digests { etag: if is_all && !of_source.contains('-') { of_source } else { of_range }, checksum: None, parts: None };
     if let Some(algorithm) = upload.record.algorithm.filter(|_| !upload.record.is_of_whole) {
         digests.checksum = Some(checksum_of(&bucket.volume, &draft, algorithm).await?);
     }
@@ -160,17 +161,25 @@ fn composite(algorithm: Algorithm, parts: &[(Attr, Digests)]) -> Checksum {
     Checksum { algorithm, value: format!("{}-{}", hasher.finish().value, parts.len()) }
 }
 
-async fn join(bucket: &Bucket, draft: &Draft, parts: &[(Attr, Digests)]) -> S3Result<()> {
-    let add = async |attr: &Attr, offset: u64| match Reader::open(&bucket.volume, attr.ino).await {
-        Err(error) if error.is_missing() => Err(s3_error!(InvalidPart, "a part was replaced or removed meanwhile")),
-        part => draft.copy(offset, &part.or_s3()?, 0..attr.size).await.or_s3(),
+/// Makes the parts the object of the upload's key.
+async fn assemble(
+    joining: &mut Joining<'_>,
+    etag: String,
+    claimed: Option<Checksum>,
+    conditions: &Conditions,
+) -> S3Result<Digests> {
+    joining.join().await?;
+    let (record, parts) = (&joining.upload.record, joining.parts);
+    let checksum = match record.algorithm {
+        Some(algorithm) if !record.is_of_whole => Some(composite(algorithm, parts)),
+        algorithm => match algorithm.or(claimed.as_ref().map(|it| it.algorithm)) {
+            Some(algorithm) => Some(checksum_of(&joining.bucket.volume, &joining.object.draft, algorithm).await?),
+            None => None,
+        },
     };
-    let (mut additions, mut offset) = (Vec::new(), 0);
-    for (attr, _) in parts {
-        additions.push(add(attr, offset));
-        offset += attr.size;
-    }
-    futures::stream::iter(additions).buffer_unordered(JOINED_AT_ONCE).try_collect().await
+    checksum.iter().zip(&claimed).try_for_each(|(found, claimed)| found.verify(claimed))?;
+    let digests = Digests { etag, checksum, parts: Parts::of(parts) };
+    joining.publish(&digests, conditions).await.map(|()| digests)
 }
 
 pub(crate) async fn complete(
@@ -189,6 +198,7 @@ pub(crate) async fn complete(
             present.ok().filter(|present| present.etag == etag).ok_or(error)?
         }
         Ok(upload) => {
+            let numbers: Vec<i32> = listed.iter().map(|part| part.part_number.unwrap_or_default()).collect();
             let (key, parts) = (bucket.writable(&input.key)?, chosen(bucket, &upload, listed).await?);
             if input.mpu_object_size.is_some_and(|size| u64::try_from(size) != Ok(parts.iter().map(|(attr, _)| attr.size).sum()))
             {
@@ -201,17 +211,12 @@ pub(crate) async fn complete(
             // The parts that were copied from private files have narrower modes.
             let private: Vec<&Attr> = parts.iter().map(|(attr, _)| attr).filter(|attr| attr.mode != FILE_MODE).collect();
             let object = bucket.begin(&key, &conditions, &private).await?;
-            join(bucket, &object.draft, &parts).await?;
-            let checksum = match upload.record.algorithm {
-                Some(algorithm) if !upload.record.is_of_whole => Some(composite(algorithm, &parts)),
-                algorithm => match algorithm.or(claimed.as_ref().map(|it| it.algorithm)) {
-                    Some(algorithm) => Some(checksum_of(&bucket.volume, &object.draft, algorithm).await?),
-                    None => None,
-                },
-            };
-            checksum.iter().zip(&claimed).try_for_each(|(found, claimed)| found.verify(claimed))?;
-            let digests = Digests { etag, checksum };
-            bucket.publish(object, &key, (&upload.record.description, &digests), &conditions).await?;
+            let mut joining = Joining::new(bucket, &upload, &parts, object);
+            let assembled = assemble(&mut joining, etag, claimed, &conditions).await;
+            if assembled.is_err() {
+                joining.give_back(&numbers).await;
+            }
+            let digests = assembled?;
             if let Err(error) = upload.remove(&bucket.volume).await {
                 tracing::warn!("the parts of a completed upload stay until they expire: {error}");
             }

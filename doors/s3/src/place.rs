@@ -5,6 +5,7 @@
 //! access somebody has changed, because the next PUT would make them anew with the usual one (law 36).
 
 use crate::conditions::Conditions;
+use crate::deletion::Required;
 use crate::description::{Description, Digests};
 use crate::error::{OrS3, of_volume};
 use farshore_client::paths::IMPLICIT;
@@ -69,6 +70,11 @@ fn may_go(attr: &Attr, xattrs: &[Xattr]) -> bool {
 }
 
 impl Bucket {
+    /// All objects belong to the volume.
+    pub fn owner(volume: &Volume) -> s3s::dto::Owner {
+        s3s::dto::Owner { id: Some(volume.record().name.clone()), display_name: Some(volume.record().name.clone()) }
+    }
+
     /// Refuses a key that no file can have.
     pub fn writable<'a>(&self, key: &'a str) -> S3Result<Key<'a>> {
         let key = Key::of(key);
@@ -156,7 +162,18 @@ impl Bucket {
     /// Makes an upload the object of its key. Returns its attributes.
     pub async fn publish(
         &self,
-        Upload { mut draft, parent }: Upload,
+        mut upload: Upload,
+        key: &Key<'_>,
+        about: (&Description, &Digests),
+        conditions: &Conditions,
+    ) -> S3Result<Attr> {
+        self.try_publish(&mut upload, key, about, conditions).await
+    }
+
+    /// As [`Bucket::publish`], but it can be repeated.
+    pub async fn try_publish(
+        &self,
+        Upload { draft, parent }: &mut Upload,
         key: &Key<'_>,
         (description, digests): (&Description, &Digests),
         conditions: &Conditions,
@@ -168,9 +185,9 @@ impl Bucket {
             Err(error) if error.is(ErrorKind::Denied) && described.is_empty() => {}
             set => set.or_s3()?,
         }
-        let named = self.give_name(&mut draft, parent, key, conditions).await;
-        draft.close().await;
+        let named = self.give_name(draft, parent.take(), key, conditions).await;
         if named.is_err() {
+            draft.retract().await;
             self.prune(&key.parents).await;
         }
         named.map(|()| attr)
@@ -220,32 +237,47 @@ impl Bucket {
         self.volume.replace_xattrs(&attr, &xattrs, Description::owns).await.or_s3()
     }
 
-    /// It is no error if there is no such object.
-    pub async fn delete(&self, key: &str) -> S3Result<()> {
+    /// It is no error if there is no such object. A file that replaces the one which had what was `required` is judged anew.
+    pub async fn delete(&self, key: &str, required: &Required) -> S3Result<()> {
         let key = Key::of(key);
         let Some(parent) = names::directory(&self.volume, self.top, &key.parents).await.or_s3()? else { return Ok(()) };
-        let found = names::find(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
-        let Some(attr) = found.filter(|attr| (attr.kind == NodeKind::Directory) == key.is_directory) else { return Ok(()) };
-        let removed = match key.is_directory {
-            false => self.volume.unlink(parent, key.name.as_bytes()).await,
-            true => match remove_directory(&self.volume, parent, key.name, attr.ino).await {
-                // It stays for the objects below it, and goes with the last of them.
-                Err(error) if error.is(ErrorKind::NotEmpty) => {
-                    let mark = async {
-                        let implicit =
-                            Xattr { name: IMPLICIT.into(), value: access_of(&attr, &self.volume.xattrs(&attr).await?) };
-                        self.volume.replace_xattrs(&attr, &[implicit], Description::owns).await
-                    };
-                    mark.await
+        for _ in 0..ATTEMPTS_MAX {
+            let (name, found) = (key.name.as_bytes(), names::find(&self.volume, parent, key.name.as_bytes()).await.or_s3()?);
+            let Some(attr) = found.filter(|attr| (attr.kind == NodeKind::Directory) == key.is_directory) else { return Ok(()) };
+            if required.binds() {
+                match self.volume.xattrs(&attr).await {
+                    Err(error) if error.is_missing() => continue,
+                    xattrs => required.check(&attr, &Digests::of(&attr, &xattrs.or_s3()?))?,
                 }
-                removed => removed,
-            },
-        };
-        if let Some(error) = removed.err().filter(|error| !error.is_missing()) {
-            return Err(of_volume(&error));
+            }
+            let removed = match key.is_directory {
+                true => self.delete_directory(parent, &key, &attr).await,
+                false if required.binds() => self.volume.unlink_inode(parent, name, attr.ino).await,
+                false => self.volume.unlink(parent, name).await,
+            };
+            match removed {
+                Err(error) if error.is(ErrorKind::Changed) => continue,
+                Err(error) if !error.is_missing() => return Err(of_volume(&error)),
+                _ => self.prune(&key.parents).await,
+            }
+            return Ok(());
         }
-        self.prune(&key.parents).await;
-        Ok(())
+        Err(contended())
+    }
+
+    /// A directory that is not empty stays for the objects below it, and goes with the last of them.
+    async fn delete_directory(&self, parent: Ino, key: &Key<'_>, attr: &Attr) -> Result<(), FsError> {
+        let unless_full = async || match remove_directory(&self.volume, parent, key.name, attr.ino).await {
+            Err(error) if error.is(ErrorKind::NotEmpty) => Ok(false),
+            removed => removed.map(|()| true),
+        };
+        if unless_full().await? {
+            return Ok(());
+        }
+        let implicit = Xattr { name: IMPLICIT.into(), value: access_of(attr, &self.volume.xattrs(attr).await?) };
+        self.volume.replace_xattrs(attr, &[implicit], Description::owns).await?;
+        // The deletion of its last object may have looked at it before it had that attribute.
+        unless_full().await.map(drop)
     }
 
     /// Removes the implicit directories at the end of these names that are empty. One that stays after an error does no harm.

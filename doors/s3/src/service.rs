@@ -1,7 +1,7 @@
 //! The operations that the gateway has. `s3s` answers all others with `NotImplemented`.
 
 use crate::buckets::{Buckets, REGION};
-use crate::{copy, listing, multipart, objects};
+use crate::{copy, deletion, listing, multipart, objects, reading};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use std::sync::Arc;
@@ -75,6 +75,16 @@ impl s3s::S3 for Service {
         listing::list_v2(&bucket, request.input).await.map(S3Response::new)
     }
 
+    async fn list_object_versions(&self, request: S3Request<ListObjectVersionsInput>) -> Answer<ListObjectVersionsOutput> {
+        let bucket = self.buckets(&request)?.open(&request.input.bucket).await?;
+        listing::list_versions(&bucket, request.input).await.map(S3Response::new)
+    }
+
+    async fn get_object_attributes(&self, request: S3Request<GetObjectAttributesInput>) -> Answer<GetObjectAttributesOutput> {
+        let bucket = self.buckets(&request)?.open(&request.input.bucket).await?;
+        reading::attributes(&bucket, request).await
+    }
+
     async fn put_object(&self, request: S3Request<PutObjectInput>) -> Answer<PutObjectOutput> {
         let bucket = self.buckets(&request)?.open(&request.input.bucket).await?;
         objects::put(&bucket, request).await.map(S3Response::new)
@@ -82,22 +92,22 @@ impl s3s::S3 for Service {
 
     async fn get_object(&self, request: S3Request<GetObjectInput>) -> Answer<GetObjectOutput> {
         let bucket = self.buckets(&request)?.open(&request.input.bucket).await?;
-        objects::get(&bucket, request).await
+        reading::get(&bucket, request).await
     }
 
     async fn head_object(&self, request: S3Request<HeadObjectInput>) -> Answer<HeadObjectOutput> {
         let bucket = self.buckets(&request)?.open(&request.input.bucket).await?;
-        objects::head(&bucket, request).await
+        reading::head(&bucket, request).await
     }
 
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> Answer<DeleteObjectOutput> {
         let bucket = self.buckets(&request)?.open(&request.input.bucket).await?;
-        objects::delete(&bucket, request.input).await.map(S3Response::new)
+        deletion::delete(&bucket, request).await.map(S3Response::new)
     }
 
     async fn delete_objects(&self, request: S3Request<DeleteObjectsInput>) -> Answer<DeleteObjectsOutput> {
         let bucket = self.buckets(&request)?.open(&request.input.bucket).await?;
-        objects::delete_many(&bucket, request.input.delete).await.map(S3Response::new)
+        deletion::delete_many(&bucket, request.input.delete).await.map(S3Response::new)
     }
 
     async fn copy_object(&self, request: S3Request<CopyObjectInput>) -> Answer<CopyObjectOutput> {

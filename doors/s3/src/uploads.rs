@@ -10,6 +10,7 @@ use crate::error::OrS3;
 use crate::place::Bucket;
 use farshore_client::{FsError, SetAttr, Volume};
 use farshore_server::{Accounts, names};
+use farshore_types::trash::UPLOADS_NAME as TOP;
 use farshore_types::{Attr, DirEntry, Ino, NewNode, Timestamp, XattrMode};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
@@ -19,7 +20,6 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime};
 
-const TOP: &[u8] = b".farshore-uploads";
 const RECORD: &[u8] = b"user.s3.upload";
 const IDLE: &[u8] = b"user.s3.idle";
 /// Parts may be those of a private file, and ids show keys, so only the gateway's user enters an upload or lists them.

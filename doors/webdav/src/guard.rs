@@ -65,6 +65,9 @@ fn path(text: &str) -> Result<DavPath, Refusal> {
 
 /// Also rewrites the headers that the library would read otherwise than this function.
 pub(crate) fn check_head(head: &mut Parts) -> Result<Asked, Refusal> {
+    if head.extensions.get::<farshore_server::HasFragment>().is_some() {
+        return Err(Refusal::bad_request("write a # in a name as %23"));
+    }
     let is_star = head.method == Method::OPTIONS && head.uri.path() == "*";
     let (target, headers) = (if is_star { Names::new() } else { names_of(&path(head.uri.path())?) }, &mut head.headers);
     let mut destination = None;

@@ -3,6 +3,7 @@
 
 use super::change::{ACL_USER, Change, Kind, USER, bytes};
 use super::features::Feature;
+use super::presigned;
 use super::site::{MOUNTED_MAX, Site};
 use super::tree::Content;
 use crate::disaster::WITHOUT_PROXIES;
@@ -161,18 +162,42 @@ impl Client {
 
     /// Sends one request for a path in the tenant's directory, and returns the answer's body.
     pub fn request(&self, site: &Site, path: &str, options: &[&str]) -> Result<String, String> {
-        let mut curl = Command::new("curl");
-        curl.args(["-sS", "--fail-with-body", "--noproxy", "*", "--user", &LOGIN.join(":"), &self.url(path)]).args(options);
+        let mut curl = self.curl(site, &self.url(path));
+        curl.args(["--user", &LOGIN.join(":")]).args(options);
         if self.door == Door::Gateway {
             curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
         }
-        site.world.enter(self.region, &mut curl);
         outcome(&mut curl)
+    }
+
+    fn curl(&self, site: &Site, url: &str) -> Command {
+        let mut curl = Command::new("curl");
+        site.world.enter(self.region, curl.args(["-sS", "--fail-with-body", "--noproxy", "*", url]));
+        curl
+    }
+
+    /// The drawn length decides how a gateway gets a file: by a form, by a presigned URL, or by a signed PUT.
+    fn put(&self, site: &Site, path: &str, data: &Content) -> Result<String, String> {
+        let (file, key, url) = (as_file(data), format!("{}/{path}", self.home), self.url(path));
+        let file = file.path().to_str().unwrap();
+        match (self.door, bytes(data).len() % 3) {
+            (Door::Gateway, 0) => {
+                let mut curl = self.curl(site, url.strip_suffix(&key).unwrap());
+                outcome(curl.args(presigned::form(LOGIN, &key)).args(["--form", &format!("file=@{file}")]))
+            }
+            (Door::Gateway, 1) => outcome(
+                self.curl(site, &format!("{url}?{}", presigned::query(LOGIN, &format!("/demo/{key}")))).args(["-T", file]),
+            ),
+            _ => self.request(site, path, &["-T", file]),
+        }
     }
 
     fn through_server(&self, site: &Site, change: &Change) -> Result<(), String> {
         match change {
-            Change::Put { path, data } => self.request(site, path, &["-T", as_file(data).path().to_str().unwrap()]),
+            Change::Put { path, data } => self.put(site, path, data),
+            Change::Remove { path } if self.door == Door::Gateway && path.len() % 2 == 0 => {
+                self.request(site, path, &["-X", "DELETE", "-H", "If-Match: *"])
+            }
             Change::Remove { path } => self.request(site, path, &["-X", "DELETE"]),
             Change::Rename { from, to } | Change::Replace { from, to } => {
                 self.request(site, from, &["-X", "MOVE", "-H", &format!("Destination: {}", self.url(to))])

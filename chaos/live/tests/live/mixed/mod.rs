@@ -10,6 +10,7 @@ mod disasters;
 mod features;
 mod journal;
 mod past;
+mod presigned;
 mod region;
 mod run;
 mod seeds;

@@ -19,8 +19,8 @@ from support import LOGIN, MIB, MOUNT, URLS, answer_to, at_once, content, keys_o
 B = {"Bucket": os.environ.get("VOLUME", "demo")}
 
 
-def connect(url=URLS[0], keys=LOGIN, signature="s3v4"):
-    config = Config(signature_version=signature, retries={"total_max_attempts": 1}, max_pool_connections=32, read_timeout=120)
+def connect(url=URLS[0], keys=LOGIN, signature="s3v4", **more):
+    config = Config(signature_version=signature, retries={"total_max_attempts": 1}, max_pool_connections=32, read_timeout=120, **more)
     return boto3.session.Session().client(
         "s3",
         endpoint_url=url,
