@@ -75,6 +75,10 @@ impl Filesystem for Adapter {
         if !self.shared.volume.is_read_only() && config.add_capabilities(locks).is_err() {
             tracing::warn!("the kernel does not pass locks on, so other mounts do not see the locks of this one");
         }
+        let super::MountSettings { idmap, root_squash, .. } = self.shared.settings;
+        if idmap && (root_squash.is_some() || config.add_capabilities(InitFlags::FUSE_ALLOW_IDMAP).is_err()) {
+            return Err(io::Error::other("mapped ids need Linux 6.12, a mount that other users may access, and no root squash"));
+        }
         config.set_max_write(MAX_WRITE).expect("1 MiB lies within fuser's bound");
         config.set_max_background(MAX_BACKGROUND).expect("the bound is not 0");
         Ok(())
@@ -146,17 +150,17 @@ impl Filesystem for Adapter {
         mode: u32,
         umask: u32,
         rdev: u32,
-        _: Owner,
+        owner: Owner,
         reply: ReplyEntry,
     ) {
         self.timed(Operation::Mknod, request, parent, || {
-            self.shared.mknod(request, self.ino(parent), bytes(name), (mode, umask), rdev, reply)
+            self.shared.mknod((request, owner), self.ino(parent), bytes(name), (mode, umask), rdev, reply)
         });
     }
 
-    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, _: Owner, reply: ReplyEntry) {
+    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, owner: Owner, reply: ReplyEntry) {
         self.timed(Operation::Mkdir, request, parent, || {
-            self.shared.mkdir(request, self.ino(parent), bytes(name), (mode, umask), reply)
+            self.shared.mkdir((request, owner), self.ino(parent), bytes(name), (mode, umask), reply)
         });
     }
 
@@ -168,9 +172,9 @@ impl Filesystem for Adapter {
         self.timed(Operation::Rmdir, request, parent, || self.shared.rmdir(request, self.ino(parent), bytes(name), reply));
     }
 
-    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
+    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, owner: Owner, reply: ReplyEntry) {
         self.timed(Operation::Symlink, request, parent, || {
-            self.shared.symlink(request, self.ino(parent), bytes(name), bytes(target.as_os_str()), reply)
+            self.shared.symlink((request, owner), self.ino(parent), bytes(name), bytes(target.as_os_str()), reply)
         });
     }
 
@@ -182,11 +186,17 @@ impl Filesystem for Adapter {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
-        _: Option<Owner>,
+        owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         self.timed(Operation::Rename, request, parent, || {
-            self.shared.rename(request, (self.ino(parent), bytes(name)), (self.ino(new_parent), bytes(new_name)), flags, reply)
+            self.shared.rename(
+                (request, owner),
+                (self.ino(parent), bytes(name)),
+                (self.ino(new_parent), bytes(new_name)),
+                flags,
+                reply,
+            )
         });
     }
 
@@ -209,11 +219,11 @@ impl Filesystem for Adapter {
         umask: u32,
         flags: i32,
         _clears_set_id: bool,
-        _: Owner,
+        owner: Owner,
         reply: ReplyCreate,
     ) {
         self.timed(Operation::Create, request, parent, || {
-            self.shared.create(request, self.ino(parent), Some(bytes(name)), (mode, umask), OpenFlags(flags), reply)
+            self.shared.create((request, owner), self.ino(parent), Some(bytes(name)), (mode, umask), OpenFlags(flags), reply)
         });
     }
 
@@ -225,11 +235,11 @@ impl Filesystem for Adapter {
         umask: u32,
         flags: i32,
         _: bool,
-        _: Owner,
+        owner: Owner,
         reply: ReplyCreate,
     ) {
         self.timed(Operation::Create, request, parent, || {
-            self.shared.create(request, self.ino(parent), None, (mode, umask), OpenFlags(flags), reply)
+            self.shared.create((request, owner), self.ino(parent), None, (mode, umask), OpenFlags(flags), reply)
         });
     }
 

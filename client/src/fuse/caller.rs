@@ -37,9 +37,9 @@ const WRITERS_MAX: usize = 64;
 /// The id of the user and of the group `nobody`.
 const NOBODY: u32 = 65534;
 
-/// The user and the group of a request's caller. The kernel leaves them out only on a mount with mapped ids, which this one never asks for.
+/// The user and the group of a request's caller. If ids may be mapped, the kernel names only the owners of new files, and the thread is asked.
 pub(super) fn ids(request: &Request) -> (u32, u32) {
-    (request.uid().unwrap_or(NOBODY), request.gid().unwrap_or(NOBODY))
+    request.uid().zip(request.gid()).or_else(|| Thread(request.pid()).ids()).unwrap_or((NOBODY, NOBODY))
 }
 
 /// The threads that have written through one open file. An entry beyond [`WRITERS_MAX`] marks the list as incomplete.
@@ -140,6 +140,13 @@ impl Thread {
     pub fn process(self) -> Option<u32> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0)).ok()?;
         status.lines().find_map(|line| line.strip_prefix("Tgid:"))?.trim().parse().ok()
+    }
+
+    /// The user and the group as which it uses files.
+    fn ids(self) -> Option<(u32, u32)> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.0)).ok()?;
+        let id = |name: &str| status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().nth(3)?.parse().ok();
+        id("Uid:").zip(id("Gid:"))
     }
 
     pub async fn status(self) -> Option<String> {

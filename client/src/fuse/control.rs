@@ -58,7 +58,7 @@ impl Controls {
 impl Shared {
     /// Answers a message.
     pub(super) fn control(&self, request: &Request, handle: FileHandle, command: u32, data: &[u8]) -> Result<Vec<u8>, Errno> {
-        if ![Some(crate::user::process_owner().0), Some(0)].contains(&request.uid()) {
+        if ![crate::user::process_owner().0, 0].contains(&super::caller::ids(request).0) {
             return Err(Errno::EPERM);
         }
         if command == STATS {

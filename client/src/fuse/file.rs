@@ -231,7 +231,7 @@ impl Shared {
     /// Without a name, it creates a file for `O_TMPFILE`.
     pub(super) fn create(
         self: &Arc<Self>,
-        request: &Request,
+        (request, owner): (&Request, fuser::Owner),
         parent: Ino,
         name: Option<Vec<u8>>,
         mode_and_umask: (u32, u32),
@@ -239,7 +239,7 @@ impl Shared {
         reply: ReplyCreate,
     ) {
         let shared = self.clone();
-        let (thread, (uid, gid)) = (Thread(request.pid()), self.ids(request));
+        let (thread, (uid, gid)) = (Thread(request.pid()), self.owner(request, owner));
         let (wanted, appends_here) = open_flags(flags, uid);
         let permit = self.permit(request, || Need::Make(parent, NewNode::File));
         let work = async move {

@@ -9,7 +9,9 @@ use crate::fs::Need;
 use crate::volume::Remover;
 use crate::{FsError, SetAttr, StatFs};
 use farshore_types::{Attr, Ino, MAX_NAME, NewNode, Op, RenameMode};
-use fuser::{Errno, FileHandle, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyStatx, Request};
+use fuser::{
+    Errno, FileHandle, Owner, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyStatx, Request,
+};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -180,8 +182,16 @@ impl Shared {
     }
 
     /// `mode` comes with the caller's umask.
-    fn make(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, node: NewNode, mode: (u32, u32), reply: ReplyEntry) {
-        let (shared, (uid, gid)) = (self.clone(), self.ids(request));
+    fn make(
+        self: &Arc<Self>,
+        (request, owner): (&Request, Owner),
+        parent: Ino,
+        name: Vec<u8>,
+        node: NewNode,
+        mode: (u32, u32),
+        reply: ReplyEntry,
+    ) {
+        let (shared, (uid, gid)) = (self.clone(), self.owner(request, owner));
         let permit = self.permit(request, || Need::Make(parent, node.clone()));
         self.entry(request, reply, async move {
             permit.check().await?;
@@ -192,7 +202,7 @@ impl Shared {
 
     pub(super) fn mknod(
         self: &Arc<Self>,
-        request: &Request,
+        request: (&Request, Owner),
         parent: Ino,
         name: Vec<u8>,
         mode: (u32, u32),
@@ -205,11 +215,25 @@ impl Shared {
         }
     }
 
-    pub(super) fn mkdir(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, mode: (u32, u32), reply: ReplyEntry) {
+    pub(super) fn mkdir(
+        self: &Arc<Self>,
+        request: (&Request, Owner),
+        parent: Ino,
+        name: Vec<u8>,
+        mode: (u32, u32),
+        reply: ReplyEntry,
+    ) {
         self.make(request, parent, name, NewNode::Directory, mode, reply);
     }
 
-    pub(super) fn symlink(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, target: Vec<u8>, reply: ReplyEntry) {
+    pub(super) fn symlink(
+        self: &Arc<Self>,
+        request: (&Request, Owner),
+        parent: Ino,
+        name: Vec<u8>,
+        target: Vec<u8>,
+        reply: ReplyEntry,
+    ) {
         const LINK_MODE: u32 = 0o777;
         self.make(request, parent, name, NewNode::Symlink(target), (LINK_MODE, 0), reply);
     }
@@ -239,13 +263,15 @@ impl Shared {
 
     pub(super) fn rename(
         self: &Arc<Self>,
-        request: &Request,
+        (request, owner): (&Request, Option<Owner>),
         (parent, name): (Ino, Vec<u8>),
         (new_parent, new_name): (Ino, Vec<u8>),
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        let Some(mode) = rename_mode(flags, self.ids(request)) else { return reply.fail(Errno::EINVAL) };
+        // Only a rename that leaves a whiteout has an owner, and only such a one needs it.
+        let ids = owner.map(|owner| self.owner(request, owner)).unwrap_or_default();
+        let Some(mode) = rename_mode(flags, ids) else { return reply.fail(Errno::EINVAL) };
         let op = Op::Rename { parent, name, new_parent, new_name, mode };
         // A file system that lacks a flag answers EINVAL, and an overlay relies on that.
         if op.since() > farshore_types::FIRST_VERSION && !self.volume.session().knows(op.since()) {

@@ -33,6 +33,9 @@ pub struct MountSettings {
     pub atime: AtimeMode,
     /// The user and the group as which the user 0 acts.
     pub root_squash: Option<(u32, u32)>,
+    /// Whether the mount may be bound elsewhere with mapped ids. It needs `allow_other` and Linux 6.12. The kernel then names no callers,
+    /// so `root_squash` cannot be set, and the mount must be able to see their processes.
+    pub idmap: bool,
 }
 
 impl Default for MountSettings {
@@ -45,6 +48,7 @@ impl Default for MountSettings {
             open_cache: Duration::ZERO,
             atime: AtimeMode::default(),
             root_squash: None,
+            idmap: false,
         }
     }
 }

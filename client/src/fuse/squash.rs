@@ -8,7 +8,7 @@ use super::file::gone;
 use super::shared::{Shared, errno_of_names};
 use crate::Volume;
 use crate::fs::{Caller, Cause, Need};
-use fuser::{Errno, Request};
+use fuser::{Errno, Owner, Request};
 use std::sync::Arc;
 
 /// The check that a request must pass before its work begins.
@@ -32,6 +32,11 @@ impl Shared {
     /// The user and the group as which a request acts.
     pub(super) fn ids(&self, request: &Request) -> (u32, u32) {
         self.squashed(request).unwrap_or_else(|| super::caller::ids(request))
+    }
+
+    /// The user and the group of what a request creates. With mapped ids, the kernel's choice differs from the caller's own.
+    pub(super) fn owner(&self, request: &Request, owner: Owner) -> (u32, u32) {
+        self.squashed(request).unwrap_or((owner.uid, owner.gid))
     }
 
     /// The ids that replace those of the request, if it is root's.

@@ -33,6 +33,18 @@ impl Driver {
         has_served && self.config.mirror.is_none() && self.finder.nodes().iter().all(|node| strangers.contains(node))
     }
 
+    /// A node only closes the connection of a client whose certificate has expired. Calls wait, because a new certificate lets them go on.
+    pub(super) fn tell_of_expiry(&mut self) {
+        let end = self.config.identity.expires();
+        if end < farshore_wire::wall_us() / 1_000_000 && std::mem::replace(&mut self.told_expiry, end) != end {
+            let (volume, end) = (&self.config.volume, farshore_types::rfc3339(end * 1_000_000));
+            tracing::error!(
+                volume,
+                "the client's certificate expired at {end}; calls wait until its token file or its files have a new one"
+            );
+        }
+    }
+
     /// Ends the session, and refuses all calls for a while.
     pub(super) async fn denied(&mut self, why: &str) {
         self.tell_streams(Streams::denied);

@@ -107,6 +107,8 @@ pub(crate) struct Driver {
     /// The rights of the last welcome. The driver translates outgoing and incoming inode numbers with this grant.
     pub(super) grant: Grant,
     pub(super) is_denied: bool,
+    /// The end of the last certificate whose expiry was logged.
+    pub(super) told_expiry: u64,
     pub(super) finder: Finder,
     pub(super) session: SessionId,
     /// Whether the cluster has welcomed this session before.
@@ -165,6 +167,7 @@ impl Driver {
             finder,
             session,
             opened: false,
+            told_expiry: 0,
             expired: false,
             epoch: EpochId::default(),
             welcomed_at: Default::default(),
@@ -289,6 +292,7 @@ impl Driver {
 
     fn refused(&mut self, node: &str, error: &LinkError) -> Duration {
         tracing::debug!(volume = self.config.volume, "no session: {}", error.text(node));
+        self.tell_of_expiry();
         if let LinkError::Refused(refused) = error {
             match refused.kind() {
                 v1::refused::Kind::SessionLost if self.opened => {

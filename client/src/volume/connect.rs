@@ -20,7 +20,7 @@ use crate::error::ConnectError;
 use crate::session::{self, Mirror, RegionConfig, Session, SessionConfig};
 use crate::worker::{Worker, WorkerOptions};
 use farshore_codec::{Codec, KeyError};
-use farshore_types::{ClusterId, Locked, RegionState, SessionInfo, VolumeRecord};
+use farshore_types::{ClusterId, Ino, Locked, RegionState, SessionInfo, VolumeRecord};
 use farshore_wire::v1::hello::Kind;
 use futures::future::OptionFuture;
 use std::collections::BTreeSet;
@@ -115,7 +115,8 @@ pub(super) async fn connect(
     session.learn_machine(welcome.machine);
     let blocks = Blocks::new(stores.clone(), (disk.clone(), cache_group), codec, session.clone(), counters.clone());
     let staged = config.staging_dir.as_ref().filter(|_| !config.is_read_only()).map(|dir| staging::root(dir, record.uuid));
-    let staging = Staging::new(staged.clone(), blocks.codec.key().ok().flatten().cloned());
+    let top = session::link::grant(&welcome).map_or(Ino::ROOT, |grant| grant.root);
+    let staging = Staging::new(staged.clone(), blocks.codec.key().ok().flatten().cloned(), top);
     let ids = Arc::new(SliceIds::new(session.clone(), stores.first_with_serial().1));
     let uploads = Uploads::new(
         stores.clone(),
@@ -141,7 +142,7 @@ pub(super) async fn connect(
     let volume = Volume {
         config,
         record,
-        confined_to: session::link::grant(&welcome).ok().filter(|grant| grant.is_confined()).map(|grant| grant.root),
+        confined_to: Some(top).filter(|top| *top != Ino::ROOT),
         session,
         caches,
         open,

@@ -47,6 +47,9 @@ pub struct TuningArgs {
     /// Let root act as this user and group, with their permissions
     #[arg(long, value_name = "UID:GID", value_parser = ids)]
     root_squash: Option<(u32, u32)>,
+    /// Let containers with a user namespace of their own bind the mount with mapped ids; it needs Linux 6.12
+    #[arg(long, requires = "allow_other", conflicts_with = "root_squash")]
+    idmap: bool,
 }
 
 /// `--atime-mode`.
@@ -95,7 +98,7 @@ impl TuningArgs {
         settings.entry_cache = self.entry_cache.unwrap_or(settings.entry_cache);
         settings.dir_entry_cache = self.dir_entry_cache.unwrap_or(settings.dir_entry_cache);
         settings.open_cache = self.open_cache.unwrap_or(settings.open_cache);
-        settings.root_squash = self.root_squash;
+        (settings.root_squash, settings.idmap) = (self.root_squash, self.idmap);
         settings.atime = match self.atime_mode {
             None => flags.atime_mode(),
             Some(Atime::Never) => AtimeMode::Noatime,

@@ -122,9 +122,18 @@ impl Filesystem for Probe {
     }
 }
 
+impl Protocol {
+    pub fn maps_ids(&self) -> bool {
+        self.flags & InitFlags::FUSE_ALLOW_IDMAP.bits() != 0
+    }
+}
+
 /// What this program agrees to when the kernel makes this offer.
 pub(super) fn agreed(adapter: Adapter, offer: Protocol) -> io::Result<Protocol> {
-    StandIn::start(Probe(adapter), offer, Config::default()).map(|(_, _, agreed)| agreed)
+    // Only a mount for all users can agree to mapped ids.
+    let mut config = Config::default();
+    config.acl = fuser::SessionACL::All;
+    StandIn::start(Probe(adapter), offer, config).map(|(_, _, agreed)| agreed)
 }
 
 /// Plays the kernel for a session that has no device yet.

@@ -65,6 +65,11 @@ impl Terms {
         } else if self.flags != new.flags {
             let words: Vec<&str> = MountFlags::words().filter(lacking).collect();
             ("was made with other flags".to_owned(), format!("take it over with -o {}", words.join(",")))
+        } else if self.protocol.maps_ids() != new.protocol.maps_ids() {
+            (
+                "differs in whether ids may be mapped".to_owned(),
+                format!("take it over {} --idmap", with(self.protocol.maps_ids())),
+            )
         } else if self.protocol != new.protocol {
             ("uses features of FUSE that this program lacks".to_owned(), "use a newer program".to_owned())
         } else {

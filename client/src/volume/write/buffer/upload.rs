@@ -179,7 +179,14 @@ impl Uploads {
 
     /// Uploads of the same session, through other connections.
     pub fn beside(&self, stores: Arc<Stores>, options: WriteOptions) -> Arc<Uploads> {
-        Uploads::new(stores, self.cache.clone(), self.ids.clone(), self.block_size, options, Staging::new(None, None))
+        Uploads::new(
+            stores,
+            self.cache.clone(),
+            self.ids.clone(),
+            self.block_size,
+            options,
+            Staging::new(None, None, farshore_types::Ino::ROOT),
+        )
     }
 
     /// Lets writers pass their data to a journal. They then upload no block before its commit is due.

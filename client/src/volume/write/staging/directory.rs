@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `lock` | locked by the owner |
 //! | `keyring` | of an encrypted volume, as JSON, so that an export needs no cluster; the other files are then `sealed` |
+//! | `top` | if the token is for a subdirectory, the number of that directory in decimal |
 //! | `INO.file` | a [`FileRecord`]; it is there before the file's slices |
 //! | `INO-SERIAL.slice` | a [`SliceRecord`] and the slice's bytes |
 //! | `*.damaged` | a slice that could not be read back |
@@ -23,6 +24,7 @@ use std::path::{Path, PathBuf};
 
 const LOCK: &str = "lock";
 const KEYRING: &str = "keyring";
+const TOP: &str = "top";
 /// Only the client's user may read what programs wrote.
 const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
@@ -51,8 +53,8 @@ impl StagedFile {
 }
 
 impl Directory {
-    /// Makes a directory below `root`, and locks it.
-    pub fn create(root: &Path, id: Uuid, key: Key) -> io::Result<Directory> {
+    /// Makes a directory below `root`, and locks it. `top` is the directory of the volume that the client sees as its root.
+    pub fn create(root: &Path, id: Uuid, key: Key, top: Ino) -> io::Result<Directory> {
         fs::create_dir_all(root)?;
         // Others see the directory only once it is locked.
         let (aside, path) = (root.join(format!(".{id}")), root.join(id.to_string()));
@@ -64,16 +66,28 @@ impl Directory {
         if let Some(key) = &key {
             write_durably(&aside.join(KEYRING), &serde_json::to_vec(key.keyring())?, FILE_MODE)?;
         }
+        if top != Ino::ROOT {
+            write_durably(&aside.join(TOP), top.0.to_string().as_bytes(), FILE_MODE)?;
+        }
         fs::rename(&aside, &path)?;
         path.ancestors().take(NEW_LEVELS).try_for_each(farshore_disk::sync_directory)?;
         Ok(Directory { path, id, key, _lock: lock })
     }
 
-    /// Takes over all directories below `root` whose clients have ended.
-    pub fn take_abandoned(root: &Path, key: Key) -> io::Result<Vec<Directory>> {
+    /// Takes over the directories below `root` whose clients have ended. A client whose `top` is a subdirectory leaves those of other
+    /// subdirectories alone: their files would look removed to it, and it would save their data in its own tree.
+    pub fn take_abandoned(root: &Path, key: Key, top: Ino) -> io::Result<Vec<Directory>> {
         let take =
             |(path, id): (PathBuf, Uuid)| Ok(lock(&path)?.map(|lock| Directory { path, id, key: key.clone(), _lock: lock }));
-        directories_in(root)?.into_iter().filter_map(|directory| take(directory).transpose()).collect()
+        let is_foreign =
+            |path: &Path| top != Ino::ROOT && fs::read_to_string(path.join(TOP)).is_ok_and(|its| its != top.0.to_string());
+        let directories = directories_in(root)?.into_iter().filter(|(path, _)| !is_foreign(path));
+        directories.filter_map(|directory| take(directory).transpose()).collect()
+    }
+
+    /// Whether it says for which subdirectory its client had a token. A client of the whole volume does not, nor does one of e34e12a9.
+    pub fn names_its_top(&self) -> bool {
+        self.path.join(TOP).exists()
     }
 
     /// Takes over a directory even if its client still has the lock.
@@ -246,17 +260,17 @@ mod tests {
     fn a_directory_goes_to_the_next_client_when_its_owner_has_ended() {
         let root = tempfile::tempdir().unwrap();
         let root = root.path().join("staged/volume");
-        assert!(Directory::take_abandoned(&root, None).unwrap().is_empty());
-        let owner = Directory::create(&root, Uuid([7; 16]), None).unwrap();
+        assert!(Directory::take_abandoned(&root, None, Ino::ROOT).unwrap().is_empty());
+        let owner = Directory::create(&root, Uuid([7; 16]), None, Ino::ROOT).unwrap();
         let record = FileRecord { ino: Ino(3), path: Some("/f".into()), ..FileRecord::default() };
         owner.write_file(&record).unwrap();
         for serial in [2, 1] {
             let slice = SliceRecord { ino: Ino(3), serial, chunk: 0, position: 0, clear_set_id: false };
             owner.write_slice(&slice, &[Bytes::from_static(b"data")]).unwrap();
         }
-        assert!(Directory::take_abandoned(&root, None).unwrap().is_empty(), "its owner lives");
+        assert!(Directory::take_abandoned(&root, None, Ino::ROOT).unwrap().is_empty(), "its owner lives");
         drop(owner);
-        let next = Directory::take_abandoned(&root, None).unwrap().remove(0);
+        let next = Directory::take_abandoned(&root, None, Ino::ROOT).unwrap().remove(0);
         let [file] = next.files().unwrap().try_into().unwrap();
         assert_eq!((next.id, &file.record, file.slices.len()), (Uuid([7; 16]), &record, 2));
         assert_eq!(next.read_slice(Ino(3), 1).unwrap().1, Bytes::from_static(b"data"));
@@ -270,7 +284,7 @@ mod tests {
     #[test]
     fn damaged_data_is_kept_and_not_uploaded() {
         let root = tempfile::tempdir().unwrap();
-        let directory = Directory::create(root.path(), Uuid([7; 16]), None).unwrap();
+        let directory = Directory::create(root.path(), Uuid([7; 16]), None, Ino::ROOT).unwrap();
         let slice = SliceRecord { ino: Ino(3), serial: 1, chunk: 0, position: 0, clear_set_id: false };
         directory.write_slice(&slice, &[Bytes::from_static(b"data")]).unwrap();
         let path = directory.path.join(slice_name(Ino(3), 1));

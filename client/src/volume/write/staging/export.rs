@@ -162,7 +162,7 @@ mod tests {
     fn the_intact_pages_of_an_encrypted_slice_are_exported_after_it_was_set_aside() {
         const PAGE: usize = 32 << 10;
         let (root, key) = (tempfile::tempdir().unwrap(), VolumeKey::sample(1));
-        let directory = Directory::create(root.path(), Uuid([7; 16]), Some(key.clone())).unwrap();
+        let directory = Directory::create(root.path(), Uuid([7; 16]), Some(key.clone()), farshore_types::Ino::ROOT).unwrap();
         let slice = SliceRecord { ino: Ino(3), serial: 1, chunk: 0, position: 5, clear_set_id: false };
         directory.write_slice(&slice, &[vec![9; 4 * PAGE].into()]).unwrap();
         let path = directory.path.join(slice_name(Ino(3), 1));

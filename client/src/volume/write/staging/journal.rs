@@ -395,7 +395,8 @@ mod tests {
 
     fn gives_a_prefix(key: crate::volume::write::staging::Key) {
         let root = tempfile::tempdir().unwrap();
-        let mut segments = Segments::new(Directory::create(root.path(), Uuid([7; 16]), key.clone()).unwrap());
+        let mut segments =
+            Segments::new(Directory::create(root.path(), Uuid([7; 16]), key.clone(), farshore_types::Ino::ROOT).unwrap());
         for sequence in 1..=3 {
             segments.append(&write(sequence), &[Bytes::from_static(b"ab"), Bytes::from_static(b"c")]).unwrap();
         }

@@ -99,6 +99,8 @@ pub(crate) struct Staging {
     /// Where to make the directory; `None`: data stays in memory only.
     root: Option<PathBuf>,
     key: Key,
+    /// The directory that the client sees as its root.
+    top: Ino,
     /// Names the directory, and the report to the cluster.
     pub id: Uuid,
     used: AtomicBool,
@@ -117,10 +119,11 @@ pub(crate) async fn on<T: Send + 'static>(
 }
 
 impl Staging {
-    pub fn new(root: Option<PathBuf>, key: Key) -> Staging {
+    pub fn new(root: Option<PathBuf>, key: Key, top: Ino) -> Staging {
         Staging {
             root,
             key,
+            top,
             id: Uuid(rand::random()),
             used: AtomicBool::new(false),
             state: Default::default(),
@@ -130,7 +133,7 @@ impl Staging {
 
     /// A new, empty staging area under the same root.
     pub fn another(&self) -> Staging {
-        Staging::new(self.root.clone(), self.key.clone())
+        Staging::new(self.root.clone(), self.key.clone(), self.top)
     }
 
     /// The directory for staged data, if the client has one.
@@ -172,7 +175,7 @@ impl Staging {
             staged.record.version = UNMATCHED;
         }
         staged.record.modified = modified;
-        let written = write(directory, (root, self.id, self.key.clone()), &mut staged, slices()).await;
+        let written = write(directory, (root, self.id, self.key.clone(), self.top), &mut staged, slices()).await;
         if !staged.slices.is_empty() {
             files.insert(ino, staged);
         }
@@ -272,7 +275,7 @@ impl Staging {
 /// Writes slices, and adds each to `staged` when it is flushed. Makes the directory if there is none.
 async fn write(
     directory: &mut Option<Arc<Directory>>,
-    (root, id, key): (&Path, Uuid, Key),
+    (root, id, key, top): (&Path, Uuid, Key, Ino),
     staged: &mut StagedFile,
     mut slices: Vec<Uncommitted>,
 ) -> io::Result<()> {
@@ -284,7 +287,7 @@ async fn write(
         Some(directory) => directory,
         none => {
             let root = root.to_owned();
-            let made = tokio::task::spawn_blocking(move || Directory::create(&root, id, key)).await;
+            let made = tokio::task::spawn_blocking(move || Directory::create(&root, id, key, top)).await;
             none.insert(Arc::new(made.unwrap_or_else(|error| Err(io::Error::other(error)))?))
         }
     };
@@ -315,7 +318,7 @@ mod tests {
 
     fn staging() -> (tempfile::TempDir, Staging) {
         let cache = tempfile::tempdir().unwrap();
-        let staging = Staging::new(Some(root(cache.path(), Uuid([7; 16]))), None);
+        let staging = Staging::new(Some(root(cache.path(), Uuid([7; 16]))), None, Ino::ROOT);
         (cache, staging)
     }
 

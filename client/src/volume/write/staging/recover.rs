@@ -99,13 +99,13 @@ impl Volume {
 
     /// Recovers all abandoned directories below `root`. With `is_manual` (an operator's request), includes data from before a failover.
     async fn recover(&self, root: &Path, is_manual: bool) -> Result<Recovered, FsError> {
-        let (root, key) = (root.to_owned(), self.uploads.disk_key()?);
-        let taken = tokio::task::spawn_blocking(move || Directory::take_abandoned(&root, key)).await;
+        let (root, key, top) = (root.to_owned(), self.uploads.disk_key()?, self.confined_to().unwrap_or(Ino::ROOT));
+        let taken = tokio::task::spawn_blocking(move || Directory::take_abandoned(&root, key, top)).await;
         let taken = taken.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(local)?;
         let (mut all, mut full) = (Recovered::default(), Ok(()));
         for directory in taken {
             let directory = Arc::new(directory);
-            if is_manual || !self.leave_stranded(&directory).await? {
+            if self.may_recover(&directory).await? && (is_manual || !self.leave_stranded(&directory).await?) {
                 match self.recover_directory(&directory, &mut all).await {
                     Err(error) if error.is(ErrorKind::QuotaExceeded) => full = Err(error),
                     done => done?,
@@ -113,6 +113,23 @@ impl Volume {
             }
         }
         full.map(|()| all)
+    }
+
+    /// A client of a subdirectory takes a directory that does not name its top only if it can see all of its files, or their directories.
+    async fn may_recover(&self, directory: &Arc<Directory>) -> Result<bool, FsError> {
+        if !self.is_confined() || directory.names_its_top() {
+            return Ok(true);
+        }
+        let is_seen = async |ino: Ino| match self.ask_attr(Query::GetAttr { ino }, || format!("attributes of {ino}")).await {
+            Err(error) if error.is(ErrorKind::Stale) => Ok(false),
+            found => found.map(|_| ino != Ino::ROOT),
+        };
+        for StagedFile { record, .. } in on(directory, Directory::files).await.map_err(local)? {
+            if !is_seen(record.ino).await? && !is_seen(record.parent.unwrap_or(Ino::ROOT)).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Returns whether the directory has data from before a failover. Reports it once: the failover may have lost an earlier report.

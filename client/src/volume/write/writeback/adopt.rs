@@ -151,8 +151,8 @@ impl Journals {
     /// Adopts the journals below `root` whose clients have ended. Returns the first error after it has tried all.
     async fn adopt_abandoned(self: &Arc<Self>, root: PathBuf) -> Result<Recovered, FsError> {
         let (mut all, mut done) = (Recovered::default(), Ok(()));
-        let key = self.uploads.disk_key()?;
-        for directory in blocking(move || Directory::take_abandoned(&root, key)).await.map_err(unreadable)? {
+        let (key, top) = (self.uploads.disk_key()?, self.session.grant().root);
+        for directory in blocking(move || Directory::take_abandoned(&root, key, top)).await.map_err(unreadable)? {
             done = done.and(self.adopt(directory, &mut all).await);
         }
         done.map(|()| all)

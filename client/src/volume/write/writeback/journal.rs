@@ -118,8 +118,8 @@ impl Journal {
     /// Makes a new journal below `root`: first its directory, so that whatever the cluster has of it can be found and ended.
     pub async fn begin(journals: &Arc<Journals>, root: PathBuf, options: WriteBackOptions) -> Result<Arc<Journal>, FsError> {
         let (id, shown) = (Uuid(rand::random()), root.display().to_string());
-        let key = journals.uploads.disk_key()?;
-        let directory = blocking(move || Directory::create(&root, id, key)).await;
+        let (key, top) = (journals.uploads.disk_key()?, journals.session.grant().root);
+        let directory = blocking(move || Directory::create(&root, id, key, top)).await;
         let directory = directory.map_err(|error| FsError::io(format!("make a directory in {shown}: {error}")))?;
         let (place, state) = ((id, directory.path.clone()), WriteBackState::new(options, boot_us()));
         let journal = Journal::new(journals, place, Segments::new(directory), (state, BTreeMap::new()));

@@ -19,7 +19,14 @@ fn uploads(bucket: FakeBucket, slots: u32) -> Arc<Uploads> {
     let stores = Arc::new(Stores::new(vec![site], &counters));
     let (blocks, session) = blocks::tests::without_cluster(stores.clone(), None, counters);
     let options = WriteOptions { buffer_size: 1 << 20, silence_max: PATIENCE, cache_whole: false };
-    Uploads::new(stores, blocks, Arc::new(SliceIds::new(session, 0)), 64 << 10, options, Staging::new(None, None))
+    Uploads::new(
+        stores,
+        blocks,
+        Arc::new(SliceIds::new(session, 0)),
+        64 << 10,
+        options,
+        Staging::new(None, None, farshore_types::Ino::ROOT),
+    )
 }
 
 /// A slice that has its id already, since there is no cluster to give one.
