@@ -47,7 +47,9 @@ pub fn is_abandoned(name: &[u8], changed: Timestamp) -> bool {
     let here = words.next().and_then(|word| u64::from_str_radix(word, 16).ok()) == Some(machine());
     let process = words.next().and_then(|word| word.parse::<u32>().ok());
     match process.filter(|_| here) {
-        Some(process) => !Path::new(&format!("/proc/{process}")).exists(),
+        // A process that was killed together with its parent may stay a zombie for long.
+        Some(process) => std::fs::read_to_string(format!("/proc/{process}/status"))
+            .map_or_else(|error| error.kind() == std::io::ErrorKind::NotFound, |status| status.contains("\nState:\tZ")),
         None => ((farshore_wire::wall_us() / 1_000_000) as i64).saturating_sub(changed.secs) >= ABANDONED_SECONDS,
     }
 }

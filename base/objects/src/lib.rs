@@ -59,5 +59,5 @@ pub use open::{Connections, Opener, Opening, open, open_juicefs, open_with, regi
 pub use probe::{check_conditions, patiently};
 pub use read_only::{READ_ONLY_SUFFIX, read_only_keys};
 #[cfg(feature = "s3")]
-pub use remote::{Multipart, PinnedError, PlainBucket, Verifier};
+pub use remote::{ListedObject, Mark, Multipart, PinnedError, PlainBucket, Verifier};
 pub use transfer::{Bandwidth, Pace, Transfer};

@@ -9,6 +9,7 @@ import io
 import ipaddress
 import json
 import os
+import re
 import shutil
 import ssl
 import sys
@@ -40,10 +41,10 @@ def app(is_strict):
         with ONE_AT_A_TIME:
             settings.INITIAL_NO_AUTH_ACTION_COUNT = 0 if is_strict else float("inf")
             body = list(MOTO(environ, start_response))
-        if environ["REQUEST_METHOD"] != "POST":
+        if "uploadId=" not in environ["QUERY_STRING"]:
             return body
-        # moto misnames this element, which Amazon's SDK for Rust refuses. The spaces keep the length.
-        return [piece.replace(b"CompleteMultipartUploadResponse", b"CompleteMultipartUploadResult  ") for piece in body]
+        # moto misnames these elements, which Amazon's SDK for Rust refuses. The spaces keep the length.
+        return [re.sub(rb"(CompleteMultipartUpload|ListParts)Response", rb"\1Result  ", piece) for piece in body]
 
     return answer
 

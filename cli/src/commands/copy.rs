@@ -13,6 +13,7 @@ use farshore_treesync::{Directory, Entry, Event, Kind, Monitor, Store, VolumeDir
 use farshore_types::NodeKind;
 use farshore_types::name::{names_of, quoted};
 use futures::TryStreamExt;
+use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::io::IsTerminal;
 use std::os::unix::ffi::OsStrExt;
@@ -115,6 +116,10 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Arc<Tally>
     let to = files::parse(to)?;
     let (drafts, mounts) = (Arc::new(Drafts::default()), mounts_of(args, &to.volume).await?);
     let work = async |volume: &Arc<Volume>| {
+        if volume.session().only_appends() {
+            let what = "this token may only append, and cp renames each file when it is complete";
+            return Err(CliError::failed(what, "use a token with --read-write, or write through a mount"));
+        }
         let (directory, new_name) = match files::resolve_followed(volume, &to).await {
             Ok(attr) if attr.kind == NodeKind::Directory => (to.clone(), None),
             Err(failure) if failure.general || (to.slash && !args.recursive) => return Err(failure.error),
@@ -136,6 +141,7 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Arc<Tally>
             let name = new_name.clone().or_else(|| base_name(Path::new(from)));
             items.extend(item(args, found, from.as_bytes(), name, tally)?);
         }
+        check_names(&mut items, new_name.filter(|_| to.slash).map(|_| to.shown()), tally)?;
         tally.progress.begin("copying", None);
         Ok(cp.copy(&items).await.map_err(Failure::from)?)
     };
@@ -167,9 +173,14 @@ async fn download(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Arc<Tall
             let (found, name) = (find(volume, path, !args.recursive).await, new_name.as_ref().or(path.parts.last()).cloned());
             items.extend(item(args, found, &path.whole(), name, tally)?);
         }
+        check_names(
+            &mut items,
+            (!into && to.as_os_str().as_bytes().ends_with(b"/")).then(|| quoted(to.as_os_str().as_bytes())),
+            tally,
+        )?;
         let directory = if into { to.clone() } else { parent_here(&to) };
         std::fs::metadata(directory.join("")).map_err(|error| io_error("write", &to, &error))?;
-        let destination = Directory::with_drafts(&directory, drafts.clone()).map_err(Failure::from)?;
+        let destination = Directory::for_cp(&directory, drafts.clone());
         tally.progress.begin("copying", None);
         Ok(engine(args, Arc::new(destination), mounts, tally).copy(&items).await.map_err(Failure::from)?)
     };
@@ -214,10 +225,30 @@ fn item(
         Ok((_, entry)) if entry.kind == Kind::Directory && !args.recursive => {
             CliError::failed(format!("{} is a directory", quoted(path)), "copy it with -r").into()
         }
-        Ok((source, entry)) => return Ok(Some(Item { source: Arc::new(source), entry, name })),
+        Ok((source, entry)) => return Ok(Some(Item { source: Arc::new(source), entry, name, path: path.to_vec() })),
         Err(failure) => failure,
     };
     tally.leave_out(failure).map(|()| None)
+}
+
+/// Leaves out an item that would replace an earlier one. `new_directory` is the destination if it ends in a slash and does not exist.
+fn check_names(items: &mut Vec<Item>, new_directory: Option<String>, tally: &Tally) -> Result<(), CliError> {
+    let mut taken = HashMap::new();
+    for item in std::mem::take(items) {
+        let is_directory = item.entry.kind == Kind::Directory;
+        if let Some(path) = new_directory.as_ref().filter(|_| !is_directory) {
+            return Err(CliError::failed(format!("{path} is no directory that exists"), "create it, or leave its slash out"));
+        }
+        if is_directory || *taken.entry(item.name.clone()).or_insert(item.entry.identity) == item.entry.identity {
+            items.push(item);
+        } else {
+            tally.leave_out(CliError::failed(
+                format!("{} has the name of an earlier file", quoted(&item.path)),
+                "copy it elsewhere",
+            ))?;
+        }
+    }
+    Ok(())
 }
 
 fn engine(args: &CpArgs, destination: Arc<dyn Store>, mounts: Vec<u64>, tally: &Arc<Tally>) -> Cp {

@@ -19,7 +19,7 @@ const THREADS_MAX: i64 = 1000;
 pub const HELP: &str = "\
 It only lists the bucket, and never changes it. Repeat the command to pick up new, changed and removed objects. Imported files are not \
 replicated unless --copy takes them in; it then also waits until every mirror has them. Each machine that reads them needs a line for the bucket in /etc/farshore/import-credentials, or in \
-the file that FARSHORE_IMPORT_CREDENTIALS names: the URL, a space, and a file of credentials or `chain`.";
+the file that FARSHORE_IMPORT_CREDENTIALS names: the URL, a space, and a file of credentials, `chain` or `anonymous`.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -36,7 +36,7 @@ pub struct Args {
     /// Handle so many files at once
     #[arg(short = 'p', long, value_name = "COUNT", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=THREADS_MAX))]
     threads: u16,
-    /// The bucket's credentials for this command [default: those that this machine reads imported files with]
+    /// The bucket's credentials for this command, or `anonymous` for a public bucket [default: those that this machine reads imported files with]
     #[arg(long, value_name = "FILE")]
     credentials: Option<PathBuf>,
     /// Print the counts as JSON
@@ -99,7 +99,7 @@ fn credentials(args: &Args, url: &BucketUrl) -> Result<Credentials, CliError> {
     if let (Err(error), false) = (listed, args.copy) {
         note(&format!("warning: this machine cannot read the imported files yet: {error}"));
     }
-    Credentials::from_file(file).map_err(|error| CliError::usage(error.to_string(), ""))
+    super::sync::named_credentials(file)
 }
 
 fn failed(error: Error) -> CliError {

@@ -7,8 +7,8 @@ use crate::job::{Command, Job, MODE_KEPT, acl};
 use crate::merge::{Pair, Pairs};
 use crate::store::TOP;
 use crate::{
-    Attributes, Content, Entry, Error, ErrorKind, Event, Inherit, Kind, Listing, Missing, Monitor, Options, OwnNames, Replace,
-    Scan, Segments, Store, run,
+    Attributes, Content, Entry, Error, ErrorKind, Event, Inherit, Kind, Listing, Markers, Missing, Monitor, Options, OwnNames,
+    Replace, Scan, Segments, Store, run,
 };
 use farshore_client::SetAttr;
 use farshore_client::copies::SHARED_BITS;
@@ -31,6 +31,8 @@ pub struct Item {
     pub entry: Entry,
     /// `None`: the content of a directory goes into the destination itself.
     pub name: Option<Vec<u8>>,
+    /// Its path, for messages.
+    pub path: Vec<u8>,
 }
 
 impl Item {
@@ -47,7 +49,12 @@ impl Item {
         if self.entry.kind != Kind::Directory {
             return itself.boxed();
         }
-        let below = self.source.list(Scan { selection: Arc::default(), follows_links: false, own_names: OwnNames::Show });
+        let below = self.source.list(Scan {
+            selection: Arc::default(),
+            follows_links: false,
+            own_names: OwnNames::Show,
+            markers: Markers::Objects,
+        });
         let rename = move |entry: Entry| {
             let key = [&top[..], &entry.key].concat();
             entry.renamed(key)
@@ -112,7 +119,8 @@ impl Cp {
 
     fn pairs(&self, item: &Item) -> Pairs {
         let (entries, destination, mounts) = (item.entries(), self.destination.clone(), self.mounts.clone());
-        let lookups = Lookups { entries, destination, top: item.key(), mounts, new: None, own_copy: None };
+        let lookups =
+            Lookups { entries, destination, path: item.path.clone(), top: item.key(), mounts, new: None, own_copy: None };
         let next = |mut lookups: Lookups| async move {
             Some((Ok(lookups.next().await.transpose()?.unwrap_or_else(Pair::Gap)), lookups))
         };
@@ -124,6 +132,7 @@ impl Cp {
 struct Lookups {
     entries: Listing,
     destination: Arc<dyn Store>,
+    path: Vec<u8>,
     /// The key of the directory that the copy goes into.
     top: Vec<u8>,
     mounts: Vec<u64>,
@@ -144,7 +153,8 @@ impl Lookups {
             }
         };
         if entry.kind == Kind::Directory && entry.key != self.top && self.is_top(&entry).await? {
-            let message = format!("{} is the directory that the copy goes into", quoted(entry.own_key()));
+            let path = [self.path.strip_suffix(b"/").unwrap_or(&self.path), entry.own_key()].join(&b'/');
+            let message = format!("{} is the directory that the copy goes into", quoted(&path));
             self.own_copy = Some(entry.key);
             return Err(Error::new(ErrorKind::Entry, message));
         }

@@ -44,14 +44,27 @@ pub struct Entry {
     pub identity: (u64, u64),
     /// If not, it certainly has no extended attributes.
     pub may_have_xattrs: bool,
-    /// Its key in its own store, if it is copied under another one.
+    /// Whether its service keeps it in an archive.
+    pub is_archived: bool,
+    /// Its key in its own store, if it is listed or copied under another one.
     pub origin: Option<Vec<u8>>,
 }
 
 impl Entry {
     /// An entry that has no more attributes than a bucket keeps.
     pub fn new(key: Vec<u8>, kind: Kind, size: u64, modified: Timestamp) -> Entry {
-        Entry { key, kind, size, modified, permissions: None, tag: None, identity: (0, 0), may_have_xattrs: false, origin: None }
+        Entry {
+            key,
+            kind,
+            size,
+            modified,
+            permissions: None,
+            tag: None,
+            identity: (0, 0),
+            may_have_xattrs: false,
+            is_archived: false,
+            origin: None,
+        }
     }
 
     pub(crate) fn own_key(&self) -> &[u8] {

@@ -45,7 +45,7 @@ impl Error {
 
     /// `path` is the destination of an entry.
     pub(crate) fn in_the_way(path: &str) -> Error {
-        let rule = "a directory has this name, or a file or a symbolic link has the name of a directory above it";
+        let rule = "a directory has the name of a file, or a file or a symbolic link has that of a directory";
         Error::new(ErrorKind::InTheWay, format!("{path}: {rule}; move that away"))
     }
 

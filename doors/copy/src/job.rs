@@ -145,12 +145,23 @@ impl Job {
             (Action::Compare, Some(there)) if self.is_equal(source, there).await? => self.accept(source, there).await,
             _ => match self.copy(source, there).await {
                 Err(error) if error.kind == ErrorKind::InTheWay && self.options.delete_dst => self.postponed.blocked.push(source),
+                Err(error) if error.kind == ErrorKind::InTheWay && self.is_marker(source).await => {
+                    self.monitor.count(|counts| counts.skipped += 1);
+                    Ok(())
+                }
                 Err(error) if error.kind == ErrorKind::InTheWay && self.command == Command::Sync => {
                     Err(Error { message: error.message + ", or let --delete-dst remove it", ..error })
                 }
                 copied => copied,
             },
         }
+    }
+
+    /// An empty object that meets a directory is its marker, which has stayed when the objects below it were moved away.
+    async fn is_marker(&self, source: &Entry) -> bool {
+        let is_empty_object = !self.source.is_file_system() && (source.kind, source.size) == (Kind::File, 0);
+        let directory = [&source.key[..], b"/"].concat();
+        is_empty_object && self.destination.stat(&directory, false).await.is_ok_and(|there| there.is_some())
     }
 
     /// A copy that has vanished differs from its source.
@@ -338,7 +349,7 @@ impl Job {
             if looks_again && self.destination.stat(&entry.key, false).await?.is_some_and(|now| !entry.is_unchanged(&now)) {
                 return Ok(());
             }
-            if !self.destination.remove(&entry.key).await? {
+            if !self.destination.remove(entry.own_key()).await? {
                 return Ok(());
             }
         }
@@ -361,7 +372,7 @@ impl Job {
             if entry.kind == Kind::Directory && self.destination.stat(&entry.key, false).await?.is_none() {
                 return Ok(());
             }
-            let now = self.source.stat(&entry.key, !self.options.links).await?;
+            let now = self.source.stat(entry.own_key(), !self.options.links).await?;
             if entry.kind != Kind::Directory && now.as_ref().is_some_and(|now| !entry.is_unchanged(now)) {
                 let message = format!("{} stays in the source, because it has changed since it was copied", quoted(&entry.key));
                 return Err(Error::new(ErrorKind::Entry, message));
@@ -371,7 +382,7 @@ impl Job {
                     format!("{} stays in the source, because the destination does not have its content", quoted(&entry.key));
                 return Err(Error::new(ErrorKind::Entry, message));
             }
-            if now.is_none() || !self.source.remove(&entry.key).await? {
+            if now.is_none() || !self.source.remove(entry.own_key()).await? {
                 return Ok(());
             }
         }

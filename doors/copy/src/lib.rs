@@ -39,6 +39,6 @@ pub use monitor::{Counts, Event, Monitor};
 pub use options::{Options, Replace};
 pub use pattern::Pattern;
 pub use selection::{Rule, Selection};
-pub use store::{Inherit, Listing, Missing, OwnNames, Reader, Scan, Segments, Store};
+pub use store::{Inherit, Listing, Markers, Missing, OwnNames, Reader, Scan, Segments, Store};
 pub use sync::sync;
 pub use volume::VolumeDirectory;

@@ -36,13 +36,24 @@ pub struct Scan {
     pub selection: Arc<Selection>,
     pub follows_links: bool,
     pub own_names: OwnNames,
+    pub markers: Markers,
+}
+
+/// What a bucket's listing does with the empty objects by which other programs mark directories: `NAME_$folder$`, a blob with
+/// `hdi_isfolder`, and `NAME` beside `NAME/…`. One whose key ends in a slash is always a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Markers {
+    /// They are objects like others, as they must be for another bucket.
+    Objects,
+    Hidden,
+    Directories,
 }
 
 /// What a listing does with the names that Farshore keeps for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnNames {
     Hide,
-    /// Hide them, and remove the unfinished files and uploads of commands that were killed.
+    /// Hide them, and remove the unfinished files of commands that were killed. Their uploads may be resumed until [`Store::sweep`].
     Sweep,
     Show,
 }
@@ -121,7 +132,7 @@ pub trait Store: Send + Sync {
 
     async fn set_attributes(&self, key: &[u8], attributes: Attributes) -> Result<(), Error>;
 
-    /// Removes the unfinished files that killed commands have left in one directory, as far as that is possible.
+    /// Removes the unfinished files or uploads that killed commands have left in one directory, as far as that is possible.
     async fn sweep(&self, _directory: &[u8]) {}
 
     /// Whether a file is known to have lost some of its content (law 35).

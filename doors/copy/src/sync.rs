@@ -2,7 +2,8 @@
 
 use crate::job::{Command, Job};
 use crate::merge::merge;
-use crate::{Attributes, Content, Error, ErrorKind, Inherit, Missing, Monitor, Options, OwnNames, Scan, Store, run};
+use crate::store::TOP;
+use crate::{Attributes, Content, Error, ErrorKind, Inherit, Markers, Missing, Monitor, Options, OwnNames, Scan, Store, run};
 use farshore_control::drafts::draft_name;
 use std::sync::Arc;
 
@@ -21,11 +22,20 @@ pub async fn sync(
         check_alias(&*source, &*destination).await?;
     }
     let selection = Arc::new(options.selection.clone());
-    let scan = |follows_links, own_names| Scan { selection: selection.clone(), follows_links, own_names };
+    let markers = match (source.is_file_system() || destination.is_file_system(), options.dirs) {
+        (false, _) => Markers::Objects,
+        (true, false) => Markers::Hidden,
+        (true, true) => Markers::Directories,
+    };
+    let scan = |follows_links, own_names| Scan { selection: selection.clone(), follows_links, own_names, markers };
     let listed = source.list(scan(!options.links, OwnNames::Hide));
     let there = destination.list(scan(false, if options.dry { OwnNames::Hide } else { OwnNames::Sweep }));
     let pairs = merge(listed, there, selection, options.delete_dst);
-    run::run(Job::new(Command::Sync, source, destination, options, monitor), pairs).await
+    run::run(Job::new(Command::Sync, source, destination.clone(), options, monitor), pairs).await?;
+    if !destination.is_file_system() {
+        destination.sweep(TOP).await;
+    }
+    Ok(())
 }
 
 fn check(source: &dyn Store, destination: &dyn Store, options: &Options) -> Result<(), Error> {

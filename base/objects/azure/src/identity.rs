@@ -16,6 +16,7 @@ use std::sync::Arc;
 type Issuer = Arc<dyn TokenCredential>;
 
 pub(crate) enum Identity {
+    Anonymous,
     Key(SharedKey),
     /// The query of a shared access signature.
     Sas(String),
@@ -27,6 +28,9 @@ pub(crate) enum Identity {
 impl Identity {
     /// `http` is the bucket's own client.
     pub fn of(url: &BucketUrl, credentials: &Credentials, http: &Http) -> Result<Identity, String> {
+        if credentials.is_anonymous() {
+            return Ok(Identity::Anonymous);
+        }
         let is_bearer = credentials.is_chain() || matches!(credentials.kind(), KeyKind::Token | KeyKind::Entra { .. });
         if is_bearer && url.is_plain_http() {
             return Err("tokens of Entra ID are sent only over https: use that, or give an account's key or a `sas`".to_owned());

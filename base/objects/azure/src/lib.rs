@@ -14,19 +14,20 @@ use azure_core::http::headers::{HeaderName, Headers};
 use azure_core::http::{Etag, Url};
 use azure_core::time::parse_rfc7231;
 use azure_storage_blob::models::{
-    BlobClientDownloadOptions, BlobContainerClientListBlobsOptions, BlobItem, BlockBlobClientCommitBlockListOptions,
-    BlockBlobClientStageBlockOptions, BlockBlobClientUploadOptions, BlockLookupList,
+    AccessTier, BlobClientDownloadOptions, BlobContainerClientListBlobsOptions, BlobItem, BlockBlobClientCommitBlockListOptions,
+    BlockBlobClientStageBlockOptions, BlockBlobClientUploadOptions, BlockListType, BlockLookupList, ListBlobsIncludeItem,
 };
 use azure_storage_blob::{BlobClient, BlobContainerClient, BlobContainerClientOptions};
 use bytes::Bytes;
 use farshore_objects::remote::{
-    self, Condition, Failure, Http, Listed, Listing, OwnSum, Service, SumKind, SumNames, Target, Upload, size_of_whole,
+    self, Condition, Failure, Http, Listed, Listing, Mark, OwnSum, Service, SumKind, SumNames, Target, Upload, part_name,
+    size_of_whole,
 };
-use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer};
 use farshore_types::BucketKind;
 use futures::TryStreamExt;
 use identity::Identity;
-use std::hash::{BuildHasher, RandomState};
+use md5::{Digest, Md5};
 use std::num::NonZero;
 use std::ops::Range;
 use std::sync::Arc;
@@ -154,6 +155,7 @@ impl Service for Azure {
             marker: listing.token.map(str::to_owned),
             // Azure lists the key that it starts from, too.
             maxresults: Some(listing.limit as i32 + 1),
+            include: self.is_verbatim.then(|| vec![ListBlobsIncludeItem::Metadata]),
             ..Default::default()
         };
         let mut pages = self.container.list_blobs(Some(options)).map_err(self.failed(target))?.into_pages();
@@ -161,20 +163,34 @@ impl Service for Azure {
         let page = page.ok_or_else(|| Failure::Final(target.other("the listing has no page")))?;
         let page = page.into_model().map_err(self.failed(target))?;
         let next = page.next_marker.filter(|marker| !marker.is_empty());
-        Ok(Listed { objects: page.blob_items.into_iter().map(|blob| self.listed(blob)).collect(), next })
+        let marks =
+            page.blob_items.iter().filter_map(|blob| mark(blob).and_then(|mark| Some((blob.name.clone()?, mark)))).collect();
+        Ok(Listed { objects: page.blob_items.into_iter().map(|blob| self.listed(blob)).collect(), next, marks })
     }
 
     fn verbatim(&self) -> Option<Arc<dyn Service>> {
         Some(Arc::new(Azure { is_verbatim: true, ..self.clone() }))
     }
 
-    /// Parts are uncommitted blocks, whose ids begin with a random number. Azure drops them at the blob's next write, or after a week.
-    async fn begin_parts(&self, target: Target<'_>) -> Result<Option<String>, Failure> {
-        Ok(Some(format!("{:016x}", RandomState::new().hash_one(target.object))))
+    /// Parts are uncommitted blocks, which are named by their content, so an upload needs no id. Azure drops them at the blob's next write,
+    /// or after a week.
+    async fn begin_parts(&self, _: Target<'_>) -> Result<Option<String>, Failure> {
+        Ok(Some("blocks".to_owned()))
     }
 
-    async fn put_part(&self, target: Target<'_>, id: &str, number: u16, data: &Bytes) -> Result<Tag, Failure> {
-        let (blob, block) = (self.blob(target).block_blob_client(), format!("{id}{number:05}"));
+    async fn stored_parts(&self, target: Target<'_>, _: &str) -> Result<Vec<(u16, Tag)>, Failure> {
+        let blob = self.blob(target).block_blob_client();
+        let listed = blob.get_block_list(BlockListType::Uncommitted, None).await.and_then(|answer| answer.into_model());
+        let blocks = listed.map_err(self.failed(target))?.uncommitted_blocks.into_iter().flatten();
+        let names = blocks.filter_map(|block| String::from_utf8(block.name?).ok());
+        Ok(names.filter_map(|name| Some((name.get(name.len().checked_sub(5)?..)?.parse().ok()?, Tag(name)))).collect())
+    }
+
+    async fn put_part(&self, target: Target<'_>, _: &str, number: u16, data: &Bytes) -> Result<Tag, Failure> {
+        let hashed = data.clone();
+        let md5 = Transfer::current().hold(tokio::task::spawn_blocking(move || Md5::digest(&hashed))).await;
+        let md5 = md5.map_err(|error| Failure::Final(target.other(error.to_string())))?;
+        let (blob, block) = (self.blob(target).block_blob_client(), part_name(&md5, number));
         let encryption_scope = self.url.options().kms_key.clone();
         let options = BlockBlobClientStageBlockOptions { encryption_scope, ..Default::default() };
         let staged = blob.stage_block(block.as_bytes(), data.len() as u64, data.clone().into(), Some(options));
@@ -204,6 +220,15 @@ impl Service for Azure {
     async fn lifecycle_rules(&self, _: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
         Ok(None)
     }
+}
+
+/// Azure's own directories and those of Hadoop's driver are empty blobs with the metadata `hdi_isfolder`.
+fn mark(blob: &BlobItem) -> Option<Mark> {
+    let mut metadata = blob.metadata.iter().flat_map(|metadata| metadata.values.iter().flatten());
+    if metadata.any(|(name, value)| name.eq_ignore_ascii_case("hdi_isfolder") && value.eq_ignore_ascii_case("true")) {
+        return Some(Mark::Directory);
+    }
+    (blob.properties.as_ref()?.access_tier == Some(AccessTier::Archive)).then_some(Mark::Archived)
 }
 
 fn meta(target: Target<'_>, headers: &Headers) -> ObjectMeta {

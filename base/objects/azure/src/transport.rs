@@ -73,6 +73,7 @@ impl Signing {
     async fn authorize(&self, request: &mut Request) -> Result<()> {
         request.insert_header("x-ms-date", to_rfc7231(&self.now()));
         let authorization = match &self.identity {
+            Identity::Anonymous => return Ok(()),
             Identity::Key(key) => key.authorization(request),
             Identity::Token(token) => format!("Bearer {token}"),
             Identity::Entra(issuer) => {

@@ -2,8 +2,8 @@
 
 use farshore_objects::{Credentials, KeyKind};
 use google_cloud_auth::credentials::{
-    Builder, CacheableResource, Credentials as Identity, CredentialsProvider, EntityTag, external_account, service_account,
-    user_account,
+    Builder, CacheableResource, Credentials as Identity, CredentialsProvider, EntityTag, anonymous, external_account,
+    service_account, user_account,
 };
 use google_cloud_gax::error::CredentialsError;
 use http::header::AUTHORIZATION;
@@ -11,6 +11,9 @@ use http::{Extensions, HeaderMap, HeaderValue, Uri};
 
 /// The SDK's messages about a file may quote it, so none of them is passed on.
 pub(crate) fn of(credentials: &Credentials, endpoint: &str) -> Result<Identity, String> {
+    if credentials.is_anonymous() {
+        return Ok(anonymous::Builder::new().build());
+    }
     if endpoint.starts_with("http://") && !is_loopback(endpoint) {
         return Err("Google's tokens leave this machine only over https: write `endpoint=https://HOST`".to_owned());
     }

@@ -19,21 +19,28 @@ use farshore_objects::remote::{
 use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use farshore_types::{BucketKind, Locked};
 use google_cloud_auth::credentials::Credentials as Identity;
-use google_cloud_gax::retry_policy::NeverRetry;
+use google_cloud_gax::exponential_backoff::ExponentialBackoffBuilder;
+use google_cloud_gax::retry_policy::{NeverRetry, RetryPolicyExt};
 use google_cloud_storage::client::{Storage, StorageControl};
 use google_cloud_storage::model::Object;
 use google_cloud_storage::model_ext::ReadRange;
 use google_cloud_storage::read_resume_policy::NeverResume;
+use google_cloud_storage::retry_policy::RetryableErrors;
 use google_cloud_wkt::FieldMask;
 use progress::{Receiving, Relay, Source};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 
 const ENDPOINT: &str = "https://storage.googleapis.com";
 /// Most keys of a page, which then has about 20 KB. The watch sees no progress within an answer over gRPC, so each must be small.
 const PAGE_KEYS_MAX: usize = 250;
+/// Most attempts of the upload of a large object. Each goes on where the last one has ended.
+const UPLOAD_ATTEMPTS_MAX: u32 = 10;
+/// The longest pause between them, which the watch must not take for silence.
+const UPLOAD_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Asks for whichever generation of an object is the present one.
 const LATEST: i64 = 0;
 
@@ -167,15 +174,19 @@ impl Service for Google {
         Ok(Tag(stored.generation.to_string()))
     }
 
-    /// One request has all parts, so one that is broken off leaves nothing at the service.
+    /// A resumable upload. Google drops one that is not completed within a week, and does not charge for it.
     async fn put_streamed(&self, target: Target<'_>, size: u64, parts: Receiver<Bytes>) -> Result<(), Failure> {
-        let options = self.url.options();
+        let (options, pauses) =
+            (self.url.options(), ExponentialBackoffBuilder::new().with_maximum_delay(UPLOAD_PAUSE_MAX).clamp());
         let request = self
             .data
             .write_object(&self.bucket, target.key(), Relay::watched(size, parts, self.port))
+            .with_resumable_upload_threshold(0_usize)
+            .with_retry_policy(RetryableErrors.with_attempt_limit(UPLOAD_ATTEMPTS_MAX))
+            .with_backoff_policy(pauses)
             .set_storage_class(options.storage_class.clone().unwrap_or_default())
             .set_kms_key(options.kms_key.clone().unwrap_or_default());
-        Box::pin(request.send_unbuffered()).await.map(drop).map_err(failed(target))
+        Box::pin(request.with_checksum_precomputation(false).send_unbuffered()).await.map(drop).map_err(failed(target))
     }
 
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
@@ -197,7 +208,7 @@ impl Service for Google {
             .set_read_mask(FieldMask::default().set_paths(["name", "size", "create_time", "generation"]));
         let page = request.send().await.map_err(failed(target))?;
         let next = Some(page.next_page_token).filter(|token| !token.is_empty());
-        Ok(Listed { objects: page.objects.iter().map(listed).collect(), next })
+        Ok(Listed { objects: page.objects.iter().map(listed).collect(), next, marks: HashMap::new() })
     }
 
     async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {

@@ -11,11 +11,15 @@ use farshore_objects::remote::STEP;
 use farshore_objects::remote::watch::{self, Meter, Moved};
 use farshore_types::Locked;
 use google_cloud_storage::streaming_source::{Seek, SizeHint, StreamingSource};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::Receiver;
+
+/// The parts of an upload that stay in memory. A broken connection loses what its buffers hold, and what the service has not stored yet.
+const PARTS_KEPT: usize = 4;
 
 /// Counts the bytes of a download.
 #[derive(Default)]
@@ -117,17 +121,28 @@ impl Seek for Source {
     }
 }
 
-/// Hands an upload to the SDK while its parts arrive. It cannot go back.
+/// Hands an upload to the SDK while its parts arrive. It can go back within the last few.
 pub(crate) struct Relay {
     part: Source,
     parts: Receiver<Bytes>,
+    /// The last parts, with their offsets.
+    kept: VecDeque<(u64, Bytes)>,
     size: u64,
-    received: u64,
+    /// The end of `part`.
+    end: u64,
 }
 
 impl Relay {
     pub fn watched(size: u64, parts: Receiver<Bytes>, port: u16) -> Relay {
-        Relay { part: Source::watched(Bytes::new(), port), parts, size, received: 0 }
+        Relay { part: Source::watched(Bytes::new(), port), parts, kept: VecDeque::new(), size, end: 0 }
+    }
+
+    /// Goes on at an offset that a kept part has.
+    fn resume(&mut self, offset: u64) -> bool {
+        let found = self.kept.iter().find(|(start, data)| (*start..start + data.len() as u64).contains(&offset));
+        let Some((start, data)) = found else { return false };
+        (self.part.data, self.part.at, self.end) = (data.clone(), (offset - start) as usize, start + data.len() as u64);
+        true
     }
 }
 
@@ -139,14 +154,16 @@ impl StreamingSource for Relay {
             if let Some(Ok(buf)) = self.part.next().await {
                 return Some(Ok(buf));
             }
-            if self.received >= self.size {
+            if self.end >= self.size {
                 return None;
             }
-            let Some(data) = self.part.transfer.hold(self.parts.recv()).await else {
-                return Some(Err(io::Error::other("the upload was broken off")));
-            };
-            self.received += data.len() as u64;
-            (self.part.data, self.part.at) = (data, 0);
+            if !self.resume(self.end) {
+                let Some(data) = self.part.transfer.hold(self.parts.recv()).await else {
+                    return Some(Err(io::Error::other("the upload was broken off")));
+                };
+                self.kept.push_back((self.end, data));
+                self.kept.drain(..self.kept.len().saturating_sub(PARTS_KEPT));
+            }
         }
     }
 
@@ -159,6 +176,11 @@ impl Seek for Relay {
     type Error = io::Error;
 
     async fn seek(&mut self, offset: u64) -> io::Result<()> {
-        if (offset, self.received) == (0, 0) { Ok(()) } else { Err(io::Error::other("the parts of this upload pass only once")) }
+        if offset == self.kept.back().map_or(0, |(start, data)| start + data.len() as u64) {
+            (self.part.data, self.part.at, self.end) = (Bytes::new(), 0, offset);
+        } else if !self.resume(offset) {
+            return Err(io::Error::other("the service has lost more of the upload than is still in memory"));
+        }
+        Ok(())
     }
 }

@@ -78,11 +78,11 @@ impl Store {
                 continue;
             }
             if objects.len() == limit {
-                return Ok(Listed { next: objects.last().map(|last| last.name.clone()), objects });
+                return Ok(Listed { next: objects.last().map(|last| last.name.clone()), objects, marks: Default::default() });
             }
             objects.push(ObjectMeta::plain(&key, about.content_length(), about.last_modified().map(seconds), about.etag()));
         }
-        Ok(Listed { objects, next: None })
+        Ok(Listed { objects, next: None, marks: Default::default() })
     }
 }
 

@@ -52,6 +52,10 @@ fn settings(
     has_region: bool,
 ) -> Result<Vec<(String, String)>, String> {
     credentials.require_pair()?;
+    if credentials.is_anonymous() {
+        return Err("OpenDAL needs credentials: name a public bucket by the service's endpoint for S3, `s3+https://HOST/BUCKET`"
+            .to_owned());
+    }
     let region = url.options().region.as_deref();
     if region.is_some() != has_region {
         return Err(if has_region {

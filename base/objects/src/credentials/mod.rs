@@ -53,6 +53,7 @@ impl KeyKind {
 pub struct Credentials {
     keys: Option<(String, String)>,
     kind: KeyKind,
+    is_anonymous: bool,
     /// Accompanies temporary keys.
     session_token: Option<String>,
     /// The file that the keys were read from.
@@ -82,12 +83,29 @@ impl Credentials {
 
     /// The chain of the cloud's own SDK: its environment variables, its profile files, the machine's role.
     pub fn chain() -> Credentials {
-        Credentials { keys: None, kind: KeyKind::Pair, session_token: None, file: None, reader: None, ignored: None }
+        Credentials {
+            keys: None,
+            kind: KeyKind::Pair,
+            is_anonymous: false,
+            session_token: None,
+            file: None,
+            reader: None,
+            ignored: None,
+        }
+    }
+
+    /// No credentials, for a public bucket. Requests are not signed.
+    pub fn anonymous() -> Credentials {
+        Credentials { is_anonymous: true, ..Credentials::chain() }
+    }
+
+    pub fn is_anonymous(&self) -> bool {
+        self.is_anonymous
     }
 
     /// Whether the cloud SDK's own credential chain is used.
     pub fn is_chain(&self) -> bool {
-        self.keys.is_none()
+        self.keys.is_none() && !self.is_anonymous
     }
 
     pub fn kind(&self) -> &KeyKind {
@@ -254,6 +272,7 @@ impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.keys {
             Some((access, _)) => write!(f, "Credentials(access key {access}, secret hidden)"),
+            None if self.is_anonymous => f.write_str("Credentials(anonymous)"),
             None => f.write_str("Credentials(chain)"),
         }
     }

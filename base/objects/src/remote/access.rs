@@ -136,7 +136,10 @@ impl Access {
 fn name_key(error: BucketError, credentials: &Credentials) -> BucketError {
     let key = credentials.access_key().map_or("that the cloud's own chain has found".to_owned(), str::to_owned);
     let file = credentials.file().map_or(String::new(), |file| format!(" of {}", file.display()));
-    let name = |detail| format!("the bucket refuses the key {key}{file}: {detail}");
+    let name = |detail| match credentials.is_anonymous() {
+        true => format!("the bucket does not allow this without credentials: {detail}"),
+        false => format!("the bucket refuses the key {key}{file}: {detail}"),
+    };
     match error {
         BucketError::Denied { bucket, object, detail } => BucketError::Denied { bucket, object, detail: name(detail) },
         BucketError::Expired { bucket, detail } => BucketError::Expired { bucket, detail: name(detail) },

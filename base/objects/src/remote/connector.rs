@@ -65,7 +65,7 @@ impl<B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static> Pool<B
         Pool::new(connections, tls, Some(Matcher::from_env()))
     }
 
-    fn new(connections: Connections, tls: ClientConfig, proxies: Option<Matcher>) -> Pool<B> {
+    pub fn new(connections: Connections, tls: ClientConfig, proxies: Option<Matcher>) -> Pool<B> {
         let way = ProxyDialer { dial: Dial::new(connections), proxies: proxies.map(Arc::new) };
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(way);
         Pool(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector))

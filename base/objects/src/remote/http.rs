@@ -27,6 +27,12 @@ impl Http {
         Ok(Http(Arc::new(Pool::for_keys(Connections::default(), tls))))
     }
 
+    /// A client without a proxy, which accepts only certificates of the authorities in a PEM file.
+    pub fn trusting(ca: &std::path::Path) -> Result<Http, String> {
+        let tls = trusting(Some(ca)).map_err(|error| format!("TLS: {error}"))?;
+        Ok(Http(Arc::new(Pool::new(Connections::default(), tls, None))))
+    }
+
     /// Sends a request and reads its answer. No error names the request's URL, which may hold a signature.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, BoxError> {
         let (head, mut body) = self.0.request(request.map(Paced::new)).await?.into_parts();

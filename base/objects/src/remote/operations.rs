@@ -238,7 +238,7 @@ impl Bucket for RemoteBucket {
     }
 
     fn plain(self: Arc<Self>) -> Option<PlainBucket> {
-        Some(PlainBucket { remote: self, limiter: None, etags_mislead: Arc::default() })
+        Some(PlainBucket { remote: self, limiter: None, late_retries: super::plain::LATE_RETRIES, etags_mislead: Arc::default() })
     }
 
     fn url(&self) -> &str {

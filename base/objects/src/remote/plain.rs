@@ -5,7 +5,7 @@
 //! condition that a service might ignore.
 
 use super::operations::RemoteBucket;
-use super::{Condition, Failure, Listing, OwnSum, Service, Target, Upload, Verifier};
+use super::{Condition, Failure, OwnSum, Service, Target, Upload, Verifier, part_name};
 use crate::bucket::check_data;
 use crate::limited::Limiter;
 use crate::parts::PartSums;
@@ -13,17 +13,15 @@ use crate::{BucketError, BucketUrl, Credentials, ObjectMeta, Tag, Transfer};
 use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
 use farshore_types::{BucketLayout, Locked};
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use md5::{Digest, Md5};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 
-/// Keys of one page of a listing.
-const PAGE_KEYS: usize = 1000;
 /// A request whose quick retries have failed is sent so many more times, after 1, 2 and 4 seconds.
-const LATE_RETRIES: usize = 3;
+pub(super) const LATE_RETRIES: usize = 3;
 /// How long a service may be silent while it joins the parts of an object.
 const JOINING_MAX: Duration = Duration::from_secs(600);
 
@@ -48,6 +46,7 @@ pub struct Multipart {
 pub struct PlainBucket {
     pub(super) remote: Arc<RemoteBucket>,
     pub(crate) limiter: Option<Arc<Limiter>>,
+    pub(super) late_retries: usize,
     /// Set once an ETag has turned out to be no MD5, although it has that form.
     pub(super) etags_mislead: Arc<AtomicBool>,
 }
@@ -70,6 +69,11 @@ impl PlainBucket {
         self.remote.target("").bucket
     }
 
+    /// The same bucket, for a caller that repeats failed requests itself.
+    pub fn without_late_retries(self) -> PlainBucket {
+        PlainBucket { late_retries: 0, ..self }
+    }
+
     async fn send_once<T, F>(
         &self,
         name: &str,
@@ -88,25 +92,12 @@ impl PlainBucket {
         Transfer::current().run(self.remote.send_within(silence, self.remote.target(name), verbatim)).await
     }
 
-    async fn send<T, F>(&self, name: &str, request: impl Fn(Arc<dyn Service>) -> F) -> Result<T, BucketError>
+    pub(super) async fn send<T, F>(&self, name: &str, request: impl Fn(Arc<dyn Service>) -> F) -> Result<T, BucketError>
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        let waits = ExponentialBuilder::default().with_max_times(LATE_RETRIES);
+        let waits = ExponentialBuilder::default().with_max_times(self.late_retries);
         (|| self.send_once(name, self.remote.silence, &request)).retry(waits).when(BucketError::is_transient).await
-    }
-
-    /// The objects whose names begin with `prefix` and follow `after` (exclusive), each with its version, in byte order. It holds one page
-    /// at a time. The stream ends without an error only if the listing was complete, and in order.
-    pub fn list(&self, prefix: &str, after: Option<&str>) -> impl Stream<Item = Result<ObjectMeta, BucketError>> + Send + use<> {
-        let after = after.map(|after| self.remote.target(after).key());
-        let cursor = Cursor { bucket: self.clone(), prefix: prefix.to_owned(), after, last: None, token: None };
-        let pages = stream::try_unfold(Some(cursor), async |cursor| {
-            let Some(mut cursor) = cursor else { return Ok::<_, BucketError>(None) };
-            let page = cursor.page().await?;
-            Ok(Some((stream::iter(page).map(Ok), cursor.token.is_some().then_some(cursor))))
-        });
-        pages.try_flatten()
     }
 
     /// The present version of an object; `None` if there is none.
@@ -216,6 +207,12 @@ impl PlainBucket {
         self.send(&upload.name, |service| async move { service.put_part(target, &upload.id, number, data).await }).await
     }
 
+    /// The parts that an upload has, with their numbers. A service that cannot tell has none.
+    pub async fn stored_parts(&self, upload: &Multipart) -> Result<Vec<(u16, Tag)>, BucketError> {
+        let target = self.remote.target(&upload.name);
+        self.send(&upload.name, |service| async move { service.stored_parts(target, &upload.id).await }).await
+    }
+
     /// Makes the object from its parts, whose tags are in the order of their numbers.
     pub async fn complete(&self, upload: &Multipart, parts: &[Tag]) -> Result<(), BucketError> {
         let target = self.remote.target(&upload.name);
@@ -230,7 +227,7 @@ impl PlainBucket {
         self.send_once(&upload.name, self.remote.silence, abort).await
     }
 
-    /// Stores an object of `size` bytes from its parts in order, in one attempt. Stores nothing if `parts` ends early.
+    /// Stores an object of `size` bytes from its parts in order, in one call of the service. Stores nothing if `parts` ends early.
     pub async fn put_streamed(&self, name: &str, size: u64, parts: Receiver<Bytes>) -> Result<(), BucketError> {
         let (target, parts) = (self.remote.target(name), &Mutex::new(Some(parts)));
         let put = self.send_once(name, self.remote.silence, |service| async move {
@@ -238,6 +235,14 @@ impl PlainBucket {
             service.put_streamed(target, size, parts).await.map_err(|failure| Failure::Final(failure.error()))
         });
         put.await
+    }
+}
+
+impl Multipart {
+    /// The one of these tags which shows that a stored part has this content. It computes an MD5.
+    pub fn find_part(stored: Vec<Tag>, number: u16, data: &[u8]) -> Option<Tag> {
+        let md5 = Md5::digest(data);
+        stored.into_iter().find(|Tag(tag)| tag.trim_matches('"') == hex::encode(md5) || *tag == part_name(&md5, number))
     }
 }
 
@@ -249,38 +254,5 @@ impl ObjectMeta {
             _ => self.modified_unix_seconds.is_some() && self.modified_unix_seconds == other.modified_unix_seconds,
         };
         is_same && self.size == other.size
-    }
-}
-
-/// The position of a listing. Its keys are whole, with the bucket's prefix.
-struct Cursor {
-    bucket: PlainBucket,
-    prefix: String,
-    after: Option<String>,
-    last: Option<String>,
-    token: Option<String>,
-}
-
-impl Cursor {
-    async fn page(&mut self) -> Result<Vec<ObjectMeta>, BucketError> {
-        let target = self.bucket.remote.target(&self.prefix);
-        let listing = Listing { after: self.after.as_deref(), token: self.token.as_deref(), limit: PAGE_KEYS };
-        let listed = self.bucket.send(&self.prefix, |service| async move { service.list(target, listing).await }).await?;
-        if listed.next.is_some() && listed.next == self.token {
-            return Err(target.other("the service lists the same page again and again"));
-        }
-        self.token = listed.next;
-        let mut page = Vec::with_capacity(listed.objects.len());
-        for object in listed.objects {
-            if self.last.replace(object.name.clone()).is_some_and(|last| last >= object.name) {
-                return Err(target.other(format!("the service lists `{}` out of byte order", object.name)));
-            }
-            let name = object.name.strip_prefix(target.prefix).filter(|name| name.starts_with(&self.prefix));
-            let name = name.ok_or_else(|| target.other("the service lists a key that was not asked for"))?.to_owned();
-            if Some(&object.name) > self.after.as_ref() {
-                page.push(ObjectMeta { name, ..object });
-            }
-        }
-        Ok(page)
     }
 }

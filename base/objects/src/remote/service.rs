@@ -31,7 +31,7 @@ pub trait Service: Send + Sync + 'static {
 
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure>;
 
-    /// Lists one page of the keys that begin with the target's key, in byte order.
+    /// Lists one page of the keys that begin with the target's key, in the service's order. For the names of blocks that is byte order.
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure>;
 
     /// See [`crate::Bucket::lifecycle_rules`].
@@ -58,6 +58,11 @@ pub trait Service: Send + Sync + 'static {
     /// See [`super::PlainBucket::put_part`].
     async fn put_part(&self, target: Target<'_>, _id: &str, _number: u16, _data: &Bytes) -> Result<Tag, Failure> {
         Err(no_large_objects(target))
+    }
+
+    /// See [`super::PlainBucket::stored_parts`].
+    async fn stored_parts(&self, _target: Target<'_>, _id: &str) -> Result<Vec<(u16, Tag)>, Failure> {
+        Ok(Vec::new())
     }
 
     /// See [`super::PlainBucket::complete`].
@@ -122,6 +127,18 @@ pub struct Listed {
     pub objects: Vec<ObjectMeta>,
     /// The token of the next page; `None` on the last one.
     pub next: Option<String>,
+    /// What the service says about some of the objects, by their whole keys.
+    pub marks: HashMap<String, Mark>,
+}
+
+/// What a listing says about an object besides its attributes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mark {
+    /// It stands for a directory, whatever its key ends in.
+    Directory,
+    /// It is in an archive, and can be read only while it is restored.
+    Archived,
 }
 
 /// The names under which an object's metadata holds its checksum, and those of its parts.
@@ -155,6 +172,11 @@ impl ObjectMeta {
         let tag = tag.map(|tag| Tag(tag.to_owned()));
         ObjectMeta { name: name.to_owned(), size, crc32c: None, parts: None, modified_unix_seconds, tag }
     }
+}
+
+/// The name of a part at a service that lets the client choose it. Azure wants one length for all names, which is 21 in every release.
+pub fn part_name(md5: &[u8], number: u16) -> String {
+    format!("{}{number:05}", hex::encode(&md5[..8]))
 }
 
 /// The size of the whole object in the header `Content-Range` of a part, such as `bytes 0-9/100`.

@@ -26,6 +26,7 @@ pub(super) async fn build(
     let region = found.unwrap_or_else(|| Region::new(url.region().to_owned()));
     let builder = match keys(credentials) {
         Some(keys) => Builder::new().credentials_provider(keys),
+        None if credentials.is_anonymous() => Builder::new().allow_no_auth(),
         None => {
             // The chain also includes profiles, web identities and the machine's role, which only `aws_config` can read.
             let chain = loader()?.region(region.clone()).load().await;

@@ -86,6 +86,8 @@ impl Target<'_> {
             (400, code) if MISMATCHES.contains(&code) => Failure::Again(BucketError::Unreachable { bucket, object, detail }),
             // S3 answers 409 when it has seen two concurrent conditional writes of one key and decided neither.
             (409, _) | (_, "RequestTimeout") => Failure::Again(BucketError::Throttled { bucket, object }),
+            // An operation that takes long begins its answer before it knows the outcome.
+            (200, "InternalError" | "ServiceUnavailable") => Failure::Again(self.unreachable(detail)),
             _ => self.status(status, detail),
         }
     }

@@ -16,7 +16,7 @@ mod transport;
 
 use crate::remote::paced::Paced;
 use crate::remote::{
-    self, Condition, Download, Failure, Listed, Listing, OwnSum, Service, SumNames, Target, Upload, size_of_whole,
+    self, Condition, Download, Failure, Listed, Listing, Mark, OwnSum, Service, SumNames, Target, Upload, size_of_whole,
 };
 use crate::{
     Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer, percent,
@@ -28,7 +28,7 @@ use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::SdkError;
 use aws_sdk_s3::operation::put_object::{PutObjectError, PutObjectOutput};
 use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
-use aws_sdk_s3::types::{ChecksumMode, EncodingType, ServerSideEncryption, StorageClass};
+use aws_sdk_s3::types::{ChecksumMode, EncodingType, ObjectStorageClass, ServerSideEncryption, StorageClass};
 use bytes::Bytes;
 use checksum::Checksums;
 use std::collections::HashMap;
@@ -166,19 +166,22 @@ impl Service for S3 {
         let list = list.set_start_after(listing.start().map(str::to_owned)).max_keys(listing.limit as i32);
         let answer = list.encoding_type(EncodingType::Url).send().await.map_err(|error| target.failure(&error))?;
         let encoded = answer.encoding_type() == Some(&EncodingType::Url);
-        let mut objects = Vec::with_capacity(answer.contents().len());
+        let (mut objects, mut marks) = (Vec::with_capacity(answer.contents().len()), HashMap::new());
         for object in answer.contents() {
             let key = object.key().unwrap_or_default();
             let key = if encoded { percent::decode_listed(key) } else { Some(key.to_owned()) };
             let key = key.ok_or_else(|| Failure::Final(target.other("the service lists a key that cannot be read")))?;
             objects.push(meta(&key, bytes(object.size()), None, object.last_modified(), object.e_tag()));
+            if matches!(object.storage_class(), Some(ObjectStorageClass::Glacier | ObjectStorageClass::DeepArchive)) {
+                marks.insert(key, Mark::Archived);
+            }
         }
         let next = answer.next_continuation_token().filter(|token| !token.is_empty()).map(str::to_owned);
         let next = next.filter(|_| answer.is_truncated() != Some(false));
         if answer.is_truncated() == Some(true) && next.is_none() {
             return Err(Failure::Final(target.other("the service cuts a listing short, and gives no token for the rest")));
         }
-        Ok(Listed { objects, next })
+        Ok(Listed { objects, next, marks })
     }
 
     async fn begin_parts(&self, target: Target<'_>) -> Result<Option<String>, Failure> {
@@ -187,6 +190,10 @@ impl Service for S3 {
 
     async fn put_part(&self, target: Target<'_>, id: &str, number: u16, data: &Bytes) -> Result<Tag, Failure> {
         self.upload_part(target, id, number, data).await
+    }
+
+    async fn stored_parts(&self, target: Target<'_>, id: &str) -> Result<Vec<(u16, Tag)>, Failure> {
+        self.list_parts(target, id).await
     }
 
     async fn join_parts(&self, target: Target<'_>, id: &str, parts: &[Tag]) -> Result<(), Failure> {

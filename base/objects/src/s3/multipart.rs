@@ -46,6 +46,24 @@ impl S3 {
         Ok(Tag(answer.e_tag.unwrap_or_default()))
     }
 
+    pub(super) async fn list_parts(&self, target: Target<'_>, id: &str) -> Result<Vec<(u16, Tag)>, Failure> {
+        let request = self.client.list_parts().bucket(self.url.bucket()).key(target.key()).upload_id(id);
+        let mut all: Vec<(u16, Tag)> = Vec::new();
+        loop {
+            let last = all.last().map(|(number, _)| *number);
+            let page = request.clone().set_part_number_marker(last.map(|number| number.to_string())).send().await;
+            let page = page.map_err(|error| failure(target, &error))?;
+            let parts = page
+                .parts()
+                .iter()
+                .filter_map(|part| Some((part.part_number()?.try_into().ok()?, Tag(part.e_tag()?.to_owned()))));
+            all.extend(parts);
+            if page.is_truncated() != Some(true) || all.last().map(|(number, _)| *number) <= last {
+                return Ok(all);
+            }
+        }
+    }
+
     pub(super) async fn complete_upload(&self, target: Target<'_>, id: &str, parts: &[Tag]) -> Result<(), Failure> {
         let parts = parts.iter().zip(1..).map(|(tag, number)| CompletedPart::builder().e_tag(&tag.0).part_number(number).build());
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts.collect())).build();

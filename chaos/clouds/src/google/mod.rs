@@ -61,6 +61,7 @@ impl Fake {
         let listener = std::net::TcpListener::bind(LISTEN)?;
         listener.set_nonblocking(true)?;
         let (address, state) = (listener.local_addr()?, Arc::new(State::default()));
+        state.store().address = address.to_string();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.spawn(accept(listener, state.clone()));
         let (alive, ended) = oneshot::channel();
@@ -105,8 +106,21 @@ async fn accept(listener: std::net::TcpListener, state: Arc<State>) -> io::Resul
 
 async fn answer(state: Arc<State>, request: Request<Incoming>) -> hyper::Result<Answer> {
     state.is_stopped.subscribe().wait_for(|is_stopped| !is_stopped).await.expect("the state holds the sender");
-    let (head, body) = request.into_parts();
-    let request = Request::from_parts(head, body.collect().await?.to_bytes());
+    let ((head, mut body), mut received, mut outcome) = (request.into_parts(), Vec::new(), Ok(()));
+    while let Some(frame) = body.frame().await {
+        match frame {
+            Ok(frame) => received.extend_from_slice(frame.data_ref().map_or(&[], |data| data)),
+            Err(error) => {
+                outcome = Err(error);
+                break;
+            }
+        }
+    }
+    let request = Request::from_parts(head, Bytes::from(received));
+    if outcome.is_err() && request.uri().path().starts_with("/resume/") {
+        rest::answer(&mut state.store(), &request);
+    }
+    outcome?;
     let mut answer = match request.uri().path().strip_prefix("/google.storage.v2.Storage/") {
         Some(method) => grpc::answer(&mut state.store(), method, &request),
         None => rest::answer(&mut state.store(), &request).map(|body| Full::new(body).boxed_unsync()),

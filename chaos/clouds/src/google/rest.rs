@@ -1,4 +1,4 @@
-//! The fake's side of Google's JSON API: uploads in one request, and downloads.
+//! The fake's side of Google's JSON API: uploads in one request, resumable uploads, and downloads.
 
 use super::messages;
 use super::store::{MALFORMED, NO_OBJECT, Object, Refusal, Store, admit};
@@ -11,11 +11,17 @@ use serde_json::{Value, json};
 /// The longest third part of an upload, with its boundary.
 const TRAILER_BYTES_MAX: usize = 1024;
 
+/// What a resumable upload keeps of a request that is broken off is a multiple of this.
+const QUANTUM: usize = 256 << 10;
+
 pub(super) fn answer(store: &mut Store, request: &Request<Bytes>) -> Response<Bytes> {
     let path: Vec<&str> = request.uri().path().split('/').skip(1).collect();
     let answer = match (request.method().as_str(), path.as_slice()) {
         ("POST", ["upload", "storage", "v1", "b", bucket, "o"]) => {
             admit(request, bucket, false).and_then(|()| upload(store, request, bucket))
+        }
+        ("PUT", ["resume", bucket, number]) => {
+            number.parse().map_err(|_| MALFORMED).and_then(|it| resume(store, request, bucket, it))
         }
         ("GET", ["storage", "v1", "b", bucket, "o", name]) => {
             admit(request, bucket, false).and_then(|()| download(store, request, &decoded(name)))
@@ -43,7 +49,45 @@ fn parameter(request: &Request<Bytes>, name: &str) -> Option<String> {
 }
 
 fn upload(store: &mut Store, request: &Request<Bytes>, bucket: &str) -> Result<Response<Bytes>, Refusal> {
-    let (name, (resource, data)) = parameter(request, "name").zip(parts(request)).ok_or(MALFORMED)?;
+    if parameter(request, "uploadType").as_deref() != Some("resumable") {
+        return store_object(store, request, bucket, parts(request).ok_or(MALFORMED)?);
+    }
+    let location = format!("http://{}/resume/{bucket}/{}", store.address, store.uploads.len());
+    store.uploads.push((request.clone(), Vec::new()));
+    Response::builder().header("location", location).body(Bytes::new()).map_err(|_| MALFORMED)
+}
+
+/// Takes more bytes of a resumable upload, or says how many it has.
+fn resume(store: &mut Store, request: &Request<Bytes>, bucket: &str, number: usize) -> Result<Response<Bytes>, Refusal> {
+    let (first, data) = store.uploads.get_mut(number).ok_or(MALFORMED)?;
+    let range =
+        request.headers().get("content-range").and_then(|range| range.to_str().ok()?.strip_prefix("bytes ")?.split_once('/'));
+    let (range, size) = range.ok_or(MALFORMED)?;
+    if let Some(start) = range.split_once('-').and_then(|(start, _)| start.parse::<usize>().ok()) {
+        if start > data.len() {
+            return Err((400, "The upload would have a gap."));
+        }
+        data.splice(start.., request.body().iter().copied());
+    }
+    if size.parse() == Ok(data.len()) {
+        let (first, data) = (first.clone(), Bytes::copy_from_slice(data));
+        return store_object(store, &first, bucket, (serde_json::from_slice(first.body()).map_err(|_| MALFORMED)?, data));
+    }
+    data.truncate(data.len() / QUANTUM * QUANTUM);
+    let kept = data.len().checked_sub(1).map(|last| format!("bytes=0-{last}"));
+    kept.iter()
+        .fold(Response::builder().status(308), |head, kept| head.header("range", kept))
+        .body(Bytes::new())
+        .map_err(|_| MALFORMED)
+}
+
+fn store_object(
+    store: &mut Store,
+    request: &Request<Bytes>,
+    bucket: &str,
+    (resource, data): (Value, Bytes),
+) -> Result<Response<Bytes>, Refusal> {
+    let name = parameter(request, "name").ok_or(MALFORMED)?;
     let has_key = parameter(request, "kmsKeyName").is_some_and(|key| key.ends_with("/cryptoKeys/ours"));
     if bucket == "guarded" && !(has_key && resource["storageClass"] == "NEARLINE") {
         return Err((400, "The upload lacks the key or the class."));

@@ -1,5 +1,5 @@
 //! The fake's one bucket, and who may use it. Both transports share this. Under its second name, `aging`, the bucket has lifecycle rules.
-//! Under its third, `guarded`, it takes only uploads that name the key `ours` and the class `NEARLINE`.
+//! Under its third, `guarded`, it takes only uploads that name the key `ours` and the class `NEARLINE`. Under `public` it wants no token.
 
 use super::messages;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
@@ -18,6 +18,10 @@ pub(super) struct Store {
     pub objects: BTreeMap<String, Object>,
     /// The generation of the latest write.
     pub generation: i64,
+    /// Where the fake listens. The header `Host` of the client lacks the port.
+    pub address: String,
+    /// The resumable uploads, each with its first request and the bytes so far.
+    pub uploads: Vec<(Request<Bytes>, Vec<u8>)>,
 }
 
 pub(super) struct Object {
@@ -33,6 +37,7 @@ pub(super) fn admit(request: &Request<Bytes>, bucket: &str, lists: bool) -> Resu
         Some("no_listing") if lists => Err((403, "The caller does not have storage.objects.list access.")),
         Some("owner" | "no_listing") if matches!(bucket, "shore" | "aging" | "guarded") => Ok(()),
         Some("owner" | "no_listing") => Err((404, "The specified bucket does not exist.")),
+        None if bucket == "public" => Ok(()),
         Some("expired") => Err((401, "The access token has expired.")),
         _ => Err((401, "Invalid Credentials")),
     }

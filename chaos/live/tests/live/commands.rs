@@ -244,3 +244,27 @@ fn kill_and_repeat_down(world: &World) {
     world.down();
     wait_for("all processes to be gone", SOON, || processes_of(&world.dir()).is_empty().then_some(()));
 }
+
+#[test]
+fn cp_takes_paths_as_they_are_given_and_needs_few_descriptors_and_no_proc() {
+    let world = World::start(SMALL);
+    world.operate("us-east", "token create demo --read-write --out writer.token").done();
+    world.operate("us-east", "token create demo --append --out appender.token").done();
+    let script = r#"
+        mkdir many one two; (cd many; touch $(seq 300)); echo 1 >one/x; echo 2 >two/x; touch -r one/x two/x
+        (ulimit -n 200; farshore cp many/* demo:/)
+        cp one/x gone; (exec <gone; rm gone; farshore cp /dev/stdin demo:/stdin)
+        unshare --mount sh -ec 'umount --lazy /proc; farshore cp -r one demo:/; farshore cp -r demo:/one back; farshore sync demo:/one synced'
+        mkdir -m 700 private; mkdir private/own; cp writer.token "$(command -v farshore)" private/own; chown -R 1234 private/own
+        (cd private/own; env -u FARSHORE_DIR -u FARSHORE_TOPOLOGY setpriv --reuid 1234 --regid 1234 --clear-groups sh -ec '
+            ./farshore cp demo:/stdin here --token writer.token; ./farshore cp here demo:/again --token writer.token')
+        cat back/x synced/x; farshore cat demo:/again
+        for words in 'demo:/stdin nowhere/' '-r one/x demo:/nowhere/' 'one/x two/x demo:/' 'one/x demo:/new --token appender.token'; do
+            farshore cp $words || echo refused
+        done
+        echo piped | farshore cp /dev/stdin demo:/pipe || echo refused
+        farshore ls demo:/ | grep -vc '^[0-9]*$'
+    "#;
+    let said = process::succeed(&mut world.script("us-east", script), 3 * SOON);
+    assert_eq!(said, format!("1\n1\n1\n{}4\n", "refused\n".repeat(5)));
+}

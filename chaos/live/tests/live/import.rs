@@ -61,7 +61,7 @@ impl Source {
     }
 
     fn versions(&self) -> Vec<farshore_objects::ObjectMeta> {
-        self.runtime.block_on(self.bucket.list("", None).try_collect()).unwrap()
+        self.runtime.block_on(self.bucket.list("", None).map_ok(|(object, _)| object).try_collect()).unwrap()
     }
 
     /// Imports into `/in`. Returns the numbers of added, replaced, unchanged, removed and failed files.

@@ -4,9 +4,10 @@ use crate::backups::{backup_to, is_listed, wait_busy, write};
 use crate::keeping::Beside;
 use farshore_clouds::Cloud;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{World, WorldOptions, process, topology};
+use farshore_live::{World, WorldOptions, process, topology, tree};
 use farshore_objects::{BucketUrl, Credentials, open};
 use serde_json::Value;
+use std::fs;
 use std::process::Command;
 
 /// A world whose mirror and witness have their objects on this server. `sections` are added to its topology.
@@ -20,6 +21,13 @@ fn world_on(server: &Cloud, sections: &str) -> World {
         let witness = format!("fencing = \"witness\"\nwitness = {}\n", bucket("shore/witness"));
         made.replace(embedded, &format!("bucket = {}", bucket("shore/blocks"))) + &witness + sections
     })
+}
+
+/// Runs a line of the shell in which MinIO's client knows the server as `ALIAS`.
+fn mc(server: &Cloud, line: &str) -> String {
+    let mut command = Command::new("sh");
+    command.args(["-ec", line]).env("MC_CONFIG_DIR", server.file("mc")).env("MC_UPDATE", "off");
+    process::succeed(command.env("MC_HOST_ALIAS", format!("http://owner:owner-secret@{}", server.address())), 3 * SOON)
 }
 
 /// What `doctor` finds on this machine about buckets and is not content with.
@@ -36,13 +44,7 @@ fn complaints(world: &World) -> Vec<Value> {
 fn doctor_warns_of_a_versioned_bucket_until_its_advice_is_followed() {
     let minio = Cloud::minio();
     let world = world_on(&minio, "");
-    let shell = |line: &str| {
-        let mut command = Command::new("sh");
-        command.args(["-ec", line]).env("MC_CONFIG_DIR", minio.file("mc")).env("MC_UPDATE", "off");
-        let ended = process::run(command.env("MC_HOST_ALIAS", format!("http://owner:owner-secret@{}", minio.address())), SOON);
-        assert!(ended.status.success(), "{line}: {}", ended.stderr);
-        String::from_utf8(ended.stdout).unwrap()
-    };
+    let shell = |line: &str| mc(&minio, line);
     assert_eq!(complaints(&world), [Value::Null; 0]);
     shell("mc version enable ALIAS/shore");
     for subjects in [vec![format!("bucket {MIRROR}"), "witness".to_owned()], vec!["witness".to_owned()]] {
@@ -110,4 +112,74 @@ fn a_backup_on_minio_is_restored() {
 #[ignore = "needs SeaweedFS, which `./verify --all servers` installs"]
 fn a_backup_on_seaweedfs_is_restored() {
     back_up_and_restore(&Cloud::seaweedfs());
+}
+
+/// Syncs and imports a tree that MinIO's client has uploaded. It has names that continue those of directories, and more than one page.
+fn take_in_a_tree_of_others(server: &Cloud) -> World {
+    let world = World::start(WorldOptions { nodes: 1, block_size: "1MiB" });
+    let (source, keys, url) =
+        (world.scratch("source"), server.keys_file().display().to_string(), format!("{}/theirs", server.url()));
+    let odd = [
+        "lib.rs",
+        "lib-x/b",
+        "lib-x.c",
+        "lib!",
+        "lib0",
+        "lib/a.b/c",
+        "lib/a/d",
+        "lib/a-1",
+        "a b/é+%41&=",
+        "日本/語",
+        "z/a.b",
+        "z/a/b",
+    ];
+    for name in odd.map(str::to_owned).into_iter().chain((0..1100).map(|number| format!("lib/{number}"))) {
+        fs::create_dir_all(source.join(&name).parent().unwrap()).and_then(|()| fs::write(source.join(&name), &name)).unwrap();
+    }
+    mc(
+        server,
+        &format!(
+            "mc --quiet cp --recursive {}/ ALIAS/shore/theirs/ && mc --quiet pipe 'ALIAS/shore/theirs/lib_$folder$' </dev/null",
+            source.display()
+        ),
+    );
+    let counts = |words: &str| world.operate(PRIMARY, &format!("{words} --json")).done().json();
+    assert_eq!(counts(&format!("sync {url} back --src-credentials {keys}"))["copied"], 1112);
+    tree::assert_equal(&source, &world.scratch("back"));
+    let again = counts(&format!("sync source {url} --delete-dst --dst-credentials {keys}"));
+    assert_eq!([&again["skipped"], &again["copied"], &again["deleted_dst"]], [1112, 0, 0]);
+    assert_eq!(counts(&format!("sync {url} part --start lib.rs --end lib/0 --src-credentials {keys}"))["copied"], 2);
+    fs::write(world.scratch("").join("import-credentials"), format!("{url} {keys}\n")).unwrap();
+    assert_eq!(
+        [&counts(&format!("import {url} demo:/in"))["added"], &counts(&format!("import {url} demo:/in"))["unchanged"]],
+        [1112; 2]
+    );
+    counts("sync demo:/in imported");
+    tree::assert_equal(&source, &world.scratch("imported"));
+    let sent = crate::other_buckets::upload_through(server, true);
+    assert!(sent <= 16, "{sent} MiB");
+    world
+}
+
+#[test]
+#[ignore = "needs MinIO, which `./verify --all servers` installs"]
+fn a_tree_of_others_comes_from_minio_also_without_credentials() {
+    let minio = Cloud::minio();
+    let world = take_in_a_tree_of_others(&minio);
+    let anonymously = || world.operate(PRIMARY, &format!("sync {}/theirs/z public --src-credentials anonymous", minio.url()));
+    assert!(anonymously().stderr.contains("without credentials"));
+    mc(&minio, "mc anonymous set download ALIAS/shore");
+    anonymously().done();
+    tree::assert_equal(&world.scratch("source/z"), &world.scratch("public"));
+}
+
+#[test]
+#[ignore = "needs SeaweedFS, which `./verify --all servers` installs"]
+fn a_tree_of_others_comes_from_seaweedfs_and_a_key_that_it_cannot_store_fails_alone() {
+    let seaweedfs = Cloud::seaweedfs();
+    let world = take_in_a_tree_of_others(&seaweedfs);
+    ["lib", "new"].iter().for_each(|name| fs::write(world.scratch("clash").join(name), "x").unwrap());
+    let words = format!("sync clash {}/theirs -p 1 --dst-credentials {}", seaweedfs.url(), seaweedfs.keys_file().display());
+    let partly = world.operate(PRIMARY, &words);
+    assert!(partly.status.code() == Some(1) && partly.stderr.contains("1 copied (1 B), 1 failed"), "{partly:?}");
 }

@@ -108,7 +108,7 @@ pub struct Args {
     /// The storage class of new objects
     #[arg(long, value_name = "CLASS")]
     pub storage_class: Option<String>,
-    /// The credentials of the source's bucket [default: the cloud's own chain]
+    /// The credentials of the source's bucket, or `anonymous` for a public one [default: the cloud's own chain]
     #[arg(long, value_name = "FILE")]
     pub src_credentials: Option<PathBuf>,
     /// The credentials of the destination's bucket [default: the cloud's own chain]

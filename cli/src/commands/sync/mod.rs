@@ -4,6 +4,7 @@ mod args;
 mod side;
 
 pub use args::Args;
+pub use side::named_credentials;
 
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, note, print_json, try_print};

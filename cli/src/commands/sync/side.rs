@@ -47,8 +47,7 @@ impl Side {
                 if let Some(directory) = url.directory() {
                     Side::Directory(directory)
                 } else {
-                    let credentials = credentials.map(Credentials::from_file).transpose();
-                    return Ok(Side::Bucket(url, credentials.map_err(|error| CliError::usage(error.to_string(), ""))?));
+                    return Ok(Side::Bucket(url, credentials.map(named_credentials).transpose()?));
                 }
             }
             None if files::is_remote(word) => Side::Volume(files::parse(word)?),
@@ -123,6 +122,14 @@ async fn volume_of(point: &Path, args: &Args) -> Result<(Arc<Volume>, VolumeDire
     }
     let (deployment, client) = paths::connect_in_deployment(&Where { region: None, world }, None, &path.volume, false).await?;
     Ok((client.clone(), VolumeDirectory::new(client, &path.volume, &[]).of_deployment(deployment)))
+}
+
+/// The credentials in a file, or none for the word `anonymous` unless a file has that name.
+pub fn named_credentials(file: &Path) -> Result<Credentials, CliError> {
+    if file == Path::new("anonymous") && !file.exists() {
+        return Ok(Credentials::anonymous());
+    }
+    Credentials::from_file(file).map_err(|error| CliError::usage(error.to_string(), ""))
 }
 
 fn only_for_buckets(flag: &str) -> CliError {

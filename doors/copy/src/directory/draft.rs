@@ -1,6 +1,6 @@
 //! Local files, links and special files that appear whole. Each is made under a temporary name, and then renamed.
 
-use super::attributes::{offer, xattrs};
+use super::attributes::{self, offer, xattrs};
 use super::top::{Top, decode_device};
 use crate::job::is_acl;
 use crate::{Attributes, Inherit};
@@ -40,7 +40,9 @@ impl Temporary {
     }
 
     fn open(&self, name: &[u8]) -> io::Result<File> {
-        Ok(fs::openat(&self.parent, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+        attributes::open(|flags| {
+            Ok(fs::openat(&self.parent, name, flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+        })
     }
 
     /// Gives `file`, which has this name, its attributes and then its final name.

@@ -58,7 +58,10 @@ impl Tree for Names {
     type Cursor = Cursor;
 
     async fn top(&self) -> Result<Option<(Cursor, Identity)>, Error> {
-        let Ok(directory) = self.top.directory() else { return Ok(None) };
+        let directory = match self.top.directory() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            directory => directory.map_err(|error| self.top.failed("list", b"", &error))?,
+        };
         let cursor = Cursor::new(directory.clone(), vec![]);
         let found = self.call(b"", move || stat(&directory, b".", OFlags::empty())).await?;
         Ok(Some((cursor, (found.dev(), found.ino()))))
@@ -160,10 +163,15 @@ mod tests {
             let path = directory.path().join(key);
             if key.ends_with('/') { std::fs::create_dir(path) } else { std::fs::write(path, "") }.unwrap();
         }
-        let top = Arc::new(Top::new(directory.path(), Arc::default()).unwrap());
+        let top = Arc::new(Top::new(directory.path()).unwrap());
         top.prepare(Missing::Refuse).unwrap();
         for names_max in 1..9 {
-            let scan = Scan { selection: Arc::default(), follows_links: false, own_names: OwnNames::Hide };
+            let scan = Scan {
+                selection: Arc::default(),
+                follows_links: false,
+                own_names: OwnNames::Hide,
+                markers: crate::Markers::Objects,
+            };
             let listing =
                 walk::list(Names { top: top.clone(), names_max }, scan).map_ok(|entry| String::from_utf8(entry.key).unwrap());
             assert_eq!(listing.try_collect::<Vec<_>>().await.unwrap(), keys, "{names_max}");

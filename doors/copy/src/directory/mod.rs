@@ -26,7 +26,7 @@ use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use top::{Top, entry_of};
@@ -46,24 +46,31 @@ struct Mount {
 impl Directory {
     /// The directory need not exist. Symbolic links in this path are followed.
     pub fn new(path: &Path) -> Result<Directory, Error> {
-        Directory::with_drafts(path, Arc::default())
+        Top::new(path).map(Directory::of)
     }
 
-    /// As [`Directory::new`], and notes its unfinished files in `drafts`.
-    pub fn with_drafts(path: &Path, drafts: Arc<Drafts>) -> Result<Directory, Error> {
-        Top::new(path, drafts).map(|top| Directory { top: Arc::new(top), mounts: Vec::new() })
+    fn of(top: Top) -> Directory {
+        Directory { top: Arc::new(top), mounts: Vec::new() }
+    }
+
+    /// The destination of a `cp`. It notes its unfinished files in `drafts`.
+    pub fn for_cp(path: &Path, drafts: Arc<Drafts>) -> Directory {
+        Directory::of(Top::as_given(path, drafts))
     }
 
     /// What is at a path, as an [`Item`](crate::cp::Item) has it. A symbolic link at the path's end is followed only with `follows`.
     pub fn find(path: &Path, follows: bool) -> Result<(Directory, Entry), Error> {
         let unread = |error| Error::of(ErrorKind::Entry, farshore_control::io_error("read", path, &error));
         let found = if follows { path.metadata() } else { path.symlink_metadata() }.map_err(unread)?;
-        let path = if found.is_symlink() { std::path::absolute(path) } else { path.canonicalize() }.map_err(unread)?;
+        if found.file_type().is_fifo() && path.is_symlink() {
+            let message = format!("{} leads to a pipe; pass its content as stdin, and write - in its place", path.display());
+            return Err(Error::new(ErrorKind::Entry, message));
+        }
         let above = path.parent().zip(path.file_name()).filter(|_| !found.is_dir());
-        let (top, key) = above.map_or((&*path, TOP), |(parent, name)| (parent, name.as_bytes()));
-        let store = Directory::new(top)?;
-        store.top.prepare(Missing::Refuse)?;
-        Ok((store, entry_of(key.to_vec(), &found)))
+        let (top, key) = above.map_or((path, TOP), |(parent, name)| (parent, name.as_bytes()));
+        let mut top = Top::as_given(top, Arc::default());
+        top.follows_file = follows && !found.is_dir();
+        Ok((Directory::of(top), entry_of(key.to_vec(), &found)))
     }
 
     /// Absolute, and without symbolic links as far as it exists.
@@ -154,7 +161,7 @@ impl Store for Directory {
 
     async fn xattrs(&self, entry: &Entry) -> Result<Vec<Xattr>, Error> {
         let follows = entry.kind != Kind::Link;
-        let read = move |top: &Top, key: &[u8]| attributes::xattrs(&top.open(key, OFlags::PATH, follows)?);
+        let read = move |top: &Top, key: &[u8]| attributes::xattrs(&top.open_inode(key, follows)?);
         self.call("read the extended attributes of", entry.own_key(), read).await
     }
 
@@ -184,7 +191,7 @@ impl Store for Directory {
             let ((parent, name), mode) = (top.parent(key, true)?, attributes.closed_mode().unwrap_or(0o777) | OWNER_BITS);
             fs::mkdirat(parent, name, Mode::from(u32::from(mode)))
                 .or_else(|error| (error == Errno::EXIST).then_some(()).ok_or(error))?;
-            let directory = top.open(key, OFlags::PATH, false)?;
+            let directory = top.open_inode(key, false)?;
             attributes::offer(&directory, &attributes.unfinished(true, directory.metadata()?.mode() as u16))?
         };
         self.create(key, make).await
@@ -192,7 +199,7 @@ impl Store for Directory {
 
     async fn set_attributes(&self, key: &[u8], attributes: Attributes) -> Result<(), Error> {
         let set = move |top: &Top, key: &[u8]| {
-            let file = top.open(key, OFlags::PATH, false)?;
+            let file = top.open_inode(key, false)?;
             if file.metadata()?.is_symlink() { Err(Errno::LOOP.into()) } else { attributes::offer(&file, &attributes)? }
         };
         self.call("change", key, set).await

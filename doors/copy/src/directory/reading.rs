@@ -48,7 +48,7 @@ pub(super) fn segments(top: Arc<Top>, key: Vec<u8>) -> Segments {
     let next = move |(file, at): (Option<File>, u64)| {
         let (top, key) = (top.clone(), key.clone());
         let read = move || {
-            let file = file.map_or_else(|| top.open(&key, OFlags::RDONLY, false), Ok);
+            let file = file.map_or_else(|| top.open(&key, OFlags::RDONLY, top.follows_file), Ok);
             let read = file.and_then(|file| Ok((next_segment(&file, at)?, file)));
             let ((offset, data), file) = read.map_err(|error| top.failed("read", &key, &error))?;
             let end = offset + data.len() as u64;

@@ -1,5 +1,6 @@
 //! The open top of a local tree, and the way from it to a key.
 
+use super::attributes;
 use crate::entry::split;
 use crate::store::TOP;
 use crate::{Entry, Error, ErrorKind, Kind, Missing, Permissions};
@@ -19,8 +20,13 @@ use std::sync::{Arc, OnceLock};
 const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
 pub(super) struct Top {
-    /// Absolute, and without symbolic links as far as it exists.
+    /// Unless `is_as_given`, it is absolute, and without symbolic links as far as it exists.
     pub path: PathBuf,
+    /// `cp` takes paths as they are, because its user may be unable to search the directories above the present one. And it keeps none open
+    /// before [`Top::prepare`], because it may have more of them than descriptors.
+    is_as_given: bool,
+    /// Whether the one file that is read from it may be reached by a symbolic link.
+    pub follows_file: bool,
     pub drafts: Arc<Drafts>,
     /// Unset while the directory does not exist.
     opened: OnceLock<Arc<OwnedFd>>,
@@ -34,18 +40,26 @@ fn resolved(path: &Path) -> io::Result<PathBuf> {
 }
 
 fn no_directory(path: &Path, error: &io::Error) -> Error {
-    let fix = "each side of a sync is a directory, a directory of a volume, or a bucket";
+    let fix = "name a directory that this user may enter";
     Error::new(ErrorKind::General, format!("cannot open {}: {error}; {fix}", quoted(path.as_os_str().as_bytes())))
 }
 
 impl Top {
-    pub fn new(path: &Path, drafts: Arc<Drafts>) -> Result<Top, Error> {
+    pub fn new(path: &Path) -> Result<Top, Error> {
         let path = std::path::absolute(path).and_then(|path| resolved(&path)).map_err(|error| no_directory(path, &error))?;
-        Ok(Top { path, drafts, opened: OnceLock::new() })
+        Ok(Top { is_as_given: false, ..Top::as_given(&path, Arc::default()) })
+    }
+
+    pub fn as_given(path: &Path, drafts: Arc<Drafts>) -> Top {
+        Top { path: path.to_owned(), is_as_given: true, follows_file: false, drafts, opened: OnceLock::new() }
+    }
+
+    fn open_itself(&self) -> io::Result<OwnedFd> {
+        Ok(fs::open(self.path.join("."), DIRECTORY, Mode::empty())?)
     }
 
     pub fn prepare(&self, missing: Missing) -> Result<(), Error> {
-        let open = || fs::open(&self.path, DIRECTORY, Mode::empty()).map_err(io::Error::from);
+        let open = || self.open_itself();
         let opened = match (open(), missing) {
             (Err(error), Missing::Accept) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             (Err(error), Missing::Create) if error.kind() == io::ErrorKind::NotFound => {
@@ -59,7 +73,10 @@ impl Top {
     }
 
     pub fn directory(&self) -> io::Result<Arc<OwnedFd>> {
-        self.opened.get().cloned().ok_or(Errno::NOENT.into())
+        match self.opened.get() {
+            None if self.is_as_given => self.open_itself().map(Arc::new),
+            opened => opened.cloned().ok_or(Errno::NOENT.into()),
+        }
     }
 
     /// The directory that a key is in, and its name there. Follows no link.
@@ -84,6 +101,11 @@ impl Top {
         let links = if follows_links { OFlags::empty() } else { OFlags::NOFOLLOW };
         let kind = if key.ends_with(b"/") { OFlags::DIRECTORY } else { OFlags::empty() };
         Ok(fs::openat(parent, name, flags | links | kind | OFlags::CLOEXEC, Mode::empty())?.into())
+    }
+
+    /// Opens an entry for the calls of [`attributes`].
+    pub fn open_inode(&self, key: &[u8], follows_links: bool) -> io::Result<File> {
+        attributes::open(|flags| self.open(key, flags, follows_links))
     }
 
     pub fn shown(&self, key: &[u8]) -> String {

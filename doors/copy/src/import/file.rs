@@ -69,6 +69,10 @@ impl Importer {
     pub async fn import(&self, object: &Entry) -> Result<Outcome, Error> {
         let (key, volume, reference) = (&object.key[..], &self.destination.volume, self.reference(object)?);
         let failed = |error| self.not_created(key, &error);
+        if object.is_archived && !self.options.copy {
+            // Only a read tells whether it is restored.
+            self.source.open(object, false).await?.read(0..object.size.min(1)).await?;
+        }
         let (parent, name) = self.destination.parent(key, true).await.map_err(failed)?;
         let old = names::entry(volume, parent, name).await.map_err(failed)?;
         if let Some(old) = &old

@@ -6,7 +6,7 @@
 mod file;
 
 use crate::merge::{Pair, merge};
-use crate::{Bucket, Entry, Error, ErrorKind, Kind, Missing, OwnNames, Scan, Store, VolumeDirectory};
+use crate::{Bucket, Entry, Error, ErrorKind, Kind, Markers, Missing, OwnNames, Scan, Store, VolumeDirectory};
 use farshore_client::Volume;
 use farshore_client::imported::is_same_bucket;
 use farshore_objects::{BucketUrl, Credentials};
@@ -71,7 +71,7 @@ pub async fn import(
     check_volume(&destination.volume, options)?;
     let (source, scan) = (
         Bucket::open(url, Some(credentials)).await?,
-        Scan { selection: Arc::default(), follows_links: false, own_names: OwnNames::Hide },
+        Scan { selection: Arc::default(), follows_links: false, own_names: OwnNames::Hide, markers: Markers::Hidden },
     );
     let is_wanted = move |entry: &Entry| entry.kind == Kind::File && !own.iter().any(|own| entry.key.starts_with(own.as_bytes()));
     let mut objects = source.list(scan.clone()).try_filter(move |entry| future::ready(is_wanted(entry)));

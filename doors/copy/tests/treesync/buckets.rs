@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 async fn listed(objects: &PlainBucket) -> Vec<ObjectMeta> {
-    objects.list("", None).try_collect().await.unwrap()
+    objects.list("", None).map_ok(|(object, _)| object).try_collect().await.unwrap()
 }
 
 #[tokio::test]

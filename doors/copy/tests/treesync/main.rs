@@ -5,6 +5,7 @@
 mod buckets;
 mod cp;
 mod flags;
+mod foreign;
 mod memory;
 mod safety;
 mod support;

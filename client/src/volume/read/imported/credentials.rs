@@ -12,7 +12,7 @@ const USUAL_LIST: &str = "/etc/farshore/import-credentials";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportCredentialsError {
-    #[error("{list} has no credentials for {url}; add a line with that URL and a file of credentials, or `chain`")]
+    #[error("{list} has no credentials for {url}; add a line with that URL and a file of credentials, `chain` or `anonymous`")]
     Missing { list: String, url: String },
     #[error("{list}: {why}")]
     Unusable { list: String, why: String },
@@ -50,8 +50,11 @@ impl ImportCredentials {
             }
             // The line is not quoted, because it may have a secret by mistake.
             let parsed = line.split_once(char::is_whitespace).and_then(|(url, keys)| Some((BucketUrl::parse(url).ok()?, keys)));
-            let wrong =
-                || unusable(format!("line {number} is not a bucket's URL, a space, and a file of credentials or `chain`"));
+            let wrong = || {
+                unusable(format!(
+                    "line {number} is not a bucket's URL, a space, and a file of credentials, `chain` or `anonymous`"
+                ))
+            };
             let (listed, keys) = parsed.ok_or_else(wrong)?;
             if is_same_bucket(&listed, url) && url.prefix().starts_with(listed.prefix()) {
                 covering.push((number, listed, keys.trim()));
@@ -62,6 +65,7 @@ impl ImportCredentials {
         let credentials = match list.with_file_name(keys) {
             _ if keys == "chain" => Credentials::chain(),
             file if file.is_file() => Credentials::from_file(&file).map_err(|error| unusable(error.to_string()))?,
+            _ if keys == "anonymous" => Credentials::anonymous(),
             _ => return Err(unusable(format!("line {number} names no file that exists; correct its path"))),
         };
         Ok(ImportCredentials { url, credentials })

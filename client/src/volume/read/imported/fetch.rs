@@ -66,7 +66,7 @@ impl Imports {
     pub async fn fetch(&self, block: &BlockRef) -> Result<Bytes, BlockError> {
         let chunk = self.chunks.get(&block.key.slice).ok_or(BlockError::Absent)?;
         let (range, ImportedFile { reference, url, .. }) = (chunk.place(block).ok_or(BlockError::Absent)?, &*chunk.file);
-        let data = self.sources.read(url, reference, range).await.map_err(BlockError::Failed)?;
+        let data = self.sources.read(url, reference, range).await?;
         Ok(seal(&data, block.crc32c))
     }
 }

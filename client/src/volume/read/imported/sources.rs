@@ -1,6 +1,7 @@
 //! Reads the objects of imported files from their buckets.
 
 use super::{ImportCredentials, Reference};
+use crate::volume::read::blocks::BlockError;
 use bytes::Bytes;
 use farshore_objects::{BucketError, BucketUrl, ObjectMeta, PinnedError, PlainBucket};
 use quick_cache::sync::Cache;
@@ -20,17 +21,21 @@ impl Sources {
     }
 
     /// Fails if the object is no longer the version that was imported.
-    pub async fn read(&self, url: &BucketUrl, reference: &Reference, range: Range<u64>) -> Result<Bytes, String> {
-        let (bucket, below) = self.0.get_or_insert_async(&reference.url, open(url)).await?;
+    pub async fn read(&self, url: &BucketUrl, reference: &Reference, range: Range<u64>) -> Result<Bytes, BlockError> {
+        let (bucket, below) = self.0.get_or_insert_async(&reference.url, open(url)).await.map_err(BlockError::Failed)?;
         let version = ObjectMeta::plain(&(below + &reference.key), reference.size, None, Some(&reference.tag));
-        let outdated = |what| format!("{url}: `{}` was {what} after it was imported; repeat `farshore import`", reference.key);
-        bucket.read(&version, range).await.map_err(|error| match error {
+        let outdated = |what| {
+            BlockError::Failed(format!("{url}: `{}` was {what} after it was imported; repeat `farshore import`", reference.key))
+        };
+        // The reader repeats the request for as long as it does for the volume's own blocks.
+        bucket.without_late_retries().read(&version, range).await.map_err(|error| match error {
             PinnedError::Changed { .. } => outdated("replaced"),
             PinnedError::Bucket(BucketError::NotFound { .. }) => outdated("removed"),
+            PinnedError::Bucket(error) if error.is_transient() => BlockError::Unanswered(error.to_string()),
             error => {
                 // The next read finds a corrected list.
                 self.0.remove(&reference.url);
-                error.to_string()
+                BlockError::Failed(error.to_string())
             }
         })
     }
