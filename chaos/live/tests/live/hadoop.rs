@@ -179,6 +179,21 @@ fn a_mapreduce_job_runs() {
     junit(&world(), "MapReduceTest", &[]);
 }
 
+/// This Spark brings Hadoop 3.3, the oldest that the jar works with.
+#[test]
+#[ignore = "a long check"]
+fn a_spark_job_writes_replaces_and_streams_tables() {
+    let world = world();
+    let script = format!(
+        "export PATH=$FARSHORE_TOOLS/spark/bin:$PATH HADOOP_CONF_DIR=$PWD/conf SPARK_LOCAL_IP=127.0.0.1 SPARK_LOCAL_DIRS=$PWD/java\n{}",
+        pages::blocks("access/HADOOP.md", "spark")
+    );
+    symlink(repository("hadoop/src/test/python/spark_job.py"), world.scratch("").join("job.py")).unwrap();
+    let said = shell(&world, PRIMARY, &script);
+    assert!(said.contains(r#"['{"city":1,"count":10001}', '{"city":2,"count":10001}']"#), "{said}");
+    assert_eq!(world.operate(PRIMARY, "ls demo:/lake/sales").done().text(), "_SUCCESS\ncity=0\ncity=1\ncity=2\n");
+}
+
 #[test]
 #[ignore = "a long check"]
 fn users_follow_kerberos() {

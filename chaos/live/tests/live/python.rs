@@ -153,7 +153,12 @@ fn a_program_behind_a_slow_link_finds_its_files_after_a_failover_and_in_a_restor
 #[ignore = "builds the wheel; `./verify --all python` runs it"]
 fn the_wheel_passes_all_suites_and_runs_the_page() {
     let package = Package::installed();
-    package.use_one_deployment(&["package", "abstract", "parquet", "files", "names", "access", "processes"]);
+    package.use_one_deployment(&["package", "abstract", "parquet", "dask", "files", "names", "access", "processes"]);
     package.meet_outages();
     package.use_keys_and_caches();
+    // These versions take the name of some open files for a local path.
+    for pandas in ["pandas==3.0.6", "pandas==2.3.3"] {
+        succeed(Command::new(&package.python).args(["-m", "pip", "install", pandas]), 20 * SOON);
+        package.use_one_deployment(&["parquet", "dask"]);
+    }
 }
