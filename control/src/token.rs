@@ -140,18 +140,34 @@ impl Deployment {
         let id = TokenId(rand::random());
         let secret = token::secret(id, rand::random());
         let token = describe(options, id, &secret)?;
-        let mut file = TokenFile::of(Material { token: secret, ..certificate(part, options, &token.name)? });
-        file.nodes = all_addresses(&part.topology);
-        (file.access, file.background_jobs) = (Some(token.grant.access), Some(token.grant.background_jobs));
-        file.buckets = bucket_keys(part, options)?;
+        let file = part.token_template(options)?.with_secret(secret);
         call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
         if let Err(error) = tls::write(&options.out, &file.text()) {
             // Nobody has the token's secret, so a failed revocation does no harm.
             let _ = call_primary(part, &AdminCall::TokenRevoke { id }).await;
             return Err(error);
         }
-        part.keep_anchor(&token.subdir).await;
-        Ok(TokenChange { token: TokenInfo::of(token), unconfirmed: mirrors_behind(part, id, true).await })
+        Ok(added(part, token).await)
+    }
+
+    /// Makes a token whose secret the caller has chosen, and writes no file.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn add_token(&self, options: &TokenOptions, id: TokenId, secret: &str) -> Result<TokenChange, Error> {
+        let (part, token) = (&self.for_volume(Some(&options.volume))?, describe(options, id, secret)?);
+        call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
+        Ok(added(part, token).await)
+    }
+
+    /// The file of such a token without its secret.
+    #[doc(hidden)]
+    pub fn token_template(&self, options: &TokenOptions) -> Result<TokenFile, Error> {
+        let part = &self.for_volume(Some(&options.volume))?;
+        let mut file = TokenFile::of(certificate(part, options, &name_of(options))?).with_secret(String::new());
+        file.nodes = all_addresses(&part.topology);
+        (file.access, file.background_jobs) = (Some(options.access), Some(has_background_jobs(options)));
+        file.buckets = bucket_keys(part, options)?;
+        Ok(file)
     }
 
     /// The tokens that the cluster of a region knows. `None` means the only volume, and the primary.
@@ -177,6 +193,19 @@ impl Deployment {
     }
 }
 
+async fn added(deployment: &Deployment, token: Token) -> TokenChange {
+    deployment.keep_anchor(&token.subdir).await;
+    TokenChange { unconfirmed: mirrors_behind(deployment, token.id, true).await, token: TokenInfo::of(token) }
+}
+
+fn name_of(options: &TokenOptions) -> String {
+    options.name.clone().unwrap_or_else(|| options.out.file_stem().unwrap_or_default().to_string_lossy().into_owned())
+}
+
+fn has_background_jobs(options: &TokenOptions) -> bool {
+    options.background_jobs && options.access == Access::ReadWrite
+}
+
 /// Builds the token's record for the clusters. The primary resolves `subdir` to the root inode.
 fn describe(options: &TokenOptions, id: TokenId, secret: &str) -> Result<Token, Error> {
     if let Some(wrong) = options.from.iter().find(|text| token::network(text).is_none()) {
@@ -189,12 +218,12 @@ fn describe(options: &TokenOptions, id: TokenId, secret: &str) -> Result<Token, 
     if options.is_operator && (access != Access::ReadWrite || options.subdir != "/") {
         return Err(Error::invalid("an operator's token cannot be restricted", "give it read-write access to the whole volume"));
     }
-    let background_jobs = options.background_jobs && access == Access::ReadWrite;
+    let background_jobs = has_background_jobs(options);
     let expiry = |lifetime: Duration| LogTime(now().0.saturating_add(lifetime.min(LIFETIME_MAX).as_micros() as u64));
     Ok(Token {
         id,
         hash: token::hash(secret.as_bytes()),
-        name: options.name.clone().unwrap_or_else(|| options.out.file_stem().unwrap_or_default().to_string_lossy().into_owned()),
+        name: name_of(options),
         grant: Grant { access, root: Ino::ROOT, background_jobs, is_operator: options.is_operator },
         subdir: options.subdir.clone(),
         from: options.from.clone(),

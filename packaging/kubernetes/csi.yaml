@@ -4,6 +4,12 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: { name: farshore-controller }
 ---
+# Source: farshore-csi/templates/rights.yaml
+# The controller fills this with what the nodes need besides an attachment. Claims that are attached cannot be mounted again without it.
+apiVersion: v1
+kind: Secret
+metadata: { name: farshore-nodes }
+---
 # Source: farshore-csi/templates/driver.yaml
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -35,6 +41,19 @@ kind: ClusterRoleBinding
 metadata: { name: farshore-controller }
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: farshore-controller }
 subjects: [{ kind: ServiceAccount, name: farshore-controller, namespace: "farshore" }]
+---
+# Source: farshore-csi/templates/rights.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: { name: farshore-controller }
+rules: [{ apiGroups: [""], resources: [secrets], resourceNames: [farshore-nodes], verbs: [get, patch] }]
+---
+# Source: farshore-csi/templates/rights.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: { name: farshore-controller }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: farshore-controller }
+subjects: [{ kind: ServiceAccount, name: farshore-controller, namespace: "farshore" }]
 
 ---
 # Source: farshore-csi/templates/nodes.yaml
@@ -42,20 +61,22 @@ apiVersion: apps/v1
 kind: DaemonSet
 metadata: { name: farshore-mounter-virginia }
 spec:
-  # All mounts of a node end with this pod. Delete it only when the node is drained.
-  updateStrategy: { type: OnDelete }
+  # All mounts of a node would end with this pod. So its successor starts beside it, and is ready when it has taken them over.
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 100%, maxUnavailable: 0 } }
   selector: { matchLabels: { app: farshore-mounter-virginia } }
   template:
     metadata:
       labels: { app: farshore-mounter-virginia }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7600" }
     spec:
       nodeSelector: { "topology.kubernetes.io/region": "us-east-1" }
       tolerations: [{ operator: Exists }]
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       automountServiceAccountToken: false
       # A mount must see the processes of pods, to know which of them are killed. The host's first process collects the mounts that have ended.
       hostPID: true
+      # The two processes of a takeover must be in one network namespace.
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
       securityContext: { runAsUser: 0 }
       containers:
         - name: mounter
@@ -64,12 +85,13 @@ spec:
             - csi
             - "files"
             - /var/lib/kubelet/plugins/csi.farshore/mounter.sock
+            - --takeover=/tmp/ready
             - -o
             - "cache-dir=/cache,cache-size=10GiB"
             - --name=csi.farshore
             - --node=$(NODE)
             - --region=virginia
-            - --metrics=0.0.0.0:7600
+          readinessProbe: { exec: { command: [test, -e, /tmp/ready] }, periodSeconds: 5 }
           env: [{ name: NODE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }]
           securityContext: { privileged: true }
           volumeMounts:
@@ -94,7 +116,7 @@ spec:
     spec:
       nodeSelector: { "topology.kubernetes.io/region": "us-east-1" }
       tolerations: [{ operator: Exists }]
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       automountServiceAccountToken: false
       securityContext: { runAsUser: 0 }
       containers:
@@ -105,15 +127,17 @@ spec:
             - "files"
             - /var/lib/kubelet/plugins/csi.farshore/csi.sock
             - --mounter=/var/lib/kubelet/plugins/csi.farshore/mounter.sock
+            - --node-credentials=/etc/farshore-nodes/credentials.json
+            - --metrics=0.0.0.0:7600
             - --name=csi.farshore
             - --node=$(NODE)
             - --region=virginia
-            - --metrics=0.0.0.0:7600
           env: [{ name: NODE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }]
           securityContext: { privileged: true }
           volumeMounts:
             - { name: kubelet, mountPath: "/var/lib/kubelet", mountPropagation: Bidirectional }
             - { name: cache, mountPath: /cache }
+            - { name: credentials, mountPath: /etc/farshore-nodes, readOnly: true }
         - name: registrar
           image: SIDECARS/csi-node-driver-registrar:v2.13.0
           args: [--csi-address=/csi/csi.sock, --kubelet-registration-path=/var/lib/kubelet/plugins/csi.farshore/csi.sock]
@@ -123,6 +147,7 @@ spec:
         - { name: plugin, hostPath: { path: "/var/lib/kubelet/plugins/csi.farshore", type: DirectoryOrCreate } }
         - { name: registration, hostPath: { path: "/var/lib/kubelet/plugins_registry", type: Directory } }
         - { name: cache, hostPath: { path: "/var/cache/farshore", type: DirectoryOrCreate } }
+        - { name: credentials, secret: { secretName: farshore-nodes, defaultMode: 256 } }
 
 ---
 # Source: farshore-csi/templates/controller.yaml
@@ -154,9 +179,9 @@ spec:
             - --token=/etc/farshore/operator.token
             - --certificate=/etc/farshore/client.pem
             - --key=/etc/farshore/client.key
+            - --node-secret=farshore-nodes
             - --dir=/run/csi/data
             - --metrics=0.0.0.0:7600
-          env: [{ name: TMPDIR, value: /run/csi }]
           ports: [{ name: metrics, containerPort: 7600 }]
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
           volumeMounts: [{ name: socket, mountPath: /run/csi }, { name: secret, mountPath: /etc/farshore, readOnly: true }]
@@ -224,5 +249,4 @@ metadata: { name: "csi.farshore" }
 spec:
   # An attachment is the token with which one node mounts one claim.
   attachRequired: true
-  # Otherwise the kubelet would change the owner of every file at each start of a pod.
   fsGroupPolicy: None

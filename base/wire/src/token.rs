@@ -79,17 +79,26 @@ impl TokenFile {
         TokenFile { farshore_token: FORMAT, world, token, authority, certificate, key, ..TokenFile::default() }
     }
 
+    /// The same file for another token.
+    #[doc(hidden)]
+    pub fn with_secret(self, token: String) -> TokenFile {
+        TokenFile { token, ..self }
+    }
+
     pub fn read(file: &Path) -> Result<TokenFile, IdentityError> {
-        let refused = |why: String| IdentityError { file: file.to_owned(), why };
-        let text = tls::read(file)?;
-        // The parser's own message quotes the file.
-        let parsed: TokenFile = toml::from_str(&text).map_err(|error| {
+        TokenFile::parse(&tls::read(file)?).map_err(|why| IdentityError { file: file.to_owned(), why })
+    }
+
+    /// The error never quotes the text.
+    #[doc(hidden)]
+    pub fn parse(text: &str) -> Result<TokenFile, String> {
+        let parsed: TokenFile = toml::from_str(text).map_err(|error| {
             let line = error.span().map_or(1, |span| text.bytes().take(span.start).filter(|byte| *byte == b'\n').count() + 1);
-            refused(format!("it is no token file, from line {line} on"))
+            format!("it is no token file, from line {line} on")
         })?;
         match parsed.farshore_token {
             FORMAT => Ok(parsed),
-            other => Err(refused(format!("it has format {other}; this version reads format {FORMAT}"))),
+            other => Err(format!("it has format {other}; this version reads format {FORMAT}")),
         }
     }
 

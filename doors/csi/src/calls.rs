@@ -10,7 +10,7 @@ use tonic::{Response, Status};
 
 pub(crate) type Answer<T> = Result<Response<T>, Status>;
 
-/// The key under which the controller hands a token's file to a node.
+/// The key under which a mounter gets a token's file.
 pub(crate) const TOKEN: &str = "token";
 
 pub(crate) fn capabilities(numbers: &[i32]) -> Capabilities {

@@ -1,14 +1,15 @@
 //! The service that makes claims, snapshots and tokens. Each call can be repeated, also after it was interrupted.
 
-use crate::calls::{Answer, Busy, TOKEN, capabilities, check_use, internal, require, status};
+use crate::calls::{Answer, Busy, capabilities, check_use, internal, require, status};
 use crate::claims;
+use crate::issuer::Issuer;
 use crate::proto::{self, *};
 use farshore_client::FileSystem;
 use farshore_client::paths::{self, Removal};
 use farshore_control::Deployment;
 use farshore_control::quotas::QuotaSubject;
 use farshore_control::snapshots::{SnapshotInfo, SnapshotRestore};
-use farshore_control::token::{TokenInfo, TokenOptions};
+use farshore_control::token::TokenInfo;
 use farshore_types::Access;
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -24,12 +25,11 @@ pub struct ControllerOptions {
     pub deployment: Deployment,
     /// A client of the whole volume, as root.
     pub files: FileSystem,
-    /// The volume, and the certificate and the credentials that each claim's token gets.
-    pub tokens: TokenOptions,
+    pub issuer: Issuer,
 }
 
 pub struct Controller {
-    work: Arc<ControllerOptions>,
+    pub(crate) work: Arc<ControllerOptions>,
     busy: Busy,
 }
 
@@ -41,7 +41,7 @@ impl Controller {
 
 impl ControllerOptions {
     fn volume(&self) -> Option<&str> {
-        Some(&self.tokens.volume)
+        Some(self.issuer.volume())
     }
 
     async fn exists(&self, id: &str) -> Result<bool, Status> {
@@ -164,23 +164,19 @@ impl ControllerOptions {
     /// A repeated call makes another token, and leaves the earlier one to the mount that may have it.
     async fn attach(&self, id: &str, node: &str, is_read_only: bool) -> Result<Attached, Status> {
         self.find(id).await?;
-        if node.split_once('/').is_none_or(|(region, _)| self.deployment.region(region).is_err()) {
+        let Some((region, _)) = node.split_once('/').filter(|(region, _)| self.deployment.region(region).is_ok()) else {
             return Err(Status::not_found(format!("the node {node:?} is in no region of the volume; see its driver's --region")));
-        }
+        };
         let access = if is_read_only { Access::ReadOnly } else { Access::ReadWrite };
         if self.tokens_of(id, node).await?.iter().any(|token| token.access != access) {
             return Err(Status::already_exists("the node has the volume with another access"));
         }
-        let (private, mut options) = (tempfile::tempdir().map_err(internal)?, self.tokens.clone());
-        (options.access, options.subdir) = (access, id.to_owned());
-        (options.name, options.out) = (Some(claims::token_name(node)), private.path().join(TOKEN));
-        self.deployment.create_token(&options).await.map_err(status)?;
-        Ok(Attached { context: [(TOKEN.to_owned(), std::fs::read_to_string(&options.out).map_err(internal)?)].into() })
+        Ok(Attached { context: self.issuer.issue((id, access), claims::token_name(node), region).await? })
     }
 
     async fn detach(&self, id: &str, node: &str) -> Result<Empty, Status> {
         for token in self.tokens_of(id, node).await? {
-            self.deployment.revoke_token(&self.tokens.volume, &token.id).await.map_err(status)?;
+            self.deployment.revoke_token(self.issuer.volume(), &token.id).await.map_err(status)?;
         }
         Ok(Empty {})
     }

@@ -49,17 +49,25 @@ pub(crate) fn is_served(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Shows the mount at `source` also at `target`. A second call completes an interrupted one.
+/// Shows the mount at `source` also at `target`, unless that has a mount.
 pub(crate) fn bind(source: &Path, target: &Path, is_read_only: bool) -> io::Result<()> {
-    if !is_served(target)? {
-        std::fs::create_dir_all(target)?;
-        mount::mount_bind(source, target)?;
+    if is_served(target)? {
+        return Ok(());
     }
-    if is_read_only {
+    std::fs::create_dir_all(target)?;
+    if !is_read_only {
+        return Ok(mount::mount_bind(source, target)?);
+    }
+    // A mount reaches the host's namespace with the flags that it is made with, and a remount does not. So it is made of a read-only one.
+    let private = tempfile::tempdir()?.keep();
+    let between = private.join("mount");
+    let bound = std::fs::create_dir(&between).and_then(|()| {
         // These three flags have the same numbers in both calls.
-        let kept = MountFlags::from_bits_retain(space(target)?.f_flag.bits() as u32)
+        let kept = MountFlags::from_bits_retain(space(source)?.f_flag.bits() as u32)
             & (MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC);
-        mount::mount_remount(target, MountFlags::BIND | MountFlags::RDONLY | kept, "")?;
-    }
-    Ok(())
+        mount::mount_bind(source, &between)?;
+        mount::mount_remount(&between, MountFlags::BIND | MountFlags::RDONLY | kept, "")?;
+        Ok(mount::mount_bind(&between, target)?)
+    });
+    bound.and(unmount(&between)).and(std::fs::remove_dir(between)).and(std::fs::remove_dir(private))
 }

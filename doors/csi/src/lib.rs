@@ -1,14 +1,17 @@
 //! A driver of the Container Storage Interface, by which Kubernetes gives pods directories of a volume (decision 0133).
 //!
 //! The [`Controller`] makes claims, snapshots and tokens. A [`Node`] binds a claim's mount into pods, and its [`Mounter`] starts that mount,
-//! in this process or in one that outlives it. None of them keeps state of its own.
+//! in this process or in one that outlives it. The controller's [`Issuer`] shares credentials with the nodes.
 
 mod calls;
 mod claims;
 mod controller;
+mod credentials;
+mod issuer;
 mod kernel;
 mod mounter;
 mod node;
+mod sharing;
 
 #[allow(clippy::all, clippy::pedantic, unreachable_pub, missing_docs, reason = "it is generated")]
 pub mod proto {
@@ -16,8 +19,10 @@ pub mod proto {
 }
 
 pub use controller::{Controller, ControllerOptions};
+pub use issuer::Issuer;
 pub use mounter::{MountOptions, Mounter};
 pub use node::Node;
+pub use sharing::Sharing;
 
 use proto::controller_server::ControllerServer;
 use proto::identity_server::{Identity, IdentityServer};
@@ -76,12 +81,17 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
 impl Driver {
     /// Answers calls until `shutdown` resolves. Kubernetes repeats those that were under way.
     pub async fn serve(self, listener: UnixListener, shutdown: impl Future<Output = ()>) -> io::Result<()> {
+        let (work, node) = (self.controller.as_ref().map(|controller| controller.work.clone()), self.node.clone());
+        let sharing = async { Some(work?.issuer.keep_shared().await) };
+        let renewal = async { Some(node?.keep_renewed().await) };
         let services = tonic::transport::Server::builder()
             .add_service(IdentityServer::new(Plugin(self.name)))
             .add_optional_service(self.controller.map(ControllerServer::new))
             .add_optional_service(self.node.map(NodeServer::new));
         tokio::select! {
             ended = services.serve_with_incoming(UnixListenerStream::new(listener)) => ended.map_err(io::Error::other),
+            Some(never) = sharing => match never {},
+            Some(never) = renewal => match never {},
             () = shutdown => Ok(()),
         }
     }

@@ -1,19 +1,28 @@
 //! Starts and ends the one mount that a claim has on a node.
 //!
-//! A mount ends with the container in which it was started. So the driver can leave this to another process of itself, which is not restarted.
+//! A mount ends with the container in which it was started. So the driver can leave this to another process of itself, whose successor
+//! takes the mounts over before it ends.
 
-use crate::calls::{TOKEN, internal};
+use crate::calls::{Busy, TOKEN, internal};
 use crate::proto::node_client::NodeClient;
 use crate::proto::{StageRequest, VolumeAt};
 use crate::{claims, kernel};
+use farshore_types::Locked;
+use std::collections::HashSet;
 use std::fs::{self, File};
-use std::io::{Read, Seek, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::io::{self, Read, Seek, Write};
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::process::Command;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
+
+/// The pause before a takeover is tried again.
+const TAKE_AGAIN: Duration = Duration::from_secs(5);
+/// For so long, a token without a mount is that of a mount which another mounter is starting.
+const STARTING_MAX: Duration = Duration::from_secs(120);
 
 pub struct MountOptions {
     /// The program `farshore`.
@@ -24,15 +33,17 @@ pub struct MountOptions {
     pub directory: PathBuf,
     /// Options as in `/etc/fstab`, which come before those of a claim.
     pub options: Vec<String>,
+    /// The token files of the mounts that this process has started or taken over.
+    pub own: Mutex<HashSet<PathBuf>>,
 }
 
 pub enum Mounter {
-    Here(MountOptions),
+    Here(Arc<MountOptions>),
     /// The socket of the process that mounts.
     Elsewhere(PathBuf),
 }
 
-async fn connect(socket: &std::path::Path) -> Result<NodeClient<Channel>, Status> {
+async fn connect(socket: &Path) -> Result<NodeClient<Channel>, Status> {
     let away =
         |error| Status::unavailable(format!("the mounter at {} does not answer; does its pod run? {error}", socket.display()));
     Endpoint::from_shared(format!("unix://{}", socket.display()))
@@ -54,6 +65,24 @@ async fn run(command: &mut Command) -> Result<(), Status> {
     Err(internal(message.trim()))
 }
 
+/// Replaces a file in one step. Only this user can read it.
+pub(crate) fn write_private(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
+    file.write_all(text.as_bytes()).and_then(|()| file.as_file().sync_all())?;
+    Ok(file.persist(path).map(drop)?)
+}
+
+/// Keeps a renewal from bringing back a token file that is replaced or removed meanwhile.
+pub(crate) fn lock_tokens(directory: &Path) -> io::Result<File> {
+    File::open(directory).and_then(|directory| directory.lock().map(|()| directory))
+}
+
+pub(crate) fn token_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let paths = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
+    let is_hash = |path: &PathBuf| path.file_stem().is_some_and(|stem| stem.len() == claims::hashed("").len());
+    Ok(paths.filter(|path| path.extension().is_some_and(|it| it == "token") && is_hash(path)).collect())
+}
+
 impl MountOptions {
     fn file(&self, staging_path: &str, extension: &str) -> PathBuf {
         self.directory.join(claims::hashed(staging_path)).with_extension(extension)
@@ -65,21 +94,24 @@ impl MountOptions {
         }
         let token =
             context.get(TOKEN).ok_or_else(|| Status::failed_precondition("the volume is not attached, so it has no token"))?;
-        let mut file = tempfile::NamedTempFile::new_in(&self.directory).map_err(internal)?;
-        file.write_all(token.as_bytes()).map_err(internal)?;
-        file.persist(self.file(&staging_path, "token")).map_err(internal)?;
-        let of_claim = used.and_then(|used| used.file_system).map(|it| it.options).unwrap_or_default();
-        let options = [&self.options[..], &of_claim].concat().join(",");
-        self.start(&staging_path, &options).await?;
-        let kept = File::options().write(true).create(true).truncate(true).mode(0o600).open(self.file(&staging_path, "options"));
-        kept.and_then(|mut kept| kept.write_all(options.as_bytes())).map_err(internal)
+        self.own.locked().insert(self.file(&staging_path, "token"));
+        lock_tokens(&self.directory)
+            .and_then(|_turn| write_private(&self.file(&staging_path, "token"), token))
+            .map_err(internal)?;
+        let of_claim = used.and_then(|used| used.file_system).map(|it| it.options).unwrap_or_default().join(",");
+        self.start(&staging_path, &of_claim, None).await?;
+        write_private(&self.file(&staging_path, "options"), &of_claim).map_err(internal)
     }
 
-    async fn start(&self, path: &str, options: &str) -> Result<(), Status> {
-        let mut command = Command::new(&self.program);
-        command.args(["mount", "--background", "--allow-other", "--region", &self.region]);
+    fn options_with(&self, of_claim: &str) -> String {
+        Vec::from_iter(self.options.iter().map(String::as_str).chain([of_claim]).filter(|options| !options.is_empty())).join(",")
+    }
+
+    async fn start(&self, path: &str, of_claim: &str, flag: Option<&str>) -> Result<(), Status> {
+        let (mut command, options) = (Command::new(&self.program), self.options_with(of_claim));
+        command.args(["mount", "--background", "--allow-other", "--region", &self.region]).args(flag);
         command.arg("--token").arg(self.file(path, "token")).arg("--log").arg(self.file(path, "log"));
-        command.args((!options.is_empty()).then_some(["-o", options]).into_iter().flatten());
+        command.args((!options.is_empty()).then_some(["-o", &options]).into_iter().flatten());
         run(command.args(["--", &self.volume, path])).await
     }
 
@@ -87,10 +119,10 @@ impl MountOptions {
     async fn unmount(&self, path: &str) -> Result<(), Status> {
         let (kept, mut is_served) = (self.file(path, "options"), kernel::at(path, kernel::is_served).await?);
         if !is_served && let Ok(options) = fs::read_to_string(&kept) {
-            match self.start(path, &options).await {
+            match self.start(path, &options, None).await {
                 Ok(()) => is_served = true,
                 // The claim's token is revoked when it is detached by force. What such a mount has staged stays listed in `farshore staged`.
-                Err(_) if !options.split(',').any(|option| option == "writeback") => {}
+                Err(_) if !self.options_with(&options).split(',').any(|option| option == "writeback") => {}
                 Err(refusal) => {
                     let (why, kept) = (refusal.message(), kept.display());
                     return Err(internal(format!(
@@ -102,13 +134,56 @@ impl MountOptions {
         if is_served {
             run(Command::new(&self.program).args(["umount", "--", path])).await?;
         }
+        let _turn = lock_tokens(&self.directory).map_err(internal)?;
+        self.own.locked().remove(&self.file(path, "token"));
         // A file that is missing was removed by an earlier call.
         ["options", "token", "log"].iter().for_each(|extension| drop(fs::remove_file(self.file(path, extension))));
         Ok(())
     }
+
+    /// A mount whose process is dead has nothing to pass on.
+    async fn take(self: Arc<Self>, path: String) -> Result<(), Status> {
+        if kernel::at(&path, kernel::is_served).await? {
+            let old = "an earlier release has started it, so drain this node, which that release needs once more";
+            let options = fs::read_to_string(self.file(&path, "options")).map_err(|_| Status::failed_precondition(old))?;
+            self.start(&path, &options, Some("--takeover")).await?;
+            tracing::info!("the mount on {path} is taken over");
+        }
+        self.own.locked().insert(self.file(&path, "token"));
+        Ok(())
+    }
+
+    /// Tries until no mount of another mounter is left. A mount refuses while it cannot commit.
+    pub(crate) async fn take_over(self: &Arc<Self>, busy: &Busy) {
+        loop {
+            let mounts = farshore_client::fuse::our_mounts();
+            let points: Vec<&str> = mounts.iter().filter_map(|mount| mount.point.to_str()).collect();
+            let (mut tokens, mut is_done) = (token_files(&self.directory).unwrap_or_default(), true);
+            tokens.retain(|token| !self.own.locked().contains(token));
+            for token in tokens {
+                let age = fs::metadata(&token).and_then(|it| it.modified()).ok().and_then(|time| time.elapsed().ok());
+                is_done &= match points.iter().find(|point| self.file(point, "token") == token) {
+                    Some(path) => busy.run("TakeOver", (*path).to_owned(), self.clone().take((*path).to_owned())).await.is_ok(),
+                    None => token.with_extension("options").exists() || age.is_none_or(|age| age > STARTING_MAX),
+                };
+            }
+            if is_done {
+                return;
+            }
+            tokio::time::sleep(TAKE_AGAIN).await;
+        }
+    }
 }
 
 impl Mounter {
+    /// Where the files of its mounts lie.
+    pub(crate) fn directory(&self) -> &Path {
+        match self {
+            Mounter::Here(options) => &options.directory,
+            Mounter::Elsewhere(socket) => socket.parent().unwrap_or(socket),
+        }
+    }
+
     pub(crate) async fn stage(&self, request: StageRequest) -> Result<(), Status> {
         match self {
             Mounter::Here(options) => options.mount(request).await,

@@ -1,26 +1,43 @@
 //! The service on each machine with pods. What it knows of them is in the kernel's table of mounts.
 
 use crate::calls::{Answer, Busy, capabilities, check_use, require};
+use crate::credentials::NodeCredentials;
 use crate::proto::statistics::{Usage, usage::Unit};
 use crate::proto::{self, Capabilities, Empty, Id, PublishRequest, StageRequest, Statistics, VolumeAt};
 use crate::{Mounter, kernel};
+use std::convert::Infallible;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 /// It stages volumes (1), and has statistics (2).
 const CAPABILITIES: [i32; 2] = [1, 2];
 
+#[derive(Clone)]
 pub struct Node {
     id: String,
     mounter: Arc<Mounter>,
+    credentials: Arc<NodeCredentials>,
     busy: Busy,
 }
 
 impl Node {
-    pub fn new(region: &str, name: &str, mounter: Mounter) -> Node {
-        Node { id: format!("{region}/{name}"), mounter: Arc::new(mounter), busy: Busy::default() }
+    /// `credentials` is the file with what the controller shares with the nodes.
+    pub fn new(region: &str, name: &str, mounter: Mounter, credentials: Option<PathBuf>) -> Node {
+        let credentials = Arc::new(NodeCredentials(credentials));
+        Node { id: format!("{region}/{name}"), mounter: Arc::new(mounter), credentials, busy: Busy::default() }
+    }
+
+    pub(crate) async fn keep_renewed(&self) -> Infallible {
+        self.credentials.keep_renewed(self.mounter.directory()).await
+    }
+
+    /// Returns when this process's children serve all mounts that earlier mounters have started or are starting.
+    pub async fn take_over(&self) {
+        if let Mounter::Here(options) = &*self.mounter {
+            options.take_over(&self.busy).await;
+        }
     }
 }
 
@@ -64,9 +81,10 @@ impl proto::node_server::Node for Node {
     }
 
     async fn node_stage_volume(&self, request: Request<StageRequest>) -> Answer<Empty> {
-        let (mounter, request) = (self.mounter.clone(), request.into_inner());
+        let (mounter, mut request) = (self.mounter.clone(), request.into_inner());
         require(&[("volume id", &request.volume), ("staging path", &request.staging_path)])?;
         check_use(request.used.as_ref())?;
+        self.credentials.complete(&mut request.context)?;
         let path = request.staging_path.clone();
         self.busy.run("NodeStageVolume", path, async move { mounter.stage(request).await.map(|()| Empty {}) }).await
     }

@@ -124,7 +124,9 @@ fn ignored(files: &[File]) -> Vec<String> {
     let verify = files.iter().filter(|file| file.path == "verify").map(|file| file.text.as_str()).collect::<String>();
     let mut found = vec![];
     for file in files {
-        let Some(module) = file.path.rsplit('/').next().and_then(|name| name.strip_suffix(".rs")) else { continue };
+        let Some(module) = file.path.strip_suffix(".rs").and_then(|path| path.trim_end_matches("/mod").rsplit('/').next()) else {
+            continue;
+        };
         let is_run = file.text.contains("\"--ignored\"") || verify.contains(&format!("--ignored {module}::"));
         for (number, line) in file.text.lines().map(str::trim_start).enumerate() {
             let is_ignored = line.starts_with("#[ignore") || line.starts_with("#[cfg_attr(") && line.contains(" ignore");

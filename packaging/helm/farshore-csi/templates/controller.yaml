@@ -29,12 +29,15 @@ spec:
             - --token=/etc/farshore/operator.token
             - --certificate=/etc/farshore/client.pem
             - --key=/etc/farshore/client.key
+            - --node-secret={{ .Release.Name }}-nodes
+            {{- range $region, $file := .Values.readOnlyKeys }}
+            - --read-only-keys={{ $region }}=/etc/farshore/{{ $file }}
+            {{- end }}
             - --dir=/run/csi/data
             - --metrics=0.0.0.0:7600
             {{- range .Values.controllerArguments }}
             - {{ quote . }}
             {{- end }}
-          env: [{ name: TMPDIR, value: /run/csi }]
           ports: [{ name: metrics, containerPort: 7600 }]
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
           volumeMounts: [{ name: socket, mountPath: /run/csi }, { name: secret, mountPath: /etc/farshore, readOnly: true }]

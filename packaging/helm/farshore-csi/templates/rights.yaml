@@ -24,3 +24,19 @@ kind: ClusterRoleBinding
 metadata: { name: {{ $name }} }
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }} }
 subjects: [{ kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }} }]
+---
+# The controller fills this with what the nodes need besides an attachment. Claims that are attached cannot be mounted again without it.
+apiVersion: v1
+kind: Secret
+metadata: { name: {{ .Release.Name }}-nodes }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: { name: {{ $name }} }
+rules: [{ apiGroups: [""], resources: [secrets], resourceNames: [{{ .Release.Name }}-nodes], verbs: [get, patch] }]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: { name: {{ $name }} }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
+subjects: [{ kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }} }]

@@ -13,7 +13,7 @@ spec:
       labels: { app: {{ $name }} }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7600" }
     spec:
-      nodeSelector: { {{ quote $.Values.regionLabel }}: {{ quote $label }} }
+      {{- include "farshore.placement" (list $.Values $region) }}
       automountServiceAccountToken: false
       securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       containers:

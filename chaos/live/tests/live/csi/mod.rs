@@ -1,7 +1,9 @@
-//! `farshore csi`, called as Kubernetes calls it, with real mounts. No cluster of Kubernetes takes part.
+//! `farshore csi`, called as Kubernetes calls it, with real mounts. A real cluster takes part only in `kubernetes`.
 
+mod credentials;
 mod outages;
 mod packaging;
+mod succession;
 
 use crate::compression::metric;
 use crate::disaster;
@@ -97,7 +99,7 @@ impl Pod {
         let attach = AttachRequest { volume: volume.clone(), node: node.clone(), used: used.clone(), is_read_only: false };
         let context =
             ControllerClient::new(controller.channel()).controller_publish_volume(attach).await.unwrap().into_inner().context;
-        assert!(context["token"].len() < 4096, "the specification allows 4 KiB");
+        assert!(context.values().map(String::len).sum::<usize>() < 4096, "the specification allows 4 KiB");
         let stage = StageRequest { volume: volume.clone(), context, staging_path: text(&staging), used: used.clone() };
         let publish =
             PublishRequest { volume: volume.clone(), staging_path: text(&staging), path: text(&path), used, is_read_only: false };

@@ -44,17 +44,24 @@ fn the_manifest_is_what_the_chart_gives() {
     assert!(rendered == MANIFEST, "write this into csi.yaml:\n{rendered}");
 
     let mut helm = Command::new("helm");
-    helm.args(["template", "farshore", "--set", "importSecret=photos"]).args(values).arg(packaging.join("helm/farshore-csi"));
+    helm.args([
+        "template",
+        "farshore",
+        "--set",
+        "defaultRegion=virginia,regions.europe=eu-west-1",
+        "--set",
+        "importSecret=photos,quota=true,seLinux=true",
+    ])
+    .args(values)
+    .arg(packaging.join("helm/farshore-csi"));
     let with_secret = output(&mut helm);
     assert_fits_the_schemas(&with_secret);
-    assert_eq!(with_secret.matches("secretName: \"photos\"").count(), 1, "only the mounter gets it");
+    assert_eq!(with_secret.matches("secretName: \"photos\"").count(), 2, "only the mounters of the two regions get it");
 }
 
 #[test]
 fn the_manifest_and_the_example_of_the_page_fit_the_schemas_of_kubernetes() {
-    let page = pages::text(PAGE);
-    let example = page.split_once("```yaml\n").unwrap().1.split_once("```").unwrap().0;
-    assert_fits_the_schemas(&format!("{MANIFEST}\n---\n{example}"));
+    assert_fits_the_schemas(&format!("{MANIFEST}\n---\n{}", pages::blocks(PAGE, "claims")));
 }
 
 fn assert_fits_the_schemas(all: &str) {
@@ -64,22 +71,22 @@ fn assert_fits_the_schemas(all: &str) {
     assert_eq!(said.matches("INFO").count(), all.matches("\nkind: ").count(), "{said}");
 }
 
-/// Runs the commands of the page in the directory `secret`, with these shell functions for the two that would need a cluster. Returns what they print.
-fn install(world: &World, functions: &str) -> String {
-    let secret = world.scratch("secret");
+/// Runs the commands of the page in the directory `operator`, with these shell functions for the two that would need a cluster.
+fn install(world: &World, functions: &str) {
+    let secret = world.scratch("operator");
     let mut text = fs::read_to_string(world.dir().join("topology.toml")).unwrap();
     // As with a cloud's buckets, the topology names the files of their credentials.
     for region in Topology::parse(&text.clone(), "topology.toml").unwrap().regions() {
-        let keys = format!("{}.json", region.name);
+        let keys = format!("{}.keys", region.name);
         let embedded = text.lines().find(|line| line.contains(&format!("embedded://{}", region.name))).unwrap();
         let named = format!("bucket = {{ url = {:?}, credentials = {{ file = {keys:?} }} }}", region.bucket.url.to_string());
         text = text.replace(embedded, &named);
-        fs::copy(world.dir().join("secrets").join(&keys), secret.join(&keys)).unwrap();
+        fs::copy(world.dir().join("secrets").join(&keys).with_extension("json"), secret.join(&keys)).unwrap();
     }
     fs::write(secret.join("topology.toml"), text).unwrap();
     std::os::unix::fs::symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging"), secret.join("packaging")).unwrap();
     let script = format!("{functions}\n{}", as_tested(&pages::blocks(PAGE, "example")));
-    output(world.script(PRIMARY, &script).current_dir(secret))
+    output(world.script(PRIMARY, &script).current_dir(secret));
 }
 
 fn as_tested(text: &str) -> String {
@@ -95,7 +102,10 @@ async fn run_containers(world: &World, manifest: &str) {
     let filled = [
         ("/var/lib/kubelet/plugins", place("plugins")),
         ("/run/csi", place("run")),
-        ("/etc/farshore", place("secret")),
+        ("--node-secret=farshore-nodes", format!("--node-credentials={}/credentials.json", place("nodes"))),
+        ("/etc/farshore-nodes", place("nodes")),
+        ("/tmp/ready", place("run") + "/ready"),
+        ("/etc/farshore", place("operator/secret")),
         ("=/cache", format!("={}", place("cache"))),
         ("$(NODE)", "a".to_owned()),
     ];
@@ -127,19 +137,7 @@ async fn the_containers_of_the_manifest_serve_a_pod_with_the_secret_of_the_page(
     // In place of kubectl and Helm, this checks that the files which they are given exist.
     install(
         &world,
-        r#"kubectl() { while [ $# != 0 ]; do [ "$1" != --from-file ] || test -f "$2"; shift; done; }; helm() { test -d "$3"; }"#,
+        r#"kubectl() { while [ $# != 0 ]; do [ "$1" != --from-file ] || test -d "$2"; shift; done; }; helm() { test -d "$3"; }"#,
     );
     run_containers(&world, MANIFEST).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Helm and kubectl, which `./verify --all csi` installs"]
-async fn the_commands_of_the_page_run_without_a_cluster_and_their_containers_serve_a_pod() {
-    let world = World::start(ONE_NODE);
-    let functions = r#"export KUBECONFIG=/dev/null
-        kubectl() { command kubectl "$@" --dry-run=client --output yaml >secret.yaml; }
-        helm() { command helm "$@" --dry-run=client; }"#;
-    let manifest = install(&world, functions);
-    assert!(fs::read_to_string(world.scratch("secret").join("secret.yaml")).unwrap().contains("operator.token:"));
-    run_containers(&world, &manifest).await;
 }

@@ -71,7 +71,7 @@ const ELSEWHERE: [(&str, &str); 9] = [
     ("guides/IMPORT.md", "chaos/live/tests/live/import.rs"),
     ("guides/SYNC.md", "chaos/live/tests/live/sync.rs"),
     ("access/GATEWAY.md", "chaos/live/tests/live/protocols/gateway.rs"),
-    ("access/KUBERNETES.md", "chaos/live/tests/live/csi/packaging.rs"),
+    ("access/KUBERNETES.md", "chaos/live/tests/live/kubernetes/cases.py"),
     ("access/PYTHON.md", "chaos/live/tests/live/python.rs"),
     ("access/WEBDAV.md", "chaos/live/tests/live/protocols/webdav.rs"),
     ("operating/BUCKETS.md", "base/types/src/topology/tests.rs"),

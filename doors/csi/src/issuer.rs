@@ -1,0 +1,160 @@
+//! Makes the tokens of attachments, and keeps what the nodes have of them up to date with the controller's own files.
+
+use crate::calls::{TOKEN, status};
+use crate::credentials::Shared;
+use crate::sharing::Sharing;
+use farshore_control::Deployment;
+use farshore_control::token::TokenOptions;
+use farshore_objects::{BucketError, Credentials};
+use farshore_types::{Access, TokenId};
+use farshore_wire::token::{self, TokenFile};
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
+use tonic::Status;
+
+/// Interval at which the certificate and the buckets' credentials are read again.
+const READ_EVERY: Duration = Duration::from_secs(2);
+/// Interval at which the nodes' copy is checked, which somebody may have emptied.
+const CHECK_EVERY: Duration = Duration::from_secs(60);
+/// How long an attachment waits to learn whether credentials may write. The controller need not reach every bucket.
+const PROBE_WITHIN: Duration = Duration::from_secs(5);
+
+pub struct Issuer {
+    deployment: Deployment,
+    /// The volume, the certificate, and the credentials of writers.
+    writers: TokenOptions,
+    /// Credentials that can only read, by the names of their regions.
+    readers: Vec<(String, Credentials)>,
+    /// Without it, an attachment holds its whole token file, which is never renewed.
+    sharing: Option<Sharing>,
+    /// What the nodes have, and when that was last seen.
+    shared: Mutex<Option<(Shared, Instant)>>,
+}
+
+/// The present content of the files that credentials were read from.
+fn reread(all: &[(String, Credentials)]) -> Result<Vec<(String, Credentials)>, Status> {
+    let one = |(region, keys): &(String, Credentials)| {
+        let present = keys.file().map_or_else(|| Ok(keys.clone()), Credentials::from_file);
+        Ok((region.clone(), present.map_err(|error| Status::failed_precondition(error.to_string()))?))
+    };
+    all.iter().map(one).collect()
+}
+
+impl Issuer {
+    pub fn new(
+        deployment: Deployment,
+        writers: TokenOptions,
+        readers: Vec<(String, Credentials)>,
+        sharing: Option<Sharing>,
+    ) -> Issuer {
+        Issuer { deployment, writers, readers, sharing, shared: Mutex::default() }
+    }
+
+    pub(crate) fn volume(&self) -> &str {
+        &self.writers.volume
+    }
+
+    /// The files of writers and of readers. Where no credentials are known that can only read, readers get those of writers.
+    fn templates(&self) -> Result<[TokenFile; 2], Status> {
+        let mut options = self.writers.clone();
+        (options.credentials, options.name) = (reread(&options.credentials)?, Some("claims".to_owned()));
+        let read_write = self.deployment.token_template(&options).map_err(status)?;
+        options.credentials.splice(..0, reread(&self.readers)?);
+        let regions = self.deployment.topology.regions().iter().filter(|region| region.bucket.embedded.is_none());
+        for region in regions {
+            let keys =
+                read_write.buckets.iter().find(|keys| keys.url == region.bucket.url.to_string()).and_then(|it| it.keys.as_ref());
+            let keys = keys.and_then(|text| Credentials::from_text(text, "".as_ref()).ok());
+            options.credentials.extend(keys.map(|keys| (region.name.clone(), keys)));
+        }
+        options.access = Access::ReadOnly;
+        Ok([read_write, self.deployment.token_template(&options).map_err(status)?])
+    }
+
+    /// Gives the nodes the present credentials, unless they have them. The seed stays what it was when it was first made.
+    async fn share(&self, sharing: &Sharing) -> Result<Shared, Status> {
+        let ([read_write, read_only], mut known) = (self.templates()?, self.shared.lock().await);
+        let mut new = Shared { seed: hex::encode(rand::random::<[u8; 32]>()), read_write, read_only };
+        if let Some((old, seen)) = &*known {
+            new.seed.clone_from(&old.seed);
+            // With the CA's key, each template has a certificate of its own.
+            let is_same = |one: &TokenFile, other: &TokenFile| self.writers.certificate.is_none() && one.buckets == other.buckets;
+            if is_same(&old.read_write, &new.read_write) && is_same(&old.read_only, &new.read_only) {
+                new = old.clone();
+            }
+            if new == *old && seen.elapsed() < CHECK_EVERY {
+                return Ok(new);
+            }
+        }
+        let stored = sharing.read().await.map_err(Status::unavailable)?.map(|json| Shared::parse(&json)).transpose();
+        let stored =
+            stored.map_err(|why| Status::failed_precondition(format!("the nodes' credentials are not replaced: {why}")))?;
+        new.seed = stored.as_ref().map_or(new.seed, |stored| stored.seed.clone());
+        if stored.as_ref() != Some(&new) {
+            sharing
+                .write(&serde_json::to_string_pretty(&new).expect("plain data always serialises"))
+                .await
+                .map_err(Status::unavailable)?;
+            tracing::info!("the nodes get new credentials");
+        }
+        Ok(known.insert((new, Instant::now())).0.clone())
+    }
+
+    pub(crate) async fn keep_shared(&self) -> Infallible {
+        let (Some(sharing), mut told) = (&self.sharing, None) else { return std::future::pending().await };
+        loop {
+            let failure = self.share(sharing).await.err().map(|status| status.message().to_owned());
+            if let Some(why) = failure.as_ref().filter(|_| failure != told) {
+                tracing::error!("the nodes keep the credentials that they have: {why}");
+            }
+            told = failure;
+            tokio::time::sleep(READ_EVERY).await;
+        }
+    }
+
+    /// A mount would wait for ever for a bucket that refuses its blocks.
+    async fn check_writable(&self, region: &str) -> Result<(), Status> {
+        let Some((_, keys)) = reread(&self.writers.credentials)?.into_iter().find(|(name, _)| name == region) else {
+            return Ok(());
+        };
+        let (url, name) =
+            (&self.deployment.region(region).map_err(status)?.bucket.url, format!("{}/farshore_csi_probe", self.volume()));
+        let probe = async {
+            let bucket = farshore_objects::open(url, Some(keys)).await?;
+            bucket.put_replace(&name, Default::default()).await?;
+            drop(bucket.delete(&name).await);
+            Ok(())
+        };
+        match tokio::time::timeout(PROBE_WITHIN, probe).await {
+            Ok(Err(error @ BucketError::Denied { .. })) => Err(Status::failed_precondition(format!(
+                "the controller's --keys for {region} cannot write; give such credentials with --read-only-keys: {error}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes a token for a directory and a node of a region, and returns the context of its attachment.
+    pub(crate) async fn issue(
+        &self,
+        (subdir, access): (&str, Access),
+        name: String,
+        region: &str,
+    ) -> Result<HashMap<String, String>, Status> {
+        if access != Access::ReadOnly {
+            self.check_writable(region).await?;
+        }
+        let (id, mut options) = (TokenId(rand::random()), self.writers.clone());
+        (options.access, options.subdir, options.name) = (access, subdir.to_owned(), Some(name));
+        let (secret, context) = match &self.sharing {
+            Some(sharing) => self.share(sharing).await?.attachment(id, access),
+            None => {
+                let (secret, [read_write, read_only]) = (token::secret(id, rand::random()), self.templates()?);
+                let file = if access == Access::ReadOnly { read_only } else { read_write }.with_secret(secret.clone());
+                (secret, [(TOKEN.to_owned(), file.text())].into())
+            }
+        };
+        self.deployment.add_token(&options, id, &secret).await.map(|_| context).map_err(status)
+    }
+}
