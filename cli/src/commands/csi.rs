@@ -62,7 +62,7 @@ pub struct Args {
     /// Let the driver at this socket start the mounts, so that they outlive this one's container
     #[arg(long, value_name = "SOCKET", requires = "node", conflicts_with = "options")]
     pub mounter: Option<PathBuf>,
-    /// First take the mounts over from the driver that has the socket now, and create this file when that one may end
+    /// First take the mounts over from the driver that has the socket now, and create this file when that one may end. SIGTERM then ends this one only when it has no mounts
     #[arg(long, value_name = "FILE", requires = "node", conflicts_with = "mounter")]
     pub takeover: Option<PathBuf>,
     /// Options of `farshore mount` for all claims, as in /etc/fstab; may be repeated
@@ -96,8 +96,7 @@ fn mounter(args: &Args, region: &str, socket: &Path) -> Result<Mounter, CliError
     }
     let program = std::env::current_exe().map_err(|error| io_error("find", "this program".as_ref(), &error))?;
     let (volume, region, directory) = (args.volume.clone(), region.to_owned(), socket.parent().unwrap_or(socket).to_owned());
-    let (options, own) = (args.options.clone(), Default::default());
-    Ok(Mounter::Here(Arc::new(MountOptions { program, volume, region, directory, options, own })))
+    Ok(Mounter::Here(Arc::new(MountOptions { program, volume, region, directory, options: args.options.clone() })))
 }
 
 fn absolute(path: &Path) -> Result<PathBuf, CliError> {
@@ -120,9 +119,19 @@ pub async fn run(args: Args) -> Done {
         // Until then the earlier driver answers, which alone can end the mounts that it cannot pass on.
         tokio::select! {
             () = node.take_over() => {}
-            () = &mut ended => return Ok(EXIT_DONE),
+            () = &mut ended => {
+                node.outlast_mounts().await;
+                return Ok(EXIT_DONE);
+            }
         }
     }
+    let mounter = successor.as_ref().map(|(node, _)| node.clone());
+    let ended = async {
+        ended.await;
+        if let Some(node) = mounter {
+            node.outlast_mounts().await;
+        }
+    };
     let files = options.as_ref().map(|options| options.files.clone());
     let listener = farshore_csi::listen(&socket).map_err(|error| io_error("listen at", &socket, &error))?;
     try_print(&format!("{} is served at unix://{}\n", args.volume, socket.display()));

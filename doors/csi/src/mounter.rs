@@ -7,13 +7,11 @@ use crate::calls::{Busy, TOKEN, internal};
 use crate::proto::node_client::NodeClient;
 use crate::proto::{StageRequest, VolumeAt};
 use crate::{claims, kernel};
-use farshore_types::Locked;
-use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::process::Command;
 use tonic::Status;
@@ -29,13 +27,16 @@ pub struct MountOptions {
     pub program: PathBuf,
     pub volume: String,
     pub region: String,
-    /// Where the token, the options and the log of each mount lie.
+    /// Where the token, the options, the owner and the log of each mount lie.
     pub directory: PathBuf,
     /// Options as in `/etc/fstab`, which come before those of a claim.
     pub options: Vec<String>,
-    /// The token files of the mounts that this process has started or taken over.
-    pub own: Mutex<HashSet<PathBuf>>,
 }
+
+/// Stands in the file `owner` of each mount that this process has started or taken over.
+static OWNER: LazyLock<String> = LazyLock::new(|| hex::encode(rand::random::<[u8; 16]>()));
+/// Is held while a mount passes to this process.
+static TAKING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 pub enum Mounter {
     Here(Arc<MountOptions>),
@@ -83,21 +84,33 @@ pub(crate) fn token_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths.filter(|path| path.extension().is_some_and(|it| it == "token") && is_hash(path)).collect())
 }
 
+fn is_own(token: &Path) -> bool {
+    fs::read_to_string(token.with_extension("owner")).is_ok_and(|owner| owner == *OWNER)
+}
+
 impl MountOptions {
     fn file(&self, staging_path: &str, extension: &str) -> PathBuf {
         self.directory.join(claims::hashed(staging_path)).with_extension(extension)
     }
 
+    fn own(&self, staging_path: &str) -> Result<(), Status> {
+        write_private(&self.file(staging_path, "owner"), &OWNER).map_err(internal)
+    }
+
     async fn mount(&self, StageRequest { context, staging_path, used, .. }: StageRequest) -> Result<(), Status> {
-        if kernel::at(&staging_path, kernel::is_served).await? {
-            return Ok(());
-        }
+        let is_served = kernel::at(&staging_path, kernel::is_served).await?;
         let token =
             context.get(TOKEN).ok_or_else(|| Status::failed_precondition("the volume is not attached, so it has no token"))?;
-        self.own.locked().insert(self.file(&staging_path, "token"));
+        if !is_served {
+            self.own(&staging_path)?;
+        }
+        // A mount that has outlasted a detachment by force needs the token of the new attachment.
         lock_tokens(&self.directory)
             .and_then(|_turn| write_private(&self.file(&staging_path, "token"), token))
             .map_err(internal)?;
+        if is_served {
+            return Ok(());
+        }
         let of_claim = used.and_then(|used| used.file_system).map(|it| it.options).unwrap_or_default().join(",");
         self.start(&staging_path, &of_claim, None).await?;
         write_private(&self.file(&staging_path, "options"), &of_claim).map_err(internal)
@@ -135,22 +148,36 @@ impl MountOptions {
             run(Command::new(&self.program).args(["umount", "--", path])).await?;
         }
         let _turn = lock_tokens(&self.directory).map_err(internal)?;
-        self.own.locked().remove(&self.file(path, "token"));
         // A file that is missing was removed by an earlier call.
-        ["options", "token", "log"].iter().for_each(|extension| drop(fs::remove_file(self.file(path, extension))));
+        ["options", "token", "owner", "log"].iter().for_each(|extension| drop(fs::remove_file(self.file(path, extension))));
         Ok(())
     }
 
     /// A mount whose process is dead has nothing to pass on.
     async fn take(self: Arc<Self>, path: String) -> Result<(), Status> {
+        let _taking = TAKING.lock().await;
         if kernel::at(&path, kernel::is_served).await? {
             let old = "an earlier release has started it, so drain this node, which that release needs once more";
             let options = fs::read_to_string(self.file(&path, "options")).map_err(|_| Status::failed_precondition(old))?;
             self.start(&path, &options, Some("--takeover")).await?;
             tracing::info!("the mount on {path} is taken over");
         }
-        self.own.locked().insert(self.file(&path, "token"));
-        Ok(())
+        self.own(&path)
+    }
+
+    /// Returns when each mount of this process has been unstaged or taken over.
+    pub(crate) async fn outlast_mounts(&self) {
+        for round in 0_u64.. {
+            let (taking, mounts) = (TAKING.lock().await, farshore_client::fuse::our_mounts());
+            let points = mounts.iter().filter_map(|mount| mount.point.to_str());
+            match points.filter(|point| is_own(&self.file(point, "token"))).count() {
+                0 => return,
+                left if round % 600 == 0 => tracing::warn!("this process ends when its {left} mounts are taken over or unstaged"),
+                _ => {}
+            }
+            drop(taking);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     }
 
     /// Tries until no mount of another mounter is left. A mount refuses while it cannot commit.
@@ -159,7 +186,7 @@ impl MountOptions {
             let mounts = farshore_client::fuse::our_mounts();
             let points: Vec<&str> = mounts.iter().filter_map(|mount| mount.point.to_str()).collect();
             let (mut tokens, mut is_done) = (token_files(&self.directory).unwrap_or_default(), true);
-            tokens.retain(|token| !self.own.locked().contains(token));
+            tokens.retain(|token| !is_own(token));
             for token in tokens {
                 let age = fs::metadata(&token).and_then(|it| it.modified()).ok().and_then(|time| time.elapsed().ok());
                 is_done &= match points.iter().find(|point| self.file(point, "token") == token) {

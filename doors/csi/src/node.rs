@@ -39,6 +39,13 @@ impl Node {
             options.take_over(&self.busy).await;
         }
     }
+
+    /// Returns when no mount would end with this process's container.
+    pub async fn outlast_mounts(&self) {
+        if let Mounter::Here(options) = &*self.mounter {
+            options.outlast_mounts().await;
+        }
+    }
 }
 
 async fn publish(PublishRequest { staging_path, path, .. }: PublishRequest, is_read_only: bool) -> Result<Empty, Status> {

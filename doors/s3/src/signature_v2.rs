@@ -53,13 +53,16 @@ pub(crate) fn verify<B>(keys: &Keys, bucket: Option<String>, request: &mut Reque
         return Err(s3_error!(AccessDenied, "version 2 does not sign the parameter {name}; sign this URL with version 4 (s3v4)"));
     }
     let resource = format!("{}{}", bucket.map_or_else(String::new, |bucket| format!("/{bucket}")), request.uri().path());
-    let text = signed_text(request.method().as_str(), request.headers(), &expires, &resource, &query);
+    // Some clients sign a bucket with a slash at its end, which their URL lacks.
+    let resources = [(resource.matches('/').count() == 1).then(|| format!("{resource}/")), Some(resource)];
     let account = keys.account(&access_key)?;
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, account.secret().as_bytes());
     // A plus that was not escaped has become a space.
     let signature = STANDARD.decode(signature.replace(' ', "+")).unwrap_or_default();
-    hmac::verify(&key, &text, &signature)
-        .map_err(|_| s3_error!(SignatureDoesNotMatch, "the URL or a signed header was changed"))?;
+    let text = |resource: &String| signed_text(request.method().as_str(), request.headers(), &expires, resource, &query);
+    if !resources.iter().flatten().any(|resource| hmac::verify(&key, &text(resource), &signature).is_ok()) {
+        return Err(s3_error!(SignatureDoesNotMatch, "the URL or a signed header was changed"));
+    }
     let is_kept = |pair: &&str| pairs(pair).first().is_some_and(|(name, _)| query.contains_key(name));
     let kept: Vec<&str> = request.uri().query().unwrap_or_default().split('&').filter(is_kept).collect();
     *request.uri_mut() = format!("{}?{}", request.uri().path(), kept.join("&")).parse().map_err(|_| s3_error!(InvalidURI))?;

@@ -178,8 +178,9 @@ fn a_tree_of_others_comes_from_minio_also_without_credentials() {
 fn a_tree_of_others_comes_from_seaweedfs_and_a_key_that_it_cannot_store_fails_alone() {
     let seaweedfs = Cloud::seaweedfs();
     let world = take_in_a_tree_of_others(&seaweedfs);
-    ["lib", "new"].iter().for_each(|name| fs::write(world.scratch("clash").join(name), "x").unwrap());
+    ["lib", "new", "z\\a.b"].iter().for_each(|name| fs::write(world.scratch("clash").join(name), "x").unwrap());
     let words = format!("sync clash {}/theirs -p 1 --dst-credentials {}", seaweedfs.url(), seaweedfs.keys_file().display());
     let partly = world.operate(PRIMARY, &words);
-    assert!(partly.status.code() == Some(1) && partly.stderr.contains("1 copied (1 B), 1 failed"), "{partly:?}");
+    assert!(partly.status.code() == Some(1) && partly.stderr.contains("1 copied (1 B), 2 failed"), "{partly:?}");
+    assert_eq!(world.operate(PRIMARY, "cat demo:/in/z/a.b").done().text(), "z/a.b", "a backslash has replaced nothing");
 }

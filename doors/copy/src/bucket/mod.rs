@@ -7,6 +7,7 @@ mod uploads;
 use crate::{Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Listing, Missing, PART_BYTES, Reader, Scan, Store};
 use async_trait::async_trait;
 use bytes::Bytes;
+use farshore_control::drafts::draft_name;
 use farshore_objects::{BucketError, BucketUrl, Credentials, ObjectMeta, PinnedError, PlainBucket, Verifier};
 use farshore_types::name::quoted;
 use farshore_types::{NewNode, Timestamp};
@@ -29,6 +30,7 @@ pub struct Bucket {
     place: String,
     unanswered: Arc<AtomicU32>,
     left: Arc<uploads::Left>,
+    keeps_backslashes: Arc<tokio::sync::OnceCell<bool>>,
 }
 
 impl Bucket {
@@ -38,7 +40,24 @@ impl Bucket {
             PlainBucket::open(url, credentials).await.map_err(|error| Error::new(ErrorKind::Usage, error.to_string()))?;
         let service = url.endpoint().unwrap_or(url.scheme().name);
         let place = format!("{service} {} {}/{}", url.namespace(), url.bucket(), url.prefix());
-        Ok(Bucket { objects, place, unanswered: Arc::default(), left: Arc::default() })
+        Ok(Bucket { objects, place, unanswered: Arc::default(), left: Arc::default(), keeps_backslashes: Arc::default() })
+    }
+
+    /// SeaweedFS and Azure store a backslash as a slash, and so replace another object. A small object of our own shows whether this one does.
+    async fn writable<'a>(&self, key: &'a [u8]) -> Result<&'a str, Error> {
+        let probe = async || {
+            let draft = draft_name();
+            let probe = format!("{draft}\\probe");
+            self.judge(self.objects.put(&probe, Bytes::new()).await, refused).await?;
+            let renamed = self.objects.head(&format!("{draft}/probe")).await;
+            let _ = self.objects.delete(&probe).await;
+            Ok::<_, Error>(self.judge(renamed, failed).await?.is_none())
+        };
+        if key.contains(&b'\\') && !*self.keeps_backslashes.get_or_try_init(probe).await? {
+            let message = format!("the service would store {} with slashes for its backslashes; rename it", quoted(key));
+            return Err(Error::new(ErrorKind::Entry, message));
+        }
+        name(key)
     }
 
     /// Classifies the outcome of a request for one object. If that gets no answer while the bucket does, the object fails alone.
@@ -131,7 +150,7 @@ impl Store for Bucket {
     }
 
     async fn write(&self, key: &[u8], mut content: Content, _: Attributes, _: Inherit) -> Result<(), Error> {
-        let name = name(key)?;
+        let name = self.writable(key).await?;
         if content.size > OBJECT_BYTES_MAX {
             return Err(Error::new(
                 ErrorKind::Entry,
@@ -149,7 +168,7 @@ impl Store for Bucket {
         if node != NewNode::Directory {
             return Err(no_links());
         }
-        self.judge(self.objects.put(name(key)?, Bytes::new()).await, refused).await
+        self.judge(self.objects.put(self.writable(key).await?, Bytes::new()).await, refused).await
     }
 
     async fn set_attributes(&self, _: &[u8], _: Attributes) -> Result<(), Error> {

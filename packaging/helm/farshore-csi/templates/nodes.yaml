@@ -32,6 +32,8 @@ spec:
       # The two processes of a takeover must be in one network namespace.
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
+      # A mounter that is deleted stays until its mounts are taken over or unstaged, for up to a year.
+      terminationGracePeriodSeconds: 31536000
       {{- end }}
       securityContext: { runAsUser: 0 }
       containers:

@@ -55,8 +55,10 @@ async fn a_new_mounter_takes_the_mounts_over_and_ids_can_be_mapped_before_and_af
     let world = World::start(ONE_NODE);
     let kubelet = Kubelet(world.scratch("kubelet"));
     let start = |flags: &str| Driver::start(&world, "mounter", &format!("--node a --region us-east -o cache-size=0 {flags}"));
-    let (old, driver) =
-        (start(""), Driver::start(&world, "driver", "--controller --node a --region us-east --mounter mounter/csi.sock"));
+    let (old, driver) = (
+        start("--takeover first"),
+        Driver::start(&world, "driver", "--controller --node a --region us-east --mounter mounter/csi.sock"),
+    );
     let claim = create(&driver, "claim", MIB, None).await.unwrap();
     let pod = Pod::start(&kubelet, (&driver, &driver), &claim, used(Mode::SingleNodeWriter, &["idmap"])).await;
     let mapped = |name: &str| {
@@ -66,9 +68,14 @@ async fn a_new_mounter_takes_the_mounts_over_and_ids_can_be_mapped_before_and_af
     let (mut open, before) = (fs::File::create(pod.path.join("log")).unwrap(), mount_processes(&kubelet.0));
     open.write_all(b"before ").unwrap();
 
+    // A mounter that is told to end stays for its mounts.
+    let log = |words: &str| fs::read_to_string(world.scratch("logs").join("mounter.log")).unwrap().contains(words);
+    old._process.signal(libc::SIGTERM);
+    wait_for("the old mounter to wait", SOON, || log("ends when its 1 mounts").then_some(()));
     let _new = start("--takeover ready");
     wait_for("the new mounter to be ready", SOON, || world.scratch("").join("ready").exists().then_some(()));
-    drop(old);
+    let state = format!("/proc/{}/status", old._process.id());
+    wait_for("the old mounter to end", SOON, || fs::read_to_string(&state).unwrap().contains("zombie").then_some(()));
     wait_for("the old process to end", SOON, || {
         mount_processes(&kubelet.0).iter().all(|pid| !before.contains(pid)).then_some(())
     });
@@ -80,6 +87,26 @@ async fn a_new_mounter_takes_the_mounts_over_and_ids_can_be_mapped_before_and_af
         Command::new("sh").args(["-ec", "setfattr -n trusted.a log; getfattr -m - log | grep trusted.a"]).current_dir(&pod.path),
         SOON,
     );
+    pod.end(&driver, &driver).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mount_that_has_outlasted_a_detachment_by_force_goes_on_with_the_next_attachment() {
+    fuse::require_fuse();
+    let world = World::start(ONE_NODE);
+    let (kubelet, driver) =
+        (Kubelet(world.scratch("kubelet")), Driver::start(&world, "driver", "--controller --node a --region us-east"));
+    let (claim, used) = (create(&driver, "claim", MIB, None).await.unwrap(), used(Mode::SingleNodeWriter, &[]));
+    let pod = Pod::start(&kubelet, (&driver, &driver), &claim, used.clone()).await;
+    let (mut controller, volume, node) = (ControllerClient::new(driver.channel()), claim.clone(), pod.node.clone());
+    controller.controller_unpublish_volume(DetachRequest { volume: claim.clone(), node: node.clone() }).await.unwrap();
+    let writes = || fs::write(pod.path.join("file"), "x").is_ok();
+    wait_for("the revocation", SOON, || (!writes()).then_some(()));
+    let attach = AttachRequest { volume, node, used: Some(used.clone()), is_read_only: false };
+    let context = controller.controller_publish_volume(attach).await.unwrap().into_inner().context;
+    let stage = StageRequest { volume: claim, context, staging_path: text(&pod.staging), used: Some(used) };
+    NodeClient::new(driver.channel()).node_stage_volume(stage).await.unwrap();
+    wait_for("the new token to be used", SOON, || writes().then_some(()));
     pod.end(&driver, &driver).await;
 }
 

@@ -184,6 +184,7 @@ class Page(Case):
         wait_for_rollout("daemonset/farshore-node-virginia", "deployment/farshore-controller")
         after = sh("pgrep --full --list-full '^/usr/bin/farshore mount'")
         self.assertTrue(after.count("\n") == 1 and not after.startswith(before.strip() + " ") and "cache-size=1GiB" in after, after)
+        sh("kubectl delete pod --namespace farshore --selector app=farshore-mounter-virginia --timeout 3m")
         self.assert_counts_on("writer")
 
     def read_with_keys_that_cannot_write(self):

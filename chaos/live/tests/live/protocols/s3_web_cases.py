@@ -45,6 +45,7 @@ class Requests(unittest.TestCase):
         put = url("put_object", ContentType="a/b", Metadata={"who": "me"})
         self.assertIn("AWSAccessKeyId=", put)
         self.assertEqual(fetch("PUT", put, b"signed")[0], 200)
+        self.assertEqual(fetch("HEAD", usual.generate_presigned_url("head_bucket", B))[0], 200)
         status, data, headers = fetch("GET", url("get_object", 7 * 86400, ResponseContentDisposition="attachment; filename=a&b"))
         self.assertEqual((status, data, headers["content-type"], headers["x-amz-meta-who"]), (200, b"signed", "a/b", "me"))
         for method, refused, headers in [
