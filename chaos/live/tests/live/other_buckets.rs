@@ -73,11 +73,16 @@ pub fn upload_through(cloud: &Cloud, mishap_ends_the_sync: bool) -> usize {
     fs::create_dir(directory.join("source")).and_then(|()| fs::write(directory.join("source/large"), &content)).unwrap();
     let upload =
         |address| sync(directory, &format!("source {} -p 1 --dst-credentials {keys}", cloud.url_at(address, "shore/up")));
-    if mishap_ends_the_sync {
+    // A killed process stays a zombie until this is dropped.
+    let _killed = mishap_ends_the_sync.then(|| {
         let (address, sent) = relay(cloud.address(), Mishap::Stall);
-        let _killed = Running(upload(address).spawn().unwrap());
+        let sync = Running(upload(address).spawn().unwrap());
         wait_for("the third part", 2 * SOON, || (sent.load(SeqCst) >= 20 * MIB).then_some(()));
-    }
+        process::signal(sync.0.id(), libc::SIGKILL);
+        let status = format!("/proc/{}/status", sync.0.id());
+        wait_for("the sync to end", SOON, || fs::read_to_string(&status).unwrap().contains("zombie").then_some(()));
+        sync
+    });
     let (address, sent) = relay(cloud.address(), if mishap_ends_the_sync { Mishap::None } else { Mishap::Cut });
     process::succeed(&mut upload(address), 3 * SOON);
     process::succeed(
