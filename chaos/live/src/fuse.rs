@@ -56,7 +56,7 @@ fn parse(text: &str) -> Vec<Mounted> {
         let fields: Vec<&str> = front.split(' ').collect();
         Some(Mounted {
             connection: fields.get(2)?.split_once(':')?.1.parse().ok()?,
-            point: PathBuf::from(fields.get(4)?),
+            point: PathBuf::from(fields.get(4)?.replace("\\040", " ")),
             kind: back.split(' ').next()?.to_owned(),
         })
     };

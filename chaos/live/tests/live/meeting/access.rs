@@ -1,6 +1,6 @@
 //! No door and no copy widens access (law 36). `protocols` has the cases of single requests.
 
-use super::{SINGLE, gateway, hold_back_readers, mount, shell};
+use super::{SINGLE, gateway, mount, shell};
 use farshore_live::world::{PRIMARY, SOON};
 use farshore_live::{World, fuse, wait_for};
 use std::fs;
@@ -77,22 +77,23 @@ fn law_36_sync_gives_an_existing_directory_the_acl_that_shuts_a_user_out() {
 fn law_36_cp_opens_nothing_to_the_group_before_the_acl_is_there() {
     const SHOW: &str = "getfacl -n . file open";
     fuse::require_fuse();
-    let world = World::start(SINGLE);
+    let world = World::start_with_bucket_proxies(SINGLE);
     let (mount, source) = (mount(&world, "all", FRESH), world.scratch("source"));
     shell(
         &source,
         "mkdir open; echo text | tee file > open/file; chmod 700 . open; chmod 600 file; setfacl -m u:1001:rwX . file",
     );
     shell(mount.path(), "mkdir -p old/open");
-    let leases = ["file", "open/file"].map(|name| hold_back_readers(&source.join(name)));
+    // Each copy then stands still with its first files unfinished.
+    world.bucket_answers_to(PRIMARY, &["PUT"], Some(503));
     for (from, to, name) in [("source", "demo:/new", "new"), ("source/open", "demo:/old", "old/open")] {
         let mut copy = world.command(&["cp", "-r", from, to]).spawn().unwrap();
-        wait_for("the first file", SOON, || fs::read_dir(mount.join(name)).ok()?.next().map(drop));
-        let modes = shell(&mount.join(name), "find . -printf '%m\\n' | sort -u");
+        wait_for("the first file", SOON, || fs::read_dir(mount.join(name)).ok()?.flatten().find(|it| it.path().is_file()));
+        let modes = shell(&mount.join(name), "find . -maxdepth 1 -printf '%m\\n' | sort -u");
         copy.kill().and_then(|()| copy.wait()).unwrap();
         assert_eq!(modes, if name == "new" { "600\n700\n" } else { "644\n700\n" });
     }
-    drop(leases);
+    world.bucket_answers(PRIMARY, None);
     for line in ["cp -r source demo:/whole", "cp -r demo:/whole back"] {
         world.operate(PRIMARY, line).done();
     }
