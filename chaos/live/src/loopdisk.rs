@@ -74,7 +74,9 @@ impl LoopDisk {
     }
 
     fn mount(&self) {
-        run("mount", &["-o", "loop,errors=remount-ro", text(&self.image), text(&self.point)]);
+        // On a thin disk the kernel's own tables can be the first that find no space. That must not keep the node from writing.
+        let options = if self.host.is_some() { "loop,errors=continue" } else { "loop,errors=remount-ro" };
+        run("mount", &["-o", options, text(&self.image), text(&self.point)]);
     }
 
     fn ballast(&self) -> PathBuf {
@@ -95,8 +97,10 @@ impl LoopDisk {
         fs::remove_file(self.ballast()).expect("the ballast is there");
     }
 
-    /// Uses all space behind a thin disk.
+    /// Uses all space behind a thin disk, also that of the blocks which its files have given back.
     pub fn fill_device(&self) {
+        run("sync", &["--file-system", text(&self.point)]);
+        run("fstrim", &[text(&self.point)]);
         fill(&self.ballast_of_device());
     }
 

@@ -2,8 +2,8 @@
 //! the other nodes restore the lost data (laws 24, 25, 28).
 
 use crate::restart::{get, put};
-use farshore_live::world::stand;
-use farshore_live::{LoopDisk, Random, World, WorldOptions, require_loop_disks, wait_for};
+use farshore_live::world::{PRIMARY, stand};
+use farshore_live::{LoopDisk, Random, World, WorldOptions, require_loop_disks, tree, wait_for};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -280,6 +280,8 @@ fn law_24_a_page_of_the_state_that_the_disk_does_not_take_stops_its_node_alone()
     let (node, disk) = on_disk(&world, |point| LoopDisk::thin(&world.scratch("thin"), 2 * SMALL_DISK_MIB, point));
     disk.fill_device();
     // The log's blocks are already allocated. New pages of the state reach the kernel's cache, but not the disk.
+    tree::write(&world.scratch("many"), 300, 1, 1);
+    world.operate(PRIMARY, "cp -r many demo:/many").done();
     let trouble = write_until_stopped(&world, node);
     assert!(trouble.contains("could not be written to the disk"), "{trouble}");
     comes_back(&world, || disk.empty_device());

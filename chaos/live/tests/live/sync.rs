@@ -122,7 +122,11 @@ fn a_sync_that_is_broken_off_leaves_the_old_file_and_its_repeat_leaves_nothing_e
             let blocks = world.blocks(PRIMARY);
             let mut running = Running(command(&world, "source", to, "--bwlimit 8MiB/s").stdout(Stdio::null()).spawn().unwrap());
             let has_new_block = || world.blocks(PRIMARY).keys().any(|block| !blocks.contains_key(block));
-            wait_for("a part", 2 * SOON, || (if to == "demo:/to" { has_new_block() } else { unfinished(to) > 0 }).then_some(()));
+            // The bucket forgets a part whose sender dies before the answer, even if it has all its bytes. So it is to have several.
+            let least = if to == "local" { 1 } else { 3 };
+            wait_for("a part", 2 * SOON, || {
+                (if to == "demo:/to" { has_new_block() } else { unfinished(to) >= least }).then_some(())
+            });
             process::signal(running.0.id(), signal);
             assert_eq!(running.0.wait().unwrap().signal(), Some(signal));
             assert_eq!(sync(&world, "old", to, "--dry --check-all")["skipped"], 1, "{to} has the old file");
