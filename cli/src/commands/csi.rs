@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the mounter before this one may take to begin the work on a call that it has accepted.
+/// How long the mounter before this one may take to begin the work on a call that it has accepted. If it takes longer, it keeps that one
+/// mount, and does not end before the claim is unstaged.
 const CALLS_BEGIN_WITHIN: Duration = Duration::from_secs(2);
 
 pub const HELP: &str = "\

@@ -5,7 +5,9 @@ use crate::proto::{Capabilities, Capability, Use, capability};
 use farshore_control::{Error, ErrorKind};
 use farshore_types::Locked;
 use std::collections::HashSet;
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tonic::{Response, Status};
 
 pub(crate) type Answer<T> = Result<Response<T>, Status>;
@@ -43,6 +45,22 @@ pub(crate) fn status(error: Error) -> Status {
         ErrorKind::Refused => Status::failed_precondition(error.to_string()),
         ErrorKind::Unavailable | ErrorKind::TimedOut => Status::unavailable(error.to_string()),
         _ => Status::internal(error.to_string()),
+    }
+}
+
+/// Repeats a task for ever. A failure is logged once, with what follows from it, until the task succeeds or fails in another way.
+pub(crate) async fn repeat<F>(every: Duration, consequence: &str, task: impl Fn() -> F) -> Infallible
+where
+    F: Future<Output = Result<(), Status>>,
+{
+    let mut told = None;
+    loop {
+        let failure = task().await.err().map(|status| status.message().to_owned());
+        if let Some(why) = failure.as_ref().filter(|_| failure != told) {
+            tracing::error!("{consequence}: {why}");
+        }
+        told = failure;
+        tokio::time::sleep(every).await;
     }
 }
 

@@ -3,7 +3,7 @@
 //! A node makes a claim's token file from two halves. The attachment has the token's id and a random number. [`Shared`] has the certificate,
 //! the buckets' credentials, and the seed from which that number gives the token's secret.
 
-use crate::calls::{TOKEN, internal};
+use crate::calls::{TOKEN, internal, repeat};
 use crate::mounter;
 use farshore_types::{Access, TokenId};
 use farshore_wire::token::{self, TokenFile};
@@ -93,17 +93,11 @@ impl NodeCredentials {
 
     /// Keeps the token files in a mounter's directory up to date. Their mounts follow them.
     pub async fn keep_renewed(&self, directory: &Path) -> Infallible {
-        let mut told = None;
-        loop {
-            tokio::time::sleep(RENEW_EVERY).await;
-            let (Ok(shared), directory) = (self.read(), directory.to_owned()) else { continue };
-            let renewal = tokio::task::spawn_blocking(move || renew(&shared, &directory).map_err(internal)).await;
-            let failure = renewal.map_err(internal).flatten().err().map(|status| status.message().to_owned());
-            if let Some(why) = failure.as_ref().filter(|_| failure != told) {
-                tracing::error!("the credentials of claims are not renewed: {why}");
-            }
-            told = failure;
-        }
+        repeat(RENEW_EVERY, "the credentials of claims are not renewed", || async {
+            let (Ok(shared), directory) = (self.read(), directory.to_owned()) else { return Ok(()) };
+            tokio::task::spawn_blocking(move || renew(&shared, &directory).map_err(internal)).await.map_err(internal)?
+        })
+        .await
     }
 }
 

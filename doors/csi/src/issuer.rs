@@ -1,6 +1,6 @@
 //! Makes the tokens of attachments, and keeps what the nodes have of them up to date with the controller's own files.
 
-use crate::calls::{TOKEN, status};
+use crate::calls::{TOKEN, repeat, status};
 use crate::credentials::Shared;
 use crate::sharing::Sharing;
 use farshore_control::Deployment;
@@ -103,15 +103,9 @@ impl Issuer {
     }
 
     pub(crate) async fn keep_shared(&self) -> Infallible {
-        let (Some(sharing), mut told) = (&self.sharing, None) else { return std::future::pending().await };
-        loop {
-            let failure = self.share(sharing).await.err().map(|status| status.message().to_owned());
-            if let Some(why) = failure.as_ref().filter(|_| failure != told) {
-                tracing::error!("the nodes keep the credentials that they have: {why}");
-            }
-            told = failure;
-            tokio::time::sleep(READ_EVERY).await;
-        }
+        let Some(sharing) = &self.sharing else { return std::future::pending().await };
+        repeat(READ_EVERY, "the nodes keep the credentials that they have", || async { self.share(sharing).await.map(drop) })
+            .await
     }
 
     /// A mount would wait for ever for a bucket that refuses its blocks.

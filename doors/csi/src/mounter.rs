@@ -8,7 +8,7 @@ use crate::proto::node_client::NodeClient;
 use crate::proto::{StageRequest, VolumeAt};
 use crate::{claims, kernel};
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, LazyLock};
@@ -19,6 +19,8 @@ use tonic::transport::{Channel, Endpoint};
 
 /// The pause before a takeover is tried again.
 const TAKE_AGAIN: Duration = Duration::from_secs(5);
+/// Interval at which a process that is to end counts its mounts. Another process takes them over, and tells it nothing.
+const COUNT_EVERY: Duration = Duration::from_secs(1);
 /// For so long, a token without a mount is that of a mount which another mounter is starting.
 const STARTING_MAX: Duration = Duration::from_secs(120);
 
@@ -68,9 +70,7 @@ async fn run(command: &mut Command) -> Result<(), Status> {
 
 /// Replaces a file in one step. Only this user can read it.
 pub(crate) fn write_private(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
-    file.write_all(text.as_bytes()).and_then(|()| file.as_file().sync_all())?;
-    Ok(file.persist(path).map(drop)?)
+    farshore_disk::write_durably(path, text.as_bytes(), 0o600)
 }
 
 /// Keeps a renewal from bringing back a token file that is replaced or removed meanwhile.
@@ -176,7 +176,7 @@ impl MountOptions {
                 _ => {}
             }
             drop(taking);
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            tokio::time::sleep(COUNT_EVERY).await;
         }
     }
 

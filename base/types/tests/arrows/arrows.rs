@@ -53,7 +53,10 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-server", &["farshore-client", "farshore-wire", "farshore-types"]),
     ("farshore-gateway", &["farshore-server", "farshore-client", "farshore-types"]),
     ("farshore-webdav", &["farshore-server", "farshore-client", "farshore-types"]),
-    ("farshore-csi", &["farshore-control", "farshore-client", "farshore-objects", "farshore-wire", "farshore-types"]),
+    (
+        "farshore-csi",
+        &["farshore-control", "farshore-client", "farshore-objects", "farshore-wire", "farshore-disk", "farshore-types"],
+    ),
     ("farshore-capi", &["farshore-client", "farshore-sdks", "farshore-types"]),
     ("farshore-python", &["farshore-client", "farshore-sdks", "farshore-types"]),
     ("farshore-backup", &["farshore-changelog", "farshore-objects", "farshore-types"]),
