@@ -8,7 +8,6 @@ use rsa::traits::PublicKeyParts;
 use rsa::{PrivateKey, PublicKey};
 use sha2::{Digest, Sha256};
 use std::fmt;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -54,9 +53,9 @@ impl KeyFile {
     }
 
     fn read(&self) -> Result<PrivateKey, KeyError> {
-        let mut bytes = Zeroizing::new(Vec::new());
-        let read = std::fs::File::open(&self.path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
-        read.map_err(|error| self.error(format!("cannot be read: {error}"), "name the file of the volume's RSA key"))?;
+        let read = std::fs::File::open(&self.path).and_then(|file| farshore_disk::text::bytes(file, FILE_BYTES_MAX));
+        let unreadable = |error| self.error(format!("cannot be read: {error}"), "name the file of the volume's RSA key");
+        let bytes = Zeroizing::new(read.map_err(unreadable)?);
         let text = Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned());
         let key = if let Some(pem) = section(&text, "ENCRYPTED PRIVATE KEY") {
             let fix = || format!("put the key's passphrase into ${}", PASSPHRASE_VARIABLES[0]);
@@ -198,7 +197,7 @@ mod tests {
         let mut keyring = key(at, "own").new_keyring().unwrap();
         let refusals = [
             (key(at, "absent"), "cannot be read"),
-            (key(at, "/dev/zero"), "no private RSA key"),
+            (key(at, "/dev/zero"), "more than 65536 bytes"),
             (key(at, "other"), "not a key of this volume"),
             (key(at, "short"), "fewer than 2048 bits"),
             (key(at, "curve"), "no private RSA key"),

@@ -1,7 +1,10 @@
-//! Writes small files that survive a crash: identities, records, keys, markers. Also says how full a disk is.
+//! Writes small files that survive a crash: identities, records, keys, markers. Also says how full a disk is, and reads the files that
+//! people write.
 //!
 //! Both the control plane and the crates that move data write such files. `types` is the only other crate that both may use, and
 //! it does no I/O. This crate depends on `std` and `libc` alone.
+
+pub mod text;
 
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};

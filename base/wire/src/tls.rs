@@ -205,16 +205,8 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Most bytes of a certificate, key or token file. A flag may name a device without an end.
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
 pub(crate) fn read(file: &Path) -> Result<String, IdentityError> {
-    let refused = |why: String| IdentityError { file: file.to_owned(), why };
-    let text = std::fs::File::open(file).and_then(|file| std::io::read_to_string(std::io::Read::take(file, FILE_BYTES_MAX + 1)));
-    match text.map_err(|error| refused(error.to_string()))? {
-        text if text.len() as u64 > FILE_BYTES_MAX => Err(refused(format!("the file has more than {FILE_BYTES_MAX} bytes"))),
-        text => Ok(text),
-    }
+    farshore_disk::text::read(file).map_err(|error| IdentityError { file: file.to_owned(), why: error.to_string() })
 }
 
 fn follow(identity: &Weak<Mutex<Arc<Loaded>>>, file: &Path, read: impl Fn() -> Result<Material, IdentityError>) {

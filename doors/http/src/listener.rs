@@ -70,10 +70,12 @@ pub enum ListenError {
 impl TlsFiles {
     fn load(&self) -> Result<TlsAcceptor, ListenError> {
         let wrong = |file: &PathBuf, why: String| ListenError::Tls { file: file.clone(), why };
-        let chain = CertificateDer::pem_file_iter(&self.certificate).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        let read =
+            |file: &PathBuf| farshore_disk::text::read(file).map_err(|error| wrong(file, format!("it cannot be read: {error}")));
+        let chain = CertificateDer::pem_slice_iter(read(&self.certificate)?.as_bytes()).collect::<Result<Vec<_>, _>>();
         let chain = chain.map_err(|error| wrong(&self.certificate, format!("it is no certificate in PEM: {error}")))?;
         // The parser's own message may quote the key.
-        let key = PrivateKeyDer::from_pem_file(&self.key)
+        let key = PrivateKeyDer::from_pem_slice(read(&self.key)?.as_bytes())
             .map_err(|_| wrong(&self.key, "it cannot be read as a key in PEM".to_owned()))?;
         let builder = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let config =

@@ -89,7 +89,7 @@ pub(crate) fn trusting(ca: Option<&Path>) -> io::Result<ClientConfig> {
     let Some(ca) = ca else { return Ok(config.with_native_roots()?.with_no_client_auth()) };
     let failed = |why: &dyn fmt::Display| io::Error::other(format!("no CA certificate can be read from {}: {why}", ca.display()));
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(ca).map_err(|error| failed(&error))? {
+    for certificate in CertificateDer::pem_slice_iter(farshore_disk::text::read(ca).map_err(|error| failed(&error))?.as_bytes()) {
         roots.add(certificate.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
     }
     if roots.is_empty() {
