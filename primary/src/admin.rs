@@ -169,7 +169,7 @@ impl Admin {
                 | AdminCall::Upgrade { .. }
                 | AdminCall::RequireFeature { .. }
         );
-        let event = crate::serve::audit::of_call(&call);
+        let event = crate::serve::audit::of_call_in(&self.state, &call);
         match self.execute(call).await {
             Ok(answer) => {
                 event.filter(|_| answer != AdminAnswer::Count { count: 0 }).into_iter().for_each(|event| self.remember(event));
@@ -179,7 +179,8 @@ impl Admin {
         }
     }
 
-    fn remember(&self, AuditEvent { action, detail, .. }: AuditEvent) {
+    fn remember(&self, AuditEvent { action, path, detail, .. }: AuditEvent) {
+        let detail = Vec::from_iter(path.into_iter().chain([detail]).filter(|part| !part.is_empty())).join(": ");
         let mut calls = self.calls.locked();
         if calls.len() == CALLS_MAX {
             calls.pop_front();

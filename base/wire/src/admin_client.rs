@@ -5,6 +5,7 @@
 
 use crate::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall, Health};
 use crate::dial::{Dialer, Obstacle, innermost};
+use crate::host_call::HostMessage;
 use crate::tls::Identity;
 use crate::{header, v1};
 use farshore_macros::boxed;
@@ -112,6 +113,17 @@ impl AdminClient {
     async fn call_extended(&self, address: &str, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
         let answer = self.exchange(address, body_of(call)).await?;
         serde_json::from_slice(&answer).or_else(|_| Err(unexpected(address, &successful(address, &answer)?)))
+    }
+
+    /// Makes a call about a node's host.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn call_host(&self, address: &str, request: serde_json::Value) -> Result<serde_json::Value, AdminError> {
+        let answer = self.exchange(address, body_of(&HostMessage { host: request })).await?;
+        match serde_json::from_slice(&answer) {
+            Ok(HostMessage { host }) => Ok(host),
+            Err(_) => Err(unexpected(address, &successful(address, &answer)?)),
+        }
     }
 
     async fn exchange(&self, address: &str, body: Vec<u8>) -> Result<bytes::Bytes, AdminError> {

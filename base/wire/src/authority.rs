@@ -5,7 +5,7 @@ use crate::tls::Identity;
 use crate::tls::{Holder, Material};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm,
 };
 #[cfg(feature = "test-support")]
 use std::sync::LazyLock;
@@ -15,6 +15,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub const LIFETIME_MAX: Duration = Duration::from_secs(3653 * 86_400);
 /// How far certificates are backdated, because the clocks of other machines may be behind.
 const BACKDATED: Duration = Duration::from_secs(86_400);
+/// The length of a point of the curve that is not compressed.
+const PUBLIC_KEY_BYTES: usize = 65;
 
 /// An authority's certificate and its private key, in PEM.
 pub struct Authority {
@@ -32,20 +34,51 @@ impl Authority {
 
     /// Makes a key and its certificate. `name` is for people. The authority must be one that [`Authority::create`] has made.
     pub fn issue(&self, holder: Holder, name: &str, lifetime: Duration) -> Result<Material, rcgen::Error> {
+        let key = new_key()?;
+        Ok(Material {
+            world: self.world.clone(),
+            authority: self.certificate.clone(),
+            certificate: self.certify(key.public_key_raw(), holder, name, lifetime)?,
+            key: key.serialize_pem(),
+            token: String::new(),
+        })
+    }
+
+    /// Makes the certificate for a key of [`public_key`], whose private half stays where it is.
+    pub fn certify(&self, public_key: &[u8], holder: Holder, name: &str, lifetime: Duration) -> Result<String, rcgen::Error> {
+        if public_key.len() != PUBLIC_KEY_BYTES {
+            return Err(rcgen::Error::CouldNotParseKeyPair);
+        }
         let mut params = dated(CertificateParams::new([holder.name(&self.world)])?, name, lifetime.min(LIFETIME_MAX));
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.extended_key_usages.extend((holder == Holder::Node).then_some(ExtendedKeyUsagePurpose::ServerAuth));
         params.use_authority_key_identifier_extension = true;
-        let (key, issuer) = (new_key()?, Issuer::new(own_params(&self.world), KeyPair::from_pem(&self.key)?));
-        Ok(Material {
-            world: self.world.clone(),
-            authority: self.certificate.clone(),
-            certificate: params.signed_by(&key, &issuer)?.pem(),
-            key: key.serialize_pem(),
-            token: String::new(),
-        })
+        let issuer = Issuer::new(own_params(&self.world), KeyPair::from_pem(&self.key)?);
+        Ok(params.signed_by(&PublicKey(public_key), &issuer)?.pem())
     }
+}
+
+struct PublicKey<'a>(&'a [u8]);
+
+impl PublicKeyData for PublicKey<'_> {
+    fn der_bytes(&self) -> &[u8] {
+        self.0
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        &PKCS_ECDSA_P256_SHA256
+    }
+}
+
+/// A new private key in PEM.
+pub fn private_key() -> Result<String, rcgen::Error> {
+    Ok(new_key()?.serialize_pem())
+}
+
+/// The public half of a key of [`private_key`].
+pub fn public_key(private_key: &str) -> Result<Vec<u8>, rcgen::Error> {
+    Ok(KeyPair::from_pem(private_key)?.public_key_raw().to_vec())
 }
 
 /// rcgen's own choice is P-384, for which ring has no assembly. Every command would pay for that with each node that it calls.

@@ -1,12 +1,10 @@
-//! Says what operations and operators' calls do, in the words of the audit log.
+//! Says what operations do, in the words of the audit log.
 
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
-use farshore_types::{Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, RegionChange, RegionId, Reply};
-use farshore_wire::admin::AdminCall;
+use farshore_types::{Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
 use farshore_wire::audit::AuditEvent;
-use farshore_wire::handover::HandoverCall;
 
 /// A record has only the beginning of a longer path.
 pub(super) const PATH_BYTES_MAX: usize = 4096;
@@ -138,129 +136,5 @@ impl Intent {
         let error = outcome.map_or_else(|why| Some(why.to_owned()), |outcome| outcome.as_ref().err().map(ToString::to_string));
         let (path, to) = (Some(self.subject.text()), self.to.map(Subject::text));
         Ok(AuditEvent { action: self.action.to_owned(), path, to, detail: self.detail, error })
-    }
-}
-
-/// `None` for a read-only call, and for routine calls between clusters.
-pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
-    use {AdminCall as A, HandoverCall as H};
-    let (action, detail) = match call {
-        A::Initialize { .. } => ("initialize", String::new()),
-        A::MemberAdd { member, .. } => ("node add", member.name.clone()),
-        A::MemberChange { add, remove } => ("node change", member_change(*add, *remove)),
-        A::Recover { generation } => ("node recover", format!("generation {generation}")),
-        A::Format { .. } | A::FormatEncrypted { .. } => ("format", String::new()),
-        A::LoadBegin { plan } => ("load", format!("{} records", plan.records)),
-        A::Dump { offset: 0, .. } => ("dump", String::new()),
-        A::Follow { .. } => ("follow", String::new()),
-        A::RosterAdd { cluster } => ("mirror add", format!("cluster {cluster}")),
-        A::Retire { cluster } => ("mirror remove", format!("cluster {cluster}")),
-        A::ReplicationPause { reason, by, .. } => ("replication pause", format!("by {by}: {reason}")),
-        A::ReplicationResume { .. } => ("replication resume", String::new()),
-        A::ReplicationLimit { bytes_per_second: None, by, .. } => ("replication limit", format!("by {by}: none")),
-        A::ReplicationLimit { bytes_per_second: Some(rate), by, reason, .. } => {
-            ("replication limit", format!("by {by}: {rate} B/s {reason}"))
-        }
-        A::ReplicationRetry { reason, .. } => ("replication retry", reason.clone().unwrap_or_default()),
-        A::WriteOff { path, undo, reason, by, region } => {
-            let region = region.as_ref().map(|region| format!(" for {region}")).unwrap_or_default();
-            (if *undo { "undo write-off" } else { "write-off" }, format!("{}{region} by {by}: {reason}", text(path)))
-        }
-        A::SessionEvict { session } => ("session evict", session.to_string()),
-        A::WorkerDrain { session } => ("worker drain", session.to_string()),
-        A::FullSyncStart { dry_run: false, .. } => ("heal", String::new()),
-        A::Repair { leaks_only, .. } => (if *leaks_only { "gc" } else { "fsck repair" }, String::new()),
-        A::StepDown => ("step down", String::new()),
-        #[cfg(feature = "planted-faults")]
-        A::Rewind { to } => ("rewind", format!("to {to}")),
-        A::Region { change } => ("region change", region_change(change)),
-        A::ReplaceBucket { region, address, .. } => ("bucket replace", format!("{region}: {address}")),
-        A::RegionRemove { region } => ("region remove", region.clone()),
-        A::TokenAdd { token } => {
-            ("token create", format!("{} {}: {} {}", token.id, token.name, token.grant.access, token.subdir))
-        }
-        A::Snapshot { change } => change.described()?,
-        A::TokenRevoke { id } => ("token revoke", id.to_string()),
-        A::TrashDays { days } => ("trash days", days.to_string()),
-        A::Compression { compression } => ("compression", compression.name().to_owned()),
-        A::KeyringSet { keyring } => ("key rotate", keyring.described()),
-        A::Quota { change } => change.described(),
-        A::TrashEmpty => ("trash empty", String::new()),
-        A::TopologyApplied { .. } => ("apply", String::new()),
-        A::Upgrade { to } => ("upgrade", format!("to version {to}")),
-        A::RequireFeature { feature, required: true } => ("feature require", feature.clone()),
-        A::RequireFeature { feature, required: false } => ("feature unrequire", feature.clone()),
-        A::Handover { step: H::Freeze { freeze, dry_run: false, .. } } => ("switchover", format!("to cluster {}", freeze.to)),
-        A::Handover { step: H::Promote(_) } => ("failover", String::new()),
-        A::Handover { step: H::ForcePromote(_) } => ("failover", "forced".to_owned()),
-        A::Handover { step: H::Rejoin } => ("failback", String::new()),
-        A::Handover { step: H::Dismiss { .. } } => ("manifest dismiss", String::new()),
-        A::Handover { .. }
-        | A::FullSyncStart { .. }
-        | A::Health
-        | A::Groups
-        | A::GroupStart
-        | A::GroupRemove { .. }
-        | A::Members
-        | A::Survivor
-        | A::Sample
-        | A::Status
-        | A::Lag
-        | A::ReplicationStatus { .. }
-        | A::ReplicationFailing { .. }
-        | A::Sessions
-        | A::Files { .. }
-        | A::Presence { .. }
-        | A::Tree { .. }
-        | A::Recount { .. }
-        | A::Garbage { .. }
-        | A::FullSyncStatus { .. }
-        | A::Locate { .. }
-        | A::Identity { .. }
-        | A::Volume
-        | A::Clock
-        | A::Examine
-        | A::NodeLog { .. }
-        | A::Keyring
-        | A::Cache { .. }
-        | A::Tokens
-        | A::Snapshots
-        | A::Trash { .. }
-        | A::Quotas
-        | A::QuotaTarget { .. }
-        | A::Topology
-        | A::LoadState
-        | A::LoadAdd { .. }
-        | A::Dump { .. }
-        | A::Audit { .. } => return None,
-    };
-    Some(AuditEvent { action: action.to_owned(), detail: super::short(&detail), ..AuditEvent::default() })
-}
-
-fn member_change(add: Option<u64>, remove: Option<u64>) -> String {
-    let parts = [add.map(|id| format!("add node {id}")), remove.map(|id| format!("remove node {id}"))];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
-}
-
-/// A call names only a new region. It has the numbers of the others.
-fn region_change(change: &RegionChange) -> String {
-    use RegionChange as C;
-    match change {
-        C::Add { name, address, .. } => format!("add {name} with the bucket {address}"),
-        C::Workers { region, from } => {
-            let from: Vec<String> = from.iter().map(RegionId::to_string).collect();
-            format!("region {region} gets its workers from the regions {}", from.join(", "))
-        }
-        C::Address { region, address } => format!("the bucket of region {region} is at {address}"),
-        C::WriteTo { region, to: Some(to) } => format!("clients in region {region} write to the bucket of region {to}"),
-        C::WriteTo { region, to: None } => format!("clients in region {region} write to their own bucket"),
-        C::LetGo { region, .. } => format!("region {region} lets its former buckets go"),
-        C::Release { region } => format!("nobody writes to the bucket of region {region} any more"),
-        C::Remove { region, .. } => format!("remove region {region}"),
-        C::Sweep { region } => format!("remove the ledger of region {region}"),
-        C::AddCluster { region, nodes } | C::AddNumberedCluster { region, nodes, .. } => {
-            format!("region {region} gets the nodes {}", nodes.join(", "))
-        }
-        C::RetireCluster { cluster } => format!("retire cluster {cluster}"),
     }
 }

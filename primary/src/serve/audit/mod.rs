@@ -1,5 +1,6 @@
 //! The audit log: each node records the caller, the request and the outcome before it sends the answer (decision 0094).
 
+mod calls;
 mod events;
 mod files;
 mod reads;
@@ -19,7 +20,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-pub(crate) use events::of_call;
+pub(crate) use calls::{of_call, of_call_in};
 pub(crate) use reads::AnsweredRead;
 
 /// Most characters recorded of each text that a caller supplies.

@@ -5,8 +5,11 @@
 use crate::consensus::rest::GroupHost;
 use crate::node::Node;
 use farshore_types::{Locked, Uuid};
+use farshore_wire::accept::Caller;
+use farshore_wire::audit::AuditEvent;
 use farshore_wire::v1;
 use futures::future::BoxFuture;
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tonic::Status;
@@ -28,7 +31,15 @@ pub struct Group {
 pub trait GroupControl: Send + Sync {
     fn start(self: Arc<Self>, volume: String) -> BoxFuture<'static, Result<(), String>>;
     fn remove(self: Arc<Self>, volume: String, uuid: Option<Uuid>) -> BoxFuture<'static, Result<(), String>>;
+
+    /// Answers a call about the node's host. It checks the caller's rights itself.
+    fn answer_host(self: Arc<Self>, _caller: Caller, _request: Value) -> BoxFuture<'static, HostOutcome> {
+        Box::pin(std::future::ready((Err("this node knows nothing of its host".to_owned()), None)))
+    }
 }
+
+/// The answer to a call about the host, and what the audit logs of all volumes say about it.
+pub type HostOutcome = (Result<Value, String>, Option<AuditEvent>);
 
 /// The control of a listener that was given its only group.
 pub(super) struct OneGroup;

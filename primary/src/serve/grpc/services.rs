@@ -369,6 +369,11 @@ impl admin_server::Admin for NodeService {
                 serde_json::to_vec(&self.answer_about_groups(caller, request.header.unwrap_or_default(), call).await?)
             }
             Ok(call) => serde_json::to_vec(&self.answer_in_group(caller, request.header, call).await?),
+            Err(_) if let Ok(call) = serde_json::from_slice(&request.call) => {
+                // In a task of its own, so that a caller who hangs up does not prevent the record.
+                let task = tokio::spawn(super::host::answer((self.routes.clone(), self.control.clone()), caller, call));
+                task.await.map_err(|error| Status::internal(error.to_string()))?
+            }
             Err(error) => {
                 let unknown = |_| Status::invalid_argument(format!("{UNKNOWN_CALL}: {error}"));
                 let call = serde_json::from_slice(&request.call).map_err(unknown)?;
@@ -429,7 +434,8 @@ impl NodeService {
         if denied.is_none() && (matches!(call, AdminCall::Handover { .. }) || audit::of_call(&call).is_some()) {
             host.wake();
         }
-        let answer = match (node.audit_log().and_then(|_| audit::of_call(&call)), denied) {
+        let describe = |_| if denied.is_some() { audit::of_call(&call) } else { audit::of_call_in(&node.state, &call) };
+        let answer = match (node.audit_log().and_then(describe), denied) {
             // In a task of its own, so that a caller who hangs up does not prevent the record.
             (Some(event), denied) => {
                 let task = answer_audited(node.clone(), denied.map_or(Ok(call), Err), audit::actor(caller, &secret, None), event);
