@@ -1,14 +1,16 @@
 //! The command line as clap parses it.
 
 use crate::commands;
-use crate::{terminal, timeout};
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use crate::error::CliError;
+use crate::world::registry;
+use crate::{examples, terminal, timeout};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 
 /// One POSIX file system on every shore: multi-region replication and mirroring.
 #[derive(Debug, Parser)]
 #[command(name = "farshore", version, subcommand_required = true, arg_required_else_help = true)]
-#[command(mut_subcommands = timeout::offer)]
+#[command(mut_subcommands = |verb| examples::append(timeout::offer(verb)))]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -16,7 +18,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start every node, bucket server and the console of a topology on this machine
+    /// Start every node, bucket server and the console of a topology on this machine; on one of several hosts, its own
     Up(commands::up::Args),
     /// Stop what `up` started; the data stays
     Down(commands::down::Args),
@@ -37,6 +39,9 @@ pub enum Command {
     /// Show nodes, buckets, volumes and client sessions
     #[command(after_help = commands::status::HELP)]
     Status(commands::status::Args),
+    /// List the volumes of the deployment
+    #[command(subcommand)]
+    Volume(commands::volume::Action),
     /// Show how far each region is behind the primary
     #[command(after_help = commands::BYTES_HELP)]
     Lag(commands::lag::Args),
@@ -87,7 +92,7 @@ pub enum Command {
     /// Show what could be freed and what holds it, or free it
     #[command(after_help = commands::gc::HELP)]
     Gc(commands::gc::Args),
-    /// Create a volume, or a deployment of one node for it
+    /// Create a volume, or a deployment for it that other machines can mount
     #[command(after_help = commands::format::HELP)]
     Format(commands::format::Args),
     /// Delete a volume with all its data
@@ -178,7 +183,7 @@ pub enum Command {
     Bench(commands::bench::Args),
     /// Measure creating, reading and removing many directories and files
     Mdtest(commands::mdtest::Args),
-    /// Run a metadata node; add, remove, replace, restart nodes
+    /// Run a metadata node; invite, join, add, remove, replace, restart nodes
     Node(commands::node::Args),
     /// Run the server of an embedded bucket
     #[command(hide = true)]
@@ -200,7 +205,7 @@ pub const GROUPS: [(&str, &str); 8] = [
     ("Set up", "demo up down plan apply upgrade format load adopt dump destroy config mirror node console completions"),
     ("Use files", "mount umount consistency ls cat cp sync import clone rm trash snapshot stat summary warmup cache staged"),
     ("Serve files", "gateway webdav csi"),
-    ("Watch", "status lag events info wait locate top stats profile"),
+    ("Watch", "volume status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),
     ("Control access", "token key quota certificate session audit"),
@@ -218,13 +223,22 @@ fn help_template(cli: &clap::Command) -> String {
     )
 }
 
-/// Reads the command line; prints help and usage errors (exit code 2) by itself.
-pub fn parse() -> Command {
-    parse_from(crate::mounting::options::command_line()).unwrap_or_else(|error| error.exit())
+/// Reads the command line, and looks for its deployment. Prints help and usage errors (exit code 2) by itself.
+pub fn parse() -> Result<Command, CliError> {
+    let matches = matches_of(crate::mounting::options::command_line()).unwrap_or_else(|error| error.exit());
+    if let Some(timeout) = timeout::read(&matches) {
+        terminal::set_timeout(timeout);
+    }
+    registry::choose(&matches)?;
+    Ok(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command)
 }
 
 /// Reads the words of a command line. The first is the program's name.
-pub fn parse_from(mut words: Vec<OsString>) -> Result<Command, clap::Error> {
+pub fn parse_from(words: Vec<OsString>) -> Result<Command, clap::Error> {
+    Ok(Cli::from_arg_matches(&matches_of(words)?)?.command)
+}
+
+fn matches_of(mut words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
     let cli = Cli::command();
     if let [_, verb, rest @ ..] = words.as_mut_slice()
         && let Some(verb) = cli.find_subcommand(&*verb).filter(|verb| verb.get_name() == "replication")
@@ -238,11 +252,7 @@ pub fn parse_from(mut words: Vec<OsString>) -> Result<Command, clap::Error> {
         return Err(clap::Error::raw(clap::error::ErrorKind::UnknownArgument, refusal));
     }
     let template = help_template(&cli);
-    let matches = cli.help_template(template).try_get_matches_from(words)?;
-    if let Some(timeout) = timeout::read(&matches) {
-        terminal::set_timeout(timeout);
-    }
-    Ok(Cli::from_arg_matches(&matches)?.command)
+    cli.help_template(template).try_get_matches_from(words)
 }
 
 #[cfg(test)]

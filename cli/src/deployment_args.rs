@@ -1,16 +1,17 @@
 //! The flags that say where a deployment is.
 
 use crate::terminal;
-use crate::world::supervisor;
-use farshore_control::Location;
+use crate::world::{registry, supervisor};
+use farshore_control::deployment::dir::DEFAULT_DIR;
 use farshore_control::doctor::Preflight;
 use farshore_control::keys::KeyFile;
+use farshore_control::{Directory, Location};
 use std::path::PathBuf;
 
 /// `--topology`, `--dir` and `--token`, on every verb that needs a deployment.
-#[derive(Clone, Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct DeploymentArgs {
-    /// The file that declares regions, nodes and buckets [default: ./topology.toml, /etc/farshore/topology.toml, a built-in one]
+    /// The file that declares regions, nodes and buckets [default: ./topology.toml, /etc/farshore/topology.toml, the one that `format` has made for the volume, a built-in one]
     #[arg(long, env = "FARSHORE_TOPOLOGY", value_name = "FILE")]
     pub topology: Option<PathBuf>,
     /// The directory with the data and logs of all local processes [default: `data_dir` of the topology, ./.farshore]
@@ -22,6 +23,11 @@ pub struct DeploymentArgs {
 }
 
 impl DeploymentArgs {
+    /// Whether neither a flag, a variable, a topology file nor the current directory names a deployment.
+    pub fn names_nothing(&self) -> bool {
+        *self == DeploymentArgs::default() && Location::default().file().is_none() && !Directory::new(DEFAULT_DIR).exists()
+    }
+
     /// The location, whose operations show their progress on the terminal.
     pub fn location(&self) -> Location {
         self.location_for(false)
@@ -29,7 +35,10 @@ impl DeploymentArgs {
 
     /// With `json`, operations show neither their tasks nor their steps, because a program reads the output.
     pub fn location_for(&self, json: bool) -> Location {
-        let DeploymentArgs { topology, dir, token } = self.clone();
+        let (topology, dir, token) = match registry::chosen().filter(|_| *self == DeploymentArgs::default()) {
+            Some(entry) => (Some(entry.topology.clone()), Some(entry.dir.clone()), None),
+            None => (self.topology.clone(), self.dir.clone(), self.token.clone()),
+        };
         Location { topology, dir, token, context: terminal::context(json), supervisor: Some(supervisor::local()) }
     }
 }

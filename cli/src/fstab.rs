@@ -3,6 +3,7 @@
 //! [`options`] says which options a line there may have.
 
 use crate::args::{self, Cli};
+use crate::bucket_args::Source;
 use crate::error::{CliError, io_error, io_failed};
 use crate::mounting::options;
 use crate::output::note;
@@ -129,6 +130,7 @@ pub fn given(more: &[(&str, &Path)]) -> Vec<String> {
     let word = |(name, value): (String, Option<String>)| match value {
         None => name,
         Some(value) if PATHS.contains(&name.as_str()) => format!("{name}={}", absolute(&value)),
+        Some(value) if name == "credentials" => format!("{name}={}", Source::parse(value.as_ref())),
         Some(value) if name == PATH_LIST => {
             format!("{name}={}", value.split(':').map(absolute).collect::<Vec<_>>().join(":"))
         }

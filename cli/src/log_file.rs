@@ -43,9 +43,17 @@ fn variable(name: &str) -> Option<PathBuf> {
 
 /// Users' logs lie where the XDG Base Directory Specification says. Root's ignore the environment, which `sudo` may pass on from a user.
 fn usual_dir(is_root: bool, variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
+    if is_root { Some(SYSTEM_DIR.into()) } else { state_dir_by(variable) }
+}
+
+/// The user's directory for what this program keeps between its runs.
+pub fn state_dir() -> Option<PathBuf> {
+    state_dir_by(|name| std::env::var_os(name).map(PathBuf::from))
+}
+
+fn state_dir_by(variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
     let absolute = |name| variable(name).filter(|path| path.is_absolute());
-    let state = || absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")));
-    if is_root { Some(SYSTEM_DIR.into()) } else { Some(state()?.join("farshore")) }
+    Some(absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?.join("farshore"))
 }
 
 /// Opens the log of a process that is about to be started.

@@ -1,11 +1,13 @@
 //! The one binary. Parses, runs one verb, prints the error if there is one, and exits: 0 done, 1 failed, 2 bad usage.
 
 mod args;
+mod bucket_args;
 mod cache;
 mod commands;
 mod demo;
 mod deployment_args;
 mod error;
+mod examples;
 mod exporter;
 mod files;
 mod fstab;
@@ -17,6 +19,7 @@ mod moment;
 mod mounting;
 mod open_files;
 mod output;
+mod place;
 mod progress;
 mod prompt;
 mod render;
@@ -35,7 +38,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let done = fstab::run_if_helper().and_then(|()| {
-        let command = args::parse();
+        let command = args::parse()?;
         world::process::await_pid_file().and_then(|()| start(command))
     });
     match done {
@@ -136,6 +139,7 @@ async fn run(command: Command) -> Done {
         Command::Apply(args) => commands::apply::run(args).await,
         Command::Demo(args) => commands::demo::run(args).await,
         Command::Status(args) => commands::status::run(args).await,
+        Command::Volume(action) => commands::volume::run(action).await,
         Command::Lag(args) => commands::lag::run(args).await,
         Command::Events(args) => commands::events::run(args).await,
         Command::Info(args) => commands::arrival::info(args).await,

@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 48] = [
+const WAITING: [&str; 49] = [
     "adopt",
     "backup",
     "cat",
@@ -29,6 +29,7 @@ const WAITING: [&str; 48] = [
     "manifest dismiss",
     "manifest export",
     "manifest show",
+    "node join",
     "node restart",
     "plan",
     "quota check",

@@ -104,6 +104,8 @@ impl Change {
     pub async fn make(mut self) -> Result<Applied, Error> {
         self.difference.check_supervised()?;
         let steps = self.difference.steps();
+        // Nodes take a new volume and new settings only from the files of their own hosts.
+        crate::enrollment::declaration::declare(&self.difference.deployment).await?;
         self.begin()?;
         self.difference.tidy(&steps).await?;
         for done in 0..steps.len() {

@@ -5,8 +5,7 @@ use crate::{Deployment, Error};
 /// The URL for a region's name, or for the plain address of a bucket of S3, as JuiceFS takes it. Any other URL stays as it is.
 pub fn url_of(deployment: &Deployment, text: &str) -> Result<String, Error> {
     match text.split_once("://") {
-        Some(("http" | "https", rest)) => Ok(of_amazon(rest).unwrap_or_else(|| format!("s3+{text}"))),
-        Some(_) => Ok(text.to_owned()),
+        Some(_) => Ok(as_url(text)),
         None => deployment
             .region(text)
             .map(|region| region.bucket.url.to_string())
@@ -14,8 +13,16 @@ pub fn url_of(deployment: &Deployment, text: &str) -> Result<String, Error> {
     }
 }
 
+/// The URL for the plain address of a bucket of S3. Any other text stays as it is.
+pub fn as_url(text: &str) -> String {
+    match text.split_once("://") {
+        Some(("http" | "https", rest)) => of_amazon(rest).unwrap_or_else(|| format!("s3+{text}")),
+        _ => text.to_owned(),
+    }
+}
+
 /// Converts `BUCKET.s3.REGION.amazonaws.com`, which has the bucket's name in the host.
-pub fn of_amazon(address: &str) -> Option<String> {
+fn of_amazon(address: &str) -> Option<String> {
     let (host, prefix) = address.split_at(address.find('/').unwrap_or(address.len()));
     let (bucket, region) = host.strip_suffix(".amazonaws.com")?.rsplit_once(".s3.")?;
     (!region.contains('.') && !prefix.contains('?')).then(|| format!("s3://{bucket}{prefix}?region={region}"))

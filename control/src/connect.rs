@@ -180,7 +180,7 @@ impl KeySource for DeploymentKeys {
         if let Some(keys) = self.token.as_ref().and_then(|file| token_credentials(file, url).ok()) {
             return Some(keys);
         }
-        let file = crate::input::text(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
+        let file = farshore_disk::text::read(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
         let recorded = Record::load(&self.dir).ok().flatten().map(|record| record.topologies(&self.dir));
         let mut topologies = file.into_iter().chain(recorded.unwrap_or_default());
         topologies.find_map(|topology| secrets::of_region(&self.dir, &topology, region_at(&topology, url)?).ok())

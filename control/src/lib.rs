@@ -11,7 +11,8 @@ mod anchors;
 pub mod apply;
 pub mod audit;
 pub mod backup;
-mod bucket_name;
+#[doc(hidden)]
+pub mod bucket_name;
 mod buckets;
 pub mod certificate;
 pub mod check;
@@ -19,10 +20,14 @@ pub mod clones;
 mod config;
 pub mod connect;
 mod context;
+#[doc(hidden)]
+pub mod credentials;
 pub mod deployment;
 pub mod doctor;
 #[doc(hidden)]
 pub mod drafts;
+#[doc(hidden)]
+pub mod enrollment;
 mod error;
 #[doc(hidden)]
 pub mod exit;
@@ -30,8 +35,6 @@ pub mod exit;
 mod fake_nodes;
 pub mod handover;
 pub mod heal;
-#[doc(hidden)]
-pub mod input;
 #[doc(hidden)]
 pub mod journals;
 pub mod keys;

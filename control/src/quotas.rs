@@ -49,15 +49,7 @@ impl Deployment {
         subject: &QuotaSubject,
         (bytes, inodes): (Option<u64>, Option<u64>),
     ) -> Result<QuotaView, Error> {
-        if bytes.is_none() && inodes.is_none() {
-            return Err(Error::invalid("the quota has no limit to set", "give --capacity, --inodes or both"));
-        }
-        if let Some(bytes) = bytes.filter(|bytes| (1..SPACE_UNIT).contains(bytes)) {
-            return Err(Error::invalid(
-                format!("--capacity: {bytes} bytes hold no file"),
-                "write at least 4KiB, or 0 for no limit",
-            ));
-        }
+        check_limits((bytes, inodes))?;
         let deployment = self.for_volume(volume)?;
         let target = deployment.quota_target(subject).await?;
         let set = AdminCall::Quota { change: QuotaChange::Set { target, bytes, inodes } };
@@ -81,6 +73,28 @@ impl Deployment {
                 return pick(list, target);
             }
         }
+    }
+
+    /// Makes the checks of [`Deployment::set_quota`], and changes nothing. Returns the quota that would be changed, if there is one.
+    #[boxed]
+    pub async fn preview_quota(
+        &self,
+        volume: Option<&str>,
+        subject: &QuotaSubject,
+        limits: (Option<u64>, Option<u64>),
+    ) -> Result<Option<QuotaView>, Error> {
+        check_limits(limits)?;
+        let deployment = self.for_volume(volume)?;
+        let target = deployment.quota_target(subject).await?;
+        Ok(pick(deployment.quota_list().await?, target).ok())
+    }
+
+    /// Fails unless the deployment's only volume has this directory.
+    pub(crate) async fn check_directory(&self, path: &str) -> Result<(), Error> {
+        self.quota_target(&QuotaSubject::Path(path.to_owned())).await.map(drop).map_err(|error| match error.kind {
+            crate::ErrorKind::Refused => Error::refused(format!("the volume has no directory {path:?}"), "name one that exists"),
+            _ => error,
+        })
     }
 
     /// Deletes a quota, and returns it as it was.
@@ -110,6 +124,26 @@ impl Deployment {
             },
         }
     }
+}
+
+fn check_limits(limits: (Option<u64>, Option<u64>)) -> Result<(), Error> {
+    match limits {
+        (None, None) => Err(Error::invalid("the quota has no limit to set", "give --capacity, --inodes or both")),
+        (Some(bytes @ 1..SPACE_UNIT), _) => {
+            Err(Error::invalid(format!("--capacity: {bytes} bytes hold no file"), "write at least 4KiB, or 0 for no limit"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Reads the most space of a quota. A bare number counts GiB, as in JuiceFS.
+#[doc(hidden)]
+pub fn parse_capacity(text: &str) -> Result<u64, &'static str> {
+    let size = match text.trim().parse::<u64>() {
+        Ok(bare) => bare.checked_mul(1 << 30),
+        Err(_) => farshore_types::topology::units::parse_size(text).map(|size| size.0),
+    };
+    size.ok_or("write a size such as 500MiB or 2TiB")
 }
 
 fn pick(list: QuotaList, target: QuotaTarget) -> Result<QuotaView, Error> {

@@ -171,6 +171,37 @@ impl Deployment {
     /// Makes a writable copy of a snapshot's file or directory, with its owners, modes and times. It removes nothing.
     #[boxed]
     pub async fn restore_snapshot(&self, volume: Option<&str>, restore: &SnapshotRestore) -> Result<SnapshotRestored, Error> {
+        self.restore_or_preview(volume, restore, false).await
+    }
+
+    /// Makes the checks of [`Deployment::restore_snapshot`], and changes nothing. The outcome has no counts.
+    #[boxed]
+    pub async fn preview_snapshot_restore(
+        &self,
+        volume: Option<&str>,
+        restore: &SnapshotRestore,
+    ) -> Result<SnapshotRestored, Error> {
+        self.restore_or_preview(volume, restore, true).await
+    }
+
+    /// Fails if [`Deployment::create_snapshot`] would refuse the name or the directory. Changes nothing.
+    #[boxed]
+    pub async fn check_new_snapshot(&self, volume: Option<&str>, name: Option<&str>, path: &str) -> Result<(), Error> {
+        name.map_or(Ok(()), check_name)?;
+        names_of("--path", path)?;
+        let deployment = self.for_volume(volume)?;
+        if let Some(taken) = catalog(&deployment).await?.snapshots.iter().find(|known| Some(known.name.as_str()) == name) {
+            return Err(Error::refused(format!("there is a snapshot named {} already", taken.name), "choose another name"));
+        }
+        deployment.check_directory(path).await
+    }
+
+    async fn restore_or_preview(
+        &self,
+        volume: Option<&str>,
+        restore: &SnapshotRestore,
+        is_preview: bool,
+    ) -> Result<SnapshotRestored, Error> {
         let deployment = self.for_volume(volume)?;
         let known = catalog(&deployment).await?.snapshots;
         let snapshot = known.into_iter().find(|known| known.name == restore.name && known.state == SnapshotState::Ready);
@@ -179,7 +210,7 @@ impl Deployment {
         journals::lacking("the snapshot", &lacks).inspect(|note| self.context.note(note));
         let spec = deployment.volume(volume)?;
         let client = connect::for_metadata(&deployment, spec).await?;
-        let restored = copy_back(&deployment, &client, &snapshot, restore).await;
+        let restored = copy_back(&deployment, &client, &snapshot, restore, is_preview).await;
         let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
         restored.and_then(|restored| closed.map(|()| restored))
     }
@@ -190,6 +221,7 @@ async fn copy_back(
     client: &Volume,
     snapshot: &TreeSnapshot,
     restore: &SnapshotRestore,
+    is_preview: bool,
 ) -> Result<SnapshotRestored, Error> {
     let from = restore.path.as_deref().unwrap_or(&snapshot.path);
     let to = restore.to.as_deref().unwrap_or(from);
@@ -217,6 +249,9 @@ async fn copy_back(
         if is_taken { name[..name.floor_char_boundary(MAX_NAME - suffix.len())].to_owned() + &suffix } else { name.to_owned() };
     let made_path: String =
         way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
+    if is_preview {
+        return Ok(SnapshotRestored { path: to.to_owned(), replaced: is_taken.then_some(made_path), inodes: 0, bytes: 0 });
+    }
     let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
     let cloned = clone_tree(client, (source, shown), (parent, made.as_bytes(), made_path.clone()), cloner, |_| {}).await?;
     let known = catalog(deployment).await?.snapshots;

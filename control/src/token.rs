@@ -150,6 +150,24 @@ impl Deployment {
         Ok(added(part, token).await)
     }
 
+    /// As [`Deployment::create_token`], but returns the text of the file instead of writing it. That text must not be printed.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn create_token_text(&self, options: &TokenOptions) -> Result<(TokenChange, String), Error> {
+        let id = TokenId(rand::random());
+        let (secret, template) = (token::secret(id, rand::random()), self.token_template(options)?);
+        Ok((self.add_token(options, id, &secret).await?, template.with_secret(secret).text()))
+    }
+
+    /// Makes the checks of [`Deployment::create_token`], and returns the token that it would make, without an id. Changes nothing.
+    #[boxed]
+    pub async fn preview_token(&self, options: &TokenOptions) -> Result<TokenInfo, Error> {
+        let token = describe(options, TokenId([0; 8]), "")?;
+        self.token_template(options)?;
+        self.for_volume(Some(&options.volume))?.check_directory(&options.subdir).await?;
+        Ok(TokenInfo { id: String::new(), ..TokenInfo::of(token) })
+    }
+
     /// Makes a token whose secret the caller has chosen, and writes no file.
     #[doc(hidden)]
     #[boxed]
@@ -241,7 +259,7 @@ fn certificate(deployment: &Deployment, options: &TokenOptions, name: &str) -> R
         let issued = tls::issue(&deployment.dir, &deployment.topology.name, Holder::Client, name, lifetime);
         return issued.map_err(|error| Error { fix: format!("{}; or give --certificate and --key", error.fix), ..error });
     };
-    let read = |path: &Path| crate::input::text(path).map_err(|error| io_error("read", path, &error));
+    let read = |path: &Path| farshore_disk::text::read(path).map_err(|error| io_error("read", path, &error));
     let material = Material { certificate: read(certificate)?, key: read(key)?, ..deployment.identity()?.material() };
     // Any other certificate would have all rights without the token.
     match Identity::fixed(material.clone()).map(|identity| identity.holder()) {

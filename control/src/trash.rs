@@ -44,6 +44,9 @@ pub struct Trashed {
     pub bytes: u64,
     pub uid: u32,
     pub removed: String,
+    /// The exact bytes of `path`, for a [`TrashFilter`].
+    #[serde(skip)]
+    pub exact_path: Option<Vec<u8>>,
 }
 
 /// The outcome of [`Deployment::trash`].
@@ -77,12 +80,22 @@ impl Deployment {
     /// Counts what the filter selects, and lists the newest `limit` of it.
     #[boxed]
     pub async fn trash(&self, filter: &TrashFilter, limit: usize) -> Result<TrashList, Error> {
+        self.search_trash(filter, "", limit).await
+    }
+
+    /// As [`Deployment::trash`], for the entries whose paths have this text, in whichever case.
+    #[boxed]
+    pub async fn search_trash(&self, filter: &TrashFilter, wanted: &str, limit: usize) -> Result<TrashList, Error> {
+        let wanted = wanted.to_lowercase();
+        let matches = |entry: &TrashEntry| {
+            wanted.is_empty() || text(entry.path.as_ref().unwrap_or(&entry.name)).to_lowercase().contains(&wanted)
+        };
         let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
         let mut list = TrashList { trash_days: deployment.trash_days().await?, ..TrashList::default() };
         let (mut newest, mut next) = (VecDeque::new(), Some(selection.first()));
         while let Some(from) = next {
             let page = deployment.trash_page(from).await?;
-            for entry in page.entries.iter().filter(|entry| selection.has(entry)) {
+            for entry in page.entries.iter().filter(|entry| selection.has(entry) && matches(entry)) {
                 (list.count, list.bytes) = (list.count + 1, list.bytes.saturating_add(entry.size));
                 newest.push_back(describe(&page.top, entry));
                 if newest.len() > limit {
@@ -158,6 +171,7 @@ fn describe(top: &str, entry: &TrashEntry) -> Trashed {
     let listed = text(&name_in_trash(entry.parent, entry.ino, &entry.name));
     Trashed {
         path: entry.path.as_deref().map(text),
+        exact_path: entry.path.clone(),
         in_trash: format!("/{top}/{}/{}/{listed}", hour_name(entry.removed), entry.uid),
         is_directory: entry.kind == NodeKind::Directory,
         bytes: entry.size,

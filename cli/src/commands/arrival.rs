@@ -6,6 +6,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN};
 use crate::moment;
 use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
+use crate::place::Place;
 use farshore_control::observe::Observer;
 use farshore_control::silence::{self, Silence};
 use farshore_control::wait::Wait;
@@ -52,7 +53,7 @@ pub struct InfoArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct WaitArgs {
-    /// The volume's name in the topology
+    /// The volume, or one of its files or trees as VOLUME:/PATH or as a path in a mount
     volume: String,
     /// Only this file or tree
     #[arg(value_name = "/PATH")]
@@ -72,14 +73,14 @@ pub struct WaitArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct LocateArgs {
-    /// The volume [default: the topology's first one]
+    /// The volume, or the tree as VOLUME:/PATH or as a path in a mount [default: the topology's first volume]
     volume: Option<String>,
     /// The region without whose bucket the files could not be read
     #[arg(long, value_name = "REGION")]
     only_in: String,
-    /// Look only at this tree. The root includes the trash and the snapshots
-    #[arg(long, value_name = "/PATH", default_value = "/")]
-    path: OsString,
+    /// Look only at this tree. The root includes the trash and the snapshots [default: /]
+    #[arg(long, value_name = "/PATH")]
+    path: Option<OsString>,
     /// End each path with a zero byte, and print it as it is
     #[arg(long, short = '0')]
     null: bool,
@@ -283,7 +284,9 @@ fn render(info: &Info) -> String {
     )
 }
 
-pub async fn locate(args: LocateArgs) -> Done {
+pub async fn locate(mut args: LocateArgs) -> Done {
+    Place { volume: args.volume, path: args.path, world: args.world, .. } =
+        Place::of(args.volume, ("--path", args.path), args.world).await?;
     let whole = args.world.location().running()?;
     if let (None, [first, _, ..]) = (&args.volume, whole.topology.volumes()) {
         note(&format!("these are the files of {} alone; name each other volume in a command of its own", first.name));
@@ -291,7 +294,7 @@ pub async fn locate(args: LocateArgs) -> Done {
     let world = whole.for_volume(args.volume.as_deref())?;
     let (only, observer) = (world.region(&args.only_in)?, world.observer(args.volume.as_deref())?);
     let others: Vec<_> = world.topology.regions().iter().filter(|region| region.name != only.name).collect();
-    let mut walk = Walk::begin(&observer, args.path.as_bytes()).await?;
+    let mut walk = Walk::begin(&observer, args.path.as_deref().map_or(b"/", OsStrExt::as_bytes)).await?;
     // A walk of the root leaves out the directories with reserved names, but not entries that have those names. Nodes of earlier releases
     // walk in the same way, so this command asks for each of those directories itself.
     let is_root = walk.path.iter().all(|byte| *byte == b'/');
@@ -320,7 +323,9 @@ struct Waiter<'a> {
     wait: Wait,
 }
 
-pub async fn wait(args: WaitArgs) -> Done {
+pub async fn wait(mut args: WaitArgs) -> Done {
+    let place = Place::of(Some(args.volume), ("the second argument", args.path), args.world).await?;
+    (args.volume, args.path, args.world) = (place.name(), place.path, place.world);
     let world = args.world.location().running()?.for_volume(Some(&args.volume))?;
     let (region, observer) = (world.region(&args.region)?, world.observer(Some(&args.volume))?);
     if region.nodes.is_empty() && !args.data {

@@ -4,6 +4,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
 use crate::moment;
 use crate::output::{print, print_json_line};
+use crate::place::Place;
 use farshore_control::audit::AuditOptions;
 use farshore_types::name::printable;
 use farshore_types::rfc3339;
@@ -37,7 +38,7 @@ pub struct LogArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Only what concerns this path, and those below it
+    /// Only what concerns this path, and those below it. It can also stand in place of VOLUME, as VOLUME:/PATH or as a path in a mount
     #[arg(long, value_name = "/PATH")]
     path: Option<String>,
     #[command(flatten)]
@@ -45,7 +46,9 @@ pub struct Args {
 }
 
 pub async fn run(Args { path, log }: Args) -> Done {
-    let mut reader = log.world.location().running()?.audit(AuditOptions { volume: log.volume, since_us: log.since, path })?;
+    let place = Place::named(log.volume, ("--path", path), log.world).await?;
+    let options = AuditOptions { path: place.text()?, volume: place.volume, since_us: log.since };
+    let mut reader = place.world.location().running()?.audit(options)?;
     loop {
         match reader.next().await {
             Some(entry) if log.json => print_json_line(&entry),

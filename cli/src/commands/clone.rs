@@ -1,19 +1,16 @@
 //! `farshore clone`: copies a file or a tree as metadata.
 
 use super::paths::{Where, connect_in_deployment, with_client};
-use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::files::{self, Drafts, Remote};
-use crate::mounting::path::resolve;
+use crate::files::{self, Drafts};
+use crate::mounting::path::{LastLink, resolve, resolve_as};
 use crate::output::print_outcome;
 use crate::progress::{Progress, Unit};
 use farshore_client::Volume;
 use farshore_client::fs::Caller;
 use farshore_control::clones::{Cloned, clone_tree};
 use farshore_types::CloneProgress;
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::ffi::OsString;
 use std::sync::Arc;
 
 pub const HELP: &str = "The copy shares all blocks with its source, and appears when it is complete. Later writes to either leave the other as it is.";
@@ -39,7 +36,7 @@ pub struct Args {
 
 pub async fn run(args: Args) -> Done {
     let (from, world) = resolve(&args.source, args.at.world.clone()).await?;
-    let (to, world_of_to) = destination(&args.destination, args.at.world.clone()).await?;
+    let (to, world_of_to) = resolve_as(&args.destination, LastLink::Kept, args.at.world.clone()).await?;
     let is_mounted = !files::is_remote(&args.source) && !files::is_remote(&args.destination);
     if from.volume != to.volume || (is_mounted && (&world.topology, &world.dir) != (&world_of_to.topology, &world_of_to.dir)) {
         return Err(CliError::usage(
@@ -70,15 +67,6 @@ pub async fn run(args: Args) -> Done {
         deployment.note_lost_journals(Some(&from.volume), "the clone").await;
     }
     Ok(EXIT_DONE)
-}
-
-/// Like [`resolve`], for a path of which only the directory exists.
-async fn destination(word: &OsStr, world: DeploymentArgs) -> Result<(Remote, DeploymentArgs), CliError> {
-    let path = Path::new(word);
-    let Some(name) = path.file_name().filter(|_| !files::is_remote(word)) else { return resolve(word, world).await };
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let (parent, world) = resolve(directory.as_os_str(), world).await?;
-    Ok((parent.join(name.as_bytes()), world))
 }
 
 /// The process's umask. umask(2) would tell it only by changing it for all threads.

@@ -86,7 +86,7 @@ fn webhook(file: PathBuf) -> Result<Post, CliError> {
         let (http, file) = (http.clone(), file.clone());
         Box::pin(async move {
             let path = file.clone();
-            let url = tokio::task::spawn_blocking(move || farshore_control::input::text(&path))
+            let url = tokio::task::spawn_blocking(move || farshore_disk::text::read(&path))
                 .await
                 .unwrap_or_else(|error| Err(error.into()));
             let url = url.map_err(|error| format!("cannot read {}: {error}", file.display()))?;

@@ -5,6 +5,7 @@ use super::mount::fsname;
 use super::paths::{Where, connect, connect_in_deployment, parse_all, so_far, with_client};
 use crate::error::{CliError, Done, io_error};
 use crate::files::{self, Drafts, Failure, OutputFile, Remote, Tally};
+use crate::mounting::path::LastLink;
 use crate::progress::{Progress, Unit};
 use crate::world::mounts;
 use farshore_client::{Volume, fuse};
@@ -30,7 +31,7 @@ Each hard link becomes a file of its own. Holes stay holes. What cannot be copie
 
 #[derive(Debug, clap::Args)]
 pub struct CatArgs {
-    /// VOLUME:/PATH, printed one after the other
+    /// VOLUME:/PATH or paths in a mount, printed one after the other
     #[arg(required = true)]
     pub paths: Vec<OsString>,
     #[command(flatten)]
@@ -41,7 +42,7 @@ pub struct CatArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct CpArgs {
-    /// From and to; one side is VOLUME:/PATH, the other a path here, or - for stdin or stdout
+    /// From and to; one side is VOLUME:/PATH or lies in a mount, the other is a path here, or - for stdin or stdout
     #[arg(required = true, num_args = 2..)]
     pub paths: Vec<OsString>,
     /// Copy directories with everything in them
@@ -56,7 +57,8 @@ pub struct CpArgs {
     pub at: Where,
 }
 
-pub async fn cat(args: CatArgs) -> Done {
+pub async fn cat(mut args: CatArgs) -> Done {
+    args.at.resolve(&mut args.paths, LastLink::Followed).await?;
     let (volume, paths) = parse_all(&args.paths)?;
     let tally = Tally::new(Progress::new(Unit::Bytes, true));
     let mut out = OutputFile::stdout()?;
@@ -91,7 +93,27 @@ async fn print_all(volume: &Arc<Volume>, paths: &[Remote], out: &mut OutputFile,
     Ok(out.flush().await?)
 }
 
-pub async fn cp(args: CpArgs) -> Done {
+/// If no path is `VOLUME:/PATH`, takes the side that lies in a mount for that of the volume: the destination, or else the sources.
+async fn choose_side(CpArgs { paths, at, recursive, .. }: &mut CpArgs) {
+    if paths.iter().any(|path| files::is_remote(path)) {
+        return;
+    }
+    let last = paths.len() - 1;
+    for (side, link) in
+        [(last..last + 1, LastLink::Followed), (0..last, if *recursive { LastLink::Kept } else { LastLink::Followed })]
+    {
+        let mut words = paths[side.clone()].to_vec();
+        if words.iter().all(|word| word != "-") && at.resolve(&mut words, link).await.is_ok() {
+            if side.start == last && paths[last].as_bytes().ends_with(b"/") {
+                words[0].push("/");
+            }
+            return paths[side].clone_from_slice(&words);
+        }
+    }
+}
+
+pub async fn cp(mut args: CpArgs) -> Done {
+    choose_side(&mut args).await;
     let (to, from) = args.paths.split_last().expect("clap asks for two paths at least");
     // A progress bar would be mixed into the file's content on the terminal.
     let prints = to == "-" && std::io::stdout().is_terminal();
@@ -101,7 +123,12 @@ pub async fn cp(args: CpArgs) -> Done {
         (true, 0) => upload(&args, from, to, &tally).await,
         (false, count) if count == from.len() => download(&args, from, to, &tally).await,
         (true, _) => return Err(CliError::not_yet("cp from one path in a volume to another")),
-        (false, 0) => return Err(CliError::usage("cp: neither side is VOLUME:/PATH", "use cp(1) for files of this machine")),
+        (false, 0) => {
+            return Err(CliError::usage(
+                "cp: neither side is VOLUME:/PATH, or lies in a mount",
+                "use cp(1) for files of this machine",
+            ));
+        }
         (false, _) => {
             return Err(CliError::usage("cp: some of the files are in a volume, some are not", "copy them one after the other"));
         }

@@ -4,15 +4,17 @@ use super::up::{processes, spec_of};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
-use crate::world::mounts;
 use crate::world::process::{self, ProcessSpec};
+use crate::world::{host, mounts};
 use farshore_client::fuse;
 use farshore_control::connect::hostname;
 use farshore_control::deployment::Directory;
 use farshore_control::deployment::record::Record;
+use farshore_control::enrollment::Host;
 use farshore_control::supervisor::Process;
 use farshore_types::counted;
 use farshore_types::name::quoted;
+use farshore_types::topology::NodeSpec;
 use serde::Serialize;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -59,6 +61,20 @@ pub async fn run(args: Args) -> Done {
         let mend = "name the deployment's directory with --dir or $FARSHORE_DIR";
         return Err(CliError::usage(format!("no deployment lives in {}", dir.root().display()), mend));
     }
+    let own = Host::load(&dir).ok().flatten();
+    match &own {
+        Some(_) if args.region.is_some() => {
+            return Err(CliError::usage("on one of several hosts, `down` stops that host's processes", "leave --region out"));
+        }
+        // Every command on such a machine finds this deployment, also one that was meant for a demonstration.
+        Some(host) if (host.has_units || host.is_founder) && args.purge && args.world.dir.is_none() => {
+            let real = dir.root().canonicalize().unwrap_or_else(|_| dir.root().to_owned());
+            let also = if host.is_founder { ", and the CA's key, without which no host can join" } else { "" };
+            let what = format!("this would delete the node {} with its data{also}", host.node);
+            return Err(CliError::usage(what, format!("if that is meant, add --dir {}", shown(&real))));
+        }
+        _ => {}
+    }
     let only = args.region.as_ref().map(|region| {
         let world = args.world.location().running()?;
         let mut specs = processes(&world.topology, &[world.region(region)?]);
@@ -67,7 +83,11 @@ pub async fn run(args: Args) -> Done {
         Ok::<_, CliError>(specs)
     });
     let only = only.transpose()?;
-    let Unrecorded { here, elsewhere } = unrecorded(&args.world, &dir).await;
+    let Unrecorded { here, elsewhere } = if own.is_some_and(|own| has_other_voters(&own, &args.world)) {
+        Unrecorded::default()
+    } else {
+        unrecorded(&args.world, &dir).await
+    };
     let here = if only.is_some() && !args.force { vec![] } else { here };
     let points: Vec<String> = here.iter().map(|point| shown(point)).collect();
     if !here.is_empty() && !args.force {
@@ -85,6 +105,12 @@ pub async fn run(args: Args) -> Done {
         print(&summary(&dir, &report, args.purge));
     }
     Ok(EXIT_DONE)
+}
+
+/// Whether the deployment can serve its mounts without this host.
+fn has_other_voters(own: &Host, args: &DeploymentArgs) -> bool {
+    let is_only = |voters: &[NodeSpec]| matches!(voters, [only] if only.name == own.node);
+    args.location().declared().is_ok_and(|world| !world.topology.regions().iter().any(|region| is_only(&region.nodes)))
 }
 
 fn summary(dir: &Directory, report: &Report, purge: bool) -> String {
@@ -125,12 +151,16 @@ pub fn stop(dir: &Directory, only: Option<&[ProcessSpec]>, force: bool, purge: b
         return Err(still_mounted(&points));
     }
     let killed_mounts = mounts::unmount(dir, &mounts)?;
+    let own = Host::load(dir).ok().flatten();
+    own.iter().try_for_each(|own| host::stop_units(own, purge))?;
     let processes = match only {
         Some(specs) => process::stop_some(dir, specs)?,
         None => process::stop_all(dir)?,
     };
     if purge {
+        own.iter().try_for_each(Host::remove_tokens)?;
         dir.remove()?;
+        own.iter().try_for_each(|own| host::retire(&own.topology))?;
     }
     drop(lock);
     Ok(Report { processes, unmounted: points, killed_mounts, still_mounted: vec![] })

@@ -1,18 +1,20 @@
 //! `farshore import`: the objects of a bucket as files of a volume.
 
 use super::paths::{self, Where};
+use crate::bucket_args::{self, KeyPairArgs, Source};
 use crate::deployment_args::KeyArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::files::{self, Drafts};
+use crate::mounting::path::LastLink;
 use crate::output::{note, print_json};
 use crate::progress::{Progress, Unit};
 use farshore_client::imported::ImportCredentials;
+use farshore_control::bucket_name::as_url;
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_treesync::import::{Counts, Options, Outcome, import};
 use farshore_treesync::{Error, ErrorKind, VolumeDirectory};
 use std::cell::OnceCell;
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 const THREADS_MAX: i64 = 1000;
 
@@ -25,7 +27,7 @@ the file that FARSHORE_IMPORT_CREDENTIALS names: the URL, a space, and a file of
 pub struct Args {
     /// A bucket, or a prefix in it
     url: String,
-    /// VOLUME:/PATH; a missing directory is created
+    /// VOLUME:/PATH, or a path in a mount; a missing directory is created
     path: OsString,
     /// Copy the bytes into the volume, also those of files that were imported before
     #[arg(long)]
@@ -36,9 +38,11 @@ pub struct Args {
     /// Handle so many files at once
     #[arg(short = 'p', long, value_name = "COUNT", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=THREADS_MAX))]
     threads: u16,
-    /// The bucket's credentials for this command, or `anonymous` for a public bucket [default: those that this machine reads imported files with]
-    #[arg(long, value_name = "FILE")]
-    credentials: Option<PathBuf>,
+    /// The bucket's credentials for this command: a file, env=PREFIX, chain or anonymous [default: those that this machine reads imported files with]
+    #[arg(long, value_name = "SOURCE", value_parser = bucket_args::source(), conflicts_with_all = ["access_key", "secret_key"])]
+    credentials: Option<Source>,
+    #[command(flatten)]
+    keys: KeyPairArgs,
     /// Print the counts as JSON
     #[arg(long)]
     json: bool,
@@ -52,8 +56,9 @@ fn mode(text: &str) -> Result<u16, &'static str> {
     u16::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777).ok_or("write an octal number up to 777")
 }
 
-pub async fn run(args: Args) -> Done {
-    let url = BucketUrl::parse(&args.url).map_err(|error| CliError::usage(error.to_string(), ""))?;
+pub async fn run(mut args: Args) -> Done {
+    args.at.resolve(std::slice::from_mut(&mut args.path), LastLink::Followed).await?;
+    let url = BucketUrl::parse(&as_url(&args.url)).map_err(|error| CliError::usage(error.to_string(), ""))?;
     if url.directory().is_some() {
         return Err(CliError::usage("a directory has no objects that other machines could read", "use `farshore sync`"));
     }
@@ -95,11 +100,13 @@ pub async fn run(args: Args) -> Done {
 
 fn credentials(args: &Args, url: &BucketUrl) -> Result<Credentials, CliError> {
     let listed = ImportCredentials::find(url).map(|listed| listed.credentials);
-    let Some(file) = &args.credentials else { return listed.map_err(|error| CliError::usage(error.to_string(), "")) };
+    let Some(source) = args.keys.get()?.or(args.credentials.clone()) else {
+        return listed.map_err(|error| CliError::usage(error.to_string(), ""));
+    };
     if let (Err(error), false) = (listed, args.copy) {
         note(&format!("warning: this machine cannot read the imported files yet: {error}"));
     }
-    super::sync::named_credentials(file)
+    Ok(source.read()?)
 }
 
 fn failed(error: Error) -> CliError {

@@ -1,13 +1,15 @@
 //! `farshore load` makes a volume from a dump, `farshore dump` writes one, and `farshore adopt` ends the way back to JuiceFS.
 
+use super::founding::{Founding, FoundingArgs};
 use crate::deployment_args::{DeploymentArgs, PreflightArgs};
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::print_outcome;
+use crate::output::{note, print_outcome};
 use farshore_control::volumes::NewVolume;
-use farshore_migrate::{DumpFormat, DumpOptions, LoadOptions};
+use farshore_migrate::{DumpFormat, DumpOptions, LoadOptions, Origin};
 use std::path::PathBuf;
 
 pub const LOAD_HELP: &str = "\
+Where there is no deployment yet, the command makes one as `farshore format` does, with the bucket that the dump names. \
 The blocks of JuiceFS stay where they are, so the region of --primary must have JuiceFS's bucket. None of them is deleted or replaced before \
 `farshore adopt`. The blocks of a volume of Farshore are copied. Nothing changes until the whole dump is read and every block is found. \
 After a break, the same command goes on; until its end the volume serves no client. Mounts and workers copy the blocks to the mirrors.";
@@ -30,7 +32,7 @@ pub struct LoadArgs {
     #[arg(long, value_name = "REGION")]
     primary: Option<String>,
     /// A region with nodes that mirrors it; may be repeated
-    #[arg(long, value_name = "REGION")]
+    #[arg(long, value_name = "REGION", conflicts_with_all = ["bucket", "listen"])]
     mirror: Vec<String>,
     /// All clients of JuiceFS were stopped before the dump, and stay stopped
     #[arg(long)]
@@ -44,6 +46,8 @@ pub struct LoadArgs {
     /// The directory in which VOLUME.load keeps the work until the end
     #[arg(long, value_name = "DIR", default_value = ".")]
     work_dir: PathBuf,
+    #[command(flatten)]
+    founding: FoundingArgs,
     #[command(flatten)]
     world: DeploymentArgs,
     #[command(flatten)]
@@ -103,9 +107,30 @@ pub async fn load(args: LoadArgs) -> Done {
         encryption_key: args.encrypt_rsa_key,
         directory: args.work_dir,
     };
-    let deployment = args.world.location_for(args.json).declared()?;
-    print_outcome(&Box::pin(farshore_migrate::load(&deployment, &options)).await?, args.json);
-    args.world.location_for(args.json).declared()?.for_volume(Some(&options.volume.name))?.note_missing_workers().await;
+    let (mut location, NewVolume { name, primary, preflight, .. }) = (args.world.location_for(args.json), &options.volume);
+    let founding = Founding {
+        args: &args.founding,
+        world: &args.world,
+        volume: name,
+        primary: primary.as_deref(),
+        preflight: *preflight,
+        json: args.json,
+    };
+    let is_nowhere = location.file().is_none() && !location.directory()?.exists();
+    if args.founding.bucket.is_some() || args.founding.listen.is_some() || (is_nowhere && options.volume.mirrors.is_empty()) {
+        let origin = Origin::of(&options, &location.context)?;
+        if let (Some((storage, _)), None) = (&origin.storage, &args.founding.bucket) {
+            let unknown =
+                |_| CliError::usage("the dump names a kind of bucket that has another address here", "name it with --bucket");
+            note(&format!("the dump's bucket is {}", storage.url().map_err(unknown)?));
+        }
+        location = founding.run(origin.storage.clone(), &|topology| origin.declared(topology, &options)).await?;
+    } else {
+        args.founding.credentials.check_unused()?;
+    }
+    print_outcome(&Box::pin(farshore_migrate::load(&location.declared()?, &options)).await?, args.json);
+    location.declared()?.for_volume(Some(name))?.note_missing_workers().await;
+    founding.finish(&location).await?;
     Ok(EXIT_DONE)
 }
 

@@ -3,6 +3,7 @@
 use crate::deployment_args::{DeploymentArgs, KeyArgs};
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::files::{self, Drafts, ENTRIES_AT_ONCE, Remote, Tally};
+use crate::mounting::path::{LastLink, check_removable, resolve_as};
 use crate::output::{Table, print, print_bytes, print_json, print_json_line};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
@@ -12,6 +13,7 @@ use farshore_types::name::{quoted, text};
 use farshore_types::{Attr, NodeKind, rfc3339};
 use std::ffi::OsString;
 use std::io::IsTerminal;
+use std::os::unix::ffi::OsStringExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +35,7 @@ pub const LS_HELP: &str =
 
 #[derive(Debug, clap::Args)]
 pub struct LsArgs {
-    /// VOLUME:/PATH
+    /// VOLUME:/PATH, or a path in a mount
     pub path: OsString,
     /// Show mode, owner, size and time
     #[arg(short = 'l')]
@@ -50,7 +52,7 @@ pub struct LsArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct RmArgs {
-    /// VOLUME:/PATH
+    /// VOLUME:/PATH, or a path in a mount
     #[arg(required = true)]
     pub paths: Vec<OsString>,
     /// Remove directories with everything in them
@@ -62,7 +64,7 @@ pub struct RmArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct StatArgs {
-    /// VOLUME:/PATH
+    /// VOLUME:/PATH, or a path in a mount
     #[arg(required = true)]
     pub paths: Vec<OsString>,
     /// Print JSON, one object after the other
@@ -149,7 +151,24 @@ pub fn parse_all(words: &[OsString]) -> Result<(String, Vec<Remote>), CliError> 
     Ok((volume, paths))
 }
 
-pub async fn ls(args: LsArgs) -> Done {
+impl Where {
+    /// Replaces each path in a mount by `VOLUME:/PATH`, and takes the mount's deployment unless the command names one.
+    pub async fn resolve(&mut self, words: &mut [OsString], last: LastLink) -> Result<(), CliError> {
+        let (given, mut found) = (self.world.clone(), None);
+        for word in words.iter_mut().filter(|word| !files::is_remote(word)) {
+            let (path, world) = resolve_as(word, last, given.clone()).await?;
+            if found.get_or_insert_with(|| world.clone()) != &world {
+                return Err(CliError::usage("the paths are in mounts of different deployments", "one volume at a time"));
+            }
+            *word = OsString::from_vec([path.whole(), if path.slash { b"/".to_vec() } else { vec![] }].concat());
+        }
+        self.world = found.unwrap_or(given);
+        Ok(())
+    }
+}
+
+pub async fn ls(mut args: LsArgs) -> Done {
+    args.at.resolve(std::slice::from_mut(&mut args.path), LastLink::Followed).await?;
     let path = files::parse(&args.path)?;
     with_volume(&args.at, &path.volume, false, async |volume| list(volume, &path, &args).await).await?;
     Ok(EXIT_DONE)
@@ -254,7 +273,8 @@ fn as_json(name: &[u8], attr: &Attr) -> serde_json::Value {
     value
 }
 
-pub async fn stat(args: StatArgs) -> Done {
+pub async fn stat(mut args: StatArgs) -> Done {
+    args.at.resolve(&mut args.paths, LastLink::Kept).await?;
     let (volume, paths) = parse_all(&args.paths)?;
     let tally = Tally::new(Progress::new(Unit::Steps, true));
     let stat_all = async |volume: &Volume| {
@@ -283,7 +303,9 @@ fn described(path: &Remote, attr: &Attr) -> String {
     keys.map(|(key, found)| format!("{key:12} {}\n", value(key, found))).collect()
 }
 
-pub async fn rm(args: RmArgs) -> Done {
+pub async fn rm(mut args: RmArgs) -> Done {
+    args.paths.iter().try_for_each(|word| check_removable(word))?;
+    args.at.resolve(&mut args.paths, LastLink::Kept).await?;
     let (volume, paths) = parse_all(&args.paths)?;
     let tally = Tally::new(Progress::new(Unit::Steps, false));
     tally.progress.begin("removing", None);

@@ -2,15 +2,13 @@
 
 use super::fsck;
 use crate::deployment_args::VolumeArgs;
-use crate::error::{Done, EXIT_DONE};
+use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, bytes, print, print_json};
-use farshore_control::quotas::{NEARLY_FULL, QuotaList, QuotaSubject, QuotaView};
-use farshore_types::topology::units::parse_size;
+use crate::place::Place;
+use farshore_control::Deployment;
+use farshore_control::quotas::{NEARLY_FULL, QuotaList, QuotaSubject, QuotaView, parse_capacity};
 
 pub const HELP: &str = "Space is counted by the lengths of files, in units of 4 KiB. See docs/guides/QUOTAS.md.";
-
-/// A capacity without a unit counts GiB, as in JuiceFS.
-const BARE_UNIT: u64 = 1 << 30;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
@@ -19,7 +17,7 @@ pub enum Action {
         #[command(flatten)]
         subject: Subject,
         /// The most space, such as 500MiB; a bare number counts GiB, and 0 means no limit
-        #[arg(long, value_name = "SIZE", value_parser = capacity)]
+        #[arg(long, value_name = "SIZE", value_parser = parse_capacity)]
         capacity: Option<u64>,
         /// The most inodes; 0 means no limit
         #[arg(long, value_name = "COUNT")]
@@ -57,9 +55,9 @@ pub enum Action {
 }
 
 #[derive(Debug, clap::Args)]
-#[group(required = true, multiple = false)]
+#[group(multiple = false)]
 pub struct Subject {
-    /// A directory, from the volume's root; / is the whole volume
+    /// A directory, from the volume's root; / is the whole volume. It can also stand in place of VOLUME, as VOLUME:/PATH or as a path in a mount
     #[arg(long)]
     path: Option<String>,
     /// The files of this user
@@ -71,41 +69,42 @@ pub struct Subject {
 }
 
 impl Subject {
-    fn named(self) -> QuotaSubject {
-        match (self.uid, self.gid) {
-            (Some(uid), _) => QuotaSubject::User(uid),
-            (_, Some(gid)) => QuotaSubject::Group(gid),
-            _ => QuotaSubject::Path(self.path.unwrap_or_default()),
-        }
+    /// The deployment, the volume, and what the quota limits.
+    async fn named(self, args: &VolumeArgs) -> Result<(Deployment, Option<String>, QuotaSubject), CliError> {
+        let place = Place::of(args.volume.as_ref(), ("--path", self.path), args.world.clone()).await?;
+        let subject = match (place.text()?, self.uid, self.gid) {
+            (Some(path), None, None) => QuotaSubject::Path(path),
+            (None, Some(uid), _) => QuotaSubject::User(uid),
+            (None, _, Some(gid)) => QuotaSubject::Group(gid),
+            _ => {
+                return Err(CliError::usage(
+                    "a quota is about one directory, user or group",
+                    "write VOLUME:/PATH, or one of --path, --uid and --gid",
+                ));
+            }
+        };
+        Ok((place.world.location_for(args.json).running()?, place.volume, subject))
     }
-}
-
-fn capacity(text: &str) -> Result<u64, String> {
-    let size = match text.trim().parse::<u64>() {
-        Ok(bare) => bare.checked_mul(BARE_UNIT),
-        Err(_) => parse_size(text).map(|size| size.0),
-    };
-    size.ok_or_else(|| "write a size such as 500MiB or 2TiB".to_owned())
 }
 
 pub async fn run(action: Action) -> Done {
     let (quota, json) = match action {
-        Action::Set { subject, capacity, inodes, common: VolumeArgs { volume, json, world } } => {
-            let deployment = world.location_for(json).running()?;
-            (deployment.set_quota(volume.as_deref(), &subject.named(), (capacity, inodes)).await?, json)
+        Action::Set { subject, capacity, inodes, common } => {
+            let (deployment, volume, subject) = subject.named(&common).await?;
+            (deployment.set_quota(volume.as_deref(), &subject, (capacity, inodes)).await?, common.json)
         }
-        Action::Get { subject, common: VolumeArgs { volume, json, world } } => {
-            let deployment = world.location_for(json).running()?;
-            (deployment.quota(volume.as_deref(), &subject.named()).await?, json)
+        Action::Get { subject, common } => {
+            let (deployment, volume, subject) = subject.named(&common).await?;
+            (deployment.quota(volume.as_deref(), &subject).await?, common.json)
         }
-        Action::Delete { subject, common: VolumeArgs { volume, json, world } } => {
-            let deployment = world.location_for(json).running()?;
-            let deleted = deployment.delete_quota(volume.as_deref(), &subject.named()).await?;
-            if !json {
+        Action::Delete { subject, common } => {
+            let (deployment, volume, subject) = subject.named(&common).await?;
+            let deleted = deployment.delete_quota(volume.as_deref(), &subject).await?;
+            if !common.json {
                 print(&format!("deleted the quota of {}\n", deleted.subject()));
                 return Ok(EXIT_DONE);
             }
-            (deleted, json)
+            (deleted, common.json)
         }
         Action::List { common: VolumeArgs { volume, json, world } } => {
             let deployment = world.location_for(json).running()?;
@@ -166,6 +165,6 @@ mod tests {
 
     #[test]
     fn a_bare_capacity_counts_gibibytes() {
-        assert_eq!(["2", "8KiB", "0", "much"].map(|text| capacity(text).ok()), [Some(2 << 30), Some(8192), Some(0), None]);
+        assert_eq!(["2", "8KiB", "0", "much"].map(|text| parse_capacity(text).ok()), [Some(2 << 30), Some(8192), Some(0), None]);
     }
 }

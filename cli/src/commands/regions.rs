@@ -1,10 +1,13 @@
 //! `farshore mirror add|remove|list` and `farshore replication enable|disable`.
 
 use super::apply::Options;
+use crate::bucket_args::{CredentialArgs, region_url, write_keys};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, known, print, print_json, print_outcome};
+use farshore_control::enrollment::{Host, KEYS_SUFFIX};
 use farshore_control::regions::{BucketOptions, Mirrors, RegionEdit, RegionRequest};
+use farshore_objects::BucketUrl;
 
 pub const HELP: &str = "\
 A change is written to the topology file, and carried out as by `farshore apply`. Nobody remounts. It can be interrupted and repeated.";
@@ -37,12 +40,11 @@ pub struct Subject {
 /// The bucket of a new region.
 #[derive(Debug, clap::Args)]
 pub struct NewBucket {
-    /// The bucket of a new region
+    /// The bucket of a new region: its URL, an address as in JuiceFS, or the path of a directory
     #[arg(long, value_name = "URL")]
     bucket: Option<String>,
-    /// Where its credentials are, as in the topology: file=PATH, env=PREFIX or chain=CLOUD
-    #[arg(long, value_name = "KIND=WHERE", value_parser = pair, requires = "bucket")]
-    credentials: Option<(String, String)>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
     /// The address of the server of an embedded bucket
     #[arg(long, value_name = "IP:PORT", requires = "bucket")]
     listen: Option<String>,
@@ -115,7 +117,7 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 pub async fn mirror(action: Mirror) -> Done {
     match action {
         Mirror::Add(Add { subject, nodes, bucket, rpo_metadata }) => {
-            subject.change(RegionEdit::AddMirror { nodes, bucket: bucket.options(), rpo_metadata }).await
+            subject.add(bucket, |bucket| RegionEdit::AddMirror { nodes, bucket, rpo_metadata }).await
         }
         Mirror::Remove(Remove { subject, keep_bucket, destroyed }) => {
             subject.change(RegionEdit::RemoveMirror { keep_bucket, destroyed }).await
@@ -125,20 +127,42 @@ pub async fn mirror(action: Mirror) -> Done {
 }
 
 pub async fn enable(Enable { subject, bucket, workers_from }: Enable) -> Done {
-    subject.change(RegionEdit::AddTarget { bucket: bucket.options(), workers_from }).await
+    subject.add(bucket, |bucket| RegionEdit::AddTarget { bucket, workers_from }).await
 }
 
 pub async fn disable(Disable { subject, hand_to }: Disable) -> Done {
     subject.change(RegionEdit::RemoveTarget { hand_to }).await
 }
 
-impl NewBucket {
-    fn options(self) -> BucketOptions {
-        BucketOptions { url: self.bucket, credentials: self.credentials, listen: self.listen, rpo_data: self.rpo_data }
-    }
-}
-
 impl Subject {
+    /// Keys go to a file beside the topology, which stays only if the topology names it in the end.
+    async fn add(self, new: NewBucket, edit: impl FnOnce(BucketOptions) -> RegionEdit) -> Done {
+        let url = new.bucket.as_deref().map(region_url).transpose()?;
+        let mut options = BucketOptions { url, credentials: None, listen: new.listen, rpo_data: new.rpo_data };
+        let (location, region) = (self.options.world.location(), self.region.clone());
+        let deployment = location.declared()?;
+        let parsed = options.url.as_deref().and_then(|url| BucketUrl::parse(url).ok());
+        options.url.as_ref().map_or_else(|| new.credentials.check_unused(), |_| Ok(()))?;
+        // A region that exists keeps its credentials, and a name that is no plain one is refused later.
+        let parsed = parsed.filter(|_| deployment.topology.region(&region).is_none() && !region.contains('/'));
+        let Some((url, source)) =
+            parsed.map(|url| new.credentials.get(&url).map(|source| Some((url, source?)))).transpose()?.flatten()
+        else {
+            return self.change(edit(options)).await;
+        };
+        let beside =
+            location.file().unwrap_or_else(|| deployment.dir.topology()).with_file_name(format!("{region}{KEYS_SUFFIX}"));
+        let is_copied = Host::load(&deployment.dir)?.is_some();
+        let (entry, keys) = source.declared(&url, &beside, is_copied)?;
+        options.credentials = Some(entry);
+        let is_written = keys.map(|keys| write_keys(&beside, &keys)).transpose()?.unwrap_or(false);
+        let done = self.change(edit(options)).await;
+        if is_written && location.declared().is_ok_and(|now| now.topology.region(&region).is_none()) {
+            let _ = std::fs::remove_file(&beside);
+        }
+        done
+    }
+
     async fn change(self, edit: RegionEdit) -> Done {
         let Subject { volume, region, dry_run, options } = self;
         let deployment = options.world.location_for(options.json).declared()?;

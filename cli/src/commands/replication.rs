@@ -4,6 +4,7 @@ use super::regions;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{note, print, print_json};
+use crate::place::Place;
 use crate::{render, terminal};
 use farshore_control::observe::{Observer, RegionReplication};
 use farshore_control::replication::{self, Steering};
@@ -76,9 +77,9 @@ pub enum Action {
     /// Declare the failing blocks of a file lost for a region
     #[command(after_help = WRITE_OFF_HELP)]
     WriteOff {
-        /// The file's path in the volume
+        /// The file's path in the volume. It can also stand in place of VOLUME, as VOLUME:/PATH or as a path in a mount
         #[arg(long, value_name = "/PATH", requires = "target")]
-        file: OsString,
+        file: Option<OsString>,
         /// Why; it is kept with the blocks
         #[arg(long, required_unless_present = "undo")]
         reason: Option<String>,
@@ -177,6 +178,9 @@ pub async fn run(action: Action) -> Done {
         }
         Action::Retry { reason, args } => steer(&args, Steering::Retry { reason }).await,
         Action::WriteOff { file, reason, undo, args } => {
+            let Place { volume, path, world, .. } = Place::of(args.volume, ("--file", file), args.world).await?;
+            let missing = || CliError::usage("a write-off is about one file in one region", "write VOLUME:/PATH --target REGION");
+            let (file, args) = (path.filter(|_| args.target.is_some()).ok_or_else(missing)?, Args { volume, world, ..args });
             steer(&args, Steering::WriteOff { path: file.into_vec(), undo, reason: reason.unwrap_or_default(), by: user() }).await
         }
         Action::Resume { args, .. } => steer(&args, Steering::Resume).await,

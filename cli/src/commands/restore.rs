@@ -4,6 +4,7 @@ use crate::deployment_args::{DeploymentArgs, KeyArgs};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::moment;
 use crate::output::{Table, bytes, print, print_json};
+use crate::place::Place;
 use crate::shutdown;
 use crate::world::ports;
 use farshore_control::backup::{Launcher, RestoreOptions, RestoreTime};
@@ -32,7 +33,7 @@ pub struct ListArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume whose backup is read; the topology need not declare it
+    /// The volume whose backup is read; the topology need not declare it. VOLUME:/PATH or a path in a mount also says --path
     volume: String,
     /// The moment: a time such as 2026-12-24T14:00:00Z, or how long ago [default: the last one of the backup]
     #[arg(long, value_name = "TIME", value_parser = typed_moment)]
@@ -40,9 +41,9 @@ pub struct Args {
     /// The name of the new volume
     #[arg(long = "as", value_name = "NAME")]
     name: String,
-    /// The directory that becomes its root
-    #[arg(long, value_name = "/PATH", default_value = "/")]
-    path: String,
+    /// The directory that becomes its root [default: /]
+    #[arg(long, value_name = "/PATH")]
+    path: Option<String>,
     /// The region whose bucket's backup is read [default: the one that reaches furthest]
     #[arg(long, value_name = "REGION")]
     from: Option<String>,
@@ -83,8 +84,9 @@ pub async fn run(args: Args) -> Done {
 }
 
 async fn restore(Args { volume, at, name, path, from, files_only, key, world }: Args) -> Done {
-    let options = RestoreOptions { volume, name, at, path, from, directory: ".".into() };
-    let deployment = world.location().running()?.with_encryption_key(key.file());
+    let place = Place::of(Some(volume), ("--path", path), world).await?;
+    let options = RestoreOptions { volume: place.name(), name, at, path: place.text_or_root()?, from, directory: ".".into() };
+    let deployment = place.world.location().running()?.with_encryption_key(key.file());
     let restored =
         if files_only { deployment.restore_files(&options, &Up).await? } else { deployment.restore(&options, &Up).await? };
     let RestoreOptions { volume, name, path, .. } = options;

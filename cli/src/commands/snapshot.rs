@@ -4,6 +4,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE};
 use crate::moment::positive_duration;
 use crate::output::{Table, bytes, print, print_json};
+use crate::place::Place;
 use farshore_control::snapshots::{SnapshotList, SnapshotRestore};
 use farshore_types::snapshot::SnapshotRule;
 use std::time::Duration;
@@ -14,12 +15,13 @@ pub const HELP: &str = "A snapshot appears in /.snapshots/NAME/, also in mirrors
 pub enum Action {
     /// Take a snapshot, and wait until it is complete
     Create {
+        /// The volume, or the directory as VOLUME:/PATH or as a path in a mount
         volume: String,
         /// Its name [default: manual-TIME]
         name: Option<String>,
-        /// The directory that it covers
-        #[arg(long, value_name = "/PATH", default_value = "/")]
-        path: String,
+        /// The directory that it covers [default: /]
+        #[arg(long, value_name = "/PATH")]
+        path: Option<String>,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -38,6 +40,7 @@ pub enum Action {
     },
     /// Bring a file or a tree back from a snapshot; nothing is removed
     Restore {
+        /// The volume, or the path to restore as VOLUME:/PATH or as a path in a mount
         volume: String,
         name: String,
         /// The path that it had [default: the snapshot's directory]
@@ -64,6 +67,7 @@ pub enum Action {
     },
     /// Take snapshots regularly, and delete the oldest
     Schedule {
+        /// The volume, or the directory as VOLUME:/PATH or as a path in a mount
         volume: String,
         name: String,
         /// The period, such as 1h or 1d
@@ -72,9 +76,9 @@ pub enum Action {
         /// How many of its snapshots stay
         #[arg(long, value_name = "COUNT")]
         keep: u32,
-        /// The directory that they cover
-        #[arg(long, value_name = "/PATH", default_value = "/")]
-        path: String,
+        /// The directory that they cover [default: /]
+        #[arg(long, value_name = "/PATH")]
+        path: Option<String>,
         #[command(flatten)]
         world: DeploymentArgs,
     },
@@ -90,7 +94,9 @@ pub enum Action {
 pub async fn run(action: Action) -> Done {
     match action {
         Action::Create { volume, name, path, json, world } => {
-            let taken = world.location().running()?.create_snapshot(Some(&volume), name.as_deref(), &path).await?;
+            let place = Place::of(Some(volume), ("--path", path), world).await?;
+            let (volume, path) = (place.name(), place.text_or_root()?);
+            let taken = place.world.location().running()?.create_snapshot(Some(&volume), name.as_deref(), &path).await?;
             show(&taken, json, &format!("{volume}:{} shows {} as of {}\n", taken.location, taken.path, taken.taken));
         }
         Action::List { volume, json, world } => {
@@ -98,8 +104,10 @@ pub async fn run(action: Action) -> Done {
             show(&list, json, &render(&list));
         }
         Action::Restore { volume, name, path, to, replace, json, world } => {
-            let restore = SnapshotRestore { name, path, to, replace };
-            let done = world.location().running()?.restore_snapshot(Some(&volume), &restore).await?;
+            let place = Place::named(Some(volume), ("--path", path), world).await?;
+            let (volume, to) = (place.name(), place.beside("--to", to.as_deref().map(AsRef::as_ref)).await?.text()?);
+            let restore = SnapshotRestore { name, path: place.text()?, to, replace };
+            let done = place.world.location().running()?.restore_snapshot(Some(&volume), &restore).await?;
             let aside = done.replaced.as_ref().map(|path| format!("what was there is now {volume}:{path}\n")).unwrap_or_default();
             show(&done, json, &format!("restored {volume}:{} from {}\n{aside}", done.path, restore.name));
         }
@@ -108,8 +116,9 @@ pub async fn run(action: Action) -> Done {
             print(&format!("the snapshot {name} is deleted\n"));
         }
         Action::Schedule { volume, name, every, keep, path, world } => {
-            let rule = SnapshotRule { name: name.clone(), path, every_seconds: every.as_secs(), keep };
-            world.location().running()?.schedule_snapshots(Some(&volume), rule).await?;
+            let place = Place::of(Some(volume), ("--path", path), world).await?;
+            let rule = SnapshotRule { name: name.clone(), path: place.text_or_root()?, every_seconds: every.as_secs(), keep };
+            place.world.location().running()?.schedule_snapshots(place.volume.as_deref(), rule).await?;
             print(&format!("the schedule {name} is set, and keeps {keep} of its snapshots\n"));
         }
         Action::Unschedule { volume, name, world } => {

@@ -1,9 +1,11 @@
 //! `farshore token create | list | revoke`: who may do what in a volume.
 
+use crate::bucket_args::Source;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::moment::positive_duration;
 use crate::output::{Table, note, print, print_json, seconds};
+use crate::place::Place;
 use farshore_control::Deployment;
 use farshore_control::token::{CertificateFiles, TokenOptions};
 use farshore_objects::Credentials;
@@ -50,6 +52,7 @@ pub enum Action {
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("access").required(true))]
 pub struct CreateArgs {
+    /// The volume, or its directory for --subdir as VOLUME:/PATH or as a path in a mount
     volume: String,
     /// It reads
     #[arg(long, group = "access")]
@@ -63,9 +66,9 @@ pub struct CreateArgs {
     /// It also makes operators' calls, among them those that make tokens
     #[arg(long, group = "access", conflicts_with = "subdir")]
     operator: bool,
-    /// The directory that its clients see as the root
-    #[arg(long, value_name = "/PATH", default_value = "/")]
-    subdir: String,
+    /// The directory that its clients see as the root [default: /]
+    #[arg(long, value_name = "/PATH")]
+    subdir: Option<String>,
     /// A network from which it may be used, such as 10.1.0.0/16; may be repeated [default: any]
     #[arg(long, value_name = "CIDR")]
     from: Vec<String>,
@@ -82,7 +85,7 @@ pub struct CreateArgs {
     /// The file to write
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Other credentials for a region's bucket than the topology's; `chain` instead of a file means the client's own; may be repeated
+    /// Other credentials for a region's bucket than the topology's: a file, env=PREFIX, or `chain` for the client's own; may be repeated
     #[arg(long, value_name = "REGION=FILE")]
     keys: Vec<String>,
     /// The client's certificate, if this machine lacks the CA's key
@@ -119,28 +122,29 @@ fn keys(file: &std::path::Path) -> Result<(), CliError> {
 }
 
 async fn create(args: &CreateArgs) -> Result<(), CliError> {
-    let created = args.world.location().running()?.create_token(&options(args)?).await?;
+    let place = Place::of(Some(&args.volume), ("--subdir", args.subdir.as_ref()), args.world.clone()).await?;
+    let created = place.world.location().running()?.create_token(&options(args, &place)?).await?;
     for region in &created.unconfirmed {
         note(&format!("{region} does not know the token yet, and denies it until it has caught up"));
     }
     if args.json {
         print_json(&created.token);
     } else {
-        let (id, volume, out) = (&created.token.id, &args.volume, args.out.display());
+        let (id, volume, out) = (&created.token.id, place.name(), args.out.display());
         print(&format!("token {id} is in {out}\nmount with: farshore mount {volume} DIR --token {out}\n"));
     }
     Ok(())
 }
 
-fn options(args: &CreateArgs) -> Result<TokenOptions, CliError> {
+fn options(args: &CreateArgs, place: &Place) -> Result<TokenOptions, CliError> {
     let access = match (args.read_only, args.append) {
         (true, _) => Access::ReadOnly,
         (_, true) => Access::Append,
         _ => Access::ReadWrite,
     };
-    let mut options = TokenOptions::new(&args.volume, access, &args.out);
+    let mut options = TokenOptions::new(place.name(), access, &args.out);
     options.is_operator = args.operator;
-    options.subdir.clone_from(&args.subdir);
+    options.subdir = place.text_or_root()?;
     options.from.clone_from(&args.from);
     options.expires = args.expires;
     options.background_jobs = !args.no_background_jobs;
@@ -157,9 +161,7 @@ pub fn credentials(words: &[String]) -> Result<Vec<(String, Credentials)>, CliEr
     for word in words {
         let wrong = || CliError::usage(format!("--keys: {word:?} names no region"), "write REGION=FILE or REGION=chain");
         let (region, source) = word.split_once('=').ok_or_else(wrong)?;
-        let file = farshore_objects::key_file("".as_ref(), source.as_ref());
-        let keys = if source == "chain" { Ok(Credentials::chain()) } else { Credentials::from_file(&file) };
-        all.push((region.to_owned(), keys.map_err(|error| CliError::usage(error.to_string(), ""))?));
+        all.push((region.to_owned(), Source::parse(source.as_ref()).read()?));
     }
     Ok(all)
 }

@@ -2,7 +2,9 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
+use crate::mounting::path::LastLink;
 use crate::output::{Table, bytes, note, print, print_json};
+use crate::place::{Place, has_path};
 use crate::prompt::confirm;
 use farshore_control::Deployment;
 use farshore_control::trash::{TrashFilter, TrashList};
@@ -18,7 +20,7 @@ out with mv. See docs/guides/TRASH.md.";
 pub enum Action {
     /// List what was removed
     List {
-        /// A volume, or a path in it [default: the topology's only volume]
+        /// A volume, VOLUME:/PATH, or a path in a mount [default: the topology's only volume]
         #[arg(value_name = "VOLUME[:/PATH]")]
         place: Option<OsString>,
         /// Only what was removed since then: a time, or a duration such as 2h
@@ -35,7 +37,7 @@ pub enum Action {
     },
     /// Bring a removed file or tree back to its place; nothing is replaced
     Restore {
-        /// The path that it had
+        /// The path that it had, as VOLUME:/PATH or as a path in a mount
         #[arg(value_name = "VOLUME:/PATH")]
         place: OsString,
         /// Only what was removed since then: a time, or a duration such as 2h
@@ -68,7 +70,8 @@ pub enum Action {
 pub async fn run(action: Action) -> Done {
     match action {
         Action::List { place, since, limit, json, world } => {
-            let list = world.location_for(json).running()?.trash(&filter(place.as_deref(), since), limit).await?;
+            let (filter, world) = select(place.as_deref(), since, world).await?;
+            let list = world.location_for(json).running()?.trash(&filter, limit).await?;
             if json {
                 print_json(&list);
             } else {
@@ -77,7 +80,7 @@ pub async fn run(action: Action) -> Done {
             Ok(EXIT_DONE)
         }
         Action::Restore { place, since, all, json, world } => {
-            let filter = filter(Some(place.as_os_str()), since);
+            let (filter, world) = select(Some(&place), since, world).await?;
             if filter.path.is_empty() {
                 return Err(CliError::usage("the argument names no path", "write VOLUME:/PATH, or VOLUME:/ for everything"));
             }
@@ -89,6 +92,17 @@ pub async fn run(action: Action) -> Done {
             empty(&deployment, &volume, yes, json).await
         }
     }
+}
+
+async fn select(
+    word: Option<&OsStr>,
+    since: Option<u64>,
+    world: DeploymentArgs,
+) -> Result<(TrashFilter, DeploymentArgs), CliError> {
+    let has_volume = |word: &OsStr| word.as_bytes().split(|byte| *byte == b'/').next().is_some_and(|first| first.contains(&b':'));
+    let Some(mounted) = word.filter(|word| has_path(word) && !has_volume(word)) else { return Ok((filter(word, since), world)) };
+    let Place { volume, path, world, .. } = Place::whole(mounted, LastLink::Kept, world).await?;
+    Ok((TrashFilter { volume, path: path.unwrap_or_default().into_encoded_bytes(), since_us: since.unwrap_or(0) }, world))
 }
 
 fn filter(place: Option<&OsStr>, since: Option<u64>) -> TrashFilter {

@@ -8,14 +8,17 @@ use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{note, print, print_json, try_print};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
+use crate::world::host;
 use crate::world::ports;
 use crate::world::process::{self, ProcessSpec};
 use farshore_control::Deployment;
 use farshore_control::deployment::Directory;
 use farshore_control::deployment::bootstrap;
+use farshore_control::deployment::hosts;
 use farshore_control::deployment::record::{Change, Record};
 use farshore_control::deployment::secrets;
 use farshore_control::deployment::tls;
+use farshore_control::enrollment::Host;
 use farshore_control::observe::why_not_serving;
 use farshore_control::supervisor::Process;
 use farshore_types::Uuid;
@@ -65,6 +68,14 @@ pub struct Report {
 
 pub async fn run(args: Args) -> Done {
     let world = args.world.location().declared()?;
+    if world.dir.destroying().exists() {
+        note(
+            "a `destroy` of the last volume was interrupted or has ended: repeat it, or remove the rest with `farshore down --purge`",
+        );
+    }
+    if let Some(host) = Host::load(&world.dir)? {
+        return start_host(&args, &host, &world).await;
+    }
     let mut regions = world.regions(args.region.as_deref())?;
     if let Some(record) = Record::load(&world.dir)?.filter(Record::is_changing) {
         note("an `apply` was interrupted: repeat `farshore apply` to finish it");
@@ -113,6 +124,45 @@ pub async fn run(args: Args) -> Done {
         super::down::stop(&world.dir, only.as_deref(), true, false)?;
     }
     Ok(EXIT_DONE)
+}
+
+/// On one of several hosts, starts only the processes of this one.
+async fn start_host(args: &Args, own: &Host, world: &Deployment) -> Done {
+    if args.foreground || args.region.is_some() {
+        return Err(CliError::usage(
+            "on one of several hosts, `up` starts that host's processes",
+            "leave --foreground and --region out",
+        ));
+    }
+    let names = host::processes(own, world)?.into_iter().map(|spec| spec.name);
+    let (running, started) = names.partition(|name| process::alive(&world.dir, name).is_some());
+    start_on_host(own, world).await?;
+    let volumes = world.topology.volumes().iter().map(|volume| volume.name.clone()).collect();
+    let console =
+        world.topology.console.filter(|_| own.is_founder).map(|address| super::console::link(&world.dir, address, false));
+    let (name, dir) = (world.topology.name.clone(), world.dir.root().display().to_string());
+    let report = Report { world: name, dir, started, running, console: console.transpose()?, volumes };
+    if args.json {
+        print_json(&report)
+    } else {
+        print(&summary(&report, None))
+    }
+    Ok(EXIT_DONE)
+}
+
+/// Starts the processes of a host, and waits until they answer.
+pub async fn start_on_host(own: &Host, world: &Deployment) -> Result<(), CliError> {
+    host::start(own, world)?;
+    if own.has_units {
+        let fix = format!("`journalctl -u farshore-node@{}` says why; then repeat the command", own.node);
+        return Ok(hosts::await_node(world, world.node(&own.node)?)
+            .await
+            .map_err(|error| farshore_control::Error { fix, ..error })?);
+    }
+    for spec in host::processes(own, world)? {
+        healthy(world, &spec, None).await?;
+    }
+    Ok(())
 }
 
 /// Why the volume does not serve; `None` if it does.

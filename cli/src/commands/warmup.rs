@@ -10,12 +10,11 @@ use crate::shutdown;
 use farshore_client::fuse::{ControlError, MountControl};
 use farshore_client::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork, Volume};
 use farshore_control::connect::{self, ClientOptions};
-use farshore_control::input;
+use farshore_disk::text;
 use farshore_types::counted;
 use farshore_types::name::text;
 use std::ffi::{OsStr, OsString};
-use std::io::BufReader;
-use std::os::unix::ffi::OsStringExt;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +22,8 @@ use std::time::Duration;
 /// The first and the longest pause between two polls of the job's progress.
 const ASK_FIRST: Duration = Duration::from_millis(5);
 const ASK_MAX: Duration = Duration::from_millis(200);
+/// Most bytes of a list of paths.
+const LIST_BYTES_MAX: u64 = 256 << 20;
 
 pub const HELP: &str = "\
 A path in a mount is about the cache of that mount, or about its cache group. VOLUME:/PATH is about the cache in --cache-dir, or else in its default, for mounts to \
@@ -33,7 +34,7 @@ pub struct Args {
     /// Files and directories: paths in mounts, or VOLUME:/PATH
     #[arg(required_unless_present = "file")]
     pub paths: Vec<OsString>,
-    /// Take paths from this file as well, one a line; `-` is standard input
+    /// Take paths from this file as well, one a line, with comments after `#` and quotes if need be; `-` is standard input
     #[arg(long, short = 'f', value_name = "FILE")]
     pub file: Option<PathBuf>,
     /// Most blocks at once; fewer are fetched if the link carries no more
@@ -72,11 +73,11 @@ impl Args {
     fn paths(&self) -> Result<Vec<OsString>, CliError> {
         let mut paths = self.paths.clone();
         if let Some(file) = &self.file {
-            let lines = match file == Path::new("-") {
-                true => input::lines(std::io::stdin().lock()),
-                false => std::fs::File::open(file).and_then(|file| input::lines(BufReader::new(file))),
+            let list = match file == Path::new("-") {
+                true => text::bytes(std::io::stdin().lock(), LIST_BYTES_MAX),
+                false => std::fs::File::open(file).and_then(|file| text::bytes(file, LIST_BYTES_MAX)),
             };
-            paths.extend(lines.map_err(|error| io_error("read", file, &error))?.into_iter().map(OsString::from_vec));
+            paths.extend(list.map_err(|error| io_error("read", file, &error))?.split(|byte| *byte == b'\n').filter_map(listed));
         }
         if paths.is_empty() {
             Err(CliError::usage("there are no paths to warm up", "name files or directories"))
@@ -84,6 +85,16 @@ impl Args {
             Ok(paths)
         }
     }
+}
+
+/// The path in a line of a list. A name may look like a comment or a quotation, so a line stands as it is where it may be meant so.
+fn listed(line: &[u8]) -> Option<OsString> {
+    let (whole, said) = (OsStr::from_bytes(line), text::entry(line));
+    let is_literal = || match line.first() {
+        Some(b'#' | b'"' | b'\'') | None => Path::new(whole).symlink_metadata().is_ok(),
+        Some(_) => files::is_remote(whole) || Path::new(whole).symlink_metadata().is_ok(),
+    };
+    (if said != Some(line) && is_literal() { Some(whole) } else { said.map(OsStr::from_bytes) }).map(OsStr::to_owned)
 }
 
 pub async fn run(args: Args) -> Done {

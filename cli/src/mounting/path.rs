@@ -4,23 +4,68 @@ use super::socket;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, io_error};
 use crate::files::{self, Remote};
+use crate::world::registry;
 use farshore_client::fuse;
 use farshore_types::name::quoted;
 use std::ffi::{OsStr, OsString};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 const MEND: &str = "write VOLUME:/PATH, for example demo:/home";
 
-/// Takes `VOLUME:/PATH`, or a path in a mount. For the latter, the world is that of the mount, unless `world` names one.
-pub async fn resolve(word: &OsStr, mut world: DeploymentArgs) -> Result<(Remote, DeploymentArgs), CliError> {
+/// What becomes of a symbolic link at the end of a path in a mount.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LastLink {
+    Followed,
+    /// The path names the link itself, unless a slash follows it.
+    Kept,
+}
+
+/// The longest beginning of a path that exists, without links, and the names after it.
+fn split_real(path: &Path, last: LastLink) -> io::Result<(PathBuf, PathBuf)> {
+    let is_kept = last == LastLink::Kept && path.is_symlink() && !path.as_os_str().as_bytes().ends_with(b"/");
+    let missing = match path.canonicalize() {
+        Ok(real) if !is_kept => return Ok((real, PathBuf::new())),
+        // The volume would follow a dangling link from its own root, and so reach what the path does not name.
+        Err(error) if !is_kept && (error.kind() != io::ErrorKind::NotFound || path.components().as_path().is_symlink()) => {
+            return Err(error);
+        }
+        _ => io::Error::from_raw_os_error(libc::ENOENT),
+    };
+    let (parent, name) = path.parent().zip(path.file_name()).ok_or(missing)?;
+    let (real, rest) = split_real(if parent.as_os_str().is_empty() { Path::new(".") } else { parent }, LastLink::Followed)?;
+    Ok((real, rest.join(name)))
+}
+
+/// Refuses a path in a mount that names a directory otherwise than by its own name, as rm(1) does.
+pub fn check_removable(word: &OsStr) -> Result<(), CliError> {
+    let (path, last) = (Path::new(word), word.as_bytes().split(|byte| *byte == b'/').rfind(|name| !name.is_empty()));
+    let why = match last {
+        _ if files::is_remote(word) => return Ok(()),
+        Some(b"." | b"..") => "ends with . or ..",
+        _ if path.is_symlink() => return Ok(()),
+        _ if path.components().as_path().is_symlink() => "is a symbolic link with a slash after it",
+        _ if path.canonicalize().is_ok_and(|real| fuse::is_mounted(&real)) => "is a mount point",
+        _ => return Ok(()),
+    };
+    Err(CliError::usage(format!("nothing was removed, because {} {why}", quoted(word.as_bytes())), MEND))
+}
+
+/// Takes `VOLUME:/PATH`, or a path in a mount, whose end need not exist. For the latter, the world is that of the mount, unless `world` names
+/// one.
+pub async fn resolve(word: &OsStr, world: DeploymentArgs) -> Result<(Remote, DeploymentArgs), CliError> {
+    resolve_as(word, LastLink::Followed, world).await
+}
+
+pub async fn resolve_as(word: &OsStr, last: LastLink, mut world: DeploymentArgs) -> Result<(Remote, DeploymentArgs), CliError> {
     if files::is_remote(word) {
         return Ok((files::parse(word)?, world));
     }
     let (path, shown) = (Path::new(word), quoted(word.as_bytes()));
     let missing = |error| CliError::usage(io_error("find", path, &error).what, format!("name a path in a mount, or {MEND}"));
-    let real = path.canonicalize().map_err(missing)?;
+    let (real, rest) = split_real(path, last).map_err(missing)?;
     let device = real.metadata().map_err(missing)?.dev();
     let mounts = fuse::our_mounts();
     let around = mounts.iter().filter(|mount| mount.device() == device);
@@ -33,8 +78,12 @@ pub async fn resolve(word: &OsStr, mut world: DeploymentArgs) -> Result<(Remote,
     if world.topology.is_none() && world.dir.is_none() {
         let option = |name: &str| described.options.iter().find_map(|option| option.strip_prefix(name)).map(PathBuf::from);
         (world.topology, world.dir) = (option("topology="), option("dir="));
+        // A client's machine has nothing but the mount's token.
+        if world.names_nothing() && !registry::has(mount.volume()) {
+            world.token = option("token=");
+        }
     }
     let mut whole = OsString::from(format!("{}:{}", mount.volume(), root.trim_end_matches('/')));
-    whole.push(mount.root.join(below));
-    Ok((Remote { slash: false, ..files::parse(&whole)? }, world))
+    whole.push(mount.root.join(below).join(rest));
+    Ok((Remote { slash: word.as_bytes().ends_with(b"/") && last == LastLink::Kept, ..files::parse(&whole)? }, world))
 }

@@ -1,6 +1,9 @@
 //! The local supervisor: the processes, mounts and ports of a deployment on this machine.
 
+pub mod host;
 pub mod mounts;
 pub mod ports;
 pub mod process;
+pub mod registry;
 pub mod supervisor;
+mod units;

@@ -6,6 +6,7 @@
 use crate::error::{CliError, io_error, io_failed};
 use crate::log_file;
 use farshore_control::Directory;
+use farshore_control::enrollment::Host;
 use farshore_disk::write_durably;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -60,7 +61,9 @@ pub fn start(dir: &Directory, spec: &ProcessSpec) -> Result<Child, CliError> {
     let errors = log.try_clone().map_err(|error| io_error("write", &log_path, &error))?;
     // Removes the note that says why the previous process ended.
     let _ = fs::remove_file(dir.end_file(&spec.name));
-    command.args(&spec.verb).arg("--topology").arg(dir.topology()).arg("--dir").arg(dir.root());
+    // The file of a host is kept up to date, and has a new volume before the record's copy does.
+    let topology = Host::load(dir)?.map_or_else(|| dir.topology(), |host| host.topology);
+    command.args(&spec.verb).arg("--topology").arg(topology).arg("--dir").arg(dir.root());
     // Nodes never see a volume's key.
     for variable in farshore_codec::PASSPHRASE_VARIABLES {
         command.env_remove(variable);

@@ -46,6 +46,43 @@ const ACTIONS = {
   remove_target: {
     label: "Remove", plan: true, about: "This region gets no more copies. It goes when all its blocks are elsewhere, and its objects stay.",
   },
+  create_token: {
+    label: "Create a token", plan: true, about: "A client with the token's file mounts the volume with these rights.",
+    fields: [
+      { name: "name", label: "What it is for", example: "backup-server" },
+      { name: "access", label: "Mode: append makes new files and adds to them, but removes and overwrites nothing", choices: ["read-only", "append", "read-write"] },
+      { name: "subdir", label: "The directory that its clients see as the root", value: "/" },
+      { name: "from", label: "Addresses from which it may be used", example: "10.1.0.0/16, 192.168.1.7", optional: true },
+      { name: "expires", label: "How long it is valid", example: "30d", optional: true },
+      {
+        name: "keys", label: "Where other credentials for the buckets are. A read-only token needs some that cannot write",
+        example: "REGION=/etc/farshore/reader.keys, REGION=chain", optional: true,
+      },
+    ],
+  },
+  revoke_token: { label: "Revoke", plan: true, about: "The token stops working in all regions. This cannot be undone." },
+  set_quota: {
+    label: "Set a quota", plan: true, about: "A limit that you leave empty stays as it is, and 0 lifts it.",
+    fields: [
+      { name: "kind", label: "What it limits", choices: ["directory", "user", "group"] },
+      { name: "of", label: "The directory, with / for the whole volume, or the number of the user or the group", example: "/projects/ada" },
+      { name: "capacity", label: "Most space", example: "100GiB", optional: true }, { name: "inodes", label: "Most inodes", optional: true },
+    ],
+  },
+  delete_quota: { label: "Delete", plan: true, about: "The limits are lifted." },
+  create_snapshot: {
+    label: "Take a snapshot", plan: true, about: "The snapshot shows the directory as it is now, and copies no data.",
+    fields: [{ name: "name", label: "Its name", example: "before-cleanup", optional: true }, { name: "path", label: "The directory", value: "/" }],
+  },
+  delete_snapshot: { label: "Delete", plan: true, about: "Files that only this snapshot has are lost. This cannot be undone." },
+  restore_snapshot: {
+    label: "Restore", plan: true, about: "This makes a writable copy, with its owners, modes and times. Nothing is removed.",
+    fields: [
+      { name: "to", label: "Another path for the copy", optional: true },
+      { name: "replace", label: "Move aside what is there now", isSwitch: true },
+    ],
+  },
+  restore_trash: { label: "Restore", plan: true, about: "The file or the tree goes back to its place, with the directories above it." },
   restart: { label: "Restart in turn", about: "The nodes restart one after the other. Each waits until the one before has caught up." },
   upgrade: { label: "Upgrade", plan: true, about: "The volume gets the newest version that the console knows. This cannot be undone." },
   switchover: { label: "Switchover", about: "This region becomes the primary. Nothing is lost.", dryRun: true },
@@ -59,14 +96,23 @@ const ACTIONS = {
   },
 };
 
-/** Nothing for those who may only look. */
-export const button = (view, request, label = ACTIONS[request.action].label) =>
-  view.may_act && h("button", { type: "button", "data-action": JSON.stringify(request) }, label);
+/** Nothing for those who may only look. `subject` tells the buttons of a table apart, for screen readers and in the dialog. */
+export const button = (view, request, label = ACTIONS[request.action].label, subject) => view.may_act &&
+  h("button", { type: "button", "data-action": JSON.stringify(request), "data-subject": subject }, label, subject && h("span", { class: "unseen" }, ` ${subject}`));
 
-function field({ name, label, value, choices, example, optional }) {
+function field({ name, label, value, choices, example, optional, isSwitch }) {
+  if (isSwitch) return h("label", { class: "switch" }, h("input", { type: "checkbox", name }), label);
   const options = choices && [h("option", { value: "" }, "choose"), choices.map(choice => h("option", null, choice))];
   const attributes = { name, value, placeholder: example, required: !optional && "", autocomplete: "off", spellcheck: "false" };
   return h("label", null, label + (optional ? " (optional)" : ""), h(choices ? "select" : "input", attributes, options));
+}
+
+/** A link that saves a new token's file. The console has forgotten the file, so it lives only as long as the dialog. */
+function download(file, name) {
+  const href = URL.createObjectURL(new Blob([file], { type: "application/toml" }));
+  document.getElementById("dialog").addEventListener("close", () => URL.revokeObjectURL(href), { once: true });
+  const link = h("a", { id: "download", href, download: `${name.replace(/[^\w.-]+/g, "-")}.token` }, "Save the token's file");
+  return h("p", null, link, " now, because it is not shown again. Keep it secret.");
 }
 
 /** Runs a command, and shows its output as it comes. Returns whether it has succeeded. */
@@ -79,6 +125,7 @@ async function run(request, output, outcome) {
     for (;;) {
       const job = await ask(`actions/${id}`);
       Object.assign(output, { hidden: false, textContent: `$ ${job.command}\n${job.output}` });
+      if (job.file) outcome.after(download(job.file, request.name));
       if (job.exit === 0) return Boolean(say("ok", request.action === "dry_run" || request.dry_run ? "This was a dry run: nothing has changed." : "Done."));
       if (job.exit !== null) return !say("bad", `It has failed with exit code ${job.exit}.`);
       await new Promise(resolve => setTimeout(resolve, 300));
@@ -88,15 +135,18 @@ async function run(request, output, outcome) {
   }
 }
 
-export async function begin(request) {
-  const { label, about, fields = [], dryRun, plan } = ACTIONS[request.action], dialog = document.getElementById("dialog");
+/** A field is not asked for if the request has its value. `onEnd` is called when an action may have changed something. */
+export async function begin(request, subject, onEnd) {
+  const { label, about, fields: all = [], dryRun, plan } = ACTIONS[request.action], dialog = document.getElementById("dialog");
+  const fields = all.filter(it => !(it.name in request));
   const output = h("pre", { hidden: "", tabindex: 0 }), outcome = h("p", { id: "outcome", role: "status" });
   const confirm = h("button", { id: "confirm", disabled: (dryRun || plan) && "" }, label), close = h("button", { id: "close", type: "button" }, "Close");
   const preview = plan && fields.length > 0 && h("button", { id: "preview" }, "Show the plan");
-  const title = h("h2", { id: "dialog-title" }, [label, request.name, request.file, request.region].filter(Boolean).join(" · "));
+  const title = h("h2", { id: "dialog-title" }, [...new Set([label, request.name, request.file, request.region, subject])].filter(Boolean).join(" · "));
   const body = preview ? [fields.map(field), output, outcome] : [output, outcome, fields.map(field)];
   const form = h("form", null, title, h("p", null, about), body, h("div", { class: "tools" }, close, preview, confirm));
-  const values = () => ({ ...request, ...Object.fromEntries(new FormData(form)) });
+  const valueOf = ({ name, isSwitch }) => [name, form.elements.namedItem(name)[isSwitch ? "checked" : "value"]];
+  const values = () => ({ ...request, ...Object.fromEntries(fields.map(valueOf)) });
   const showPlan = async () => { confirm.disabled = !await run({ ...values(), dry_run: true }, output, outcome); };
   close.onclick = () => dialog.close();
   // A plan allows only the values that it was made for.
@@ -107,6 +157,7 @@ export async function begin(request) {
     confirm.disabled = true;
     if (preview && event.submitter === preview) return showPlan();
     confirm.disabled = await run(values(), output, outcome) || Boolean(dryRun || plan);
+    onEnd();
   };
   dialog.replaceChildren(form);
   dialog.showModal();

@@ -6,10 +6,18 @@ import { drawCharts } from "./charts.js";
 import { ask, h, known, link, moment, morph, place, seconds, toned } from "./dom.js";
 import { lagPage } from "./lag.js";
 import { bucketsPage, clustersPage, volumePage } from "./pages.js";
+import { quotasPage } from "./quotas.js";
 import { runbookPage } from "./runbook.js";
+import { snapshotsPage } from "./snapshots.js";
+import { tokensPage } from "./tokens.js";
+import { trashPage } from "./trash.js";
+import { volumesPage, volumeSwitch } from "./volumes.js";
 
-const TABS = { lag: lagPage, volume: volumePage, clusters: clustersPage, buckets: bucketsPage };
-const PAGES = { ...TABS, runbook: runbookPage };
+const TABS = {
+  lag: lagPage, volume: volumePage, quotas: quotasPage, snapshots: snapshotsPage, trash: trashPage, tokens: tokensPage, clusters: clustersPage,
+  buckets: bucketsPage,
+};
+const PAGES = { ...TABS, volumes: volumesPage, runbook: runbookPage };
 /** The page is grey when the console has not answered, or has not polled, for so many seconds. */
 const FRESH_SECONDS = 5;
 
@@ -40,11 +48,11 @@ function staleness({ value, error, age }) {
 function header(view, page, stale) {
   const { lag } = view;
   const why = stale ?? (lag.stale ? "the primary is not heard" : null);
-  const tab = name => link({ page: name }, name[0].toUpperCase() + name.slice(1), name === page && "page");
+  const tab = (name, label = name[0].toUpperCase() + name.slice(1)) => link({ page: name, path: "" }, label, name === page && "page");
   const primary = lag.primary ? `epoch ${lag.epoch}, primary ${lag.primary}, leader ${lag.leader ?? "unknown"}` : "no primary is known";
   return h("header", { id: "header" },
-    h("h1", null, "Farshore ", toned("grey", lag.volume)),
-    h("nav", { "aria-label": "Pages" }, Object.keys(TABS).map(tab)),
+    h("h1", null, "Farshore"),
+    h("nav", { "aria-label": "Pages" }, tab("volumes", "All volumes"), volumeSwitch(view, page in TABS ? page : "lag"), Object.keys(TABS).map(name => tab(name))),
     h("span", { id: "epoch" }, primary),
     toned("grey", view.may_act ? "operator" : "view only"),
     h("span", { id: "state", class: why ? "bad" : "grey" }, why ? `STALE: ${why}` : `live, ${moment(view.now_us)}`));
@@ -60,7 +68,7 @@ function announce(view, summary) {
 function draw() {
   const overview = latest("overview", 0.9), main = document.getElementById("main");
   if (!overview.value) return main.replaceChildren(h("p", null, overview.error ?? "Asking the console."));
-  const page = Object.hasOwn(PAGES, place().page) ? place().page : "lag";
+  const page = Object.hasOwn(PAGES, place().page) ? place().page : location.search || location.hash ? "lag" : "volumes";
   const view = overview.value, stale = staleness(overview), facts = factsOf(view, stale);
   morph(document.getElementById("header"), header(view, page, stale));
   const { sections, charts } = PAGES[page](view, latest);
@@ -81,7 +89,13 @@ function arrive() {
 
 document.addEventListener("click", event => {
   const button = event.target.closest("button[data-action]");
-  if (button) begin(JSON.parse(button.dataset.action));
+  if (button) begin(JSON.parse(button.dataset.action), button.dataset.subject, () => answers.forEach(entry => { entry.askedAt = -Infinity; }));
+  if (!event.target.closest("#switch summary")) document.getElementById("switch")?.removeAttribute("open");
+});
+document.addEventListener("submit", event => {
+  if (event.target.role !== "search") return;
+  event.preventDefault();
+  location.hash = new URLSearchParams({ ...place(), ...Object.fromEntries(new FormData(event.target)) });
 });
 addEventListener("hashchange", arrive);
 setInterval(draw, 1000);

@@ -12,9 +12,9 @@ export function h(tag, attributes, ...children) {
   return element;
 }
 
-/** Makes the children of `old` like those of `fresh`. Elements that stay keep their focus, selection and scroll position. */
+/** Makes the children of `old` like those of `fresh`. Elements that stay keep their focus, selection, scroll position and whether they are open. */
 export function morph(old, fresh) {
-  for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name) && name !== "open") old.removeAttribute(name);
   for (const { name, value } of fresh.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   if (old.hasAttribute("data-keep")) return;
   const wanted = [...fresh.childNodes];
@@ -40,7 +40,7 @@ export const figure = (value, format = count, atLeast = false) =>
   known(value) ? (atLeast ? "≥ " : "") + format(value) : toned("grey", "unknown");
 
 export const count = x => x.toLocaleString("en", { maximumFractionDigits: x < 10 ? 2 : 0 });
-export const plural = (x, noun) => `${count(x)} ${x === 1 ? noun : noun.replace(/y$/, "ie") + "s"}`;
+export const plural = (x, noun) => `${count(x)} ${x === 1 ? noun : noun.replace(/(?<![aeou])y$/, "ie") + "s"}`;
 export const percent = x => `${(100 * x).toFixed(x > 0 && x < 0.1 ? 1 : 0)} %`;
 export const rate = x => bytes(x) + "/s";
 
@@ -68,13 +68,16 @@ export function section(id, title, tools, ...children) {
   return h("section", { id, "aria-labelledby": `${id}-title`, tabindex: 0 }, head, children);
 }
 
-/** The first cell of a row is its heading. A row may have a `tone`. */
+/** The first cell of a row is its heading. A row may have a `tone`. On a phone each cell shows its column's name. */
 export function table(headings, rows, empty) {
   if (!rows.length) return note(empty);
-  const row = cells => h("tr", { class: cells.tone }, h("th", { scope: "row" }, cells[0]), cells.slice(1).map(cell => h("td", null, cell)));
+  const cell = (content, at) => at ? h("td", { "data-label": headings[at] }, content) : h("th", { scope: "row" }, content);
   const head = h("tr", null, headings.map(heading => h("th", { scope: "col" }, heading)));
-  return h("table", null, h("thead", null, head), h("tbody", null, rows.map(row)));
+  return h("table", { class: "list" }, h("thead", null, head), h("tbody", null, rows.map(cells => h("tr", { class: cells.tone }, cells.map(cell)))));
 }
+
+/** What `draw` makes of an answer of the console, or why there is none. */
+export const listed = ({ value, error }, draw) => error ? note(`Unknown: ${error}`) : value ? draw(value) : note("Asking.");
 
 export const facts = pairs => h("dl", null, pairs.filter(Boolean).map(([name, value]) => [h("dt", null, name), h("dd", null, value)]));
 

@@ -1,12 +1,12 @@
 // The pages about the volume, the clusters and the buckets.
 
 import { button } from "./actions.js";
-import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, rate, seconds, section, table, text, toned }
-  from "./dom.js";
+import { bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, rate, seconds, section, table, text, toned } from "./dom.js";
 import { groupsSection } from "./groups.js";
 import { partList } from "./lag.js";
-import { volumeList } from "./volumes.js";
 import { nodeLog, nodeName, runs, upgrade } from "./nodes.js";
+import { tree } from "./tree.js";
+import { SIZE_COUNTS } from "./volumes.js";
 
 /** Clients on one page of their list. */
 const CLIENTS = 50;
@@ -14,38 +14,18 @@ const CLIENTS = 50;
 export function volumePage(view, latest) {
   const { volume, staged } = view;
   const summary = !volume ? note("Unknown: no cluster describes the volume.") : facts([
-    ["Used", `${bytes(volume.used_bytes)} in ${plural(volume.used_inodes, "inode")}`], ["Block size", bytes(volume.block_size)],
+    ["Size", [`${bytes(volume.used_bytes)} in ${plural(volume.used_inodes, "inode")}`, toned("grey", `: ${SIZE_COUNTS}`)]],
+    ["Block size", bytes(volume.block_size)],
     ["Compression", volume.compression ?? "none"], ["Encryption", volume.encrypted ? "AES-256-GCM" : "none"],
     ["Mirrors", volume.mirrors.join(", ") || "none"], ["UUID", volume.uuid], ["State machine", `version ${volume.machine}`],
   ]);
   const waiting = staged.map(it => [it.host, text(it.mount), plural(it.files, "file"), bytes(it.bytes), it.since, text(it.conflicts.join(", "))]);
-  const path = place().path ?? "";
   return { sections: [
-    section("volume", "Volume", null, summary), tree(path, latest(`tree?path=${encodeURIComponent(path)}`, 30)), clients(latest("sessions", 4.9)),
+    section("volume", "Volume", null, summary), tree(place().path ?? "", latest), clients(latest("sessions", 4.9)),
     staged.length > 0 && section("staged", "Data that clients could not commit", null,
       table(["Host", "Mount", "Files", "Bytes", "Since", "Conflicts"], waiting)),
-    groupsSection(view.cache_groups), volumeList(view),
+    groupsSection(view.cache_groups),
   ] };
-}
-
-function tree(path, { value, error }) {
-  const parts = path.split("/").filter(Boolean), to = names => ({ path: names.join("/") });
-  const above = [link(to([]), "root"), (value?.names ?? []).map((name, at) => link(to(parts.slice(0, at + 1)), `/ ${name}`))];
-  const entries = (value?.entries ?? []).toSorted((one, other) => other.bytes - one.bytes);
-  const row = it => [
-    known(it.directory) ? link(to([...parts, it.directory]), it.name + "/") : it.name,
-    figure(it.bytes, bytes, it.at_least), bar(it.bytes, entries[0].bytes), figure(it.files, count, it.at_least),
-  ];
-  return section("tree", "Files", null, h("nav", { "aria-label": "Directories above" }, above), value && !error && totals(value),
-    error ? note(`Unknown: ${error}`) : table(["Name", "Size", "Share", "Files"], entries.map(row), value ? "It is empty." : "Asking."),
-    value?.more && note("These are its first names. farshore ls lists all."));
-}
-
-/** The sum of the rows, and what `farshore summary` shows where the cluster has that counted. */
-function totals({ entries, more, usage }) {
-  const sum = key => entries.reduce((all, it) => all + it[key], 0), atLeast = more || entries.some(it => it.at_least);
-  return h("p", { id: "totals" }, `This tree has ${atLeast ? "at least " : ""}${bytes(sum("bytes"))} in ${plural(sum("files"), "file")}.`,
-    usage && ` A quota counts ${bytes(usage.bytes)} in ${plural(usage.inodes, "inode")}.`);
 }
 
 /** A mount has a session for its files, and one with each cluster for copies. Together they are one client. */

@@ -1,6 +1,7 @@
-// The fullest quotas of the volume, as bars, with a warning before one is full.
+// The quotas of the volume as bars, with a warning before one is full: their own page, and the fullest on the lag page.
 
-import { bar, bytes, count, note, plural, section, table, text, toned } from "./dom.js";
+import { button } from "./actions.js";
+import { bar, bytes, count, link, listed, note, plural, section, table, text, toned } from "./dom.js";
 
 /** A quota is nearly full from this share of one of its limits on. */
 const NEARLY_FULL = 0.9;
@@ -16,13 +17,28 @@ function state(it) {
   return fullness(it) >= NEARLY_FULL ? toned("late", `${percent}, nearly full`) : percent;
 }
 
+const HEADINGS = ["Quota", "Use", "State", "Space", "Inodes"];
+const row = it => [
+  text(subject(it)), bar(Math.min(fullness(it), 1), 1), state(it), figures(it.used_bytes, it.max_bytes, bytes), figures(it.used_inodes, it.max_inodes, count),
+];
+
 /** Nothing while the volume has no quota. */
 export function quotasSection(lag) {
   const all = lag.quotas ?? [], short = all.filter(it => fullness(it) >= NEARLY_FULL).length;
-  const row = it => [
-    text(subject(it)), bar(Math.min(fullness(it), 1), 1), state(it), figures(it.used_bytes, it.max_bytes, bytes), figures(it.used_inodes, it.max_inodes, count),
+  return all.length > 0 && section("quotas", "How full are the quotas?", link({ page: "quotas" }, "All quotas"),
+    short > 0 && note(`${plural(short, "quota")} at 90% or more. Remove files, or raise the limit.`), table(HEADINGS, all.map(row)));
+}
+
+/** How an action names a quota. A directory whose path is not known has no name. */
+const named = it => it.kind === "volume" ? { kind: "directory", of: "/" } : { kind: it.kind, of: it.kind === "directory" ? it.path : String(it.id) };
+
+export function quotasPage(view, latest) {
+  const tools = it => named(it).of && [["set_quota", "Change"], ["delete_quota", "Delete"]]
+    .map(([action, label]) => [button(view, { action, ...named(it) }, label, subject(it)), " "]);
+  const list = ({ quotas, is_counting: isCounting }) => [
+    isCounting && note("Usage is still being counted, so these figures are too low."),
+    table([...HEADINGS, "Action"], quotas.toSorted((one, other) => fullness(other) - fullness(one)).map(it => [...row(it), tools(it)]), "The volume has no quota."),
   ];
-  return all.length > 0 && section("quotas", "How full are the quotas?", null,
-    short > 0 && note(`${plural(short, "quota")} at 90% or more. Remove files, or raise the limit with farshore quota set.`),
-    table(["Quota", "Use", "State", "Space", "Inodes"], all.map(row), "The volume has no quota."));
+  return { sections: [section("quotas", "Quotas", button(view, { action: "set_quota" }), listed(latest("quotas", 4.9), list),
+    note("Space counts the lengths of files, each rounded up to 4 KiB. The trash counts for the volume, users and groups, and snapshots count nowhere."))] };
 }

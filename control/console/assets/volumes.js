@@ -1,17 +1,39 @@
-// The list of the deployment's volumes. Each link loads the page anew, so that no answer about one volume is shown for another.
+// The page of all volumes, and the switch between them. Each link to a volume loads the page anew, so that no answer about one volume is shown
+// for another.
 
 import { button } from "./actions.js";
-import { bytes, figure, h, section, table, text, toned } from "./dom.js";
+import { bytes, count, figure, h, note, seconds, section, table, text, toned } from "./dom.js";
 
-export function volumeList(view) {
-  const row = ({ name, primary, regions, used_bytes: used, outage, level, concern }) => {
-    const isShown = name === view.lag.volume;
-    return [
-      h("a", { href: `/?volume=${name}#page=volume`, "aria-current": isShown && "true" }, name), primary || toned("grey", "unknown"),
-      regions.join(", "), figure(used, bytes),
-      [outage ? toned("bad", text(outage)) : level === "ok" ? "serves" : toned(level === "late" ? "late" : "grey", text(`serves; ${concern}`)), " ", !isShown && button(view, { action: "destroy_volume", name }, `Destroy ${name}`)],
-    ];
-  };
-  return section("volumes", "Volumes", button(view, { action: "add_volume" }),
-    table(["Volume", "Primary", "Regions", "Used", "State"], view.volumes.map(row), "A token shows only its own volume."));
+/** The verdicts, the worst first, with their tones. */
+const TONES = { down: "bad", broken: "bad", late: "late", unknown: "grey", ok: "ok" };
+export const SIZE_COUNTS = "the data that one bucket stores, before compression: also that of the trash and of snapshots, and shared data once";
+
+const rank = volume => Object.keys(TONES).indexOf(volume.verdict);
+const worstFirst = view => view.volumes.toSorted((one, other) => rank(one) - rank(other));
+const address = (name, page) => `/?volume=${encodeURIComponent(name)}#page=${page}`;
+const why = ({ outage, down, concern }) => outage || (down.length ? `no answer from ${down.join(", ")}` : concern);
+
+export function volumesPage(view) {
+  const row = it => [
+    h("a", { href: address(it.name, "lag") }, it.name), [h("b", { class: TONES[it.verdict] }, it.verdict), why(it) && text(`: ${why(it)}`)],
+    it.primary || toned("grey", "unknown"), text(it.regions.join(", ")), it.regions.length > 1 ? figure(it.lag_seconds, seconds) : "-",
+    figure(it.used_bytes, bytes), figure(it.clients, count),
+  ];
+  const others = view.volumes.filter(it => it.name !== view.lag.volume);
+  return { sections: [
+    section("volumes", "Volumes", button(view, { action: "add_volume" }),
+      table(["Volume", "State", "Primary", "Regions", "Lag", "Size", "Clients"], worstFirst(view).map(row), "A token shows only its own volume."),
+      note(`The worst comes first. Lag is that of the slowest region. Size counts ${SIZE_COUNTS}.`)),
+    view.may_act && others.length > 0 && section("destroy", "Destroy a volume", null,
+      h("details", null, h("summary", null, "Show the buttons"),
+        h("div", { class: "buttons" }, others.map(({ name }) => button(view, { action: "destroy_volume", name }, `Destroy ${name}`))),
+        note(`The console works on behalf of ${view.lag.volume}. To destroy that volume, switch to another one first.`))),
+  ] };
+}
+
+/** The name of the volume that is shown, which opens to links to the same page of each volume. */
+export function volumeSwitch(view, page) {
+  const item = ({ name, verdict }) => h("li", null,
+    h("a", { href: address(name, page), "aria-current": name === view.lag.volume && "true" }, name), " ", toned(TONES[verdict], verdict));
+  return h("details", { id: "switch" }, h("summary", null, h("span", { class: "unseen" }, "Volume: "), view.lag.volume), h("ul", null, worstFirst(view).map(item)));
 }

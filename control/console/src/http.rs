@@ -1,6 +1,7 @@
 //! The HTTP server. Most requests get what the poller has found last. Lists that can be long are fetched from the clusters for each
 //! request: blocks with their files, workers, sessions and directories.
 
+mod content;
 mod node_log;
 mod scope;
 mod volumes;
@@ -149,6 +150,10 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
         ("/api/v1/events", get(events)),
         ("/api/v1/sessions", get(sessions)),
         ("/api/v1/tree", get(tree)),
+        ("/api/v1/tokens", get(content::tokens)),
+        ("/api/v1/quotas", get(content::quotas)),
+        ("/api/v1/snapshots", get(content::snapshots)),
+        ("/api/v1/trash", get(content::trash)),
         ("/api/v1/actions", post(act)),
         ("/api/v1/actions/{id}", get(job)),
     ]
@@ -329,7 +334,8 @@ async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answe
     };
     let entries = tree.entries.iter().map(|entry| {
         let (name, directory) = (text(&entry.name), entry.is_directory.then(|| hex::encode(&entry.name)));
-        json!({ "name": name, "directory": directory, "bytes": entry.bytes, "files": entry.files, "at_least": entry.at_least })
+        let is_text = str::from_utf8(&entry.name).is_ok();
+        json!({ "name": name, "is_text": is_text, "directory": directory, "bytes": entry.bytes, "files": entry.files, "at_least": entry.at_least })
     });
     let names: Vec<String> = names.iter().filter(|name| !name.is_empty()).map(|name| text(name)).collect();
     Ok(Json(json!({ "names": names, "entries": entries.collect::<Vec<_>>(), "more": tree.more, "usage": tree.usage })))
@@ -350,8 +356,10 @@ async fn act(
     State(console): Shared,
     Extension(rights): Extension<Rights>,
     headers: HeaderMap,
-    Json(action): Json<Action>,
+    Json(request): Json<serde_json::Value>,
 ) -> Answer {
+    let action =
+        Action::of_json(request).map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("this is no action: {error}")))?;
     check_operator(rights)?;
     if has_token(&headers) {
         scope::check(&action, || console.has_one_volume()).map_err(|why| (StatusCode::FORBIDDEN, why.to_owned()))?;
@@ -359,9 +367,11 @@ async fn act(
     Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why))? })))
 }
 
-async fn job(State(console): Shared, Extension(rights): Extension<Rights>, Path(id): Path<u64>) -> Answer {
+async fn job(State(console): Shared, Extension(rights): Extension<Rights>, headers: HeaderMap, Path(id): Path<u64>) -> Answer {
     check_operator(rights)?;
-    Ok(Json(json!(console.jobs.view(id).ok_or((StatusCode::NOT_FOUND, "this console has no such job".to_owned()))?)))
+    Ok(Json(json!(
+        console.jobs.view(id, !has_token(&headers)).ok_or((StatusCode::NOT_FOUND, "this console has no such job".to_owned()))?
+    )))
 }
 
 #[cfg(test)]

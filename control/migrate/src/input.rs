@@ -73,24 +73,41 @@ fn peek(mut input: impl Read) -> io::Result<(Vec<u8>, impl Read)> {
     Ok((first.clone(), Cursor::new(first).chain(input)))
 }
 
-/// Reads a whole dump, and sorts its rows in the directory `work`.
-pub(crate) fn read(path: &Path, work: &Path, context: &Context) -> Result<(Head, Tree)> {
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Farshore,
+    Json,
+    Binary,
+}
+
+/// The dump without its compression. A shell may have saved one in JSON as UTF-16, or with a byte order mark.
+pub(crate) fn unpacked(path: &Path, context: &Context) -> Result<(Kind, impl BufRead + use<>)> {
     let (first, input) = peek(open(path, "reading the dump", context)?).map_err(unreadable)?;
     let plain: Box<dyn Read> = match first[..] {
         [0x1f, 0x8b, ..] => Box::new(flate2::read::MultiGzDecoder::new(input)),
         [0x28, 0xb5, 0x2f, 0xfd, ..] => Box::new(zstd::Decoder::new(input).map_err(unreadable)?),
         _ => Box::new(input),
     };
-    let (first, input) = peek(plain).map_err(unreadable)?;
-    let (mut input, mut rows) = (BufReader::with_capacity(BUFFER_BYTES, input), Rows::new(work)?);
-    let head = match first.trim_ascii_start() {
-        _ if first == EXPORT_MAGIC => Head::Farshore(Box::new(read_export(&mut input, &mut rows)?)),
-        [b'{', ..] => Head::JuiceFs(juicefs::read_json(&mut input, &mut rows)?),
-        [0, 0, 0, ..] => Head::JuiceFs(juicefs::read_binary(&mut input, &mut rows)?),
+    let (first, input) = farshore_disk::text::as_utf8(plain).and_then(peek).map_err(unreadable)?;
+    let kind = match first.trim_ascii_start() {
+        _ if first == EXPORT_MAGIC => Kind::Farshore,
+        [b'{', ..] => Kind::Json,
+        [0, 0, 0, ..] => Kind::Binary,
         _ => {
             let what = format!("{} is no dump of JuiceFS or Farshore", path.display());
             return Err(Error::invalid(what, "write one with `juicefs dump` or `farshore dump`; encrypted backups are not read"));
         }
+    };
+    Ok((kind, BufReader::with_capacity(BUFFER_BYTES, input)))
+}
+
+/// Reads a whole dump, and sorts its rows in the directory `work`.
+pub(crate) fn read(path: &Path, work: &Path, context: &Context) -> Result<(Head, Tree)> {
+    let ((kind, mut input), mut rows) = (unpacked(path, context)?, Rows::new(work)?);
+    let head = match kind {
+        Kind::Farshore => Head::Farshore(Box::new(read_export(&mut input, &mut rows)?)),
+        Kind::Json => Head::JuiceFs(juicefs::read_json(&mut input, &mut rows)?),
+        Kind::Binary => Head::JuiceFs(juicefs::read_binary(&mut input, &mut rows)?),
     };
     // A compressed stream has its checksum at its end.
     if !input.fill_buf().map_err(unreadable)?.is_empty() {

@@ -236,14 +236,7 @@ impl Load<'_> {
     /// Checks that the region's bucket has the dumped volume, and that its first block can be decoded.
     async fn check_juicefs(&self, setting: &Setting, found: &JuiceBlocks<'_>) -> Result<()> {
         let (region, context) = (self.region(), &self.deployment.context);
-        if !self.options.is_stopped {
-            let fix =
-                "stop all its clients and gateways, dump it, keep them stopped, and repeat the command with --confirm-stopped";
-            return Err(Error::refused(
-                format!("the clients of JuiceFS's volume {} delete blocks that the dump needs", setting.name),
-                fix,
-            ));
-        }
+        setting.check_stopped(self.options.is_stopped)?;
         setting.check_bucket(region)?;
         if let Some(other) = adopter(found.shards, &setting.name).await?.filter(|it| it.volume != self.options.volume.name) {
             let what =

@@ -59,26 +59,52 @@ impl Target {
         head: &Head,
         existing: Option<&mut Primary>,
     ) -> Result<Target> {
-        let (name, settings) = (&options.volume.name, settings_of(head)?);
-        if let Head::JuiceFs(setting) = head
-            && (*name == setting.name || deployment.topology.volume(&setting.name).is_some())
-        {
-            let what = format!("a volume {} would have its blocks among those of JuiceFS, whose `gc` deletes them", setting.name);
-            return Err(Error::invalid(what, "give each volume of the topology another name than JuiceFS's"));
-        }
+        let settings = settings_of(head)?;
+        check_name(&deployment.topology, options, head)?;
         let key = key_path(options, settings.is_encrypted)?;
         let topology = declared(deployment, options, &settings, key.clone())?;
         let Some(key) = key.map(KeyFile::new) else { return Ok(Target { topology, keyring: None, codec: Codec::Plain }) };
-        let wanted = match head {
-            Head::JuiceFs(_) => key.new_keyring_for_foreign()?,
-            Head::Farshore(head) => head.keyring.clone().ok_or_else(|| crate::error::malformed("it has no keyring"))?,
-        };
+        let wanted = first_keyring(head, &key)?;
         let keyring = match existing {
             None => wanted,
             Some(primary) => fitting(primary, head, &wanted).await?,
         };
         Ok(Target { topology, codec: Codec::Encrypted(key.unlock(&keyring)?.into()), keyring: Some(keyring) })
     }
+}
+
+/// The topology of a new deployment whose volume fits the dump, and that volume's keyring.
+pub(crate) fn founding(topology: &Topology, options: &LoadOptions, head: &Head) -> Result<(Topology, Option<Keyring>)> {
+    let (name, settings) = (&options.volume.name, settings_of(head)?);
+    check_name(topology, options, head)?;
+    let key = key_path(options, settings.is_encrypted)?;
+    let keyring = key.as_ref().map(|path| first_keyring(head, &KeyFile::new(path))).transpose()?;
+    let blocks = BlockOptions { compression: settings.compression, encryption_key: key };
+    Ok((with_settings(&blocks.declared(topology, name)?, name, &settings)?, keyring))
+}
+
+fn check_name(topology: &Topology, options: &LoadOptions, head: &Head) -> Result<()> {
+    match head {
+        Head::JuiceFs(setting) if options.volume.name == setting.name || topology.volume(&setting.name).is_some() => {
+            let what = format!("a volume {} would have its blocks among those of JuiceFS, whose `gc` deletes them", setting.name);
+            Err(Error::invalid(what, "give each volume of the topology another name than JuiceFS's"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn first_keyring(head: &Head, key: &KeyFile) -> Result<Keyring> {
+    match head {
+        Head::JuiceFs(_) => Ok(key.new_keyring_for_foreign()?),
+        Head::Farshore(head) => head.keyring.clone().ok_or_else(|| crate::error::malformed("it has no keyring")),
+    }
+}
+
+fn with_settings(topology: &Topology, name: &str, settings: &Settings) -> Result<Topology> {
+    let mut document: DocumentMut = topology.text.parse().expect("the text is that of a checked topology");
+    document["volume"][name]["block_size"] = value(format!("{}KiB", settings.block_size >> 10));
+    document["volume"][name]["trash_days"] = value(i64::from(settings.trash_days));
+    Ok(Topology::parse(&document.to_string(), &topology.origin)?)
 }
 
 fn key_path(options: &LoadOptions, is_encrypted: bool) -> Result<Option<PathBuf>> {
@@ -94,11 +120,7 @@ fn declared(deployment: &Deployment, options: &LoadOptions, settings: &Settings,
     let name = options.volume.name.as_str();
     let Some(spec) = deployment.topology.volume(name) else {
         let blocks = BlockOptions { compression: settings.compression, encryption_key: key };
-        let topology = deployment.with_new_volume(&options.volume, &blocks)?;
-        let mut document: DocumentMut = topology.text.parse().expect("the text is that of a checked topology");
-        document["volume"][name]["block_size"] = value(format!("{}KiB", settings.block_size >> 10));
-        document["volume"][name]["trash_days"] = value(i64::from(settings.trash_days));
-        return Ok(Topology::parse(&document.to_string(), &topology.origin)?);
+        return with_settings(&deployment.with_new_volume(&options.volume, &blocks)?, name, settings);
     };
     if (spec.block_size, spec.encryption.is_some()) != (settings.block_size, settings.is_encrypted) {
         let what = format!("the topology declares {name} with another block size or encryption than the dump has");

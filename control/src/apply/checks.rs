@@ -36,6 +36,15 @@ impl Difference {
         for step in self.steps() {
             let Step::AddVolume { volume } = &step else { continue };
             let part = self.deployment.for_volume(Some(volume))?;
+            // A volume that is half made would keep every other change waiting, also the replacement of the node that it waits for.
+            if hosts::has_hosts(&part)? {
+                for member in part.topology.members().filter(|member| self.running.node(&member.node.name).is_some()) {
+                    let fix = format!("a new volume needs all its nodes: bring {} back, or replace it", member.node.name);
+                    hosts::await_node(&self.deployment.for_volume(Some(&self.first_volume().volume.name))?, member)
+                        .await
+                        .map_err(|error| Error { fix, ..error })?;
+                }
+            }
             let fresh: Vec<&str> = part.topology.regions().iter().map(|region| region.name.as_str()).collect();
             options.preflight.run(&part, &part.regions(None)?, &fresh).await?;
         }

@@ -3,6 +3,10 @@
 //! ```text
 //! world.json            which deployment this is; only a directory that carries it is ever removed
 //! topology.toml         the text that the deployment runs on
+//! host.json             which node runs here, if `format --listen` or `node join` has set this host up
+//! declaration.json      the topology that the hosts of such a deployment share, with the buckets' credentials
+//! invitations.json      on its first host: the invitations, without their secrets
+//! destroying            present once the last volume is being destroyed
 //! lock                  held by `up` and `down` while they work
 //! apply.lock            held while the deployment is changed to follow its topology
 //! converting            present while `upgrade` replaces the files of release 7dc3be6
@@ -58,6 +62,23 @@ impl Directory {
 
     pub fn topology(&self) -> PathBuf {
         self.root.join("topology.toml")
+    }
+
+    pub(crate) fn host(&self) -> PathBuf {
+        self.root.join("host.json")
+    }
+
+    pub(crate) fn declaration(&self) -> PathBuf {
+        self.root.join("declaration.json")
+    }
+
+    pub(crate) fn invitations(&self) -> PathBuf {
+        self.root.join("invitations.json")
+    }
+
+    #[doc(hidden)]
+    pub fn destroying(&self) -> PathBuf {
+        self.root.join("destroying")
     }
 
     pub fn pids(&self) -> PathBuf {
@@ -128,9 +149,9 @@ impl Directory {
 
     /// Whether the directory holds anything that is not a deployment's.
     pub fn is_foreign(&self) -> bool {
-        // A deployment may get its certificates first.
+        // A deployment may get its certificates first, and a host learns of it before it has a record.
         let is_ours = |entry: fs::DirEntry| ["lock", "tls"].iter().any(|name| entry.file_name() == *name);
-        !self.exists() && fs::read_dir(&self.root).is_ok_and(|entries| !entries.flatten().all(is_ours))
+        !self.exists() && !self.host().exists() && fs::read_dir(&self.root).is_ok_and(|entries| !entries.flatten().all(is_ours))
     }
 
     pub fn check_not_foreign(&self) -> Result<(), Error> {

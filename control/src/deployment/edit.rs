@@ -3,7 +3,7 @@
 //! Each edit can be repeated. [`Edit::finish`] checks the result like any other topology.
 
 use crate::error::Error;
-use farshore_types::topology::Topology;
+use farshore_types::topology::{NODES_MAX, NodeSpec, StandbyKind, Topology};
 use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, TableLike, Value, value};
 
 pub struct Edit<'a> {
@@ -78,6 +78,55 @@ impl<'a> Edit<'a> {
         self.region().remove("workers_from");
         self.unlist("targets");
         self.list("mirrors", &[("rpo_metadata", rpo_metadata), ("rpo_data", rpo_data)]);
+    }
+
+    /// Gives the region one more node. Its first makes it a mirror of every volume. Voters are odd in number, so a further node becomes a hot
+    /// standby node, or votes together with one.
+    pub fn add_node(&mut self, node: &NodeSpec) {
+        let mut entry = InlineTable::from_iter([("name", node.name.clone()), ("listen", node.listen.to_string())]);
+        entry.extend(node.advertise.iter().map(|address| ("advertise", address)));
+        let Some(known) = self.before.region(self.region).filter(|region| !region.nodes.is_empty()) else {
+            let own = self.volume;
+            for volume in self.before.volumes() {
+                self.volume = &volume.name;
+                self.make_mirror(&[], None, None);
+            }
+            self.volume = own;
+            return self.append("nodes", entry);
+        };
+        let partner =
+            known.standby.iter().position(|it| it.kind == StandbyKind::Hot).filter(|_| known.nodes.len() + 2 <= NODES_MAX);
+        let Some(at) = partner else {
+            entry.insert("kind", "hot".into());
+            return self.append("standby", entry);
+        };
+        let mut standby = self.take_list("standby");
+        let mut partner = standby.remove(at);
+        partner.remove("kind");
+        standby.into_iter().for_each(|other| self.append("standby", other));
+        self.append("nodes", partner);
+        self.append("nodes", entry);
+    }
+
+    /// Removes a list of nodes from the region, and returns its entries.
+    fn take_list(&mut self, key: &str) -> Vec<InlineTable> {
+        let list = self.region().remove(key).and_then(|item| item.into_value().ok());
+        list.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_inline_table).cloned().collect()
+    }
+
+    /// Puts a node at the end of a list, on a line of its own.
+    fn append(&mut self, key: &str, mut entry: InlineTable) {
+        let item = self.region().entry(key).or_insert(value(Array::new()));
+        item.make_value();
+        let list = item.as_array_mut().expect("a checked topology has a list here");
+        entry.fmt();
+        list.push(entry);
+        let is_inline = |node: &&mut Value| node.decor().prefix().and_then(|it| it.as_str()).is_none_or(|it| !it.contains('\n'));
+        list.iter_mut().filter(is_inline).for_each(|node| node.decor_mut().set_prefix("\n  "));
+        list.set_trailing_comma(true);
+        if list.trailing().as_str().is_none_or(|it| !it.contains('\n')) {
+            list.set_trailing("\n");
+        }
     }
 
     /// Makes it a region that has only a bucket. Without `workers_from` it keeps its workers, or gets those of all other clusters.

@@ -7,6 +7,7 @@ use super::record::{Change, Record};
 use super::running::{self, call_primary};
 use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
+use crate::enrollment::declaration;
 use crate::error::Error;
 use farshore_client::connecting::any_volume;
 use farshore_macros::boxed;
@@ -25,7 +26,8 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// Whether the deployment has several hosts. A deployment that `up` has made never counts as such, wherever its nodes listen.
 pub fn has_hosts(deployment: &Deployment) -> Result<bool, Error> {
-    Ok(Record::load(&deployment.dir)?.map_or_else(|| deployment.topology.is_off_loopback(), |record| record.has_hosts()))
+    Ok(Record::load(&deployment.dir)?
+        .map_or_else(|| deployment.topology.is_off_loopback() || deployment.dir.host().exists(), |record| record.has_hosts()))
 }
 
 /// Updates this host's record from the running deployment. Returns `false` if the deployment is not founded yet.
@@ -36,6 +38,12 @@ pub async fn adopt(deployment: &mut Deployment) -> Result<bool, Error> {
 
 /// The volume `skipped` is not asked if this host knows its ids.
 pub(crate) async fn adopt_without(deployment: &mut Deployment, skipped: Option<&str>) -> Result<bool, Error> {
+    declaration::catch_up(deployment).await?;
+    refresh(deployment, skipped).await
+}
+
+/// The same without a look at the other hosts' topologies.
+pub(crate) async fn refresh(deployment: &mut Deployment, skipped: Option<&str>) -> Result<bool, Error> {
     let known = Record::load(&deployment.dir)?;
     if !has_hosts(deployment)? || known.as_ref().is_some_and(Record::is_changing) {
         return Ok(true);
@@ -83,7 +91,10 @@ pub(crate) async fn adopt_without(deployment: &mut Deployment, skipped: Option<&
         let client = part.admin(CALL_DEADLINE)?;
         record.take_volume(&running::patiently(&part.context, || running::volume(&client, &part.topology)).await?.1);
     }
-    save(&record, &deployment.dir)?;
+    // The node of this host refreshes the record too, and must not undo what a command has recorded meanwhile.
+    if Record::load(&deployment.dir)? == known && known.as_ref() != Some(&record) {
+        save(&record, &deployment.dir)?;
+    }
     record.number(&mut deployment.topology);
     Ok(true)
 }
@@ -108,6 +119,7 @@ pub async fn bootstrap(deployment: &Deployment) -> Result<(), Error> {
 /// Stores the topology in the volume as the last applied one.
 #[boxed]
 pub async fn publish(deployment: &Deployment) -> Result<(), Error> {
+    declaration::declare(deployment).await?;
     let call = AdminCall::TopologyApplied { text: deployment.topology.text.clone() };
     for part in deployment.created_volumes(None)? {
         call_primary(&part, &call).await?;
@@ -156,7 +168,8 @@ pub async fn number_clusters(deployment: &mut Deployment, region: &str) -> Resul
         }
         tokio::time::sleep(ASK_EVERY).await;
     };
-    let mut record = known.unwrap_or_else(|| draw(&deployment.topology));
+    // A command on this host may have changed the record during the wait.
+    let mut record = Record::load(&deployment.dir)?.unwrap_or_else(|| draw(&deployment.topology));
     if let Some(volume) = volume {
         record.take_clusters(&volume);
     }
@@ -169,7 +182,12 @@ pub async fn await_node(deployment: &Deployment, member: NodeInRegion<'_>) -> Re
     let (client, name, address) = (deployment.admin(CALL_DEADLINE)?, &member.node.name, member.node.address());
     let answered =
         deployment.context.wait_for_answer(format!("{name} to start"), START_MAX).retry(|| client.health(&address)).await;
-    let fix = format!("start it on its host with `systemctl enable --now farshore-node@{name}`, then repeat the command");
+    let start = if deployment.dir.host().exists() {
+        "farshore up".to_owned()
+    } else {
+        format!("systemctl enable --now farshore-node@{name}")
+    };
+    let fix = format!("start it on its host with `{start}`, then repeat the command");
     answered.map(drop).map_err(|error| Error::unavailable(format!("{name} does not answer: {error}"), fix))
 }
 
@@ -199,15 +217,17 @@ async fn check_settings(deployment: &Deployment, members: &[NodeInRegion<'_>]) -
     if behind.is_empty() {
         return Ok(());
     }
-    let fix = "copy the topology to their hosts, run `systemctl restart farshore-node@NAME` on one after another, and repeat the command";
+    let first =
+        if deployment.dir.host().exists() { "their hosts have the topology now;" } else { "copy the topology to their hosts," };
+    let fix = format!("{first} run `systemctl restart farshore-node@NAME` on one after another, and repeat the command");
     Err(Error::failed(format!("these nodes do not run with the declared settings: {}", behind.join(", ")), fix))
 }
 
-fn draw(topology: &Topology) -> Record {
+pub(crate) fn draw(topology: &Topology) -> Record {
     Record::draw(topology, || Uuid(rand::random())).on_hosts()
 }
 
-fn save(record: &Record, dir: &Directory) -> Result<(), Error> {
+pub(crate) fn save(record: &Record, dir: &Directory) -> Result<(), Error> {
     dir.check_not_foreign()?;
     dir.create_root()?;
     record.save(dir)?;

@@ -101,7 +101,7 @@ impl Location {
 }
 
 fn read(path: &Path) -> Result<Topology, Error> {
-    let text = crate::input::text(path).map_err(|error| {
+    let text = farshore_disk::text::read(path).map_err(|error| {
         let error = io_error("read the topology", path, &error);
         Error::invalid(error.what, "name it with --topology or $FARSHORE_TOPOLOGY")
     })?;

@@ -82,6 +82,12 @@ impl Deployment {
         Deployment { context, ..self }
     }
 
+    /// The same deployment, whose encrypted volume begins with this keyring.
+    #[doc(hidden)]
+    pub fn with_keyring(self, keyring: Option<farshore_types::Keyring>) -> Deployment {
+        Deployment { keyring, ..self }
+    }
+
     pub fn with_identity(self, identity: Identity) -> Deployment {
         Deployment { identity: Arc::new(identity.into()), ..self }
     }

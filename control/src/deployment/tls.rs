@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub const AUTHORITY: &str = "ca.pem";
-const AUTHORITY_KEY: &str = "ca.key";
+pub(crate) const AUTHORITY_KEY: &str = "ca.key";
 pub const OPERATOR: &str = "operator.token";
 
 /// Makes the CA and an operator's token file, unless they are there. Returns whether it has made the CA.
@@ -53,17 +53,22 @@ pub fn ensure(dir: &Directory, topology: &Topology) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes a key and its certificate by the CA in the deployment's directory.
-pub fn issue(dir: &Directory, deployment: &str, holder: Holder, name: &str, lifetime: Duration) -> Result<Material, Error> {
+/// The CA in the deployment's directory.
+pub(crate) fn authority(dir: &Directory, deployment: &str) -> Result<Authority, Error> {
     let read = |file: &str| {
         let path = dir.tls().join(file);
-        std::fs::read_to_string(&path).map_err(|error| {
-            let fix = "run this where `farshore certificate init` was run, or name that directory with --dir";
+        farshore_disk::text::read(&path).map_err(|error| {
+            let fix =
+                "run this where `farshore certificate init` or `format --listen` was run, or name that directory with --dir";
             Error::failed(io_error("read the CA's", &path, &error).what, fix)
         })
     };
-    let authority = Authority { world: deployment.to_owned(), certificate: read(AUTHORITY)?, key: read(AUTHORITY_KEY)? };
-    let material = authority.issue(holder, name, lifetime).map_err(unmade)?;
+    Ok(Authority { world: deployment.to_owned(), certificate: read(AUTHORITY)?, key: read(AUTHORITY_KEY)? })
+}
+
+/// Makes a key and its certificate by that CA.
+pub fn issue(dir: &Directory, deployment: &str, holder: Holder, name: &str, lifetime: Duration) -> Result<Material, Error> {
+    let material = authority(dir, deployment)?.issue(holder, name, lifetime).map_err(unmade)?;
     let foreign = |why| Error::failed(format!("the CA in {} is not that of {deployment}: {why}", dir.tls().display()), "");
     Identity::fixed(material.clone()).map_err(foreign)?;
     Ok(material)
@@ -81,7 +86,7 @@ pub fn write(path: &Path, text: &str) -> Result<(), Error> {
     parent.and_then(|()| write_durably(path, text.as_bytes(), 0o600)).map_err(|error| io_error("write", path, &error))
 }
 
-fn unmade(error: impl std::fmt::Display) -> Error {
+pub(crate) fn unmade(error: impl std::fmt::Display) -> Error {
     Error::failed(format!("cannot make a certificate: {error}"), "")
 }
 

@@ -49,10 +49,11 @@ impl Deployment {
         majority::needed(self, name, async { add(&self.adopted().await?, name).await }).await
     }
 
-    /// Removes a node from its cluster for good. The topology need not declare it any more.
+    /// Removes a node from its cluster for good. The topology need not declare it any more. If the hosts share their topology, the node is
+    /// taken out of that too, and a hot standby node gets the place of a voter.
     #[boxed]
     pub async fn remove_node(&self, name: &str) -> Result<MembersChanged, Error> {
-        majority::needed(self, name, async { remove(&self.adopted().await?, name).await }).await
+        majority::needed(self, name, async { remove_for_good(&self.adopted().await?, name).await }).await
     }
 
     /// Puts the declared node `new` in the place of `old`. A node that has lost its directory replaces itself. If `new` is a
@@ -83,6 +84,25 @@ async fn add_to_volume(deployment: &Deployment, name: &str) -> Result<MembersCha
     let cluster = Cluster::of(deployment, new_node.region)?;
     let change = MemberChange { add: Some(arrival(deployment, new_node, &cluster.client).await?), remove: None, is_standby };
     cluster.execute(&change, None).await
+}
+
+async fn remove_for_good(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
+    let Some(leaving) = deployment.topology.node(name).filter(|_| deployment.dir.host().exists()) else {
+        return remove(deployment, name).await;
+    };
+    if leaving.region.standby_kind(name).is_some() {
+        return Box::pin(remove(&standby::undeclare(deployment, leaving)?, name)).await;
+    }
+    let Some(heir) = leaving.region.hot_standby().next() else {
+        let what = format!(
+            "the voters of {} are odd in number, and it has no hot standby node for the place of {name}",
+            leaving.region.name
+        );
+        let fix = "let another host join first, with `farshore node invite`. To have two voters fewer, take them out of the topology, and run \
+                   `farshore apply`; `farshore mirror remove` removes a whole mirror";
+        return Err(Error::refused(what, fix));
+    };
+    Box::pin(replace(deployment, name, &heir.name)).await
 }
 
 pub(crate) async fn remove(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {

@@ -37,31 +37,52 @@ pub(super) fn check_place(standby: NodeInRegion<'_>, old: &str) -> Result<(), Er
 pub(super) fn declare_as_voter(deployment: &Deployment, standby: NodeInRegion<'_>, old: &str) -> Result<Deployment, Error> {
     let mut changed = deployment.clone();
     changed.topology = with_voter(&deployment.topology, standby, old)?;
-    let then = if hosts::has_hosts(deployment)? { "; copy it to the other hosts" } else { "" };
+    let then = if hosts::has_hosts(deployment)? && !deployment.dir.host().exists() { "; copy it to the other hosts" } else { "" };
     deployment.write_topology(&changed.topology.text, &format!("declares {} in place of {old} now{then}", standby.node.name))?;
     Ok(changed)
 }
 
-/// The topology in which the standby node has moved to the place of `old`. The rest of the text stays.
+/// Takes a standby node out of the topology's file, and returns the deployment as it is declared then.
+pub(super) fn undeclare(deployment: &Deployment, standby: NodeInRegion<'_>) -> Result<Deployment, Error> {
+    let (mut changed, name) = (deployment.clone(), &standby.node.name);
+    changed.topology = edited(&deployment.topology, standby, |table| take_entry(table, name).map(drop))?;
+    deployment.write_topology(&changed.topology.text, &format!("no longer declares {name}"))?;
+    Ok(changed)
+}
+
+/// The topology in which the standby node has moved to the place of `old`.
 fn with_voter(before: &Topology, standby: NodeInRegion<'_>, old: &str) -> Result<Topology, Error> {
+    edited(before, standby, |table| move_entry(table, &standby.node.name, old))
+}
+
+/// Changes the table of a standby node's region. The rest of the text stays.
+fn edited(
+    before: &Topology,
+    standby: NodeInRegion<'_>,
+    edit: impl FnOnce(&mut dyn TableLike) -> Option<()>,
+) -> Result<Topology, Error> {
     let mut document: DocumentMut = before.text.parse().expect("the text is that of a checked topology");
     let table = document["region"][standby.region.name.as_str()].as_table_like_mut();
-    table.and_then(|table| move_entry(table, &standby.node.name, old)).ok_or_else(|| {
-        let what = format!("cannot put {} in the place of {old} in {}", standby.node.name, before.origin.display());
-        Error::failed(what, "move it from `standby` to `nodes` with an editor, and repeat the command")
+    table.and_then(edit).ok_or_else(|| {
+        let what = format!("cannot take {} out of `standby` in {}", standby.node.name, before.origin.display());
+        Error::failed(what, "make the change with an editor, and repeat the command")
     })?;
     let mut after = Topology::parse(&document.to_string(), &before.origin)?;
     after.number_clusters(|name| before.region(name).and_then(|region| region.cluster));
     Ok(after)
 }
 
-fn move_entry(region: &mut dyn TableLike, new: &str, old: &str) -> Option<()> {
+fn take_entry(region: &mut dyn TableLike, name: &str) -> Option<toml_edit::Value> {
     let standby = list(region, "standby")?;
-    let at = position(standby, new)?;
-    let mut entry = standby.remove(at);
+    let entry = standby.remove(position(standby, name)?);
     if standby.is_empty() {
         region.remove("standby");
     }
+    Some(entry)
+}
+
+fn move_entry(region: &mut dyn TableLike, new: &str, old: &str) -> Option<()> {
+    let mut entry = take_entry(region, new)?;
     let table = entry.as_inline_table_mut()?;
     table.remove("kind");
     table.fmt();

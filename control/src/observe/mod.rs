@@ -8,6 +8,7 @@ mod lag;
 mod node_log;
 mod outage;
 mod status;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -15,6 +16,7 @@ mod verdict;
 pub use buckets::bucket_health;
 pub use lag::{HEARD_SECONDS_MAX, LagAnswer, merge_lag};
 pub use status::{Member, RegionProbe, merge_status};
+pub use summary::{VolumeSummary, VolumeVerdict};
 pub use verdict::{is_broken, overall, region_verdicts, why_not_serving};
 
 use farshore_macros::boxed;

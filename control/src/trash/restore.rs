@@ -25,6 +25,13 @@ const AT_ONCE: usize = 256;
 /// Most failures that a restore names.
 const FAILURES_SHOWN: usize = 100;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Preview,
+    Restore,
+    RestoreAll,
+}
+
 /// What a restore may need.
 #[derive(Default)]
 struct Candidates {
@@ -50,17 +57,23 @@ impl Deployment {
     /// interrupted one has stopped.
     #[boxed]
     pub async fn restore_trash(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
-        self.restore_from_trash(filter, false).await
+        self.restore_from_trash(filter, Mode::Restore).await
     }
 
     /// As [`Deployment::restore_trash`], but a removed directory also gets back what had been removed from it earlier.
     #[boxed]
     pub async fn restore_all_trash(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
-        self.restore_from_trash(filter, true).await
+        self.restore_from_trash(filter, Mode::RestoreAll).await
+    }
+
+    /// Counts what [`Deployment::restore_trash`] would move, and changes nothing. It does not look whether the places are free.
+    #[boxed]
+    pub async fn preview_trash_restore(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
+        self.restore_from_trash(filter, Mode::Preview).await
     }
 
     #[boxed]
-    async fn restore_from_trash(&self, filter: &TrashFilter, takes_earlier: bool) -> Result<TrashRestored, Error> {
+    async fn restore_from_trash(&self, filter: &TrashFilter, mode: Mode) -> Result<TrashRestored, Error> {
         let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
         let candidates = deployment.candidates(&selection).await?;
         let nothing = || {
@@ -72,7 +85,7 @@ impl Deployment {
         }
         let spec = deployment.volume(filter.volume.as_deref())?;
         let volume = connect::for_metadata(&deployment, spec).await?;
-        let moved = self.bring_back(&volume, &selection, candidates, takes_earlier).await;
+        let moved = self.bring_back(&volume, &selection, candidates, mode).await;
         let closed = volume.shutdown().await;
         let done = moved.and_then(|done| closed.map(|()| done)).map_err(|error| volume_error(&spec.name, &error))?;
         if done.restored + done.failed + done.earlier == 0 { Err(nothing()) } else { Ok(done) }
@@ -119,8 +132,9 @@ impl Deployment {
         volume: &Volume,
         selection: &Selection,
         Candidates { entries, links, mut linked }: Candidates,
-        takes_earlier: bool,
+        mode: Mode,
     ) -> Result<TrashRestored, FsError> {
+        let takes_earlier = mode == Mode::RestoreAll;
         let times = times_of(volume, &entries, &links).await?;
         let cuts = Cuts::of(&entries, &times);
         let is_earlier =
@@ -158,7 +172,13 @@ impl Deployment {
             }
         }
         rounds.extend([first, further]);
-        let done = self.take_steps(volume, &rounds, &if takes_earlier { earlier } else { BTreeSet::new() }).await?;
+        let done = match mode {
+            Mode::Preview => {
+                TrashRestored { restored: rounds.iter().map(|round| round.len() as u64).sum(), ..TrashRestored::default() }
+            }
+            Mode::Restore => self.take_steps(volume, &rounds, &BTreeSet::new()).await?,
+            Mode::RestoreAll => self.take_steps(volume, &rounds, &earlier).await?,
+        };
         Ok(TrashRestored { older: plan.older + done.older, earlier: plan.earlier, ..done })
     }
 

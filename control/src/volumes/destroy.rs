@@ -44,6 +44,11 @@ pub struct Destroyed {
     pub volume: String,
     /// The objects that this call has deleted in all buckets.
     pub objects: u64,
+    /// Whether it was the last volume. The deployment's processes then serve nothing, and the topology's file is left as it was.
+    pub was_last: bool,
+    /// Whether a bucket in the deployment's directory still has objects, which were not the last volume's own.
+    #[serde(skip)]
+    pub leaves_objects: bool,
 }
 
 impl fmt::Display for Destroyed {
@@ -52,20 +57,21 @@ impl fmt::Display for Destroyed {
     }
 }
 
-/// The topology without the volume, or why the volume stays.
+/// The topology without the volume, or why the volume stays. No topology is without a volume, so the last one stays in it.
 fn without(declared: &Topology, name: &str) -> Result<Topology, Error> {
     let Some(spec) = declared.volume(name) else { return Ok(declared.clone()) };
     if spec.delete_protection {
         let fix = format!("write `delete_protection = false` under [volume.{name}], and run `farshore apply` first");
         return Err(Error::refused(format!("{name} has delete_protection"), fix));
     }
+    if declared.volumes().len() == 1 {
+        return Ok(declared.clone());
+    }
     let is_alone = |region: &&RegionSpec| declared.volumes_in(&region.name).all(|volume| volume.name == name);
     if let Some(region) = declared.regions().iter().find(is_alone) {
         let what = format!("{name} is the last volume in {}", region.name);
-        return Err(Error::refused(
-            what,
-            "create another volume there first; `farshore down --purge` removes a whole deployment",
-        ));
+        let fix = "every region needs a volume: let another one use it with `farshore mirror add` or `replication enable`, or destroy the others first";
+        return Err(Error::refused(what, fix));
     }
     edited(declared, name, None)
 }
@@ -89,6 +95,9 @@ impl Deployment {
         let (name, dir) = (&options.volume, &self.dir);
         if options.confirm != *name {
             return Err(Error::invalid("nothing was changed, because that is not the volume's name", format!("type {name}")));
+        }
+        if matches!(self.topology.volumes(), [only] if only.name == *name) {
+            return Box::pin(self.destroy_last(name, options.force)).await;
         }
         let mut rest = self.adopted_without(options.force.then_some(name.as_str())).await?;
         rest.check_destroyable(name)?;
@@ -137,7 +146,52 @@ impl Deployment {
             supervisor.stop(dir, &Process::Console).await?;
             supervisor.start(&rest, &[Process::Console]).await?;
         }
-        Ok(Destroyed { volume: name.clone(), objects })
+        Ok(Destroyed { volume: name.clone(), objects, was_last: false, leaves_objects: false })
+    }
+
+    /// The declaration cannot go first here. A mark takes its place, so that a repetition does not ask the clusters that are gone.
+    async fn destroy_last(&self, name: &str, force: bool) -> Result<Destroyed, Error> {
+        let (dir, mark) = (&self.dir, self.dir.destroying());
+        let is_begun = mark.exists();
+        let whole = match if is_begun { Ok(self.clone()) } else { self.adopted().await } {
+            Err(_) if force && dir.exists() => self.clone(),
+            adopted => adopted?,
+        };
+        whole.check_destroyable(name)?;
+        let record = Record::load(dir)?.ok_or_else(|| no_deployment(self))?;
+        let _lock = dir.lock_for_change()?;
+        if record.is_changing() || record.change(dir, &whole.topology)? != Change::None {
+            return Err(Error::refused("the topology has a change that is not applied", "run `farshore apply` first"));
+        }
+        if let Some(other) = record.volumes.keys().find(|other| *other != name) {
+            let what = format!("the volume {other} is not destroyed completely");
+            return Err(Error::refused(what, format!("repeat `farshore destroy {other}` first")));
+        }
+        let (uuid, _) = record.ids(name).ok_or_else(|| no_deployment(self))?;
+        if !is_begun && !force {
+            check_unused(&whole, name).await?;
+        }
+        farshore_disk::write_durably(&mark, b"", 0o600).map_err(|error| crate::io_error("write", &mark, &error))?;
+        if let Some(supervisor) = &whole.supervisor {
+            supervisor.stop_workers(&whole).await?;
+        }
+        let regions = whole.topology.regions();
+        let nodes: Vec<_> = regions.iter().flat_map(|region| members_of(&whole.topology, &region.name)).collect();
+        call_each(&whole, &nodes, &AdminCall::GroupRemove { uuid: Some(uuid) }).await?;
+        let is_served = |bucket: &std::fs::DirEntry| {
+            regions.iter().any(|it| it.bucket.embedded.is_some() && dir.bucket(&it.name) == bucket.path())
+        };
+        let mut leaves_objects =
+            std::fs::read_dir(dir.bucket("")).into_iter().flatten().flatten().any(|former| !is_served(&former));
+        let mut objects = 0;
+        for region in regions {
+            objects += remove_objects(&whole, region, name, uuid).await?;
+            if region.bucket.embedded.is_some() || region.bucket.url.directory().is_some_and(|it| it.starts_with(dir.root())) {
+                let page = bootstrap::open_bucket(dir, &whole.topology, region).await?.list("", None, 1).await;
+                leaves_objects |= !page.map_err(|error| bootstrap::bucket_error(region, &error))?.objects.is_empty();
+            }
+        }
+        Ok(Destroyed { volume: name.to_owned(), objects, was_last: true, leaves_objects })
     }
 }
 

@@ -1,9 +1,10 @@
 //! Declares a deployment of one node from the options of JuiceFS's `format`.
 
-use crate::bucket_name::of_amazon;
+use crate::bucket_name::as_url;
 use crate::{Error, io_error};
 use farshore_types::BucketUrl;
-use farshore_types::topology::Topology;
+use farshore_types::topology::{NodeSpec, Topology};
+use std::net::SocketAddr;
 use std::path::Path;
 use toml_edit::InlineTable;
 
@@ -25,9 +26,7 @@ impl Storage {
     pub fn url(&self) -> Result<BucketUrl, Error> {
         let text = self.bucket.as_str();
         let url = match (self.kind.as_deref(), text.split_once("://")) {
-            (None | Some("s3" | "minio"), Some(("http" | "https", rest))) => {
-                of_amazon(rest).unwrap_or_else(|| format!("s3+{text}"))
-            }
+            (None | Some("s3" | "minio"), Some(("http" | "https", _))) => as_url(text),
             (None, Some(_)) | (Some("s3" | "minio"), Some(("s3" | "s3+http" | "s3+https", _))) => text.to_owned(),
             (Some(kind @ ("gs" | "file")), Some((scheme, _))) if kind == scheme => text.to_owned(),
             (Some(kind @ ("s3" | "gs")), None) => format!("{kind}://{text}"),
@@ -46,15 +45,36 @@ impl Storage {
 
     /// A topology of one node and one volume in this bucket. `origin` is the file that it is meant for.
     pub fn topology(&self, volume: &str, region: &str, origin: &Path) -> Result<Topology, Error> {
+        let keys = self.keys.as_ref().map(|_| ("file".to_owned(), origin.with_file_name(KEY_FILE).display().to_string()));
+        self.topology_with((volume, region), keys, None, origin)
+    }
+
+    /// The same with the kind and the place of the bucket's credentials. `host` has the node and the console's address of a deployment that
+    /// other machines reach, which also gets an audit log.
+    #[doc(hidden)]
+    pub fn topology_with(
+        &self,
+        (volume, region): (&str, &str),
+        credentials: Option<(String, String)>,
+        host: Option<(&NodeSpec, SocketAddr)>,
+        origin: &Path,
+    ) -> Result<Topology, Error> {
         let url = self.url()?;
         let mut bucket = InlineTable::from_iter([("url", url.to_string())]);
-        let credentials = self.keys.as_ref().map(|_| ("file", origin.with_file_name(KEY_FILE).display().to_string()));
-        if let Some(source) = credentials.or_else(|| url.kind().chain().map(|chain| ("chain", chain.to_owned()))) {
+        if let Some(source) = credentials.or_else(|| url.kind().chain().map(|chain| ("chain".to_owned(), chain.to_owned()))) {
             bucket.insert("credentials", InlineTable::from_iter([source]).into());
         }
+        let mut node = InlineTable::from_iter([("name", "node"), ("listen", "127.0.0.1:7411")]);
+        let (mut console, mut audit) = (String::new(), "");
+        if let Some((spec, address)) = host {
+            node.extend([("name", spec.name.clone()), ("listen", spec.listen.to_string())]);
+            node.extend(spec.advertise.iter().map(|address| ("advertise", address)));
+            (console, audit) = (format!("console = {{ listen = \"{address}\" }}\n"), "audit = { keep = \"30d\" }\n");
+        }
+        let [region_key, volume_key] = [region, volume].map(toml_edit::Key::new);
         let text = format!(
-            "format = 1\nname = {volume:?}\n\n[region.{region:?}]\nnodes = [{{ name = \"node\", listen = \"127.0.0.1:7411\" }}]\n\
-             bucket = {bucket}\nworker = true\n\n[volume.{volume:?}]\ninitial_primary = {region:?}\n"
+            "format = 1\nname = {volume:?}\n{console}\n[region.{region_key}]\nnodes = [{node}]\n\
+             bucket = {bucket}\nworker = true\n\n[volume.{volume_key}]\ninitial_primary = {region:?}\n{audit}"
         );
         Ok(Topology::parse(&text, origin)?)
     }

@@ -5,6 +5,7 @@ use crate::witness::WitnessConfig;
 use crate::{BackgroundTask, MirrorConfig, RunConfig, layout};
 use farshore_control::deployment::record::Record;
 use farshore_control::deployment::{hosts, tls};
+use farshore_control::enrollment::HostService;
 use farshore_control::observe::member_addresses;
 use farshore_control::{Deployment, Error, Location};
 use farshore_primary::admin::Examiner;
@@ -42,7 +43,8 @@ pub async fn configure_volumes(deployment: &Deployment, name: &str) -> Result<Vo
     if has_several && Record::load(&deployment.dir)?.is_none() && hosts::has_hosts(&deployment)? {
         hosts::number_clusters(&mut deployment, region).await?;
     }
-    let declared = Declared { deployment, node: name.to_owned(), examiner: None };
+    let host = HostService::of(&deployment)?.map(Arc::new);
+    let declared = Declared { deployment, node: name.to_owned(), examiner: None, host };
     let (volumes, root) = (declared.volumes(), declared.root());
     // If the directory belongs to an undeclared volume, the first declared one is refused there with both names.
     let first = layout::owner(&root).filter(|owner| volumes.contains(owner)).or_else(|| volumes.first().cloned());
@@ -72,6 +74,8 @@ pub(crate) struct Declared {
     deployment: Deployment,
     node: String,
     examiner: Option<Examiner>,
+    /// On a host that shares its topology with the others. Only nodes and the deployment's operator can change the file through it.
+    pub host: Option<Arc<HostService>>,
 }
 
 impl Declared {

@@ -6,10 +6,12 @@
 use crate::declared::Declared;
 use crate::group::Running;
 use crate::{RunConfig, RunError, layout};
+use farshore_control::enrollment::HostService;
 use farshore_primary::boot::Footprint;
-use farshore_primary::grpc::{GroupControl, Routes, SharedCalls};
+use farshore_primary::grpc::{GroupControl, HostOutcome, Routes, SharedCalls};
 use farshore_primary::{local, telemetry};
 use farshore_types::{Locked, Uuid};
+use farshore_wire::accept::Caller;
 use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -60,6 +62,10 @@ impl Groups {
             is_stopping: AtomicBool::new(false),
             end,
         })
+    }
+
+    pub fn host(&self) -> Option<Arc<HostService>> {
+        self.declared.as_ref()?.host.clone()
     }
 
     /// Starts the first group, and the other declared ones in the background. Fails if the first is the only one and does not start.
@@ -247,5 +253,13 @@ impl GroupControl for Groups {
 
     fn remove(self: Arc<Self>, volume: String, uuid: Option<Uuid>) -> BoxFuture<'static, Result<(), String>> {
         detached(self.delete(volume, uuid))
+    }
+
+    fn answer_host(self: Arc<Self>, caller: Caller, request: serde_json::Value) -> BoxFuture<'static, HostOutcome> {
+        let answer = tokio::task::spawn_blocking(move || match self.host() {
+            Some(host) => host.answer(caller, request),
+            None => (Err("neither `format --listen` nor `node join` has set this host up".to_owned()), None),
+        });
+        Box::pin(async { answer.await.unwrap_or_else(|error| (Err(error.to_string()), None)) })
     }
 }

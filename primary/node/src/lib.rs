@@ -102,9 +102,15 @@ async fn serve(first: RunConfig, declared: Option<Declared>, shutdown: BoxFuture
     let groups = Groups::new(&first, declared, end);
     groups.start_all(first).await?;
     tracing::info!(%name, %listen, "the node runs");
+    let host = groups.host();
     let tasks = [
         tokio::spawn(farshore_primary::rest::run(groups.routes.clone(), heartbeat)),
         tokio::spawn(report_certificate(name, tls.clone())),
+        tokio::spawn(async move {
+            if let Some(host) = host {
+                host.follow().await;
+            }
+        }),
     ];
     let (close, closing) = tokio::sync::oneshot::channel::<()>();
     let serving = bound.serve_groups(groups.routes.clone(), groups.clone(), tls, async {

@@ -2,6 +2,7 @@
 
 use super::tuning::TuningArgs;
 use super::writeback::WriteBackArgs;
+use crate::bucket_args::{self, Source};
 use crate::cache::CacheArgs;
 use crate::commands::cache::GroupArgs;
 use crate::commands::consistency::Mode;
@@ -20,7 +21,7 @@ pub(super) const ENV_SECRET2: &str = "FARSHORE_SECRET_KEY2";
 #[derive(Debug, clap::Args)]
 #[command(args_override_self = true)]
 pub struct Args {
-    /// The volume's name, or farshore://HOST:PORT,HOST:PORT/VOLUME with --token
+    /// The volume's name, VOLUME:/PATH for --subdir, or farshore://HOST:PORT,HOST:PORT/VOLUME with --token
     pub volume: String,
     /// The directory to mount on; it is made if it does not exist
     pub dir_to_mount_on: PathBuf,
@@ -48,6 +49,9 @@ pub struct Args {
     /// Its secret key; other users see arguments, so better set the variable
     #[arg(long, env = ENV_SECRET, hide_env_values = true)]
     pub secret_key: Option<String>,
+    /// Its credentials in place of these keys: a file, env=PREFIX or chain
+    #[arg(long, value_name = "SOURCE", value_parser = bucket_args::source())]
+    pub credentials: Option<Source>,
     /// Reach the other region's bucket at this URL; with --flip it is used first
     #[arg(long, value_name = "URL")]
     pub bucket2: Option<String>,

@@ -16,6 +16,7 @@ use crate::mounting::socket::{Description, Socket};
 use crate::mounting::subdir::Subdir;
 use crate::mounting::{self, ROOT, remount};
 use crate::output::{bytes, note, try_print};
+use crate::place::{Place, has_path};
 use crate::world::mounts;
 use crate::{fstab, log_file, shutdown};
 use farshore_client::fuse::{self, MountOptions, MountSettings, Mounted};
@@ -30,7 +31,11 @@ use std::path::Path;
 use std::sync::Arc;
 use takeover::Running;
 
-pub async fn run(args: Args) -> Done {
+pub async fn run(mut args: Args) -> Done {
+    if has_path(args.volume.as_ref()) && !args.generic.iter().any(|option| option == mounting::options::REMOUNT) {
+        let place = Place::of(Some(args.volume), ("--subdir", args.subdir), args.world).await?;
+        (args.volume, args.subdir, args.world) = (place.name(), place.text()?.filter(|path| path != "/"), place.world);
+    }
     let dir = &args.dir_to_mount_on;
     if args.generic.iter().any(|option| option == mounting::options::REMOUNT) {
         return remount::run(dir, args.flags(), &fstab::given(&[])).await;
@@ -43,7 +48,7 @@ pub async fn run(args: Args) -> Done {
         cleared => cleared?,
     }
     let config = config::config(&world, &name, &args).await?;
-    let given = given_options(&world);
+    let given = given_options(&world, args.subdir.as_deref());
     let at_boot = args.update_fstab.then(|| fstab::field(&given, &args.generic)).transpose()?;
     config.cache_dirs.iter().try_for_each(|cache| check_outside("--cache-dir", cache, dir))?;
     args.log.iter().try_for_each(|log| check_outside("--log", log, dir))?;
@@ -189,9 +194,10 @@ async fn find_root(volume: &Arc<Volume>, args: &Args, is_takeover: bool) -> Resu
 }
 
 /// The options for `/etc/fstab` and for other commands. They name the world's files explicitly, because a mount at boot runs in another directory.
-fn given_options(world: &Deployment) -> Vec<String> {
+fn given_options(world: &Deployment, subdir: Option<&str>) -> Vec<String> {
     let found = [("dir", world.dir.root()), ("topology", &world.topology.origin)];
-    fstab::given(&found.into_iter().filter(|(_, path)| !world.topology.text.is_empty() && path.exists()).collect::<Vec<_>>())
+    let found = found.into_iter().filter(|(_, path)| !world.topology.text.is_empty() && path.exists());
+    fstab::given(&Vec::from_iter(found.chain(subdir.map(|path| ("subdir", Path::new(path))))))
 }
 
 /// The source of a volume's mounts in the system's table.

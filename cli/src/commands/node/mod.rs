@@ -1,5 +1,6 @@
 //! `farshore node`: runs one metadata node, and changes which nodes a region's cluster has.
 
+mod invitations;
 mod logs;
 mod recover;
 mod run;
@@ -26,6 +27,27 @@ pub struct Args {
 enum Verb {
     /// Run one metadata node
     Run(RunArgs),
+    /// Print an invitation, with which one further host joins as a node
+    #[command(after_help = invitations::INVITE_HELP)]
+    Invite(invitations::InviteArgs),
+    /// Make this machine a node of the deployment that has invited it
+    #[command(after_help = invitations::JOIN_HELP)]
+    Join(invitations::JoinArgs),
+    /// List the invitations, and who has used them
+    Invitations {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+    /// Revoke an invitation that has not been used
+    Revoke {
+        /// Its id, or the name of its node
+        id: String,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
     /// Add a node that the topology declares to its region's cluster
     Add(AddArgs),
     /// Remove a node from its cluster for good
@@ -134,6 +156,10 @@ async fn restart(args: &RestartArgs) -> Done {
 pub async fn run(args: Args) -> Done {
     match args.verb {
         Some(Verb::Run(RunArgs { name, world })) => run::run(&name, &world).await,
+        Some(Verb::Invite(args)) => invitations::invite(args).await,
+        Some(Verb::Join(args)) => invitations::join(args).await,
+        Some(Verb::Invitations { json, world }) => invitations::list(&world, json).await,
+        Some(Verb::Revoke { id, world }) => invitations::revoke(&world, &id).await,
         Some(Verb::Add(AddArgs { name, change })) => change.show(&change.deployment()?.add_node(&name).await?),
         Some(Verb::Remove(RemoveArgs { name, change })) => change.show(&change.deployment()?.remove_node(&name).await?),
         Some(Verb::Replace(ReplaceArgs { old, new, change })) => {

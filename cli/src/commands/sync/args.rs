@@ -1,5 +1,6 @@
 //! The flags of `farshore sync`, which have the names and the meanings of `juicefs sync`.
 
+use crate::bucket_args::{self, KeyPairArgs, Source};
 use crate::commands::mount::rate;
 use crate::commands::paths::Where;
 use crate::deployment_args::KeyArgs;
@@ -11,7 +12,6 @@ use farshore_types::topology::units;
 use std::ffi::OsString;
 use std::num::{NonZeroU16, NonZeroU64};
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
 use std::time::Duration;
 
 const THREADS_MAX: i64 = 1000;
@@ -108,12 +108,17 @@ pub struct Args {
     /// The storage class of new objects
     #[arg(long, value_name = "CLASS")]
     pub storage_class: Option<String>,
-    /// The credentials of the source's bucket, or `anonymous` for a public one [default: the cloud's own chain]
-    #[arg(long, value_name = "FILE")]
-    pub src_credentials: Option<PathBuf>,
-    /// The credentials of the destination's bucket [default: the cloud's own chain]
-    #[arg(long, value_name = "FILE")]
-    pub dst_credentials: Option<PathBuf>,
+    /// The credentials of the buckets: a file, env=PREFIX, chain or anonymous [default: the cloud's own chain]
+    #[arg(long, value_name = "SOURCE", value_parser = bucket_args::source(), conflicts_with_all = ["access_key", "secret_key"])]
+    pub credentials: Option<Source>,
+    /// Other ones for the source's bucket
+    #[arg(long, value_name = "SOURCE", value_parser = bucket_args::source())]
+    pub src_credentials: Option<Source>,
+    /// Other ones for the destination's bucket
+    #[arg(long, value_name = "SOURCE", value_parser = bucket_args::source())]
+    pub dst_credentials: Option<Source>,
+    #[command(flatten)]
+    pub keys: KeyPairArgs,
     /// Print a line for each change
     #[arg(short, long, conflicts_with = "json")]
     pub verbose: bool,

@@ -4,7 +4,6 @@ mod args;
 mod side;
 
 pub use args::Args;
-pub use side::named_credentials;
 
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, note, print_json, try_print};
@@ -31,8 +30,11 @@ What cannot be copied is named, and the exit code is then 1.";
 
 pub async fn run(args: Args) -> Done {
     let options = args.options()?;
-    let source = Side::parse(&args.src, args.src_credentials.as_deref(), "--src-credentials")?;
-    let mut destination = Side::parse(&args.dst, args.dst_credentials.as_deref(), "--dst-credentials")?;
+    let mut source = Side::parse(&args.src, args.src_credentials.as_ref(), "--src-credentials")?;
+    let mut destination = Side::parse(&args.dst, args.dst_credentials.as_ref(), "--dst-credentials")?;
+    if let Some(keys) = args.keys.get()?.or(args.credentials.clone()) {
+        side::give_keys([&mut source, &mut destination], &keys.read()?)?;
+    }
     if let Some(class) = &args.storage_class {
         destination = destination.with_storage_class(class)?;
     }

@@ -1,6 +1,7 @@
 //! Reads SRC or DST of `farshore sync`, and opens it.
 
 use super::Args;
+use crate::bucket_args::Source;
 use crate::commands::paths::{self, Where};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::CliError;
@@ -8,6 +9,7 @@ use crate::files::{self, Remote};
 use crate::mounting;
 use crate::output::note;
 use farshore_client::{Volume, fuse};
+use farshore_control::bucket_name::as_url;
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_treesync::{Bucket, Directory, Store, VolumeDirectory};
 use farshore_types::Scheme;
@@ -30,8 +32,8 @@ pub enum Role {
 
 impl Side {
     /// `flag` is the one that gives `credentials`.
-    pub fn parse(word: &OsStr, credentials: Option<&Path>, flag: &str) -> Result<Side, CliError> {
-        let text = word.to_string_lossy();
+    pub fn parse(word: &OsStr, credentials: Option<&Source>, flag: &str) -> Result<Side, CliError> {
+        let text = as_url(&word.to_string_lossy());
         let is_url = text.split_once("://").is_some_and(|(scheme, _)| !scheme.contains('/'));
         let side = match Scheme::of(&text) {
             None if is_url => {
@@ -47,7 +49,7 @@ impl Side {
                 if let Some(directory) = url.directory() {
                     Side::Directory(directory)
                 } else {
-                    return Ok(Side::Bucket(url, credentials.map(named_credentials).transpose()?));
+                    return Ok(Side::Bucket(url, credentials.map(Source::read).transpose()?));
                 }
             }
             None if files::is_remote(word) => Side::Volume(files::parse(word)?),
@@ -124,12 +126,19 @@ async fn volume_of(point: &Path, args: &Args) -> Result<(Arc<Volume>, VolumeDire
     Ok((client.clone(), VolumeDirectory::new(client, &path.volume, &[]).of_deployment(deployment)))
 }
 
-/// The credentials in a file, or none for the word `anonymous` unless a file has that name.
-pub fn named_credentials(file: &Path) -> Result<Credentials, CliError> {
-    if file == Path::new("anonymous") && !file.exists() {
-        return Ok(Credentials::anonymous());
+/// Gives the keys to each bucket that has no credentials of its own.
+pub fn give_keys(sides: [&mut Side; 2], keys: &Credentials) -> Result<(), CliError> {
+    let mut is_used = false;
+    for side in sides {
+        if let Side::Bucket(_, own @ None) = side {
+            (*own, is_used) = (Some(keys.clone()), true);
+        }
     }
-    Credentials::from_file(file).map_err(|error| CliError::usage(error.to_string(), ""))
+    if is_used {
+        Ok(())
+    } else {
+        Err(CliError::usage("credentials are given, but no side is a bucket that lacks some", "leave them out"))
+    }
 }
 
 fn only_for_buckets(flag: &str) -> CliError {

@@ -176,7 +176,7 @@ fn finish(args: &Args, dir: &Directory, record: &Record, report: &mut Report) ->
 /// the file.
 fn edit_topology(file: &Path, name: &str) -> Result<bool, CliError> {
     let failed = |error| io_error("edit", file, &error);
-    let text = farshore_control::input::text(file).map_err(failed)?;
+    let text = farshore_disk::text::read(file).map_err(failed)?;
     if Topology::parse(&text, file)?.name != name {
         return Err(CliError::failed(format!("{} declares another deployment, and stays as it is", file.display()), ""));
     }

@@ -8,6 +8,7 @@ use crate::error::{Done, EXIT_DONE};
 use crate::shutdown;
 use farshore_client::{ClientConfig, Worker, WorkerOptions};
 use farshore_control::deployment::record::Record;
+use farshore_control::enrollment::Host;
 use farshore_control::workers::DECLARED;
 use farshore_control::{Deployment, Error, connect};
 use futures::future::{join, join_all};
@@ -37,7 +38,10 @@ impl Assignment {
         let of_node = world.topology.node(name).filter(|_| world.topology.region(name).is_none());
         let region = of_node.map_or(name, |member| &member.region.name).to_owned();
         let volumes = if world.topology.has_worker(&region) { world.created_volumes(Some(&region))? } else { vec![] };
-        let is_changing = Record::load(&world.dir)?.is_some_and(|record| record.is_changing());
+        // A host that shares its topology gets a new one before another host has applied it.
+        let is_shared = Host::load(&world.dir)?.is_some();
+        let is_under_way = |record: Record| record.is_changing() || (is_shared && record.topology != world.topology.text);
+        let is_changing = Record::load(&world.dir)?.is_some_and(is_under_way);
         Ok(Assignment { text: world.topology.text.clone(), region, volumes, is_changing })
     }
 

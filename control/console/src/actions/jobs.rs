@@ -2,6 +2,7 @@
 
 use super::{Action, Operations, Program};
 use farshore_types::Locked;
+use farshore_types::name::quoted;
 use serde::Serialize;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -19,7 +20,8 @@ const DRY_RUN_LIFE: Duration = Duration::from_secs(300);
 pub(super) const EXIT_BROKEN: i32 = -1;
 
 /// An action that runs or has run.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Serialize)]
+#[cfg_attr(test, derive(Debug))]
 pub struct JobView {
     pub id: u64,
     /// The command that does the same.
@@ -27,12 +29,16 @@ pub struct JobView {
     pub output: String,
     /// The exit code of that command. `null` while it runs; -1 if it did not start, or was broken off.
     pub exit: Option<i32>,
+    /// The file of a new token. Only the first answer after the job's end has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
 }
 
 struct Job {
     id: u64,
     action: Action,
     output: Vec<u8>,
+    file: Option<String>,
     ended: Option<(i32, Instant)>,
 }
 
@@ -63,6 +69,10 @@ impl Output {
     pub fn append(&self, bytes: &[u8]) {
         self.jobs.change(self.id, |job| job.output.extend(bytes.iter().take(OUTPUT_MAX.saturating_sub(job.output.len()))));
     }
+
+    pub fn attach(&self, file: Option<String>) {
+        self.jobs.change(self.id, |job| job.file = file);
+    }
 }
 
 impl Jobs {
@@ -80,6 +90,12 @@ impl Jobs {
     pub fn begin(self: &Arc<Self>, action: Action) -> Result<u64, String> {
         if let Action::AddTarget(target) = &action {
             target.check()?;
+        }
+        if let Action::Content { change, .. } = &action {
+            change.check()?;
+            if matches!(self.performer, Performer::Program(_)) {
+                return Err("this console changes no tokens, quotas, snapshots or trash; use the command line".to_owned());
+            }
         }
         if action.is_about_regions() && matches!(self.performer, Performer::Program(_)) {
             return Err("this console changes no regions; use the command line".to_owned());
@@ -106,7 +122,7 @@ impl Jobs {
             jobs.remove(oldest);
         }
         tracing::info!(words = ?action.words(&self.volume), "an operator begins an action");
-        jobs.push_back(Job { id, action: action.clone(), output: vec![], ended: None });
+        jobs.push_back(Job { id, action: action.clone(), output: vec![], file: None, ended: None });
         tokio::spawn(self.clone().run(id, action));
         Ok(id)
     }
@@ -136,12 +152,24 @@ impl Jobs {
         self.jobs.locked().iter_mut().find(|job| job.id == id).map(change);
     }
 
-    pub fn view(&self, id: u64) -> Option<JobView> {
-        self.jobs.locked().iter().find(|job| job.id == id).map(|job| JobView {
+    /// `takes_file`: whether the caller may have a new token's file.
+    pub fn view(&self, id: u64, takes_file: bool) -> Option<JobView> {
+        // The command is shown as a shell takes it, whatever the names in it are.
+        let word = |word: &String| match word.split_once('=').filter(|_| word.starts_with("--")) {
+            Some((option, value))
+                if !value.contains(|letter: char| !letter.is_ascii_alphanumeric() && !"=:/.-_".contains(letter)) =>
+            {
+                format!("{option}={value}")
+            }
+            Some((option, value)) => format!("{option}={}", quoted(value.as_bytes())),
+            None => quoted(word.as_bytes()),
+        };
+        self.jobs.locked().iter_mut().find(|job| job.id == id).map(|job| JobView {
             id,
-            command: format!("farshore {}", job.action.words(&self.volume).join(" ")),
+            command: format!("farshore {}", Vec::from_iter(job.action.words(&self.volume).iter().map(word)).join(" ")),
             output: String::from_utf8_lossy(&job.output).into_owned(),
             exit: job.ended.map(|(exit, _)| exit),
+            file: job.file.take_if(|_| takes_file && job.ended.is_some()),
         })
     }
 }
@@ -166,7 +194,7 @@ mod tests {
         let id = jobs.begin(action)?;
         let ended = async {
             loop {
-                match jobs.view(id).filter(|job| job.exit.is_some()) {
+                match jobs.view(id, true).filter(|job| job.exit.is_some()) {
                     Some(job) => return job,
                     None => tokio::time::sleep(Duration::from_millis(5)).await,
                 }
@@ -218,7 +246,7 @@ mod tests {
                 "action": "add_target", "region": "ap", "bucket": bucket, "credentials": "chain=aws", "dry_run": true,
             });
             let (action, ended) = (serde_json::from_value(request).unwrap(), Some((0, Instant::now())));
-            jobs.jobs.locked().push_back(Job { id: 1, action, output: vec![], ended });
+            jobs.jobs.locked().push_back(Job { id: 1, action, output: vec![], file: None, ended });
         };
         plan("s3://one");
         assert!(add("s3://two", "chain=aws", false).await.unwrap_err().contains("needs a dry run"));
@@ -236,6 +264,7 @@ mod tests {
             id: 1,
             action: failover.needs().unwrap(),
             output: vec![],
+            file: None,
             ended: Some((0, Instant::now())),
         });
         for (action, says) in [(pause, "is not a duration"), (failover, "is neither metadata nor data")] {

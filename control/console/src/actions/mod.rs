@@ -1,7 +1,8 @@
 //! The operator's actions on the page. Each is an operation of `farshore-control`, so it has the checks and the text of its command.
 //!
-//! A handover, an upgrade, and a change of the regions each run only after their dry run has succeeded a short while ago.
+//! A handover, an upgrade, and a change of the regions or of what a volume holds each run only after their dry run has succeeded a short while ago.
 
+mod content;
 mod jobs;
 mod operations;
 mod program;
@@ -88,6 +89,12 @@ pub enum Action {
         #[serde(default)]
         dry_run: bool,
     },
+    /// [`Action::of_json`] reads it.
+    #[serde(skip)]
+    Content {
+        change: content::Change,
+        dry_run: bool,
+    },
 }
 
 /// A region that has only a bucket. An empty value leaves its option out.
@@ -118,6 +125,20 @@ impl NewTarget {
 }
 
 impl Action {
+    pub(crate) fn of_json(mut request: serde_json::Value) -> serde_json::Result<Action> {
+        if !request["action"].as_str().is_some_and(|name| content::NAMES.contains(&name)) {
+            return serde_json::from_value(request);
+        }
+        let dry_run =
+            request.as_object_mut().and_then(|fields| fields.remove("dry_run")).map_or(Ok(false), serde_json::from_value)?;
+        Ok(Action::Content { change: serde_json::from_value(request)?, dry_run })
+    }
+
+    /// A token's file has the credentials of all buckets.
+    pub(crate) fn gives_credentials(&self) -> bool {
+        matches!(self, Action::Content { change: content::Change::CreateToken(_), .. })
+    }
+
     fn is_dry_run(&self) -> bool {
         matches!(
             self,
@@ -125,6 +146,7 @@ impl Action {
                 | Action::Upgrade { dry_run: true }
                 | Action::AddTarget(NewTarget { dry_run: true, .. })
                 | Action::RemoveTarget { dry_run: true, .. }
+                | Action::Content { dry_run: true, .. }
         )
     }
 
@@ -166,6 +188,7 @@ impl Action {
             Action::DestroyVolume { name, confirm } => {
                 return vec!["destroy".to_owned(), name.clone(), format!("--confirm={confirm}")];
             }
+            Action::Content { change, .. } => return change.words(volume),
             Action::Restart {} => return ["node", "restart", "--all"].map(str::to_owned).into(),
             Action::DryRun { verb: Handover::Switchover, region } | Action::Switchover { region } => {
                 ("switchover", vec![("to", region)])
@@ -200,6 +223,7 @@ impl Action {
             Action::RemoveTarget { region, dry_run: false } => {
                 return Some(Action::RemoveTarget { region: region.clone(), dry_run: true });
             }
+            Action::Content { change, dry_run: false } => return Some(Action::Content { change: change.clone(), dry_run: true }),
             _ => return None,
         };
         Some(Action::DryRun { verb, region: region.clone() })

@@ -25,6 +25,7 @@ struct Request<'a> {
     location: Location,
     topology_to_edit: Option<PathBuf>,
     volume: &'a str,
+    output: &'a Output,
 }
 
 impl Operations {
@@ -37,7 +38,7 @@ impl Operations {
             _ => {}
         });
         let location = Location { context, ..self.location.clone() };
-        let request = Request { location, topology_to_edit: self.topology_to_edit.clone(), volume };
+        let request = Request { location, topology_to_edit: self.topology_to_edit.clone(), volume, output: &output };
         match request.perform(action).await {
             Ok(outcome) => {
                 write(&output, &outcome);
@@ -93,6 +94,11 @@ impl Request<'_> {
             Action::DestroyVolume { name, confirm } => {
                 let options = DestroyOptions { volume: name, confirm, force: false };
                 Ok(Box::pin(self.declared()?.destroy_volume(&options)).await?.to_string())
+            }
+            Action::Content { change, dry_run } => {
+                let outcome = Box::pin(change.perform(&self.location.running()?.for_volume(Some(self.volume))?, dry_run)).await?;
+                self.output.attach(outcome.file);
+                Ok(outcome.text)
             }
             Action::AddTarget(target) => {
                 let edit = RegionEdit::AddTarget { bucket: target.bucket_options(), workers_from: vec![] };

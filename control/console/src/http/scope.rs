@@ -9,6 +9,11 @@ pub(super) fn check(action: &Action, has_one_volume: impl FnOnce() -> bool) -> R
     if action.is_about_volumes() {
         return Err("a volume's token creates and destroys no volume: use the command line");
     }
+    if action.gives_credentials() {
+        return Err(
+            "a token's file has the buckets' credentials, which a volume's token cannot get: use the command line, or the operator's link",
+        );
+    }
     if action.is_about_deployment() && !has_one_volume() {
         return Err("this action concerns all volumes, and a token belongs to one: use the command line, or the operator's link");
     }

@@ -3,7 +3,7 @@
 
 use super::{Console, guard, routes};
 use crate::actions::{Jobs, Operations, Performer};
-use crate::observe::{overall, why_not_serving};
+use crate::observe::VolumeSummary;
 use crate::poller::Poller;
 use crate::webhook::Post;
 use axum::Router;
@@ -12,13 +12,15 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use farshore_control::Error;
+use farshore_control::deployment::record::Record;
 use farshore_types::Locked;
-use farshore_wire::health::Level;
-use farshore_wire::roles::NodeRole;
 use futures::future::{join_all, select_all};
-use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tower_service::Service;
+
+/// Interval at which a console on one of several hosts looks whether another topology was applied.
+const APPLIED_EVERY: Duration = Duration::from_secs(2);
 
 /// The consoles of all volumes, in the order of the topology. There is at least one.
 pub(super) struct Volumes(Mutex<Vec<(Arc<Console>, Router)>>);
@@ -74,8 +76,26 @@ impl Volumes {
         Ok(())
     }
 
-    /// Polls all volumes, and follows the actions that create or destroy one. Never ends.
+    /// The topology that this host knows to be applied. `None` on one machine, where `apply` restarts the console.
+    fn applied(&self) -> Option<String> {
+        let first = self.consoles().swap_remove(0);
+        let Performer::Library(operations) = &first.jobs.performer else { return None };
+        let record = Record::load(&operations.location.directory().ok()?).ok()??;
+        (record.has_hosts() && record.was_founded() && !record.is_changing()).then_some(record.topology)
+    }
+
+    async fn next_applied(&self, known: Option<&String>) -> String {
+        loop {
+            tokio::time::sleep(APPLIED_EVERY).await;
+            if let Some(text) = self.applied().filter(|text| Some(text) != known) {
+                return text;
+            }
+        }
+    }
+
+    /// Polls all volumes, and follows the actions and the other hosts that create or destroy one. Never ends.
     pub async fn poll(&self, post: Option<&Post>) {
+        let mut applied = self.applied();
         loop {
             let consoles = self.consoles();
             let polls: Vec<_> = consoles.iter().map(|console| console.poll(post)).collect();
@@ -83,6 +103,10 @@ impl Volumes {
             tokio::select! {
                 _ = join_all(polls) => {}
                 _ = select_all(changes) => {}
+                text = self.next_applied(applied.as_ref()) => {
+                    applied = Some(text);
+                    consoles.iter().for_each(|console| console.jobs.regions_changed.notify_one());
+                }
             }
             let loaded =
                 self.reload().map_err(|error| format!("the console shows the volumes of an earlier topology: {}", error.what));
@@ -91,23 +115,12 @@ impl Volumes {
     }
 
     /// One line for each volume. A figure that is not known is null.
-    pub fn list(&self) -> Vec<Value> {
+    pub fn list(&self) -> Vec<VolumeSummary> {
         let line = |console: &Arc<Console>| {
             let poller = console.poller();
-            let (lag, snapshot) = (poller.observer.lag(), poller.snapshot());
-            let level = overall(&lag);
-            let concerns = lag.verdicts.iter().flat_map(|it| it.concerns.iter().map(|concern| (&it.region, concern)));
-            let worst = concerns.filter(|(_, concern)| concern.level != Level::Well).min_by_key(|(_, it)| it.level != level);
-            json!({
-                "level": level,
-                "concern": worst.map(|(region, concern)| format!("{region}: {}", concern.text)).unwrap_or_default(),
-                "down": snapshot.status.nodes.iter().filter(|node| node.role == NodeRole::Down).map(|node| &node.name).collect::<Vec<_>>(),
-                "name": poller.observer.volume(),
-                "primary": lag.primary,
-                "regions": poller.observer.topology().regions().iter().map(|region| &region.name).collect::<Vec<_>>(),
-                "used_bytes": snapshot.status.volumes.first().map(|volume| volume.used_bytes),
-                "outage": why_not_serving(&lag).unwrap_or_default(),
-            })
+            let observer = &poller.observer;
+            let regions = observer.topology().regions().iter().map(|region| region.name.clone()).collect();
+            VolumeSummary::of(observer.volume(), regions, &observer.lag(), &poller.snapshot().status)
         };
         self.consoles().iter().map(line).collect()
     }

@@ -69,23 +69,39 @@ fn cut(_: TryGetError) -> Error {
     malformed("it ends too early, or one of its rows does")
 }
 
+/// The type and the body of the next segment; `None` after the last.
+fn segment(input: &mut impl Read) -> Result<Option<(u32, Vec<u8>)>> {
+    let kind = (&read_up_to(input, 4)?[..]).try_get_u32().map_err(cut)?;
+    if kind == MAGIC {
+        return Ok(None);
+    }
+    if !(SETTINGS..=LAST_TYPE).contains(&kind) {
+        return Err(malformed(format!("it has a segment of type {kind}, which is unknown here")));
+    }
+    let length = (&read_up_to(input, 8)?[..]).try_get_u64().map_err(cut)?;
+    let body = read_up_to(input, length.min(SEGMENT_BYTES_MAX))?;
+    if body.len() as u64 == length {
+        Ok(Some((kind, body)))
+    } else {
+        Err(malformed("it ends too early, or a segment is too long"))
+    }
+}
+
+/// Reads only as far as the settings.
+pub(crate) fn settings_in_binary(mut input: impl Read) -> Result<serde_json::Value> {
+    while let Some((kind, body)) = segment(&mut input)? {
+        if kind == SETTINGS {
+            return serde_json::from_slice(&Settings::decode(&body[..]).map_err(malformed)?.json).map_err(malformed);
+        }
+    }
+    Err(malformed("it has no settings"))
+}
+
 pub(crate) fn read_binary(mut input: impl Read, rows: &mut Rows) -> Result<Setting> {
     let (mut setting, mut counters, mut offsets, mut offset) = (None, BTreeMap::new(), Vec::new(), 0);
-    loop {
-        let kind = (&read_up_to(&mut input, 4)?[..]).try_get_u32().map_err(cut)?;
-        if kind == MAGIC {
-            break;
-        }
-        if !(SETTINGS..=LAST_TYPE).contains(&kind) {
-            return Err(malformed(format!("it has a segment of type {kind}, which is unknown here")));
-        }
-        let length = (&read_up_to(&mut input, 8)?[..]).try_get_u64().map_err(cut)?;
-        let body = read_up_to(&mut input, length.min(SEGMENT_BYTES_MAX))?;
-        if body.len() as u64 != length {
-            return Err(malformed("it ends too early, or a segment is too long"));
-        }
+    while let Some((kind, body)) = segment(&mut input)? {
         offsets.push(offset);
-        offset += 12 + length;
+        offset += 12 + body.len() as u64;
         if kind == SETTINGS {
             let json = Settings::decode(&body[..]).map_err(malformed)?.json;
             setting = Some(serde_json::from_slice::<Setting>(&json).map_err(malformed)?.accepted(rows)?);

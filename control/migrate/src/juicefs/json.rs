@@ -50,6 +50,19 @@ pub(crate) fn read_json(input: impl BufRead, rows: &mut Rows) -> Result<Setting>
     Ok(setting.with_counters(counters.next_inodes, counters.next_chunk))
 }
 
+/// Reads only as far as the settings, which JuiceFS writes first.
+pub(crate) fn settings_in_json(input: impl BufRead) -> Result<serde_json::Value> {
+    let mut json = Scanner::new(input);
+    json.enter(b'{')?;
+    while let Some(key) = json.key()? {
+        if key == "Setting" {
+            return json.value();
+        }
+        json.skip()?;
+    }
+    Err(json.fault("`Setting` is missing"))
+}
+
 fn read_quotas<K: DeserializeOwned + Ord>(
     json: &mut Scanner<impl BufRead>,
     rows: &mut Rows,

@@ -9,8 +9,8 @@ mod setting;
 mod storage;
 mod write;
 
-pub(crate) use binary::read_binary;
-pub(crate) use json::read_json;
+pub(crate) use binary::{read_binary, settings_in_binary};
+pub(crate) use json::{read_json, settings_in_json};
 pub(crate) use setting::Setting;
 pub(crate) use storage::Storage;
 pub(crate) use write::Entries;

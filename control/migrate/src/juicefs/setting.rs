@@ -43,7 +43,17 @@ pub(crate) struct Setting {
 
 impl Setting {
     /// Checks the settings as they are read, and passes the volume's limits on.
-    pub(super) fn accepted(mut self, rows: &mut Rows) -> Result<Setting> {
+    pub(super) fn accepted(self, rows: &mut Rows) -> Result<Setting> {
+        self.checked().inspect(|it| add_quota(rows, QuotaTarget::Volume, it.capacity.into(), it.inodes.into()))
+    }
+
+    pub fn check_stopped(&self, is_stopped: bool) -> Result<()> {
+        let what = format!("the clients of JuiceFS's volume {} delete blocks that the dump needs", self.name);
+        let fix = "stop all its clients and gateways, dump it, keep them stopped, and repeat the command with --confirm-stopped";
+        if is_stopped { Ok(()) } else { Err(Error::refused(what, fix)) }
+    }
+
+    pub fn checked(mut self) -> Result<Setting> {
         let refuse = |what: String, fix: &str| Err(Error::refused(format!("the volume of JuiceFS has {what}"), fix));
         self.encrypt_key = if self.encrypt_key.is_empty() { String::new() } else { "removed".to_owned() };
         self.encoding()?;
@@ -65,10 +75,7 @@ impl Setting {
                 "RangerRestUrl or KerbConf, whose rules a load does not take along".to_owned(),
                 "remove them with `juicefs config`, and dump again",
             ),
-            () => {
-                add_quota(rows, QuotaTarget::Volume, self.capacity.into(), self.inodes.into());
-                Ok(self)
-            }
+            () => Ok(self),
         }
     }
 

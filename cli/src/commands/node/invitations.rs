@@ -1,0 +1,155 @@
+//! `farshore node invite | invitations | revoke | join`: how a deployment of `format --listen` gets further hosts.
+
+use crate::bucket_args::{CredentialArgs, region_url};
+use crate::deployment_args::DeploymentArgs;
+use crate::error::{CliError, Done, EXIT_DONE, io_error};
+use crate::moment::positive_duration;
+use crate::output::{Table, note, print, print_json, print_outcome};
+use crate::terminal;
+use crate::world::host;
+use farshore_control::deployment::tls;
+use farshore_control::enrollment::{Host, Invitation, KEYS_SUFFIX, NewBucket};
+use farshore_control::{Deployment, Error};
+use farshore_disk::text;
+use farshore_objects::BucketUrl;
+use farshore_types::rfc3339;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub const INVITE_HELP: &str = "\
+Run it on the host of `farshore format --listen`. The invitation works once, and whoever has it until then can become a node with all rights. \
+A region that gets its first node mirrors all volumes.";
+
+pub const JOIN_HELP: &str = "\
+This machine makes its own key, gets its certificate and the topology from the first host, starts its node and a worker, and waits until the \
+cluster has the node. Voters are odd in number, so the second node of a region stands by until a third one joins. The command can be repeated.";
+
+#[derive(Debug, clap::Args)]
+pub struct InviteArgs {
+    /// The name of the new node
+    name: String,
+    /// Its region, which may be a new one [default: the only one with nodes]
+    #[arg(long)]
+    region: Option<String>,
+    /// The bucket of a new region: its URL, an address as in JuiceFS, or the path of a directory
+    #[arg(long, value_name = "URL", requires = "region")]
+    bucket: Option<String>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
+    /// How long the invitation is valid, at most 7d
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive_duration)]
+    expires: Duration,
+    /// Write it to this new file, which only its owner can read [default: standard output]
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    world: DeploymentArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct JoinArgs {
+    /// The file with the invitation [default: standard input]
+    file: Option<PathBuf>,
+    /// The address or the name by which other machines reach this one, on port 7411 or as HOST:PORT
+    #[arg(long, value_name = "HOST")]
+    listen: String,
+    /// Install units of systemd, which start the node at every boot. Its files are then in /etc/farshore and /var/lib/farshore
+    #[arg(long)]
+    systemd: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    world: DeploymentArgs,
+}
+
+fn new_bucket(args: &InviteArgs) -> Result<Option<NewBucket>, CliError> {
+    let Some((bucket, region)) = args.bucket.as_ref().zip(args.region.as_ref()) else {
+        return args.credentials.check_unused().map(|()| None);
+    };
+    let url = BucketUrl::parse(&region_url(bucket)?)
+        .map_err(|error| CliError::usage(format!("--bucket: {}", error.rule), error.fix))?;
+    let file = format!("{region}{KEYS_SUFFIX}");
+    let (credentials, keys) =
+        args.credentials.get(&url)?.map(|source| source.declared(&url, file.as_ref(), true)).transpose()?.unzip();
+    Ok(Some(NewBucket { url: url.to_string(), credentials, keys: keys.flatten() }))
+}
+
+pub async fn invite(args: InviteArgs) -> Done {
+    if let Some(file) = args.out.as_ref().filter(|file| file.exists()) {
+        return Err(CliError::usage(format!("--out: {} exists", file.display()), "name a new file"));
+    }
+    let deployment = args.world.location().declared()?;
+    let invitation = deployment.invite(&args.name, args.region.as_deref(), new_bucket(&args)?, args.expires).await?;
+    let line = invitation.text() + "\n";
+    match &args.out {
+        Some(file) => tls::write(file, &line)?,
+        None => print(&line),
+    }
+    let Invitation { id, node, region, expires_us, .. } = &invitation;
+    if let Some(member) = deployment.topology.node(node) {
+        note(&format!(
+            "note: the topology has {node} already, so the invitation is only for a host at {}",
+            member.node.address()
+        ));
+    }
+    note(&format!(
+        "invitation {id} lets one host join as {node} in {region} until {}, by `farshore node join`",
+        rfc3339(*expires_us)
+    ));
+    Ok(EXIT_DONE)
+}
+
+pub async fn list(world: &DeploymentArgs, json: bool) -> Done {
+    let all = world.location().declared()?.invitations().await?;
+    if json {
+        print_json(&all);
+        return Ok(EXIT_DONE);
+    }
+    let mut table = Table::new(&["ID", "NODE", "REGION", "STATE", "EXPIRES", "USED"]);
+    for it in all {
+        let used = it.used.zip(it.used_from).map_or_else(|| "-".to_owned(), |(time, from)| format!("{time} by {from}"));
+        table.row(vec![it.id, it.node, it.region, format!("{:?}", it.state).to_lowercase(), it.expires, used]);
+    }
+    print(&table.render());
+    Ok(EXIT_DONE)
+}
+
+pub async fn revoke(world: &DeploymentArgs, id: &str) -> Done {
+    let revoked = world.location().declared()?.revoke_invitation(id).await?;
+    print(&format!("invitation {} for {} is revoked\n", revoked.id, revoked.node));
+    Ok(EXIT_DONE)
+}
+
+fn read(file: Option<&Path>) -> Result<Invitation, CliError> {
+    let bytes = match file.filter(|file| *file != "-") {
+        // The error would repeat the word, which has the secret.
+        Some(word) if word.to_string_lossy().starts_with("farshore-invitation:") => {
+            let fix = "other users see arguments, so revoke this one; pass a new one in a file or on the standard input";
+            return Err(CliError::usage("the argument is an invitation, and not the name of its file", fix));
+        }
+        Some(file) => text::read(file).map(String::into_bytes).map_err(|error| io_error("read", file, &error))?,
+        None => {
+            if std::io::stdin().is_terminal() {
+                note("paste the invitation, and end with Ctrl-D");
+            }
+            let read = text::bytes(std::io::stdin().lock(), text::SETTINGS_BYTES_MAX);
+            read.map_err(|error| io_error("read", "the standard input".as_ref(), &error))?
+        }
+    };
+    Ok(Invitation::parse(&bytes)?)
+}
+
+pub async fn join(args: JoinArgs) -> Done {
+    let invitation = read(args.file.as_deref())?;
+    let node = host::node_at(&invitation.node, &args.listen)?;
+    let (mut own, dir) = host::plan(&args.world, &node.name, args.systemd, false)?;
+    match Host::load(&dir)? {
+        Some(known) => own.has_units |= known.has_units,
+        None => host::check_free(&node)?,
+    }
+    let start = |deployment: &Deployment| host::start(&own, deployment).map_err(|error| Error::failed(error.what, error.mend));
+    print_outcome(&invitation.join((&dir, &own), &node, &terminal::context(args.json), &start).await?, args.json);
+    Ok(EXIT_DONE)
+}

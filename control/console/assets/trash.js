@@ -1,0 +1,27 @@
+// The page of the volume's trash.
+
+import { button } from "./actions.js";
+import { bytes, h, known, listed, note, place, plural, section, table, text, toned } from "./dom.js";
+
+export function trashPage(view, latest) {
+  const search = place().search ?? "";
+  // The form is drawn once for each search, so that no redraw takes what is being typed.
+  const form = h("form", { id: `search-${encodeURIComponent(search)}`, role: "search", "data-keep": "" },
+    h("label", null, "Part of the path ", h("input", { type: "search", name: "search", value: search, autocomplete: "off", spellcheck: "false" })), " ",
+    h("button", null, "Search"));
+  return { sections: [section("trash", "Trash", null, form, listed(latest(`trash?search=${encodeURIComponent(search)}`, 9.9), list => entries(view, list, search)))] };
+}
+
+/** A restore takes the newest version of a path, so only that has a button. */
+function entries(view, { entries, count, bytes: length, trash_days: days }, search) {
+  const newest = new Map(entries.map(it => [it.exact_path, it]));
+  const action = it => !known(it.path) ? "" : newest.get(it.exact_path) !== it ? toned("grey", "older version")
+    : button(view, { action: "restore_trash", path: it.exact_path }, "Restore", it.path);
+  const row = it => [text(it.path ?? `${it.in_trash} (its directory is gone)`), it.removed, String(it.uid), it.is_directory ? "directory" : bytes(it.bytes), action(it)];
+  const kept = days ? `Removed files are kept for ${plural(days, "day")}.` : "The trash is switched off.";
+  return [
+    h("p", null, `${plural(count, "entry")}${search && " found"}, whose lengths add up to ${bytes(length)}. ${kept}`),
+    table(["Path", "Removed", "Owner", "Length", "Action"], entries.toReversed().map(row), ""),
+    count > entries.length && note(`These are the newest ${entries.length}. Search for others.`),
+  ];
+}

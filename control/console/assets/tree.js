@@ -1,0 +1,35 @@
+// A directory of the volume with the sizes of its entries, and links to walk the tree.
+
+import { bar, bytes, count, figure, h, known, link, note, plural, section, table, text } from "./dom.js";
+
+/** A path travels as its names in hexadecimal digits, because names are bytes. */
+export const encoded = path => path.split("/").filter(Boolean)
+  .map(name => [...new TextEncoder().encode(name)].map(byte => byte.toString(16).padStart(2, "0")).join("")).join("/");
+
+/**
+ * `top` is the encoded path at which the walk begins, and `label` names it. `tool` gets the names below the top of each entry, and of the
+ * directory itself, and returns its button. Names that are not text get none.
+ */
+export function tree(path, latest, { top = "", label = "root", title = "Files", tool } = {}) {
+  const { value, error } = latest(`tree?path=${encodeURIComponent(path)}`, 30);
+  const parts = path.split("/").filter(Boolean), depth = top.split("/").filter(Boolean).length, to = names => ({ path: names.join("/") });
+  const names = (value?.names ?? []).slice(depth), isText = value && encoded(value.names.join("/")) === parts.join("/");
+  const above = [link(to(parts.slice(0, depth)), label), names.map((name, at) => link(to(parts.slice(0, depth + at + 1)), `/ ${name}`))];
+  const entries = (value?.entries ?? []).toSorted((one, other) => other.bytes - one.bytes);
+  const row = it => [
+    text(known(it.directory) ? link(to([...parts, it.directory]), it.name + "/") : it.name),
+    figure(it.bytes, bytes, it.at_least), bar(it.bytes, entries[0].bytes), figure(it.files, count, it.at_least),
+    ...tool ? [isText && it.is_text && tool([...names, it.name])] : [],
+  ];
+  return section("tree", title, isText && tool?.(names), h("nav", { "aria-label": "Directories above" }, above), value && !error && totals(value),
+    error ? note(`Unknown: ${error}`)
+      : table(["Name", "Length", "Share", "Files", ...tool ? ["Action"] : []], entries.map(row), value ? "It is empty." : "Asking."),
+    value?.more && note("These are its first names. farshore ls lists all."));
+}
+
+/** The sum of the rows, and what `farshore summary` shows where the cluster has that counted. */
+function totals({ entries, more, usage }) {
+  const sum = key => entries.reduce((all, it) => all + it[key], 0), atLeast = more || entries.some(it => it.at_least);
+  return h("p", { id: "totals" }, `The exact lengths in this tree add up to ${atLeast ? "at least " : ""}${bytes(sum("bytes"))} in ${plural(sum("files"), "file")}.`,
+    usage && ` A quota counts ${bytes(usage.bytes)} in ${plural(usage.inodes, "inode")}, because it rounds each file and directory up to 4 KiB.`);
+}

@@ -1,0 +1,250 @@
+//! The topology that all hosts have agreed on, with the files of credentials that it names.
+//!
+//! A host writes a newer declaration over one of these files only if nobody has edited that file. Otherwise it puts the new text beside it,
+//! and changes from this host are refused until the operator has merged the two.
+
+use super::calls::{DEADLINE, HostCall};
+use super::host::Host;
+use super::stored;
+use crate::deployment::{Directory, bootstrap, hosts};
+use crate::{Deployment, Error, io_error};
+use farshore_disk::{text, write_durably};
+use farshore_macros::boxed;
+use farshore_types::topology::{Credentials, Topology};
+use farshore_wire::admin_client::AdminClient;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+const MAGIC: &str = "farshore-declaration";
+/// The hosts share the files of credentials that lie beside the topology, and whose names end with this. A declaration writes no other file.
+pub const KEYS_SUFFIX: &str = ".keys";
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Declaration {
+    serial: u64,
+    pub text: String,
+    /// The content of each shared file, by its name.
+    keys: BTreeMap<String, String>,
+}
+
+/// Orders declarations. The hash decides between two that hosts have made while they did not reach each other.
+pub(super) type Stamp = (u64, String);
+
+fn shared_names(topology: &Topology) -> impl Iterator<Item = &str> {
+    let files = topology.regions().iter().filter_map(|region| match &region.bucket.credentials {
+        Credentials::File(path) => path.to_str(),
+        _ => None,
+    });
+    files.filter(|name| name.ends_with(KEYS_SUFFIX) && !name.contains('/'))
+}
+
+/// Where a newer text waits while the file has edits of its own.
+fn newer_than(file: &Path) -> PathBuf {
+    file.with_added_extension("newer")
+}
+
+/// Gives a file the text `new`. `old` is that of the host's last declaration.
+fn replace(file: &Path, old: Option<&String>, new: &String, mode: u32) -> Result<(), Error> {
+    let present = text::read(file).ok();
+    if present.as_ref() == Some(new) || (old == Some(new) && file.exists()) {
+        return Ok(());
+    }
+    let is_edited = file.exists() && present.as_ref() != old;
+    let file = if is_edited { newer_than(file) } else { file.canonicalize().unwrap_or_else(|_| file.to_owned()) };
+    write_durably(&file, new.as_bytes(), mode).map_err(|error| io_error("write", &file, &error))
+}
+
+impl Declaration {
+    pub fn load(dir: &Directory) -> Result<Option<Declaration>, Error> {
+        stored::load(MAGIC, &dir.declaration())
+    }
+
+    /// The declaration of a topology. It is `before` itself if nothing has changed.
+    pub fn after(before: Option<&Declaration>, topology: &Topology) -> Result<Declaration, Error> {
+        let mut keys = BTreeMap::new();
+        for name in shared_names(&Topology::parse(&topology.text, &topology.origin)?) {
+            let path = topology.base_dir().join(name);
+            let read = text::read(&path).or_else(|error| before.and_then(|it| it.keys.get(name)).cloned().ok_or(error));
+            keys.insert(name.to_owned(), read.map_err(|error| io_error("read", &path, &error))?);
+        }
+        let same = Declaration { serial: before.map_or(0, |it| it.serial), text: topology.text.clone(), keys };
+        Ok(if before == Some(&same) { same } else { Declaration { serial: same.serial.saturating_add(1), ..same } })
+    }
+
+    pub fn stamp(&self) -> Stamp {
+        let content = serde_json::to_vec(self).expect("plain data always serialises");
+        (self.serial, blake3::hash(&content).to_hex()[..16].to_owned())
+    }
+
+    /// Takes a declaration that a command has just made. Returns `false` if this host has a rival of it, or a newer one.
+    pub fn accept(&self, dir: &Directory, host: &Host) -> Result<bool, Error> {
+        self.take(dir, host, |own| own.serial < self.serial)
+    }
+
+    /// Takes the declaration of another host if it is the newer one.
+    pub fn follow(&self, dir: &Directory, host: &Host) -> Result<bool, Error> {
+        self.take(dir, host, |own| own.stamp() < self.stamp())
+    }
+
+    /// The declaration itself is written last, so a repetition completes what a crash has left.
+    fn take(&self, dir: &Directory, host: &Host, replaces: impl Fn(&Declaration) -> bool) -> Result<bool, Error> {
+        let turn = std::fs::File::open(dir.root()).and_then(|root| root.lock().map(|()| root));
+        let _turn = turn.map_err(|error| io_error("lock", dir.root(), &error))?;
+        let own = Declaration::load(dir)?;
+        if own.as_ref().is_some_and(|own| !replaces(own)) {
+            return Ok(own.as_ref() == Some(self));
+        }
+        let topology = Topology::parse(&self.text, &host.topology)?;
+        for (name, keys) in shared_names(&topology).filter_map(|name| self.keys.get_key_value(name)) {
+            replace(&host.topology.with_file_name(name), own.as_ref().and_then(|own| own.keys.get(name)), keys, 0o600)?;
+        }
+        replace(&host.topology, own.as_ref().map(|own| &own.text), &self.text, 0o644)?;
+        if let Err(error) = host.renew_tokens(&Deployment::new(topology, dir.clone(), None)) {
+            tracing::warn!("the token files beside the topology are not brought up to date: {error}");
+        }
+        stored::save(MAGIC, &dir.declaration(), self).map(|()| true)
+    }
+}
+
+/// The newest declaration of these hosts, if it is newer than `known`. Those that do not answer are passed over.
+pub(super) async fn newest(client: &AdminClient, addresses: &[String], known: Option<&Declaration>) -> Option<Declaration> {
+    let call = HostCall::Declaration { known: known.map(Declaration::stamp) };
+    let asked: Vec<_> = addresses.iter().map(|address| call.send::<Option<Declaration>>(client, address)).collect();
+    join_all(asked).await.into_iter().flatten().flatten().max_by_key(Declaration::stamp)
+}
+
+/// The addresses of the nodes that run by this text, in its order.
+pub(super) fn members(text: &str) -> Vec<String> {
+    Topology::parse(text, "").map(|whole| crate::observe::all_addresses(&whole)).unwrap_or_default()
+}
+
+/// Gives the deployment the newest topology before it is changed from this host. Refuses while that is not merged with this host's edits.
+#[boxed]
+pub(crate) async fn catch_up(deployment: &mut Deployment) -> Result<(), Error> {
+    let dir = &deployment.dir;
+    let (Some(host), Some(own)) = (Host::load(dir)?, Declaration::load(dir)?) else { return Ok(()) };
+    if let Some(newer) = newest(&deployment.admin(DEADLINE)?, &members(&own.text), Some(&own)).await {
+        newer.follow(dir, &host)?;
+        if deployment.topology.text == own.text && newer.text != own.text {
+            deployment.topology = Topology::parse(&newer.text, &deployment.topology.origin)?;
+        }
+    }
+    let now = Declaration::load(dir)?.unwrap_or(own);
+    let mut files = now.keys.keys().map(|name| host.topology.with_file_name(name)).chain([host.topology.clone()]);
+    let Some(file) = files.find(|file| newer_than(file).exists()) else { return Ok(()) };
+    let (file, newer) = (file.display(), newer_than(&file));
+    let what = format!("another host has changed the deployment while {file} was edited here");
+    Err(Error::refused(what, format!("make your edits in {0}, which has that change, and move {0} to {file}", newer.display())))
+}
+
+/// Hands the topology to all hosts, if they share one.
+#[boxed]
+pub(crate) async fn declare(deployment: &Deployment) -> Result<(), Error> {
+    let what = "another host has changed the deployment meanwhile";
+    try_declare(deployment)
+        .await?
+        .then_some(())
+        .ok_or_else(|| Error::refused(what, "see `farshore plan`, and repeat the command"))
+}
+
+/// Returns `false`, and has changed nothing, if another host was faster. All ask the hosts in the same order, so the first that answers
+/// decides between them.
+pub(super) async fn try_declare(deployment: &Deployment) -> Result<bool, Error> {
+    if !hosts::has_hosts(deployment)? {
+        return Ok(true);
+    }
+    let (host, client) = (Host::load(&deployment.dir)?, deployment.admin(DEADLINE)?);
+    let before = match host {
+        Some(_) => Declaration::load(&deployment.dir)?,
+        // An operator's own machine has no declaration.
+        None => newest(&client, &members(&deployment.topology.text), None).await,
+    };
+    let Some(before) = before else { return Ok(true) };
+    let declaration = Declaration::after(Some(&before), &deployment.topology)?;
+    if declaration == before {
+        return Ok(true);
+    }
+    check_keys(deployment, &before, &declaration).await?;
+    let (call, staying) = (HostCall::Declare { declaration: declaration.clone() }, members(&declaration.text));
+    let mut addresses = members(&before.text).into_iter();
+    let note = |address: &String, error| {
+        if staying.contains(address) {
+            deployment.context.note(&format!("the host at {address} gets the new topology later: {error}"));
+        }
+    };
+    for address in addresses.by_ref() {
+        match call.send::<bool>(&client, &address).await {
+            Ok(true) => break,
+            Ok(false) => return Ok(false),
+            Err(error) => note(&address, error),
+        }
+    }
+    host.map(|host| declaration.accept(&deployment.dir, &host)).transpose()?;
+    let sent: Vec<_> = addresses.as_slice().iter().map(|address| call.send::<bool>(&client, address)).collect();
+    for (address, answer) in addresses.as_slice().iter().zip(join_all(sent).await) {
+        answer.err().into_iter().for_each(|error| note(address, error));
+    }
+    for address in members(&before.text).iter().filter(|address| !staying.contains(address)) {
+        deployment.context.note(&format!("the host at {address} leaves: when this has ended, run `farshore down --purge` there"));
+    }
+    Ok(true)
+}
+
+/// Refuses changed credentials that their bucket does not take, because they would stop the workers of all hosts.
+async fn check_keys(deployment: &Deployment, before: &Declaration, after: &Declaration) -> Result<(), Error> {
+    let whole = Topology::parse(&after.text, &deployment.topology.origin)?;
+    for (name, _) in after.keys.iter().filter(|(name, keys)| before.keys.get(*name).is_some_and(|old| old != *keys)) {
+        for region in whole.regions().iter().filter(|region| region.bucket.credentials == Credentials::File(name.into())) {
+            let listed = bootstrap::open_bucket(&deployment.dir, &whole, region).await?.list("", None, 1).await;
+            let what =
+                |error: Error| Error { what: format!("{name} has changed, and no other host gets it: {}", error.what), ..error };
+            listed.map_err(|error| what(bootstrap::bucket_error(region, &error)))?;
+        }
+        deployment.context.note(&format!("all hosts get the new credentials in {name}; clients need new token files"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    fn declaration(serial: u64, name: &str, keys: &str) -> Declaration {
+        let text = format!(
+            "format = 1\nname = \"w\"\n[region.r]\nnodes = [{{ name = \"a\", listen = \"10.0.0.1:1\" }}]\n\
+             bucket = {{ url = \"s3://one\", credentials = {{ file = {name:?} }} }}\n[volume.v]\ninitial_primary = \"r\" # {serial}\n"
+        );
+        Declaration { serial, text, keys: [(name.to_owned(), keys.to_owned())].into() }
+    }
+
+    #[test]
+    fn a_host_follows_but_keeps_its_operator_s_edits_and_writes_only_files_of_keys() {
+        let temp = tempfile::tempdir().unwrap();
+        let (dir, file) = (Directory::new(temp.path().join("data")), temp.path().join("topology.toml"));
+        let host = Host::new("a".into(), file.clone(), false, false);
+        host.save(&dir).unwrap();
+        let read = |name: &str| fs::read_to_string(temp.path().join(name)).ok();
+        let [first, second, rival] =
+            [(1, "one"), (2, "two"), (2, "rival")].map(|(serial, keys)| declaration(serial, "r.keys", keys));
+        let taken = [&first, &second, &second, &rival, &first].map(|it| it.accept(&dir, &host).unwrap());
+        assert_eq!(taken, [true, true, true, false, false]);
+        assert_eq!([read("topology.toml"), read("r.keys")], [Some(second.text.clone()), Some("two".into())]);
+
+        fs::write(&file, "edited").unwrap();
+        let third = declaration(3, "r.keys", "two");
+        assert!(third.follow(&dir, &host).unwrap() && !second.follow(&dir, &host).unwrap());
+        assert_eq!([read("topology.toml"), read("topology.toml.newer")], [Some("edited".into()), Some(third.text)]);
+
+        fs::write(temp.path().join("r.keys"), "mine").unwrap();
+        assert!(declaration(4, "r.keys", "four").follow(&dir, &host).unwrap());
+        assert_eq!([read("r.keys"), read("r.keys.newer")], [Some("mine".into()), Some("four".into())]);
+
+        for (serial, name) in [(5, ".profile"), (6, "data/x.keys")] {
+            assert!(declaration(serial, name, "text").accept(&dir, &host).unwrap());
+            assert_eq!(read(name), None);
+        }
+    }
+}

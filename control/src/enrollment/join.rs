@@ -1,0 +1,203 @@
+//! Makes this machine a host of the deployment that has invited it. Every step can be repeated.
+
+use super::calls::{DEADLINE, HostCall, NewBucket};
+use super::declaration::{self, Declaration};
+use super::host::Host;
+use super::invitation::Invitation;
+use super::seat;
+use crate::apply::{ApplyOptions, Change};
+use crate::deployment::record::Record;
+use crate::deployment::running::recorded;
+use crate::deployment::{Directory, bootstrap, hosts, tls};
+use crate::{Context, Deployment, Error, Location, io_error};
+use farshore_disk::text;
+use farshore_macros::boxed;
+use farshore_types::topology::{NodeSpec, Topology};
+use farshore_wire::admin_client::{AdminClient, AdminError};
+use farshore_wire::authority;
+use farshore_wire::base64::Base64;
+use farshore_wire::tls::{Identity, Material};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt;
+use std::time::Duration;
+use tokio::net::TcpListener;
+
+/// How long the founder may be silent, and how long the change of another host may take.
+const SILENT_MAX: Duration = Duration::from_secs(30);
+const OTHER_CHANGE_MAX: Duration = Duration::from_secs(600);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The outcome of [`Invitation::join`].
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Joined {
+    pub deployment: String,
+    pub node: String,
+    pub region: String,
+    /// The nodes that vote in the region. Any other is a hot standby node.
+    pub voters: Vec<String>,
+}
+
+impl fmt::Display for Joined {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Joined { deployment, node, region, voters } = self;
+        writeln!(f, "{node} has joined {deployment} in {region}, whose voters are {}", voters.join(", "))?;
+        if !voters.contains(node) {
+            writeln!(
+                f,
+                "it is a hot standby node: an even number of voters would survive no more failures, so it votes when another joins"
+            )?;
+        }
+        Ok(())
+    }
+}
+
+impl Invitation {
+    /// Gets this host's certificate and files, and adds its node. `start` starts the processes when the topology has the node.
+    #[boxed]
+    pub async fn join(
+        &self,
+        (dir, host): (&Directory, &Host),
+        node: &NodeSpec,
+        context: &Context,
+        start: &(dyn Fn(&Deployment) -> Result<(), Error> + Sync),
+    ) -> Result<Joined, Error> {
+        self.check_room(dir, host)?;
+        let client = AdminClient::new(self.redeem(dir, context).await?, "", DEADLINE);
+        host.save(dir)?;
+        let declared: Option<Declaration> = self.ask(&client, &HostCall::Declaration { known: None }, context).await?;
+        let directory = host.topology.parent().unwrap_or(&host.topology);
+        std::fs::create_dir_all(directory).map_err(|error| io_error("make", directory, &error))?;
+        declared.as_ref().map(|declared| declared.follow(dir, host)).transpose()?;
+        if !declared.is_some_and(|it| declaration::members(&it.text).contains(&node.address())) {
+            self.check_reached(&client, node, context).await?;
+        }
+        let bucket: Option<NewBucket> = self.ask(&client, &HostCall::Bucket { id: self.id.clone() }, context).await?;
+        // After an interrupted join, the clusters say what is left to do.
+        if let Some(mut record) = Record::load(dir)?.filter(Record::is_changing) {
+            record.end_change();
+            record.save(dir)?;
+        }
+        let location = Location { context: context.clone(), ..host.location(dir) };
+        let wait = context.wait("another change of the deployment to be applied", context.limit(OTHER_CHANGE_MAX));
+        let change = loop {
+            match self.declare(location.to_change().await?, node, bucket.as_ref()).await? {
+                Some(change) => break change,
+                None => wait.pause("`farshore plan` shows it, and `farshore apply` finishes it", LOOK_EVERY).await?,
+            }
+        };
+        let deployment = change.difference.deployment.clone();
+        start(&deployment)?;
+        // No standby node may get a vote for a partner that does not come. A new mirror's node listens only during the change.
+        if recorded(&deployment)?.is_founded(&self.region) {
+            hosts::await_node(&deployment, deployment.node(&self.node)?).await?;
+        }
+        change.make().await?;
+        // A host that comes back with an empty disk has no step, and needs a leader that gives it its data.
+        for part in deployment.created_volumes(Some(&self.region))? {
+            let fix =
+                "if the region has lost its other nodes, see runbooks/mirror-lost.md or runbooks/majority-lost.md".to_owned();
+            bootstrap::ready(&part, part.region(&self.region)?).await.map_err(|error| Error { fix, ..error })?;
+        }
+        let voters = deployment.region(&self.region)?.nodes.iter().map(|voter| voter.name.clone()).collect();
+        Ok(Joined { deployment: self.deployment.clone(), node: self.node.clone(), region: self.region.clone(), voters })
+    }
+
+    /// Refuses before the invitation is spent.
+    fn check_room(&self, dir: &Directory, host: &Host) -> Result<(), Error> {
+        dir.check_not_foreign()?;
+        let authority = text::read(&dir.tls().join(tls::AUTHORITY)).ok();
+        let taken = match Host::load(dir)? {
+            Some(known) if known.node == host.node && !known.is_founder && authority.as_ref() == Some(&self.authority) => {
+                return Ok(());
+            }
+            Some(known) => format!("{} belongs to the node {}", dir.root().display(), known.node),
+            None if dir.exists() || authority.is_some_and(|it| it != self.authority) => {
+                format!("{} has a deployment", dir.root().display())
+            }
+            None if host.topology.exists() => format!("{} exists", host.topology.display()),
+            None => return Ok(()),
+        };
+        let fix = "run this in an empty directory, or name other places with --topology and --dir; `farshore down --purge` deletes a former node";
+        Err(Error::refused(taken, fix))
+    }
+
+    /// Refuses an address at which the founder reaches no machine, or another one. A node with it would keep every change waiting.
+    async fn check_reached(&self, client: &AdminClient, node: &NodeSpec, context: &Context) -> Result<(), Error> {
+        let address = node.address();
+        let refused = |why: String| {
+            let fix = "repeat the command with an address of this machine that the other hosts reach, and open its port to them";
+            Error::refused(format!("the first host does not reach this one at {address}: {why}"), fix)
+        };
+        let listener = TcpListener::bind(node.listen).await.map_err(|error| refused(format!("cannot listen there: {error}")))?;
+        if let Some(why) = self.ask(client, &HostCall::Reach { address: address.clone() }, context).await? {
+            return Err(refused(why));
+        }
+        let accepted = tokio::time::timeout(SILENT_MAX, listener.accept()).await;
+        accepted.map(drop).map_err(|_| refused("another machine answers there".to_owned()))
+    }
+
+    /// Returns the identity of the new node. Its key is stored first, so that a repetition shows the same.
+    async fn redeem(&self, dir: &Directory, context: &Context) -> Result<Identity, Error> {
+        let Invitation { deployment, authority, certificate, key, .. } = self.clone();
+        let invited = Material { world: deployment, authority, certificate, key, token: String::new() };
+        let unusable =
+            |why| Error::refused(format!("the invitation cannot be used: {why}"), "check this host's clock, and make a new one");
+        let client = AdminClient::new(Identity::fixed(invited.clone()).map_err(unusable)?, "", DEADLINE);
+        let file = dir.tls().join("node.key");
+        let key = match text::read(&file) {
+            Ok(key) => key,
+            Err(_) => authority::private_key().map_err(tls::unmade).and_then(|key| tls::write(&file, &key).map(|()| key))?,
+        };
+        let public_key = Base64(authority::public_key(&key).map_err(tls::unmade)?);
+        let call = HostCall::Redeem { id: self.id.clone(), secret: self.secret.clone(), public_key };
+        let own = Material { certificate: self.ask(&client, &call, context).await?, key, ..invited };
+        let identity = Identity::fixed(own.clone()).map_err(tls::unmade)?;
+        tls::write(&dir.tls().join(tls::AUTHORITY), &own.authority)?;
+        tls::write_pair(&dir.tls(), "node", &own).map(|()| identity)
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, client: &AdminClient, call: &HostCall, context: &Context) -> Result<T, Error> {
+        let answer = context.wait_for_answer("the first host", SILENT_MAX).retry(|| call.send(client, &self.address)).await;
+        answer.map_err(|error| match error {
+            AdminError::Unreachable { .. } => Error {
+                fix: "see that its node runs and that this host reaches that port, then repeat the command".to_owned(),
+                ..error.into()
+            },
+            other => other.into(),
+        })
+    }
+
+    /// Hands the topology with the new node to all hosts, if the change is possible. `None` while another change is not applied.
+    async fn declare(
+        &self,
+        mut deployment: Deployment,
+        node: &NodeSpec,
+        bucket: Option<&NewBucket>,
+    ) -> Result<Option<Change>, Error> {
+        let (record, origin) = (recorded(&deployment)?, deployment.topology.origin.clone());
+        let text = Declaration::load(&deployment.dir)?.map_or_else(|| record.topology.clone(), |declared| declared.text);
+        let before = Topology::parse(&text, origin)?;
+        if text != record.topology && before.node(&node.name).is_none() {
+            return Ok(None);
+        }
+        deployment.topology = seat::with_node(&before, node, &self.region, bucket)?;
+        record.number(&mut deployment.topology);
+        let keys = bucket.and_then(|it| it.keys.as_ref()).filter(|_| before.region(&self.region).is_none());
+        let file = before.base_dir().join(format!("{}{}", self.region, declaration::KEYS_SUFFIX));
+        keys.map(|keys| tls::write(&file, keys)).transpose()?;
+        let change = Change::plan(deployment, ApplyOptions::default()).await.map_err(|error| match keys {
+            Some(_) if std::fs::remove_file(&file).is_ok() => Error {
+                fix: format!(
+                    "{}\nthe invitation has brought the bucket and its credentials: for others, make a new one",
+                    error.fix
+                ),
+                ..error
+            },
+            _ => error,
+        })?;
+        let is_overtaken = Declaration::load(&change.difference.deployment.dir)?.is_some_and(|now| now.text != text);
+        Ok((!is_overtaken && declaration::try_declare(&change.difference.deployment).await?).then_some(change))
+    }
+}

@@ -1,0 +1,22 @@
+//! Deployments that grow by invitations, and whose hosts keep their topology files alike (decision 0140).
+//!
+//! `farshore format --listen` founds one on the host that keeps the CA's key. Each further host redeems an invitation there for the
+//! certificate of its own key, and then adds its node as `farshore apply` would. A command that changes the deployment first hands its
+//! topology to all hosts, as a numbered declaration. A host that was away gets it from another one.
+
+mod calls;
+pub(crate) mod declaration;
+mod host;
+mod invitation;
+mod join;
+mod register;
+mod seat;
+mod service;
+mod stored;
+
+pub use calls::{InvitationState, InvitationView, NewBucket};
+pub use declaration::KEYS_SUFFIX;
+pub use host::Host;
+pub use invitation::Invitation;
+pub use join::Joined;
+pub use service::HostService;
