@@ -26,6 +26,7 @@ pub mod interface;
 pub mod line;
 pub mod load;
 pub mod loopdisk;
+pub mod machines;
 mod mount;
 pub mod namespace;
 mod network;

@@ -9,6 +9,8 @@ const SCREENS: [(u32, u32); 2] = [(390, 844), (1440, 900)];
 const IS_UNCLIPPED: &str = "(scrollTo(0, 0), document.documentElement.scrollWidth <= innerWidth)
     && document.getElementById('banner').getBoundingClientRect().bottom <= innerHeight
     && [...document.querySelectorAll('#banner, #banner :is(div, h2, p), #regions, #regions .card')].every(it => it.scrollWidth <= it.clientWidth)";
+pub const ARE_CELLS_WHOLE: &str = "document.documentElement.scrollWidth <= innerWidth
+    && [...document.querySelectorAll('main td')].every(it => it.getBoundingClientRect().right <= innerWidth && it.scrollWidth <= it.clientWidth + 1)";
 
 /// The rules of WCAG and of good practice that axe-core finds broken.
 pub fn violations(browser: &mut Browser) -> String {
@@ -25,6 +27,16 @@ pub fn violations(browser: &mut Browser) -> String {
 pub fn assert_accessible(browser: &mut Browser, picture: &str) {
     browser.picture(picture);
     assert_eq!(violations(browser), "", "{picture}");
+}
+
+/// Checks on both screens that no cell of a table is cut off or needs scrolling sideways.
+#[track_caller]
+pub fn assert_readable(browser: &mut Browser, picture: &str) {
+    for (width, height) in SCREENS {
+        browser.resize(width, height);
+        browser.until(&format!("the tables of {picture} within {width} px"), |page| page.evaluate(ARE_CELLS_WHOLE) == true);
+        assert_accessible(browser, &if width < 600 { format!("{picture}-phone") } else { picture.to_owned() });
+    }
 }
 
 /// Opens an action's dialog, fills it in, confirms it, and closes it when the command has succeeded.

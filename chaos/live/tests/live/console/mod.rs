@@ -1,5 +1,6 @@
 //! The operator's interfaces: the console's pages in a real browser, the metrics, and the commands (law 28).
 
+mod content;
 mod looks;
 mod metrics;
 mod nodes;
@@ -27,6 +28,8 @@ fn browser() -> Browser {
 pub fn log_in(browser: &mut Browser, world: &World, flags: &[&str]) {
     browser.open(&world.cli(&[&["console", "--link"], flags].concat()).done().text());
     browser.shows("header", &["live", if flags.is_empty() { "view only" } else { "operator" }]);
+    assert_eq!(browser.evaluate("location.hash"), "", "the key does not stay in the address");
+    go(browser, "page=lag");
 }
 
 /// Goes to a place in the page, as its links do.

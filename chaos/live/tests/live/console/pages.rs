@@ -48,7 +48,6 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     assert_eq!(page.text("button"), "", "who may only look has no buttons");
 
     log_in(&mut page, &world, &["--operator"]);
-    assert_eq!(page.evaluate("location.hash"), "", "the key does not stay in the address");
     act(&mut page, "Pause", &[], &[("length", "10m"), ("reason", "the line is repaired")]);
     tree::write(&mount.join("owed"), 30, 400_000, 2);
     page.shows("#stuck", &["paused by console until", "the line is repaired"]);

@@ -22,13 +22,12 @@ fn the_page_shows_a_tree_s_totals_and_warns_of_a_quota_that_is_nearly_full() {
     assert_eq!(page.text("#quotas"), "");
     go(&mut page, "page=volume");
     page.shows("#totals", &["60.0 KiB in 1 file."]);
-    page.shows("#volumes", &["demo", "us-east", "eu-west", "serves"]);
 
     let set_capacity =
         |size: &str| world.cli(&["quota", "set", "demo", "--path", &format!("/{NAME}"), "--capacity", size]).done();
     set_capacity("128KiB");
     page.activate(&format!("{NAME}/"));
-    page.shows("#tree", &[&format!("/ {NAME}"), "60.0 KiB in 1 file.", "A quota counts 64.0 KiB in 2 inodes."]);
+    page.shows("#tree", &[&format!("/ {NAME}"), "60.0 KiB in 1 file.", "A quota counts 64.0 KiB in 2 inodes, because"]);
     assert_eq!(page.evaluate(IMAGES), 0);
 
     go(&mut page, "page=lag");

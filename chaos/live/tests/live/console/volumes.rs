@@ -1,11 +1,12 @@
-//! The banner covers all volumes.
+//! The first page and the banner cover all volumes.
 
-use super::{browser, log_in};
+use super::looks::assert_readable;
+use super::{browser, go, log_in};
 use farshore_live::world::{MIRROR, PRIMARY};
 use farshore_live::{MountSpec, World, WorldOptions};
 
 #[test]
-fn the_banner_of_a_well_volume_names_another_one_that_is_late() {
+fn a_volume_that_is_late_comes_first_and_the_banner_of_a_well_one_names_it() {
     let late = "[volume.more]\ninitial_primary = \"us-east\"\nmirrors = { eu-west = { rpo_data = \"1s\" } }\n";
     let world = World::start_with(WorldOptions { nodes: 1, block_size: "64KiB" }, late);
     world.worker(MIRROR);
@@ -16,6 +17,19 @@ fn the_banner_of_a_well_volume_names_another_one_that_is_late() {
     browser.shows("#banner", &["The volume more needs attention", "eu-west", "Show more"]);
     let findings = world.operate(PRIMARY, "doctor --json").json();
     assert!(findings["findings"].as_array().unwrap().iter().any(|it| it["subject"] == "volume more"), "{findings}");
+    let listed = world.operate(PRIMARY, "volume list").done().text();
+    let starts = Vec::from_iter(listed.lines().skip(1).map(|line| Vec::from_iter(line.split_whitespace().take(4)).join(" ")));
+    assert_eq!(starts, ["more late us-east us-east,eu-west", "demo ok us-east us-east,eu-west"], "{listed}");
+
+    go(&mut browser, "");
+    browser.shows("#volumes tbody tr:first-child", &["more", "late", "us-east, eu-west", "4 B"]);
+    browser.shows("#volumes tbody tr:last-child", &["demo", "ok"]);
+    assert_readable(&mut browser, "volumes");
+    go(&mut browser, "page=trash");
+    browser.shows("#trash", &["0 entries"]);
+    browser.evaluate("document.querySelector('#switch summary').click()");
+    browser.activate("more");
+    browser.shows("#switch summary, #trash", &["more", "Trash"]);
 }
 
 #[test]

@@ -79,6 +79,7 @@ fn files(script: &mut Script, mount: &Mount) {
 fn observations(script: &mut Script) {
     script.run_until("status", "", views::status);
     script.run_until("lag", "", views::lag);
+    script.run_until("volume list", "", |_| Some(()));
     script.run_until("replication status", "", views::replication);
     script.run_until("replication status --failing", "", |regions| {
         fill::<Vec<OwedBlock>>(regions.get_mut(PRIMARY)?.get_mut("blocks")?)

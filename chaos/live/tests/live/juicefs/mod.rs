@@ -11,6 +11,7 @@ use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{LineSpec, Mount, MountSpec, World, WorldOptions, blocks, pages, topology, tree, wait_for};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
+pub use sample::bucket_of;
 use sample::{Format, GARBAGE, Sample, make_key, succeed};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -299,4 +300,28 @@ fn a_load_that_is_broken_off_serves_nobody_and_goes_on_under_another_leader() {
     assert_eq!(run("cat demo:/clone").done().stdout, fs::read(sample.expected.join("clone")).unwrap());
     run("fsck demo --metadata-only").done();
     assert!(!world.scratch("").join("demo.load").exists());
+}
+
+#[test]
+fn a_dump_founds_a_deployment_on_its_own_bucket_and_the_way_back_leaves_the_objects_of_juicefs() {
+    let world = world_without_demo();
+    let mut sample = Sample::stored(&world, Format { is_encrypted: true, ..Format::default() });
+    let ((url, [access, secret]), before) = (bucket_of(&world), objects(&world));
+    (sample.dump["Setting"]["Bucket"], sample.dump["Setting"]["Storage"]) = (json!(url), json!("minio"));
+    sample.write("old.json", &sample.dump);
+    fs::write(world.scratch("").join("bucket.keys"), format!("access_key={access}\nsecret_key={secret}\n")).unwrap();
+    let page = pages::blocks("start/MIGRATION.md", "from nothing");
+    for (name, listen) in [("local", String::new()), ("reached", format!("--listen 127.0.0.1:{}", world.free_port()))] {
+        // The dump is saved as PowerShell does.
+        let page = page.replace(".keys", &format!(".keys --encrypt-rsa-key key.pem {listen}"));
+        let script = format!(
+            "unset FARSHORE_DIR FARSHORE_TOPOLOGY; trap 'farshore down --force || true' EXIT
+            cp ../bucket.keys ../key.pem . && iconv -t UTF-16 ../old.json >old.json\n{}
+            cmp mnt/large ../expected/large && echo new >mnt/new && farshore umount mnt
+            farshore destroy files --confirm files && [ ! -e .farshore ]",
+            page.replace("--background", "--background --encrypt-rsa-key key.pem")
+        );
+        succeed(world.script(PRIMARY, &script).current_dir(world.scratch(name)));
+        assert!(objects(&world) == before && blocks::blocks(&world.bucket_dir(PRIMARY).join("files")).is_empty());
+    }
 }

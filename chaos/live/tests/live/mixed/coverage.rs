@@ -96,6 +96,7 @@ const EXCUSED: &[(&str, &[&str])] = &[
             "token keys",
             "token list",
             "top",
+            "volume list",
             "wait",
             "warmup",
         ],
@@ -108,6 +109,10 @@ const EXCUSED: &[(&str, &[&str])] = &[
     (
         "It needs what no run has: a third cluster, a spare node or a volume of JuiceFS.",
         &["adopt", "mirror add", "mirror remove", "node remove", "node replace"],
+    ),
+    (
+        "It needs a deployment on several hosts. A join adds its node by the steps of `apply`, which are drawn.",
+        &["node invite", "node invitations", "node join", "node revoke"],
     ),
     ("It gives up data or a guarantee on purpose, which the journals cannot express.", &["consistency", "replication write-off"]),
     (

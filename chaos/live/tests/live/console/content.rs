@@ -1,0 +1,153 @@
+//! An operator works on tokens, quotas, snapshots and the trash in the browser. Each action shows its plan first, and is audited.
+
+use super::looks::{ARE_CELLS_WHOLE, assert_readable};
+use super::{ONE, browser, go, log_in};
+use farshore_live::browser::Browser;
+use farshore_live::world::{PRIMARY, SOON};
+use farshore_live::{MountSpec, World, topology, wait_for};
+use std::fs;
+
+/// Markup, a command for a shell, and a long word.
+const NAME: &str =
+    "<img src=x onerror=alert(1)> $(id) 'ü' --0123456789012345678901234567890123456789012345678901234567890123456789";
+
+fn audited() -> World {
+    World::start_from(|| topology::with_trash(ONE) + "audit = { keep = \"1d\" }\n")
+}
+
+/// Opens a dialog and fills it in, until it shows a plan with these words.
+#[track_caller]
+fn plan(page: &mut Browser, button: &str, fields: &[(&str, &str)], words: &[&str]) {
+    page.activate(button);
+    fields.iter().for_each(|(name, text)| page.fill(name, text));
+    if page.evaluate("document.getElementById('preview') !== null") == true {
+        assert_eq!(page.evaluate("document.getElementById('confirm').disabled"), true);
+        page.activate("Show the plan");
+    }
+    page.shows("dialog", &[words, &["nothing has changed"]].concat());
+}
+
+#[track_caller]
+fn confirm(page: &mut Browser) {
+    page.evaluate("document.getElementById('confirm').focus()");
+    page.press("Enter");
+    page.shows("#outcome", &["Done."]);
+    assert_eq!(page.evaluate("document.querySelectorAll('img').length"), 0);
+}
+
+#[track_caller]
+fn perform(page: &mut Browser, button: &str, fields: &[(&str, &str)], words: &[&str]) {
+    plan(page, button, fields, words);
+    confirm(page);
+    page.press("Escape");
+}
+
+fn assert_audited(world: &World, actions: &[&str]) {
+    wait_for(&format!("{actions:?} in the audit log"), SOON, || {
+        let log = world.operate(PRIMARY, "audit demo").text();
+        actions.iter().all(|action| log.contains(action)).then_some(())
+    });
+}
+
+#[test]
+fn a_token_is_made_with_its_rights_saved_once_and_revoked() {
+    let (mut page, world) = (browser(), audited());
+    let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
+    fs::create_dir(mount.join(NAME)).and_then(|()| fs::write(mount.join(NAME).join("file"), "text")).unwrap();
+    log_in(&mut page, &world, &[]);
+    go(&mut page, "page=tokens");
+    page.shows("#tokens", &["Only operators"]);
+    assert_eq!(page.evaluate("fetch('/api/v1/tokens').then(it => it.status)"), 403);
+
+    log_in(&mut page, &world, &["--operator"]);
+    go(&mut page, "page=tokens");
+    let (name, subdir) = ("<img src=x onerror=alert(1)>", format!("/{NAME}"));
+    let fields =
+        [("name", name), ("access", "append"), ("subdir", &subdir), ("from", "127.0.0.0/8, 10.1.0.7"), ("expires", "2d")];
+    plan(&mut page, "Create a token", &fields, &["append access", "127.0.0.0/8, 10.1.0.7"]);
+    page.picture("token-plan");
+    assert!(!world.operate(PRIMARY, "token list demo").done().text().contains("append"));
+    // The page may fetch no address but the console's, so the test keeps what the link is made from.
+    page.evaluate("(make => { URL.createObjectURL = blob => make(window.saved = blob); })(URL.createObjectURL)");
+    confirm(&mut page);
+    page.shows("dialog", &["Save the token's file"]);
+    page.press("Escape");
+    page.shows("#tokens", &[name, "append", &subdir, "127.0.0.0/8"]);
+    let saved = page.evaluate("saved.text()");
+    fs::write(world.scratch("").join("saved.token"), saved.as_str().unwrap()).unwrap();
+    let read = || world.operate(PRIMARY, "cat demo:/file --token saved.token");
+    assert_eq!(read().done().text(), "text");
+    assert!(!world.operate(PRIMARY, "rm demo:/file --token saved.token").status.success());
+    let again = page.evaluate("import('/assets/dom.js').then(it => it.ask('actions/2'))");
+    assert!(again["output"].to_string().contains("its id is") && again["file"].is_null(), "{again}");
+    assert_readable(&mut page, "tokens");
+
+    perform(&mut page, &format!("Revoke {name}"), &[], &["permission denied"]);
+    page.until("no token", |page| !page.text("#tokens").contains("append"));
+    assert!(!read().status.success());
+    assert_audited(&world, &["token create", "token revoke"]);
+}
+
+#[test]
+fn quotas_are_set_and_snapshots_and_the_trash_bring_files_back() {
+    let (mut page, world) = (browser(), audited());
+    let (mount, directory) = (world.mount(MountSpec { name: "a", ..MountSpec::default() }), format!("/{NAME}"));
+    let (file, path) = (mount.join(NAME).join("notes"), format!("/{NAME}/notes"));
+    let has = |text: &str| wait_for(text, SOON, || (fs::read_to_string(&file).ok()? == text).then_some(()));
+    fs::create_dir(mount.join(NAME)).and_then(|()| fs::write(&file, "first")).unwrap();
+    log_in(&mut page, &world, &["--operator"]);
+
+    go(&mut page, "page=quotas");
+    perform(&mut page, "Set a quota", &[("kind", "directory"), ("of", &directory), ("capacity", "100GiB")], &["gets a quota"]);
+    perform(&mut page, &format!("Change {directory}"), &[("inodes", "50")], &["then it allows 100.0 GiB and 50 inodes"]);
+    page.shows("#quotas", &[&directory, "of 100.0 GiB", "of 50"]);
+    assert_readable(&mut page, "quotas");
+    let cut = "document.querySelector('main td').style.minWidth = '3000px'";
+    assert_eq!(page.evaluate(&format!("({cut}, {ARE_CELLS_WHOLE})")), false, "the check sees a planted fault");
+
+    go(&mut page, "page=snapshots");
+    plan(&mut page, "Take a snapshot", &[("name", "before")], &["takes a snapshot of /"]);
+    assert!(!world.operate(PRIMARY, "snapshot list demo").done().text().contains("before"));
+    confirm(&mut page);
+    page.press("Escape");
+    fs::write(&file, "second").unwrap();
+    page.activate("before");
+    page.activate(&format!("{NAME}/"));
+    page.shows("#tree", &["In the snapshot before", "notes"]);
+    assert_readable(&mut page, "snapshots");
+    page.activate(&format!("Restore {path}"));
+    page.activate("Show the plan");
+    page.shows("#outcome", &["failed"]);
+    page.evaluate("document.querySelector('dialog [name=replace]').click()");
+    page.activate("Show the plan");
+    page.shows("dialog", &["moves aside", "nothing has changed"]);
+    has("second");
+    confirm(&mut page);
+    page.press("Escape");
+    has("first");
+    perform(&mut page, "Delete before", &[], &["deletes before for good"]);
+    page.shows("#snapshots", &["has no snapshot"]);
+
+    fs::write(mount.join("other"), "").and_then(|()| fs::remove_file(mount.join("other"))).unwrap();
+    fs::remove_file(&file).unwrap();
+    go(&mut page, "page=trash");
+    page.shows("#trash", &["/other", &path]);
+    assert_readable(&mut page, "trash");
+    page.fill("search", "$(id) 'ü'");
+    page.press("Enter");
+    page.shows("#trash", &["1 entry found"]);
+    perform(&mut page, &format!("Restore {path}"), &[], &["back, with 1 entry"]);
+    has("first");
+
+    go(&mut page, "page=quotas");
+    perform(&mut page, &format!("Delete {directory}"), &[], &["no file is removed"]);
+    page.shows("#quotas", &["has no quota"]);
+    assert_audited(&world, &["quota set", "quota delete", "snapshot create", "snapshot delete", "clone", "rename"]);
+    go(&mut page, "page=lag");
+    page.shows("#changed", &["quota set", NAME, "100.0 GiB", "snapshot delete before of /"]);
+    for name in ["lag", "volume", "clusters", "buckets"] {
+        go(&mut page, &format!("page={name}"));
+        page.shows("header [aria-current=page]", &[&name[1..]]);
+        assert_readable(&mut page, &format!("all-{name}"));
+    }
+}
