@@ -2,9 +2,8 @@
 
 use crate::error::{CliError, io_error};
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use farshore_control::bucket_name::as_url;
 pub use farshore_control::credentials::Source;
-use farshore_objects::{BucketUrl, Credentials};
+use farshore_objects::{BucketUrl, Credentials, as_url};
 use std::path::Path;
 
 /// Reads the value of a flag that says where credentials are.
@@ -67,10 +66,17 @@ pub struct CredentialArgs {
 }
 
 impl CredentialArgs {
+    pub fn is_given(&self) -> bool {
+        self.credentials.is_some() || self.keys.is_given()
+    }
+
     /// Refuses the flags if the command names no bucket.
     pub fn check_unused(&self) -> Result<(), CliError> {
-        let is_given = self.credentials.is_some() || self.keys.is_given();
-        if is_given { Err(CliError::usage("credentials are given, but no bucket", "name it with --bucket")) } else { Ok(()) }
+        if self.is_given() {
+            Err(CliError::usage("credentials are given, but no bucket", "name it with --bucket"))
+        } else {
+            Ok(())
+        }
     }
 
     /// `None` for a kind of bucket that needs none, such as a directory.

@@ -1,6 +1,7 @@
 //! What people write for a bucket: a region's name, a plain address, or a URL.
 
 use crate::{Deployment, Error};
+use farshore_objects::as_url;
 
 /// The URL for a region's name, or for the plain address of a bucket of S3, as JuiceFS takes it. Any other URL stays as it is.
 pub fn url_of(deployment: &Deployment, text: &str) -> Result<String, Error> {
@@ -11,21 +12,6 @@ pub fn url_of(deployment: &Deployment, text: &str) -> Result<String, Error> {
             .map(|region| region.bucket.url.to_string())
             .map_err(|error| Error { fix: format!("{}\nor write a bucket's URL, such as s3://BUCKET", error.fix), ..error }),
     }
-}
-
-/// The URL for the plain address of a bucket of S3. Any other text stays as it is.
-pub fn as_url(text: &str) -> String {
-    match text.split_once("://") {
-        Some(("http" | "https", rest)) => of_amazon(rest).unwrap_or_else(|| format!("s3+{text}")),
-        _ => text.to_owned(),
-    }
-}
-
-/// Converts `BUCKET.s3.REGION.amazonaws.com`, which has the bucket's name in the host.
-fn of_amazon(address: &str) -> Option<String> {
-    let (host, prefix) = address.split_at(address.find('/').unwrap_or(address.len()));
-    let (bucket, region) = host.strip_suffix(".amazonaws.com")?.rsplit_once(".s3.")?;
-    (!region.contains('.') && !prefix.contains('?')).then(|| format!("s3://{bucket}{prefix}?region={region}"))
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@
 //! conditional write that finds the object there succeeds only if length and checksum agree. Objects also carry the checksums of their
 //! [`parts`], with which a reader verifies what it reads by range.
 
+mod address;
 mod bucket;
 #[cfg(feature = "test-support")]
 pub mod conformance;
@@ -45,6 +46,7 @@ pub mod slow_line;
 pub mod store;
 mod transfer;
 
+pub use address::as_url;
 pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag};
 pub use credentials::{Credentials, CredentialsError, KeyKind, key_file};
 pub use error::BucketError;

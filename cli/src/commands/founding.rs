@@ -101,6 +101,8 @@ impl Founding<'_> {
                 storage.topology(names.0, names.1, &file)
             }
             other => {
+                // The error of a later check would point into a topology that is not there.
+                other.iter().filter(|source| matches!(source, Source::File(_))).try_for_each(|source| source.read().map(drop))?;
                 let entry = other.map(|source| source.declared(&url, &file, false)).transpose()?;
                 storage.topology_with(names, entry.map(|(entry, _)| entry), None, &file)
             }
@@ -118,10 +120,7 @@ impl Founding<'_> {
         }
         let regions = deployment.regions(None)?;
         // A repetition with other keys must begin anew.
-        self.preflight
-            .run(&deployment, &regions, &[])
-            .await
-            .inspect_err(|_| drop(is_new.then(|| std::fs::remove_file(&file))))?;
+        self.check_bucket(&deployment, &[]).await.inspect_err(|_| drop(is_new.then(|| std::fs::remove_file(&file))))?;
         up::bring_up(&deployment, &regions, &Progress::new(Unit::Steps, self.json)).await?;
         if is_new {
             registry::add(&deployment);
@@ -186,10 +185,21 @@ impl Founding<'_> {
         std::fs::create_dir_all(directory).map_err(|error| io_error("make", directory, &error))?;
         let written =
             keys.map(|(path, text)| write_keys(&path, &text).map(|is_new| is_new.then_some(path))).transpose()?.flatten();
-        let (regions, region) = (new.regions(None)?, new.topology.regions()[0].name.as_str());
-        self.preflight.run(new, &regions, &[region]).await.inspect_err(|_| drop(written.map(std::fs::remove_file)))?;
+        self.check_bucket(new, &[&new.topology.regions()[0].name])
+            .await
+            .inspect_err(|_| drop(written.map(std::fs::remove_file)))?;
         own.save(&new.dir)?;
         Ok(new.prepare_founder(own)?)
+    }
+
+    async fn check_bucket(&self, deployment: &Deployment, fresh: &[&str]) -> Result<(), CliError> {
+        let is_chain =
+            matches!(self.args.credentials.get(&deployment.topology.regions()[0].bucket.declared)?, Some(Source::Chain(_)));
+        let mut checked = self.preflight.run(deployment, &deployment.regions(None)?, fresh).await;
+        if let (Err(error), true) = (&mut checked, is_chain && !self.args.credentials.is_given()) {
+            error.fix += "\nno credentials were given, so the cloud's own were tried: name others with --credentials FILE";
+        }
+        Ok(checked?)
     }
 
     /// Whether the deployment declares the volume. Refuses one whose first region has another bucket.

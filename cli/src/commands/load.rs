@@ -4,6 +4,7 @@ use super::founding::{Founding, FoundingArgs};
 use crate::deployment_args::{DeploymentArgs, PreflightArgs};
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{note, print_outcome};
+use crate::world::registry;
 use farshore_control::volumes::NewVolume;
 use farshore_migrate::{DumpFormat, DumpOptions, LoadOptions, Origin};
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 pub const LOAD_HELP: &str = "\
 Where there is no deployment yet, the command makes one as `farshore format` does, with the bucket that the dump names. \
 The blocks of JuiceFS stay where they are, so the region of --primary must have JuiceFS's bucket. None of them is deleted or replaced before \
-`farshore adopt`. The blocks of a volume of Farshore are copied. Nothing changes until the whole dump is read and every block is found. \
+`farshore adopt`. The blocks of a volume of Farshore are copied. The volume gets nothing until the whole dump is read and every block is found. \
 After a break, the same command goes on; until its end the volume serves no client. Mounts and workers copy the blocks to the mirrors.";
 
 pub const DUMP_HELP: &str = "\
@@ -117,18 +118,30 @@ pub async fn load(args: LoadArgs) -> Done {
         json: args.json,
     };
     let is_nowhere = location.file().is_none() && !location.directory()?.exists();
-    if args.founding.bucket.is_some() || args.founding.listen.is_some() || (is_nowhere && options.volume.mirrors.is_empty()) {
+    let FoundingArgs { bucket, listen, credentials, .. } = &args.founding;
+    let founds =
+        bucket.is_some() || listen.is_some() || credentials.is_given() || (is_nowhere && options.volume.mirrors.is_empty());
+    if founds {
         let origin = Origin::of(&options, &location.context)?;
+        if origin.storage.is_none() && bucket.is_none() {
+            let what = "a dump of Farshore does not say where its blocks are";
+            return Err(CliError::usage(what, "name the dumped volume's bucket with --bucket, or run this in its deployment"));
+        }
         if let (Some((storage, _)), None) = (&origin.storage, &args.founding.bucket) {
             let unknown =
                 |_| CliError::usage("the dump names a kind of bucket that has another address here", "name it with --bucket");
             note(&format!("the dump's bucket is {}", storage.url().map_err(unknown)?));
         }
         location = founding.run(origin.storage.clone(), &|topology| origin.declared(topology, &options)).await?;
-    } else {
-        args.founding.credentials.check_unused()?;
     }
-    print_outcome(&Box::pin(farshore_migrate::load(&location.declared()?, &options)).await?, args.json);
+    let deployment = location.declared()?;
+    let loaded = Box::pin(farshore_migrate::load(&deployment, &options)).await.inspect_err(|_| {
+        if founds || registry::chosen().is_some() {
+            let file = deployment.topology.origin.display();
+            note(&format!("note: the deployment of {file} keeps running; to give up, run `farshore destroy {name}`"));
+        }
+    });
+    print_outcome(&loaded?, args.json);
     location.declared()?.for_volume(Some(name))?.note_missing_workers().await;
     founding.finish(&location).await?;
     Ok(EXIT_DONE)

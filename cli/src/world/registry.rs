@@ -16,6 +16,8 @@ use std::sync::OnceLock;
 
 /// The arguments that may have a volume's name.
 const NAMING: [&str; 7] = ["volume", "path", "paths", "place", "source", "src", "dst"];
+/// With one of these, `format` and `load` are about a deployment in the current directory.
+const FOUNDING: [&str; 4] = ["bucket", "listen", "credentials", "access_key"];
 /// These make or end a deployment in the current directory.
 const ONLY_HERE: [&str; 5] = ["up", "down", "demo", "certificate", "join"];
 
@@ -74,7 +76,7 @@ pub fn choose(mut matches: &ArgMatches) -> Result<(), CliError> {
     }
     let words = |id: &str| matches.try_get_raw(id).ok().flatten().into_iter().flatten();
     let path = |id: &str| words(id).next().map(PathBuf::from);
-    let founds = matches!(verbs[..], ["format" | "load"]) && words("bucket").chain(words("listen")).next().is_some();
+    let founds = matches!(verbs[..], ["format" | "load"]) && FOUNDING.into_iter().flat_map(words).next().is_some();
     let named = DeploymentArgs { topology: path("topology"), dir: path("dir"), token: path("token") };
     if founds || verbs.iter().any(|verb| ONLY_HERE.contains(verb)) || !named.names_nothing() {
         return Ok(());

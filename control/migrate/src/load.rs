@@ -197,7 +197,10 @@ impl Load<'_> {
                 begun
             }
             Head::Farshore(head) => {
-                let fix = format!("{} has deleted it since the dump, or lost it; write a new dump", head.volume.name);
+                let fix = format!(
+                    "one region must have the bucket of {}. If so, the block was deleted since the dump, or lost: write a new dump",
+                    head.volume.name
+                );
                 let mut own = OwnBlocks {
                     buckets: vec![bucket.clone()],
                     volume: &head.volume.name,

@@ -7,7 +7,7 @@ use super::record::{Change, Record};
 use super::running::{self, call_primary};
 use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
-use crate::enrollment::declaration;
+use crate::enrollment::{Host, declaration};
 use crate::error::Error;
 use farshore_client::connecting::any_volume;
 use farshore_macros::boxed;
@@ -207,6 +207,12 @@ pub async fn check_restarted(deployment: &Deployment, members: &[NodeInRegion<'_
     Ok(())
 }
 
+/// What restarts the node on a host.
+pub(crate) fn restart_command(deployment: &Deployment) -> &'static str {
+    let has_units = !Host::load(&deployment.dir).is_ok_and(|host| host.is_some_and(|host| !host.has_units));
+    if has_units { "systemctl restart farshore-node@NAME" } else { "farshore down && farshore up" }
+}
+
 /// Each group of a node reports the settings of its own volume.
 async fn check_settings(deployment: &Deployment, members: &[NodeInRegion<'_>]) -> Result<(), Error> {
     let nodes: Vec<String> = members.iter().map(|member| member.node.address()).collect();
@@ -219,7 +225,7 @@ async fn check_settings(deployment: &Deployment, members: &[NodeInRegion<'_>]) -
     }
     let first =
         if deployment.dir.host().exists() { "their hosts have the topology now;" } else { "copy the topology to their hosts," };
-    let fix = format!("{first} run `systemctl restart farshore-node@NAME` on one after another, and repeat the command");
+    let fix = format!("{first} run `{}` on one after another, and repeat the command", restart_command(deployment));
     Err(Error::failed(format!("these nodes do not run with the declared settings: {}", behind.join(", ")), fix))
 }
 

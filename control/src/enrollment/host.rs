@@ -58,7 +58,7 @@ impl Host {
         (*self.tokens.get(volume)? == id_of(secret.as_bytes())?.to_string()).then_some(secret)
     }
 
-    fn remove_token(&self, volume: &str) -> Result<(), Error> {
+    pub(crate) fn remove_token(&self, volume: &str) -> Result<(), Error> {
         let path = self.token_path(volume);
         self.secret(volume).map_or(Ok(()), |_| std::fs::remove_file(&path)).map_err(|error| io_error("remove", &path, &error))
     }

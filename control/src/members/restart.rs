@@ -44,8 +44,10 @@ impl Deployment {
     #[boxed]
     pub async fn restart_nodes(&self, names: Option<&[String]>) -> Result<Restarts, Error> {
         if hosts::has_hosts(self)? {
-            let fix =
-                "run `systemctl restart farshore-node@NAME` on one host after another: a node hands over its leadership first";
+            let fix = format!(
+                "run `{}` on one host after another: a node hands over its leadership first",
+                hosts::restart_command(self)
+            );
             return Err(Error::invalid("the nodes of this deployment run on their own hosts", fix));
         }
         if !self.dir.exists() {

@@ -66,7 +66,7 @@ impl Deployment {
         self.restore_from_trash(filter, Mode::RestoreAll).await
     }
 
-    /// Counts what [`Deployment::restore_trash`] would move, and changes nothing. It does not look whether the places are free.
+    /// Counts what [`Deployment::restore_trash`] would move, and what it could not because a name is taken. Changes nothing.
     #[boxed]
     pub async fn preview_trash_restore(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
         self.restore_from_trash(filter, Mode::Preview).await
@@ -173,9 +173,7 @@ impl Deployment {
         }
         rounds.extend([first, further]);
         let done = match mode {
-            Mode::Preview => {
-                TrashRestored { restored: rounds.iter().map(|round| round.len() as u64).sum(), ..TrashRestored::default() }
-            }
+            Mode::Preview => preview(volume, &rounds).await?,
             Mode::Restore => self.take_steps(volume, &rounds, &BTreeSet::new()).await?,
             Mode::RestoreAll => self.take_steps(volume, &rounds, &earlier).await?,
         };
@@ -244,6 +242,24 @@ impl Step<'_> {
             },
         }
     }
+}
+
+/// Only a directory that is not restored itself can have a name that is taken.
+async fn preview(volume: &Volume, rounds: &[Vec<Step<'_>>]) -> Result<TrashRestored, FsError> {
+    let places = Vec::from_iter(rounds.iter().flatten().map(|(Step::Rename { to, .. } | Step::Link(to))| *to));
+    let (restored, mut plan) = (BTreeSet::from_iter(places.iter().map(|to| to.ino)), TrashRestored::default());
+    for to in places.iter().filter(|to| !restored.contains(&to.parent)) {
+        match volume.lookup(to.parent, &to.name).await {
+            Ok(found) if found.ino != to.ino => {
+                plan.failed += 1;
+                plan.failures.push(failure(to, &FsError::refused(ErrorKind::Exists, "")));
+                plan.failures.truncate(FAILURES_SHOWN);
+            }
+            Err(error) if error.is_general() => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(TrashRestored { restored: places.len() as u64 - plan.failed, ..plan })
 }
 
 /// The topmost directory that gets several entries back, although it has no mark that says which of them belong together.

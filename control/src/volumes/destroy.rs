@@ -139,6 +139,7 @@ impl Deployment {
         for region in regions {
             objects += remove_objects(&part, region, name, uuid).await?;
         }
+        crate::enrollment::Host::load(dir)?.iter().try_for_each(|host| host.remove_token(name))?;
         record.forget_volume(name);
         record.save(dir)?;
         let shows_it = rest.supervisor.as_ref().filter(|it| it.runs(dir, &Process::Console) && !it.is_called_by_console(dir));

@@ -65,6 +65,16 @@ fn with_volume(before: &Topology, new: &NewVolume) -> Result<Topology, Error> {
     edited(before, &new.name, Some(table))
 }
 
+/// Gives a volume the audit log that the first one has.
+fn with_audit_of_first(before: &Topology, volume: &str) -> Result<Topology, Error> {
+    let mut document: DocumentMut = before.text.parse().expect("the text is that of a checked topology");
+    let first = document["volume"][&before.volumes()[0].name].get("audit").cloned();
+    if let Some(audit) = first.and_then(|audit| audit.into_value().ok()) {
+        document["volume"][volume]["audit"] = value(audit);
+    }
+    Ok(Topology::parse(&document.to_string(), &before.origin)?)
+}
+
 /// Sets or removes a volume's table. Comments and the order of the rest stay.
 fn edited(before: &Topology, volume: &str, table: Option<Table>) -> Result<Topology, Error> {
     let mut document: DocumentMut = before.text.parse().expect("the text is that of a checked topology");
@@ -95,7 +105,11 @@ impl Deployment {
     pub fn with_new_volume(&self, new: &NewVolume, blocks: &BlockOptions) -> Result<Topology, Error> {
         blocks.check(&self.topology, &new.name)?;
         let topology = with_volume(&self.topology, new)?;
-        if self.topology.volume(&new.name).is_none() { blocks.declared(&topology, &new.name) } else { Ok(topology) }
+        if self.topology.volume(&new.name).is_some() {
+            return Ok(topology);
+        }
+        let topology = if self.dir.host().exists() { with_audit_of_first(&topology, &new.name)? } else { topology };
+        blocks.declared(&topology, &new.name)
     }
 
     /// Adds the volume as `topology` declares it. An encrypted one gets this keyring, or else a new one.

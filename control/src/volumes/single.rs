@@ -1,7 +1,7 @@
 //! Declares a deployment of one node from the options of JuiceFS's `format`.
 
-use crate::bucket_name::as_url;
 use crate::{Error, io_error};
+use farshore_objects::as_url;
 use farshore_types::BucketUrl;
 use farshore_types::topology::{NodeSpec, Topology};
 use std::net::SocketAddr;

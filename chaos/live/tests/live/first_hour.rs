@@ -171,6 +171,14 @@ fn hosts_join_at_once_and_a_change_on_any_of_them_reaches_all_files_but_replaces
     machines.refused("va1", &format!("sed -i 's/^worker = true/&\\n{gone}/' topology.toml; farshore apply --timeout 1s"), "gone");
     machines.refused("va1", "sed -i 's/gone/n14/; s/0.77/0.14/' topology.toml; farshore apply --timeout 1s", "n14");
     machines.run("va1", &format!("{} && farshore apply", join(14)));
+
+    // A later volume is audited too, and the console goes on with it when the first is gone.
+    machines.run("va1", "farshore format last && farshore destroy files --confirm files && [ ! -e files.token ]");
+    soon(
+        &machines,
+        "va1",
+        "farshore snapshot create last && farshore events | grep 'snapshot create' && farshore audit | grep snapshot",
+    );
     assert_eq!(machines.run("va1", "farshore apply"), "the deployment is as declared\n");
 }
 

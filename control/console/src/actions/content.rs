@@ -203,7 +203,8 @@ impl NewLimits {
             return Ok(usage(&deployment.set_quota(None, &subject, (space, inodes)).await?));
         }
         let Some(now) = deployment.preview_quota(None, &subject, (space, inodes)).await? else {
-            return Ok(format!("{} gets a quota, which allows {}", shown(&self.of), limits(space, inodes)));
+            let kind = format!("{:?}", self.kind).to_lowercase();
+            return Ok(format!("the {kind} {} gets a quota, which allows {}", shown(&self.of), limits(space, inodes)));
         };
         let (space, inodes) = (space.or(now.max_bytes), inodes.or(now.max_inodes));
         let is_below = |limit: Option<u64>, used: u64| limit.is_some_and(|limit| (1..used).contains(&limit));
@@ -226,6 +227,10 @@ async fn restore_trash(deployment: &Deployment, path: &str, is_plan: bool) -> Re
     let (place, filter) = (quoted(&path), TrashFilter { path, ..TrashFilter::default() });
     if is_plan {
         let plan = deployment.preview_trash_restore(&filter).await?;
+        if plan.failed > 0 {
+            let fix = "a restore replaces nothing";
+            return Err(Error::refused(plan.failures.join("\n"), fix));
+        }
         return Ok(format!(
             "this brings {place} back, with {}; nothing is replaced{}",
             counted(plan.restored, "entry"),
@@ -304,7 +309,13 @@ impl Change {
                 ];
             }
         };
-        verb.split(' ').chain([volume]).map(str::to_owned).chain(rest.into_iter().flatten()).collect()
+        let mut rest = Vec::from_iter(rest.into_iter().flatten());
+        // A snapshot's name, which comes first, may look like an option.
+        if verb.starts_with("snapshot") && rest.first().is_some_and(|name| name.starts_with('-') && !name.contains('=')) {
+            rest.insert(0, "--".to_owned());
+            rest.rotate_left(2);
+        }
+        verb.split(' ').chain([volume]).map(str::to_owned).chain(rest).collect()
     }
 
     /// `deployment` has only the action's volume.

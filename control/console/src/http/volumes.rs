@@ -61,15 +61,18 @@ impl Volumes {
         let first = &known[0];
         let Performer::Library(Operations { location, topology_to_edit }) = &first.jobs.performer else { return Ok(()) };
         let (deployment, mut all) = (location.running()?, vec![]);
-        for volume in deployment.topology.volumes() {
-            if let Some(console) = known.iter().find(|console| console.poller().observer.volume() == volume.name) {
-                all.push(with_routes(console.clone()));
+        for (at, volume) in deployment.topology.volumes().iter().enumerate() {
+            let before = known.iter().position(|console| console.poller().observer.volume() == volume.name);
+            // The first volume has another directory than the others, so a volume that becomes the first needs a new poller.
+            if let Some(before) = before.filter(|before| (*before == 0) == (at == 0)) {
+                all.push(with_routes(known[before].clone()));
                 continue;
             }
             let (name, pid_of) = (Some(volume.name.as_str()), first.poller().pid_of.clone());
             let poller = Poller::new(deployment.observer(name)?, deployment.console_directory(name)?, pid_of);
             let operations = Operations { location: location.clone(), topology_to_edit: topology_to_edit.clone() };
-            let jobs = Jobs::new(Performer::Library(operations), volume.name.clone());
+            let jobs = before
+                .map_or_else(|| Jobs::new(Performer::Library(operations), volume.name.clone()), |at| known[at].jobs.clone());
             all.push(with_routes(Console::with_authenticator(poller, first.authenticator.clone(), jobs)));
         }
         *self.0.locked() = all;

@@ -136,6 +136,11 @@ fn quotas_are_set_and_snapshots_and_the_trash_bring_files_back() {
     page.fill("search", "$(id) 'ü'");
     page.press("Enter");
     page.shows("#trash", &["1 entry found"]);
+    fs::create_dir(&file).unwrap();
+    page.activate(&format!("Restore {path}"));
+    page.shows("dialog", &["the name is taken", "failed"]);
+    page.press("Escape");
+    fs::rename(&file, mount.join("aside")).unwrap();
     perform(&mut page, &format!("Restore {path}"), &[], &["back, with 1 entry"]);
     has("first");
 

@@ -312,13 +312,14 @@ fn a_dump_founds_a_deployment_on_its_own_bucket_and_the_way_back_leaves_the_obje
     fs::write(world.scratch("").join("bucket.keys"), format!("access_key={access}\nsecret_key={secret}\n")).unwrap();
     let page = pages::blocks("start/MIGRATION.md", "from nothing");
     for (name, listen) in [("local", String::new()), ("reached", format!("--listen 127.0.0.1:{}", world.free_port()))] {
-        // The dump is saved as PowerShell does.
+        // The dump is saved as PowerShell does, and the load is repeated.
         let page = page.replace(".keys", &format!(".keys --encrypt-rsa-key key.pem {listen}"));
         let script = format!(
             "unset FARSHORE_DIR FARSHORE_TOPOLOGY; trap 'farshore down --force || true' EXIT
-            cp ../bucket.keys ../key.pem . && iconv -t UTF-16 ../old.json >old.json\n{}
+            cp ../bucket.keys ../key.pem . && iconv -t UTF-16 ../old.json >old.json\n{}{}
             cmp mnt/large ../expected/large && echo new >mnt/new && farshore umount mnt
             farshore destroy files --confirm files && [ ! -e .farshore ]",
+            page.split_inclusive('\n').next().unwrap(),
             page.replace("--background", "--background --encrypt-rsa-key key.pem")
         );
         succeed(world.script(PRIMARY, &script).current_dir(world.scratch(name)));

@@ -54,8 +54,9 @@ impl ImportCredentials {
                 continue;
             }
             // The line is not quoted, because it may have a secret by mistake.
-            let parsed =
-                line.split_once(char::is_whitespace).and_then(|(url, keys)| Some((BucketUrl::parse(said(url)).ok()?, keys)));
+            let parsed = line
+                .split_once(char::is_whitespace)
+                .and_then(|(url, keys)| Some((BucketUrl::parse(&farshore_objects::as_url(said(url))).ok()?, keys)));
             let wrong = || {
                 unusable(format!(
                     "line {number} is not a bucket's URL, a space, and a file of credentials, `chain` or `anonymous`"
@@ -97,6 +98,8 @@ mod tests {
         for other in ["s3://abc", "s3://abc/pq", "s3://abcd/p", "gs://abc/p", "s3+http://127.0.0.1:1/abc/p"] {
             assert!(matches!(find(other), Err(ImportCredentialsError::Missing { .. })), "{other}");
         }
+        std::fs::write(&list, "http://127.0.0.1:1/abc keys\n").unwrap();
+        assert_eq!(find("s3+http://127.0.0.1:1/abc/p").unwrap().credentials.access_key(), Some("a"));
         std::fs::write(directory.path().join("a #1"), "access_key=b\nsecret_key=s\n").unwrap();
         let saved = "\u{feff}'s3://ghi' \"a #1\" # ours\r\ns3://jkl a #1\r\ns3://mno chain # theirs\r\n\r\ns3://def SECRET";
         std::fs::write(&list, Vec::from_iter(saved.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
