@@ -11,8 +11,7 @@ mod anchors;
 pub mod apply;
 pub mod audit;
 pub mod backup;
-#[doc(hidden)]
-pub mod bucket_name;
+mod bucket_name;
 mod buckets;
 pub mod certificate;
 pub mod check;

@@ -6,7 +6,9 @@ UNITS=/etc/systemd/system
 # boot PROGRAM: runs in a new mount namespace, in the machine's directory.
 boot() {
   # The mounts of other tests must not stay alive in this namespace.
-  cut -d' ' -f5 /proc/self/mountinfo | grep farshore- | sort -r | xargs -r umount -lc || true
+  for point in $(cut -d' ' -f5 /proc/self/mountinfo | grep -e '^/tmp/' -e "^${ROOT%/*}/" | sort -r); do
+    case "$PWD/ $1" in *"$point"/*) ;; *) umount -lc "$point" || true ;; esac
+  done
   mkdir -p var/lib var/log mnt programs
   if [ ! -e etc/fstab ]; then
     cp -a /etc/passwd /etc/group /etc/alternatives /etc/ld.so.cache etc

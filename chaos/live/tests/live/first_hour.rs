@@ -188,6 +188,7 @@ fn the_first_host_is_replaced_with_a_copy_of_the_ca_s_key_and_a_mirror_joins_two
     let join = |name: &str, at: &str| format!("farshore node invite {name} | ssh {at} farshore node join --listen {at}\n");
     machines.run("va1", &format!("{variables}{FOUND}\n{}{}farshore format more", join("b", "10.1.0.12"), join("c", "10.1.0.13")));
     machines.power_off("va1");
+    soon(&machines, "va2", "farshore ls files:/ && farshore ls more:/");
     machines.refused("va2", "farshore format third --timeout 5s", "a new volume needs all its nodes");
     machines.refused("va2", "farshore node remove main-1", "no hot standby node");
     machines.run("va2", &format!("cp ../va1/.farshore/tls/ca.key .farshore/tls\n{}", join("d", "10.1.0.14")));
