@@ -298,7 +298,7 @@ fn law_31_a_token_in_place_of_its_file_is_not_repeated() {
 fn a_file_without_an_end_is_refused() {
     refused(&["plan", "--topology", "/dev/zero"], 2, &["/dev/zero", "more than 1048576 bytes"]);
     refused(&["status", "--token", "/dev/zero"], 1, &["/dev/zero", "more than 1048576 bytes"]);
-    refused(&["warmup", "--file", "/dev/zero"], 1, &["/dev/zero", "a line has more than"]);
+    refused(&["warmup", "--file", "/dev/zero"], 1, &["/dev/zero", "more than 268435456 bytes"]);
 }
 
 #[test]
