@@ -60,11 +60,7 @@ impl Executor<'_> {
             Step::SetTrashDays { days } => self.running.call(&AdminCall::TrashDays { days: *days }).await.map(drop),
             Step::MoveBackup { region } => Ok(move_backup(&self.deployment, &self.running.topology, region).await?),
             Step::AddNode { node, .. } | Step::AddStandby { node, .. } => change::add(&self.deployment, node).await.map(drop),
-            Step::RemoveNode { node, .. } => match change::remove(&self.deployment, node).await {
-                // No cluster has it any more.
-                Err(error) if error.kind == crate::ErrorKind::Invalid => Ok(()),
-                removed => removed.map(drop),
-            },
+            Step::RemoveNode { node, .. } => change::remove_if_member(&self.deployment, node).await.map(drop),
             Step::RestartNodes { .. } => {
                 let runs = |region: &String| self.running.record.is_founded(region) && !self.options.destroyed.contains(region);
                 let members: Vec<_> = self.deployment.topology.members().filter(|member| runs(&member.region.name)).collect();

@@ -105,22 +105,35 @@ async fn remove_for_good(deployment: &Deployment, name: &str) -> Result<MembersC
     Box::pin(replace(deployment, name, &heir.name)).await
 }
 
-pub(crate) async fn remove(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
+/// The outcome of [`remove_if_member`].
+pub(crate) enum Removal {
+    Done(MembersChanged),
+    /// No cluster has the node. These are the members that they have.
+    NoMember(MembersView),
+}
+
+async fn remove(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
+    match remove_if_member(deployment, name).await? {
+        Removal::Done(changed) => Ok(changed),
+        Removal::NoMember(others) => Err(unknown_member(name, &others)),
+    }
+}
+
+pub(crate) async fn remove_if_member(deployment: &Deployment, name: &str) -> Result<Removal, Error> {
     let parts = deployment.created_volumes(None)?;
-    let (mut found, mut unknown) = (vec![], None);
+    let (mut found, mut others) = (vec![], MembersView::default());
     for part in &parts {
-        match Cluster::with_member(part, name).await {
+        match Cluster::with_member(part, name).await? {
             Ok(member) => found.push(member),
-            Err(error) if error.kind == crate::ErrorKind::Invalid => unknown = Some(error),
-            Err(error) => return Err(error),
+            Err(members) => others = members,
         }
     }
-    let (cluster, id) = found.pop().ok_or_else(|| unknown.unwrap_or_else(|| unknown_member(name, &MembersView::default())))?;
+    let Some((cluster, id)) = found.pop() else { return Ok(Removal::NoMember(others)) };
     // The node's process ends only when it has left its last volume.
     for (cluster, id) in found {
         cluster.execute(&MemberChange { add: None, remove: Some(id), is_standby: false }, None).await?;
     }
-    cluster.execute(&MemberChange { add: None, remove: Some(id), is_standby: false }, Some(name)).await
+    cluster.execute(&MemberChange { add: None, remove: Some(id), is_standby: false }, Some(name)).await.map(Removal::Done)
 }
 
 async fn replace(deployment: &Deployment, old: &str, new: &str) -> Result<MembersChanged, Error> {
@@ -241,18 +254,19 @@ impl<'w> Cluster<'w> {
         Ok(Cluster { deployment, region, client: deployment.admin(CALL_DEADLINE)? })
     }
 
-    /// Finds the cluster with a member of this name, even if the topology no longer declares the node.
-    async fn with_member(deployment: &'w Deployment, name: &str) -> Result<(Cluster<'w>, u64), Error> {
+    /// Finds the cluster with a member of this name, even if the topology no longer declares the node. If there is none,
+    /// returns the members of all clusters.
+    async fn with_member(deployment: &'w Deployment, name: &str) -> Result<Result<(Cluster<'w>, u64), MembersView>, Error> {
         let mut known = MembersView::default();
         for region in deployment.topology.clusters() {
             let cluster = Cluster::of(deployment, region)?;
             let view = cluster.members().await?;
             if let Some(member) = view.members.iter().find(|member| member.name == name) {
-                return Ok((cluster, member.id));
+                return Ok(Ok((cluster, member.id)));
             }
             known.members.extend(view.members);
         }
-        Err(unknown_member(name, &known))
+        Ok(Err(known))
     }
 
     /// Asks the leader for the members. Waits for a leader.

@@ -75,7 +75,7 @@ fn a_hot_and_a_cold_standby_node_each_take_the_place_of_a_lost_voter() {
 #[test]
 fn apply_adds_and_removes_a_hot_standby_node_and_no_commit_waits_for_it() {
     let world = World::start_from(|| topology::without_mirror(ONE));
-    world.edit_topology(|text| with_standby(text, &[("use-d", "hot")]));
+    world.edit_topology(|text| with_standby(text, &[("use-d", "hot"), ("use-e", "hot")]));
     let applied = world.cli(&["apply", "--json"]).done().json();
     assert_eq!(applied["done"][0]["step"], "add_standby", "{applied}");
     wait_role(&world, "use-d", &["hot-standby"]);
@@ -85,6 +85,9 @@ fn apply_adds_and_removes_a_hot_standby_node_and_no_commit_waits_for_it() {
     assert_eq!(role(&world, "use-d"), "down");
     world.up();
     wait_role(&world, "use-d", &["hot-standby"]);
+    // `apply` finds one of the two gone already.
+    world.cli(&["node", "remove", "use-e"]).done();
+    assert!(world.cli(&["node", "remove", "use-e"]).stderr.contains("the cluster has no node"));
     world.edit_topology(|text| text.replace("\"hot\"", "\"cold\""));
     world.cli(&["apply"]).done();
     wait_role(&world, "use-d", &["cold-standby"]);
