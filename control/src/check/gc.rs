@@ -8,7 +8,7 @@ use crate::progress::Unit;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
-use farshore_types::{HeldBytes, LogIndex};
+use farshore_types::{HeldBytes, LogIndex, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use farshore_wire::garbage::{Garbage, GarbageCursor, GarbagePage, Holder};
@@ -60,6 +60,13 @@ impl Deployment {
     /// Finds what could be freed, and what holds it. With `delete` it also frees what nothing holds, and waits for that.
     #[boxed]
     pub async fn gc(&self, volume: Option<&str>, delete: bool) -> Result<Collected, Error> {
+        Ok(self.gc_with_unadopted(volume, delete).await?.0)
+    }
+
+    /// Also returns the regions whose figures may count objects of JuiceFS, which only `adopt` frees.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn gc_with_unadopted(&self, volume: Option<&str>, delete: bool) -> Result<(Collected, Vec<String>), Error> {
         let observer = self.observer(volume)?;
         let (run, first) = recount(&self.context, &observer).await?;
         let repaired = if delete { repair(&self.context, &observer, (run, &first), true).await? } else { None };
@@ -78,10 +85,11 @@ impl Deployment {
             let listing = listings.iter().find(|listing| listing.region == region.name);
             Queue { deployment: self, observer: &observer, region, is_loaded }.collect(listing, delete)
         });
-        let mut regions = vec![];
+        let (mut regions, mut unadopted) = (vec![], vec![]);
         for outcome in join_all(queues).await {
             match outcome {
-                Ok((garbage, stuck)) => {
+                Ok(Outcome { garbage, stuck, is_unadopted }) => {
+                    unadopted.extend(is_unadopted.then(|| garbage.region.clone()));
                     regions.push(garbage);
                     errors.extend(stuck);
                 }
@@ -92,7 +100,7 @@ impl Deployment {
             workers.stop_workers(WORKERS_STOP_MAX).await;
         }
         let volume = observer.volume().to_owned();
-        Ok(Collected { volume, delete, held: counted.held, faults: counted.fault_count(), regions, errors })
+        Ok((Collected { volume, delete, held: counted.held, faults: counted.fault_count(), regions, errors }, unadopted))
     }
 }
 
@@ -105,12 +113,20 @@ struct Queue<'a> {
     is_loaded: bool,
 }
 
+/// What has become of one region's queue.
+struct Outcome {
+    garbage: RegionGarbage,
+    /// Is set if free blocks were to be deleted and are still there.
+    stuck: Option<Error>,
+    is_unadopted: bool,
+}
+
 impl Queue<'_> {
-    /// The region's garbage, and an error if free blocks were to be deleted and are still there.
-    async fn collect(self, listing: Option<&FullSyncView>, delete: bool) -> Result<(RegionGarbage, Option<Error>), Error> {
+    async fn collect(self, listing: Option<&FullSyncView>, delete: bool) -> Result<Outcome, Error> {
         // A bucket that could not be listed takes no deletions either.
         let waits = delete && listing.is_some();
         let unadopted = if self.is_loaded && listing.is_some() { self.unadopted().await } else { None };
+        let is_unadopted = unadopted.is_some();
         let own = match unadopted.filter(|_| waits) {
             Some(bucket) => Some((bucket.own_blocks().await?, bucket)),
             None => None,
@@ -131,7 +147,7 @@ impl Queue<'_> {
             let fix = "`farshore replication status` shows whether the region is paused or its bucket refuses deletions";
             Error::failed(format!("the objects that nothing holds in {region} are not being deleted"), fix)
         });
-        Ok((RegionGarbage { region, garbage, deleted, unknown_objects }, stuck))
+        Ok(Outcome { garbage: RegionGarbage { region, garbage, deleted, unknown_objects }, stuck, is_unadopted })
     }
 
     /// The region's bucket, if blocks of JuiceFS stay in it. Tells the operator so.
@@ -150,10 +166,11 @@ impl Queue<'_> {
     async fn drained(&self, first: &GarbagePage) -> Result<Garbage, Error> {
         let what = format!("the deletions in {}", self.region.name);
         let progress = self.deployment.context.task(&what, Unit::Steps, Some(first.garbage.dropped.blocks));
-        let wait = self.deployment.context.wait(what, self.deployment.context.limit(Duration::MAX)).quiet();
+        let wait = self.deployment.context.wait(what, self.deployment.context.limit(Duration::MAX));
+        let lease = Duration::from_secs(first.lease_seconds);
         let (mut garbage, mut moved) = (first.garbage.clone(), Instant::now());
-        while moved.elapsed() < patience(&garbage, Duration::from_secs(first.lease_seconds)) {
-            wait.pause(format!("{} blocks are left", garbage.dropped.blocks), POLL_EVERY).await?;
+        while moved.elapsed() < patience(&garbage, lease) {
+            wait.pause(reason(&garbage, lease), POLL_EVERY).await?;
             let now = self.read(Some(first.through)).await?.garbage;
             if (now.dropped, now.free) != (garbage.dropped, garbage.free) {
                 moved = Instant::now();
@@ -192,6 +209,15 @@ fn decrease(before: Amount, after: Amount) -> Amount {
     Amount { blocks: before.blocks.saturating_sub(after.blocks), bytes: before.bytes.saturating_sub(after.bytes) }
 }
 
+/// Why the blocks of a queue are still there.
+fn reason(garbage: &Garbage, lease: Duration) -> String {
+    let why = match garbage.free.blocks {
+        0 => "a region has yet to catch up; see `farshore lag`".to_owned(),
+        _ => format!("a free block stays for one session lease ({} s), because clients may still read it", lease.as_secs()),
+    };
+    format!("{} left; {why}", counted(garbage.dropped.blocks, "block"))
+}
+
 /// How long a queue with this garbage may stay as it is before the wait for it ends.
 fn patience(garbage: &Garbage, lease: Duration) -> Duration {
     if garbage.free.blocks > 0 {
@@ -216,5 +242,7 @@ mod tests {
         assert_eq!(patience(&held(Holder::Backups), lease), Duration::ZERO);
         assert_eq!(patience(&held(Holder::Region), lease), REGION_STILL_MAX);
         assert!(patience(&Garbage { free: amount, ..held(Holder::Backups) }, lease) > lease);
+        assert!(reason(&held(Holder::Region), lease).starts_with("1 block left; a region"));
+        assert!(reason(&Garbage { free: amount, ..held(Holder::Region) }, lease).contains("session lease (60 s)"));
     }
 }
