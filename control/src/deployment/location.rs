@@ -2,7 +2,7 @@
 
 use super::dir::DEFAULT_DIR;
 use super::record::Record;
-use super::{DEFAULT_TOPOLOGY, Deployment, Directory};
+use super::{BUILT_IN, DEFAULT_TOPOLOGY, Deployment, Directory};
 use crate::supervisor::Supervisor;
 use crate::{Context, Error, io_error};
 use farshore_types::topology::Topology;
@@ -39,7 +39,7 @@ impl Location {
             }
             (Some(topology), None) => topology,
             (None, Some(record)) => record.declared(&dir)?,
-            (None, None) => Topology::parse(DEFAULT_TOPOLOGY, "built-in topology")?,
+            (None, None) => Topology::parse(DEFAULT_TOPOLOGY, BUILT_IN)?,
         };
         Ok(Deployment { file: self.file(), ..self.open(topology, dir) })
     }
@@ -134,6 +134,11 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let deployment = args(None, Some(temp.path())).declared().unwrap();
         assert_eq!(deployment.volume(None).unwrap().name, "demo");
+        let nowhere = deployment.volume(Some("dem")).unwrap_err();
+        assert!(nowhere.what.starts_with("no deployment") && !nowhere.fix.contains("demo"), "{nowhere}");
+        let new = crate::volumes::NewVolume { name: "dem".to_owned(), ..Default::default() };
+        assert_eq!(deployment.with_new_volume(&new, &Default::default()).unwrap_err().what, nowhere.what);
+        Record::draw(&deployment.topology, Default::default).save(&deployment.dir).unwrap();
         assert!(deployment.volume(Some("dem")).unwrap_err().fix.contains("\"demo\""));
         assert!(deployment.region("us-eats").unwrap_err().fix.contains("us-east"));
         assert!(deployment.volume(Some("farshore://h:1/v")).unwrap_err().what.contains("takes no URL"));

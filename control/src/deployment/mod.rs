@@ -38,6 +38,8 @@ use std::time::Duration;
 
 /// Two regions on one machine: the repository's own topology.
 pub const DEFAULT_TOPOLOGY: &str = include_str!("../../../topology.toml");
+/// The origin of that topology where it stands in for a file.
+const BUILT_IN: &str = "built-in topology";
 /// A third region for tests, which has only a bucket.
 #[cfg(test)]
 pub const DATA_REGION: &str = include_str!("../../../base/types/src/topology/data-region.toml");
@@ -149,10 +151,21 @@ impl Deployment {
                 "name the volume, and the topology with --topology",
             ));
         }
+        self.check_found(name)?;
         self.topology.volume(name).ok_or_else(|| {
             let names: Vec<&str> = volumes.iter().map(|volume| volume.name.as_str()).collect();
             unknown("volume", name, &names, &self.topology)
         })
+    }
+
+    /// Refuses an unknown volume if neither a topology nor a deployment was found. The names of the built-in topology would mislead then.
+    pub(crate) fn check_found(&self, volume: &str) -> Result<(), Error> {
+        if self.topology.volume(volume).is_some() || self.topology.origin.as_os_str() != BUILT_IN || self.dir.exists() {
+            return Ok(());
+        }
+        let fix = "check the name, or say where it is with --topology, --dir or a client's --token; \
+                   `farshore format VOLUME --bucket URL` makes a new one";
+        Err(Error::invalid(format!("no deployment with a volume {volume:?} was found"), fix))
     }
 
     /// The same deployment with only the volume of this name and its regions; `None` means the first. Each operation that takes no volume's

@@ -103,6 +103,7 @@ impl Deployment {
     /// The topology that [`Deployment::add_volume_with`] would declare.
     #[doc(hidden)]
     pub fn with_new_volume(&self, new: &NewVolume, blocks: &BlockOptions) -> Result<Topology, Error> {
+        self.check_found(&new.name)?;
         blocks.check(&self.topology, &new.name)?;
         let topology = with_volume(&self.topology, new)?;
         if self.topology.volume(&new.name).is_some() {
