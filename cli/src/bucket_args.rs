@@ -1,8 +1,9 @@
 //! The flags that name a bucket and its credentials, which are the same on every verb that takes one.
 
-use crate::error::{CliError, io_error};
+use crate::error::CliError;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 pub use farshore_control::credentials::Source;
+use farshore_control::volumes::Storage;
 use farshore_objects::{BucketUrl, Credentials, as_url};
 use std::path::Path;
 
@@ -12,11 +13,18 @@ pub fn source() -> impl TypedValueParser<Value = Source> {
 }
 
 /// The URL for what was typed as a region's bucket: a URL, an address as in JuiceFS, or the path of a directory.
+///
+/// A relative path must begin with a directory that exists. Otherwise a forgotten `s3://` would put a region's blocks on this disk.
 pub fn region_url(text: &str) -> Result<String, CliError> {
-    if !text.starts_with(['/', '.']) {
+    let is_path = text.starts_with(['/', '.']) || text.split('/').next().is_some_and(|first| Path::new(first).is_dir());
+    if is_path {
+        return Ok(Storage { bucket: text.to_owned(), ..Storage::default() }.url()?.to_string());
+    }
+    if text.contains(':') {
         return Ok(as_url(text));
     }
-    Ok(format!("file://{}", std::path::absolute(text).map_err(|error| io_error("find", text.as_ref(), &error))?.display()))
+    let fix = format!("write a URL such as s3://{text}, or ./{text} for a new directory");
+    Err(CliError::usage(format!("--bucket: {text:?} is neither a URL nor a directory that exists"), fix))
 }
 
 /// Writes a file of credentials that only its owner can read. Returns `false` if it is there already. A file with others is the operator's,
@@ -94,5 +102,19 @@ impl CredentialArgs {
             Some(source) => Ok(Some(source.clone())),
             None => Ok(keys.get()?.or_else(|| url.kind().chain().map(|_| Source::Chain(None)))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_relative_directory_is_a_bucket_but_a_bare_name_is_not() {
+        let url = format!("file://{}/src/new", std::env::current_dir().unwrap().display());
+        for text in ["src/new", "./src/new", "../cli/src/new"] {
+            assert_eq!(region_url(text).unwrap(), url);
+        }
+        assert!(region_url("photos").unwrap_err().mend.contains("./photos"));
     }
 }

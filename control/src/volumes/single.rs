@@ -5,7 +5,7 @@ use farshore_objects::as_url;
 use farshore_types::BucketUrl;
 use farshore_types::topology::{NodeSpec, Topology};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use toml_edit::InlineTable;
 
 /// The file beside the topology that has the bucket's keys (law 31).
@@ -21,6 +21,18 @@ pub struct Storage {
     pub keys: Option<(String, String)>,
 }
 
+/// The absolute path of a directory that need not exist. A bucket's URL has no `..`, and only the file system knows where that leads.
+fn absolute(path: &Path) -> std::io::Result<PathBuf> {
+    let mut whole = PathBuf::new();
+    for part in &std::path::absolute(path)? {
+        whole.push(part);
+        if part == ".." {
+            whole = whole.canonicalize()?;
+        }
+    }
+    Ok(whole)
+}
+
 impl Storage {
     /// The bucket's URL.
     pub fn url(&self) -> Result<BucketUrl, Error> {
@@ -31,7 +43,7 @@ impl Storage {
             (Some(kind @ ("gs" | "file")), Some((scheme, _))) if kind == scheme => text.to_owned(),
             (Some(kind @ ("s3" | "gs")), None) => format!("{kind}://{text}"),
             (None | Some("file"), None) => {
-                let path = std::path::absolute(text).map_err(|error| io_error("find", Path::new(text), &error))?;
+                let path = absolute(text.as_ref()).map_err(|error| io_error("find", Path::new(text), &error))?;
                 format!("file://{}", path.display())
             }
             _ => {
@@ -123,5 +135,16 @@ mod tests {
         let keys = temp.path().join(KEY_FILE);
         assert!(std::fs::read_to_string(&keys).unwrap().contains("canary"));
         assert_eq!(keys.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn two_dots_lead_where_they_do_for_the_kernel() {
+        let temp = tempfile::tempdir().unwrap();
+        let top = temp.path().canonicalize().unwrap();
+        std::fs::create_dir_all(top.join("a/b")).unwrap();
+        std::os::unix::fs::symlink("a/b", top.join("link")).unwrap();
+        let url = |path: &str| storage("file", top.join(path).to_str().unwrap()).url();
+        assert_eq!(url("link/../new").unwrap(), url("a/new").unwrap());
+        assert!(url("missing/../new").is_err());
     }
 }

@@ -212,7 +212,7 @@ fn without_listen_a_volume_is_found_from_any_directory_unless_something_names_an
     let (machines, variables) = start(Duration::ZERO);
     let make = |place: &str, volume: &str| {
         format!(
-            "mkdir {place}; (cd {place}; echo {place} >n; farshore format {volume} --bucket ./blocks; farshore cp n {volume}:/)\n"
+            "mkdir {place}; (cd {place}; echo {place} >n; farshore format {volume} --bucket ../{place}/blocks; farshore cp n {volume}:/)\n"
         )
     };
     machines.run("va1", &(make("a", "one") + &make("b", "two") + "! grep console a/topology.toml"));
