@@ -26,6 +26,7 @@ pub(super) fn with_node(before: &Topology, node: &NodeSpec, region: &str, bucket
             format!("the deployment has a node {} already, in {} at {}", node.name, member.region.name, member.node.address());
         return Err(Error::invalid(what, "invite the new host under another name"));
     }
+    check_address(before, node)?;
     let mut edit = Edit::of(before, &before.volumes()[0].name, region);
     match (known, bucket) {
         (Some(_), _) => {}
@@ -42,6 +43,24 @@ pub(super) fn with_node(before: &Topology, node: &NodeSpec, region: &str, bucket
     }
     edit.add_node(node);
     edit.finish()
+}
+
+/// The check of the topology refuses the same, but names a key of a text that is never written.
+fn check_address(before: &Topology, node: &NodeSpec) -> Result<(), Error> {
+    let (host, port) = (node.host(), node.listen.port());
+    if let Some(other) = before.nodes().find(|other| other.node.host().is_empty() != host.is_empty()) {
+        let what =
+            format!("--listen: {} is at {}, and either all nodes are on loopback or none", other.node.name, other.node.address());
+        return Err(Error::invalid(what, "name an address of the same kind"));
+    }
+    let host_of = |process: &str| before.node(process).map(|member| member.node.host()).unwrap_or_default();
+    match before.listeners().iter().find(|other| other.address.port() == port && host_of(&other.process) == host) {
+        Some(other) => {
+            let what = format!("--listen: {} has the port {port} on this machine already, at {}", other.process, other.address);
+            Err(Error::invalid(what, "name another port, as HOST:PORT"))
+        }
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -77,5 +96,14 @@ mod tests {
         let two = with_node(&first, &node(2), "far", Some(&bucket)).unwrap();
         assert!(two.volumes_in("far").count() == 2 && two.has_worker("far"));
         assert_eq!(with_node(&two, &node(3), "far", Some(&bucket)).unwrap().region("far").unwrap().standby.len(), 1);
+    }
+
+    #[test]
+    fn an_address_that_does_not_fit_is_refused_by_its_flag() {
+        let first = Topology::parse(&FIRST.replace("10.0.0.1", "127.0.0.1"), "t").unwrap();
+        let at = |listen: &str| with_node(&first, &NodeSpec { listen: listen.parse().unwrap(), ..node(2) }, "r", None);
+        assert!(at("127.0.0.2:1").unwrap_err().what.starts_with("--listen: n1 has the port 1"));
+        assert!(at("10.0.0.2:2").unwrap_err().what.starts_with("--listen: n1 is at 127.0.0.1:1"));
+        at("127.0.0.2:2").unwrap();
     }
 }
