@@ -10,7 +10,7 @@ use farshore_client::fuse;
 use farshore_control::connect::hostname;
 use farshore_control::deployment::Directory;
 use farshore_control::deployment::record::Record;
-use farshore_control::enrollment::Host;
+use farshore_control::enrollment::{Host, key_copies};
 use farshore_control::supervisor::Process;
 use farshore_types::counted;
 use farshore_types::name::quoted;
@@ -159,6 +159,7 @@ pub fn stop(dir: &Directory, only: Option<&[ProcessSpec]>, force: bool, purge: b
     };
     if purge {
         own.iter().try_for_each(Host::remove_tokens)?;
+        own.iter().try_for_each(|own| key_copies::remove(dir, own))?;
         dir.remove()?;
         own.iter().try_for_each(|own| host::retire(&own.topology))?;
     }

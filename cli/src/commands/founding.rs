@@ -10,7 +10,7 @@ use crate::world::{host, ports, registry};
 use farshore_control::apply::ApplyOptions;
 use farshore_control::deployment::record::Record;
 use farshore_control::doctor::Preflight;
-use farshore_control::enrollment::{Host, KEYS_SUFFIX};
+use farshore_control::enrollment::{Host, KEYS_SUFFIX, key_copies};
 use farshore_control::volumes::Storage;
 use farshore_control::{Deployment, Error, Location};
 use farshore_types::Keyring;
@@ -187,8 +187,9 @@ impl Founding<'_> {
             keys.map(|(path, text)| write_keys(&path, &text).map(|is_new| is_new.then_some(path))).transpose()?.flatten();
         self.check_bucket(new, &[&new.topology.regions()[0].name])
             .await
-            .inspect_err(|_| drop(written.map(std::fs::remove_file)))?;
+            .inspect_err(|_| drop(written.as_ref().map(std::fs::remove_file)))?;
         own.save(&new.dir)?;
+        written.iter().try_for_each(|file| key_copies::remember(&new.dir, file))?;
         Ok(new.prepare_founder(own)?)
     }
 

@@ -5,7 +5,7 @@ use crate::bucket_args::{CredentialArgs, region_url, write_keys};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, known, print, print_json, print_outcome};
-use farshore_control::enrollment::{Host, KEYS_SUFFIX};
+use farshore_control::enrollment::{Host, KEYS_SUFFIX, key_copies};
 use farshore_control::regions::{BucketOptions, Mirrors, RegionEdit, RegionRequest};
 use farshore_objects::BucketUrl;
 
@@ -156,6 +156,9 @@ impl Subject {
         let (entry, keys) = source.declared(&url, &beside, is_copied)?;
         options.credentials = Some(entry);
         let is_written = keys.map(|keys| write_keys(&beside, &keys)).transpose()?.unwrap_or(false);
+        if is_written && is_copied {
+            key_copies::remember(&deployment.dir, &beside)?;
+        }
         let done = self.change(edit(options)).await;
         if is_written && location.declared().is_ok_and(|now| now.topology.region(&region).is_none()) {
             let _ = std::fs::remove_file(&beside);

@@ -20,6 +20,7 @@
 //! buckets/REGION/       an embedded bucket's objects
 //! secrets/REGION.json   its keys, readable by the owner only
 //! secrets/console-*     the console's cookie, and the code of its link
+//! key-copies/           the hashes of the files of credentials that were written beside a host's topology
 //! tls/                  the authority, certificates, and the operator's token
 //! mounts/               what mounts without `--cache-dir` could not upload yet
 //! cache/                blocks that these mounts have cached
@@ -70,6 +71,10 @@ impl Directory {
 
     pub(crate) fn declaration(&self) -> PathBuf {
         self.root.join("declaration.json")
+    }
+
+    pub(crate) fn key_copies(&self) -> PathBuf {
+        self.root.join("key-copies")
     }
 
     pub(crate) fn invitations(&self) -> PathBuf {

@@ -5,7 +5,7 @@
 
 use super::calls::{DEADLINE, HostCall};
 use super::host::Host;
-use super::stored;
+use super::{key_copies, stored};
 use crate::deployment::{Directory, bootstrap, hosts};
 use crate::{Deployment, Error, io_error};
 use farshore_disk::{text, write_durably};
@@ -45,15 +45,15 @@ fn newer_than(file: &Path) -> PathBuf {
     file.with_added_extension("newer")
 }
 
-/// Gives a file the text `new`. `old` is that of the host's last declaration.
-fn replace(file: &Path, old: Option<&String>, new: &String, mode: u32) -> Result<(), Error> {
+/// Gives a file the text `new`. `old` is that of the host's last declaration. Returns whether the file itself was written.
+fn replace(file: &Path, old: Option<&String>, new: &String, mode: u32) -> Result<bool, Error> {
     let present = text::read(file).ok();
     if present.as_ref() == Some(new) || (old == Some(new) && file.exists()) {
-        return Ok(());
+        return Ok(false);
     }
     let is_edited = file.exists() && present.as_ref() != old;
     let file = if is_edited { newer_than(file) } else { file.canonicalize().unwrap_or_else(|_| file.to_owned()) };
-    write_durably(&file, new.as_bytes(), mode).map_err(|error| io_error("write", &file, &error))
+    write_durably(&file, new.as_bytes(), mode).map(|()| !is_edited).map_err(|error| io_error("write", &file, &error))
 }
 
 impl Declaration {
@@ -98,7 +98,10 @@ impl Declaration {
         }
         let topology = Topology::parse(&self.text, &host.topology)?;
         for (name, keys) in shared_names(&topology).filter_map(|name| self.keys.get_key_value(name)) {
-            replace(&host.topology.with_file_name(name), own.as_ref().and_then(|own| own.keys.get(name)), keys, 0o600)?;
+            let file = host.topology.with_file_name(name);
+            if replace(&file, own.as_ref().and_then(|own| own.keys.get(name)), keys, 0o600)? {
+                key_copies::remember(dir, &file)?;
+            }
         }
         replace(&host.topology, own.as_ref().map(|own| &own.text), &self.text, 0o644)?;
         if let Err(error) = host.renew_tokens(&Deployment::new(topology, dir.clone(), None)) {

@@ -4,7 +4,7 @@ use super::calls::{DEADLINE, HostCall, NewBucket};
 use super::declaration::{self, Declaration};
 use super::host::Host;
 use super::invitation::Invitation;
-use super::seat;
+use super::{key_copies, seat};
 use crate::apply::{ApplyOptions, Change};
 use crate::deployment::record::Record;
 use crate::deployment::running::recorded;
@@ -186,7 +186,7 @@ impl Invitation {
         record.number(&mut deployment.topology);
         let keys = bucket.and_then(|it| it.keys.as_ref()).filter(|_| before.region(&self.region).is_none());
         let file = before.base_dir().join(format!("{}{}", self.region, declaration::KEYS_SUFFIX));
-        keys.map(|keys| tls::write(&file, keys)).transpose()?;
+        keys.map(|keys| tls::write(&file, keys).and_then(|()| key_copies::remember(&deployment.dir, &file))).transpose()?;
         let change = Change::plan(deployment, ApplyOptions::default()).await.map_err(|error| match keys {
             Some(_) if std::fs::remove_file(&file).is_ok() => Error {
                 fix: format!(

@@ -9,6 +9,7 @@ pub(crate) mod declaration;
 mod host;
 mod invitation;
 mod join;
+pub mod key_copies;
 mod register;
 mod seat;
 mod service;

@@ -77,6 +77,7 @@ fn the_readme_s_commands_make_three_nodes_and_a_mirror_which_come_back_after_a_l
     machines.run("va2", "farshore down --purge --dir /var/lib/farshore");
     for name in ["va1", "va2"] {
         assert_eq!(machines.run(name, "find /etc/systemd /var/lib -type f"), "", "{name}");
+        assert_eq!(machines.run(name, "find /etc/farshore/ -name '*.keys'"), "", "{name}");
     }
 }
 

@@ -1,0 +1,53 @@
+//! Remembers which files of credentials this program has written beside a host's topology, so that they go with the host.
+//!
+//! A file that the operator has written or edited may be the only place of a secret. So a file is removed only while it has the content
+//! that was remembered.
+
+use super::{Host, stored};
+use crate::deployment::Directory;
+use crate::{Error, io_error};
+use std::fs;
+use std::path::Path;
+
+const MAGIC: &str = "farshore-key-copy";
+
+fn hash(file: &Path) -> std::io::Result<String> {
+    fs::read(file).map(|content| blake3::hash(&content).to_string())
+}
+
+/// Remembers a file that was just written.
+pub fn remember(dir: &Directory, file: &Path) -> Result<(), Error> {
+    let marks = dir.key_copies();
+    fs::create_dir_all(&marks).map_err(|error| io_error("make", &marks, &error))?;
+    let hash = hash(file).map_err(|error| io_error("read", file, &error))?;
+    stored::save(MAGIC, &marks.join(file.file_name().unwrap_or_default()), &hash)
+}
+
+/// Removes the files that are as they were written. One whose mark cannot be read stays.
+pub fn remove(dir: &Directory, host: &Host) -> Result<(), Error> {
+    for mark in fs::read_dir(dir.key_copies()).into_iter().flatten().flatten() {
+        let file = host.topology.with_file_name(mark.file_name());
+        let written: Option<String> = stored::load(MAGIC, &mark.path()).ok().flatten();
+        if written.is_some() && written == hash(&file).ok() {
+            fs::remove_file(&file).map_err(|error| io_error("remove", &file, &error))?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_the_operator_has_written_or_edited_stays() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = Directory::new(temp.path().join("data"));
+        let files = ["copy.keys", "edited.keys", "own.keys"].map(|name| temp.path().join(name));
+        files.iter().for_each(|file| fs::write(file, "first").unwrap());
+        files[..2].iter().for_each(|file| remember(&dir, file).unwrap());
+        fs::write(&files[1], "second").unwrap();
+        remove(&dir, &Host::new("a".into(), temp.path().join("topology.toml"), false, false)).unwrap();
+        assert_eq!(files.map(|file| file.exists()), [false, true, true]);
+    }
+}
