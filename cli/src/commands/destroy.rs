@@ -10,7 +10,7 @@ use farshore_control::deployment::hosts;
 use farshore_control::enrollment::Host;
 use farshore_control::volumes::DestroyOptions;
 use farshore_types::topology::NodeInRegion;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub const HELP: &str = "\
 The volume's metadata, blocks and backups are deleted in all regions, and it is removed from the topology. That cannot be undone. A volume \
@@ -41,6 +41,11 @@ pub async fn run(Args { volume, confirm, force, world, json }: Args) -> Done {
     let confirm = confirm.map_or_else(|| ask(&volume, deployment.topology.volumes().len() == 1), Ok)?;
     let destroyed = Box::pin(deployment.destroy_volume(&DestroyOptions { volume, confirm, force })).await?;
     print_outcome(&destroyed, json);
+    for directory in [Path::new("."), deployment.topology.base_dir()] {
+        if let Err(error) = farshore_migrate::discard_load(directory, &destroyed.volume) {
+            note(&format!("note: the work of a load stays: {}", error.what));
+        }
+    }
     if destroyed.was_last {
         dissolve(&deployment, location.file(), destroyed.leaves_objects)?;
     }

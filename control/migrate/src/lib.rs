@@ -29,5 +29,5 @@ mod tree;
 
 pub use adopt::{Adopted, adopt};
 pub use dump::{DumpFormat, DumpOptions, Dumped, dump};
-pub use load::{LoadOptions, Loaded, load};
+pub use load::{LoadOptions, Loaded, discard_load, load};
 pub use origin::Origin;

@@ -72,7 +72,7 @@ pub async fn load(deployment: &Deployment, options: &LoadOptions) -> Result<Load
     let (path, drops) = (options.dump.clone(), options.drops_unsupported);
     let id = blocking(move || fingerprint(&path, drops, &context)).await?;
     let (mut existing, state) = existing(deployment, name, id).await?.unzip();
-    let (state, work) = (state.flatten(), options.directory.join(format!("{name}.load")));
+    let (state, work) = (state.flatten(), work_of(&options.directory, name));
     let _lock = claim(&work)?;
     let mut primary = match existing.take_if(|_| state.is_some_and(|state| state.is_finished())) {
         Some(primary) => primary,
@@ -110,6 +110,20 @@ async fn existing(deployment: &Deployment, name: &str, id: Uuid) -> Result<Optio
         format!("the volume {name} {what}"),
         format!("choose another name, or run `farshore destroy {name}` first"),
     ))
+}
+
+fn work_of(directory: &Path, volume: &str) -> PathBuf {
+    directory.join(format!("{volume}.load"))
+}
+
+/// Removes the work that a broken-off load of a volume has left in a directory, if there is any. Refuses while that load runs.
+pub fn discard_load(directory: &Path, volume: &str) -> Result<()> {
+    let work = work_of(directory, volume);
+    if !work.join(LOCK).exists() {
+        return Ok(());
+    }
+    let _lock = claim(&work)?;
+    fs::remove_dir_all(&work).map_err(|error| io_error("remove", &work, &error))
 }
 
 /// Makes or locks the directory of a load. It refuses any other directory, because it is removed in the end.

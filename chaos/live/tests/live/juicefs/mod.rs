@@ -137,7 +137,9 @@ fn after_the_commands_of_the_page_the_volume_frees_the_objects_of_juicefs() {
 
     run("load other old.json --confirm-stopped --primary us-east").done();
     refused(&world, "adopt demo --confirm demo", "other reads the blocks of old too");
+    let foreign = world.scratch("other.load");
     run("destroy other --confirm other --force").done();
+    assert!(foreign.exists(), "no load has made it");
     refused(&world, "adopt first --confirm first", "has no blocks of JuiceFS");
     refused(&world, "format old --primary us-east", "JuiceFS");
     run("replication pause demo").done();
@@ -242,6 +244,15 @@ fn a_dump_that_is_refused_leaves_no_volume() {
     let dropped = world.operate(PRIMARY, &format!("{load} --drop-unsupported")).done();
     assert!(dropped.stderr.contains("the storage tier 2"), "{}", dropped.stderr);
     refused(&world, LOAD, "was loaded from another dump");
+
+    // A load that fails late keeps its work, until its volume is given up.
+    let (mut dump, work) = (sample.dump.clone(), world.scratch("").join("more.load"));
+    dump["Setting"]["UUID"] = json!("another");
+    sample.write("bad.json", &dump);
+    world.operate(PRIMARY, "format more --primary us-east").done();
+    assert!(!world.operate(PRIMARY, "load more bad.json --confirm-stopped").status.success() && work.exists());
+    world.operate(PRIMARY, "destroy more --confirm more").done();
+    assert!(!work.exists());
 }
 
 fn wait_for_records(world: &World) {
