@@ -43,8 +43,8 @@ impl Deployment {
 
     /// Makes a new anchor outlast its last object, if a gateway has made it for one. No token or quota fails for that.
     #[boxed]
-    pub(crate) async fn keep_anchor(&self, path: &str) {
-        if path.split('/').all(str::is_empty) {
+    pub(crate) async fn keep_anchor(&self, path: &[u8]) {
+        if path.iter().all(|byte| *byte == b'/') {
             return;
         }
         let mut client = None;
@@ -56,7 +56,7 @@ impl Deployment {
         if let Err(why) = kept {
             self.context.note(&format!(
                 "if a gateway has made {}, it may still go with its last object ({why}); a change of its mode keeps it",
-                quoted(path.as_bytes())
+                quoted(path)
             ));
         }
         if let Some(client) = client {
@@ -65,8 +65,8 @@ impl Deployment {
     }
 }
 
-async fn make_explicit(client: &Volume, path: &str) -> Result<(), String> {
-    let attr = resolve(client, path.as_bytes(), false).await.map_err(|error| error.to_string())?;
+async fn make_explicit(client: &Volume, path: &[u8]) -> Result<(), String> {
+    let attr = resolve(client, path, false).await.map_err(|error| error.to_string())?;
     let remove = async {
         if client.xattrs(&attr).await?.iter().any(|xattr| xattr.name == IMPLICIT.as_bytes()) {
             client.remove_xattr(attr.ino, IMPLICIT.as_bytes()).await?;

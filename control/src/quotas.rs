@@ -1,9 +1,11 @@
 //! Sets, lists and deletes quotas, and adds up trees (decision 0124).
 
 use crate::deployment::running::call_primary;
-use crate::{Deployment, Error};
+use crate::{Deployment, Error, connect};
+use farshore_client::paths::resolve;
 use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
+use farshore_types::name::quoted;
 use farshore_types::quota::{Amount, QuotaChange, QuotaTarget, SPACE_UNIT};
 use farshore_types::{Attr, Ino, NodeKind, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -26,6 +28,25 @@ pub enum QuotaSubject {
     Group(u32),
 }
 
+/// A [`QuotaSubject`] whose path need not be UTF-8.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum ExactSubject {
+    Path(Vec<u8>),
+    User(u32),
+    Group(u32),
+}
+
+impl QuotaSubject {
+    fn exact(&self) -> ExactSubject {
+        match self {
+            QuotaSubject::Path(path) => ExactSubject::Path(path.clone().into_bytes()),
+            QuotaSubject::User(uid) => ExactSubject::User(*uid),
+            QuotaSubject::Group(gid) => ExactSubject::Group(*gid),
+        }
+    }
+}
+
 impl Deployment {
     /// All quotas of a volume. `None` means the only volume.
     #[boxed]
@@ -35,6 +56,12 @@ impl Deployment {
 
     #[boxed]
     pub async fn quota(&self, volume: Option<&str>, subject: &QuotaSubject) -> Result<QuotaView, Error> {
+        self.quota_of(volume, &subject.exact()).await
+    }
+
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn quota_of(&self, volume: Option<&str>, subject: &ExactSubject) -> Result<QuotaView, Error> {
         let deployment = self.for_volume(volume)?;
         let target = deployment.quota_target(subject).await?;
         pick(deployment.quota_list().await?, target)
@@ -47,6 +74,17 @@ impl Deployment {
         &self,
         volume: Option<&str>,
         subject: &QuotaSubject,
+        limits: (Option<u64>, Option<u64>),
+    ) -> Result<QuotaView, Error> {
+        self.set_quota_of(volume, &subject.exact(), limits).await
+    }
+
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn set_quota_of(
+        &self,
+        volume: Option<&str>,
+        subject: &ExactSubject,
         (bytes, inodes): (Option<u64>, Option<u64>),
     ) -> Result<QuotaView, Error> {
         check_limits((bytes, inodes))?;
@@ -54,7 +92,7 @@ impl Deployment {
         let target = deployment.quota_target(subject).await?;
         let set = AdminCall::Quota { change: QuotaChange::Set { target, bytes, inodes } };
         call_primary(&deployment, &set).await?;
-        if let QuotaSubject::Path(path) = subject {
+        if let ExactSubject::Path(path) = subject {
             deployment.keep_anchor(path).await;
         }
         let wait = self.context.wait("the quota to be exact", self.context.limit(COUNT_WITHIN));
@@ -85,13 +123,13 @@ impl Deployment {
     ) -> Result<Option<QuotaView>, Error> {
         check_limits(limits)?;
         let deployment = self.for_volume(volume)?;
-        let target = deployment.quota_target(subject).await?;
+        let target = deployment.quota_target(&subject.exact()).await?;
         Ok(pick(deployment.quota_list().await?, target).ok())
     }
 
     /// Fails unless the deployment's only volume has this directory.
     pub(crate) async fn check_directory(&self, path: &str) -> Result<(), Error> {
-        self.quota_target(&QuotaSubject::Path(path.to_owned())).await.map(drop).map_err(|error| match error.kind {
+        self.quota_target(&ExactSubject::Path(path.into())).await.map(drop).map_err(|error| match error.kind {
             crate::ErrorKind::Refused => Error::refused(format!("the volume has no directory {path:?}"), "name one that exists"),
             _ => error,
         })
@@ -100,6 +138,12 @@ impl Deployment {
     /// Deletes a quota, and returns it as it was.
     #[boxed]
     pub async fn delete_quota(&self, volume: Option<&str>, subject: &QuotaSubject) -> Result<QuotaView, Error> {
+        self.delete_quota_of(volume, &subject.exact()).await
+    }
+
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn delete_quota_of(&self, volume: Option<&str>, subject: &ExactSubject) -> Result<QuotaView, Error> {
         let deployment = self.for_volume(volume)?;
         let target = deployment.quota_target(subject).await?;
         let quota = pick(deployment.quota_list().await?, target)?;
@@ -114,14 +158,31 @@ impl Deployment {
         }
     }
 
-    async fn quota_target(&self, subject: &QuotaSubject) -> Result<QuotaTarget, Error> {
-        match subject {
-            QuotaSubject::User(uid) => Ok(QuotaTarget::User(*uid)),
-            QuotaSubject::Group(gid) => Ok(QuotaTarget::Group(*gid)),
-            QuotaSubject::Path(path) => match call_primary(self, &AdminCall::QuotaTarget { path: path.clone() }).await? {
-                AdminAnswer::QuotaTarget { target } => Ok(target),
-                other => Err(unexpected("the primary", &other).into()),
-            },
+    async fn quota_target(&self, subject: &ExactSubject) -> Result<QuotaTarget, Error> {
+        let path = match subject {
+            ExactSubject::User(uid) => return Ok(QuotaTarget::User(*uid)),
+            ExactSubject::Group(gid) => return Ok(QuotaTarget::Group(*gid)),
+            ExactSubject::Path(path) => path,
+        };
+        let Ok(path) = String::from_utf8(path.clone()) else { return self.quota_target_by_client(path).await };
+        match call_primary(self, &AdminCall::QuotaTarget { path }).await? {
+            AdminAnswer::QuotaTarget { target } => Ok(target),
+            other => Err(unexpected("the primary", &other).into()),
+        }
+    }
+
+    /// The operator's call takes only text, so a client looks up any other path.
+    #[boxed]
+    async fn quota_target_by_client(&self, path: &[u8]) -> Result<QuotaTarget, Error> {
+        let client = connect::for_metadata(self, self.volume(None)?).await?;
+        let found = resolve(&client, path, false).await;
+        // It has written nothing, so an error loses nothing.
+        let _ = client.shutdown().await;
+        let refused = |what: String| Error::refused(what, "name a directory from the volume's root");
+        match found.map_err(|error| refused(error.to_string()))? {
+            attr if attr.kind != NodeKind::Directory => Err(refused(format!("{} is no directory", quoted(path)))),
+            attr if attr.ino == Ino::ROOT => Ok(QuotaTarget::Volume),
+            attr => Ok(QuotaTarget::Directory(attr.ino)),
         }
     }
 }

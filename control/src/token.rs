@@ -212,7 +212,7 @@ impl Deployment {
 }
 
 async fn added(deployment: &Deployment, token: Token) -> TokenChange {
-    deployment.keep_anchor(&token.subdir).await;
+    deployment.keep_anchor(token.subdir.as_bytes()).await;
     TokenChange { unconfirmed: mirrors_behind(deployment, token.id, true).await, token: TokenInfo::of(token) }
 }
 

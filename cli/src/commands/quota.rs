@@ -1,12 +1,14 @@
 //! `farshore quota set | get | list | delete | check`: limits of a volume, its directories, users and groups.
 
 use super::fsck;
-use crate::deployment_args::VolumeArgs;
+use crate::deployment_args::{DeploymentArgs, VolumeArgs};
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, bytes, print, print_json};
 use crate::place::Place;
 use farshore_control::Deployment;
-use farshore_control::quotas::{NEARLY_FULL, QuotaList, QuotaSubject, QuotaView, parse_capacity};
+use farshore_control::quotas::{ExactSubject, NEARLY_FULL, QuotaList, QuotaView, parse_capacity};
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 
 pub const HELP: &str = "Space is counted by the lengths of files, in units of 4 KiB. See docs/guides/QUOTAS.md.";
 
@@ -23,14 +25,14 @@ pub enum Action {
         #[arg(long, value_name = "COUNT")]
         inodes: Option<u64>,
         #[command(flatten)]
-        common: VolumeArgs,
+        common: PlaceArgs,
     },
     /// Show one quota and its usage
     Get {
         #[command(flatten)]
         subject: Subject,
         #[command(flatten)]
-        common: VolumeArgs,
+        common: PlaceArgs,
     },
     /// Show all quotas and their usage
     List {
@@ -42,7 +44,7 @@ pub enum Action {
         #[command(flatten)]
         subject: Subject,
         #[command(flatten)]
-        common: VolumeArgs,
+        common: PlaceArgs,
     },
     /// Recount the usage of all quotas, as `fsck --metadata-only` does
     Check {
@@ -59,7 +61,7 @@ pub enum Action {
 pub struct Subject {
     /// A directory, from the volume's root; / is the whole volume. It can also stand in place of VOLUME, as VOLUME:/PATH or as a path in a mount
     #[arg(long)]
-    path: Option<String>,
+    path: Option<OsString>,
     /// The files of this user
     #[arg(long)]
     uid: Option<u32>,
@@ -68,14 +70,26 @@ pub struct Subject {
     gid: Option<u32>,
 }
 
+/// As [`VolumeArgs`], with a path of any bytes in the volume's place.
+#[derive(Debug, clap::Args)]
+pub struct PlaceArgs {
+    /// The volume [default: the topology's first one]
+    volume: Option<OsString>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    world: DeploymentArgs,
+}
+
 impl Subject {
     /// The deployment, the volume, and what the quota limits.
-    async fn named(self, args: &VolumeArgs) -> Result<(Deployment, Option<String>, QuotaSubject), CliError> {
+    async fn named(self, args: &PlaceArgs) -> Result<(Deployment, Option<String>, ExactSubject), CliError> {
         let place = Place::of(args.volume.as_ref(), ("--path", self.path), args.world.clone()).await?;
-        let subject = match (place.text()?, self.uid, self.gid) {
-            (Some(path), None, None) => QuotaSubject::Path(path),
-            (None, Some(uid), _) => QuotaSubject::User(uid),
-            (None, _, Some(gid)) => QuotaSubject::Group(gid),
+        let subject = match (place.path, self.uid, self.gid) {
+            (Some(path), None, None) => ExactSubject::Path(path.into_vec()),
+            (None, Some(uid), _) => ExactSubject::User(uid),
+            (None, _, Some(gid)) => ExactSubject::Group(gid),
             _ => {
                 return Err(CliError::usage(
                     "a quota is about one directory, user or group",
@@ -91,15 +105,15 @@ pub async fn run(action: Action) -> Done {
     let (quota, json) = match action {
         Action::Set { subject, capacity, inodes, common } => {
             let (deployment, volume, subject) = subject.named(&common).await?;
-            (deployment.set_quota(volume.as_deref(), &subject, (capacity, inodes)).await?, common.json)
+            (deployment.set_quota_of(volume.as_deref(), &subject, (capacity, inodes)).await?, common.json)
         }
         Action::Get { subject, common } => {
             let (deployment, volume, subject) = subject.named(&common).await?;
-            (deployment.quota(volume.as_deref(), &subject).await?, common.json)
+            (deployment.quota_of(volume.as_deref(), &subject).await?, common.json)
         }
         Action::Delete { subject, common } => {
             let (deployment, volume, subject) = subject.named(&common).await?;
-            let deleted = deployment.delete_quota(volume.as_deref(), &subject).await?;
+            let deleted = deployment.delete_quota_of(volume.as_deref(), &subject).await?;
             if !common.json {
                 print(&format!("deleted the quota of {}\n", deleted.subject()));
                 return Ok(EXIT_DONE);

@@ -43,6 +43,14 @@ mkdir $N.mount && farshore mount $P $N.mount --background --no-bgjob && grep one
 until farshore audit $P | grep "quota set.*/$N.*3.0 GiB"; do sleep 1; done
 "#;
 
+/// A name that is not UTF-8.
+const BYTES: &str = r#"odd=$(printf 'caf\351') && mkdir near/$odd && touch near/$odd/file
+farshore quota set near/$odd --inodes 77
+farshore quota get demo:/$odd | grep 'caf.* 77 '
+farshore quota set demo:/$odd/file --inodes 1 2>&1 | grep 'is no directory'
+farshore quota delete demo --path /$odd
+"#;
+
 /// A path on a mount means what it means to the kernel.
 const LINKS: &str = r#"ln -s /named near/dangling && ln -s named near/link
 for path in near/dangling/file near/dangling/ near/link/ near/named/. near/named/inner/.. "$(realpath near)"; do
@@ -60,7 +68,7 @@ fn each_verb_takes_a_volume_s_path_and_a_path_on_a_mount() {
     std::os::unix::fs::symlink(mount.path(), world.scratch("").join("near")).unwrap();
     let (url, [access, secret]) = crate::juicefs::bucket_of(&world);
     let bucket = format!("URL={url} KEYS='--access-key={access} --secret-key={secret}'");
-    run(&world, &format!("{bucket} N=named P=demo:/named\n{PATHS}N=mounted P=near/mounted\n{PATHS}{LINKS}"));
+    run(&world, &format!("{bucket} N=named P=demo:/named\n{PATHS}N=mounted P=near/mounted\n{PATHS}{BYTES}{LINKS}"));
 }
 
 /// `$URL` is the address of a bucket, as JuiceFS writes it.
