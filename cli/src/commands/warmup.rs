@@ -94,7 +94,12 @@ fn listed(line: &[u8]) -> Option<OsString> {
         Some(b'#' | b'"' | b'\'') | None => Path::new(whole).symlink_metadata().is_ok(),
         Some(_) => files::is_remote(whole) || Path::new(whole).symlink_metadata().is_ok(),
     };
-    (if said != Some(line) && is_literal() { Some(whole) } else { said.map(OsStr::from_bytes) }).map(OsStr::to_owned)
+    (if said != Some(line) && is_literal() { Some(whole) } else { said.map(OsStr::from_bytes) }).map(with_home)
+}
+
+/// No shell has read a list, so `~/` is expanded here, by the rule for the files that a topology names.
+fn with_home(path: &OsStr) -> OsString {
+    farshore_objects::key_file("".as_ref(), path.as_ref()).into()
 }
 
 pub async fn run(args: Args) -> Done {
@@ -304,5 +309,14 @@ mod tests {
         assert!(said(CacheAction::Fill, &small).ends_with("; the cache holds 2.0 MiB, so not all of it stays"));
         let nothing = CacheFigures { failed: 2, ..CacheFigures::default() };
         assert_eq!(said(CacheAction::Check, &nothing), "0 files, 0 B: 0 B are in the cache (100%); 2 left out, see above");
+    }
+
+    #[test]
+    fn a_listed_path_may_begin_at_the_home_directory() {
+        let home = std::env::home_dir().unwrap();
+        assert_eq!(listed(b"'~/mnt/a b' # mine"), Some(home.join("mnt/a b").into()));
+        for plain in ["~mnt/a", "mnt/~/a/", "demo:/~/a"] {
+            assert_eq!(listed(plain.as_bytes()), Some(plain.into()));
+        }
     }
 }
