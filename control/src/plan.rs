@@ -146,18 +146,22 @@ impl Deployment {
         let deployment = deployment.for_volume(Some(&running.volume.name))?;
         let status = running.status().await?;
         let regions = difference.volumes.iter().flat_map(|running| running.volume.present());
-        let problem_line =
-            |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));
         Ok(Comparison::Plan(Plan {
             primary: running.primary.clone(),
             steps: with_costs(&difference, options.rates, [(0, status.volume)].into()).await?,
             interrupted: running.record.is_changing(),
-            clients: status.sessions.iter().filter_map(problem_line).collect(),
+            clients: problems(&status.sessions),
             initial_primary: deployment.volume(None)?.initial_primary.clone(),
             rates: options.rates,
             moving: regions.filter(|region| !region.former.is_empty()).map(|region| region.name.clone()).collect(),
         }))
     }
+}
+
+/// Each problem once, although a client reports it in each of its sessions.
+fn problems(sessions: &[SessionView]) -> Vec<String> {
+    let line = |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));
+    sessions.iter().filter_map(line).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// `sizes` has what is known of the volumes already, by their positions.
@@ -288,5 +292,16 @@ mod tests {
         let said = plan.to_string();
         assert!(said.contains("400.0 MiB in about 120 blocks: 240 requests, 4.0 s at 100.0 MiB/s"), "{said}");
         assert!(said.contains("the primary is still eu-west") && said.contains("note: h:/m: no keys"), "{said}");
+    }
+
+    #[test]
+    fn a_client_with_several_sessions_gets_one_note() {
+        let session = |host: &str| SessionView {
+            host: host.into(),
+            mount: "/m".into(),
+            trouble: Some("no keys".into()),
+            ..SessionView::default()
+        };
+        assert_eq!(problems(&["a", "b", "a"].map(session)), ["a:/m: no keys", "b:/m: no keys"]);
     }
 }
