@@ -206,6 +206,11 @@ fn the_first_host_is_replaced_with_a_copy_of_the_ca_s_key_and_a_mirror_joins_two
     machines.refused("va2", "cp europe.keys right && cp wrong europe.keys && farshore apply", "no other host gets it");
     machines.run("va2", "cmp right ../va3/europe.keys && echo '# new' | cat - right >europe.keys && farshore apply");
     machines.run("va2", "cmp europe.keys ../eu1/europe.keys");
+
+    // A region's only node comes back with an empty disk, and no leader can give it its data.
+    machines.run("eu1", "farshore down --purge && [ ! -e europe.keys ] && [ ! -e main.keys ]");
+    let again = format!("{} --timeout 5s", join("e --region europe", "10.2.0.11").trim_end());
+    machines.refused("va2", &again, "runbooks/mirror-lost.md");
 }
 
 #[test]

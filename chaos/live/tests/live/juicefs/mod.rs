@@ -321,6 +321,11 @@ fn a_dump_founds_a_deployment_on_its_own_bucket_and_the_way_back_leaves_the_obje
     (sample.dump["Setting"]["Bucket"], sample.dump["Setting"]["Storage"]) = (json!(url), json!("minio"));
     sample.write("old.json", &sample.dump);
     fs::write(world.scratch("").join("bucket.keys"), format!("access_key={access}\nsecret_key={secret}\n")).unwrap();
+    // The cloud's chain ends at these variables, whose keys the bucket does not know.
+    let without = "env -i PATH=\"$PATH\" HOME=\"$PWD\" AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b \
+        farshore load files ../old.json --confirm-stopped --encrypt-rsa-key ../key.pem 2>&1 || [ ! -e topology.toml ]";
+    let said = succeed(world.script(PRIMARY, without).current_dir(world.scratch("local")));
+    assert!(said.contains("no credentials were given") && said.contains("--credentials FILE"), "{said}");
     let page = pages::blocks("start/MIGRATION.md", "from nothing");
     for (name, listen) in [("local", String::new()), ("reached", format!("--listen 127.0.0.1:{}", world.free_port()))] {
         // The dump is saved as PowerShell does, and the load is repeated.
