@@ -248,15 +248,19 @@ impl Step<'_> {
 async fn preview(volume: &Volume, rounds: &[Vec<Step<'_>>]) -> Result<TrashRestored, FsError> {
     let places = Vec::from_iter(rounds.iter().flatten().map(|(Step::Rename { to, .. } | Step::Link(to))| *to));
     let (restored, mut plan) = (BTreeSet::from_iter(places.iter().map(|to| to.ino)), TrashRestored::default());
-    for to in places.iter().filter(|to| !restored.contains(&to.parent)) {
-        match volume.lookup(to.parent, &to.name).await {
-            Ok(found) if found.ino != to.ino => {
-                plan.failed += 1;
-                plan.failures.push(failure(to, &FsError::refused(ErrorKind::Exists, "")));
-                plan.failures.truncate(FAILURES_SHOWN);
+    let doubtful = Vec::from_iter(places.iter().filter(|to| !restored.contains(&to.parent)));
+    for some in doubtful.chunks(AT_ONCE) {
+        let requests: Vec<_> = some.iter().map(|to| volume.lookup(to.parent, &to.name)).collect();
+        for (to, outcome) in some.iter().zip(join_all(requests).await) {
+            match outcome {
+                Ok(found) if found.ino != to.ino => {
+                    plan.failed += 1;
+                    plan.failures.push(failure(to, &FsError::refused(ErrorKind::Exists, "")));
+                    plan.failures.truncate(FAILURES_SHOWN);
+                }
+                Err(error) if error.is_general() => return Err(error),
+                _ => {}
             }
-            Err(error) if error.is_general() => return Err(error),
-            _ => {}
         }
     }
     Ok(TrashRestored { restored: places.len() as u64 - plan.failed, ..plan })
