@@ -5,6 +5,7 @@ use crate::input::Head;
 use crate::load::LoadOptions;
 use crate::primary::{Primary, out_of_place};
 use farshore_codec::Codec;
+use farshore_control::deployment::rewritten;
 use farshore_control::keys::{KEY_VARIABLE, KeyFile};
 use farshore_control::volumes::BlockOptions;
 use farshore_control::{Deployment, Error};
@@ -12,7 +13,7 @@ use farshore_types::topology::Topology;
 use farshore_types::{Compression, Keyring};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use std::path::PathBuf;
-use toml_edit::{DocumentMut, value};
+use toml_edit::value;
 
 const ANOTHER_NAME: &str = "choose a name that the topology does not declare";
 
@@ -101,10 +102,11 @@ fn first_keyring(head: &Head, key: &KeyFile) -> Result<Keyring> {
 }
 
 fn with_settings(topology: &Topology, name: &str, settings: &Settings) -> Result<Topology> {
-    let mut document: DocumentMut = topology.text.parse().expect("the text is that of a checked topology");
-    document["volume"][name]["block_size"] = value(format!("{}KiB", settings.block_size >> 10));
-    document["volume"][name]["trash_days"] = value(i64::from(settings.trash_days));
-    Ok(Topology::parse(&document.to_string(), &topology.origin)?)
+    rewritten(topology, |document| {
+        document["volume"][name]["block_size"] = value(format!("{}KiB", settings.block_size >> 10));
+        document["volume"][name]["trash_days"] = value(i64::from(settings.trash_days));
+        Ok(())
+    })
 }
 
 fn key_path(options: &LoadOptions, is_encrypted: bool) -> Result<Option<PathBuf>> {

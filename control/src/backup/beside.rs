@@ -1,6 +1,7 @@
 //! The deployment of one node that a restore starts for a volume which the topology does not declare.
 
 use crate::deployment::dir::DEFAULT_DIR;
+use crate::deployment::edit;
 use crate::volumes::BlockOptions;
 use crate::{Context, Deployment, Directory, Error, Location, io_error};
 use farshore_types::VolumeRecord;
@@ -8,7 +9,7 @@ use farshore_types::topology::{Credentials, RegionSpec, Topology};
 use futures::future::BoxFuture;
 use std::path::Path;
 use std::time::Duration;
-use toml_edit::{DocumentMut, InlineTable, value};
+use toml_edit::{InlineTable, value};
 
 /// How long the `up` of a killed restore may go on, and the pause between two looks at it.
 const EARLIER_UP_MAX: Duration = Duration::from_secs(180);
@@ -63,7 +64,7 @@ pub async fn start(
 
 /// A region's `bucket`, as a topology in another directory must write it.
 fn bucket_table(deployment: &Deployment, region: &RegionSpec) -> Result<InlineTable, Error> {
-    let declared: DocumentMut = deployment.topology.text.parse().expect("the text was parsed before");
+    let declared = edit::document(&deployment.topology);
     let mut table = declared["region"][&region.name]["bucket"].clone().into_table().unwrap_or_default();
     let keys = match &region.bucket.credentials {
         Credentials::Generated => deployment.dir.secret(&region.name),

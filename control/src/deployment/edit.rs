@@ -3,8 +3,46 @@
 //! Each edit can be repeated. [`Edit::finish`] checks the result like any other topology.
 
 use crate::error::Error;
-use farshore_types::topology::{NODES_MAX, NodeSpec, StandbyKind, Topology};
+use farshore_types::topology::{NODES_MAX, NodeSpec, Topology};
 use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, TableLike, Value, value};
+
+pub(crate) fn document(topology: &Topology) -> DocumentMut {
+    topology.text.parse().expect("the text is that of a checked topology")
+}
+
+fn checked(document: &DocumentMut, before: &Topology) -> Result<Topology, Error> {
+    Ok(Topology::parse(&document.to_string(), &before.origin)?)
+}
+
+/// Changes the text of a topology, and checks the result.
+pub fn rewritten(before: &Topology, change: impl FnOnce(&mut DocumentMut) -> Result<(), Error>) -> Result<Topology, Error> {
+    let mut document = document(before);
+    change(&mut document)?;
+    checked(&document, before)
+}
+
+/// Takes a node out of a region's `standby`, and returns its entry as that of a voter.
+pub(crate) fn take_standby(region: &mut dyn TableLike, name: &str) -> Option<InlineTable> {
+    let (standby, at) = find_node(region, "standby", name)?;
+    let mut entry = standby.remove(at).as_inline_table()?.clone();
+    if standby.is_empty() {
+        region.remove("standby");
+    }
+    entry.remove("kind");
+    entry.fmt();
+    Some(entry)
+}
+
+/// A list of nodes, and the position of one. A list that is written as `[[region.NAME.nodes]]` becomes an array of inline tables.
+pub(crate) fn find_node<'a>(region: &'a mut dyn TableLike, key: &str, name: &str) -> Option<(&'a mut Array, usize)> {
+    if region.get(key)?.is_array_of_tables() {
+        let inline = region.remove(key)?.into_value().ok()?;
+        region.insert(key, value(inline));
+    }
+    let list = region.get_mut(key)?.as_array_mut()?;
+    let at = list.iter().position(|node| node.as_inline_table().and_then(|node| node.get("name")?.as_str()) == Some(name))?;
+    Some((list, at))
+}
 
 pub struct Edit<'a> {
     before: &'a Topology,
@@ -16,7 +54,7 @@ pub struct Edit<'a> {
 impl<'a> Edit<'a> {
     /// Begins to change one region of a volume.
     pub fn of(before: &'a Topology, volume: &'a str, region: &'a str) -> Edit<'a> {
-        Edit { before, document: before.text.parse().expect("the text is that of a checked topology"), volume, region }
+        Edit { before, document: document(before), volume, region }
     }
 
     /// The table at this path, which is made if it is missing.
@@ -94,24 +132,13 @@ impl<'a> Edit<'a> {
             self.volume = own;
             return self.append("nodes", entry);
         };
-        let partner =
-            known.standby.iter().position(|it| it.kind == StandbyKind::Hot).filter(|_| known.nodes.len() + 2 <= NODES_MAX);
-        let Some(at) = partner else {
+        let partner = known.hot_standby().next().filter(|_| known.nodes.len() + 2 <= NODES_MAX);
+        let Some(partner) = partner.and_then(|partner| take_standby(self.region(), &partner.name)) else {
             entry.insert("kind", "hot".into());
             return self.append("standby", entry);
         };
-        let mut standby = self.take_list("standby");
-        let mut partner = standby.remove(at);
-        partner.remove("kind");
-        standby.into_iter().for_each(|other| self.append("standby", other));
         self.append("nodes", partner);
         self.append("nodes", entry);
-    }
-
-    /// Removes a list of nodes from the region, and returns its entries.
-    fn take_list(&mut self, key: &str) -> Vec<InlineTable> {
-        let list = self.region().remove(key).and_then(|item| item.into_value().ok());
-        list.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_inline_table).cloned().collect()
     }
 
     /// Puts a node at the end of a list, on a line of its own.
@@ -188,7 +215,7 @@ impl<'a> Edit<'a> {
     }
 
     pub fn finish(self) -> Result<Topology, Error> {
-        Ok(Topology::parse(&self.document.to_string(), &self.before.origin)?)
+        checked(&self.document, self.before)
     }
 }
 

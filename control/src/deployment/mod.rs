@@ -22,6 +22,8 @@ pub mod steps;
 pub mod tls;
 
 pub use dir::Directory;
+#[doc(hidden)]
+pub use edit::rewritten;
 pub use farshore_client::connecting::SCHEME;
 pub use location::Location;
 

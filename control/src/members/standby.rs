@@ -4,11 +4,12 @@
 //! node from `standby` to `nodes`, and is from then on an ordinary replacement, which `node replace` or `apply` finishes.
 
 use super::change;
+use crate::deployment::edit::{find_node, rewritten, take_standby};
 use crate::deployment::hosts;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, RegionSpec, Topology};
-use toml_edit::{Array, DocumentMut, TableLike, value};
+use toml_edit::TableLike;
 
 impl Deployment {
     /// Makes the hot standby nodes of these regions members of their clusters, which must exist. Does not wait until they have caught up.
@@ -45,7 +46,7 @@ pub(super) fn declare_as_voter(deployment: &Deployment, standby: NodeInRegion<'_
 /// Takes a standby node out of the topology's file, and returns the deployment as it is declared then.
 pub(super) fn undeclare(deployment: &Deployment, standby: NodeInRegion<'_>) -> Result<Deployment, Error> {
     let (mut changed, name) = (deployment.clone(), &standby.node.name);
-    changed.topology = edited(&deployment.topology, standby, |table| take_entry(table, name).map(drop))?;
+    changed.topology = edited(&deployment.topology, standby, |table| take_standby(table, name).map(drop))?;
     deployment.write_topology(&changed.topology.text, &format!("no longer declares {name}"))?;
     Ok(changed)
 }
@@ -61,48 +62,22 @@ fn edited(
     standby: NodeInRegion<'_>,
     edit: impl FnOnce(&mut dyn TableLike) -> Option<()>,
 ) -> Result<Topology, Error> {
-    let mut document: DocumentMut = before.text.parse().expect("the text is that of a checked topology");
-    let table = document["region"][standby.region.name.as_str()].as_table_like_mut();
-    table.and_then(edit).ok_or_else(|| {
-        let what = format!("cannot take {} out of `standby` in {}", standby.node.name, before.origin.display());
-        Error::failed(what, "make the change with an editor, and repeat the command")
+    let mut after = rewritten(before, |document| {
+        let table = document["region"][standby.region.name.as_str()].as_table_like_mut();
+        table.and_then(edit).ok_or_else(|| {
+            let what = format!("cannot take {} out of `standby` in {}", standby.node.name, before.origin.display());
+            Error::failed(what, "make the change with an editor, and repeat the command")
+        })
     })?;
-    let mut after = Topology::parse(&document.to_string(), &before.origin)?;
     after.number_clusters(|name| before.region(name).and_then(|region| region.cluster));
     Ok(after)
 }
 
-fn take_entry(region: &mut dyn TableLike, name: &str) -> Option<toml_edit::Value> {
-    let standby = list(region, "standby")?;
-    let entry = standby.remove(position(standby, name)?);
-    if standby.is_empty() {
-        region.remove("standby");
-    }
-    Some(entry)
-}
-
 fn move_entry(region: &mut dyn TableLike, new: &str, old: &str) -> Option<()> {
-    let mut entry = take_entry(region, new)?;
-    let table = entry.as_inline_table_mut()?;
-    table.remove("kind");
-    table.fmt();
-    let nodes = list(region, "nodes")?;
-    let at = position(nodes, old)?;
+    let entry = take_standby(region, new)?;
+    let (nodes, at) = find_node(region, "nodes", old)?;
     nodes.replace(at, entry);
     Some(())
-}
-
-/// A list of nodes. One that is written as `[[region.NAME.nodes]]` becomes an array of inline tables.
-fn list<'a>(region: &'a mut dyn TableLike, key: &str) -> Option<&'a mut Array> {
-    if region.get(key)?.is_array_of_tables() {
-        let inline = region.remove(key)?.into_value().ok()?;
-        region.insert(key, value(inline));
-    }
-    region.get_mut(key)?.as_array_mut()
-}
-
-fn position(list: &Array, name: &str) -> Option<usize> {
-    list.iter().position(|node| node.as_inline_table().and_then(|node| node.get("name")?.as_str()) == Some(name))
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Declares how a new volume stores its blocks.
 
+use crate::deployment::rewritten;
 use crate::keys::KeyFile;
 use crate::{Error, io_error};
 use farshore_types::Compression;
 use farshore_types::topology::Topology;
 use std::path::PathBuf;
-use toml_edit::{DocumentMut, InlineTable, value};
+use toml_edit::{InlineTable, value};
 
 /// The default declares nothing.
 #[derive(Clone, Debug, Default)]
@@ -18,17 +19,18 @@ pub struct BlockOptions {
 impl BlockOptions {
     /// The topology, in which the volume has these options. Fails if the key cannot be used.
     pub fn declared(&self, topology: &Topology, volume: &str) -> Result<Topology, Error> {
-        let mut document: DocumentMut = topology.text.parse().expect("the text is that of a checked topology");
-        if self.compression != Compression::None {
-            document["volume"][volume]["compression"] = value(self.compression.name());
-        }
-        if let Some(path) = &self.encryption_key {
-            KeyFile::new(path).fingerprint()?;
-            let path = std::path::absolute(path).map_err(|error| io_error("find", path, &error))?;
-            let key = InlineTable::from_iter([("file", path.display().to_string())]);
-            document["volume"][volume]["encryption"] = value(InlineTable::from_iter([("key", key)]));
-        }
-        Ok(Topology::parse(&document.to_string(), &topology.origin)?)
+        rewritten(topology, |document| {
+            if self.compression != Compression::None {
+                document["volume"][volume]["compression"] = value(self.compression.name());
+            }
+            if let Some(path) = &self.encryption_key {
+                KeyFile::new(path).fingerprint()?;
+                let path = std::path::absolute(path).map_err(|error| io_error("find", path, &error))?;
+                let key = InlineTable::from_iter([("file", path.display().to_string())]);
+                document["volume"][volume]["encryption"] = value(InlineTable::from_iter([("key", key)]));
+            }
+            Ok(())
+        })
     }
 
     /// Refuses options that a declared volume does not have.

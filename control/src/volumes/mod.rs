@@ -11,6 +11,7 @@ pub use single::Storage;
 use crate::apply::{ApplyOptions, Change};
 use crate::deployment::bootstrap;
 use crate::deployment::record::Record;
+use crate::deployment::rewritten;
 use crate::deployment::steps::Step;
 use crate::doctor::Preflight;
 use crate::{Deployment, Error};
@@ -18,7 +19,7 @@ use farshore_macros::boxed;
 use farshore_types::topology::{Topology, nearest};
 use farshore_types::{Keyring, VolumeRecord};
 use std::path::PathBuf;
-use toml_edit::{DocumentMut, InlineTable, Item, Table, Value, value};
+use toml_edit::{InlineTable, Item, Table, Value, value};
 
 /// The options of [`Deployment::add_volume`].
 #[derive(Clone, Debug, Default)]
@@ -67,23 +68,25 @@ fn with_volume(before: &Topology, new: &NewVolume) -> Result<Topology, Error> {
 
 /// Gives a volume the audit log that the first one has.
 fn with_audit_of_first(before: &Topology, volume: &str) -> Result<Topology, Error> {
-    let mut document: DocumentMut = before.text.parse().expect("the text is that of a checked topology");
-    let first = document["volume"][&before.volumes()[0].name].get("audit").cloned();
-    if let Some(audit) = first.and_then(|audit| audit.into_value().ok()) {
-        document["volume"][volume]["audit"] = value(audit);
-    }
-    Ok(Topology::parse(&document.to_string(), &before.origin)?)
+    rewritten(before, |document| {
+        let first = document["volume"][&before.volumes()[0].name].get("audit").cloned();
+        if let Some(audit) = first.and_then(|audit| audit.into_value().ok()) {
+            document["volume"][volume]["audit"] = value(audit);
+        }
+        Ok(())
+    })
 }
 
 /// Sets or removes a volume's table. Comments and the order of the rest stay.
 fn edited(before: &Topology, volume: &str, table: Option<Table>) -> Result<Topology, Error> {
-    let mut document: DocumentMut = before.text.parse().expect("the text is that of a checked topology");
-    let volumes = document["volume"].as_table_like_mut().expect("a checked topology has volumes");
-    match table {
-        Some(table) => drop(volumes.insert(volume, Item::Table(table))),
-        None => drop(volumes.remove(volume)),
-    }
-    Ok(Topology::parse(&document.to_string(), &before.origin)?)
+    rewritten(before, |document| {
+        let volumes = document["volume"].as_table_like_mut().expect("a checked topology has volumes");
+        match table {
+            Some(table) => drop(volumes.insert(volume, Item::Table(table))),
+            None => drop(volumes.remove(volume)),
+        }
+        Ok(())
+    })
 }
 
 impl Deployment {
