@@ -153,7 +153,7 @@ impl BucketOptions {
             let file =
                 std::path::absolute(farshore_objects::key_file("".as_ref(), location.as_ref())).ok().filter(|_| kind == "file");
             // Hosts that share a topology share these files too, wherever each keeps them.
-            let beside = std::path::absolute(deployment.topology.base_dir()).ok().filter(|_| deployment.dir.host().exists());
+            let beside = std::path::absolute(deployment.topology.base_dir()).ok().filter(|_| deployment.dir.is_enrolled());
             let shared = |file: &std::path::PathBuf| Some(file.strip_prefix(beside.as_ref()?).ok()?.to_owned());
             let file = file.map(|file| shared(&file).unwrap_or(file));
             let location = file.map_or_else(|| location.clone(), |file| file.display().to_string());

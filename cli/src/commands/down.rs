@@ -67,9 +67,9 @@ pub async fn run(args: Args) -> Done {
             return Err(CliError::usage("on one of several hosts, `down` stops that host's processes", "leave --region out"));
         }
         // Every command on such a machine finds this deployment, also one that was meant for a demonstration.
-        Some(host) if (host.has_units || host.is_founder) && args.purge && args.world.dir.is_none() => {
+        Some(host) if (host.has_units || host.is_first) && args.purge && args.world.dir.is_none() => {
             let real = dir.root().canonicalize().unwrap_or_else(|_| dir.root().to_owned());
-            let also = if host.is_founder { ", and the CA's key, without which no host can join" } else { "" };
+            let also = if host.is_first { ", and the CA's key, without which no host can join" } else { "" };
             let what = format!("this would delete the node {} with its data{also}", host.node);
             return Err(CliError::usage(what, format!("if that is meant, add --dir {}", shown(&real))));
         }

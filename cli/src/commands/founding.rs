@@ -163,7 +163,7 @@ impl Founding<'_> {
             self.declare(&new, &own, keys.flatten().map(|keys| (own.topology.with_file_name(keys_name), keys))).await?;
         }
         let deployment = location.declared()?.with_keyring(keyring);
-        if !own.is_founder || deployment.node(&own.node)?.node.address() != node.address() {
+        if !own.is_first || deployment.node(&own.node)?.node.address() != node.address() {
             let what = format!("--listen: this machine runs the node {} of {} already", own.node, deployment.topology.name);
             return Err(CliError::usage(what, "leave --bucket and --listen out to add a volume to that deployment"));
         }
@@ -190,7 +190,7 @@ impl Founding<'_> {
             .inspect_err(|_| drop(written.as_ref().map(std::fs::remove_file)))?;
         own.save(&new.dir)?;
         written.iter().try_for_each(|file| key_copies::remember(&new.dir, file))?;
-        Ok(new.prepare_founder(own)?)
+        Ok(new.prepare_first_host(own)?)
     }
 
     async fn check_bucket(&self, deployment: &Deployment, fresh: &[&str]) -> Result<(), CliError> {

@@ -18,12 +18,12 @@ const PORT: u16 = 7411;
 const SYSTEM: [&str; 2] = ["/etc/farshore/topology.toml", "/var/lib/farshore"];
 
 /// The host's description and its directory, at the places that the flags name or else at the usual ones. Changes nothing.
-pub fn plan(world: &DeploymentArgs, node: &str, has_units: bool, is_founder: bool) -> Result<(Host, Directory), CliError> {
+pub fn plan(world: &DeploymentArgs, node: &str, has_units: bool, is_first: bool) -> Result<(Host, Directory), CliError> {
     let topology = world.topology.clone().unwrap_or_else(|| if has_units { SYSTEM[0] } else { "topology.toml" }.into());
     let topology = std::path::absolute(&topology).map_err(|error| io_error("find", &topology, &error))?;
     let dir =
         world.dir.clone().unwrap_or_else(|| if has_units { SYSTEM[1].into() } else { topology.with_file_name(DEFAULT_DIR) });
-    let (host, dir) = (Host::new(node.to_owned(), topology, has_units, is_founder), Directory::new(dir));
+    let (host, dir) = (Host::new(node.to_owned(), topology, has_units, is_first), Directory::new(dir));
     if has_units {
         units::check(&host, &dir.root().canonicalize().unwrap_or_else(|_| dir.root().to_owned()))?;
     }
@@ -62,10 +62,10 @@ pub fn check_free(node: &NodeSpec) -> Result<(), CliError> {
     })
 }
 
-/// The node, its worker, and the founder's console.
+/// The node, its worker, and the first host's console.
 pub fn processes(host: &Host, deployment: &Deployment) -> Result<Vec<ProcessSpec>, CliError> {
     let own = [up::spec_of(&Process::Node(host.node.clone())), up::worker_of(&deployment.node(&host.node)?.region.name)];
-    let has_console = host.is_founder && deployment.topology.console.is_some();
+    let has_console = host.is_first && deployment.topology.console.is_some();
     Ok(own.into_iter().chain(has_console.then(|| up::spec_of(&Process::Console))).collect())
 }
 

@@ -41,7 +41,7 @@ fn systemctl(words: &[&str], units: &[String]) -> Result<(), CliError> {
 }
 
 fn enabled(host: &Host) -> Vec<String> {
-    [format!("farshore-node@{}", host.node)].into_iter().chain(host.is_founder.then(|| "farshore-console".to_owned())).collect()
+    [format!("farshore-node@{}", host.node)].into_iter().chain(host.is_first.then(|| "farshore-console".to_owned())).collect()
 }
 
 fn drop_in(unit: &str) -> PathBuf {

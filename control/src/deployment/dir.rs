@@ -69,6 +69,11 @@ impl Directory {
         self.root.join("host.json")
     }
 
+    /// Whether `format --listen` or `node join` has set this host up, so that it shares its topology with the others.
+    pub(crate) fn is_enrolled(&self) -> bool {
+        self.host().exists()
+    }
+
     pub(crate) fn declaration(&self) -> PathBuf {
         self.root.join("declaration.json")
     }
@@ -156,7 +161,7 @@ impl Directory {
     pub fn is_foreign(&self) -> bool {
         // A deployment may get its certificates first, and a host learns of it before it has a record.
         let is_ours = |entry: fs::DirEntry| ["lock", "tls"].iter().any(|name| entry.file_name() == *name);
-        !self.exists() && !self.host().exists() && fs::read_dir(&self.root).is_ok_and(|entries| !entries.flatten().all(is_ours))
+        !self.exists() && !self.is_enrolled() && fs::read_dir(&self.root).is_ok_and(|entries| !entries.flatten().all(is_ours))
     }
 
     pub fn check_not_foreign(&self) -> Result<(), Error> {

@@ -27,7 +27,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// Whether the deployment has several hosts. A deployment that `up` has made never counts as such, wherever its nodes listen.
 pub fn has_hosts(deployment: &Deployment) -> Result<bool, Error> {
     Ok(Record::load(&deployment.dir)?
-        .map_or_else(|| deployment.topology.is_off_loopback() || deployment.dir.host().exists(), |record| record.has_hosts()))
+        .map_or_else(|| deployment.topology.is_off_loopback() || deployment.dir.is_enrolled(), |record| record.has_hosts()))
 }
 
 /// Updates this host's record from the running deployment. Returns `false` if the deployment is not founded yet.
@@ -182,7 +182,7 @@ pub async fn await_node(deployment: &Deployment, member: NodeInRegion<'_>) -> Re
     let (client, name, address) = (deployment.admin(CALL_DEADLINE)?, &member.node.name, member.node.address());
     let answered =
         deployment.context.wait_for_answer(format!("{name} to start"), START_MAX).retry(|| client.health(&address)).await;
-    let start = if deployment.dir.host().exists() {
+    let start = if deployment.dir.is_enrolled() {
         "farshore up".to_owned()
     } else {
         format!("systemctl enable --now farshore-node@{name}")
@@ -224,7 +224,7 @@ async fn check_settings(deployment: &Deployment, members: &[NodeInRegion<'_>]) -
         return Ok(());
     }
     let first =
-        if deployment.dir.host().exists() { "their hosts have the topology now;" } else { "copy the topology to their hosts," };
+        if deployment.dir.is_enrolled() { "their hosts have the topology now;" } else { "copy the topology to their hosts," };
     let fix = format!("{first} run `{}` on one after another, and repeat the command", restart_command(deployment));
     Err(Error::failed(format!("these nodes do not run with the declared settings: {}", behind.join(", ")), fix))
 }

@@ -22,15 +22,16 @@ pub struct Host {
     pub topology: PathBuf,
     /// Whether systemd runs the processes.
     pub has_units: bool,
-    /// The founder has made the CA, and runs the console.
-    pub is_founder: bool,
+    /// The first host has made the CA, and runs the console.
+    #[serde(rename = "is_founder")]
+    pub is_first: bool,
     /// By volume, the id of the token whose file this host keeps up to date.
     tokens: BTreeMap<String, String>,
 }
 
 impl Host {
-    pub fn new(node: String, topology: PathBuf, has_units: bool, is_founder: bool) -> Host {
-        Host { node, topology, has_units, is_founder, tokens: BTreeMap::new() }
+    pub fn new(node: String, topology: PathBuf, has_units: bool, is_first: bool) -> Host {
+        Host { node, topology, has_units, is_first, tokens: BTreeMap::new() }
     }
 
     /// `None` for the directory of any other deployment.
@@ -80,9 +81,9 @@ impl Host {
 }
 
 impl Deployment {
-    /// Makes all that the founder's processes need before they start. It can be repeated.
+    /// Makes all that the first host's processes need before they start. It can be repeated.
     #[doc(hidden)]
-    pub fn prepare_founder(&self, host: &Host) -> Result<(), Error> {
+    pub fn prepare_first_host(&self, host: &Host) -> Result<(), Error> {
         if !self.dir.exists() {
             hosts::save(&hosts::draw(&self.topology), &self.dir)?;
         }

@@ -20,12 +20,12 @@ pub struct Invitation {
     pub node: String,
     pub region: String,
     pub expires_us: u64,
-    /// The founder's node.
+    /// The first host's node.
     pub address: String,
     pub(super) secret: String,
     /// The only CA that the new host trusts.
     pub(super) authority: String,
-    /// A client's certificate and its key. Without a token they allow nothing but to reach the founder's node.
+    /// A client's certificate and its key. Without a token they allow nothing but to reach the first host's node.
     pub(super) certificate: String,
     pub(super) key: String,
 }

@@ -23,7 +23,7 @@ use std::fmt;
 use std::time::Duration;
 use tokio::net::TcpListener;
 
-/// How long the founder may be silent, and how long the change of another host may take.
+/// How long the first host may be silent, and how long the change of another host may take.
 const SILENT_MAX: Duration = Duration::from_secs(30);
 const OTHER_CHANGE_MAX: Duration = Duration::from_secs(600);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -109,7 +109,7 @@ impl Invitation {
         dir.check_not_foreign()?;
         let authority = text::read(&dir.tls().join(tls::AUTHORITY)).ok();
         let taken = match Host::load(dir)? {
-            Some(known) if known.node == host.node && !known.is_founder && authority.as_ref() == Some(&self.authority) => {
+            Some(known) if known.node == host.node && !known.is_first && authority.as_ref() == Some(&self.authority) => {
                 return Ok(());
             }
             Some(known) => format!("{} belongs to the node {}", dir.root().display(), known.node),
@@ -123,7 +123,7 @@ impl Invitation {
         Err(Error::refused(taken, fix))
     }
 
-    /// Refuses an address at which the founder reaches no machine, or another one. A node with it would keep every change waiting.
+    /// Refuses an address at which the first host reaches no machine, or another one. A node with it would keep every change waiting.
     async fn check_reached(&self, client: &AdminClient, node: &NodeSpec, context: &Context) -> Result<(), Error> {
         let address = node.address();
         let refused = |why: String| {

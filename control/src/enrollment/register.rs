@@ -1,4 +1,4 @@
-//! The invitations that the founder has made, and what has become of each. Pure.
+//! The invitations that the first host has made, and what has become of each. Pure.
 
 use super::calls::{InvitationState, InvitationView, NewBucket};
 use farshore_types::rfc3339;

@@ -87,7 +87,7 @@ async fn add_to_volume(deployment: &Deployment, name: &str) -> Result<MembersCha
 }
 
 async fn remove_for_good(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
-    let Some(leaving) = deployment.topology.node(name).filter(|_| deployment.dir.host().exists()) else {
+    let Some(leaving) = deployment.topology.node(name).filter(|_| deployment.dir.is_enrolled()) else {
         return remove(deployment, name).await;
     };
     if leaving.region.standby_kind(name).is_some() {

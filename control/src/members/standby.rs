@@ -38,7 +38,7 @@ pub(super) fn check_place(standby: NodeInRegion<'_>, old: &str) -> Result<(), Er
 pub(super) fn declare_as_voter(deployment: &Deployment, standby: NodeInRegion<'_>, old: &str) -> Result<Deployment, Error> {
     let mut changed = deployment.clone();
     changed.topology = with_voter(&deployment.topology, standby, old)?;
-    let then = if hosts::has_hosts(deployment)? && !deployment.dir.host().exists() { "; copy it to the other hosts" } else { "" };
+    let then = if hosts::has_hosts(deployment)? && !deployment.dir.is_enrolled() { "; copy it to the other hosts" } else { "" };
     deployment.write_topology(&changed.topology.text, &format!("declares {} in place of {old} now{then}", standby.node.name))?;
     Ok(changed)
 }

@@ -112,7 +112,7 @@ impl Deployment {
         if self.topology.volume(&new.name).is_some() {
             return Ok(topology);
         }
-        let topology = if self.dir.host().exists() { with_audit_of_first(&topology, &new.name)? } else { topology };
+        let topology = if self.dir.is_enrolled() { with_audit_of_first(&topology, &new.name)? } else { topology };
         blocks.declared(&topology, &new.name)
     }
 
