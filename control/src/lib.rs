@@ -39,6 +39,8 @@ pub mod journals;
 pub mod keys;
 pub mod members;
 pub mod observe;
+#[doc(hidden)]
+pub mod periodic;
 pub mod plan;
 pub mod progress;
 pub mod quotas;

@@ -8,7 +8,7 @@ use super::register::{Entry, Register};
 use super::{seat, stored};
 use crate::deployment::record::Record;
 use crate::deployment::{Directory, hosts, tls};
-use crate::{Context, Deployment, Error};
+use crate::{Context, Deployment, Error, periodic};
 use farshore_macros::boxed;
 use farshore_types::topology::{NodeSpec, Topology};
 use farshore_types::{Locked, TokenId, rfc3339};
@@ -159,15 +159,15 @@ impl HostService {
     /// Takes newer declarations from the other hosts, and brings `world.json` up to date when they are applied. Never ends.
     #[boxed]
     pub async fn follow(&self) {
-        let (client, mut told) = (AdminClient::new(self.identity.clone(), "", DEADLINE), None);
-        for round in 0_usize.. {
-            tokio::time::sleep(ASK_EVERY).await;
-            let failure = self.follow_once(&client, round).await.err().map(|error| error.what);
-            if let Some(why) = failure.as_ref().filter(|_| failure != told) {
-                tracing::warn!("this host may not have the newest topology: {why}");
-            }
-            told = failure;
-        }
+        let (client, mut round) = (&AdminClient::new(self.identity.clone(), "", DEADLINE), 0_usize);
+        let tell = |why: &str| tracing::warn!("this host may not have the newest topology: {why}");
+        let task = || {
+            let followed = self.follow_once(client, round);
+            round = round.wrapping_add(1);
+            async { followed.await.map_err(|error| error.what) }
+        };
+        tokio::time::sleep(ASK_EVERY).await;
+        match periodic::repeat(ASK_EVERY, tell, task).await {}
     }
 
     async fn follow_once(&self, client: &AdminClient, round: usize) -> Result<(), Error> {

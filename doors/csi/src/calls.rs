@@ -2,7 +2,7 @@
 
 use crate::proto::r#use::Mode;
 use crate::proto::{Capabilities, Capability, Use, capability};
-use farshore_control::{Error, ErrorKind};
+use farshore_control::{Error, ErrorKind, periodic};
 use farshore_types::Locked;
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -53,15 +53,8 @@ pub(crate) async fn repeat<F>(every: Duration, consequence: &str, task: impl Fn(
 where
     F: Future<Output = Result<(), Status>>,
 {
-    let mut told = None;
-    loop {
-        let failure = task().await.err().map(|status| status.message().to_owned());
-        if let Some(why) = failure.as_ref().filter(|_| failure != told) {
-            tracing::error!("{consequence}: {why}");
-        }
-        told = failure;
-        tokio::time::sleep(every).await;
-    }
+    let tell = |why: &str| tracing::error!("{consequence}: {why}");
+    periodic::repeat(every, tell, || async { task().await.map_err(|status| status.message().to_owned()) }).await
 }
 
 pub(crate) fn internal(error: impl std::fmt::Display) -> Status {
