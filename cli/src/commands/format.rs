@@ -53,21 +53,20 @@ impl Args {
 
 pub async fn run(args: Args) -> Done {
     let Args { founding, world, volume, json, .. } = &args;
-    let founding = Founding {
-        args: founding,
-        world,
-        volume,
-        primary: args.primary.as_deref(),
+    let new = NewVolume {
+        name: volume.clone(),
+        primary: args.primary.clone(),
+        mirrors: args.mirror.clone(),
         preflight: args.preflight.get(),
-        json: *json,
     };
-    let location = if founding.args.bucket.is_some() || founding.args.listen.is_some() {
+    let founding = Founding::of(&new, founding, world, *json);
+    let location = if args.founding.bucket.is_some() || args.founding.listen.is_some() {
         founding.run(None, &|topology| Ok((args.blocks().declared(topology, volume)?, None))).await?
     } else {
-        founding.args.credentials.check_unused()?;
+        args.founding.credentials.check_unused()?;
         world.location_for(*json)
     };
-    let made = Box::pin(in_deployment(&args, &location)).await?;
+    let made = Box::pin(in_deployment(&new, &args.blocks(), &location)).await?;
     if args.json {
         print_json(&made);
     } else {
@@ -77,11 +76,10 @@ pub async fn run(args: Args) -> Done {
     Ok(EXIT_DONE)
 }
 
-async fn in_deployment(args: &Args, location: &Location) -> Result<VolumeRecord, CliError> {
-    let (name, primary, mirrors) = (args.volume.clone(), args.primary.clone(), args.mirror.clone());
+async fn in_deployment(new: &NewVolume, blocks: &BlockOptions, location: &Location) -> Result<VolumeRecord, CliError> {
     let deployment = match location.running()? {
-        running if running.topology.volumes().len() == 1 && running.topology.volume(&name).is_some() => running,
+        running if running.topology.volumes().len() == 1 && running.topology.volume(&new.name).is_some() => running,
         _ => location.declared()?,
     };
-    Ok(deployment.add_volume_with(&NewVolume { name, primary, mirrors, preflight: args.preflight.get() }, &args.blocks()).await?)
+    Ok(deployment.add_volume_with(new, blocks).await?)
 }

@@ -11,7 +11,7 @@ use farshore_control::apply::ApplyOptions;
 use farshore_control::deployment::record::Record;
 use farshore_control::doctor::Preflight;
 use farshore_control::enrollment::{Host, KEYS_SUFFIX, key_copies};
-use farshore_control::volumes::Storage;
+use farshore_control::volumes::{NewVolume, Storage};
 use farshore_control::{Deployment, Error, Location};
 use farshore_types::Keyring;
 use farshore_types::name::quoted;
@@ -56,15 +56,19 @@ pub type Completion<'a> = &'a dyn Fn(&Topology) -> Result<(Topology, Option<Keyr
 
 /// A deployment that is to be made.
 pub struct Founding<'a> {
-    pub args: &'a FoundingArgs,
-    pub world: &'a DeploymentArgs,
-    pub volume: &'a str,
-    pub primary: Option<&'a str>,
-    pub preflight: Preflight,
-    pub json: bool,
+    args: &'a FoundingArgs,
+    world: &'a DeploymentArgs,
+    volume: &'a str,
+    primary: Option<&'a str>,
+    preflight: Preflight,
+    json: bool,
 }
 
-impl Founding<'_> {
+impl<'a> Founding<'a> {
+    pub fn of(new: &'a NewVolume, args: &'a FoundingArgs, world: &'a DeploymentArgs, json: bool) -> Founding<'a> {
+        Founding { args, world, volume: &new.name, primary: new.primary.as_deref(), preflight: new.preflight, json }
+    }
+
     /// Declares the deployment unless there is one with this bucket, and starts it. `usual` is the bucket unless the flags name one, with the
     /// number of its shards.
     pub async fn run(&self, usual: Option<(Storage, Option<u32>)>, complete: Completion<'_>) -> Result<Location, CliError> {

@@ -108,15 +108,8 @@ pub async fn load(args: LoadArgs) -> Done {
         encryption_key: args.encrypt_rsa_key,
         directory: args.work_dir,
     };
-    let (mut location, NewVolume { name, primary, preflight, .. }) = (args.world.location_for(args.json), &options.volume);
-    let founding = Founding {
-        args: &args.founding,
-        world: &args.world,
-        volume: name,
-        primary: primary.as_deref(),
-        preflight: *preflight,
-        json: args.json,
-    };
+    let (mut location, name) = (args.world.location_for(args.json), &options.volume.name);
+    let founding = Founding::of(&options.volume, &args.founding, &args.world, args.json);
     let is_nowhere = location.file().is_none() && !location.directory()?.exists();
     let FoundingArgs { bucket, listen, credentials, .. } = &args.founding;
     let founds =
