@@ -116,22 +116,25 @@ pub async fn run(args: Args) -> Done {
         None => None,
     };
     let successor = node.clone().zip(args.takeover.clone());
+    let mounter = successor.as_ref().map(|(node, _)| node.clone());
+    let last_wait = async {
+        if let Some(node) = mounter {
+            node.outlast_mounts().await;
+        }
+    };
     if let Some((node, _)) = &successor {
         // Until then the earlier driver answers, which alone can end the mounts that it cannot pass on.
         tokio::select! {
             () = node.take_over() => {}
             () = &mut ended => {
-                node.outlast_mounts().await;
+                last_wait.await;
                 return Ok(EXIT_DONE);
             }
         }
     }
-    let mounter = successor.as_ref().map(|(node, _)| node.clone());
     let ended = async {
         ended.await;
-        if let Some(node) = mounter {
-            node.outlast_mounts().await;
-        }
+        last_wait.await;
     };
     let files = options.as_ref().map(|options| options.files.clone());
     let listener = farshore_csi::listen(&socket).map_err(|error| io_error("listen at", &socket, &error))?;
