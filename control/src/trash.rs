@@ -46,6 +46,7 @@ pub struct Trashed {
     pub removed: String,
     /// The exact bytes of `path`, for a [`TrashFilter`].
     #[serde(skip)]
+    #[doc(hidden)]
     pub exact_path: Option<Vec<u8>>,
 }
 

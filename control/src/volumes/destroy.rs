@@ -48,6 +48,7 @@ pub struct Destroyed {
     pub was_last: bool,
     /// Whether a bucket in the deployment's directory still has objects, which were not the last volume's own.
     #[serde(skip)]
+    #[doc(hidden)]
     pub leaves_objects: bool,
 }
 
