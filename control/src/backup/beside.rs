@@ -76,6 +76,7 @@ fn bucket_table(deployment: &Deployment, region: &RegionSpec) -> Result<InlineTa
         table["url"] = value(region.bucket.url.to_string());
     }
     let keys = std::path::absolute(&keys).map_err(|error| io_error("find", &keys, &error))?;
+    crate::enrollment::key_copies::keep(&deployment.dir, &keys)?;
     table["credentials"] = value(InlineTable::from_iter([("file", keys.to_string_lossy().into_owned())]));
     Ok(table.into_inline_table())
 }

@@ -23,6 +23,12 @@ pub fn remember(dir: &Directory, file: &Path) -> Result<(), Error> {
     stored::save(MAGIC, &marks.join(file.file_name().unwrap_or_default()), &hash)
 }
 
+/// Lets a file outlive the host, because another deployment names it too.
+pub(crate) fn keep(dir: &Directory, file: &Path) -> Result<(), Error> {
+    let mark = dir.key_copies().join(file.file_name().unwrap_or_default());
+    if mark.is_file() { fs::remove_file(&mark).map_err(|error| io_error("remove", &mark, &error)) } else { Ok(()) }
+}
+
 /// Removes the files that are as they were written. One whose mark cannot be read stays.
 pub fn remove(dir: &Directory, host: &Host) -> Result<(), Error> {
     for mark in fs::read_dir(dir.key_copies()).into_iter().flatten().flatten() {
@@ -40,14 +46,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_the_operator_has_written_or_edited_stays() {
+    fn a_file_that_the_operator_has_written_or_edited_stays_and_so_does_a_shared_one() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Directory::new(temp.path().join("data"));
-        let files = ["copy.keys", "edited.keys", "own.keys"].map(|name| temp.path().join(name));
+        let files = ["copy.keys", "edited.keys", "shared.keys", "own.keys"].map(|name| temp.path().join(name));
         files.iter().for_each(|file| fs::write(file, "first").unwrap());
-        files[..2].iter().for_each(|file| remember(&dir, file).unwrap());
+        files[..3].iter().for_each(|file| remember(&dir, file).unwrap());
         fs::write(&files[1], "second").unwrap();
+        keep(&dir, &files[2]).unwrap();
         remove(&dir, &Host::new("a".into(), temp.path().join("topology.toml"), false, false)).unwrap();
-        assert_eq!(files.map(|file| file.exists()), [false, true, true]);
+        assert_eq!(files.map(|file| file.exists()), [false, true, true, true]);
     }
 }
