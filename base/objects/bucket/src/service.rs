@@ -85,6 +85,12 @@ fn encoding(value: Option<String>) -> Option<String> {
     value.filter(|value| value != "aws-chunked")
 }
 
+/// A condition on the target of a copy, which s3s does not parse.
+fn header_condition<T>(request: &S3Request<T>, name: &str) -> S3Result<Option<ETagCondition>> {
+    let parsed = request.headers.get(name).map(|value| ETagCondition::parse_http_header(value.as_bytes()));
+    parsed.transpose().map_err(|_| s3_error!(InvalidArgument, "`{name}` must be `*` or an ETag"))
+}
+
 fn trailer_of<T>(request: &S3Request<T>) -> Option<String> {
     request.headers.get("x-amz-trailer")?.to_str().ok().map(str::to_owned)
 }
@@ -156,6 +162,7 @@ impl S3 for Service {
         check_conditions(info, input.if_match.as_ref(), input.if_none_match.as_ref())?;
         Ok(S3Response::new(HeadObjectOutput {
             content_length: Some(info.size as i64),
+            checksum_crc32c: input.checksum_mode.map(|_| body::base64(&info.crc32c.to_be_bytes())),
             accept_ranges: Some("bytes".to_owned()),
             content_type: header(info, "content-type"),
             content_encoding: header(info, "content-encoding"),
@@ -206,6 +213,8 @@ impl S3 for Service {
 
     async fn copy_object(&self, req: S3Request<CopyObjectInput>) -> S3Result<S3Response<CopyObjectOutput>> {
         self.check_bucket(&req.input.bucket)?;
+        let condition =
+            condition(header_condition(&req, "if-match")?.as_ref(), header_condition(&req, "if-none-match")?.as_ref())?;
         let input = req.input;
         let key = self.source(&input.copy_source)?;
         let (writer, source) = body::copied(&self.store, key).await?;
@@ -225,7 +234,7 @@ impl S3 for Service {
             source.headers
         };
         let tag = source.md5;
-        let info = self.publish(input.key, move |_| Ok((writer, tag)), headers, Condition::Any).await?;
+        let info = self.publish(input.key, move |_| Ok((writer, tag)), headers, condition).await?;
         let result = CopyObjectResult { e_tag: Some(etag(&info)), last_modified: Some(modified(&info)), ..Default::default() };
         Ok(S3Response::new(CopyObjectOutput { copy_object_result: Some(result), ..Default::default() }))
     }
