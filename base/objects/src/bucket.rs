@@ -97,6 +97,12 @@ pub trait Bucket: Send + Sync + 'static + Debug {
         None
     }
 
+    /// Where the service keeps the object of this name; `None` if the service cannot be asked to copy it. Sends no request.
+    #[cfg(feature = "s3")]
+    fn locate(self: std::sync::Arc<Self>, name: &str) -> Option<crate::Located> {
+        crate::Located::new(self.plain()?, name)
+    }
+
     /// The bucket's URL, safe to print (law 31).
     fn url(&self) -> &str;
 }

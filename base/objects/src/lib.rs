@@ -7,6 +7,7 @@
 //! - The modules `remote`, `local` and `memory` implement it. All pass `conformance`. `memory` and `conformance` need the feature `test-support`.
 //! - `remote` needs an SDK. `s3` has Amazon's. The others are crates of their own, which a program adds with [`register`].
 //! - `PlainBucket` lists, reads and writes other programs' objects, which have any keys and any size.
+//! - `Located` has a service copy an object between its own buckets.
 //! - [`store`] keeps objects in a directory, for `local` and for the embedded S3 server.
 //! - [`Keys`] are the keys that a bucket has at this moment. They may change while it is used.
 //! - [`limited`] bounds the requests to a bucket, as its URL says.
@@ -61,5 +62,5 @@ pub use open::{Connections, Opener, Opening, open, open_juicefs, open_with, regi
 pub use probe::{check_conditions, patiently};
 pub use read_only::{READ_ONLY_SUFFIX, read_only_keys};
 #[cfg(feature = "s3")]
-pub use remote::{ListedObject, Mark, Multipart, PinnedError, PlainBucket, Verifier};
+pub use remote::{ListedObject, Located, Mark, Multipart, PinnedError, PlainBucket, Verifier};
 pub use transfer::{Bandwidth, Pace, Transfer};

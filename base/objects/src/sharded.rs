@@ -50,10 +50,10 @@ impl Sharded {
     }
 
     /// The bucket that has an object, and the object's name there.
-    fn place(&self, name: &str) -> (&dyn Bucket, String) {
+    fn place(&self, name: &str) -> (&Arc<dyn Bucket>, String) {
         let [a, b, c, d, prefix, ..] = *blake3::hash(name.as_bytes()).as_bytes();
         let shard = u32::from_le_bytes([a, b, c, d]) as usize % self.shards.len();
-        (&*self.shards[shard], prefixed(name, self.layout.hash_prefix.then_some(prefix % PREFIXES)))
+        (&self.shards[shard], prefixed(name, self.layout.hash_prefix.then_some(prefix % PREFIXES)))
     }
 
     /// The last line of a shard's identity object.
@@ -224,6 +224,12 @@ impl Bucket for Sharded {
     async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
         let (bucket, stored) = self.place(name);
         bucket.old_versions(&stored).await
+    }
+
+    #[cfg(feature = "s3")]
+    fn locate(self: Arc<Self>, name: &str) -> Option<crate::Located> {
+        let (bucket, stored) = self.place(name);
+        bucket.clone().locate(&stored).filter(|_| !is_identity(name))
     }
 
     fn url(&self) -> &str {

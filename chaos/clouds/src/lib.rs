@@ -35,6 +35,7 @@ impl Cloud {
     /// Starts moto. Panics on a machine without it.
     ///
     /// Its main server takes any keys. The server `strict` looks at them, and `https` has a certificate of the authority `own.pem`.
+    /// `copying` and `copying_too` copy objects as Amazon documents it. There is a second bucket, `far`.
     pub fn amazon() -> Cloud {
         Cloud::script("python3", "serve_moto.py", &[], "s3+http://HOST/PATH").unwrap_or_else(|why| missing("moto", why))
     }

@@ -1,9 +1,10 @@
 """Runs moto, which imitates Amazon's S3, as `process.rs` describes.
 
 Writes the certificates of an authority of its own and files of keys into the directory that it is given, and one line of JSON to its standard output:
-the addresses of its servers. All servers have the same bucket, `shore`. One of them looks at signatures and rights.
+the addresses of its servers. All servers have the same buckets, `shore` and `far`. One of them looks at signatures and rights.
 """
 
+import base64
 import datetime
 import io
 import ipaddress
@@ -14,6 +15,7 @@ import shutil
 import ssl
 import sys
 import threading
+import time
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -49,9 +51,52 @@ def app(is_strict):
     return answer
 
 
-def serve(is_strict=False, tls=None):
+def crc32c(data):
+    """The checksum as S3 spells it. Without a further package, moto would compute a CRC-32 instead."""
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return base64.b64encode((crc ^ 0xFFFFFFFF).to_bytes(4, "big")).decode()
+
+
+def copying(moto):
+    """Adds the condition and the CRC-32C of a copy, which moto lacks. Below some prefixes, the server has the fault that they name."""
+    s3, refused = get_backend("s3")[DEFAULT_ACCOUNT_ID]["aws"], set()
+
+    def answer(environ, start_response):
+        def refuse(status, code):
+            start_response(f"{status} {code}", [])
+            return [f"<Error><Code>{code}</Code></Error>".encode()]
+
+        if environ["REQUEST_METHOD"] != "PUT":
+            return moto(environ, start_response)
+        _, bucket, name = environ["PATH_INFO"].split("/", 2)
+        prefix, source = name.split("/")[0], environ.get("HTTP_X_AMZ_COPY_SOURCE")
+        checksum = environ.get("HTTP_X_AMZ_CHECKSUM_CRC32C")
+        if source and "/chunks/" in name and prefix in {"refusing_once", "silent"} - refused:
+            refused.add(prefix)
+            time.sleep(60 if prefix == "silent" else 0)
+            return refuse(403, "AccessDenied")
+        before = s3.get_object(bucket, name)
+        if source and before and environ.get("HTTP_IF_NONE_MATCH") == "*" and prefix != "replacing":
+            return refuse(412, "PreconditionFailed")
+        body = moto(environ, start_response)
+        stored = s3.get_object(bucket, name)
+        if stored is not before:
+            if source:
+                computes = prefix != "echoing" and environ.get("HTTP_X_AMZ_CHECKSUM_ALGORITHM") == "CRC32C"
+                checksum = crc32c(stored.value) if computes else s3.get_object(*source.split("/", 1)).checksum_value
+            stored.checksum_algorithm, stored.checksum_value = checksum and "CRC32C", checksum
+        return body
+
+    return answer
+
+
+def serve(is_strict=False, tls=None, wrap=lambda moto: moto):
     """Starts a server, and returns its address."""
-    server = make_server("127.0.0.1", 0, app(is_strict), threaded=True, request_handler=Quiet, ssl_context=tls)
+    server = make_server("127.0.0.1", 0, wrap(app(is_strict)), threaded=True, request_handler=Quiet, ssl_context=tls)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return f"127.0.0.1:{server.server_port}"
 
@@ -104,12 +149,15 @@ def main(directory):
     authority(directory, "other")
     s3 = get_backend("s3")[DEFAULT_ACCOUNT_ID]["aws"]
     s3.create_bucket("shore", "us-east-1")
+    s3.create_bucket("far", "us-east-1")
     user(directory, "no_listing", ("Allow", "s3:*"), ("Deny", "s3:ListBucket"))
     user(directory, "owner", ("Allow", "s3:*"))
     told = {
         "main": serve(),
         "https": serve(tls=authority(directory, "own")),
         "strict": serve(is_strict=True),
+        "copying": serve(wrap=copying),
+        "copying_too": serve(wrap=copying),
     }
     print(json.dumps(told), flush=True)
     for name in sys.stdin:

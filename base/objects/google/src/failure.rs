@@ -49,6 +49,7 @@ fn http_status(code: Code) -> u16 {
         Code::Unauthenticated => 401,
         Code::PermissionDenied => 403,
         Code::NotFound => 404,
+        Code::FailedPrecondition => 412,
         Code::ResourceExhausted => 429,
         Code::Aborted | Code::Cancelled | Code::DeadlineExceeded | Code::Internal | Code::Unknown => 500,
         Code::Unavailable => 503,

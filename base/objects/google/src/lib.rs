@@ -9,12 +9,13 @@ mod failure;
 mod identity;
 mod lifecycle;
 mod progress;
+mod rewrite;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use failure::failed;
 use farshore_objects::remote::{
-    self, Condition, Download, Failure, Listed, Listing, OwnSum, Service, SumNames, Target, Upload, causes,
+    self, Condition, Download, Failure, Listed, Listing, Original, OwnSum, Service, SumNames, Target, Upload, causes,
 };
 use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use farshore_types::{BucketKind, Locked};
@@ -99,10 +100,9 @@ impl Google {
         Ok(self.cached_control().get_or_insert(built.map_err(|error| target.broken(&error))?).clone())
     }
 
-    async fn attributes(&self, target: Target<'_>, generation: i64) -> Result<ObjectMeta, Failure> {
+    async fn attributes(&self, target: Target<'_>, generation: i64) -> Result<Object, Failure> {
         let request = self.control(target).await?.get_object().set_bucket(&self.bucket).set_object(target.key());
-        let found = request.set_generation(generation).send().await.map_err(failed(target))?;
-        Ok(meta(target, found.size, found.generation, &found.metadata))
+        request.set_generation(generation).send().await.map_err(failed(target))
     }
 }
 
@@ -119,7 +119,7 @@ impl Service for Google {
         let request = self.data.read_object(&self.bucket, target.key()).set_read_range(range).compute_crc32c(false);
         let mut answer = request.send().await.map_err(failed(target))?;
         let about = answer.object();
-        let found = meta(target, about.size, about.generation, &about.metadata);
+        let found = meta(target, about.size, about.generation, &about.metadata).expecting(Some(&about.metadata));
         let (receiving, mut download) = (Receiving::watched(), Download::begin(found.size.min(wanted)));
         let content = async {
             while let Some(buf) = answer.next().await.transpose().map_err(|error| target.interrupted(&error))? {
@@ -133,18 +133,21 @@ impl Service for Google {
             if found.crc32c.is_some() {
                 return Ok(found);
             }
-            self.attributes(target, about.generation).await.map_err(|failure| match failure {
+            let found = self.attributes(target, about.generation).await.map_err(|failure| match failure {
                 Failure::Final(BucketError::NotFound { .. }) => {
                     Failure::Again(target.unreachable("it was replaced while it was read".to_owned()))
                 }
                 other => other,
-            })
+            })?;
+            Ok(meta(target, found.size, found.generation, &found.metadata).expecting(Some(&found.metadata)))
         };
         tokio::try_join!(content, attributes)
     }
 
     async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
-        self.attributes(target, LATEST).await
+        let found = self.attributes(target, LATEST).await?;
+        let stored = meta(target, found.size, found.generation, &found.metadata);
+        Ok(if stored.crc32c.is_some() { stored } else { confirmed(target, &found) })
     }
 
     async fn own_sum(&self, target: Target<'_>) -> Result<Option<OwnSum>, Failure> {
@@ -187,6 +190,10 @@ impl Service for Google {
             .set_storage_class(options.storage_class.clone().unwrap_or_default())
             .set_kms_key(options.kms_key.clone().unwrap_or_default());
         Box::pin(request.with_checksum_precomputation(false).send_unbuffered()).await.map(drop).map_err(failed(target))
+    }
+
+    async fn copy(&self, target: Target<'_>, original: Original<'_>) -> Result<ObjectMeta, Failure> {
+        self.rewrite(target, original).await
     }
 
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
@@ -233,6 +240,12 @@ impl Service for Google {
 fn meta(target: Target<'_>, size: i64, generation: i64, metadata: &HashMap<String, String>) -> ObjectMeta {
     let plain = ObjectMeta::plain(target.object, size.try_into().unwrap_or(0), None, Some(&generation.to_string()));
     SumNames::USUAL.read(plain, |name| metadata.get(name).map(String::as_str))
+}
+
+/// The attributes of an object that the service has copied.
+fn confirmed(target: Target<'_>, copy: &Object) -> ObjectMeta {
+    let computed = copy.checksums.as_ref().and_then(|sums| sums.crc32c);
+    meta(target, copy.size, copy.generation, &copy.metadata).confirmed(Some(&copy.metadata), computed)
 }
 
 fn listed(object: &Object) -> ObjectMeta {

@@ -51,6 +51,12 @@ fn name_of(volume: &str, block: BlockKey) -> String {
     format!("{volume}/{}", block.object_name())
 }
 
+/// The volume and the block that a name stands for, if that is of a foreign slice.
+fn foreign_block(name: &str) -> Option<(&str, BlockKey)> {
+    let (volume, rest) = name.split_once('/')?;
+    Some((volume, BlockKey::parse(rest).ok().filter(|block| block.slice.foreign().is_some())?))
+}
+
 fn named(name: &str, meta: ObjectMeta) -> ObjectMeta {
     ObjectMeta { name: name.to_owned(), ..meta }
 }
@@ -78,8 +84,7 @@ impl Linked {
 
     /// JuiceFS's name of an object, and whether it is adopted. A caller that `changes` it gets the link as it is now.
     async fn foreign(&self, name: &str, changes: bool) -> Result<Option<(String, bool)>, BucketError> {
-        let parsed = name.split_once('/').and_then(|(volume, rest)| Some((volume, BlockKey::parse(rest).ok()?)));
-        let Some((volume, block)) = parsed.filter(|(_, block)| block.slice.foreign().is_some()) else { return Ok(None) };
+        let Some((volume, block)) = foreign_block(name) else { return Ok(None) };
         let suffices = |known: &Known| match &known.link {
             Some(link) => !changes || link.juicefs.is_adopted,
             None => known.was_asked_for_block,
@@ -238,6 +243,12 @@ impl Bucket for Linked {
     #[cfg(feature = "s3")]
     fn plain(self: Arc<Self>) -> Option<crate::PlainBucket> {
         self.own.clone().plain()
+    }
+
+    /// A foreign block has two possible places.
+    #[cfg(feature = "s3")]
+    fn locate(self: Arc<Self>, name: &str) -> Option<crate::Located> {
+        self.own.clone().locate(name).filter(|_| foreign_block(name).is_none())
     }
 
     fn url(&self) -> &str {

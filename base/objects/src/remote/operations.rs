@@ -27,14 +27,15 @@ pub fn bucket(
     connections: Connections,
     service: Result<Arc<dyn Service>, String>,
 ) -> Result<Arc<dyn Bucket>, BucketError> {
-    let (url, prefix) = (url.to_string(), url.prefix().to_owned());
+    let (address, url, prefix) = (url.clone(), url.to_string(), url.prefix().to_owned());
     let service = service.map_err(|why| Target { bucket: &url, prefix: "", object: "" }.other(why))?;
     let (access, silence) = (Access::new(service, credentials), connections.silence);
-    Ok(Arc::new(RemoteBucket { access, prefix, url, silence, wants_bare_tags: AtomicBool::new(false) }))
+    Ok(Arc::new(RemoteBucket { access, address, prefix, url, silence, wants_bare_tags: AtomicBool::new(false) }))
 }
 
 pub(super) struct RemoteBucket {
     access: Access,
+    pub address: BucketUrl,
     prefix: String,
     url: String,
     pub silence: Duration,

@@ -29,6 +29,18 @@ pub trait Service: Send + Sync + 'static {
     /// Writes the object in one request. Fails with [`Failure::Unmet`] if the condition does not hold.
     async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure>;
 
+    /// Copies an object of the same service, and returns the new object's attributes as [`ObjectMeta::confirmed`] has them. Fails with
+    /// [`Failure::Unmet`] if the target exists.
+    async fn copy(&self, target: Target<'_>, _original: Original<'_>) -> Result<ObjectMeta, Failure> {
+        Err(Failure::Final(target.other("this kind of bucket copies no objects")))
+    }
+
+    /// Writes an object of which the service keeps no CRC-32C that it could repeat for a copy. The default suits a service that computes
+    /// one for every object.
+    async fn put_probe(&self, target: Target<'_>, data: &Bytes) -> Result<(), Failure> {
+        self.put(target, Upload { data, parts: &PartSums::of(data), condition: Condition::Any }).await.map(drop)
+    }
+
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure>;
 
     /// Lists one page of the keys that begin with the target's key, in the service's order. For the names of blocks that is byte order.
@@ -104,6 +116,23 @@ pub struct Upload<'a> {
     pub condition: Condition<'a>,
 }
 
+/// The object that a service is to copy.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Original<'a> {
+    /// The name of its bucket.
+    pub bucket: &'a str,
+    pub key: &'a str,
+    pub parts: &'a PartSums,
+}
+
+impl Original<'_> {
+    /// The metadata of the copy.
+    pub fn metadata(&self) -> HashMap<String, String> {
+        SumNames::COPIED.metadata(self.parts)
+    }
+}
+
 /// Which page of a listing is wanted.
 #[derive(Clone, Copy)]
 pub struct Listing<'a> {
@@ -149,6 +178,13 @@ pub struct SumNames {
 
 impl SumNames {
     pub const USUAL: SumNames = SumNames { whole: "farshore-crc32c", parts: "farshore-crc32c-parts" };
+    /// For an object that the service has copied. Nobody has compared its bytes with these checksums before it was stored.
+    pub(crate) const COPIED: SumNames = SumNames { whole: "farshore-source-crc32c", ..SumNames::USUAL };
+
+    /// The checksum that an object should have, if the service has copied it.
+    pub(crate) fn of_source(metadata: Option<&HashMap<String, String>>) -> Option<u32> {
+        u32::from_str_radix(metadata?.get(SumNames::COPIED.whole)?, 16).ok()
+    }
 
     /// The metadata of a new object.
     pub fn metadata(&self, parts: &PartSums) -> HashMap<String, String> {
@@ -171,6 +207,16 @@ impl ObjectMeta {
         let modified_unix_seconds = modified_unix_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         let tag = tag.map(|tag| Tag(tag.to_owned()));
         ObjectMeta { name: name.to_owned(), size, crc32c: None, parts: None, modified_unix_seconds, tag }
+    }
+
+    /// Gives a copy the checksum of its source. This is for a read, whose bytes are then verified against it.
+    pub fn expecting(self, metadata: Option<&HashMap<String, String>>) -> ObjectMeta {
+        ObjectMeta { crc32c: self.crc32c.or(SumNames::of_source(metadata)), ..self }
+    }
+
+    /// Gives the object a checksum only if it is a copy, and the service has `computed` that of its source (law 16).
+    pub fn confirmed(self, metadata: Option<&HashMap<String, String>>, computed: Option<u32>) -> ObjectMeta {
+        ObjectMeta { crc32c: SumNames::of_source(metadata).filter(|source| Some(*source) == computed), ..self }
     }
 }
 

@@ -35,6 +35,11 @@ impl Checksums {
     }
 }
 
+/// The inverse of [`Checksums::crc32c`].
+pub(super) fn parse_crc32c(text: &str) -> Option<u32> {
+    Some(u32::from_be_bytes(BASE64_STANDARD.decode(text).ok()?.try_into().ok()?))
+}
+
 /// The checksum of all bytes that an answer has. The ETag comes first if it is an MD5, because listings have that too.
 pub(super) fn of_whole(answer: &HeadObjectOutput) -> Option<OwnSum> {
     let has_own_key = answer.sse_customer_algorithm().is_some()

@@ -9,14 +9,16 @@
 
 mod checksum;
 mod client;
+mod copy;
 mod failure;
 mod lifecycle;
 mod multipart;
 mod transport;
 
+use crate::parts::PartSums;
 use crate::remote::paced::Paced;
 use crate::remote::{
-    self, Condition, Download, Failure, Listed, Listing, Mark, OwnSum, Service, SumNames, Target, Upload, size_of_whole,
+    self, Condition, Download, Failure, Listed, Listing, Mark, Original, OwnSum, Service, SumNames, Target, Upload, size_of_whole,
 };
 use crate::{
     Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer, percent,
@@ -119,12 +121,19 @@ impl Service for S3 {
         while let Some(buf) = answer.body.try_next().await.map_err(|error| target.interrupted(&error))? {
             download.add(&buf).await;
         }
-        Ok((download.end(), found))
+        Ok((download.end(), found.expecting(answer.metadata())))
     }
 
     async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
         let request = self.client.head_object().bucket(self.url.bucket()).key(target.key());
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
+        if SumNames::of_source(answer.metadata()).is_some() {
+            match self.head_copy(target).await {
+                // A caller that needs the checksum reads the object then.
+                Err(Failure::Final(BucketError::Other { .. }) | Failure::Refused(..)) => {}
+                confirmed => return confirmed,
+            }
+        }
         Ok(meta(target.object, bytes(answer.content_length()), answer.metadata(), answer.last_modified(), answer.e_tag()))
     }
 
@@ -147,6 +156,15 @@ impl Service for S3 {
         // A service that has verified the CRC repeats it in its answer.
         self.checksums.get_or_init(|| if stored.checksum_crc32_c().is_some() { Checksums::Crc32c } else { Checksums::Md5 });
         Ok(Tag(stored.e_tag().unwrap_or_default().to_owned()))
+    }
+
+    async fn copy(&self, target: Target<'_>, original: Original<'_>) -> Result<ObjectMeta, Failure> {
+        self.copy_object(target, original).await
+    }
+
+    async fn put_probe(&self, target: Target<'_>, data: &Bytes) -> Result<(), Failure> {
+        let upload = Upload { data, parts: &PartSums::of(data), condition: Condition::Any };
+        self.upload(target, upload, Checksums::Md5).await.map(drop).map_err(|error| target.failure(&error))
     }
 
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ use aws_sdk_s3::types::{
 use bytes::Bytes;
 use farshore_clouds::Cloud;
 use farshore_objects::conformance::{self, faults, refusals};
+use farshore_objects::parts::PartSums;
 use farshore_objects::{Bucket, BucketError, BucketUrl, Credentials, check_conditions, open, open_with};
 use std::sync::{Arc, LazyLock};
 
@@ -83,15 +84,21 @@ async fn moto_is_used_in_spite_of_faults_and_says_what_it_refuses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_have_the_class_and_the_key_that_their_url_names() {
+async fn uploads_and_copies_have_the_class_and_the_key_that_their_url_names() {
     let moto = moto();
-    let url = format!("s3+http://{}/shore/encrypted?kms_key=alias/farshore&storage_class=STANDARD_IA", moto.address());
+    let url =
+        format!("s3+http://{}/shore/encrypted?kms_key=alias/farshore&storage_class=STANDARD_IA", moto.address_of("copying"));
     let bucket = bucket(&url, Credentials::new("any", "key")).await;
     bucket.put_replace("x", Bytes::from_static(b"1")).await.unwrap();
-    let found = client(moto).head_object().bucket("shore").key("encrypted/x").send().await.unwrap();
-    assert_eq!(found.storage_class(), Some(&StorageClass::StandardIa));
-    assert_eq!(found.server_side_encryption(), Some(&ServerSideEncryption::AwsKms));
-    assert_eq!((found.ssekms_key_id(), found.bucket_key_enabled()), (Some("alias/farshore"), Some(true)));
+    let source = self::bucket(&moto.url_at(moto.address_of("copying"), "far"), Credentials::new("any", "key")).await;
+    source.put_replace("x", Bytes::from_static(b"1")).await.unwrap();
+    bucket.locate("copy").unwrap().copy_from(&source.locate("x").unwrap(), &PartSums::of(b"1")).await.unwrap();
+    for key in ["encrypted/x", "encrypted/copy"] {
+        let found = client(moto).head_object().bucket("shore").key(key).send().await.unwrap();
+        assert_eq!(found.storage_class(), Some(&StorageClass::StandardIa));
+        assert_eq!(found.server_side_encryption(), Some(&ServerSideEncryption::AwsKms));
+        assert_eq!((found.ssekms_key_id(), found.bucket_key_enabled()), (Some("alias/farshore"), Some(true)));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! The fake's side of gRPC: attributes, deletions, listings and lifecycle rules.
+//! The fake's side of gRPC: attributes, copies, deletions, listings and lifecycle rules.
 
 use super::Answer;
 use super::messages::*;
@@ -33,6 +33,7 @@ fn code(status: u16) -> u16 {
         401 => 16,
         403 => 7,
         404 => 5,
+        412 => 9,
         _ => 3,
     }
 }
@@ -46,6 +47,11 @@ fn call(store: &mut Store, method: &str, request: &Request<Bytes>) -> Result<Vec
             admit(&asked.bucket)?;
             let found = store.objects.get(&asked.object).filter(|found| [0, found.about.generation].contains(&asked.generation));
             Ok(found.ok_or(NO_OBJECT)?.about.encode_to_vec())
+        }
+        "RewriteObject" => {
+            let asked: RewriteObjectRequest = decode(request)?;
+            admit(&asked.source_bucket).and(admit(&asked.destination_bucket))?;
+            Ok(rewrite(store, asked)?.encode_to_vec())
         }
         "DeleteObject" => {
             let asked: DeleteObjectRequest = decode(request)?;
@@ -68,6 +74,33 @@ fn call(store: &mut Store, method: &str, request: &Request<Bytes>) -> Result<Vec
 
 fn decode<M: Message + Default>(request: &Request<Bytes>) -> Result<M, Refusal> {
     M::decode(request.body().get(FRAME_BYTES..).ok_or(MALFORMED)?).map_err(|_| MALFORMED)
+}
+
+/// Google may need several calls for a copy, so the fake needs two.
+fn rewrite(store: &mut Store, asked: RewriteObjectRequest) -> Result<RewriteResponse, Refusal> {
+    let source = store.objects.get(&asked.source_object).ok_or(NO_OBJECT)?;
+    if asked.rewrite_token.is_empty() {
+        return Ok(RewriteResponse { rewrite_token: "more".to_owned(), ..Default::default() });
+    }
+    let (name, about) = (asked.destination_name, asked.destination.unwrap_or_else(|| source.about.clone()));
+    let has_key = asked.destination_kms_key.ends_with("/cryptoKeys/ours");
+    if asked.destination_bucket.ends_with("/guarded") && !(has_key && about.storage_class == "NEARLINE") {
+        return Err((400, "The copy lacks the key or the class."));
+    }
+    let computed = ObjectChecksums { crc32c: Some(crc32c::crc32c(&source.data)) };
+    if asked.object_checksums.is_some_and(|claimed| claimed != computed) {
+        return Err((400, "Provided CRC32C doesn't match calculated CRC32C."));
+    }
+    let present = store.objects.get(&name).map_or(0, |object| object.about.generation);
+    if asked.if_generation_match.is_some_and(|wanted| wanted != present) {
+        return Err((412, "At least one of the pre-conditions you specified did not hold."));
+    }
+    store.generation += 1;
+    let about =
+        Object { name: name.clone(), generation: store.generation, size: source.about.size, checksums: Some(computed), ..about };
+    let copy = store::Object { about: about.clone(), data: source.data.clone(), crc32c: source.crc32c.clone() };
+    store.objects.insert(name, copy);
+    Ok(RewriteResponse { done: true, resource: Some(about), ..Default::default() })
 }
 
 /// The token of a page is its first name.

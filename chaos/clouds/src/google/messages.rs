@@ -48,10 +48,52 @@ pub(super) struct Object {
     pub name: String,
     #[prost(int64, tag = "3")]
     pub generation: i64,
+    #[prost(string, tag = "5")]
+    pub storage_class: String,
     #[prost(int64, tag = "6")]
     pub size: i64,
+    #[prost(message, optional, tag = "16")]
+    pub checksums: Option<ObjectChecksums>,
     #[prost(map = "string, string", tag = "22")]
     pub metadata: HashMap<String, String>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ObjectChecksums {
+    #[prost(fixed32, optional, tag = "1")]
+    pub crc32c: Option<u32>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct RewriteObjectRequest {
+    #[prost(message, optional, tag = "1")]
+    pub destination: Option<Object>,
+    #[prost(string, tag = "2")]
+    pub source_bucket: String,
+    #[prost(string, tag = "3")]
+    pub source_object: String,
+    #[prost(string, tag = "5")]
+    pub rewrite_token: String,
+    #[prost(int64, optional, tag = "7")]
+    pub if_generation_match: Option<i64>,
+    #[prost(string, tag = "24")]
+    pub destination_name: String,
+    #[prost(string, tag = "25")]
+    pub destination_bucket: String,
+    #[prost(string, tag = "27")]
+    pub destination_kms_key: String,
+    #[prost(message, optional, tag = "29")]
+    pub object_checksums: Option<ObjectChecksums>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct RewriteResponse {
+    #[prost(bool, tag = "3")]
+    pub done: bool,
+    #[prost(string, tag = "4")]
+    pub rewrite_token: String,
+    #[prost(message, optional, tag = "5")]
+    pub resource: Option<Object>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

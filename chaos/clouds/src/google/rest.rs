@@ -104,7 +104,8 @@ fn store_object(
     let (generation, size) = (store.generation, data.len() as i64);
     let stored = json!({ "name": name, "generation": generation.to_string(), "size": size.to_string(), "crc32c": crc32c });
     let metadata = serde_json::from_value(resource["metadata"].clone()).unwrap_or_default();
-    store.objects.insert(name.clone(), Object { about: messages::Object { name, generation, size, metadata }, data, crc32c });
+    let about = messages::Object { name: name.clone(), generation, size, metadata, ..Default::default() };
+    store.objects.insert(name, Object { about, data, crc32c });
     Ok(Response::new(stored.to_string().into()))
 }
 

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "these are tests")]
 
 mod azure;
+mod copies;
 mod google;
 mod opendal;
 mod rotation;

@@ -1,0 +1,38 @@
+//! Copies within the service, by CopyObject.
+
+use super::{S3, bytes, checksum, meta};
+use crate::remote::{Failure, Original, Target};
+use crate::{ObjectMeta, percent};
+use aws_sdk_s3::types::{ChecksumAlgorithm, ChecksumMode, MetadataDirective, ServerSideEncryption, StorageClass};
+
+impl S3 {
+    pub(super) async fn copy_object(&self, target: Target<'_>, original: Original<'_>) -> Result<ObjectMeta, Failure> {
+        let options = self.url.options();
+        let request = self
+            .client
+            .copy_object()
+            .bucket(self.url.bucket())
+            .key(target.key())
+            .copy_source(percent::encode_listed(&format!("{}/{}", original.bucket, original.key)))
+            .if_none_match("*")
+            .checksum_algorithm(ChecksumAlgorithm::Crc32C)
+            .metadata_directive(MetadataDirective::Replace)
+            .set_metadata(Some(original.metadata()))
+            .set_storage_class(options.storage_class.as_deref().map(StorageClass::from))
+            .set_server_side_encryption(options.kms_key.is_some().then_some(ServerSideEncryption::AwsKms))
+            .set_ssekms_key_id(options.kms_key.clone())
+            .set_bucket_key_enabled(options.kms_key.is_some().then_some(true));
+        request.send().await.map_err(|error| target.failure(&error))?;
+        // The answer to a copy has no length.
+        self.head_copy(target).await
+    }
+
+    /// Also asks for the service's own checksum. Other HEADs do not, because some services refuse that, and Amazon asks KMS for it.
+    pub(super) async fn head_copy(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
+        let request = self.client.head_object().bucket(self.url.bucket()).key(target.key()).checksum_mode(ChecksumMode::Enabled);
+        let answer = request.send().await.map_err(|error| target.failure(&error))?;
+        let found =
+            meta(target.object, bytes(answer.content_length()), answer.metadata(), answer.last_modified(), answer.e_tag());
+        Ok(found.confirmed(answer.metadata(), answer.checksum_crc32_c().and_then(checksum::parse_crc32c)))
+    }
+}
