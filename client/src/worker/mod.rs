@@ -9,8 +9,10 @@
 //! stalled for a whole lease, on this machine's clock (law 6), and reports nothing, since another worker may have the task by then.
 //!
 //! `session` keeps the stream, `running` the tasks, and `target` the limit of each bucket. `task` does the work, and `meter` adds up what
-//! copies move.
+//! copies move. `by_service` leaves a copy and its checksum to the service that has both buckets.
 
+#[cfg(feature = "s3")]
+mod by_service;
 mod meter;
 mod running;
 mod session;

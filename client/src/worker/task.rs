@@ -136,6 +136,8 @@ pub(super) struct Tasks {
     pub record: VolumeRecord,
     pub stores: Arc<Stores>,
     pub memory: CopyBudget,
+    #[cfg(feature = "s3")]
+    pub by_service: super::by_service::ServiceCopies,
     pub bandwidth: Option<Arc<Bandwidth>>,
     /// Whether an operator has told the worker to take no more tasks.
     pub is_drained: AtomicBool,
@@ -154,6 +156,8 @@ impl Tasks {
         Tasks {
             volume: volume.to_owned(),
             record,
+            #[cfg(feature = "s3")]
+            by_service: super::by_service::ServiceCopies::new(volume, stores.clone()),
             stores,
             memory,
             bandwidth,
@@ -260,6 +264,10 @@ impl Tasks {
         if let Some((length, crc32c)) = evidence {
             return Ok(Done::Copied(v1::Copied { length, crc32c, from_region: lease.target_region }));
         }
+        #[cfg(feature = "s3")]
+        if let Some(copied) = self.copy_by_service(lease, &target, &key).await {
+            return Ok(Done::Copied(copied));
+        }
         let fetched = self.fetch(lease, &target, &name, &key).await;
         if let Err(Failed(Reason::NoSource, _)) = fetched {
             self.stores.counters().health.absent(key);
@@ -279,39 +287,61 @@ impl Tasks {
         let put = match lease.expected_crc32c {
             // `intact` has found no object, or a damaged one, and `fetch` has compared the new bytes with metadata (law 16).
             Some(_) => target.bucket.put_replace(&name, data).await,
-            // The target verifies the checksum, or compares it with that of the object which it has.
-            None => target.bucket.put_new(&name, data, crc32c).await.map(drop),
+            None => store(&target, &name, data, crc32c).await,
         };
         put.map_err(|error| Failed::at_target(&error))?;
         Ok(Done::Copied(v1::Copied { length, crc32c, from_region }))
     }
 
-    /// The length and checksum of the object in the target, or `None` if there is no object. A wrong length is an error.
+    /// Has the target's service copy the block, if a source is there too. A repair is left to the worker, which compares bytes first.
+    #[cfg(feature = "s3")]
+    async fn copy_by_service(&self, lease: &v1::Lease, to: &Site, key: &BlockKey) -> Option<v1::Copied> {
+        if lease.expected_crc32c.is_some() {
+            return None;
+        }
+        for (from_region, site) in self.sources(lease) {
+            if let Some(from) = site.ok().filter(|site| !site.is_failing())
+                && let Some((length, crc32c)) = Box::pin(self.by_service.copy(&from, to, key)).await
+            {
+                return Some(v1::Copied { length, crc32c, from_region });
+            }
+        }
+        None
+    }
+
+    /// The length and checksum of the object in the target, or `None` if there is no object or a corrupt one. A wrong length is an error.
     async fn evidence(&self, target: &Site, name: &str, length: u32) -> Result<Option<(u32, u32)>, Failed> {
         let meta = match target.bucket.head(name).await {
             Err(BucketError::NotFound { .. }) => return Ok(None),
             head => head.map_err(|error| Failed::at_target(&error))?,
         };
+        let crc32c = match meta.crc32c {
+            Some(crc32c) => crc32c,
+            None => match target.bucket.get(name).await {
+                Err(BucketError::Corrupt { .. }) => return Ok(None),
+                read => crc32c::crc32c(&read.map_err(|error| Failed::at_target(&error))?.0),
+            },
+        };
         if meta.size != u64::from(length) {
             let text = format!("{name} has {} bytes in the target, and must have {length}", meta.size);
             return Err(Failed(Reason::Checksum, text));
         }
-        if let Some(crc32c) = meta.crc32c {
-            return Ok(Some((length, crc32c)));
-        }
-        let (data, _) = target.bucket.get(name).await.map_err(|error| Failed::at_target(&error))?;
-        Ok(Some((length, crc32c::crc32c(&data))))
+        Ok(Some((length, crc32c)))
     }
 
-    /// Reads the block from the first source that has it. Tries healthy sources first, then failing ones, then replaced buckets. If none
-    /// has the block, returns the last failure other than a 404, or else a 404.
-    async fn fetch(&self, lease: &v1::Lease, to: &Site, name: &str, key: &BlockKey) -> Result<(Bytes, u32, u32), Failed> {
-        let mut worst: Option<Failed> = None;
+    /// The sources by their regions: healthy ones first, then failing ones, then replaced buckets.
+    fn sources(&self, lease: &v1::Lease) -> Vec<(u32, Result<Arc<Site>, Failed>)> {
         let mut sources = lease.source_regions.clone();
         sources.sort_by_key(|region| self.site(*region).is_ok_and(|site| site.is_failing()));
         let sources = sources.into_iter().map(|region| (region, self.site(region)));
         let former = self.stores.former().into_iter().map(|(region, site)| (u32::from(region.0), Ok(site)));
-        for (region, site) in sources.chain(former) {
+        sources.chain(former).collect()
+    }
+
+    /// Reads the block from the first source that has it. If none has, returns the last failure other than a 404, or else a 404.
+    async fn fetch(&self, lease: &v1::Lease, to: &Site, name: &str, key: &BlockKey) -> Result<(Bytes, u32, u32), Failed> {
+        let mut worst: Option<Failed> = None;
+        for (region, site) in self.sources(lease) {
             let site = match site {
                 Ok(site) => site,
                 Err(failed) => {
@@ -388,6 +418,18 @@ impl Tasks {
             }
         }
     }
+}
+
+/// Stores a block. The target verifies the checksum, or compares it with that of the object which it has. If that object should have this
+/// very checksum and does not, the service has copied a damaged source, and the object is repaired (law 16).
+async fn store(target: &Site, name: &str, data: Bytes, crc32c: u32) -> Result<(), BucketError> {
+    let stored = target.bucket.put_new(name, data.clone(), crc32c).await;
+    if matches!(stored, Err(BucketError::Conflict { .. }))
+        && matches!(target.bucket.get(name).await, Err(BucketError::Corrupt { expected, .. }) if expected == crc32c)
+    {
+        return target.bucket.put_replace(name, data).await;
+    }
+    stored.map(drop)
 }
 
 /// Reads an object that may be damaged. Returns its length and checksum if that is the expected one.

@@ -18,7 +18,7 @@ fn record() -> VolumeRecord {
     VolumeRecord::sample("demo", &["one", "two", "three"])
 }
 
-fn tasks(buckets: [Arc<dyn Bucket>; 3]) -> Arc<Tasks> {
+pub(super) fn tasks(buckets: [Arc<dyn Bucket>; 3]) -> Arc<Tasks> {
     let (record, counters) = (record(), Arc::new(Counters::new("one")));
     let sites = record.regions.iter().zip(buckets);
     let sites = sites.map(|(region, bucket)| Site::new(&region.name, bucket, "demo", counters.clone())).collect();
@@ -30,11 +30,11 @@ fn tasks(buckets: [Arc<dyn Bucket>; 3]) -> Arc<Tasks> {
 /// A bucket that says that it is this incarnation of the region's.
 async fn bucket(region: usize, incarnation: u32) -> Arc<MemoryBucket> {
     let bucket = Arc::new(MemoryBucket::new("b"));
-    mark(&bucket, region, incarnation).await;
+    mark(&*bucket, region, incarnation).await;
     bucket
 }
 
-async fn mark(bucket: &MemoryBucket, region: usize, incarnation: u32) {
+pub(super) async fn mark(bucket: &dyn Bucket, region: usize, incarnation: u32) {
     let (volume, region) = (record().uuid, record().regions.remove(region));
     let identity = BucketIdentity { volume, region: region.name, incarnation, bucket: region.bucket };
     let name = BucketIdentity::object_of("demo");
@@ -49,7 +49,7 @@ async fn store(bucket: &MemoryBucket, slice: u64) {
     bucket.put_new(&object_name("demo", &key(slice)), Bytes::from_static(DATA), crc32c::crc32c(DATA)).await.unwrap();
 }
 
-fn copy(slice: u64, to: u32, from: &[u32]) -> v1::Lease {
+pub(super) fn copy(slice: u64, to: u32, from: &[u32]) -> v1::Lease {
     let BlockKey { slice, index, size } = key(slice);
     v1::Lease {
         task: vec![to as u8; 16].into(),
@@ -63,7 +63,7 @@ fn copy(slice: u64, to: u32, from: &[u32]) -> v1::Lease {
 }
 
 /// Executes a task. Returns the region that it copied from, or why it failed.
-async fn execute(tasks: &Tasks, lease: &v1::Lease) -> Result<u32, String> {
+pub(super) async fn execute(tasks: &Tasks, lease: &v1::Lease) -> Result<u32, String> {
     match tasks.execute(lease, &Progress::new(lease, None)).await {
         Done::Copied(copied) => Ok(copied.from_region),
         Done::Failed(failure) => Err(failure.reason),
@@ -87,7 +87,7 @@ async fn law_12_a_worker_that_knows_a_regions_old_bucket_proves_nothing_and_asks
     assert_eq!(capacity.slots_for(RegionId(1)), 0, "others may know the new bucket");
     assert!(capacity.slots_for(RegionId(2)) > 0);
     // The new one is at the same address.
-    mark(&target, 1, 1).await;
+    mark(&*target, 1, 1).await;
     assert_eq!(execute(&tasks, &replaced).await, Ok(0));
     assert!(running.capacity().slots_for(RegionId(1)) > 0);
     assert_eq!(

@@ -117,6 +117,12 @@ impl Bucket for ObservedBucket {
         self.bucket.old_versions(name).await
     }
 
+    #[cfg(feature = "s3")]
+    fn locate(self: Arc<Self>, name: &str) -> Option<farshore_objects::Located> {
+        // The caller counts its copies.
+        self.bucket.clone().locate(name)
+    }
+
     fn url(&self) -> &str {
         self.bucket.url()
     }
