@@ -71,7 +71,7 @@ pub fn volume_with_bucket() -> VolumeRecord {
 /// Carries out an operation of the session that [`write`] opens, which takes the sequences up to 3.
 pub async fn ask(node: &Node, sequence: u64, op: Op) -> Reply {
     let (sequence, acknowledged) = (Sequence(sequence), Sequence(sequence - 1));
-    let request = SessionRequest { session: WRITER, sequence, acknowledged, at: None, op };
+    let request = SessionRequest { session: WRITER, sequence, acknowledged, at: None, op: op.into() };
     match node.propose_shared(SharedBody::Batch(vec![request])).await.unwrap() {
         Response::Shared { mut outcomes, .. } => outcomes.remove(0).unwrap(),
         other => panic!("{other:?}"),

@@ -22,6 +22,7 @@ use crate::replicate::observe::{Figures, Observations};
 use crate::serve::audit::AuditLog;
 use crate::serve::ingress::{ClientRegistry, Ingress, Queues};
 use crate::serve::merges::MergeLeases;
+use crate::serve::repacks::RepackLeases;
 use farshore_macros::SendSync;
 use farshore_types::{Chain, ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
@@ -96,6 +97,7 @@ pub struct Node {
     pub(crate) ledgers: Arc<Ledgers>,
     pub(crate) dispatch: Arc<Dispatch>,
     pub(crate) merges: MergeLeases,
+    pub(crate) repacks: RepackLeases,
     pub(crate) full_sync: Arc<FullSync>,
     pub observations: Arc<Observations>,
     pub(crate) figures: Arc<Figures>,
@@ -171,6 +173,7 @@ impl Node {
             ledgers,
             dispatch,
             merges: MergeLeases::default(),
+            repacks: RepackLeases::default(),
             full_sync,
             observations,
             figures,

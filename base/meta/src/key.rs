@@ -21,6 +21,8 @@
 //! | `s` index row | slice index: the locations of the live slices of a group of ids |
 //! | `y` slice ino chunk index sub | an extent that refers to a slice which is stored elsewhere |
 //! | `z` slice | a slice that only such extents show |
+//! | `+` slice | the parts of a pack to which extents refer |
+//! | `-` slice | a pack of which less than half is live |
 //! | `p` index slice | the sources of a slice that a merge, an append or a salvage added at this index |
 //! | `j` kind subject | the progress of an unfinished job |
 //! | `C` clone copy | a directory of an unfinished clone whose entries are not all copied |
@@ -135,6 +137,8 @@ pub(crate) const SNAPSHOT_WORK_TAG: u8 = b'n';
 pub(crate) const REMOVED_LINK_TAG: u8 = b'M';
 pub(crate) const WITHHELD_TAG: u8 = b'?';
 pub(crate) const SCOPE_TAG: u8 = b'%';
+pub(crate) const PACK_TAG: u8 = b'+';
+pub(crate) const SPARSE_PACK_TAG: u8 = b'-';
 
 /// The byte that stands for [`JobId::Reclaim`] in a job's key.
 const RECLAIM: u8 = 0;
@@ -150,6 +154,8 @@ const TAKE_SNAPSHOT: u8 = 8;
 const DELETE_SNAPSHOT: u8 = 9;
 /// The same for [`JobId::EmptyTrash`].
 const EMPTY_TRASH: u8 = 2;
+/// The same for [`JobId::Repack`].
+const REPACK: u8 = 10;
 
 /// The version that introduced the kind of row that has this key.
 pub(crate) fn since(key: &[u8]) -> u32 {
@@ -167,6 +173,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&REMOVED_LINK_TAG) => farshore_types::trash::REMOVED_LINKS_SINCE,
         Some(&WITHHELD_TAG) => farshore_types::WITHHELD_SINCE,
         Some(&SCOPE_TAG) => farshore_types::quota::SCOPES_SINCE,
+        Some(&(PACK_TAG | SPARSE_PACK_TAG)) => farshore_types::pack::PACKS_SINCE,
         _ => FIRST_VERSION,
     }
 }
@@ -306,16 +313,32 @@ pub(crate) fn reference(slice: SliceId, ino: Ino, ExtentKey { chunk, order }: Ex
     references_in(slice, ino).with_id(chunk.into()).with_id(order.index.0).with_id(order.sub.into())
 }
 
+/// The inverse of [`reference`].
+pub(crate) fn reference_of(key: &[u8]) -> Result<(SliceId, Ino, ExtentKey), StorageError> {
+    let mut ids = Unpack(key.get(1..).unwrap_or_default());
+    let mut parse = || {
+        let (slice, ino, chunk) = (SliceId(ids.id()?), Ino(ids.id()?), u32::try_from(ids.id()?).ok()?);
+        let order = ExtentOrder { index: LogIndex(ids.id()?), sub: u16::try_from(ids.id()?).ok()? };
+        Some((slice, ino, ExtentKey { chunk, order }))
+    };
+    parse().ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key of a reference names no extent"))
+}
+
 /// The file and the chunk in the key of a reference.
 pub(crate) fn referrer_of(key: &[u8]) -> Result<(Ino, u32), StorageError> {
-    let mut ids = Unpack(key.get(1..).unwrap_or_default());
-    let [_slice, ino, chunk] = [ids.id(), ids.id(), ids.id()];
-    let found = ino.map(Ino).zip(chunk.and_then(|chunk| u32::try_from(chunk).ok()));
-    found.ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key of a reference names no chunk"))
+    reference_of(key).map(|(_, ino, at)| (ino, at.chunk))
 }
 
 pub(crate) fn detached(slice: SliceId) -> Key {
     Key::tag(DETACHED_TAG).with_id(slice.0)
+}
+
+pub(crate) fn pack(slice: SliceId) -> Key {
+    Key::tag(PACK_TAG).with_id(slice.0)
+}
+
+pub(crate) fn sparse_pack(slice: SliceId) -> Key {
+    Key::tag(SPARSE_PACK_TAG).with_id(slice.0)
 }
 
 pub(crate) fn sources_at(added: LogIndex) -> Key {
@@ -335,6 +358,7 @@ pub(crate) fn job(job: JobId) -> Key {
         JobId::TakeSnapshot => Key::tag(JOB_TAG).with(&[TAKE_SNAPSHOT]),
         JobId::DeleteSnapshot(index) => Key::tag(JOB_TAG).with(&[DELETE_SNAPSHOT]).with_id(index.0),
         JobId::MarkWaste => Key::tag(JOB_TAG).with(&[MARK_WASTE]),
+        JobId::Repack(pack) => Key::tag(JOB_TAG).with(&[REPACK]).with_id(pack.0),
     }
 }
 
@@ -348,6 +372,7 @@ pub(crate) fn job_of(key: &[u8]) -> Result<JobId, StorageError> {
         [JOB_TAG, TAKE_SNAPSHOT] => Some(JobId::TakeSnapshot),
         [JOB_TAG, DELETE_SNAPSHOT, index @ ..] => Unpack(index).id().map(|index| JobId::DeleteSnapshot(LogIndex(index))),
         [JOB_TAG, MARK_WASTE] => Some(JobId::MarkWaste),
+        [JOB_TAG, REPACK, pack @ ..] => Unpack(pack).id().map(|pack| JobId::Repack(SliceId(pack))),
         _ => None,
     };
     job.ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key names no job that this build knows"))

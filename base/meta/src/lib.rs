@@ -25,6 +25,7 @@ mod key;
 pub mod kv;
 mod locks;
 mod packed;
+mod packs;
 mod paths;
 mod query;
 mod quotas;
@@ -71,6 +72,7 @@ pub use holes::MAX_SCANNED;
 pub use jobs::next_job;
 pub use journals::{JournalRecord, LeaseInTheWay, journals, lease_holder, leases_in_the_way};
 pub use locks::{locked_files, locks_of};
+pub use packs::{is_pack_within, pack_page, packs_to_repack, sparse_pack};
 pub use paths::{Paths, paths_of, resolve};
 pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,

@@ -73,6 +73,8 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
         Query::Sources { ino, slice, added } => {
             let added = if added.is_some() { *added } else { slice_record(kv, *slice)?.map(|record| record.added) };
             Ok(QueryReply::Sources(match added.map(|added| crate::sources(kv, *slice, added)).transpose()?.flatten() {
+                // The sources of a pack belong to no file, and any file may have come from it.
+                Some(sources) if sources.ino == Ino::ROOT => Some(sources),
                 Some(sources) if sources.ino == *ino || within(&kv, sources.ino, root)? => Some(sources),
                 Some(sources) if refers_to(kv, *ino, *slice)? => Some(sources),
                 _ => None,

@@ -80,14 +80,13 @@ impl ReverseReplay {
             SharedBody::Control(Control::CloseSession { session }) => drop(self.closed.insert(*session)),
             SharedBody::Control(_) => {}
             SharedBody::Batch(requests) => {
-                let effective = |request: &SessionRequest| SessionRequest { op: request.op.effective().into_owned(), ..*request };
-                let requests: Vec<SessionRequest> = requests.iter().map(effective).collect();
-                let sizes = slice_sizes(&images, &requests)?;
-                for request in &requests {
+                let requests: Vec<_> = requests.iter().filter_map(|request| Some((request, request.op.effective()?))).collect();
+                let sizes = slice_sizes(&images, requests.iter().map(|(_, op)| &**op))?;
+                for (request, op) in &requests {
                     let Some(Ok(reply)) = replies.remove(&(request.session, request.sequence)) else { continue };
-                    let Some(mut operation) = self.describe(kv, entry, request, &reply)? else { continue };
-                    operation.ranges = ranges(&request.op, &reply, &sizes);
-                    if let (Op::AppendSlices { .. }, Reply::Attr(attr)) = (&request.op, &reply) {
+                    let Some(mut operation) = self.describe(kv, entry, (request, op), &reply)? else { continue };
+                    operation.ranges = ranges(op, &reply, &sizes);
+                    if let (Op::AppendSlices { .. }, Reply::Attr(attr)) = (&**op, &reply) {
                         // The cluster has chosen the place: the bytes are the file's last ones.
                         let length = operation.ranges.iter().map(|range| range.length).sum();
                         operation.ranges = vec![ByteRange { offset: attr.size.saturating_sub(length), length }];
@@ -155,11 +154,11 @@ impl ReverseReplay {
         &mut self,
         kv: &dyn KvRead,
         entry: &SharedEntry,
-        request: &SessionRequest,
+        (request, op): (&SessionRequest, &Op),
         reply: &Reply,
     ) -> Result<Option<LostOperation>, StorageError> {
         let attr = if let Reply::Attr(attr) | Reply::Removed(attr) = reply { Some(attr) } else { None };
-        let Some((verb, at, name)) = subject(&request.op) else { return Ok(None) };
+        let Some((verb, at, name)) = subject(op) else { return Ok(None) };
         if matches!(verb, Verb::Write | Verb::Truncate) && attr.is_some_and(|attr| attr.version != self.next) {
             return Ok(None);
         }
@@ -167,7 +166,7 @@ impl ReverseReplay {
         if let (Verb::Create | Verb::Mkdir | Verb::Clone, Some(ino)) = (verb, ino) {
             self.name(ino, at, name);
         }
-        let to = match &request.op {
+        let to = match op {
             Op::Rename { new_parent, new_name, .. } => self.path(kv, *new_parent, new_name)?,
             Op::SetXattr { name, .. } => Some(name.clone()),
             Op::SetFlags { flags, .. } => Some(flags.letters().into_bytes()),
@@ -282,8 +281,11 @@ fn slices(op: &Op) -> &[NewSlice] {
 }
 
 /// The sizes of all slices that an entry can have dropped.
-fn slice_sizes(images: &[BeforeImage<'_>], requests: &[SessionRequest]) -> Result<BTreeMap<SliceId, u32>, StorageError> {
-    let added = requests.iter().flat_map(|request| slices(&request.op));
+fn slice_sizes<'a>(
+    images: &[BeforeImage<'_>],
+    ops: impl Iterator<Item = &'a Op>,
+) -> Result<BTreeMap<SliceId, u32>, StorageError> {
+    let added = ops.flat_map(slices);
     let mut sizes: BTreeMap<_, _> = added.map(|slice| (slice.id, slice.size)).collect();
     for image in images {
         sizes.extend(crate::rewind::slice_in(image.key, image.value)?.map(|slice| (slice.id, slice.size)));

@@ -271,6 +271,11 @@ impl Extent {
         self.merged.as_ref().map_or(self.length, |merged| merged.ranges.iter().map(|range| range.length).sum())
     }
 
+    /// The slice to which the extent refers, and the bytes that it has of it.
+    pub fn referred(&self) -> Option<(SliceId, ChunkRange)> {
+        self.reference.map(|Reference { slice, offset }| (slice, ChunkRange { position: offset, length: self.size() }))
+    }
+
     /// The entry that added the extent with this key.
     pub fn added(&self, key: ExtentOrder) -> LogIndex {
         self.merged.as_ref().map_or(key.index, |merged| merged.added)

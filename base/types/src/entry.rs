@@ -3,12 +3,12 @@
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 
 use crate::{
-    BucketId, ClusterId, ControlTime, Epoch, EpochId, Ino, LogTime, Op, RegionChange, Sequence, SessionId, Slot, VolumeRecord,
+    AnyOp, BucketId, ClusterId, ControlTime, Epoch, EpochId, Ino, LogTime, RegionChange, Sequence, SessionId, Slot, VolumeRecord,
 };
 use serde::{Deserialize, Serialize};
 
 /// One request of a session inside a batch.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRequest {
     pub session: SessionId,
     pub sequence: Sequence,
@@ -16,7 +16,7 @@ pub struct SessionRequest {
     pub acknowledged: Sequence,
     /// When the client made the change, if it sends it later, on the cluster's clock. Files get this time; `None`: the entry's.
     pub at: Option<LogTime>,
-    pub op: Op,
+    pub op: AnyOp,
 }
 
 /// Describes a session. The client sends it when the session opens.
@@ -177,6 +177,8 @@ pub enum JobId {
     TakeSnapshot,
     /// Removes the tree of the snapshot of this index.
     DeleteSnapshot(crate::LogIndex),
+    /// Moves the references of this pack to the pack that replaces it.
+    Repack(crate::SliceId),
 }
 
 /// The payload of a shared entry.
@@ -189,8 +191,16 @@ pub enum SharedBody {
 
 /// Encodes requests as runs. The requests of a run have the same session, consecutive sequences and the same `acknowledged`.
 mod runs {
-    use super::{LogTime, Op, Sequence, SessionId, SessionRequest};
+    use crate::{AnyOp, ExtendedOp, LogTime, Op, Sequence, SessionId, SessionRequest};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    /// An operation with its `at`. The first two variants have the bytes of the pair of an `Option` and an operation.
+    #[derive(Serialize, Deserialize)]
+    enum Timed<B, E> {
+        Now(B),
+        At(LogTime, B),
+        Extended(Option<LogTime>, E),
+    }
 
     #[derive(Serialize, Deserialize)]
     struct Run<O> {
@@ -198,8 +208,7 @@ mod runs {
         /// The sequence of the first operation.
         sequence: Sequence,
         acknowledged: Sequence,
-        /// Each with its `at`.
-        ops: Vec<(Option<LogTime>, O)>,
+        ops: Vec<O>,
     }
 
     impl<O> Run<O> {
@@ -210,15 +219,20 @@ mod runs {
     }
 
     pub fn serialize<S: Serializer>(requests: &[SessionRequest], serializer: S) -> Result<S::Ok, S::Error> {
-        let mut runs: Vec<Run<&Op>> = Vec::new();
+        let mut runs: Vec<Run<Timed<&Op, &ExtendedOp>>> = Vec::new();
         for request in requests {
+            let timed = match (request.at, &request.op) {
+                (None, AnyOp::Basic(op)) => Timed::Now(op),
+                (Some(at), AnyOp::Basic(op)) => Timed::At(at, op),
+                (at, AnyOp::Extended(op)) => Timed::Extended(at, op),
+            };
             match runs.last_mut().filter(|run| run.continues(request)) {
-                Some(run) => run.ops.push((request.at, &request.op)),
+                Some(run) => run.ops.push(timed),
                 None => runs.push(Run {
                     session: request.session,
                     sequence: request.sequence,
                     acknowledged: request.acknowledged,
-                    ops: vec![(request.at, &request.op)],
+                    ops: vec![timed],
                 }),
             }
         }
@@ -226,10 +240,15 @@ mod runs {
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<SessionRequest>, D::Error> {
-        let runs: Vec<Run<Op>> = Vec::deserialize(deserializer)?;
+        let runs: Vec<Run<Timed<Op, ExtendedOp>>> = Vec::deserialize(deserializer)?;
         let mut requests = Vec::with_capacity(runs.iter().map(|run| run.ops.len()).sum());
         for Run { session, sequence, acknowledged, ops } in runs {
-            for (offset, (at, op)) in (0..).zip(ops) {
+            for (offset, timed) in (0..).zip(ops) {
+                let (at, op) = match timed {
+                    Timed::Now(op) => (None, op.into()),
+                    Timed::At(at, op) => (Some(at), op.into()),
+                    Timed::Extended(at, op) => (at, op.into()),
+                };
                 // Wraps instead of panicking on an invalid batch; apply checks each sequence.
                 let sequence = Sequence(sequence.0.wrapping_add(offset));
                 requests.push(SessionRequest { session, sequence, acknowledged, at, op });
@@ -254,7 +273,7 @@ mod tests {
     use super::*;
 
     fn request(session: u8, sequence: u64, acknowledged: u64) -> SessionRequest {
-        let op = Op::Truncate { ino: Ino(sequence), size: 0 };
+        let op = crate::Op::Truncate { ino: Ino(sequence), size: 0 }.into();
         SessionRequest {
             session: SessionId([session; 16]),
             sequence: Sequence(sequence),

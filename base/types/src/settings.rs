@@ -11,6 +11,8 @@ pub enum Setting {
     RequiredFeatures(Features),
     /// Comes before the `Format` of an encrypted volume. Later ones must wrap the same key.
     Keyring(Keyring),
+    /// Switching it on also requires [`Features::SHARED_SLICES`].
+    Packing(bool),
 }
 
 /// A volume's settings. One that was never set has its default.
@@ -20,6 +22,8 @@ pub struct Settings {
     pub required_features: Features,
     /// `None` unless the volume is encrypted.
     pub keyring: Option<Keyring>,
+    /// Whether clients write small files into [packs](crate::pack).
+    pub packing: bool,
 }
 
 impl Settings {
@@ -27,6 +31,7 @@ impl Settings {
         match setting {
             Setting::RequiredFeatures(features) => self.required_features = features,
             Setting::Keyring(keyring) => self.keyring = Some(keyring),
+            Setting::Packing(packing) => self.packing = packing,
         }
     }
 }

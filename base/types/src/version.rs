@@ -33,7 +33,8 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
             "The volume's time becomes right again after a clock that was ahead. A failover keeps the newest keys that its region has got. \
              A snapshot can be restored however often its files were copied, and names the clients whose changes it lacks. \
              A wrong clock deletes no snapshot of a schedule. \
-             The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies.",
+             The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies. \
+             Write-back keeps the overwriting of files back too, and small files can share objects.",
         ),
         _ => None,
     }
@@ -132,6 +133,7 @@ impl Setting {
         match self {
             Setting::RequiredFeatures(_) => 2,
             Setting::Keyring(_) => crate::CODECS_SINCE,
+            Setting::Packing(_) => crate::pack::PACKS_SINCE,
         }
     }
 }
@@ -144,6 +146,7 @@ impl JobId {
             JobId::CloneTree(_) => 2,
             JobId::CountUsage => crate::quota::QUOTAS_SINCE,
             JobId::TakeSnapshot | JobId::DeleteSnapshot(_) => crate::snapshot::SNAPSHOTS_SINCE,
+            JobId::Repack(_) => crate::pack::PACKS_SINCE,
             JobId::Reclaim(_) | JobId::MarkWaste => 2,
         }
     }

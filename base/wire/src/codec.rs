@@ -1,6 +1,7 @@
 //! Encodes the types of `farshore-types` as postcard inside protobuf frames, and checks the header of the handshake.
 
 use crate::v1;
+use farshore_types::AnyOp;
 use serde::{Serialize, de::DeserializeOwned};
 use std::ops::RangeInclusive;
 
@@ -37,6 +38,29 @@ pub fn encode<T: Serialize>(value: &T) -> prost::bytes::Bytes {
 /// Decodes a value from a peer's postcard bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     postcard::from_bytes(bytes).map_err(|error| CodecError::Malformed(error.to_string()))
+}
+
+impl v1::Request {
+    /// A request that opens nothing, for a change that is made now.
+    pub fn new(sequence: u64, op: &AnyOp) -> v1::Request {
+        match op {
+            AnyOp::Basic(op) => v1::Request { sequence, op: encode(op), ..Default::default() },
+            AnyOp::Extended(op) => v1::Request { sequence, extended_op: encode(op), ..Default::default() },
+        }
+    }
+
+    /// The length of the encoded operation.
+    pub fn op_bytes(&self) -> usize {
+        self.op.len() + self.extended_op.len()
+    }
+
+    pub fn decode_op(&self) -> Result<AnyOp, CodecError> {
+        if self.extended_op.is_empty() {
+            decode(&self.op).map(AnyOp::Basic)
+        } else {
+            decode(&self.extended_op).map(AnyOp::Extended)
+        }
+    }
 }
 
 /// A header for this build. `group` is 0 if it is not known yet.

@@ -250,7 +250,7 @@ impl Load {
             sequence: Sequence(session.sequence),
             acknowledged: Sequence(session.acknowledged),
             at: None,
-            op,
+            op: op.into(),
         }
     }
 

@@ -104,8 +104,13 @@ async fn call(node: Arc<Node>, number: u8, stop: Arc<AtomicBool>) -> Result<Vec<
         let sequence = answers.len() as u64 + 1;
         let name = format!("caller-{number}-{run}-{sequence:012}").into_bytes();
         let op = Op::Make { parent: Ino::ROOT, name, node: NewNode::File, mode: 0o644, uid: 0, gid: 0 };
-        let request =
-            SessionRequest { session, sequence: Sequence(sequence), acknowledged: Sequence(sequence - 1), at: None, op };
+        let request = SessionRequest {
+            session,
+            sequence: Sequence(sequence),
+            acknowledged: Sequence(sequence - 1),
+            at: None,
+            op: op.into(),
+        };
         let asked = Instant::now();
         match node.propose_shared(SharedBody::Batch(vec![request])).await.doing("create")? {
             Response::Shared { outcomes, .. } if outcomes.iter().all(Result::is_ok) => {}

@@ -128,7 +128,7 @@ impl<'w> Caller<'w> {
     /// Sends requests, numbered from `first`, without waiting for answers. Acknowledges the answers up to `acknowledged`.
     pub fn say(&mut self, acknowledged: u64, first: u64, ops: &[Op]) {
         let requests =
-            (first..).zip(ops).map(|(sequence, op)| v1::Request { sequence, op: encode(op), open: false, at_us: 0 }).collect();
+            (first..).zip(ops).map(|(sequence, op)| v1::Request { sequence, op: encode(op), ..Default::default() }).collect();
         self.send(Send::Requests(v1::Requests { acknowledged, requests }));
     }
 

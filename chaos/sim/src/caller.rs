@@ -277,7 +277,7 @@ impl Session {
     }
 
     fn queue(&mut self, op: Op, flight: Option<Flight>) -> Request {
-        let request = Request { sequence: self.next, op: encode(&op), open: false, at_us: 0 };
+        let request = Request { sequence: self.next, op: encode(&op), ..Default::default() };
         self.operations.push_back((self.next, op, flight));
         self.next += 1;
         request
@@ -292,12 +292,8 @@ impl Session {
 
     /// Resends all unanswered requests with their original sequences (law 10).
     async fn resend(&self, connection: &Connection) -> Result<(), End> {
-        let requests = self.operations.iter().map(|(sequence, op, _)| Request {
-            sequence: *sequence,
-            op: encode(op),
-            open: false,
-            at_us: 0,
-        });
+        let requests =
+            self.operations.iter().map(|(sequence, op, _)| Request { sequence: *sequence, op: encode(op), ..Default::default() });
         let queries = self.questions.iter().map(|(id, (query, _))| QueryRequest {
             id: *id,
             query: encode(query),

@@ -6,8 +6,10 @@ use crate::common::NEWEST_VERSION;
 use farshore_changelog::extend;
 use farshore_meta::Stamped;
 use farshore_meta::kv::{Memory, Store};
+use farshore_types::pack::{PackedWrite, Repack};
 use farshore_types::{
-    BlockKey, BucketId, Chain, Digest, LogIndex, NewSlice, Op, Outcome, Sequence, SessionId, SharedBody, SliceId, blocks_of,
+    AnyOp, BlockKey, BucketId, Chain, Digest, ExtendedChange, ExtendedOp, LogIndex, NewSlice, Op, Outcome, Sequence, SessionId,
+    SessionRequest, SharedBody, SliceId, blocks_of,
 };
 use std::collections::BTreeMap;
 
@@ -133,5 +135,13 @@ pub fn checksums_of(op: &Op) -> Vec<(SliceId, Vec<u32>)> {
 
 fn committed_by(body: &SharedBody) -> BTreeMap<SliceId, Vec<u32>> {
     let SharedBody::Batch(requests) = body else { return BTreeMap::new() };
-    requests.iter().flat_map(|request| checksums_of(&request.op)).collect()
+    let of = |request: &SessionRequest| match &request.op {
+        AnyOp::Basic(op) => checksums_of(op),
+        AnyOp::Extended(
+            ExtendedOp::Apply { change: ExtendedChange::WritePacked(PackedWrite { pack, .. }), .. }
+            | ExtendedOp::Repack(Repack { to: pack, .. }),
+        ) => vec![(pack.id, pack.checksums.clone())],
+        AnyOp::Extended(ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. }) => vec![],
+    };
+    requests.iter().flat_map(of).collect()
 }

@@ -198,7 +198,7 @@ impl Writer {
         while session.unanswered.len() < WINDOW {
             let Some(planned) = session.work.next_planned(&self.common.dice) else { break };
             session.work.upload(&planned);
-            fresh.push(Request { sequence: session.next, op: encode(&planned.op), open: false, at_us: 0 });
+            fresh.push(Request { sequence: session.next, op: encode(&planned.op), ..Default::default() });
             session.queue(planned);
         }
         if fresh.is_empty() {
@@ -234,7 +234,7 @@ impl Session {
         let requests = self
             .unanswered
             .iter()
-            .map(|(sequence, planned)| Request { sequence: *sequence, op: encode(&planned.op), open: false, at_us: 0 })
+            .map(|(sequence, planned)| Request { sequence: *sequence, op: encode(&planned.op), ..Default::default() })
             .collect();
         Requests { acknowledged: self.acknowledged, requests }
     }

@@ -3,9 +3,10 @@
 use super::driver::{Driver, End};
 use super::{Done, OpError};
 use crate::invalidation::Invalidation;
-use farshore_types::{ErrorKind, Grant, Ino, LogIndex, Outcome, QueryReply, Reply};
+use farshore_types::{ErrorKind, Grant, Ino, Locked, LogIndex, Outcome, QueryReply, Reply};
 use farshore_wire::decode;
 use farshore_wire::v1::{self, server_frame::Frame as Recv};
+use std::sync::atomic::Ordering;
 
 impl Driver {
     pub(super) fn received(&mut self, message: v1::ServerFrame) -> Option<End> {
@@ -25,8 +26,13 @@ impl Driver {
                 self.finder.learn(&nodes.addresses);
                 self.shared.learn_machine(nodes.machine);
                 self.shared.learn_losses(nodes.lacks_blocks, false);
+                self.shared.packing.store(nodes.packing, Ordering::Release);
                 self.tell_streams(|streams| streams.upgraded(nodes.machine));
                 self.config.stores.on_volume_record(self.rank, &nodes.volume, &mut self.config.reports);
+                None
+            }
+            Recv::Repack(repack) => {
+                *self.shared.leased_pack.locked() = decode(&repack.pack).ok();
                 None
             }
             // Leases go to workers, which have their own streams. A second welcome and a renewal's answer carry nothing new.

@@ -448,6 +448,7 @@ impl Driver {
         // A failover may have gone back to before the version was raised.
         self.shared.machine.store(welcome.machine, Ordering::Release);
         self.shared.learn_losses(welcome.lacks_blocks, true);
+        self.shared.packing.store(welcome.packing, Ordering::Release);
         self.config.stores.on_volume_record(rank, &welcome.volume, &mut self.config.reports);
         let first = !self.opened;
         self.opened = true;

@@ -25,7 +25,7 @@ impl Driver {
         }
         for Abandoned { op, waiter, unapplied } in abandoned {
             let is_wanted = !waiter.answer.is_closed() && waiter.of_session.is_none() && waiter.of_history == history;
-            if is_wanted && !is_fenced && may_repeat(&op, unapplied) {
+            if is_wanted && !is_fenced && op.basic().is_some_and(|op| may_repeat(op, unapplied)) {
                 self.window.take(op, waiter);
             } else {
                 let _ = waiter.answer.send(Err(OpError::SessionLost));

@@ -45,7 +45,7 @@ impl Session {
         self.check_version(op.since())?;
         let (answer, receiver) = oneshot::channel();
         let waiter = OpWaiter { answer, open, at, of_session, of_history: self.history() };
-        self.ask(&self.ops, OpRequest { op, waiter }, receiver).await
+        self.ask(&self.ops, OpRequest { op: op.into(), waiter }, receiver).await
     }
 }
 

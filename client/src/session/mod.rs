@@ -21,6 +21,7 @@ mod ended;
 mod leased;
 pub(crate) mod link;
 mod mirror;
+mod pipelined;
 mod region;
 mod requests;
 pub mod streams;
@@ -32,6 +33,7 @@ pub(crate) use crate::error::OpError;
 pub(crate) use contact::while_awake;
 pub(crate) use driver::SessionConfig;
 pub(crate) use mirror::Mirror;
+pub(crate) use pipelined::{PendingAnswer, TOGETHER_MAX};
 pub(crate) use region::RegionConfig;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{PausedSession, SessionState, Vacancy};
@@ -42,9 +44,10 @@ use crate::session::streams::QueryClass;
 use clock::ClusterClock;
 use contact::Contact;
 use farshore_macros::{SendSync, boxed};
+use farshore_types::pack::SparsePack;
 use farshore_types::{
-    Access, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Grant, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply, Reply,
-    VolumeRecord,
+    Access, AnyOp, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Grant, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply,
+    Reply, VolumeRecord,
 };
 use farshore_wire::boot_us;
 use farshore_wire::v1;
@@ -94,7 +97,7 @@ type OpAnswer = Result<Done, OpError>;
 type QueryAnswer = Result<(QueryReply, LogIndex), OpError>;
 
 pub(crate) struct OpRequest {
-    pub op: Op,
+    pub op: AnyOp,
     pub waiter: OpWaiter,
 }
 
@@ -147,6 +150,10 @@ pub(crate) struct Shared {
     /// Whether the cluster has said last that blocks may be lost, and how often it has begun to say so (law 35).
     lacks_blocks: AtomicBool,
     warnings: AtomicU64,
+    /// Whether the cluster has said last that small files go into packs.
+    packing: AtomicBool,
+    /// The pack that the leader has leased to this client, until the client begins to repack it.
+    leased_pack: Mutex<Option<SparsePack>>,
     /// The bucket that a new session registers (law 12); `None` for a reader.
     bucket: Mutex<Option<BucketId>>,
     /// The rights of the last welcome.
@@ -247,6 +254,8 @@ impl Session {
             machine: AtomicU32::new(0),
             lacks_blocks: AtomicBool::new(false),
             warnings: AtomicU64::new(0),
+            packing: AtomicBool::new(false),
+            leased_pack: Mutex::default(),
             bucket: config.info.bucket.into(),
             grant: Mutex::new(Grant::ALL),
             orders: Default::default(),
@@ -277,22 +286,6 @@ impl Session {
     /// [`Session::count_open`] and [`Query::Open`] had followed. [`Done::opened`] says whether it does.
     pub(crate) async fn call_to(&self, op: Op, open: bool) -> OpAnswer {
         self.call_past_leases(op, open, None).await.0
-    }
-
-    /// As [`Session::call_to`] and [`Session::call_at`], but only the session `generation` may send the operation. Returns as soon
-    /// as the operation is in the session's queue. The receiver gets the answer.
-    pub(crate) async fn begin(
-        &self,
-        op: Op,
-        (open, at): (bool, Option<LogTime>),
-        generation: u64,
-    ) -> Result<oneshot::Receiver<OpAnswer>, OpError> {
-        self.check_version(op.since())?;
-        let (answer, receiver) = oneshot::channel();
-        let waiter = OpWaiter { answer, open, at, of_session: Some(generation), of_history: self.history() };
-        let send = self.ops.send(OpRequest { op, waiter });
-        within(self.call_timeout, async { send.await.map_err(|_| OpError::Closed) }).await?;
-        Ok(receiver)
     }
 
     /// Sends a query, again after every lost connection, and waits for the answer.
@@ -368,6 +361,14 @@ impl Session {
 
     pub(crate) fn may_lack_blocks(&self) -> bool {
         self.shared.lacks_blocks.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn packs(&self) -> bool {
+        self.shared.packing.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn take_leased_pack(&self) -> Option<SparsePack> {
+        self.shared.leased_pack.locked().take()
     }
 
     /// How often the cluster has begun to say that blocks may be lost.

@@ -4,7 +4,7 @@ use super::driver::{BATCH_MAX, Driver, QueryWaiter, RESEND_FIRST, RESEND_MAX};
 use super::link::frame;
 use super::{OpError, OpRequest, QueryRequest};
 use crate::backoff;
-use farshore_types::{ErrorKind, FIRST_VERSION, Op, Query};
+use farshore_types::{AnyOp, ErrorKind, FIRST_VERSION, Op, Query};
 use farshore_wire::encode;
 use farshore_wire::v1::{self, client_frame::Frame as Send};
 use std::sync::atomic::Ordering;
@@ -56,10 +56,10 @@ impl Driver {
         for &sequence in sequences {
             self.refuse_if_too_new(sequence);
             let (op, waiter) = self.window.send(sequence).expect("only unanswered sequences are sent");
-            let op = if self.grant.is_confined() { encode(&op.clone().translated(&self.grant)) } else { encode(op) };
-            let (open, at_us) = (waiter.open, waiter.at.map_or(0, |at| at.0));
-            bytes += op.len();
-            requests.push(v1::Request { sequence, op, open, at_us });
+            let translated = self.grant.is_confined().then(|| op.clone().translated(&self.grant));
+            let request = v1::Request::new(sequence, translated.as_ref().unwrap_or(op));
+            bytes += request.op_bytes();
+            requests.push(v1::Request { open: waiter.open, at_us: waiter.at.map_or(0, |at| at.0), ..request });
             if requests.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
                 self.push_requests(std::mem::take(&mut requests));
                 bytes = 0;
@@ -75,7 +75,7 @@ impl Driver {
         if let Some((op, waiter)) = self.window.get_mut(sequence)
             && op.since() > version
         {
-            *op = Op::ReleaseLeases { dirs: Vec::new() };
+            *op = Op::ReleaseLeases { dirs: Vec::new() }.into();
             let answer = std::mem::replace(&mut waiter.answer, oneshot::channel().0);
             let _ = answer.send(Err(OpError::Refused(ErrorKind::Unsupported)));
         }
@@ -116,6 +116,7 @@ impl Driver {
 }
 
 /// Whether programs can see the effect of an operation in the volume's files.
-fn changes_files(op: &Op) -> bool {
-    op.subjects().next().is_some() && !matches!(op, Op::Lock { .. } | Op::Merge(_) | Op::Salvage(_))
+fn changes_files(op: &AnyOp) -> bool {
+    op.effective()
+        .is_some_and(|op| op.subjects().next().is_some() && !matches!(*op, Op::Lock { .. } | Op::Merge(_) | Op::Salvage(_)))
 }

@@ -8,7 +8,7 @@
 //! sent, and those that arrived after the end. The cluster applies sequences in order, so it has applied no sequence after an
 //! unapplied one.
 
-use farshore_types::Op;
+use farshore_types::AnyOp;
 use std::collections::BTreeMap;
 
 /// Sequences that may lie above the acknowledged one; beyond it operations wait in their queue.
@@ -16,7 +16,7 @@ pub(super) const WINDOW_MAX: u64 = 1024;
 
 #[derive(Debug)]
 struct Unanswered<W> {
-    op: Op,
+    op: AnyOp,
     waiter: W,
     /// How often the operation was sent.
     sent: u32,
@@ -25,7 +25,7 @@ struct Unanswered<W> {
 /// An operation whose session ended before its answer.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Abandoned<W> {
-    pub op: Op,
+    pub op: AnyOp,
     pub waiter: W,
     /// Whether the cluster has certainly not applied it.
     pub unapplied: bool,
@@ -61,7 +61,7 @@ impl<W> Window<W> {
     }
 
     /// Adds an operation and returns its sequence. The window must have a free slot.
-    pub fn take(&mut self, op: Op, waiter: W) -> u64 {
+    pub fn take(&mut self, op: AnyOp, waiter: W) -> u64 {
         assert!(self.free_slots() > 0, "the caller looks at the room first");
         let sequence = self.next;
         self.next += 1;
@@ -70,14 +70,14 @@ impl<W> Window<W> {
     }
 
     /// Returns an unanswered operation, which the caller is about to send.
-    pub fn send(&mut self, sequence: u64) -> Option<(&Op, &W)> {
+    pub fn send(&mut self, sequence: u64) -> Option<(&AnyOp, &W)> {
         let Unanswered { op, waiter, sent } = self.unanswered.get_mut(&sequence)?;
         *sent += 1;
         Some((&*op, &*waiter))
     }
 
     /// An unanswered operation and its caller, which may be replaced if the cluster has certainly not applied the sequence.
-    pub fn get_mut(&mut self, sequence: u64) -> Option<(&mut Op, &mut W)> {
+    pub fn get_mut(&mut self, sequence: u64) -> Option<(&mut AnyOp, &mut W)> {
         self.unanswered.get_mut(&sequence).map(|Unanswered { op, waiter, .. }| (op, waiter))
     }
 
@@ -126,10 +126,10 @@ impl<W> Window<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::Ino;
+    use farshore_types::{Ino, Op};
 
-    fn op(n: u64) -> Op {
-        Op::Truncate { ino: Ino(n), size: 0 }
+    fn op(n: u64) -> AnyOp {
+        Op::Truncate { ino: Ino(n), size: 0 }.into()
     }
 
     #[test]

@@ -38,6 +38,8 @@ pub struct Faults {
     pub opens_nothing: AtomicBool,
     pub queries: AtomicU64,
     pub batches: AtomicU64,
+    /// Those of the batches that are only the periodic report of a journal.
+    pub reports: AtomicU64,
     /// The rank in each hello.
     pub ranks: Mutex<Vec<Rank>>,
     /// Start a new epoch right before this many commits of slices.
@@ -135,7 +137,7 @@ impl State {
         START_US + self.began.elapsed().as_micros() as u64
     }
 
-    fn read<T>(&self, f: impl FnOnce(&dyn KvRead) -> T) -> T {
+    pub fn read<T>(&self, f: impl FnOnce(&dyn KvRead) -> T) -> T {
         f(&*self.store.read().unwrap())
     }
 
@@ -364,6 +366,7 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
         volume: encode(&state.record),
         mirror: state.faults.mirror.load(Ordering::Relaxed),
         machine: if state.faults.names_no_version.load(Ordering::Relaxed) { 0 } else { MACHINE_VERSION },
+        packing: state.read(|kv| farshore_meta::settings(kv).unwrap().packing),
         takes_barriers: !state.faults.knows_no_barrier.load(Ordering::Relaxed),
         ..Default::default()
     };
@@ -424,7 +427,8 @@ fn ordered(count: &AtomicU32) -> bool {
 }
 
 /// Makes the state machine refuse a slice with stored lengths, with the error that version 1 has for it.
-fn spoil_if_compressed(op: &mut Op, block_size: u32) {
+fn spoil_if_compressed(op: &mut AnyOp, block_size: u32) {
+    let AnyOp::Basic(op) = op else { return };
     let Op::CommitSlices { slices, .. } = op else { return };
     let has_lengths = |slice: &&mut NewSlice| !split_checksums(&slice.checksums, slice.size, block_size).1.is_empty();
     slices.iter_mut().filter(has_lengths).for_each(|slice| slice.checksums.clear());
@@ -434,7 +438,7 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
     while *state.faults.deaf_to.lock().unwrap() == Some(session) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let is_new = |request: &v1::Request| decode::<Op>(&request.op).unwrap().since() > FIRST_VERSION;
+    let is_new = |request: &v1::Request| request.decode_op().unwrap().since() > FIRST_VERSION;
     if state.faults.names_no_version.load(Ordering::Relaxed) && requests.requests.iter().any(is_new) {
         let _ = out.send(refused(v1::refused::Kind::Unsupported, String::new())).await;
         return false;
@@ -446,7 +450,9 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
     if ordered(&state.faults.busy) {
         replies = requests.requests.iter().map(|r| reply(r.sequence, 0, &Err(ErrorKind::Busy))).collect();
     } else {
-        let mut ops: Vec<Op> = requests.requests.iter().map(|request| decode(&request.op).unwrap()).collect();
+        let mut ops: Vec<AnyOp> = requests.requests.iter().map(|request| request.decode_op().unwrap()).collect();
+        let is_report = matches!(ops[..], [AnyOp::Basic(Op::Journal { action: JournalAction::Report { .. }, .. })]);
+        state.faults.reports.fetch_add(is_report.into(), Ordering::Relaxed);
         if state.faults.names_no_version.load(Ordering::Relaxed) {
             ops.iter_mut().for_each(|op| spoil_if_compressed(op, state.record.block_size));
         }
@@ -457,8 +463,10 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
             at: Some(LogTime(request.at_us)).filter(|at| at.0 > 0),
             op: op.clone(),
         });
-        let commits =
-            ops.iter().any(|op| matches!(op, Op::CommitSlices { .. } | Op::CommitAppend { .. } | Op::AppendSlices { .. }));
+        let commits = ops
+            .iter()
+            .filter_map(AnyOp::basic)
+            .any(|op| matches!(op, Op::CommitSlices { .. } | Op::CommitAppend { .. } | Op::AppendSlices { .. }));
         if commits && ordered(&state.faults.older_epoch) {
             // A new epoch begins just before the commit arrives.
             let count = state.read(|kv| header(kv).unwrap().lineage.0.len()) as u16;

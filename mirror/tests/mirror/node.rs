@@ -162,12 +162,12 @@ pub fn follow(node: &Arc<Node>, upstream: Arc<dyn Upstream>) {
 
 /// Commits operations of the session as one entry. The first one has this sequence.
 pub async fn request(node: &Node, sequence: u64, ops: Vec<Op>) {
-    let request = |(sequence, op)| SessionRequest {
+    let request = |(sequence, op): (u64, Op)| SessionRequest {
         session: SESSION,
         sequence: Sequence(sequence),
         acknowledged: Sequence(sequence - 1),
         at: None,
-        op,
+        op: op.into(),
     };
     node.propose_shared(SharedBody::Batch((sequence..).zip(ops).map(request).collect())).await.unwrap();
 }

@@ -206,7 +206,7 @@ impl Replayer<'_> {
                     Op::Recall { dir, name, take: take @ true } => *take = self.may_take(kv, *dir, name, now)?,
                     _ => {}
                 }
-                requests.push(SessionRequest { session, sequence, acknowledged, at: None, op });
+                requests.push(SessionRequest { session, sequence, acknowledged, at: None, op: op.into() });
             }
         }
         Ok(if requests.is_empty() { SharedBody::Control(NOTHING) } else { SharedBody::Batch(requests) })

@@ -60,9 +60,12 @@ fn verdict(
         if !grant.is_confined() {
             return Ok(Verdict::AllSlices);
         }
-        let owners = match file {
-            Some(ino) => vec![ino],
-            None => farshore_meta::slice_owners(kv, slice)?.into_iter().map(|(ino, _)| ino).collect(),
+        let owners = match (file, farshore_meta::is_pack_within(kv, slice, grant.root)?) {
+            (Some(ino), _) => vec![ino],
+            // A member serves any bytes of a block, and those of a pack may belong to files that the token does not reach.
+            (None, Some(true)) => return Ok(Verdict::ThisSlice),
+            (None, Some(false)) => vec![],
+            (None, None) => farshore_meta::slice_owners(kv, slice)?.into_iter().map(|(ino, _)| ino).collect(),
         };
         for ino in owners {
             if farshore_meta::is_within(kv, ino, grant.root)? {

@@ -1,8 +1,9 @@
 //! Answers the calls that came after `AdminCall`.
 
-use super::{Admin, Failure};
+use super::{Admin, Failure, accepted};
 use crate::replicate::handover::lacking;
-use farshore_types::Grant;
+use farshore_types::pack::PACKS_SINCE;
+use farshore_types::{Control, Grant, Setting, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::UNKNOWN_CALL;
 
@@ -22,7 +23,26 @@ impl Admin {
                 let (blocks, unproven) = self.state.read(|kv| lacking::again(kv, &blocks, &found))?;
                 Ok(ExtendedAnswer::Lacking { blocks, unproven })
             }
+            ExtendedCall::Packing { set } => self.packing(set).await,
+            ExtendedCall::Packs { after } => {
+                Ok(ExtendedAnswer::Packs(self.state.read(|kv| farshore_meta::pack_page(kv, after))?))
+            }
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
+    }
+
+    async fn packing(&self, set: Option<bool>) -> Result<ExtendedAnswer, Failure> {
+        let present = self.state.read(farshore_meta::settings)?.packing;
+        let Some(packing) = set.filter(|packing| *packing != present) else {
+            return Ok(ExtendedAnswer::Packing { packing: present });
+        };
+        let version = self.state.header()?.version;
+        if version < PACKS_SINCE {
+            let message =
+                format!("packing needs version {PACKS_SINCE}, and the volume has {version}; run `farshore upgrade` first");
+            return Err(Failure::Message(message));
+        }
+        accepted(self.shared_log.propose(SharedBody::Control(Control::Set(Setting::Packing(packing)))).await?)?;
+        Ok(ExtendedAnswer::Packing { packing })
     }
 }

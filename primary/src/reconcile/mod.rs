@@ -270,12 +270,13 @@ async fn finish_change(node: &Node, lead: &mut LeaderState, now: LocalTime) {
 
 /// Sends new addresses, a new version and a changed record of the volume to the connected clients. Clients need the addresses to find the
 /// cluster after all earlier nodes were replaced, the version to use new features, and the record to use the buckets of new regions.
-/// They also learn whether blocks may be lost.
+/// They also learn whether blocks may be lost, and whether to pack small files.
 fn announce_to_clients(node: &Node, lead: &mut LeaderState) -> Result<(), ProposeError> {
     let volume = node.state.read(local::known_volume)?.map(|volume| encode(&volume));
     let addresses = node.consensus.member_addresses();
     let (machine, lacks_blocks) = (node.state.header()?.version, node.may_lack_blocks()?);
-    let now = v1::Nodes { addresses, machine, volume: volume.unwrap_or_default(), lacks_blocks };
+    let packing = node.state.read(farshore_meta::settings)?.packing;
+    let now = v1::Nodes { addresses, machine, volume: volume.unwrap_or_default(), lacks_blocks, packing };
     if lead.announced.as_ref() == Some(&now) {
         return Ok(());
     }

@@ -133,7 +133,8 @@ impl Primary {
     }
 
     fn request(&mut self, sequence: u64, op: Op) {
-        let request = SessionRequest { session: ALICE, sequence: Sequence(sequence), acknowledged: Sequence(0), at: None, op };
+        let request =
+            SessionRequest { session: ALICE, sequence: Sequence(sequence), acknowledged: Sequence(0), at: None, op: op.into() };
         self.shared(self.header().lineage.head_id(), vec![SharedBody::Batch(vec![request])]);
     }
 

@@ -4,7 +4,10 @@
 use crate::node::Node;
 use farshore_meta::crowded_chunks;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Access, BucketId, CrowdedChunk, Features, Grant, Ino, SessionId};
+use farshore_types::pack::PACKS_SINCE;
+use farshore_types::{Access, BucketId, Capabilities, CrowdedChunk, Features, Grant, Ino, SessionId};
+use farshore_wire::encode;
+use farshore_wire::v1::{self, server_frame::Frame};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
@@ -65,19 +68,28 @@ impl MergeLeases {
 }
 
 impl Node {
-    /// Leases a chunk to a session until it asks again, or is silent for longer than a session lease. A reader gets none.
+    /// Leases a chunk to a session until it asks again, or is silent for longer than a session lease. A reader gets none. Without
+    /// a chunk, a client that can repack may be sent a pack.
     pub(crate) fn next_merge(
         &self,
         kv: &dyn KvRead,
         session: SessionId,
         grant: &Grant,
-        features: Features,
+        Capabilities { version, features }: Capabilities,
     ) -> Result<Option<CrowdedChunk>, StorageError> {
         let may_merge = grant.background_jobs && grant.access == Access::ReadWrite;
         let Some(bucket) = self.registry.bucket_of(session).filter(|_| may_merge) else { return Ok(None) };
         let (now, lease) = (self.host.boot_us(), self.config.session_lease.as_micros() as u64);
         let lives = |session| self.registry.last_heard(session).is_some_and(|heard| now.saturating_sub(heard) <= lease);
-        self.merges.next(kv, session, (bucket, grant.root, features), lives)
+        let chunk = self.merges.next(kv, session, (bucket, grant.root, features), lives)?;
+        if chunk.is_none()
+            && version >= PACKS_SINCE
+            && !grant.is_confined()
+            && let Some(pack) = self.repacks.next(kv, now)?
+        {
+            self.registry.send(session, Frame::Repack(v1::Repack { pack: encode(&pack) }));
+        }
+        Ok(chunk)
     }
 }
 
@@ -133,12 +145,12 @@ mod tests {
                 Op::AllocSlices { count: 40 },
                 Op::CommitSlices { ino: Ino(2 + n), slices: (0..40).map(slice).collect(), clear_set_id: false },
             ];
-            let request = |(sequence, op)| SessionRequest {
+            let request = |(sequence, op): (u64, Op)| SessionRequest {
                 session,
                 sequence: Sequence(sequence),
                 acknowledged: Sequence(0),
                 at: None,
-                op,
+                op: op.into(),
             };
             apply(&store, id, SharedBody::Batch((1..).zip(ops).map(request).collect()));
         }

@@ -8,4 +8,5 @@ pub mod ingress;
 pub(crate) mod merges;
 pub(crate) mod orphans;
 pub(crate) mod promises;
+pub(crate) mod repacks;
 pub(crate) mod reports;

@@ -65,7 +65,8 @@ impl Cluster {
 
     pub fn make(&mut self, sequence: u64, name: &str) -> Response {
         let op = Op::Make { parent: Ino::ROOT, name: name.into(), node: NewNode::File, mode: 0o644, uid: 0, gid: 0 };
-        let request = SessionRequest { session: SESSION, sequence: Sequence(sequence), acknowledged: Sequence(0), at: None, op };
+        let request =
+            SessionRequest { session: SESSION, sequence: Sequence(sequence), acknowledged: Sequence(0), at: None, op: op.into() };
         self.shared(SharedBody::Batch(vec![request]))
     }
 

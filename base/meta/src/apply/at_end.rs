@@ -8,10 +8,11 @@ use super::content::{Precondition, take_content};
 use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::inode::Body;
-use crate::key;
-use crate::row::{Extent, Reference, Window, encode};
-use crate::slice_index::{self, Sharing, SliceLocation};
-use farshore_types::{CHUNK_SIZE, ErrorKind, Ino, InodeFlags, MAX_APPENDED_SLICES, MAX_FILE_SIZE, NewSlice, Reply, SessionId};
+use crate::row::{Extent, Reference, Window};
+use crate::slice_index;
+use farshore_types::{
+    CHUNK_SIZE, ChunkRange, ErrorKind, Ino, InodeFlags, MAX_APPENDED_SLICES, MAX_FILE_SIZE, NewSlice, Reply, SessionId,
+};
 
 const _: () = assert!(2 * MAX_APPENDED_SLICES <= super::MAX_COMMIT_SLICES, "an append adds no more extents than a commit");
 
@@ -90,16 +91,14 @@ impl Apply<'_> {
         let stored = self.stored_slice(slice, self.header.time, origin);
         let tally = self.tally(ino, [slice.chunk, slice.chunk + 1])?;
         self.consume_slice(session, window, id)?;
-        self.txn.put_new(&key::detached(id), encode(&Extent::moved(stored, slice.size, self.index)))?;
+        self.add_detached(ino, slice, stored)?;
         let head = CHUNK_SIZE as u32 - slice.position;
         let parts = [(slice.chunk, slice.position, 0, head), (slice.chunk + 1, 0, head, slice.size - head)];
         for (chunk, position, offset, length) in parts {
             let extent = Extent { reference: Some(Reference { slice: id, offset }), ..Extent::new(position, length, None) };
             let at = self.put_extent(ino, chunk, &extent)?;
-            self.txn.put_new(&key::reference(id, ino, at), encode(&()))?;
+            self.add_reference((id, ChunkRange { position: offset, length }), ino, at)?;
         }
-        let sharing = Sharing { references: parts.len() as u32, is_detached: true };
-        self.add_slice(slice, origin, SliceLocation { ino, row: None, sharing })?;
         inode.flags.set(InodeFlags::PARTIAL_SLICES, true);
         inode.body = Body::File { size: size + u64::from(slice.size), inline };
         self.recount(ino, &mut inode, tally)?;

@@ -202,7 +202,7 @@ impl Apply<'_> {
     }
 
     /// Whether the bucket that the session registered is still its region's present bucket. Blocks in a replaced bucket may be lost.
-    fn uploads_to_present_bucket(&self, session: SessionId) -> Result<bool, StorageError> {
+    pub(super) fn uploads_to_present_bucket(&self, session: SessionId) -> Result<bool, StorageError> {
         let Some(origin) = self.origin(session)? else { return Ok(true) };
         let region = self.volume.as_ref().and_then(|volume| volume.region_by_id(origin.region));
         Ok(region.is_some_and(|region| region.incarnation == origin.incarnation))
@@ -329,8 +329,8 @@ impl Apply<'_> {
         let (chunk, order) = extent_key(key)?;
         self.extents_changed(ino, chunk, false);
         self.txn.delete(key)?;
-        if let Some(reference) = extent.reference {
-            return self.drop_reference(reference.slice, ino, ExtentKey { chunk, order });
+        if let Some(referred) = extent.referred() {
+            return self.drop_reference(referred, ino, ExtentKey { chunk, order });
         }
         let (size, added) = (extent.size(), extent.added(order));
         extent.slice.map_or(Ok(()), |slice| self.drop_slice(slice, size, added))
@@ -345,6 +345,9 @@ impl Apply<'_> {
             let sharing = Sharing { is_detached: true, ..location.sharing };
             self.change_slice_index(id, |row, at| row.put(at, SliceLocation { row: None, sharing, ..location }))?;
             return self.txn.put_new(&key::detached(id), encode(&Extent::moved(slice, size, added)));
+        }
+        if location.sharing.is_detached {
+            self.forget_pack(id)?;
         }
         self.spend(slice.checksums.len());
         self.charge(-i64::from(size), 0)?;

@@ -42,8 +42,10 @@ impl Apply<'_> {
                 None => self.open_session(*session, info, fields)?,
             },
             Control::Set(setting) => {
-                if let Setting::Keyring(keyring) = setting {
-                    self.check_keyring(keyring)?;
+                match setting {
+                    Setting::Keyring(keyring) => self.check_keyring(keyring)?,
+                    Setting::Packing(true) => self.require_features(farshore_types::Features::SHARED_SLICES)?,
+                    Setting::Packing(false) | Setting::RequiredFeatures(_) => {}
                 }
                 crate::settings::set(&mut self.txn, setting)?;
             }

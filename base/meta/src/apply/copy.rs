@@ -4,16 +4,16 @@
 //! source shows whole is whole in the copy too, and every client that can read the source can read the copy. The caller reads the source,
 //! from whichever state it copies, and these functions only write.
 
-use super::{Apply, Fail, MAX_REFERENCES};
+use super::share::{NewReferences, referred_by};
+use super::{Apply, Fail};
 use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::StorageError;
 use crate::row::{Extent, Merged, Reference, encode, extent_key};
-use crate::slice_index::{self, ExtentKey, not_indexed};
+use crate::slice_index::ExtentKey;
 use crate::txn::SharedRead;
 use crate::xattrs::XattrRow;
-use farshore_types::{ErrorKind, ExtentOrder, ExtentView, Ino, InodeFlags, LogIndex, SliceId, Xattr};
-use std::collections::BTreeMap;
+use farshore_types::{ExtentOrder, ExtentView, Ino, InodeFlags, LogIndex, SliceId, Xattr};
 
 /// The order of the copy of an inline extent. No entry has the index 0, so it is below all other rows.
 const FIRST_ROW: ExtentOrder = ExtentOrder { index: LogIndex(0), sub: 1 };
@@ -45,19 +45,10 @@ impl Apply<'_> {
         copy
     }
 
-    /// Fails with `TooManyLinks` if a copy of these extents would give a slice more than [`MAX_REFERENCES`].
+    /// Fails with `TooManyLinks` if a copy of these extents would give a slice more than [`super::MAX_REFERENCES`].
     pub(super) fn check_references(&self, views: &[ExtentView]) -> Result<(), Fail> {
-        let mut added = BTreeMap::<SliceId, u32>::new();
-        for view in views.iter().filter(|view| view.slice.id != SliceId::HOLE) {
-            *added.entry(view.slice.id).or_default() += 1;
-        }
-        for (id, added) in added {
-            let location = slice_index::location(&self.txn, id)?.ok_or_else(|| not_indexed(id))?;
-            if location.sharing.references.saturating_add(added) > MAX_REFERENCES {
-                return Err(ErrorKind::TooManyLinks.into());
-            }
-        }
-        Ok(())
+        let mut added = NewReferences::default();
+        views.iter().filter(|view| view.slice.id != SliceId::HOLE).try_for_each(|view| added.check(&self.txn, referred_by(view)))
     }
 
     /// Gives a chunk of `copy`, which has no extents yet, those of a source. Their slices must be live. The chunk is not marked as
@@ -70,8 +61,7 @@ impl Apply<'_> {
             if view.slice.id != SliceId::HOLE {
                 extent.reference = Some(Reference { slice: view.slice.id, offset: view.offset });
                 extent.merged = (view.ranges.len() > 1).then(|| Merged { added: LogIndex(0), ranges: view.ranges.clone() });
-                self.txn.put_new(&key::reference(view.slice.id, copy, ExtentKey { chunk, order }), encode(&()))?;
-                self.change_location(view.slice.id, |location| location.sharing.references += 1)?;
+                self.add_reference(referred_by(view), copy, ExtentKey { chunk, order })?;
             }
             self.txn.put_new(&key::extent(copy, chunk, order), encode(&extent))?;
             self.spend(1 + view.ranges.len() / RANGES_PER_WORK);

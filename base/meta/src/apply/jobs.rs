@@ -39,6 +39,7 @@ impl Apply<'_> {
                 JobId::TakeSnapshot => self.take_snapshot()?,
                 JobId::DeleteSnapshot(index) => self.delete_snapshot(index)?,
                 JobId::MarkWaste => self.mark_waste()?,
+                JobId::Repack(pack) => self.go_on_repacking(pack)?,
             }
             self.spend(1);
             from = key::job(job).end();

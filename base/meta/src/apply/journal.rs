@@ -16,8 +16,8 @@ use crate::kv::StorageError;
 use crate::row::{InoRange, Window, encode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Change, ErrorKind, Ino, InodeFlags, JOURNALS_SINCE, JournalAction, MAX_RELEASED_INODES, Op, Reply, SessionField, SessionId,
-    SliceId, Uuid,
+    Change, ErrorKind, ExtendedChange, Ino, InodeFlags, JOURNALS_SINCE, JournalAction, MAX_RELEASED_INODES, Op, Reply,
+    SessionField, SessionId, SliceId, Uuid,
 };
 
 /// Most journals of one volume, inclusive. At this bound, a new one fails with `NoSpace`.
@@ -124,6 +124,40 @@ impl Apply<'_> {
         Ok(Reply::Done)
     }
 
+    /// As [`JournalAction::Apply`].
+    pub(super) fn apply_extended_change(
+        &mut self,
+        session: SessionId,
+        window: &mut Window,
+        (id, sequence): (Uuid, u64),
+        change: &ExtendedChange,
+    ) -> Result<Reply, Fail> {
+        let op = change.op();
+        self.authorize(&op)?;
+        let row =
+            self.txn.row::<JournalRow>(&key::journal(id))?.filter(|row| row.owner == session).ok_or(ErrorKind::NotPermitted)?;
+        if row.applied.checked_add(1) != Some(sequence) {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        self.check_leased(id, &op)?;
+        let reply = match change {
+            ExtendedChange::Truncate { .. } => self.dispatch(session, &op, window)?,
+            ExtendedChange::WritePacked(write) => self.write_packed(session, window, write)?,
+        };
+        self.txn.put(&key::journal(id), encode(&JournalRow { applied: sequence, ..row }))?;
+        Ok(reply)
+    }
+
+    /// Fails with `Changed` unless the journal has the lease on each inode of an operation, and knows of all its changes.
+    fn check_leased(&self, journal: Uuid, op: &Op) -> Result<(), Fail> {
+        for ino in self.named_by(op)?.into_iter().chain(op.subjects()) {
+            if self.lease(ino)? != Some(LeaseRow { journal, is_changed: false }) {
+                return Err(ErrorKind::Changed.into());
+            }
+        }
+        Ok(())
+    }
+
     fn apply_change(
         &mut self,
         session: SessionId,
@@ -133,13 +167,7 @@ impl Apply<'_> {
     ) -> Result<Reply, Fail> {
         let op = change.op();
         let Change::Make { parent, name, node, mode, uid, gid, ino } = change else {
-            let mut inos = self.named_by(&op)?;
-            inos.extend(op.subjects());
-            for ino in inos {
-                if self.lease(ino)? != Some(LeaseRow { journal: id, is_changed: false }) {
-                    return Err(ErrorKind::Changed.into());
-                }
-            }
+            self.check_leased(id, &op)?;
             return self.dispatch(session, &op, window);
         };
         // A free name can be taken whatever else has become of the directory.

@@ -62,7 +62,7 @@ fn with_full_inodes(kv: &mut dyn KvWrite, test: impl FnOnce(&mut Apply)) {
 }
 
 fn fails(apply: &mut Apply, op: Op) -> Option<ErrorKind> {
-    outcome(apply.op(SESSION, &op, &mut Window::default())).unwrap().err()
+    outcome(apply.op(SESSION, &op.into(), &mut Window::default())).unwrap().err()
 }
 
 fn rename(name: &str, new_name: &str, mode: RenameMode) -> Op {

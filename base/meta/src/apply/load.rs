@@ -5,15 +5,16 @@
 //! has written thousands of rows, and so it marks no chunk as crowded.
 
 use super::op::{MAX_LINKS, check_name};
+use super::share::{NewReferences, referred_by};
 use super::tree::{MODE_BITS, new_body};
-use super::{Apply, Fail, MAX_RANGES, MAX_REFERENCES};
+use super::{Apply, Fail, MAX_RANGES, outcome};
 use crate::change::Touched;
 use crate::header::Header;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{KvRead, StorageError};
 use crate::row::{Dentry, Extent, Merged, Reference, StoredSlice, encode};
-use crate::slice_index::{self, ExtentKey, Sharing, SliceLocation};
+use crate::slice_index::{self, ExtentKey, SliceLocation};
 use crate::trash::Origin;
 use crate::txn::SharedRead;
 use crate::xattrs::XattrRow;
@@ -234,7 +235,7 @@ impl Apply<'_> {
             } else {
                 slice_index::at_location(&self.txn, id, location)?.0.size
             };
-            require(known == view.slice.size && location.sharing.references < MAX_REFERENCES)?;
+            require(known == view.slice.size && outcome(NewReferences::default().check(&self.txn, referred_by(&view)))?.is_ok())?;
         } else {
             let slice = self.loaded_slice(plan, &view)?;
             let new = NewSlice { chunk, position: first.position, id, size: view.slice.size, checksums: Vec::new() };
@@ -248,12 +249,10 @@ impl Apply<'_> {
                 self.add_slice(&new, Some(plan.origin), SliceLocation::new(ino, Some(at)))?;
                 return self.put_loaded_extent(ino, at, &Extent { slice: Some(slice), ..extent });
             }
-            self.txn.put(&key::detached(id), encode(&Extent::moved(slice, new.size, self.index)))?;
-            let sharing = Sharing { references: 0, is_detached: true };
-            self.add_slice(&new, Some(plan.origin), SliceLocation { ino, row: None, sharing })?;
+            self.add_detached(ino, &new, slice)?;
+            self.recognise_pack(&view)?;
         }
-        self.txn.put(&key::reference(id, ino, at), encode(&()))?;
-        self.change_location(id, |location| location.sharing.references += 1)?;
+        self.add_reference(referred_by(&view), ino, at)?;
         if view.is_partial() {
             inode.flags.set(InodeFlags::PARTIAL_SLICES, true);
             self.put_loaded(ino, inode)?;

@@ -11,7 +11,7 @@ use crate::quotas::{ACCOUNTING, Accounting, Phase, Used, quota_key, used, used_k
 use crate::row::{Window, encode};
 use crate::txn::{Recent, SharedRead, SharedTxn};
 use farshore_types::quota::{Amount, Limits, QuotaTarget};
-use farshore_types::{JournalAction, Op, Reply, SessionId, Uuid};
+use farshore_types::{AnyOp, ExtendedOp, JournalAction, Op, Reply, SessionId, Uuid};
 
 /// The journals are recalled when a quota's free room is less than this many times what they have reserved.
 const RECALL_FACTOR: u64 = 2;
@@ -40,20 +40,21 @@ struct Check {
 }
 
 /// `None` for an operation that no quota refuses. A full quota never prevents a removal.
-fn check_of(op: &Op) -> Option<Check> {
-    match op {
-        Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rmdir { .. } => None,
-        Op::Journal { journal, action: JournalAction::Apply { change, .. } } => {
-            check_of(&change.op()).map(|_| Check { journal: Some(*journal) })
-        }
-        Op::Journal { .. } => None,
-        _ => Some(Check { journal: None }),
+fn check_of(op: &AnyOp) -> Option<Check> {
+    let journal = match op {
+        AnyOp::Basic(Op::Journal { journal, action: JournalAction::Apply { .. } })
+        | AnyOp::Extended(ExtendedOp::Apply { journal, .. }) => Some(*journal),
+        _ => None,
+    };
+    match *op.effective()? {
+        Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rmdir { .. } | Op::Journal { .. } => None,
+        _ => Some(Check { journal }),
     }
 }
 
 impl Apply<'_> {
     /// Applies a session's operation within the quotas.
-    pub(super) fn metered_op(&mut self, session: SessionId, op: &Op, window: &mut Window) -> Result<Reply, Fail> {
+    pub(super) fn metered_op(&mut self, session: SessionId, op: &AnyOp, window: &mut Window) -> Result<Reply, Fail> {
         let Some(check) = self.meter.accounting.and_then(|_| check_of(op)) else { return self.op(session, op, window) };
         let mut changed = *window;
         let reply = self.checked(check, |apply| apply.op(session, op, &mut changed))?;

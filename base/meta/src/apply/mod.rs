@@ -26,6 +26,7 @@ mod locks;
 mod merge;
 mod meter;
 mod op;
+mod packs;
 mod protect;
 mod quotas;
 mod region;

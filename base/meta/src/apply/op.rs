@@ -9,17 +9,24 @@ use crate::kv::StorageError;
 use crate::row::{Dentry, Window};
 use crate::txn::SharedRead;
 use crate::unnamed::Unnamed;
-use farshore_types::{ErrorKind, Ino, MAX_NAME, NewNode, Op, Reply, Sequence, SessionId};
+use farshore_types::{AnyOp, ErrorKind, ExtendedOp, Ino, MAX_NAME, NewNode, Op, Reply, Sequence, SessionId};
 use std::slice::from_ref;
 
 /// Most links to one inode, inclusive. A directory has 2, and one more for each subdirectory.
 pub const MAX_LINKS: u32 = i32::MAX as u32;
 
 impl Apply<'_> {
-    pub(super) fn op(&mut self, session: SessionId, op: &Op, window: &mut Window) -> Result<Reply, Fail> {
+    pub(super) fn op(&mut self, session: SessionId, op: &AnyOp, window: &mut Window) -> Result<Reply, Fail> {
         if op.since() > self.header.version {
             return Err(ErrorKind::Unsupported.into());
         }
+        let op = match op {
+            AnyOp::Basic(op) => op,
+            AnyOp::Extended(ExtendedOp::Apply { journal, sequence, change }) => {
+                return self.apply_extended_change(session, window, (*journal, *sequence), change);
+            }
+            AnyOp::Extended(ExtendedOp::Repack(repack)) => return self.repack(session, window, repack),
+        };
         self.authorize(op)?;
         if matches!(op, Op::Journal { .. }) || !self.has_journals()? {
             return self.dispatch(session, op, window);

@@ -6,22 +6,64 @@
 
 use super::content::take_content;
 use super::{Apply, Fail, MAX_COMMIT_SLICES};
-use crate::inode::Body;
+use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::{Space, StorageError};
-use crate::row::{Extent, Reference, encode};
-use crate::slice_index::{self, ExtentKey};
+use crate::packs::{MAX_PARTS, PackRow, contains, referrers};
+use crate::row::{Extent, Reference, StoredSlice, encode};
+use crate::slice_index::{self, ExtentKey, Sharing, SliceLocation, not_indexed};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Access, CHUNK_SIZE, ErrorKind, ExtentOrder, Ino, InodeFlags, MAX_FILE_SIZE, Reply, SharedRange, SliceId, file_offset,
+    Access, CHUNK_SIZE, ChunkRange, ErrorKind, ExtentOrder, ExtentView, Ino, InodeFlags, MAX_FILE_SIZE, NewSlice, Reply,
+    SharedRange, SliceId, file_offset,
 };
 use std::collections::BTreeMap;
 
-/// Most references to one slice, inclusive, besides those that snapshots and their restores add. A list of the files that a lost block damages names them all.
+/// Most references to one slice, or to one part of a pack, inclusive, besides those that snapshots and their restores add.
 pub const MAX_REFERENCES: u32 = 4096;
+/// Most extents of a source that are searched for the bytes of a pack which it is to share.
+const SEARCHED_MAX: usize = 64;
+
+/// A slice, and the bytes that a reference has of it.
+pub(super) type Referred = (SliceId, ChunkRange);
+
+fn referred(shared: &SharedRange) -> Referred {
+    (shared.slice, ChunkRange { position: shared.offset, length: shared.range.length })
+}
 
 fn start_of(shared: &SharedRange) -> u64 {
     file_offset(shared.chunk, shared.range.position)
+}
+
+/// Counts the references that an operation is about to add.
+#[derive(Default)]
+pub(super) struct NewReferences {
+    slices: BTreeMap<SliceId, u32>,
+    packs: BTreeMap<SliceId, PackRow>,
+}
+
+impl NewReferences {
+    /// Counts one more reference to a live slice. Fails with `TooManyLinks` beyond [`MAX_REFERENCES`].
+    pub fn check(&mut self, shared: &impl SharedRead, (id, part): Referred) -> Result<(), Fail> {
+        let sharing = slice_index::location(shared, id)?.ok_or_else(|| not_indexed(id))?.sharing;
+        if sharing.is_detached && !self.packs.contains_key(&id) {
+            self.packs.extend(shared.row(&key::pack(id))?.map(|row| (id, row)));
+        }
+        let fits = match self.packs.get_mut(&id) {
+            Some(pack) => pack.count(part, 1) <= MAX_REFERENCES && pack.parts.len() <= MAX_PARTS,
+            None => {
+                let references = self.slices.entry(id).or_insert(sharing.references);
+                *references = references.saturating_add(1);
+                *references <= MAX_REFERENCES
+            }
+        };
+        if fits { Ok(()) } else { Err(ErrorKind::TooManyLinks.into()) }
+    }
+}
+
+/// What a copy of this extent refers to.
+pub(super) fn referred_by(view: &ExtentView) -> Referred {
+    (view.slice.id, ChunkRange { position: view.offset, length: view.length() as u32 })
 }
 
 impl Apply<'_> {
@@ -37,7 +79,7 @@ impl Apply<'_> {
         original.check_own_content()?;
         let mut inode = self.inode(ino)?;
         inode.check_own_content()?;
-        let (mut size, mut inline) = take_content(&mut inode)?;
+        let (size, _) = take_content(&mut inode.clone())?;
         if self.grant.is_some_and(|grant| grant.access == Access::Append) && ranges.iter().any(|it| start_of(it) < size) {
             return Err(ErrorKind::Denied.into());
         }
@@ -45,13 +87,24 @@ impl Apply<'_> {
         if self.check_ranges(source, ranges)? {
             inode.flags.set(InodeFlags::PARTIAL_SLICES, true);
         }
+        self.put_references(ino, inode, ranges, clear_set_id)
+    }
+
+    /// Makes ranges of a file show live slices. The caller has made all checks.
+    pub(super) fn put_references(
+        &mut self,
+        ino: Ino,
+        mut inode: Inode,
+        ranges: &[SharedRange],
+        clear_set_id: bool,
+    ) -> Result<Reply, Fail> {
+        let (mut size, mut inline) = take_content(&mut inode)?;
         let tally = self.tally(ino, ranges.iter().map(|shared| shared.chunk))?;
         // All references count before any extent is removed, because one range may cover the extent whose slice another one shares.
         let first = self.next_order();
         for (shared, sub) in ranges.iter().zip(first.sub..).filter(|(shared, _)| shared.slice != SliceId::HOLE) {
             let at = ExtentKey { chunk: shared.chunk, order: ExtentOrder { sub, ..first } };
-            self.txn.put_new(&key::reference(shared.slice, ino, at), encode(&()))?;
-            self.change_location(shared.slice, |location| location.sharing.references += 1)?;
+            self.add_reference(referred(shared), ino, at)?;
         }
         let mut lists = BTreeMap::new();
         for shared @ &SharedRange { chunk, range, slice, offset } in ranges {
@@ -77,7 +130,7 @@ impl Apply<'_> {
         if !(1..=MAX_COMMIT_SLICES).contains(&ranges.len()) {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        let (mut is_partial, mut added) = (false, BTreeMap::<SliceId, u32>::new());
+        let (mut is_partial, mut added) = (false, NewReferences::default());
         for shared @ &SharedRange { range, slice, offset, .. } in ranges {
             if range.length == 0 || u64::from(range.end()) > CHUNK_SIZE {
                 return Err(ErrorKind::InvalidArgument.into());
@@ -98,22 +151,40 @@ impl Apply<'_> {
             if offset.checked_add(range.length).is_none_or(|end| end > size) {
                 return Err(ErrorKind::InvalidArgument.into());
             }
-            let added = added.entry(slice).or_default();
-            *added += 1;
-            if location.sharing.references + *added > MAX_REFERENCES {
-                return Err(ErrorKind::TooManyLinks.into());
+            added.check(&self.txn, referred(shared))?;
+            // The other bytes of a pack belong to other files.
+            if added.packs.contains_key(&slice) {
+                let own = referrers(&self.txn, &key::references_in(slice, source), SEARCHED_MAX)?;
+                own.iter().find(|own| contains(own.part, referred(shared).1)).ok_or(ErrorKind::Changed)?;
             }
             is_partial |= range.length < size;
         }
         Ok(is_partial)
     }
 
+    /// Adds a slice that no extent stores. The caller must give it a reference.
+    pub(super) fn add_detached(&mut self, ino: Ino, slice: &NewSlice, stored: StoredSlice) -> Result<(), StorageError> {
+        let (origin, sharing) = (stored.origin, Sharing { references: 0, is_detached: true });
+        self.txn.put(&key::detached(slice.id), encode(&Extent::moved(stored, slice.size, self.index)))?;
+        self.add_slice(slice, origin, SliceLocation { ino, row: None, sharing })
+    }
+
+    /// Counts the extent `at` of a file as a reference.
+    pub(super) fn add_reference(&mut self, (id, part): Referred, ino: Ino, at: ExtentKey) -> Result<(), StorageError> {
+        self.txn.put_new(&key::reference(id, ino, at), encode(&()))?;
+        let sharing = self.change_location(id, |location| location.sharing.references += 1)?.sharing;
+        if sharing.is_detached { self.count_part(id, part, 1) } else { Ok(()) }
+    }
+
     /// Removes the reference that the extent `at` of a file was. The last one drops a detached slice.
-    pub(super) fn drop_reference(&mut self, id: SliceId, ino: Ino, at: ExtentKey) -> Result<(), StorageError> {
+    pub(super) fn drop_reference(&mut self, (id, part): Referred, ino: Ino, at: ExtentKey) -> Result<(), StorageError> {
         let key = key::reference(id, ino, at);
         self.txn.bytes(&key)?.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "a reference was not counted"))?;
         self.txn.delete(&key)?;
         let sharing = self.change_location(id, |location| location.sharing.references -= 1)?.sharing;
+        if sharing.is_detached {
+            self.count_part(id, part, -1)?;
+        }
         if sharing.references == 0 && sharing.is_detached {
             let (slice, size, added) = slice_index::detached(&self.txn, id)?;
             self.txn.delete(&key::detached(id))?;

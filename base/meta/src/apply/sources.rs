@@ -74,7 +74,7 @@ impl Apply<'_> {
         Ok(SourceSlice { slice: Slice { id, size: record.size, checksums: record.joined_checksums() }, added: record.added })
     }
 
-    fn record_sources(&mut self, ino: Ino, id: SliceId, pieces: &[Piece]) -> Result<(), StorageError> {
+    pub(super) fn record_sources(&mut self, ino: Ino, id: SliceId, pieces: &[Piece]) -> Result<(), StorageError> {
         let ids: BTreeSet<SliceId> = pieces.iter().filter_map(|(_, _, source)| source.map(|(id, _)| id)).collect();
         let slices = ids.iter().map(|id| self.source(*id)).collect::<Result<_, _>>()?;
         let positions: BTreeMap<SliceId, u32> = ids.into_iter().zip(0..).collect();

@@ -7,27 +7,15 @@ use super::places::Place;
 use super::{Counter, difference};
 use crate::inode::{Body, Inode};
 use crate::key;
-use crate::kv::{Space, StorageError};
-use crate::packed::Unpack;
+use crate::kv::StorageError;
 use crate::row::{Extent, Reference, decode, extent_key, key_id};
 use crate::slice_index::{self, ExtentKey, SliceIndexRow, SliceLocation};
 use crate::txn::SharedRead;
-use farshore_types::{Correction, ExtentOrder, FaultKind, Ino, JobId, LogIndex, SliceId, counted};
+use farshore_types::{Correction, FaultKind, Ino, JobId, SliceId, counted};
 use std::collections::BTreeMap;
 
 /// For each slice, the extents that refer to it without being listed. It has at most one slice for each listed fault.
 type Unlisted = BTreeMap<SliceId, u64>;
-
-/// The inverse of [`key::reference`].
-fn reference_key(key: &[u8]) -> Result<(SliceId, Ino, ExtentKey), StorageError> {
-    let mut ids = Unpack(key.get(1..).unwrap_or_default());
-    let mut parse = || {
-        let (slice, ino, chunk) = (SliceId(ids.id()?), Ino(ids.id()?), u32::try_from(ids.id()?).ok()?);
-        let order = ExtentOrder { index: LogIndex(ids.id()?), sub: u16::try_from(ids.id()?).ok()? };
-        Some((slice, ino, ExtentKey { chunk, order }))
-    };
-    parse().ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key of a reference names no extent"))
-}
 
 impl Counter<'_> {
     pub(super) fn count_slices(&mut self) -> Result<(), StorageError> {
@@ -145,14 +133,14 @@ impl Counter<'_> {
     fn referrers(&self, id: SliceId) -> Result<Vec<(Ino, ExtentKey, Extent)>, StorageError> {
         let (all, mut found) = (key::references(id), Vec::new());
         for row in SharedRead::rows(&self.kv, &all, &all.end())? {
-            let (_, ino, at) = reference_key(row?.0)?;
+            let (_, ino, at) = key::reference_of(row?.0)?;
             found.extend(self.referrer(id, ino, at)?.map(|extent| (ino, at, extent)));
         }
         Ok(found)
     }
 
     fn check_listed(&mut self, key: &[u8]) -> Result<(), StorageError> {
-        let (slice, ino, at) = reference_key(key)?;
+        let (slice, ino, at) = key::reference_of(key)?;
         if self.referrer(slice, ino, at)?.is_none() {
             let what = format!("a reference to slice {slice} is listed for it, which it does not have");
             let correction = Correction::Reference { slice, ino, chunk: at.chunk, order: at.order };

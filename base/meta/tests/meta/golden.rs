@@ -151,8 +151,13 @@ fn law_26_before_images_have_golden_bytes() {
 fn law_1_entries_have_golden_bytes() {
     let epoch = EpochId { number: 2, cluster: EU };
     let time = LogTime(1_790_000_000_000_000);
-    let request =
-        |sequence, op| SessionRequest { session: ALICE, sequence: Sequence(sequence), acknowledged: Sequence(3), at: None, op };
+    let request = |sequence, op: Op| SessionRequest {
+        session: ALICE,
+        sequence: Sequence(sequence),
+        acknowledged: Sequence(3),
+        at: None,
+        op: op.into(),
+    };
     let batch = SharedBody::Batch(vec![
         request(4, make(Ino::ROOT, "file", NewNode::File)),
         request(5, commit(Ino(2), vec![slice(SliceId(300), 1, 5, BLOCK + 1)])),

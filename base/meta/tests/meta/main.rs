@@ -22,6 +22,7 @@ mod locks;
 mod merge;
 mod model;
 mod namespace;
+mod packs;
 mod quotas;
 mod recount;
 mod region;

@@ -21,13 +21,13 @@ fn listed(h: &History<Memory>) -> Vec<TreeSnapshot> {
     snapshot_catalog(&*h.store.read().unwrap()).unwrap().snapshots
 }
 
-fn begin(h: &mut History<Memory>, name: &str, path: &str) -> TreeSnapshot {
+pub fn begin(h: &mut History<Memory>, name: &str, path: &str) -> TreeSnapshot {
     change(h, create(name, path, 1)).unwrap();
     listed(h).pop().unwrap()
 }
 
 /// Purges all orphans, and returns the slices that were dropped.
-fn purge_all(h: &mut History<Memory>) -> Vec<SliceId> {
+pub fn purge_all(h: &mut History<Memory>) -> Vec<SliceId> {
     let inos = orphans(&*h.store.read().unwrap(), None, usize::MAX).unwrap();
     h.apply(SharedBody::Control(Control::Purge { inos })).changes.dropped.iter().map(|slice| slice.id).collect()
 }
@@ -37,13 +37,13 @@ fn assert_no_faults(h: &History<Memory>) {
     assert!(found.faults.is_empty(), "{:?}", found.faults);
 }
 
-fn finish_jobs(h: &mut History<Memory>) {
+pub fn finish_jobs(h: &mut History<Memory>) {
     assert!((0..100).any(|_| h.run_jobs().is_none()), "the jobs end");
     assert!(!h.rows(Space::Shared).iter().any(|(key, _)| matches!(key[0], b'b' | b'n')), "no row of a job stays");
     assert_no_faults(h);
 }
 
-fn find(h: &History<Memory>, parent: Ino, name: &str) -> Option<Ino> {
+pub fn find(h: &History<Memory>, parent: Ino, name: &str) -> Option<Ino> {
     if let Ok(QueryReply::Attr(attr)) = h.query(Query::Lookup { parent, name: name.into() }) { Some(attr.ino) } else { None }
 }
 

@@ -2,8 +2,9 @@
 //! earlier release refuses them as unknown, and a call that fails gets the answer that an `AdminCall` would get.
 
 use crate::handover::LackingBlock;
+use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
-use farshore_types::{BlockKey, LogIndex, Withheld};
+use farshore_types::{BlockKey, LogIndex, SliceId, Withheld};
 use serde::{Deserialize, Serialize};
 
 /// A call to a cluster's leader.
@@ -20,6 +21,10 @@ pub enum ExtendedCall {
     Withheld,
     /// Describes some blocks of a page of lacking ones again. The caller has `found` these blocks of their sources in a bucket.
     Lacking { blocks: Vec<BlockKey>, found: Vec<BlockKey> },
+    /// Says whether clients write small files into packs, after it has changed that to `set`.
+    Packing { set: Option<bool> },
+    /// Returns a page of the packs.
+    Packs { after: Option<SliceId> },
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -45,4 +50,8 @@ pub enum ExtendedAnswer {
         /// Blocks of their sources that a bucket may have, although the ledger does not know that.
         unproven: Vec<BlockKey>,
     },
+    Packing {
+        packing: bool,
+    },
+    Packs(PackPage),
 }

@@ -133,15 +133,16 @@ impl World {
         }
         (client.answered, client.seen) = (request.sequence, entry.clone());
         client.unanswered.pop_front();
-        if let (Op::Lock { ino, .. }, Ok(Reply::Attr(_))) = (&request.op, outcome)
+        let Some(op) = request.op.basic() else { return };
+        if let (Op::Lock { ino, .. }, Ok(Reply::Attr(_))) = (op, outcome)
             && !client.unanswered.iter().any(|op| matches!(op, Op::Lock { .. }))
         {
             client.locked = Some(*ino);
         }
-        if let (Op::MakeUnnamed { .. }, Ok(Reply::Attr(attr))) = (&request.op, outcome) {
+        if let (Op::MakeUnnamed { .. }, Ok(Reply::Attr(attr))) = (op, outcome) {
             client.unnamed = Some(attr.ino);
         }
-        match (&request.op, outcome) {
+        match (op, outcome) {
             (_, Ok(Reply::Cloning(progress))) => client.cloning = Some(*progress),
             (Op::CloneTree(_), Ok(Reply::Attr(_))) => self.report.events.extend(["clone"]),
             _ => {}
@@ -213,7 +214,7 @@ impl World {
         }
         let acknowledged = client.answered;
         for (sequence, op) in (acknowledged.0 + 1..).map(Sequence).zip(client.unanswered.iter().cloned()) {
-            requests.push(SessionRequest { session, sequence, acknowledged, at: None, op });
+            requests.push(SessionRequest { session, sequence, acknowledged, at: None, op: op.into() });
         }
         Ok(Some(client))
     }

@@ -215,7 +215,7 @@ impl World {
     fn note_upkeep(&mut self, body: &SharedBody, outcomes: &[Outcome]) {
         let SharedBody::Batch(requests) = body else { return };
         let done = requests.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok());
-        self.report.events.extend(done.filter_map(|(request, _)| match request.op {
+        self.report.events.extend(done.filter_map(|(request, _)| match request.op.basic()? {
             Op::Merge(_) => Some("merge"),
             Op::Salvage(_) => Some("salvage"),
             _ => None,

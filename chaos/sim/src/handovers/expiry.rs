@@ -20,7 +20,13 @@ pub fn repeat_and_expire(is_fenced: bool) -> Checked<Report> {
     world.clients[0] = None;
     let batch = || {
         let op = Op::Make { parent: Ino::ROOT, name: b"f".to_vec(), node: NewNode::File, mode: 0o644, uid: 0, gid: 0 };
-        SharedBody::Batch(vec![SessionRequest { session, sequence: Sequence(1), acknowledged: Sequence(0), at: None, op }])
+        SharedBody::Batch(vec![SessionRequest {
+            session,
+            sequence: Sequence(1),
+            acknowledged: Sequence(0),
+            at: None,
+            op: op.into(),
+        }])
     };
     world.propose_shared(0, batch());
     world.commit_all(0)?;

@@ -7,7 +7,7 @@ use crate::nodes;
 use crate::trace::now_us;
 use crate::upstream::{Connection, connect};
 use farshore_client::streams::{Source, TICK};
-use farshore_types::{Locked, Op, Query};
+use farshore_types::{AnyOp, Locked, Op, Query};
 use farshore_wire::v1::{Refused, ServerFrame, server_frame::Frame as Out};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
@@ -101,7 +101,7 @@ impl Mount {
     }
 
     /// Sends a change in the session of this generation; `None` if that has ended.
-    pub async fn send(&self, generation: u64, op: Op) -> Option<oneshot::Receiver<Done>> {
+    pub async fn send(&self, generation: u64, op: impl Into<AnyOp>) -> Option<oneshot::Receiver<Done>> {
         self.awake().await?;
         let mut session = self.session();
         (session.generation == generation).then(|| session.call(op))

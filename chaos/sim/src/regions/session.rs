@@ -12,7 +12,7 @@ use crate::trace::now_us;
 use farshore_client::streams::{QueryClass, Question, ReadingHello, Route, Source, Streams, WritingHello, WritingWelcome};
 use farshore_history::mounts::Closed;
 use farshore_types::{
-    BucketId, Capabilities, ClusterId, EpochId, ErrorKind, Incarnation, Ino, LogIndex, MACHINE_VERSION, Op, Outcome, Query,
+    AnyOp, BucketId, Capabilities, ClusterId, EpochId, ErrorKind, Incarnation, Ino, LogIndex, MACHINE_VERSION, Outcome, Query,
     QueryReply, Rank, RegionId, SessionId, SessionInfo,
 };
 use farshore_wire::v1::{
@@ -65,7 +65,7 @@ struct Line {
 
 struct Pending {
     sequence: u64,
-    op: Op,
+    op: AnyOp,
     answer: oneshot::Sender<Done>,
 }
 
@@ -135,7 +135,8 @@ impl Session {
     }
 
     /// Sends a change. If the session ends before the answer, the receiver fails.
-    pub fn call(&mut self, op: Op) -> oneshot::Receiver<Done> {
+    pub fn call(&mut self, op: impl Into<AnyOp>) -> oneshot::Receiver<Done> {
+        let op = op.into();
         let (answer, receiver) = oneshot::channel();
         self.last_sequence += 1;
         self.requests.push_back(Pending { sequence: self.last_sequence, op, answer });
@@ -308,8 +309,7 @@ impl Session {
     /// Sends the unanswered requests from this position on.
     fn send_requests(&mut self, from: usize) {
         let Some(acknowledged) = self.requests.front().map(|first| first.sequence - 1) else { return };
-        let request =
-            |pending: &Pending| v1::Request { sequence: pending.sequence, op: encode(&pending.op), open: false, at_us: 0 };
+        let request = |pending: &Pending| v1::Request::new(pending.sequence, &pending.op);
         let requests = self.requests.iter().skip(from).map(request).collect();
         self.send(Source::Primary, In::Requests(v1::Requests { acknowledged, requests }));
     }

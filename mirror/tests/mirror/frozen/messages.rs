@@ -43,7 +43,7 @@ pub fn client() -> Named {
         ..Default::default()
     };
     let make = Op::Make { parent: Ino::ROOT, name: b"frozen".to_vec(), node: NewNode::File, mode: 0o644, uid: 1, gid: 2 };
-    let request = v1::Request { sequence: 1, op: encode(&make), open: false, at_us: 0 };
+    let request = v1::Request { sequence: 1, op: encode(&make), ..Default::default() };
     let lookup = Query::Lookup { parent: Ino::ROOT, name: b"frozen".to_vec() };
     let query = v1::QueryRequest { id: 9, query: encode(&lookup), fresh: false, barrier: false };
     let fresh = v1::QueryRequest { id: 9, fresh: true, ..Default::default() };
@@ -58,7 +58,8 @@ pub fn client() -> Named {
         Op::ReleaseLeases { dirs: vec![dir] },
         Op::Recall { dir, name, take: true },
     ];
-    let of_leases = of_leases.iter().map(|op| v1::Request { sequence: 1, op: encode(op), open: true, at_us: 0 }).collect();
+    let of_leases =
+        of_leases.iter().map(|op| v1::Request { sequence: 1, op: encode(op), open: true, ..Default::default() }).collect();
     use client_frame::Frame;
     let frames = [
         ("hello", Frame::Hello(hello)),

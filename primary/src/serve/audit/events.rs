@@ -3,7 +3,7 @@
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
-use farshore_types::{Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
+use farshore_types::{AnyOp, ExtendedOp, Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
 use farshore_wire::audit::AuditEvent;
 
 /// A record has only the beginning of a longer path.
@@ -41,10 +41,20 @@ pub struct Intent {
 
 impl Intent {
     /// `None` for an operation that changes nothing which a program can see, or only an access time.
-    pub fn of(op: &Op) -> Option<Intent> {
+    pub fn of(op: &AnyOp) -> Option<Intent> {
+        // The cluster cannot check that a repack keeps the files' bytes.
+        if let AnyOp::Extended(ExtendedOp::Repack(repack)) = op {
+            let (subject, detail) =
+                (Subject { ino: Ino::ROOT, name: None, path: None }, format!("repack of slice {}", repack.from.pack.id));
+            return Some(Intent { action: "write", subject, to: None, detail });
+        }
+        Intent::of_effective(&*op.effective()?)
+    }
+
+    fn of_effective(op: &Op) -> Option<Intent> {
         let inode = |ino: &Ino| Subject { ino: *ino, name: None, path: None };
         let entry = |parent, name: &[u8]| Subject { name: Some(name[..name.len().min(MAX_NAME + 1)].to_vec()), ..inode(parent) };
-        let (action, subject, to, detail) = match &*op.effective() {
+        let (action, subject, to, detail) = match op {
             Op::Make { parent, name, node, uid, .. } | Op::MakeAs { parent, name, node, uid, .. } => {
                 let action = match node {
                     NewNode::File => "create",

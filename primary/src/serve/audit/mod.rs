@@ -11,7 +11,7 @@ use events::Intent;
 use farshore_meta::Paths;
 use farshore_types::counted_with;
 use farshore_types::topology::AuditSpec;
-use farshore_types::{Locked, Op, Outcome, SessionInfo};
+use farshore_types::{AnyOp, Locked, Outcome, SessionInfo};
 use farshore_wire::accept::Caller;
 use farshore_wire::audit::{Actor, AuditCursor, AuditEvent, AuditPage, AuditRecord};
 use farshore_wire::tls::Holder;
@@ -89,7 +89,7 @@ impl AuditLog {
     }
 
     /// Resolves the paths of operations that are about to be proposed.
-    pub(crate) fn begin<'a>(&self, state: &State, ops: impl Iterator<Item = (Option<&'a Arc<Actor>>, &'a Op)>) -> Intents {
+    pub(crate) fn begin<'a>(&self, state: &State, ops: impl Iterator<Item = (Option<&'a Arc<Actor>>, &'a AnyOp)>) -> Intents {
         let mut all: Vec<_> = ops.map(|(actor, op)| Some((actor?.clone(), Intent::of(op)?))).collect();
         let mut paths = self.paths.locked();
         // The read fails only while the node is stopping.

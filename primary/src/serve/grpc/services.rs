@@ -413,11 +413,23 @@ impl NodeService {
         host.wake();
         // In a task of its own, so that a caller who hangs up does not prevent the record.
         let task = tokio::spawn(async move {
+            let sets_packing = matches!(call, ExtendedCall::Packing { set: Some(_) });
             let answer = node.admin.answer_extended(call, grant).await;
-            if let (Some(log), Ok(ExtendedAnswer::Evicted { count: count @ 1.., .. })) = (node.audit_log(), &answer) {
-                let (action, detail) = ("trash empty".to_owned(), farshore_types::counted(*count, "entry"));
+            let event = match &answer {
+                Ok(ExtendedAnswer::Evicted { count: count @ 1.., .. }) => {
+                    Some(("trash empty", farshore_types::counted(*count, "entry")))
+                }
+                Ok(ExtendedAnswer::Packing { packing }) if sets_packing => {
+                    Some(("config", format!("packing {}", if *packing { "on" } else { "off" })))
+                }
+                _ => None,
+            };
+            if let (Some(log), Some((action, detail))) = (node.audit_log(), event) {
                 let actor = audit::actor(caller, &header.unwrap_or_default().token, None);
-                log.record(node.host.wall_us(), [(&actor, AuditEvent { action, detail, ..AuditEvent::default() })]);
+                log.record(
+                    node.host.wall_us(),
+                    [(&actor, AuditEvent { action: action.to_owned(), detail, ..AuditEvent::default() })],
+                );
             }
             answer
         });

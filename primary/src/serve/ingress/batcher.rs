@@ -243,9 +243,9 @@ fn outcomes_of(result: &Result<Response, ProposeError>) -> Result<&[Outcome], &'
 /// Returns an entry's callers and requests.
 fn batch_of(batch: Vec<Queued>) -> (Vec<Waiter>, Vec<SessionRequest>) {
     let of = |Queued { request, open, tenure, grant, .. }: Queued| {
-        let number = if let Op::MakeAs { ino, .. } = request.op { ino.filter(|_| open) } else { None };
-        let parent = match &request.op {
-            Op::Make { parent, node, .. } | Op::MakeAs { parent, node, .. } if *node == NewNode::Directory => Some(*parent),
+        let number = if let Some(Op::MakeAs { ino, .. }) = request.op.basic() { ino.filter(|_| open) } else { None };
+        let parent = match request.op.basic() {
+            Some(Op::Make { parent, node, .. } | Op::MakeAs { parent, node, .. }) if *node == NewNode::Directory => Some(*parent),
             _ => None,
         };
         (Waiter { session: request.session, sequence: request.sequence, tenure, grant, open, number, parent }, request)
@@ -352,7 +352,7 @@ mod tests {
             sequence: Sequence(sequence),
             acknowledged: Sequence(0),
             at: None,
-            op: Op::Unlink { parent: Ino(1), name: vec![b'a'] },
+            op: Op::Unlink { parent: Ino(1), name: vec![b'a'] }.into(),
         };
         let tenure = Tenure { role: farshore_types::Role::Primary, rank: Default::default() };
         let requests = (0..count as u64)

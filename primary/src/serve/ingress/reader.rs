@@ -153,7 +153,7 @@ pub(super) fn answer_unless(
 
 fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
     if asked.query == Query::NextMerge {
-        return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities.features)?)));
+        return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities)?)));
     }
     if let Query::Endangered { from } = asked.query
         && asked.grant.background_jobs

@@ -3,7 +3,8 @@
 #[cfg(test)]
 mod tests;
 
-use super::batcher::Queued;
+mod requests;
+
 use super::reader::QueuedQuery;
 use super::refuse::{not_leader, refused};
 use super::route::{self, Route};
@@ -16,8 +17,8 @@ use crate::replicate::scheduler::WorkerOffer;
 use crate::serve::access::Principal;
 use crate::serve::audit::AnsweredRead;
 use farshore_types::{
-    Capabilities, Control, ErrorKind, Grant, Ino, LogIndex, LogTime, Op, Query, QueryReply, Rank, RegionId, RegionRecord,
-    RegionState, Role, Sequence, SessionField, SessionId, SessionInfo, SessionRequest, SharedBody, TokenId, VolumeRecord,
+    Capabilities, Control, ErrorKind, Grant, Ino, LogIndex, Query, QueryReply, Rank, RegionId, RegionRecord, RegionState, Role,
+    Sequence, SessionField, SessionId, SessionInfo, SharedBody, TokenId, VolumeRecord,
 };
 use farshore_wire::accept::Caller;
 use farshore_wire::audit::{Actor, AuditEvent};
@@ -95,10 +96,16 @@ fn invalid(error: CodecError) -> Refused {
 
 /// Decodes a client's value that will go into an entry, and bounds its size.
 fn decode_part<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
-    if bytes.len() > PART_BYTES_MAX {
-        return Err(refused(Why::Invalid, format!("{} bytes are too many for one request", bytes.len())));
-    }
+    check_length(bytes.len())?;
     decode(bytes).map_err(invalid)
+}
+
+fn check_length(bytes: usize) -> Result<(), Refused> {
+    if bytes > PART_BYTES_MAX {
+        Err(refused(Why::Invalid, format!("{bytes} bytes are too many for one request")))
+    } else {
+        Ok(())
+    }
 }
 
 fn unsupported(error: CodecError) -> Refused {
@@ -184,6 +191,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         grant: Some(principal.grant).filter(|grant| *grant != Grant::ALL).map(|grant| encode(&grant)).unwrap_or_default(),
         keyring: node.state.read(crate::machine::keyring::newest)?.map(|keyring| encode(&keyring)).unwrap_or_default(),
         lacks_blocks: node.may_lack_blocks()?,
+        packing: node.state.read(farshore_meta::settings)?.packing,
         takes_barriers: true,
     };
     node.registry.send(session, Out::Welcome(welcome));
@@ -344,7 +352,7 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
     }
     match frame {
         In::Hello(_) => Err(refused(Why::Invalid, "Hello comes once")),
-        In::Requests(requests) => queue_requests(node, client, requests).await,
+        In::Requests(requests) => requests::queue(node, client, requests).await,
         In::Queries(queries) => queue_queries(node, client, queries).await,
         In::Renew(_) if node.state.tenure()? != client.tenure => Err(admission::changed()),
         In::Renew(renew) => {
@@ -393,51 +401,6 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
             Ok(())
         }
         In::Goodbye(_) => goodbye(node, client).await,
-    }
-}
-
-async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Requests) -> Result<(), Refused> {
-    if client.kind != Kind::Writer {
-        return Err(refused(Why::ReadOnly, "this session may not write"));
-    }
-    admission::check_gate(node, client.tenure)?;
-    let (changes, mut written) = (requests.requests.len() as u64, 0);
-    for request in requests.requests {
-        let (op, grant): (Op, _) = (decode_part(&request.op)?, client.principal.grant);
-        node.state.check_version(op.since()).map_err(|error| refused(Why::Unsupported, error.to_string()))?;
-        written += written_bytes(&op);
-        let queued = Queued {
-            bytes: request.op.len(),
-            open: request.open && rights::may_open(node, &grant, &op)?,
-            grant,
-            actor: client.actor.clone(),
-            tenure: client.tenure,
-            request: SessionRequest {
-                session: client.session,
-                sequence: Sequence(request.sequence),
-                acknowledged: Sequence(requests.acknowledged),
-                at: Some(LogTime(request.at_us)).filter(|at| at.0 > 0),
-                op,
-            },
-        };
-        let sent = node.ingress.requests.send(queued).await;
-        sent.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
-    }
-    node.registry.amend(client.session, |client| {
-        client.activity.changes += changes;
-        client.activity.written_bytes += written;
-    });
-    Ok(())
-}
-
-fn written_bytes(op: &Op) -> u64 {
-    match op {
-        Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } | Op::AppendSlices { slices, .. } => {
-            slices.iter().map(|new| u64::from(new.size)).sum()
-        }
-        Op::CommitAppend { slice, .. } => u64::from(slice.size),
-        Op::Journal { action: farshore_types::JournalAction::Apply { change, .. }, .. } => written_bytes(&change.op()),
-        _ => 0,
     }
 }
 

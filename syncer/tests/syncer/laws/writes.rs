@@ -90,7 +90,7 @@ impl World {
             .into_iter()
             .map(|op| {
                 *last += 1;
-                SessionRequest { session, sequence: Sequence(*last), acknowledged: Sequence(*last - 1), at: None, op }
+                SessionRequest { session, sequence: Sequence(*last), acknowledged: Sequence(*last - 1), at: None, op: op.into() }
             })
             .collect();
         self.write(SharedBody::Batch(requests));

@@ -220,19 +220,19 @@ impl<S: Store> History<S> {
     }
 
     /// The session's next request.
-    pub fn request(&mut self, session: SessionId, op: Op) -> SessionRequest {
+    pub fn request(&mut self, session: SessionId, op: impl Into<AnyOp>) -> SessionRequest {
         let used = self.used.entry(session).or_default();
         *used += 1;
-        SessionRequest { session, sequence: Sequence(*used), acknowledged: Sequence(self.acknowledged), at: None, op }
+        SessionRequest { session, sequence: Sequence(*used), acknowledged: Sequence(self.acknowledged), at: None, op: op.into() }
     }
 
-    pub fn apply_op(&mut self, session: SessionId, op: Op) -> Applied {
+    pub fn apply_op(&mut self, session: SessionId, op: impl Into<AnyOp>) -> Applied {
         let request = self.request(session, op);
         self.apply(SharedBody::Batch(vec![request]))
     }
 
     /// Applies an operation of Alice's session.
-    pub fn op(&mut self, op: Op) -> Outcome {
+    pub fn op(&mut self, op: impl Into<AnyOp>) -> Outcome {
         self.apply_op(ALICE, op).outcomes.remove(0)
     }
 

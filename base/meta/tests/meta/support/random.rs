@@ -276,7 +276,9 @@ impl<S: Store> Play<S> {
 
     fn learn(&mut self, request: &SessionRequest, outcome: &Outcome) {
         match outcome {
-            Ok(Reply::Attr(attr)) if matches!(request.op, Op::Make { .. } | Op::MakeAs { .. } | Op::MakeUnnamed { .. }) => {
+            Ok(Reply::Attr(attr))
+                if matches!(request.op.basic(), Some(Op::Make { .. } | Op::MakeAs { .. } | Op::MakeUnnamed { .. })) =>
+            {
                 self.inos.truncate(MAX_INOS - 1);
                 self.inos.insert(0, attr.ino);
             }

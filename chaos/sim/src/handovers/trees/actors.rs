@@ -64,7 +64,8 @@ impl World {
 
     fn carry_out(&mut self, session: SessionId, op: Op) -> Checked {
         let last = self.oracle.winner.sequences.get(&session).copied().unwrap_or_default();
-        let request = SessionRequest { session, sequence: Sequence(last.0 + 1), acknowledged: Sequence(0), at: None, op };
+        let request =
+            SessionRequest { session, sequence: Sequence(last.0 + 1), acknowledged: Sequence(0), at: None, op: op.into() };
         self.propose_shared(0, SharedBody::Batch(vec![request]));
         self.commit_all(0)
     }

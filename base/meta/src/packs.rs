@@ -1,0 +1,146 @@
+//! The rows of packs (decision 0142). `apply/packs.rs` changes them.
+//!
+//! A pack is a detached slice with one more row, which counts the references to each of its parts. These counts decide only when the pack
+//! is repacked, and how often a part can be shared. The slice index alone decides when the pack is dropped.
+
+use crate::access::within;
+use crate::key::{self, Key};
+use crate::kv::{KvRead, Space, StorageError};
+use crate::row::{Extent, decode, key_id};
+use crate::slice_index::{self, ExtentKey};
+use crate::txn::SharedRead;
+use farshore_types::pack::{PackPage, SparsePack};
+use farshore_types::{ChunkRange, Ino, JobId, LogIndex, SessionId, Slice, SliceId, join_checksums};
+use serde::{Deserialize, Serialize};
+
+/// Most different parts of one pack, inclusive. A file that shares some bytes of a part makes another one.
+pub(crate) const MAX_PARTS: usize = 4096;
+/// Most packs of one page, and the number of their parts after which it ends.
+const PAGE: usize = 1024;
+const PAGE_PARTS: usize = 65_536;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PackRow {
+    /// The session that has uploaded the pack for its own writes. No other may write a part of it to a file.
+    pub writer: Option<SessionId>,
+    pub size: u32,
+    /// Each with the number of its references, in order. They may overlap.
+    pub parts: Vec<(ChunkRange, u32)>,
+}
+
+impl PackRow {
+    fn find(&self, part: ChunkRange) -> Result<usize, usize> {
+        self.parts.binary_search_by_key(&(part.position, part.length), |(known, _)| (known.position, known.length))
+    }
+
+    /// Changes the number of a part's references, and returns the new one.
+    pub fn count(&mut self, part: ChunkRange, by: i32) -> u32 {
+        let at = self.find(part).unwrap_or_else(|at| {
+            self.parts.insert(at, (part, 0));
+            at
+        });
+        let references = self.parts[at].1.saturating_add_signed(by);
+        if references == 0 {
+            self.parts.remove(at);
+        } else {
+            self.parts[at].1 = references;
+        }
+        references
+    }
+
+    /// The bytes to which extents refer, in order and apart from each other.
+    pub fn live(&self) -> Vec<ChunkRange> {
+        let mut live: Vec<ChunkRange> = Vec::new();
+        for (part, _) in &self.parts {
+            match live.last_mut().filter(|last| last.end() >= part.position) {
+                Some(last) => last.length = last.length.max(part.end() - last.position),
+                None => live.push(*part),
+            }
+        }
+        live
+    }
+
+    pub fn dead_bytes(&self) -> u32 {
+        self.live().iter().fold(self.size, |left, range| left.saturating_sub(range.length))
+    }
+}
+
+/// An extent that refers to a slice.
+pub(crate) struct Referrer {
+    pub ino: Ino,
+    pub at: ExtentKey,
+    pub extent: Extent,
+    /// The bytes of the slice that it has.
+    pub part: ChunkRange,
+}
+
+/// The first extents whose keys of references begin with `prefix`.
+pub(crate) fn referrers(shared: &impl SharedRead, prefix: &Key, limit: usize) -> Result<Vec<Referrer>, StorageError> {
+    let mut found = Vec::new();
+    for row in shared.rows(prefix, &prefix.end())?.take(limit) {
+        let (slice, ino, at) = key::reference_of(row?.0)?;
+        // A reference without its extent is for `fsck` to find, and must not stop a node.
+        let Some(extent) = shared.row::<Extent>(&key::extent(ino, at.chunk, at.order))? else { continue };
+        let Some((_, part)) = extent.referred().filter(|(id, _)| *id == slice) else { continue };
+        found.push(Referrer { ino, at, extent, part });
+    }
+    Ok(found)
+}
+
+pub(crate) fn contains(whole: ChunkRange, part: ChunkRange) -> bool {
+    whole.position <= part.position && part.end() <= whole.end()
+}
+
+/// What a client needs in order to repack this slice. `None` unless it is a pack with dead bytes that is not being repacked.
+pub(crate) fn sparse(shared: &impl SharedRead, id: SliceId) -> Result<Option<SparsePack>, StorageError> {
+    let Some(row) = shared.row::<PackRow>(&key::pack(id))?.filter(|row| row.dead_bytes() > 0) else { return Ok(None) };
+    if shared.bytes(&key::job(JobId::Repack(id)))?.is_some() {
+        return Ok(None);
+    }
+    let (stored, size, _) = slice_index::detached(shared, id)?;
+    let checksums = join_checksums(&stored.checksums, &stored.stored_lengths);
+    Ok(Some(SparsePack { pack: Slice { id, size, checksums }, live: row.live() }))
+}
+
+/// See [`SparsePack`]. `None` also while the pack is being repacked.
+pub fn sparse_pack(kv: &dyn KvRead, id: SliceId) -> Result<Option<SparsePack>, StorageError> {
+    sparse(&kv, id)
+}
+
+/// Packs after this one of which less than half is live, each with the entry that has last changed its references.
+pub fn packs_to_repack(kv: &dyn KvRead, after: Option<SliceId>, limit: usize) -> Result<Vec<(SliceId, LogIndex)>, StorageError> {
+    let all = Key::tag(key::SPARSE_PACK_TAG);
+    let rows = kv.scan(Space::Shared, &after.map_or(all, |id| key::sparse_pack(id).end()), Some(&all.end()))?;
+    rows.take(limit).map(|row| row.and_then(|(key, value)| Ok((SliceId(key_id(key, 1)?), decode(key, value)?)))).collect()
+}
+
+/// The page of all packs that begins after this one.
+pub fn pack_page(kv: &dyn KvRead, after: Option<SliceId>) -> Result<PackPage, StorageError> {
+    let (all, mut page, mut parts) = (Key::tag(key::PACK_TAG), PackPage::default(), 0);
+    for row in kv.scan(Space::Shared, &after.map_or(all, |id| key::pack(id).end()), Some(&all.end()))? {
+        let (key, value) = row?;
+        let (id, row) = (SliceId(key_id(key, 1)?), decode::<PackRow>(key, value)?);
+        page.totals.packs += 1;
+        page.totals.bytes += u64::from(row.size);
+        page.totals.dead_bytes += u64::from(row.dead_bytes());
+        page.sparse.extend(sparse(&kv, id)?);
+        parts += row.parts.len();
+        if page.totals.packs as usize == PAGE || parts >= PAGE_PARTS {
+            page.next = Some(id);
+            break;
+        }
+    }
+    Ok(page)
+}
+
+/// Whether files below `root` have every byte of a pack, as far as its first references show. `None` if the slice is no pack.
+pub fn is_pack_within(kv: &dyn KvRead, id: SliceId, root: Ino) -> Result<Option<bool>, StorageError> {
+    let Some(row) = kv.row::<PackRow>(&key::pack(id))? else { return Ok(None) };
+    let mut reached = PackRow { parts: Vec::new(), ..row };
+    for Referrer { ino, part, .. } in referrers(&kv, &key::references(id), MAX_PARTS)? {
+        if reached.find(part).is_err() && within(&kv, ino, root)? {
+            reached.count(part, 1);
+        }
+    }
+    Ok(Some(reached.dead_bytes() == 0))
+}

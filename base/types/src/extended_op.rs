@@ -1,0 +1,106 @@
+//! The operations that came after [`Op`], which can gain no variant because programs match over it (docs/operating/UPGRADING.md). They are
+//! requests of a session like all others, and are applied exactly once (law 10).
+//!
+//! The order of the variants is part of the persisted and wire formats: append, never reorder.
+
+use crate::pack::{PACKS_SINCE, PackedWrite, Repack};
+use crate::{Grant, Ino, Op, Uuid};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+/// The version from which on a journal can keep a truncation back.
+pub const KEPT_TRUNCATIONS_SINCE: u32 = 3;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExtendedOp {
+    /// Like [`crate::JournalAction::Apply`], for the one record with this sequence.
+    Apply {
+        journal: Uuid,
+        sequence: u64,
+        change: ExtendedChange,
+    },
+    Repack(Repack),
+}
+
+/// The changes of a journal that came after [`crate::Change`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExtendedChange {
+    /// Sets a file's length to 0.
+    Truncate {
+        ino: Ino,
+    },
+    WritePacked(PackedWrite),
+}
+
+impl ExtendedChange {
+    /// The operation that has the same effect on files. That of a packed write describes it, and cannot be applied.
+    pub fn op(&self) -> Op {
+        match self {
+            ExtendedChange::Truncate { ino } => Op::Truncate { ino: *ino, size: 0 },
+            ExtendedChange::WritePacked(write) => {
+                Op::CommitSlices { ino: write.ino, slices: vec![write.place()], clear_set_id: write.clear_set_id }
+            }
+        }
+    }
+}
+
+impl ExtendedOp {
+    /// The version that introduced this operation.
+    pub fn since(&self) -> u32 {
+        match self {
+            ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. } => KEPT_TRUNCATIONS_SINCE,
+            ExtendedOp::Apply { change: ExtendedChange::WritePacked(_), .. } | ExtendedOp::Repack(_) => PACKS_SINCE,
+        }
+    }
+}
+
+/// An operation of either kind. Entries and frames each have their own way to say which it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AnyOp {
+    Basic(Op),
+    Extended(ExtendedOp),
+}
+
+impl From<Op> for AnyOp {
+    fn from(op: Op) -> AnyOp {
+        AnyOp::Basic(op)
+    }
+}
+
+impl From<ExtendedOp> for AnyOp {
+    fn from(op: ExtendedOp) -> AnyOp {
+        AnyOp::Extended(op)
+    }
+}
+
+impl AnyOp {
+    pub fn basic(&self) -> Option<&Op> {
+        if let AnyOp::Basic(op) = self { Some(op) } else { None }
+    }
+
+    /// The version that introduced this operation.
+    pub fn since(&self) -> u32 {
+        match self {
+            AnyOp::Basic(op) => op.since(),
+            AnyOp::Extended(op) => op.since(),
+        }
+    }
+
+    /// As [`Op::effective`]. `None` for a repack, which programs do not see.
+    pub fn effective(&self) -> Option<Cow<'_, Op>> {
+        match self {
+            AnyOp::Basic(op) => Some(op.effective()),
+            AnyOp::Extended(ExtendedOp::Apply { change, .. }) => Some(Cow::Owned(change.op())),
+            AnyOp::Extended(ExtendedOp::Repack(_)) => None,
+        }
+    }
+
+    /// As [`Op::translated`].
+    pub fn translated(self, grant: &Grant) -> AnyOp {
+        match self {
+            AnyOp::Basic(op) => op.translated(grant).into(),
+            // These name only files, which have the same numbers for every token.
+            AnyOp::Extended(ExtendedOp::Apply { .. } | ExtendedOp::Repack(_)) => self,
+        }
+    }
+}
