@@ -116,11 +116,11 @@ impl Volume {
             self.writable(|| format!("open {ino} for writing"))?;
         }
         let mut inode = self.open.enter(ino);
-        let mut opened = self.open_inode(&inode).await;
+        let mut opened = self.open_inode(&inode, flags.read).await;
         if opened.is_ok() && inode.writer.is_stranded() {
             // The open has waited through a failover, and the program has seen nothing of the file yet.
             inode = self.open.enter(ino);
-            opened = self.open_inode(&inode).await;
+            opened = self.open_inode(&inode, flags.read).await;
         }
         match opened {
             Ok((history, mut attr)) => {
@@ -147,10 +147,10 @@ impl Volume {
         }
     }
 
-    async fn open_inode(&self, inode: &OpenInode) -> Result<(u64, Attr), FsError> {
+    async fn open_inode(&self, inode: &OpenInode, reads: bool) -> Result<(u64, Attr), FsError> {
         let ino = inode.ino;
         let _guard = inode.opening.lock().await;
-        let leased = self.leased_file(ino).await?;
+        let leased = self.leased_file(ino, reads).await?;
         let history = self.session.count_open(ino);
         if let Some(attr) = leased {
             return Ok((history, attr));
@@ -256,9 +256,11 @@ impl Volume {
     pub async fn truncate(&self, ino: Ino, size: u64) -> Result<Attr, FsError> {
         let context = || format!("truncate {ino} to {size}");
         self.writable(context)?;
-        match self.open.get(ino) {
-            Some(inode) => self.resize(&inode, Op::Truncate { ino, size }, context).await,
-            None => self.change_attr(Op::Truncate { ino, size }, context).await,
+        let op = Op::Truncate { ino, size };
+        let Some(inode) = self.open.get(ino) else { return self.change_attr(op, context).await };
+        match self.keep_truncation(&inode, &op).await? {
+            Some(attr) => Ok(attr),
+            None => self.resize(&inode, op, context).await,
         }
     }
 

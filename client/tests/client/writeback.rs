@@ -1,11 +1,14 @@
 //! Write-back: calls return while the bucket takes nothing, and the journal is committed in order, by its own client or by another.
 
+mod counts;
 mod faults;
+mod packs;
+mod truncations;
 
 use crate::server::BLOCK;
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{Consistency, FsError, MetadataChoice, SetAttr, Volume, WriteBackOptions, list_journals};
+use farshore_client::{Consistency, FsError, MetadataChoice, OpenFlags, SetAttr, Volume, WriteBackOptions, list_journals};
 use farshore_types::*;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +22,26 @@ async fn keeping(world: &World, options: WriteBackOptions) -> Arc<Volume> {
     let volume = Volume::connect(config).await.unwrap();
     volume.enable_writeback(options).unwrap();
     volume
+}
+
+/// Options under which no timer sends a change or releases a lease.
+fn held_timers() -> WriteBackOptions {
+    let mut options = WriteBackOptions::default();
+    (options.gather, options.drain_max) = (60 * PATIENCE, 600 * PATIENCE);
+    options
+}
+
+async fn packing_world(block_size: u32) -> World {
+    let world = World::start_with(block_size).await;
+    world.cluster.state.apply(SharedBody::Control(Control::Set(Setting::Packing(true))));
+    world
+}
+
+/// Overwrites a file as a shell's `>` does.
+async fn replace(volume: &Volume, ino: Ino, data: &[u8]) {
+    let (handle, _) = volume.open(ino, OpenFlags { read: false, truncate: true, ..READ_WRITE }).await.unwrap();
+    volume.write(&handle, 0, Bytes::copy_from_slice(data)).await.unwrap();
+    volume.release(handle).await.unwrap();
 }
 
 async fn mkdir(volume: &Volume, parent: Ino, name: &str) -> Ino {

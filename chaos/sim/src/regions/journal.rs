@@ -7,11 +7,15 @@
 use super::mount::Mount;
 use super::world::World;
 use super::writer::Uploads;
+use crate::model::BLOCK_SIZE;
 use crate::plant::{self, Fault};
 use crate::trace::now_us;
 use farshore_client::writeback::{Plan, Record, Step, WriteBackOptions, WriteBackState};
 use farshore_history::mounts::Closed;
-use farshore_types::{Change, ErrorKind, Ino, JournalAction, Locked, LogTime, NodeKind, Op, Query, QueryReply, Reply, Uuid};
+use farshore_types::{
+    Change, ErrorKind, Ino, JournalAction, Locked, LogTime, NewSlice, NodeKind, Op, Query, QueryReply, Reply, Slice, SliceId,
+    Uuid,
+};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,8 +27,8 @@ const LOOK: Duration = Duration::from_millis(10);
 const IDLE_LOOKS: u64 = 25;
 /// The duration of an upload in microseconds.
 const UPLOAD_US: (u64, u64) = (20_000, 400_000);
-/// Most steps whose answers are awaited.
-const WINDOW: usize = 8;
+/// The chance in 1000 that the files of a batch share a pack.
+const PACKED: u64 = 500;
 /// Most plans for one operation. It goes directly to the cluster after them.
 const PLANS: usize = 6;
 /// Inode numbers in one request, and names in one listing.
@@ -181,6 +185,7 @@ impl Journal {
         let inos: Vec<Ino> = op.subjects().chain(named.iter().copied()).collect();
         inos.iter().for_each(|ino| self.inner().state.recall(*ino));
         let last = if plant::is(Fault::JournalOvertaken) { 0 } else { self.inner().state.last_sequence() };
+        self.inner().state.hurry(last);
         self.until(|state| state.is_applied(last) && !inos.iter().any(|ino| state.concerns(*ino))).await?;
         (!self.is_ending()).then_some(Way::Direct)
     }
@@ -291,21 +296,30 @@ impl Journal {
         Some(())
     }
 
-    /// Sends the next steps in their order, and then takes their answers.
+    /// Sends the steps of the next batch in their order, and then takes their answers.
     async fn commit_some(&self, world: &World, generation: u64, uploads: &mut Uploads) -> Option<()> {
-        let mut answers = vec![];
-        while answers.len() < WINDOW {
-            let step = self.inner().state.next_step();
-            let Some(Step { first, record: Record { sequence: last, failovers, mut change, .. } }) = step else { break };
-            if failovers != self.mount.session().tenure().1 {
-                return self.give_up(world);
-            }
-            if let Change::Write { slices, .. } = &mut change {
+        let batch = self.inner().state.next_batch(now_us()).unwrap_or_default();
+        if batch.iter().any(|step| step.record.failovers != self.mount.session().tenure().1) {
+            return self.give_up(world);
+        }
+        let (mut packed, mut answers) = (BTreeMap::new(), vec![]);
+        for parts in Step::packs(&batch, BLOCK_SIZE).into_iter().filter(|_| world.common.dice.chance(PACKED)) {
+            let size = parts.iter().map(|(_, part)| part.length).sum();
+            let mut pack = [NewSlice { chunk: 0, position: 0, id: SliceId::HOLE, size, checksums: vec![] }];
+            world.dawdle(UPLOAD_US).await;
+            uploads.store(world, &self.mount, generation, &mut pack).await?;
+            let [NewSlice { id, checksums, .. }] = pack;
+            world.common.trace.say(format!("mount-{} uploads a pack of {} files", self.mount.number, parts.len()));
+            packed.extend(parts.into_iter().map(|(at, part)| (at, (Slice { id, size, checksums: checksums.clone() }, part))));
+        }
+        let has_packs = !packed.is_empty();
+        for (at, mut step) in batch.into_iter().enumerate() {
+            let packed = packed.remove(&at);
+            if let (Change::Write { slices, .. }, None) = (&mut step.record.change, &packed) {
                 world.dawdle(UPLOAD_US).await;
                 uploads.store(world, &self.mount, generation, slices).await?;
             }
-            let apply = Op::Journal { journal: self.id, action: JournalAction::Apply { first, last, change } };
-            answers.push((last, self.mount.send(generation, apply).await?));
+            answers.push((step.record.sequence, self.mount.send(generation, step.into_op(self.id, packed)).await?));
         }
         for (last, answer) in answers {
             let done = answer.await.ok()?;
@@ -313,6 +327,8 @@ impl Journal {
                 Ok(_) => self.applied(world, last, (generation, done.closed)),
                 // The `Open` of an earlier adopter that was killed may have come late.
                 Err(ErrorKind::NotPermitted) if self.is_adopted => return None,
+                // The first files of a pack were purged before this one came.
+                Err(ErrorKind::SliceConflict) if has_packs => return None,
                 Err(_) if world.has_failed_over() => return None,
                 Err(kind) => {
                     world

@@ -12,7 +12,8 @@ use crate::volume::names::entries::unexpected;
 use crate::volume::table::OpenInode;
 use bytes::{Bytes, BytesMut};
 use farshore_macros::boxed;
-use farshore_types::{CHUNK_SIZE, ExtentView, Locked, Query, QueryReply};
+use farshore_types::pack::MAX_PACKED_BYTES;
+use farshore_types::{CHUNK_SIZE, ExtentView, InodeFlags, Locked, Query, QueryReply};
 use futures::StreamExt;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,7 +53,9 @@ impl Volume {
         }
         let mut data = Bytes::new();
         if offset < committed_size && !covered.iter().any(|(low, high)| *low <= offset && end <= *high) {
-            let access = handle.ahead().locked().access(offset, end - offset);
+            // The rest of a packed file's block belongs to other files, so even its first read fetches only parts.
+            let is_packed = committed_size <= MAX_PACKED_BYTES.into() && attr.flags.has_any(InodeFlags::PARTIAL_SLICES);
+            let access = if is_packed { Access::Random } else { handle.ahead().locked().access(offset, end - offset) };
             data = self.flushed(inode, offset, (end.min(committed_size) - offset) as usize, access).await?;
         }
         self.valid(handle)?;
@@ -235,6 +238,9 @@ impl Volume {
             let (ino, blocks, block_size) = (handle.ino(), self.blocks.clone(), self.record.block_size);
             let begin = handle.fetches_towards(range.end);
             let read = move |views: &[ExtentView]| {
+                if size <= MAX_PACKED_BYTES.into() && views.iter().any(ExtentView::is_partial) {
+                    return;
+                }
                 let mut asked = BTreeSet::new();
                 let sources = segments(views, from, to, block_size).into_iter().flatten().filter_map(|segment| segment.source);
                 sources.filter(|(block, _)| asked.insert(*block)).for_each(|(block, _)| blocks.read_ahead(block, begin.clone()));

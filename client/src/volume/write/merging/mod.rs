@@ -1,5 +1,5 @@
 //! Merges the extents of chunks in the background, so that files built from small writes are read fast, and hidden bytes take no space.
-//! The same task runs [`salvage`].
+//! The same task runs [`salvage`] and [`repack`].
 //!
 //! The cluster leases a chunk to this client until the client asks for the next one. The merged bytes are those of the list that
 //! the client has read; the cluster refuses them if they would restore data that was truncated since. Writers are not disturbed: what
@@ -8,6 +8,7 @@
 
 mod plan;
 mod quota;
+mod repack;
 mod salvage;
 
 use super::buffer::{Committed, SliceStream, Uploads};
@@ -59,7 +60,10 @@ pub(in crate::volume) async fn run(volume: Weak<Volume>, mut stop: watch::Receiv
             }
             match volume.next_merge().await? {
                 Some(chunk) => volume.merge(chunk, uploader.get(&volume).await?).await,
-                None => Ok(false),
+                None => match volume.session.take_leased_pack() {
+                    Some(pack) => volume.repack_one(pack, uploader.get(&volume).await?).await,
+                    None => Ok(false),
+                },
             }
         };
         let merged = tokio::select! {

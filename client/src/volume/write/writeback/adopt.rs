@@ -2,9 +2,9 @@
 //! with or without write-back of its own. The cluster knows each journal's last applied record, and fences its former owner (law 10).
 
 use super::Direct;
-use super::drain::UPLOAD_BYTES_MAX;
 use super::journal::{Journal, blocking};
 use super::rules::WriteBackState;
+use super::uploads::{READERS_MAX, UPLOAD_BYTES_MAX};
 use crate::config::ClientConfig;
 use crate::error::FsError;
 use crate::invalidation::Invalidation;
@@ -39,6 +39,8 @@ pub(in crate::volume) struct Journals {
     pub(super) stalled_after: Duration,
     /// One permit for each byte that is read from a journal for an upload.
     pub(super) upload_memory: Semaphore,
+    /// One permit for each thread that reads them.
+    pub(super) readers: Semaphore,
     running: Mutex<Vec<Weak<Journal>>>,
     /// What those journals have that this client will adopt when the cluster answers.
     waiting: Mutex<BTreeMap<Uuid, KeptBack>>,
@@ -63,6 +65,7 @@ impl Journals {
             call_timeout,
             stalled_after,
             upload_memory,
+            readers: Semaphore::new(READERS_MAX),
             running,
             waiting,
         })

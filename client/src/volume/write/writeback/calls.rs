@@ -120,6 +120,17 @@ impl Volume {
         inode.leave_journal().await.map(|()| None)
     }
 
+    /// The same for a truncation.
+    pub(in crate::volume) async fn keep_truncation(&self, inode: &OpenInode, op: &Op) -> Result<Option<Attr>, FsError> {
+        let Some(writeback) = self.writeback().filter(|_| !inode.locks.has_any()) else { return Ok(None) };
+        let keep = async {
+            inode.writer.check()?;
+            writeback.keep(op, (None, Vec::new()), Some(inode.ino)).await
+        };
+        let kept = Box::pin(inode.writer.flush_then(inode, keep)).await?;
+        Ok(if let Some(Ok(Reply::Attr(attr))) = kept { Some(self.with_local(attr)) } else { None })
+    }
+
     /// The attributes of an inode with what is kept back, if it has a lease. They serve a file that is open already.
     pub(in crate::volume) fn kept_attr(&self, ino: Ino) -> Option<Attr> {
         self.writeback()?.attr(ino)
@@ -132,12 +143,16 @@ impl Volume {
     }
 
     /// The same for an open. The inode must be in the table of open inodes already.
-    pub(in crate::volume) async fn leased_file(&self, ino: Ino) -> Result<Option<Attr>, FsError> {
+    pub(in crate::volume) async fn leased_file(&self, ino: Ino, reads: bool) -> Result<Option<Attr>, FsError> {
         let Some(writeback) = self.writeback() else { return Ok(None) };
         let Some(journal) = writeback.current() else { return Ok(None) };
         if journal.state().concerns(ino) {
             // A removal that has not seen the file open is complete after this, and so is a release that has not.
             let _ = journal.exclusively(true, |_, _| Ok(())).await;
+        }
+        // The cluster may audit reads, and a guess must not hide one from it.
+        if reads && journal.state().is_guess(ino) {
+            return Ok(None);
         }
         let refused = |kind| Err(FsError::refused(kind, format!("open {ino}")));
         match self.leased_attr(ino).await? {
@@ -196,7 +211,7 @@ impl Volume {
         journal.state().has_reserved(ino, length)
     }
 
-    /// Whether the journal has data of a file.
+    /// Whether the journal has data of a file, or its truncation.
     pub(in crate::volume) fn keeps_data(&self, ino: Ino) -> bool {
         let Some(journal) = self.writeback().and_then(|writeback| writeback.current()) else { return false };
         journal.state().content(ino).is_some_and(|(_, mut writes)| writes.next().is_some())

@@ -1,37 +1,50 @@
-//! Commits the records of a journal. Their data is uploaded in any order, and their steps are sent in order, without waiting for each
-//! answer. The cluster applies no step after one that it has refused, so after any failure it says where to go on (law 10).
+//! Commits the records of a journal. Their data is uploaded in any order, and their steps are sent in order, many at a time and without
+//! waiting for each answer. The cluster applies no step after one that it has refused, so after any failure it says where to go on (law 10).
 
-use super::journal::{Journal, blocking};
-use super::rules::{Record, Step, WriteBackState};
+use super::journal::Journal;
+use super::rules::WriteBackState;
+use super::uploads::Prepared;
 use crate::backoff;
 use crate::error::FsError;
 use crate::invalidation::Invalidation;
-use crate::session::{Done, OpError};
-use crate::volume::write::buffer::{CommitFailure, Issued, SliceStream};
-use crate::volume::write::staging::Stored;
-use farshore_types::{Change, ErrorKind, JournalAction, Locked, NewSlice, Op, Reply};
+use crate::session::{Done, OpError, TOGETHER_MAX};
+use crate::volume::write::buffer::CommitFailure;
+use farshore_types::{ErrorKind, JournalAction, Locked, Reply};
 use farshore_wire::boot_us;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesOrdered;
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Most steps whose data is being uploaded, or whose answers are awaited. It leaves room in the session's window for other requests.
-const WINDOW: usize = 896;
-/// Most bytes that all journals of a client have in memory for uploads.
-pub(super) const UPLOAD_BYTES_MAX: u32 = 32 << 20;
-/// Most bytes of one slice that are read at a time, unless one block has more.
-const READ_BYTES_MAX: u32 = 8 << 20;
+/// Most steps whose answers are awaited. It leaves room in the session's window for leases and other requests.
+const WINDOW: usize = 3 * TOGETHER_MAX;
+/// No further batch is begun while so many steps are being uploaded, or wait to be sent.
+const UNSENT_MAX: usize = 2048;
 /// First and longest delay after a failure.
 const AGAIN_FIRST: Duration = Duration::from_millis(10);
 const AGAIN_MAX: Duration = Duration::from_secs(5);
 /// A disk that has failed every attempt for so long counts as dead.
 const DISK_DEAD_AFTER: Duration = Duration::from_secs(3);
 
+/// The answers that are awaited, each with the last record of its step.
+type Answers = FuturesOrdered<BoxFuture<'static, (u64, Result<Done, OpError>)>>;
+
+/// Waits for this time, or without one for ever.
+async fn after(time: Option<Duration>) {
+    match time {
+        None => std::future::pending().await,
+        // A timer would round this up to a millisecond.
+        Some(Duration::ZERO) => {}
+        Some(time) => tokio::time::sleep(time).await,
+    }
+}
+
 /// Why commits cannot go on.
+#[derive(Clone)]
 pub(super) enum Stop {
     /// Another attempt may succeed.
     Again(String),
@@ -140,83 +153,66 @@ impl Journal {
 
     /// Returns when the journal is finished.
     async fn send_steps(&self, generation: u64, failures: &mut u32) -> Result<(), Stop> {
-        let session = &self.journals.session;
-        let mut uploads = FuturesOrdered::new();
-        let mut answers: FuturesOrdered<BoxFuture<'static, (u64, Result<Done, OpError>)>> = FuturesOrdered::new();
+        let (mut uploads, mut answers) = (FuturesOrdered::new(), Answers::new());
+        // The steps that are uploaded and not sent, each with the time from which it waits for no others.
+        let mut ready: VecDeque<(Prepared, Instant)> = VecDeque::new();
+        // The steps before a failed one may still be applied, and must not be taken for a part of the conflict.
+        let mut stopped: Option<Stop> = None;
+        let gather = self.state().gather();
         loop {
-            while uploads.len() + answers.len() < WINDOW {
-                let Some(step) = self.state().next_step() else { break };
-                uploads.push_back(self.prepare(step));
+            let takes_batch = stopped.is_none() && uploads.len() + ready.len() < UNSENT_MAX;
+            let batch = if takes_batch { self.state().next_batch(boot_us()) } else { None };
+            if let Some(batch) = batch {
+                uploads.extend(self.prepare_all(batch));
+                continue;
+            }
+            let count = ready.len().min(TOGETHER_MAX);
+            let send_in = self.send_in(&ready, !uploads.is_empty()).filter(|_| answers.len() + count <= WINDOW);
+            if let Some(stop) = stopped.take_if(|_| ready.is_empty() && answers.is_empty()) {
+                return Err(stop);
             }
             if self.state().is_finished() {
                 return Ok(());
             }
+            let batch_in = self.state().batch_due_in(boot_us()).filter(|_| takes_batch);
+            // In this order, all steps that are ready go out together.
             tokio::select! {
-                Some(prepared) = uploads.next() => {
-                    let (Step { first, record }, issued) = match prepared {
-                        Ok(prepared) => prepared,
-                        // The steps before it may still be applied, and must not be taken for a part of the conflict.
-                        Err(stop) => {
-                            while let Some((last, answer)) = answers.next().await {
-                                self.answered(last, answer).await?;
-                            }
-                            return Err(stop);
-                        }
-                    };
-                    let action = JournalAction::Apply { first, last: record.sequence, change: record.change };
-                    let answer = session.begin(Op::Journal { journal: self.id, action }, (false, Some(record.at)), generation).await?;
-                    let last = record.sequence;
-                    answers.push_back(Box::pin(async move {
-                        // The slice ids stay open until the answer.
-                        let _issued = issued;
-                        (last, answer.await.unwrap_or(Err(OpError::Closed)))
-                    }));
-                }
+                biased;
                 Some((last, answer)) = answers.next() => {
                     self.answered(last, answer).await?;
                     *failures = 0;
                 }
+                Some(prepared) = uploads.next() => match prepared {
+                    Ok(prepared) => ready.push_back((prepared, Instant::now() + gather)),
+                    Err(stop) => (stopped, uploads) = (Some(stop), FuturesOrdered::new()),
+                },
+                () = after(send_in) => self.send(ready.drain(..count).map(|(step, _)| step).collect(), generation, &mut answers).await?,
+                () = after(batch_in) => {}
                 () = self.to_commit.notified() => {}
             }
         }
     }
 
-    async fn prepare(&self, step: Step) -> Result<(Step, Vec<Issued>), Stop> {
-        let Step { first, mut record } = step;
-        if record.failovers != self.journals.session.failovers() {
-            return Err(Stop::Conflict("the volume has failed over since".to_owned()));
-        }
-        let (uploaded, issued) = self.upload(&record).await?;
-        if let Change::Write { slices, .. } = &mut record.change {
-            *slices = uploaded;
-        }
-        Ok((Step { first, record }, issued))
+    /// How long the steps that are ready still wait for further ones; `None` without any.
+    fn send_in(&self, ready: &VecDeque<(Prepared, Instant)>, has_uploads: bool) -> Option<Duration> {
+        let ((first, until), (last, _)) = ready.front().zip(ready.back())?;
+        let state = self.state();
+        let is_awaited = state.is_awaited(*first.sequences.start()..=*last.sequences.end());
+        let waits = has_uploads && ready.len() < TOGETHER_MAX && !is_awaited && state.has_room(boot_us());
+        Some(if waits { until.saturating_duration_since(Instant::now()) } else { Duration::ZERO })
     }
 
-    /// Uploads the data of a record. Returns its slices under their ids, which must be kept until the commit is answered.
-    pub async fn upload(&self, record: &Record) -> Result<(Vec<NewSlice>, Vec<Issued>), Stop> {
-        let Some(stored) = self.stored.locked().get(&record.sequence).cloned() else { return Ok(Default::default()) };
-        let mut uploads = Vec::new();
-        for (slice, stored) in stored.slices(record) {
-            uploads.push(self.upload_slice(slice.clone(), stored));
+    async fn send(&self, steps: Vec<Prepared>, generation: u64, answers: &mut Answers) -> Result<(), Stop> {
+        let split = |Prepared { sequences, op, at, issued }| ((op, Some(at)), (*sequences.end(), issued));
+        let (requests, sent): (Vec<_>, Vec<_>) = steps.into_iter().map(split).unzip();
+        for ((last, issued), answer) in sent.into_iter().zip(self.journals.session.begin_together(requests, generation).await?) {
+            answers.push_back(Box::pin(async move {
+                // The slice ids stay open until the answer.
+                let _issued = issued;
+                (last, answer.await.unwrap_or(Err(OpError::Closed)))
+            }));
         }
-        Ok(futures::future::try_join_all(uploads).await?.into_iter().unzip())
-    }
-
-    async fn upload_slice(&self, slice: NewSlice, stored: Stored) -> Result<(NewSlice, Issued), Stop> {
-        let (block_size, count) = (self.journals.block_size, slice.checksums.len());
-        let at_once = (READ_BYTES_MAX / block_size).max(1);
-        let mut stream = SliceStream::new(self.journals.uploads.clone());
-        // The slice keeps its share to the end. If each part queued anew, the oldest commit would wait for the data of all later steps.
-        let bytes = (at_once * block_size).min(slice.size).min(UPLOAD_BYTES_MAX);
-        let _memory = self.journals.upload_memory.acquire_many(bytes).await;
-        for first in (0..count).step_by(at_once as usize) {
-            let (slice, stored, indexes) = (slice.clone(), stored.clone(), first..count.min(first + at_once as usize));
-            stream.push_all(blocking(move || stored.blocks(&slice, indexes, block_size)).await?).await?;
-        }
-        let (issued, checksums) =
-            stream.finish().ok_or_else(|| Stop::Conflict("the journal has a slice without data".to_owned()))?;
-        Ok((NewSlice { id: issued.id, checksums, ..slice }, issued))
+        Ok(())
     }
 
     /// Takes the answer to the step that ends with the record `last`.

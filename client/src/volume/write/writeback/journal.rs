@@ -1,6 +1,7 @@
 //! One journal of a running client: its state, its files, and the calls that wait for it.
 
 use super::Journals;
+use super::ahead::Cursors;
 use super::rules::{Plan, Record, WriteBackOptions, WriteBackState};
 use crate::error::{FsError, FsErrorKind};
 use crate::session::OpError;
@@ -8,7 +9,7 @@ use crate::session::streams::Consistency;
 use crate::volume::write::staging::{Directory, Segments, Stored};
 use bytes::Bytes;
 use farshore_macros::SendSync;
-use farshore_types::{JournalAction, Locked, LogTime, MAX_STAGED_TEXT, Op, Reply, Uuid};
+use farshore_types::{JournalAction, KEPT_TRUNCATIONS_SINCE, Locked, LogTime, MAX_STAGED_TEXT, Op, Reply, Uuid};
 use farshore_wire::boot_us;
 use std::collections::BTreeMap;
 use std::io;
@@ -64,6 +65,7 @@ pub(super) struct Journal {
     /// Wake the tasks that commit records, and that release leases.
     pub to_commit: Notify,
     pub to_release: Notify,
+    pub cursors: Cursors,
     /// Locked during a request for inode numbers.
     pub numbering: tokio::sync::Mutex<()>,
     /// Why the last attempt to commit has failed.
@@ -105,6 +107,7 @@ impl Journal {
             changed,
             to_commit,
             to_release,
+            cursors: Cursors::default(),
             numbering,
             failure,
             conflict,
@@ -121,7 +124,10 @@ impl Journal {
         let (key, top) = (journals.uploads.disk_key()?, journals.session.grant().root);
         let directory = blocking(move || Directory::create(&root, id, key, top)).await;
         let directory = directory.map_err(|error| FsError::io(format!("make a directory in {shown}: {error}")))?;
-        let (place, state) = ((id, directory.path.clone()), WriteBackState::new(options, boot_us()));
+        let (place, mut state) = ((id, directory.path.clone()), WriteBackState::new(options, boot_us()));
+        if journals.session.knows(KEPT_TRUNCATIONS_SINCE) {
+            state.keep_truncations();
+        }
         let journal = Journal::new(journals, place, Segments::new(directory), (state, BTreeMap::new()));
         // `join` polls the first request first, and the session keeps their order.
         let (opened, _) = futures::future::join(journal.open(false, journal.generation), journal.take_numbers()).await;
@@ -164,12 +170,12 @@ impl Journal {
     pub fn change<T>(&self, change: impl FnOnce(&mut WriteBackState) -> T) -> T {
         let mut state = self.state();
         let result = change(&mut state);
-        let (has_recalled, is_finished) = (state.has_recalled(), state.is_finished());
+        let (has_recalled, is_urgent) = (state.has_recalled(), state.is_ending() || state.is_awaited(0..=u64::MAX));
         drop(state);
         if has_recalled {
             self.to_release.notify_one();
         }
-        if is_finished {
+        if is_urgent {
             self.to_commit.notify_one();
         }
         self.changed.notify_waiters();
@@ -249,8 +255,13 @@ impl Journal {
         if !blocks.is_empty() {
             self.stored.locked().insert(sequence, stored);
         }
-        let reply = self.state().keep(record, boot_us());
-        self.to_commit.notify_one();
+        let (mut state, now_us) = (self.state(), boot_us());
+        let before = state.batch_due_in(now_us);
+        let reply = state.keep(record, now_us);
+        // Most records only join a batch, and need not wake another thread.
+        if state.batch_due_in(now_us) != before {
+            self.to_commit.notify_one();
+        }
         Ok(Attempt::Kept(reply))
     }
 
@@ -297,8 +308,14 @@ impl Journal {
     /// Waits until all present records are applied. Fails if they went to a conflict directory instead.
     pub async fn commit(&self, patience: Duration) -> Result<(), FsError> {
         let last = self.state().last_sequence();
-        self.wait(patience, |state| state.is_applied(last)).await?;
+        self.commit_through(last, patience).await?;
         self.check_conflict()
+    }
+
+    /// Lets the records up to this one go out now, and waits until they are applied or saved in a conflict directory.
+    pub async fn commit_through(&self, last: u64, patience: Duration) -> Result<(), FsError> {
+        self.change(|state| state.hurry(last));
+        self.wait(patience, |state| state.is_applied(last)).await
     }
 
     /// Waits until a journal that is ending is gone.

@@ -4,10 +4,12 @@
 //! A client has one journal at a time. It begins with the first change, and the next one begins only after it is finished. While it is
 //! ending, changes wait for it and then go directly to the cluster.
 //!
-//! `calls` has the places at which the volume's operations meet the journal. `journal` is one journal, `drain` commits its records,
-//! `upkeep` has its other tasks, and `rescue` makes its conflict directory. `adopt` finishes the journals that other processes have left.
+//! `calls` has the places at which the volume's operations meet the journal. `journal` is one journal, `uploads` and `drain` commit its
+//! records, `upkeep` has its other tasks, `ahead` guesses its next leases, and `rescue` makes its conflict directory. `adopt`
+//! finishes the journals that other processes have left.
 
 mod adopt;
+mod ahead;
 mod calls;
 mod drain;
 mod journal;
@@ -16,6 +18,7 @@ pub mod rules;
 mod through;
 mod unapplied;
 mod upkeep;
+mod uploads;
 
 pub(in crate::volume) use adopt::{Journals, adopt_all, adopt_later};
 pub(in crate::volume) use calls::Way;
@@ -118,7 +121,9 @@ impl WriteBack {
             let goes_on = match (attempt, journal) {
                 (Attempt::Kept(reply), _) => return Ok(Some(Ok(reply))),
                 (Attempt::Planned(Plan::Refuse(kind)), _) => return Ok(Some(Err(kind))),
-                (Attempt::Planned(Plan::Lease(ino)), _) => self.in_task(self.clone().lease(ino, flushing == Some(ino))).await,
+                (Attempt::Planned(Plan::Lease(ino)), _) => {
+                    self.in_task(self.clone().lease(op.clone(), ino, flushing == Some(ino))).await
+                }
                 (Attempt::Planned(Plan::Numbers), Some(journal)) => {
                     self.in_task(async move { journal.take_numbers().await }).await
                 }
@@ -148,30 +153,23 @@ impl WriteBack {
         matches!(while_awake(self.journals.call_timeout, tokio::spawn(request)).await, Some(Ok(true)))
     }
 
-    /// Asks for a lease, and returns whether another plan may keep the change back.
-    async fn lease(self: Arc<Self>, ino: Ino, is_flushing: bool) -> bool {
-        if self.barred.locked().avoided.get(&ino).is_some_and(|until| Instant::now() < *until) {
+    /// Asks for a lease that an operation needs, and returns whether another plan may keep the operation back.
+    async fn lease(self: Arc<Self>, op: Op, ino: Ino, is_flushing: bool) -> bool {
+        if self.is_avoided(ino) {
             return false;
         }
         let Some(journal) = self.begun().await else {
             self.avoid(ino, AVOID_FOR);
             return false;
         };
-        let may_ask = {
-            let barred = self.barred.locked();
-            !barred.direct.contains_key(&ino) && journal.state().ask(ino, boot_us())
-        };
-        if !may_ask {
+        if !self.ask(&journal, ino, is_flushing) {
             // Another call may have asked a moment earlier.
             let is_answered = journal.wait(self.journals.call_timeout, |state| !state.is_asked(ino)).await.is_ok();
             return is_answered && journal.state().is_held(ino);
         }
-        // A commit of an open file may be under way, unless the caller holds the file's flush lock.
-        if !is_flushing && self.journals.is_open(ino) {
-            journal.change(|state| state.refused(ino));
-            return false;
-        }
-        let reason = match journal.lease(ino).await {
+        let mut guesses = journal.guess(&op, ino).await;
+        guesses.retain(|ino| !self.is_avoided(*ino) && self.ask(&journal, *ino, false));
+        let reason = match journal.lease(ino, guesses).await {
             Ok(()) if !journal.state().has_no_room() => return true,
             Ok(()) => Unleased::Quota,
             Err(reason) => reason,
@@ -183,6 +181,24 @@ impl WriteBack {
         self.avoid(ino, if reason == Unleased::Large { AVOID_LARGE_FOR } else { AVOID_FOR });
         self.explanations.give(&self.journals.session, ino, reason).await;
         false
+    }
+
+    /// Records that the caller asks for a lease. Returns `false` if it must not.
+    fn ask(&self, journal: &Journal, ino: Ino, is_flushing: bool) -> bool {
+        let may_ask = {
+            let barred = self.barred.locked();
+            !barred.direct.contains_key(&ino) && journal.state().ask(ino, boot_us())
+        };
+        // A commit of an open file may be under way, unless the caller holds the file's flush lock.
+        if may_ask && !is_flushing && self.journals.is_open(ino) {
+            journal.change(|state| state.refused(ino));
+            return false;
+        }
+        may_ask
+    }
+
+    fn is_avoided(&self, ino: Ino) -> bool {
+        self.barred.locked().avoided.get(&ino).is_some_and(|until| Instant::now() < *until)
     }
 
     /// The present journal. Begins one if there is none.
@@ -234,6 +250,7 @@ impl WriteBack {
             let own = direct.inos.iter().map(|ino| state.last_change(*ino)).max();
             (state.last_sequence(), own.filter(|own| !state.is_applied(*own)))
         };
+        journal.change(|state| state.hurry(last));
         let is_ready = |state: &WriteBackState| state.is_applied(last) && !direct.inos.iter().any(|ino| state.concerns(*ino));
         journal.wait(self.journals.call_timeout, is_ready).await?;
         let is_returning_room = journal.state().is_returning_room();
@@ -295,7 +312,7 @@ impl WriteBack {
     async fn commit_of(&self, ino: Ino) -> Result<(), FsError> {
         let Some(journal) = self.current() else { return Ok(()) };
         let last = journal.state().last_change(ino);
-        journal.wait(self.journals.call_timeout, |state| state.is_applied(last)).await
+        journal.commit_through(last, self.journals.call_timeout).await
     }
 
     /// The attributes of an inode with the changes that are kept back, if it has a lease.
@@ -319,6 +336,7 @@ impl WriteBack {
 
 /// The lease with which an operation begins a journal. A lone change of attributes is faster without one.
 fn first_lease(op: &Op) -> Option<Ino> {
-    let begins = !op.names().is_empty() || matches!(op, Op::CommitSlices { .. } | Op::AppendSlices { .. });
+    let begins =
+        !op.names().is_empty() || matches!(op, Op::CommitSlices { .. } | Op::AppendSlices { .. } | Op::Truncate { size: 0, .. });
     op.subjects().next().filter(|_| begins)
 }

@@ -2,7 +2,7 @@
 //!
 //! Only new names and written data are saved. No removal, rename, link or change of attributes is replayed, but a list names them all.
 //! An inode that the records do not make appears at the top as `INODE-NAME`: a directory with its new names, and a file with the
-//! written ranges only. Every step can be repeated after a crash.
+//! ranges that were written since its last truncation. Every step can be repeated after a crash.
 
 use super::drain::Stop;
 use super::journal::{Conflict, Journal};
@@ -46,14 +46,18 @@ struct Saved<'a> {
 
 /// What the conflict directory gets, each directory before its entries.
 fn saved_of(records: &[Record], user: (u32, u32)) -> Vec<Saved<'_>> {
-    let (mut saved, mut positions, mut taken) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+    let (mut saved, mut positions, mut taken) = (Vec::<Saved>::new(), BTreeMap::<Ino, usize>::new(), BTreeSet::new());
     for record in records {
+        if let Some(ino) = record.truncated() {
+            positions.get(&ino).into_iter().for_each(|at| saved[*at].writes.clear());
+            continue;
+        }
         let (known, node, mode) = match &record.change {
             Change::Make { parent, .. } => (*parent, NewNode::Directory, PRIVATE_DIRECTORY),
             Change::Write { ino, .. } => (*ino, NewNode::File, PRIVATE_FILE),
             _ => continue,
         };
-        let at: usize = *positions.entry(known).or_insert_with(|| {
+        let at = *positions.entry(known).or_insert_with(|| {
             saved.push(Saved { ino: known, place: None, node, mode, owner: user, writes: Vec::new() });
             saved.len() - 1
         });

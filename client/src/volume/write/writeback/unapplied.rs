@@ -37,7 +37,7 @@ impl Paths<'_> {
 /// `unreadable` has the sequences of the writes whose data is not saved.
 pub(super) async fn list(session: &Session, records: &[Record], unreadable: &BTreeSet<u64>) -> String {
     let (mut paths, mut list, mut last) = (Paths { session, known: BTreeMap::new() }, String::new(), String::new());
-    for Record { sequence, at, change, .. } in records {
+    for record @ Record { sequence, at, change, .. } in records {
         let line = match change {
             Change::Make { parent, name, ino, .. } => {
                 let path = paths.of_entry(*parent, name).await;
@@ -54,6 +54,7 @@ pub(super) async fn list(session: &Session, records: &[Record], unreadable: &BTr
                 format!("link\t{}\t{}", paths.of(*ino).await, paths.of_entry(*new_parent, new_name).await)
             }
             Change::SetAttr { ino, .. } => format!("setattr\t{}", paths.of(*ino).await),
+            Change::Write { ino, .. } if record.truncated().is_some() => format!("truncate\t{}", paths.of(*ino).await),
             Change::Write { ino, .. } if unreadable.contains(sequence) => format!("lost write\t{}", paths.of(*ino).await),
             Change::Write { ino, .. } => format!("write\t{}", paths.of(*ino).await),
         };

@@ -5,8 +5,8 @@ use super::journal::{Journal, TICK, blocking};
 use super::rules::WriteBackState;
 use super::through::Unleased;
 use crate::invalidation::Invalidation;
-use crate::session::OpError;
-use farshore_types::{ErrorKind, Ino, JournalAction, KeptBack, NodeKind, Query, QueryReply, Reply};
+use crate::session::{OpError, PendingAnswer};
+use farshore_types::{DirEntry, ErrorKind, Ino, JournalAction, KeptBack, NodeKind, Op, Query, QueryReply, Reply};
 use farshore_wire::boot_us;
 use std::collections::BTreeMap;
 use std::io;
@@ -23,19 +23,41 @@ const PAGE: u32 = 4096;
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 impl Journal {
-    /// Gets a lease that the state has allowed to ask for.
-    pub async fn lease(&self, ino: Ino) -> Result<(), Unleased> {
-        match self.call(JournalAction::Lease { ino }, self.generation).await {
+    /// Gets leases that the state has allowed to ask for, and waits only for that of `ino`.
+    pub async fn lease(self: &Arc<Self>, ino: Ino, guesses: Vec<Ino>) -> Result<(), Unleased> {
+        let request = |ino: &Ino| (Op::Journal { journal: self.id, action: JournalAction::Lease { ino: *ino } }.into(), None);
+        let requests = [ino].iter().chain(&guesses).map(request).collect();
+        let mut answers = self.journals.session.begin_together(requests, self.generation).await.unwrap_or_default().into_iter();
+        let (own, journal) = (answers.next(), self.clone());
+        if !guesses.is_empty() {
+            tokio::spawn(async move {
+                let grants: Vec<_> = guesses.into_iter().map(|ino| journal.take_lease(ino, answers.next(), true)).collect();
+                futures::future::join_all(grants).await;
+            });
+        }
+        self.take_lease(ino, own, false).await
+    }
+
+    /// Waits for the answer to a request for a lease, which is missing if the session has not taken the request.
+    async fn take_lease(&self, ino: Ino, answer: Option<PendingAnswer>, is_guess: bool) -> Result<(), Unleased> {
+        let answer = futures::future::OptionFuture::from(answer).await.and_then(Result::ok).unwrap_or(Err(OpError::Closed));
+        match answer.map(|done| done.reply) {
             Ok(Reply::Attr(attr)) if attr.ino == ino => {
                 let names = if attr.kind == NodeKind::Directory { self.names(ino).await } else { Ok(Some(BTreeMap::new())) };
                 let reason = if matches!(names, Ok(None)) { Unleased::Large } else { Unleased::Passing };
                 self.change(|state| {
                     state.granted(attr, names.ok().flatten(), boot_us());
+                    if is_guess {
+                        state.mark_guess(ino);
+                    }
                     state.is_held(ino).then_some(()).ok_or(reason)
                 })
             }
             Err(OpError::Refused(kind)) => self.change(|state| {
                 state.refused(ino);
+                if kind == ErrorKind::Leased {
+                    state.contended(boot_us());
+                }
                 Err(match kind {
                     ErrorKind::QuotaExceeded => Unleased::Quota,
                     ErrorKind::Changed => Unleased::NeedsNextJournal,
@@ -58,17 +80,21 @@ impl Journal {
         let mut names: BTreeMap<Vec<u8>, Ino> = BTreeMap::new();
         while names.len() < NAMES_MAX {
             let after = names.last_key_value().map(|(name, _)| name.clone());
-            let QueryReply::Entries { entries, more } =
-                self.journals.session.query(Query::ReadDir { ino, after, limit: PAGE }).await?
-            else {
-                return Err(OpError::Unknown);
-            };
+            let (entries, more) = self.page(ino, after, PAGE).await?;
             names.extend(entries.into_iter().map(|entry| (entry.name, entry.attr.ino)));
             if !more {
                 return Ok(Some(names));
             }
         }
         Ok(None)
+    }
+
+    /// Entries of a directory as the cluster has them, and whether more follow.
+    pub async fn page(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), OpError> {
+        match self.journals.session.query(Query::ReadDir { ino, after, limit }).await? {
+            QueryReply::Entries { entries, more } => Ok((entries, more)),
+            _ => Err(OpError::Unknown),
+        }
     }
 
     /// Gets inode numbers if few are left. Returns whether there are enough.
@@ -161,7 +187,7 @@ impl Journal {
             sleep(TICK).await;
             self.check_session();
             let mut idle = self.state().idle(boot_us());
-            idle.retain(|ino| !self.journals.is_open(*ino));
+            idle.retain(|ino| !self.journals.is_open(*ino) || self.state().is_guess(*ino));
             self.change(|state| {
                 idle.into_iter().for_each(|ino| state.recall(ino));
                 if state.is_unused(boot_us()) {

@@ -67,6 +67,9 @@ fn collect(segment: &Path, key: Option<&VolumeKey>, files: &mut BTreeMap<Ino, Wr
             Change::Make { ino, name, node: NewNode::File, .. } => {
                 files.entry(*ino).or_default().name = Some(farshore_types::name::text(name));
             }
+            Change::Write { ino, .. } if record.truncated().is_some() => {
+                files.entry(*ino).and_modify(|file| file.slices.clear());
+            }
             Change::Write { ino, .. } => {
                 let slices = data.slices(&record).map(|(slice, stored)| (slice.clone(), stored));
                 files.entry(*ino).or_default().slices.extend(slices);

@@ -1,12 +1,16 @@
 //! The records of a journal that are not applied yet, in the order of the programs' calls, and the bounds on them (law 27).
 
-use farshore_types::{Change, KeptBack, LogTime, NewNode, NewSlice};
+use farshore_types::{Change, Ino, KeptBack, LogTime, NewNode, NewSlice};
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 const DEFAULT_BYTES_MAX: u64 = 10 << 30;
 const DEFAULT_DRAIN_MAX: Duration = Duration::from_secs(60);
+const DEFAULT_GATHER: Duration = Duration::from_millis(250);
+/// A batch is full with so many records, writes or bytes. A program that unpacks files makes up to six records for each.
+const BATCH: Totals = Totals { records: 6 * 256, writes: 256, bytes: 4 << 20 };
 /// Most memory for records, in bytes. Their data is on the disk.
 const MEMORY_MAX: usize = 24 << 20;
 /// The work of committing a record without data, as a number of bytes to upload.
@@ -17,7 +21,7 @@ const FIRST_RATE: u64 = 4 << 20;
 const MEASURED_US: u64 = 1_000_000;
 const SECOND_US: u64 = 1_000_000;
 
-/// The bounds of what a client keeps back. Beyond either, programs that change something wait.
+/// The bounds of what a client keeps back. Beyond `bytes_max` or `drain_max`, programs that change something wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WriteBackOptions {
@@ -25,15 +29,19 @@ pub struct WriteBackOptions {
     pub bytes_max: u64,
     /// The time that committing everything would take, and the age of the oldest change. Another client may have to wait so long.
     pub drain_max: Duration,
+    /// How long a change that nobody waits for may wait for the rest of its batch. Tests raise it in order to hold the timers.
+    #[doc(hidden)]
+    pub gather: Duration,
 }
 
 impl Default for WriteBackOptions {
     fn default() -> WriteBackOptions {
-        WriteBackOptions { bytes_max: DEFAULT_BYTES_MAX, drain_max: DEFAULT_DRAIN_MAX }
+        WriteBackOptions { bytes_max: DEFAULT_BYTES_MAX, drain_max: DEFAULT_DRAIN_MAX, gather: DEFAULT_GATHER }
     }
 }
 
-/// One change in a journal. The slices of a write have no ids yet.
+/// One change in a journal. The slices of a write have no ids yet. [`Change`] can gain no variant, so a write without slices stands for a
+/// truncation to the length 0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// Counted from 1.
@@ -49,6 +57,15 @@ impl Record {
     /// Bytes of written data.
     pub fn bytes(&self) -> u64 {
         self.change.slices().iter().map(|slice| u64::from(slice.size)).sum()
+    }
+
+    /// The file that it truncates.
+    #[doc(hidden)]
+    pub fn truncated(&self) -> Option<Ino> {
+        match &self.change {
+            Change::Write { ino, slices, .. } if slices.is_empty() => Some(*ino),
+            _ => None,
+        }
     }
 
     /// About how much memory it takes. The queue may have twice the room that it uses.
@@ -93,6 +110,29 @@ impl Step {
     }
 }
 
+/// Sums over some records.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    records: u64,
+    writes: u64,
+    bytes: u64,
+}
+
+impl Totals {
+    fn plus(self, record: &Record) -> Totals {
+        let bytes = record.bytes();
+        Totals { records: self.records + 1, writes: self.writes + u64::from(bytes > 0), bytes: self.bytes + bytes }
+    }
+
+    fn minus(self, other: Totals) -> Totals {
+        Totals { records: self.records - other.records, writes: self.writes - other.writes, bytes: self.bytes - other.bytes }
+    }
+
+    fn fill_a_batch(self) -> bool {
+        self.records >= BATCH.records || self.writes >= BATCH.writes || self.bytes >= BATCH.bytes
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Backlog {
     options: WriteBackOptions,
@@ -101,6 +141,10 @@ pub(super) struct Backlog {
     last: u64,
     /// How many of the oldest records were handed out as steps.
     sent: usize,
+    /// The other records.
+    gathered: Totals,
+    /// The sequences of the records that somebody waits for.
+    awaited: BTreeSet<u64>,
     bytes: u64,
     memory: usize,
     /// Bytes of work that are committed in a second.
@@ -111,7 +155,8 @@ pub(super) struct Backlog {
 
 impl Backlog {
     pub fn new(options: WriteBackOptions) -> Backlog {
-        Backlog { options, records: VecDeque::new(), last: 0, sent: 0, bytes: 0, memory: 0, rate: FIRST_RATE, measured: (0, 0) }
+        let (records, gathered, awaited) = Default::default();
+        Backlog { options, records, last: 0, sent: 0, gathered, awaited, bytes: 0, memory: 0, rate: FIRST_RATE, measured: (0, 0) }
     }
 
     pub fn last(&self) -> u64 {
@@ -148,17 +193,54 @@ impl Backlog {
         self.last = record.sequence;
         self.bytes += record.bytes();
         self.memory += record.memory();
+        self.gathered = self.gathered.plus(&record);
         self.records.push_back((record, now_us));
     }
 
     pub fn next_step(&mut self) -> Option<Step> {
         let (record, _) = self.records.get(self.sent)?;
         let mut step = Step { first: record.sequence, record: record.clone() };
-        self.sent += 1;
+        self.hand_out();
         while self.records.get(self.sent).is_some_and(|(next, _)| step.absorb(next)) {
-            self.sent += 1;
+            self.hand_out();
         }
         Some(step)
+    }
+
+    fn hand_out(&mut self) {
+        self.gathered = self.gathered.minus(Totals::default().plus(&self.records[self.sent].0));
+        self.sent += 1;
+    }
+
+    /// The steps of one batch, each of which `next` takes.
+    pub fn next_batch(&mut self, next: impl Fn(&mut Backlog) -> Option<Step>) -> Vec<Step> {
+        let before = self.gathered;
+        std::iter::from_fn(|| if before.minus(self.gathered).fill_a_batch() { None } else { next(self) }).collect()
+    }
+
+    /// How long records gather. Programs must not come to wait for the bound on time because of it.
+    pub fn gather(&self) -> Duration {
+        self.options.gather.min(self.options.drain_max / 4)
+    }
+
+    /// The time until the next batch is due; `None` without any record for it.
+    pub fn due_in(&self, now_us: u64) -> Option<Duration> {
+        let (oldest, kept_us) = self.records.get(self.sent)?;
+        let is_pressed = self.gathered.bytes >= self.options.bytes_max / 2 || !self.has_room(now_us);
+        if self.gathered.fill_a_batch() || is_pressed || self.is_awaited(oldest.sequence..=u64::MAX) {
+            return Some(Duration::ZERO);
+        }
+        Some(self.gather().saturating_sub(Duration::from_micros(now_us.saturating_sub(*kept_us))))
+    }
+
+    pub fn hurry(&mut self, sequence: u64) {
+        if self.get(sequence).is_some() {
+            self.awaited.insert(sequence);
+        }
+    }
+
+    pub fn is_awaited(&self, sequences: RangeInclusive<u64>) -> bool {
+        self.awaited.range(sequences).next().is_some()
     }
 
     /// For a planted fault: if the next step is a write, exchanges its change with that of a later step which is none.
@@ -172,14 +254,18 @@ impl Backlog {
     }
 
     pub fn send_again(&mut self) {
-        self.sent = 0;
+        (self.sent, self.gathered) = (0, self.records().fold(Totals::default(), Totals::plus));
     }
 
     /// Removes the oldest record, if its sequence is at most `through`.
     pub fn pop(&mut self, through: u64, now_us: u64) -> Option<Record> {
         self.records.front().filter(|(record, _)| record.sequence <= through)?;
+        if self.sent == 0 {
+            self.hand_out();
+        }
         let (record, _) = self.records.pop_front()?;
-        self.sent = self.sent.saturating_sub(1);
+        self.sent -= 1;
+        self.awaited.remove(&record.sequence);
         self.bytes -= record.bytes();
         self.memory -= record.memory();
         self.measured.1 += record.bytes() + RECORD_WORK;

@@ -18,7 +18,8 @@
 //!
 //! Nothing else may be called between a [`Plan::Keep`] and its [`keep`], except [`wanted`], [`recall`], [`end`] and the calls about steps.
 //!
-//! `backlog` has the order and the bounds, and `tree` the leased inodes as programs see them.
+//! `backlog` has the order and the bounds, and `tree` the leased inodes as programs see them. `batches` and `ahead` let the client's own driver
+//! commit many changes, and get many leases, with one entry.
 //!
 //! [`may_plan`]: WriteBackState::may_plan
 //! [`attr`]: WriteBackState::attr
@@ -41,7 +42,9 @@
 //! [`is_finished`]: WriteBackState::is_finished
 //! [`keep`]: WriteBackState::keep
 
+mod ahead;
 mod backlog;
+mod batches;
 mod plan;
 mod room;
 #[cfg(test)]
@@ -51,6 +54,7 @@ mod tree;
 pub use backlog::{Record, Step, WriteBackOptions};
 pub use plan::Plan;
 
+use ahead::Ahead;
 use backlog::Backlog;
 use farshore_types::quota::{Amount, QuotaTarget, WHOLE_JOURNAL};
 use farshore_types::{
@@ -88,6 +92,8 @@ pub struct WriteBackState {
     /// Those of the leases that other clients wait for.
     wanted: BTreeSet<Ino>,
     wanted_us: Option<u64>,
+    ahead: Ahead,
+    keeps_truncations: bool,
     numbers: VecDeque<Range<u64>>,
     /// What is left of the journal's reservation; `None` if the volume had no quota when it began.
     room: Option<Amount>,
@@ -111,6 +117,8 @@ impl WriteBackState {
             recalled,
             wanted,
             wanted_us,
+            ahead: Ahead::default(),
+            keeps_truncations: false,
             numbers,
             room: None,
             owners: BTreeSet::new(),
@@ -124,6 +132,12 @@ impl WriteBackState {
     #[cfg(any(test, feature = "planted-faults"))]
     pub fn plant(&mut self, fault: Fault) {
         self.fault = Some(fault);
+    }
+
+    /// Lets truncations to the length 0 be kept back. The volume must know them, and the driver must send its steps by [`Step::into_op`].
+    #[doc(hidden)]
+    pub fn keep_truncations(&mut self) {
+        self.keeps_truncations = true;
     }
 
     /// A journal that another process has left, with the records that its disk has, in order. It takes no more changes.
@@ -171,12 +185,13 @@ impl WriteBackState {
     /// Whether an operation can be planned now. It also waits for a lease that is going back, since it would otherwise go directly to
     /// the cluster, after the whole backlog.
     pub fn may_plan(&self, op: &Op, now_us: u64) -> bool {
-        self.is_ending || (self.has_room(now_us) && !op.subjects().any(|ino| self.is_leaving(ino)))
+        let named = op.names().into_iter().filter_map(|(parent, name)| self.lookup(parent, name).ok());
+        self.is_ending || (self.has_room(now_us) && !op.subjects().chain(named).any(|ino| self.is_leaving(ino)))
     }
 
     /// Decides how to carry out an operation that a program makes at this time of the cluster's clock.
     pub fn plan(&self, op: &Op, at: LogTime) -> Plan {
-        if self.is_ending || self.has_no_room() {
+        if self.is_ending || self.has_no_room() || (matches!(op, Op::Truncate { .. }) && !self.keeps_truncations) {
             return Plan::Direct;
         }
         match plan::plan(&self.tree, op, at, self.numbers.front().map(|numbers| Ino(numbers.start))) {
@@ -302,10 +317,7 @@ impl WriteBackState {
 
     /// The next step to commit. Steps must reach the cluster in this order.
     pub fn next_step(&mut self) -> Option<Step> {
-        if self.fault == Some(Fault::WriteOvertaken) {
-            self.backlog.delay_write();
-        }
-        self.backlog.next_step()
+        batches::next_step(&mut self.backlog, self.fault)
     }
 
     /// Forgets the records up to this sequence, inclusive.
@@ -398,7 +410,9 @@ impl WriteBackState {
         if concerns {
             self.wanted.insert(ino);
             self.wanted_us = Some(now_us);
+            self.contended(now_us);
             self.recall(ino);
+            self.hurry(self.last_change(ino).max(self.recalled.get(&ino).copied().unwrap_or(0)));
         }
         concerns
     }
@@ -411,14 +425,17 @@ impl WriteBackState {
     /// The leases that cover no record and have not been used lately. After a recall more of them count, because a client that wants
     /// one inode of a tree often wants the next. The same holds when memory is short.
     pub fn idle(&self, now_us: u64) -> Vec<Ino> {
-        let is_pressed = self.tree.is_half_full() || self.wanted_us.is_some_and(|at| now_us.saturating_sub(at) < IDLE_US);
+        let was_recalled = self.wanted_us.is_some_and(|at| now_us.saturating_sub(at) < IDLE_US);
+        let (is_pressed, gather_us) = (self.tree.is_half_full() || was_recalled, self.gather().as_micros() as u64);
         let is_idle = |node: &&Node| {
             let limit = match (is_pressed, node.attr.kind) {
                 _ if self.tree.is_full() => 0,
+                _ if node.is_guess && was_recalled => 0,
+                _ if node.is_guess => SHORT_IDLE_US.max(gather_us),
                 (true, NodeKind::Directory) => SHORT_IDLE_US,
                 (true, _) => 0,
-                (false, _) if node.made_in.is_some() => IDLE_US,
-                (false, _) => SHORT_IDLE_US,
+                (false, _) if node.made_in.is_some() => IDLE_US.max(gather_us),
+                (false, _) => SHORT_IDLE_US.max(gather_us),
             };
             let is_unused = node.lease == Lease::Held && now_us.saturating_sub(node.used_us) >= limit;
             // A recalled directory would make all calls on it wait for the data of its files.

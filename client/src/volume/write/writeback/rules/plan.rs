@@ -3,7 +3,8 @@
 
 use super::tree::{Lease, Node, Tree};
 use farshore_types::{
-    Change, ErrorKind, Ino, LogTime, MAX_NAME, MAX_SYMLINK, NewNode, NewSlice, NodeKind, Op, RenameMode, TimeChange, Timestamp,
+    Change, ErrorKind, Ino, InodeFlags, LogTime, MAX_NAME, MAX_SYMLINK, NewNode, NewSlice, NodeKind, Op, RenameMode, TimeChange,
+    Timestamp,
 };
 
 const NANOS: u32 = 1_000_000_000;
@@ -76,8 +77,13 @@ fn change(tree: &Tree, op: &Op, at: LogTime, number: Option<Ino>) -> Result<Chan
             let (file, is_append) = (&held(tree, ino)?.attr, matches!(op, Op::AppendSlices { .. }));
             // Another client may have appended before the lease was granted. The cluster then moves the data.
             let start = slices.first().map(NewSlice::file_start);
-            require(file.kind == NodeKind::File && (!is_append || start == Some(file.size)))?;
+            require(file.kind == NodeKind::File && start.is_some() && (!is_append || start == Some(file.size)))?;
             Change::Write { ino, slices, is_append, clear_set_id }
+        }
+        Op::Truncate { ino, size: 0 } => {
+            let file = &held(tree, ino)?.attr;
+            require(file.kind == NodeKind::File && !file.flags.has_any(InodeFlags::IMPORTED))?;
+            Change::Write { ino, slices: Vec::new(), is_append: false, clear_set_id: false }
         }
         _ => return Err(Plan::Direct),
     })

@@ -152,7 +152,7 @@ fn only_what_the_cluster_is_certain_to_accept_is_kept_back() {
 #[test]
 fn law_27_the_backlog_is_bounded_in_bytes_in_time_and_in_memory() {
     const SECOND: u64 = 1_000_000;
-    let mut state = journal(WriteBackOptions { bytes_max: 100, drain_max: Duration::from_secs(60) });
+    let mut state = journal(WriteBackOptions { bytes_max: 100, drain_max: Duration::from_secs(60), ..Default::default() });
     let file = keep(&mut state, make("a", NewNode::File));
     keep(&mut state, write(file, 99));
     assert!(state.has_room(59 * SECOND) && !state.has_room(60 * SECOND), "the oldest change is too old");
@@ -170,7 +170,7 @@ fn law_27_the_backlog_is_bounded_in_bytes_in_time_and_in_memory() {
     (1..=8).for_each(|second| state.applied(1 + second, second * SECOND));
     assert!(!state.has_room(8 * SECOND), "92 MiB at about 1 MiB/s");
 
-    let mut state = journal(WriteBackOptions { bytes_max: u64::MAX, drain_max: Duration::MAX });
+    let mut state = journal(WriteBackOptions { bytes_max: u64::MAX, drain_max: Duration::MAX, ..Default::default() });
     let mut fill = |count: u64, op: &dyn Fn(u64) -> Op| {
         (0..count).position(|n| {
             let is_over = !state.has_room(0) || state.plan(&op(n), AT) == Plan::Direct;
@@ -232,4 +232,65 @@ fn a_write_beyond_the_reservation_is_checked_and_makes_the_journal_return_its_ro
     assert!(!state.is_returning_room());
     state.end();
     assert!(state.is_returning_room() && !state.has_reserved(file, 1));
+}
+
+#[test]
+fn a_batch_is_due_when_it_is_old_full_or_awaited() {
+    let options = WriteBackOptions::default();
+    let gathering = |options| {
+        let mut state = journal(options);
+        assert_eq!(state.batch_due_in(0), None);
+        let file = keep(&mut state, make("a", NewNode::File));
+        keep(&mut state, write(file, 9));
+        (state, file)
+    };
+    let due = |state: &mut WriteBackState, now_us| state.next_batch(now_us).map_or(0, |batch| batch.len());
+    let (mut state, file) = gathering(options);
+    assert_eq!([249_999, 250_000, 250_000].map(|now_us| due(&mut state, now_us)), [0, 2, 0]);
+    (0..257).for_each(|_| assert_eq!(keep(&mut state, write(file, 9)), file));
+    assert_eq!([0, 0].map(|now_us| due(&mut state, now_us)), [256, 0]);
+    keep(&mut state, write(file, 4 << 20));
+    assert_eq!(due(&mut state, 0), 2);
+    state.resume(2, 0);
+    assert_eq!([0, 0].map(|now_us| due(&mut state, now_us)), [256, 2]);
+    let waits: [fn(&mut WriteBackState); 3] =
+        [|state| state.hurry(1), |state| assert!(state.wanted(ROOT, 0)), WriteBackState::end];
+    for wait in waits {
+        let (mut state, _) = gathering(options);
+        wait(&mut state);
+        assert_eq!(due(&mut state, 0), 2);
+    }
+    assert_eq!(due(&mut gathering(WriteBackOptions { bytes_max: 18, ..options }).0, 0), 2, "no program waits for the timer");
+}
+
+#[test]
+fn a_write_that_is_applied_below_a_kept_truncation_stays_hidden() {
+    let mut state = journal(WriteBackOptions::default());
+    let ino = keep(&mut state, make("a", NewNode::File));
+    assert_eq!(state.plan(&Op::Truncate { ino, size: 0 }, AT), Plan::Direct, "a driver must ask for truncations");
+    state.keep_truncations();
+    for op in [Op::Truncate { ino, size: 1 }, Op::CommitSlices { ino, slices: vec![], clear_set_id: false }] {
+        assert_eq!(state.plan(&op, AT), Plan::Direct);
+    }
+    for op in [write(ino, 9), Op::Truncate { ino, size: 0 }, write(ino, 3)] {
+        keep(&mut state, op);
+    }
+    for (applied, content) in [(2, (0, 2)), (3, (0, 1)), (4, (3, 0))] {
+        state.applied(applied, 0);
+        assert_eq!(state.content(ino).map(|(size, writes)| (size, writes.count())), Some(content));
+    }
+}
+
+#[test]
+fn law_27_wrong_guesses_cost_two_leases_for_each_that_is_needed() {
+    let (mut state, mut guesses) = (journal(WriteBackOptions::default()), 0);
+    for missed in 1..=80 {
+        let limit = state.missed(0);
+        assert_eq!(limit > 0, missed % 8 == 0);
+        if limit > 0 {
+            state.guessed(limit);
+        }
+        guesses += limit;
+    }
+    assert_eq!(guesses, 160);
 }

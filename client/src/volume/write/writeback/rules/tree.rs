@@ -2,7 +2,9 @@
 //! here as it will have in the cluster's apply.
 
 use super::Record;
-use farshore_types::{Attr, Change, Ino, LogIndex, NewNode, NewSlice, NodeKind, Reply, SET_GID, Timestamp, without_set_id};
+use farshore_types::{
+    Attr, Change, Ino, InodeFlags, LogIndex, NewNode, NewSlice, NodeKind, Reply, SET_GID, Timestamp, without_set_id,
+};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Most memory for inodes and names, in bytes. At this bound, new ones are made by the cluster.
@@ -36,14 +38,30 @@ pub(super) struct Node {
     pub target: Option<Vec<u8>>,
     /// The length of a file without `writes`.
     pub committed_size: u64,
-    /// The sequences of the writes that are not applied.
+    /// The sequences of the writes that are not applied, from the last truncation on, which is among them.
     pub writes: VecDeque<u64>,
+    /// Whether it was leased ahead, and no record has changed it.
+    pub is_guess: bool,
+    /// Whether it has lost a subdirectory, or was leased ahead below a directory that has.
+    pub is_being_emptied: bool,
 }
 
 impl Node {
     pub fn new(attr: Attr, names: BTreeMap<Vec<u8>, Ino>, used_us: u64) -> Node {
         let (committed_size, writes) = (attr.size, VecDeque::new());
-        Node { attr, lease: Lease::Held, last: 0, used_us, made_in: None, names, target: None, committed_size, writes }
+        Node {
+            attr,
+            lease: Lease::Held,
+            last: 0,
+            used_us,
+            made_in: None,
+            names,
+            target: None,
+            committed_size,
+            writes,
+            is_guess: false,
+            is_being_emptied: false,
+        }
     }
 
     fn memory(&self) -> usize {
@@ -57,6 +75,8 @@ impl Node {
 pub(super) struct Tree {
     nodes: BTreeMap<Ino, Node>,
     memory: usize,
+    /// How many guesses records have changed since this was taken.
+    right_guesses: usize,
 }
 
 /// A record's place in the order, and its time on both clocks.
@@ -110,6 +130,16 @@ impl Tree {
         }
     }
 
+    pub fn mark_guess(&mut self, ino: Ino) {
+        if let Some(node) = self.nodes.get_mut(&ino) {
+            (node.is_guess, node.is_being_emptied) = (true, node.attr.kind == NodeKind::Directory);
+        }
+    }
+
+    pub fn take_right_guesses(&mut self) -> usize {
+        std::mem::take(&mut self.right_guesses)
+    }
+
     /// Carries out a change that [`super::plan::plan`] has allowed.
     pub fn apply(&mut self, record: &Record, now_us: u64) -> Reply {
         let stamp = Stamp { sequence: record.sequence, time: Timestamp::from_log_time(record.at), now_us };
@@ -145,6 +175,12 @@ impl Tree {
                 (attr.atime, attr.mtime) = (atime.unwrap_or(attr.atime), mtime.unwrap_or(attr.mtime));
                 Reply::Attr(attr.clone())
             }
+            Change::Write { ino, .. } if record.truncated().is_some() => {
+                let node = self.modified(*ino, stamp);
+                (node.writes, node.committed_size, node.attr.size, node.attr.holes) = ([stamp.sequence].into(), 0, 0, 0);
+                node.attr.flags.set(InodeFlags::PARTIAL_SLICES, false);
+                Reply::Attr(node.attr.clone())
+            }
             Change::Write { ino, slices, clear_set_id, .. } => {
                 let node = self.modified(*ino, stamp);
                 node.writes.push_back(stamp.sequence);
@@ -164,8 +200,8 @@ impl Tree {
     pub fn applied(&mut self, record: &Record) {
         if let Change::Write { ino, slices, .. } = &record.change
             && let Some(node) = self.nodes.get_mut(ino)
+            && node.writes.pop_front_if(|oldest| *oldest <= record.sequence).is_some()
         {
-            node.writes.pop_front();
             node.committed_size = node.committed_size.max(end_of(slices));
         }
     }
@@ -183,6 +219,7 @@ impl Tree {
     fn changed(&mut self, ino: Ino, stamp: Stamp) -> &mut Node {
         let node =
             self.nodes.get_mut(&ino).expect("the plan has found the lease, and none is released before the record is kept");
+        self.right_guesses += usize::from(std::mem::take(&mut node.is_guess));
         (node.last, node.used_us) = (stamp.sequence, stamp.now_us);
         node.attr.ctime = stamp.time.not_before(node.attr.ctime);
         node
@@ -213,7 +250,9 @@ impl Tree {
         let is_directory = attr.kind == NodeKind::Directory;
         attr.nlink = if is_directory { 0 } else { attr.nlink - 1 };
         let removed = attr.clone();
-        self.changed(parent, stamp).attr.nlink -= u32::from(is_directory);
+        let parent = self.changed(parent, stamp);
+        parent.attr.nlink -= u32::from(is_directory);
+        parent.is_being_emptied |= is_directory;
         Reply::Removed(removed)
     }
 }
