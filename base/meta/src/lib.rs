@@ -87,7 +87,7 @@ pub use removed_links::removed_links;
 pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
 pub use settings::settings;
-pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_record};
+pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_owners_after, slice_record};
 pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_catalog, withheld};
 pub use sources::{first_with_sources, sources};
 pub use subtree::{deciding_directory, directories_below};

@@ -13,6 +13,7 @@ use crate::row::{Extent, StoredSlice, Value, decode, encode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::{BucketId, COUNTER_BITS, ExtentOrder, Ino, LogIndex, LogTime, SliceId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The lowest bits of an id: the slice's position in its index row.
 const AT_BITS: u32 = 5;
@@ -280,19 +281,31 @@ pub(crate) fn at_location(
     }
 }
 
-/// The files that have a slice, each with the chunks that do, in order. [`crate::MAX_REFERENCES`] bounds their number.
+/// The files that have a slice, each with the chunks that do, in order. A pack in many snapshots has more of them than one answer can take.
 pub fn slice_owners(kv: &dyn KvRead, id: SliceId) -> Result<Vec<(Ino, u32)>, StorageError> {
+    slice_owners_after(kv, id, None, usize::MAX)
+}
+
+/// A page of [`slice_owners`].
+pub fn slice_owners_after(
+    kv: &dyn KvRead,
+    id: SliceId,
+    after: Option<(Ino, u32)>,
+    limit: usize,
+) -> Result<Vec<(Ino, u32)>, StorageError> {
     let Some(SliceLocation { ino, row, sharing }) = location(&kv, id)? else { return Ok(Vec::new()) };
-    let mut owners = Vec::from_iter((!sharing.is_detached).then_some((ino, row.map_or(0, |row| row.chunk))));
+    let (mut owners, is_later) = (BTreeSet::new(), |owner: &(Ino, u32)| Some(*owner) > after);
     if sharing.references > 0 {
         let all = key::references(id);
-        for row in SharedRead::rows(&kv, &all, &all.end())? {
-            owners.push(key::referrer_of(row?.0)?);
+        for row in SharedRead::rows(&kv, &after.map_or(all, |(ino, _)| key::references_in(id, ino)), &all.end())? {
+            owners.extend(Some(key::referrer_of(row?.0)?).filter(is_later));
+            if owners.len() >= limit {
+                break;
+            }
         }
-        owners.sort_unstable();
-        owners.dedup();
     }
-    Ok(owners)
+    owners.extend((!sharing.is_detached).then_some((ino, row.map_or(0, |row| row.chunk))).filter(is_later));
+    Ok(owners.into_iter().take(limit).collect())
 }
 
 /// A live slice; `None` when no file names it.

@@ -234,7 +234,7 @@ fn text_of(status: &tonic::Status) -> String {
 }
 
 /// The error for an answer that does not belong to the call.
-pub fn unexpected(address: &str, answer: &AdminAnswer) -> AdminError {
+pub fn unexpected(address: &str, answer: &impl std::fmt::Debug) -> AdminError {
     let kind = format!("{answer:?}");
     let kind = kind.split(['(', ' ', '{']).next().unwrap_or_default();
     AdminError::Malformed { address: address.to_owned(), detail: format!("unexpected answer {kind}") }

@@ -81,24 +81,21 @@ async fn search(
     let progress = clusters.spinner(&format!("looking for the blocks that {} lacks", region.name));
     let (mut from, mut checked, mut lacking) = (None, 0, vec![]);
     loop {
-        let (blocks, next) = match clusters.ask_with_retry(region, &step(HandoverCall::Lacking { from }), NEEDED).await? {
-            AdminAnswer::Lacking { blocks, next } => (blocks, next),
-            other => return Err(unexpected(&region.name, &other)),
-        };
+        let (mut page, next) = lacking_page(clusters, region, from).await?;
         let is_damaged = matches!(from, Some(LackingCursor::Damaged(_) | LackingCursor::WrittenOff(_)));
-        let check = |wanted: LackingBlock| async move {
+        let check = |block: BlockKey| async move {
             let is_there = match elsewhere {
                 // A damaged object still exists, so only reading it shows whether it is intact.
-                Some(buckets) if is_damaged => buckets.has_intact(wanted.block).await,
-                Some(buckets) => buckets.has(wanted.block).await,
+                Some(buckets) if is_damaged => buckets.has_intact(block).await,
+                Some(buckets) => buckets.has(block).await,
                 None => false,
             };
-            (!is_there).then_some(wanted)
+            is_there.then_some(block)
         };
-        checked += blocks.len();
-        let checks = blocks.into_iter().filter(|block| block.added <= through).map(check);
-        let page: Vec<_> = stream::iter(checks).buffer_unordered(AT_ONCE).boxed().collect().await;
-        let page: Vec<_> = page.into_iter().flatten().collect();
+        checked += keys_of(&page).len();
+        page.retain(|lacking| lacking.added <= through);
+        let found: BTreeSet<_> = stream::iter(keys_of(&page)).map(check).buffer_unordered(AT_ONCE).boxed().collect().await;
+        page.retain(|lacking| !found.contains(&Some(lacking.block)));
         let fewer = match elsewhere.filter(|_| !page.is_empty()) {
             Some(buckets) => Box::pin(without_found_sources(clusters, region, buckets, &page)).await,
             None => None,
@@ -112,6 +109,57 @@ async fn search(
     }
 }
 
+/// Each block once, however many files have it.
+fn keys_of(page: &[LackingBlock]) -> Vec<BlockKey> {
+    page.iter().map(|lacking| lacking.block).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// A page of the blocks that a region may lack, with all their files, and where the next one begins.
+async fn lacking_page(
+    clusters: &Clusters,
+    region: &RegionSpec,
+    from: Option<LackingCursor>,
+) -> Result<(Vec<LackingBlock>, Option<LackingCursor>), AdminError> {
+    match clusters.ask_extended_with_retry(region, &ExtendedCall::LackingPage { from }, NEEDED).await {
+        Ok(ExtendedAnswer::LackingPage { mut blocks, undescribed, next }) => {
+            if !undescribed.is_empty() {
+                blocks.extend(described(clusters, region, &undescribed, vec![]).await?.0);
+            }
+            Ok((blocks, next))
+        }
+        Ok(other) => Err(unexpected(&region.name, &other)),
+        // The nodes are of a release without packs, so one answer takes all files of a block.
+        Err(error) if error.is_unknown_call() => {
+            match clusters.ask_with_retry(region, &step(HandoverCall::Lacking { from }), NEEDED).await? {
+                AdminAnswer::Lacking { blocks, next } => Ok((blocks, next)),
+                other => Err(unexpected(&region.name, &other)),
+            }
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// What files lack of these blocks, if some blocks of their sources were `found`. Also returns the blocks that are worth a look.
+async fn described(
+    clusters: &Clusters,
+    region: &RegionSpec,
+    blocks: &[BlockKey],
+    found: Vec<BlockKey>,
+) -> Result<(Vec<LackingBlock>, BTreeSet<BlockKey>), AdminError> {
+    let (mut lacking, mut sources, mut after) = (vec![], BTreeSet::new(), None);
+    loop {
+        let call = ExtendedCall::Lacking { blocks: blocks.to_vec(), found: found.clone(), after };
+        let answer = clusters.ask_extended_with_retry(region, &call, NEEDED).await?;
+        let ExtendedAnswer::Lacking { blocks, unproven, next } = answer else { return Err(unexpected(&region.name, &answer)) };
+        lacking.extend(blocks);
+        sources.extend(unproven);
+        if next.is_none() {
+            return Ok((lacking, sources));
+        }
+        after = next;
+    }
+}
+
 /// What is left of a page if the buckets are asked for the sources of its blocks too, as a reader does (law 32). `None` if they have no
 /// further one, or if the cluster cannot say.
 async fn without_found_sources(
@@ -120,14 +168,8 @@ async fn without_found_sources(
     buckets: &Buckets<'_>,
     page: &[LackingBlock],
 ) -> Option<Vec<LackingBlock>> {
-    let blocks: BTreeSet<BlockKey> = page.iter().map(|lacking| lacking.block).collect();
-    let ask = async |found| match clusters
-        .ask_extended(region, &ExtendedCall::Lacking { blocks: blocks.iter().copied().collect(), found })
-        .await
-    {
-        Ok(ExtendedAnswer::Lacking { blocks, unproven }) => Some((blocks, unproven)),
-        _ => None,
-    };
+    let blocks = keys_of(page);
+    let ask = async |found| described(clusters, region, &blocks, found).await.ok();
     let looks = ask(vec![]).await?.1.into_iter().map(|block| async move { buckets.has(block).await.then_some(block) });
     let found: Vec<_> = stream::iter(looks).buffer_unordered(AT_ONCE).boxed().collect().await;
     let found: Vec<BlockKey> = found.into_iter().flatten().collect();

@@ -223,9 +223,16 @@ impl Clusters {
         answer
     }
 
-    /// Makes a call that nodes of an earlier release may not know.
-    pub(crate) async fn ask_extended(&self, region: &RegionSpec, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
-        Box::pin(self.client.call_leader_extended(&member_addresses(region), call)).await
+    /// As [`Clusters::ask_with_retry`], for a call that nodes of an earlier release may not know.
+    pub(crate) async fn ask_extended_with_retry(
+        &self,
+        region: &RegionSpec,
+        call: &ExtendedCall,
+        within: Duration,
+    ) -> Result<ExtendedAnswer, AdminError> {
+        let (context, nodes) = (&self.deployment.context, member_addresses(region));
+        let wait = context.wait(format!("the cluster of {}", region.name), context.at_most(within));
+        wait.retry(|| Box::pin(self.client.call_leader_extended(&nodes, call))).await
     }
 
     /// Repeats a call while it may still succeed, also at the next leader. `--timeout` may shorten `within`.

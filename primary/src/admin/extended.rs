@@ -6,6 +6,7 @@ use farshore_types::pack::PACKS_SINCE;
 use farshore_types::{Control, Grant, Setting, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::UNKNOWN_CALL;
+use farshore_wire::handover::LackingCursor;
 
 impl Admin {
     /// Answers a call with the rights of its caller. The error is the answer for a call that has not succeeded.
@@ -19,9 +20,12 @@ impl Admin {
             ExtendedCall::RemovedLinks { from } => self.removed_links(from),
             ExtendedCall::TrashEvict { from } => self.evict_trash(from, grant.root).await,
             ExtendedCall::Withheld => Ok(ExtendedAnswer::Withheld { snapshots: self.state.read(farshore_meta::withheld)? }),
-            ExtendedCall::Lacking { blocks, found } => {
-                let (blocks, unproven) = self.state.read(|kv| lacking::again(kv, &blocks, &found))?;
-                Ok(ExtendedAnswer::Lacking { blocks, unproven })
+            ExtendedCall::Lacking { blocks, found, after } => {
+                Ok(self.state.read(|kv| lacking::again(kv, &blocks, &found, after))?)
+            }
+            ExtendedCall::LackingPage { from } => {
+                let lacking::Page { blocks, undescribed, next } = self.lacking(from, lacking::OWNERS_PAGE)?;
+                Ok(ExtendedAnswer::LackingPage { blocks, undescribed, next })
             }
             ExtendedCall::Packing { set } => self.packing(set).await,
             ExtendedCall::Packs { after } => {
@@ -29,6 +33,13 @@ impl Admin {
             }
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
+    }
+
+    pub(super) fn lacking(&self, from: Option<LackingCursor>, owners_max: usize) -> Result<lacking::Page, Failure> {
+        if self.state.read(farshore_syncer::history)?.pending {
+            return Err(Failure::NotYet(format!("{} is still listing the blocks that it may lack", self.config.region)));
+        }
+        Ok(self.state.read(|kv| lacking::page(kv, from, owners_max))?)
     }
 
     async fn packing(&self, set: Option<bool>) -> Result<ExtendedAnswer, Failure> {

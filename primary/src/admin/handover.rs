@@ -44,10 +44,7 @@ impl Admin {
             HandoverCall::Writers => Ok(AdminAnswer::Status(self.writers()?)),
             HandoverCall::Dismiss { epoch } => self.propose_in(epoch, Control::DismissLosses).await,
             HandoverCall::Lacking { from } => {
-                if self.state.read(farshore_syncer::history)?.pending {
-                    return Err(Failure::NotYet(format!("{} is still listing the blocks that it may lack", self.config.region)));
-                }
-                let (blocks, next) = self.state.read(|kv| lacking::page(kv, from))?;
+                let lacking::Page { blocks, next, .. } = self.lacking(from, usize::MAX)?;
                 Ok(AdminAnswer::Lacking { blocks, next })
             }
             HandoverCall::Lease { failovers } => {

@@ -13,6 +13,8 @@ use std::ops::Range;
 
 /// Most owed blocks that one page of endangered slices examines.
 const PAGE: usize = 512;
+/// A page takes no further slice once it has so many chunks. It names no more than these of one slice, whose next ones follow when they are salvaged.
+const CHUNKS_MAX: usize = 65_536;
 const UNLIMITED: LogIndex = LogIndex(u64::MAX);
 
 /// An index at which the bucket of this ledger has every block; `None` while its history is being listed.
@@ -65,7 +67,13 @@ pub fn endangered(
         if farshore_meta::sources(kv, slice, added)?.is_none() {
             continue;
         }
-        for (ino, chunk) in farshore_meta::slice_owners(kv, slice)? {
+        if slices.len() >= CHUNKS_MAX {
+            return Ok((
+                slices,
+                owed.iter().find(|(_, block, _)| block.slice == slice).map(|(added, block, _)| (*added, *block)),
+            ));
+        }
+        for (ino, chunk) in farshore_meta::slice_owners_after(kv, slice, None, CHUNKS_MAX)? {
             if farshore_meta::is_within(kv, ino, root)? {
                 slices.push(EndangeredSlice { ino, chunk, slice });
             }

@@ -1,10 +1,10 @@
 //! The calls that came after [`super::AdminCall`], which can gain no variant (docs/operating/UPGRADING.md). They travel in the same way. A node of an
 //! earlier release refuses them as unknown, and a call that fails gets the answer that an `AdminCall` would get.
 
-use crate::handover::LackingBlock;
+use crate::handover::{LackingBlock, LackingCursor};
 use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
-use farshore_types::{BlockKey, LogIndex, SliceId, Withheld};
+use farshore_types::{BlockKey, Ino, LogIndex, SliceId, Withheld};
 use serde::{Deserialize, Serialize};
 
 /// A call to a cluster's leader.
@@ -19,8 +19,11 @@ pub enum ExtendedCall {
     TrashEvict { from: TrashCursor },
     /// Lists the clients whose changes the snapshots lack.
     Withheld,
-    /// Describes some blocks of a page of lacking ones again. The caller has `found` these blocks of their sources in a bucket.
-    Lacking { blocks: Vec<BlockKey>, found: Vec<BlockKey> },
+    /// Describes some blocks of a page of lacking ones again, for a page of their files and chunks. The caller has `found` these blocks of
+    /// their sources in a bucket.
+    Lacking { blocks: Vec<BlockKey>, found: Vec<BlockKey>, after: Option<(BlockKey, (Ino, u32))> },
+    /// As [`crate::handover::HandoverCall::Lacking`], but only names the blocks that have more files than one answer takes.
+    LackingPage { from: Option<LackingCursor> },
     /// Says whether clients write small files into packs, after it has changed that to `set`.
     Packing { set: Option<bool> },
     /// Returns a page of the packs.
@@ -49,6 +52,12 @@ pub enum ExtendedAnswer {
         blocks: Vec<LackingBlock>,
         /// Blocks of their sources that a bucket may have, although the ledger does not know that.
         unproven: Vec<BlockKey>,
+        next: Option<(BlockKey, (Ino, u32))>,
+    },
+    LackingPage {
+        blocks: Vec<LackingBlock>,
+        undescribed: Vec<BlockKey>,
+        next: Option<LackingCursor>,
     },
     Packing {
         packing: bool,

@@ -7,11 +7,14 @@ use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::WriteOffState;
 use farshore_types::loss::ByteRange;
 use farshore_types::{BlockKey, ExtentView, Ino, LogIndex, Query, QueryReply, Reason, Span, file_offset, visible_spans};
+use farshore_wire::admin::ExtendedAnswer;
 use farshore_wire::handover::{LackingBlock, LackingCursor};
 use std::ops::Range;
 
 /// Most blocks that one page examines. A block counts once for each chunk that has it, but a page has at least one block.
 const PAGE: usize = 512;
+/// Most chunks for which one answer describes a block, if its caller can ask for further ones.
+pub const OWNERS_PAGE: usize = 512;
 /// Most blocks of sources that are looked for on behalf of one page. Further ones count as missing.
 const UNPROVEN_MAX: usize = 4096;
 
@@ -33,34 +36,55 @@ impl crate::Node {
     }
 }
 
-/// A page of owed blocks, then of damaged ones, then of those that are written off, and where the next one begins. A block that several
-/// files share is listed for each of them.
-pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<LackingBlock>, Option<LackingCursor>), StorageError> {
+/// Owed blocks, then damaged ones, then those that are written off.
+pub struct Page {
+    /// A block that several files share is listed for each of them.
+    pub blocks: Vec<LackingBlock>,
+    /// The blocks that are left to [`again`], because too many chunks have them.
+    pub undescribed: Vec<BlockKey>,
+    pub next: Option<LackingCursor>,
+}
+
+/// A page that describes the blocks which fewer than `owners_max` chunks have.
+pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>, owners_max: usize) -> Result<Page, StorageError> {
     let (mut blocks, mut next) = candidates(kv, from, PAGE)?;
     let (mut owners, mut listed) = (vec![], 0);
     for block in &blocks {
         if listed >= PAGE {
             break;
         }
-        owners.push(farshore_meta::slice_owners(kv, block.slice)?);
+        owners.push(farshore_meta::slice_owners_after(kv, block.slice, None, owners_max)?);
         listed += owners.last().map_or(0, Vec::len);
     }
     if owners.len() < blocks.len() {
         (blocks, next) = candidates(kv, from, owners.len())?;
     }
-    Ok((describe(kv, blocks.into_iter().zip(owners), &mut Evidence::default())?, next))
+    let (whole, cut): (Vec<_>, Vec<_>) = blocks.into_iter().zip(owners).partition(|(_, owners)| owners.len() < owners_max);
+    let undescribed = cut.into_iter().map(|(block, _)| block).collect();
+    Ok(Page { blocks: describe(kv, whole, &mut Evidence::default())?, undescribed, next })
 }
 
-/// Describes blocks of a page again, whose sources have the blocks that were `found` too. Also returns the blocks that are worth a look.
+/// Describes blocks of a page again, whose sources have the blocks that were `found` too, for the next [`OWNERS_PAGE`] of their chunks.
 pub fn again(
     kv: &dyn KvRead,
     blocks: &[BlockKey],
     found: &[BlockKey],
-) -> Result<(Vec<LackingBlock>, Vec<BlockKey>), StorageError> {
-    let owned = blocks.iter().map(|block| Ok((*block, farshore_meta::slice_owners(kv, block.slice)?)));
+    after: Option<(BlockKey, (Ino, u32))>,
+) -> Result<ExtendedAnswer, StorageError> {
+    let (mut owned, mut left, mut next) = (vec![], OWNERS_PAGE, None);
+    for block in blocks.iter().skip_while(|block| after.is_some_and(|(begun, _)| begun != **block)) {
+        let after = after.filter(|(begun, _)| begun == block).map(|(_, owner)| owner);
+        let owners = farshore_meta::slice_owners_after(kv, block.slice, after, left)?;
+        left -= owners.len();
+        next = owners.last().filter(|_| left == 0).map(|last| (*block, *last));
+        owned.push((*block, owners));
+        if next.is_some() {
+            break;
+        }
+    }
     let mut evidence = Evidence { found: found.iter().copied().collect(), ..Evidence::default() };
-    let lacking = describe(kv, owned.collect::<Result<Vec<_>, StorageError>>()?, &mut evidence)?;
-    Ok((lacking, evidence.unproven.into_iter().take(UNPROVEN_MAX).collect()))
+    let blocks = describe(kv, owned, &mut evidence)?;
+    Ok(ExtendedAnswer::Lacking { blocks, unproven: evidence.unproven.into_iter().take(UNPROVEN_MAX).collect(), next })
 }
 
 /// Takes each block with the chunks that have it.
@@ -137,11 +161,36 @@ fn visible(extents: &[ExtentView], block: BlockKey, block_size: u32) -> Vec<(u32
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{ChunkRange, ExtentOrder, Slice, SliceId};
+    use crate::fake;
+    use farshore_types::{ChunkRange, ExtentOrder, Op, RegionId, SharedRange, Slice, SliceId};
 
     fn extent(id: u64, ranges: &[(u32, u32)]) -> ExtentView {
         let ranges = ranges.iter().map(|&(position, length)| ChunkRange { position, length }).collect();
         ExtentView::new(ExtentOrder::INLINE, ranges, Slice { id: SliceId(id), size: 0, checksums: vec![] }, None)
+    }
+
+    #[tokio::test]
+    async fn law_27_the_files_of_a_block_that_very_many_share_come_in_pages() {
+        let (node, _) = fake::node(0);
+        let source = fake::write(&node, fake::volume(), RegionId(1), 1).await;
+        let first_page = |owners_max| node.state.read(|kv| page(kv, None, owners_max)).unwrap();
+        let block = first_page(OWNERS_PAGE).blocks[0].block;
+        for sequence in 4..10 {
+            let range =
+                |chunk| SharedRange { chunk, range: ChunkRange { position: 0, length: 1 }, slice: block.slice, offset: 0 };
+            let ranges = (200 * sequence..200 * (sequence + 1)).map(range).collect();
+            fake::ask(&node, sequence.into(), Op::ShareSlices { source, ino: source, ranges, clear_set_id: false }).await;
+        }
+        let Page { mut blocks, undescribed, .. } = first_page(OWNERS_PAGE);
+        let mut after = None;
+        for length in [512, 512, 177] {
+            let answer = node.state.read(|kv| again(kv, &undescribed, &[], after)).unwrap();
+            let ExtendedAnswer::Lacking { blocks: page, next, .. } = answer else { panic!("{answer:?}") };
+            assert_eq!(page.len(), length);
+            blocks.extend(page);
+            after = next;
+        }
+        assert!(after.is_none() && blocks == first_page(usize::MAX).blocks);
     }
 
     #[test]
