@@ -1,12 +1,18 @@
 //! Packs: slices of one block, of which each of many small files shows a part (decision 0142).
 
-use crate::{ChunkRange, Ino, NewSlice, Slice};
+use crate::{ChunkRange, ExtentView, Ino, NewSlice, Slice};
 use serde::{Deserialize, Serialize};
 
 /// The version that introduced packs.
 pub const PACKS_SINCE: u32 = 3;
 /// Most bytes of one file in a pack, inclusive.
 pub const MAX_PACKED_BYTES: u32 = 64 << 10;
+
+/// Whether an extent is like that of a packed file. A dump does not say which slices are packs.
+pub fn looks_packed(view: &ExtentView) -> bool {
+    let is_own_block = view.slice.id.foreign().is_none() && view.slice.checksums.len() == 1;
+    is_own_block && view.is_partial() && view.length() <= u64::from(MAX_PACKED_BYTES)
+}
 
 /// A write of a file's first bytes, which lie in a pack that the session has uploaded. The first such write adds the pack. One that comes
 /// after the pack was dropped again fails with [`crate::ErrorKind::SliceConflict`], and the client uploads its data anew.

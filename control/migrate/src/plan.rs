@@ -7,6 +7,7 @@ use crate::sort::Sorter;
 use crate::spool::{Reader, Writer};
 use farshore_control::{Context, Error};
 use farshore_meta::{MAX_QUOTAS, MAX_REFERENCES};
+use farshore_types::pack::looks_packed;
 use farshore_types::quota::{Limits, QuotaTarget};
 use farshore_types::{COUNTER_BITS, ExtentView, Ino, RESERVED_SLOT, SliceId, Uuid, counted};
 use serde::{Deserialize, Serialize};
@@ -97,7 +98,9 @@ impl Plan {
                 names.push((name.parent.0, hasher.finish()), &ino).map_err(of_work)?;
             }
             for (_, view) in node.extents.iter().filter(|(_, view)| view.slice.id != SliceId::HOLE) {
-                slices.push((view.slice.id.0, 0), &SliceRow::of(ino, view)).map_err(of_work)?;
+                // The limit on references counts for each part of a pack.
+                let part = if looks_packed(view) { u64::from(view.offset) } else { 0 };
+                slices.push((view.slice.id.0, part), &SliceRow::of(ino, view)).map_err(of_work)?;
             }
             match tree.position(ino) {
                 Some((order, _)) => directories.push((order.into(), 0), &node).map_err(of_work),
@@ -186,8 +189,11 @@ fn write_directories(directories: Sorter<Node>, path: &Path) -> std::io::Result<
 /// Writes each slice once, in the order of ids. Returns the length of all.
 pub(crate) fn write_slices(slices: Sorter<SliceRow>, path: &Path) -> Result<u64> {
     let (mut slices, mut writer, mut bytes) = (slices.finish().map_err(of_work)?, Writer::create(path).map_err(of_work)?, 0);
+    let mut last: Option<SliceRow> = None;
     while let Some((_, rows)) = slices.next_group().map_err(of_work)? {
-        let Some(first) = rows.first() else { continue };
+        let Some(row) = rows.first() else { continue };
+        let written = last.as_ref().filter(|last| last.id == row.id);
+        let first = written.unwrap_or(row);
         if let Some(other) = rows.iter().find(|other| other.size != first.size) {
             return Err(malformed(format!("inodes {} and {} give one slice two lengths", first.ino, other.ino)));
         }
@@ -196,8 +202,11 @@ pub(crate) fn write_slices(slices: Sorter<SliceRow>, path: &Path) -> Result<u64>
             let what = format!("a slice of inode {} is shared more than {MAX_REFERENCES} times", first.ino);
             return Err(Error::refused(what, "replace some of that file's clones by copies, and dump again"));
         }
-        bytes += u64::from(first.size);
-        writer.push(first).map_err(of_work)?;
+        if written.is_none() {
+            bytes += u64::from(row.size);
+            writer.push(row).map_err(of_work)?;
+            last = Some(row.clone());
+        }
     }
     writer.finish().map(|()| bytes).map_err(of_work)
 }

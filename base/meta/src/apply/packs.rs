@@ -12,7 +12,7 @@ use crate::packs::{self, MAX_PARTS, PackRow, Referrer, contains, referrers};
 use crate::row::{Extent, Reference, Window, encode};
 use crate::slice_index;
 use crate::txn::SharedRead;
-use farshore_types::pack::{MAX_PACKED_BYTES, PACKS_SINCE, PackedWrite, Repack};
+use farshore_types::pack::{MAX_PACKED_BYTES, PACKS_SINCE, PackedWrite, Repack, looks_packed};
 use farshore_types::{
     Access, ChunkRange, ErrorKind, ExtentView, Ino, InodeFlags, JobId, NewSlice, Reply, SessionId, SharedRange, Slice, SliceId,
 };
@@ -76,7 +76,7 @@ impl Apply<'_> {
 
     /// Adds a pack that a session has uploaded. The caller must give it a reference.
     fn add_pack(&mut self, session: SessionId, window: &mut Window, pack: &Slice, writer: Option<SessionId>) -> Result<(), Fail> {
-        if !self.is_one_block(pack) {
+        if self.volume.as_ref().is_none_or(|volume| pack.size > volume.block_size) {
             return Err(ErrorKind::InvalidArgument.into());
         }
         let Slice { id, size, checksums } = pack.clone();
@@ -89,15 +89,10 @@ impl Apply<'_> {
         Ok(self.txn.put_new(&key::pack(id), encode(&PackRow { writer, size, parts: Vec::new() }))?)
     }
 
-    fn is_one_block(&self, slice: &Slice) -> bool {
-        self.volume.as_ref().is_some_and(|volume| slice.size <= volume.block_size)
-    }
-
-    /// A dump does not say which slices are packs. So a loaded slice becomes one if its first extent looks like that of a packed file.
+    /// A loaded slice becomes a pack if its first extent looks like that of a packed file.
     pub(super) fn recognise_pack(&mut self, view: &ExtentView) -> Result<(), StorageError> {
         let Slice { id, size, .. } = view.slice;
-        let is_small_part = view.is_partial() && view.length() <= u64::from(MAX_PACKED_BYTES);
-        if self.header.version >= PACKS_SINCE && is_small_part && id.foreign().is_none() && self.is_one_block(&view.slice) {
+        if self.header.version >= PACKS_SINCE && looks_packed(view) {
             self.txn.put(&key::pack(id), encode(&PackRow { writer: None, size, parts: Vec::new() }))?;
         }
         Ok(())
