@@ -44,7 +44,7 @@ impl Admin {
     pub(super) async fn require_feature(&self, name: &str, required: bool) -> Result<AdminAnswer, Failure> {
         self.check_primary()?;
         let feature = name.parse::<Features>().map_err(|error| Failure::Message(error.to_string()))?;
-        let before = self.state.read(farshore_meta::settings)?.required_features;
+        let farshore_types::Settings { required_features: before, packing, .. } = self.state.read(farshore_meta::settings)?;
         let after = if required { before.with(feature) } else { before.without(feature) };
         if after == before {
             return Ok(AdminAnswer::Done);
@@ -53,6 +53,10 @@ impl Admin {
             return Err(Failure::Message(
                 "compression stays required: older workers would take its blocks for damaged".to_owned(),
             ));
+        }
+        if packing && !after.contains(Features::SHARED_SLICES) {
+            let why = "shared-slices stays required while the volume packs small files; switch packing off first";
+            return Err(Failure::Message(why.to_owned()));
         }
         accepted(self.shared_log.propose(SharedBody::Control(Control::Set(Setting::RequiredFeatures(after)))).await?)
     }
@@ -85,8 +89,8 @@ fn obstacle(who: &str, known: Option<u32>, to: u32) -> Option<String> {
 mod tests {
     use super::*;
     use crate::fake;
-    use farshore_types::{ClusterId, LogIndex};
-    use farshore_wire::admin::AdminCall;
+    use farshore_types::{ClusterId, Grant, LogIndex};
+    use farshore_wire::admin::{AdminCall, ExtendedCall};
 
     fn mirror(machine: u32, heard_us: LocalTime, connected: bool) -> MirrorStatus {
         let (applied, floor, (lineage, figures)) = (LogIndex(0), LogIndex(0), Default::default());
@@ -99,6 +103,16 @@ mod tests {
         assert_eq!(announced(Some(&mirror(2, now - SILENT_US, true)), now), Some(2));
         for unsure in [mirror(2, now - SILENT_US - 1, true), mirror(2, now, false), mirror(0, now, true)] {
             assert_eq!(announced(Some(&unsure), now), None, "{unsure:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn clients_that_cannot_read_packs_stay_out_while_the_volume_packs() {
+        let (node, _) = fake::node(0);
+        assert_eq!(node.admin(AdminCall::Format { volume: fake::volume() }).await, AdminAnswer::Done);
+        for packing in [true, false] {
+            node.admin.answer_extended(ExtendedCall::Packing { set: Some(packing) }, Grant::ALL).await.unwrap();
+            assert_eq!(node.admin.require_feature("shared-slices", false).await.is_err(), packing);
         }
     }
 
