@@ -9,7 +9,7 @@ use super::upkeep::PAGE;
 use super::world::{BLOCK_SIZE, REGIONS, World};
 use farshore_meta::kv::KvRead;
 use farshore_types::{
-    BucketId, CloneAction, CloneProgress, Cloner, Control, ErrorKind, FileLock, Incarnation, Ino, InodeFlags, LockAction,
+    AnyOp, BucketId, CloneAction, CloneProgress, Cloner, Control, ErrorKind, FileLock, Incarnation, Ino, InodeFlags, LockAction,
     LockFamily, NewNode, NewSlice, Op, Outcome, Query, QueryReply, RegionId, RenameMode, Reply, Sequence, SessionId, SessionInfo,
     SessionRequest, SharedBody, SliceId, blocks_of,
 };
@@ -28,7 +28,9 @@ pub struct Client {
     seen: Rc<Entry>,
     answered: Sequence,
     /// The requests after `answered`.
-    unanswered: VecDeque<Op>,
+    unanswered: VecDeque<AnyOp>,
+    /// The next requests for a pack that it has uploaded.
+    planned: VecDeque<AnyOp>,
     /// Its unused slice ids.
     ids: Range<u64>,
     /// A file whose lock it was given, and has not begun to release.
@@ -111,6 +113,7 @@ impl World {
                 seen,
                 answered: Sequence(0),
                 unanswered: VecDeque::new(),
+                planned: VecDeque::new(),
                 ids: 0..0,
                 locked: None,
                 unnamed: None,
@@ -133,18 +136,18 @@ impl World {
         }
         (client.answered, client.seen) = (request.sequence, entry.clone());
         client.unanswered.pop_front();
-        let Some(op) = request.op.basic() else { return };
-        if let (Op::Lock { ino, .. }, Ok(Reply::Attr(_))) = (op, outcome)
-            && !client.unanswered.iter().any(|op| matches!(op, Op::Lock { .. }))
+        let op = request.op.basic();
+        if let (Some(Op::Lock { ino, .. }), Ok(Reply::Attr(_))) = (op, outcome)
+            && !client.unanswered.iter().any(|op| matches!(op.basic(), Some(Op::Lock { .. })))
         {
             client.locked = Some(*ino);
         }
-        if let (Op::MakeUnnamed { .. }, Ok(Reply::Attr(attr))) = (op, outcome) {
+        if let (Some(Op::MakeUnnamed { .. }), Ok(Reply::Attr(attr))) = (op, outcome) {
             client.unnamed = Some(attr.ino);
         }
         match (op, outcome) {
             (_, Ok(Reply::Cloning(progress))) => client.cloning = Some(*progress),
-            (Op::CloneTree(_), Ok(Reply::Attr(_))) => self.report.events.extend(["clone"]),
+            (Some(Op::CloneTree(_)), Ok(Reply::Attr(_))) => self.report.events.extend(["clone"]),
             _ => {}
         }
         match outcome {
@@ -209,19 +212,31 @@ impl World {
             return Ok(None);
         }
         for _ in 0..self.portion(3).min(UNANSWERED_MAX - client.unanswered.len()) {
-            let op = self.choose(region, kv, &head, &mut client)?;
+            let op = self.next_request(region, kv, &head, &mut client)?;
             client.unanswered.push_back(op);
         }
         let acknowledged = client.answered;
         for (sequence, op) in (acknowledged.0 + 1..).map(Sequence).zip(client.unanswered.iter().cloned()) {
-            requests.push(SessionRequest { session, sequence, acknowledged, at: None, op: op.into() });
+            requests.push(SessionRequest { session, sequence, acknowledged, at: None, op });
         }
         Ok(Some(client))
     }
 
+    fn next_request(&mut self, region: usize, kv: &dyn KvRead, head: &Entry, client: &mut Client) -> Checked<AnyOp> {
+        if self.has_packs && client.planned.is_empty() && self.dice.chance(200) {
+            let files: Vec<Ino> = head.paths.keys().copied().filter(|ino| head.paths[ino].contains('f')).collect();
+            if !files.is_empty()
+                && let Some(id) = client.ids.next()
+            {
+                client.planned = self.plan_pack(region, kv, &files, SliceId(id))?.into();
+            }
+        }
+        client.planned.pop_front().map_or_else(|| Ok(self.choose(region, kv, head, client)?.into()), Ok)
+    }
+
     fn choose(&mut self, region: usize, kv: &dyn KvRead, head: &Entry, client: &mut Client) -> Checked<Op> {
         let allocate = Op::AllocSlices { count: 16 };
-        if client.ids.is_empty() && !client.unanswered.contains(&allocate) {
+        if client.ids.is_empty() && !client.unanswered.iter().any(|op| op.basic() == Some(&allocate)) {
             return Ok(allocate);
         }
         let (files, mut directories): (Vec<Ino>, Vec<Ino>) =

@@ -9,7 +9,9 @@ use farshore_meta::kv::{KvRead, Memory, StorageError, Store};
 use farshore_primary::raft::types::Response;
 use farshore_primary::{ApplyContext, Effect, MACHINE_VERSION, Proposal, local};
 use farshore_syncer::LocalOp;
-use farshore_types::{Control, LogIndex, Op, Outcome, RaftIndex, Rank, Role, SharedBody, SharedEntry, TokenId};
+use farshore_types::{
+    AnyOp, Control, ErrorKind, ExtendedOp, LogIndex, Op, Outcome, RaftIndex, Rank, Role, SharedBody, SharedEntry, TokenId,
+};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
@@ -214,10 +216,14 @@ impl World {
 
     fn note_upkeep(&mut self, body: &SharedBody, outcomes: &[Outcome]) {
         let SharedBody::Batch(requests) = body else { return };
-        let done = requests.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok());
-        self.report.events.extend(done.filter_map(|(request, _)| match request.op.basic()? {
-            Op::Merge(_) => Some("merge"),
-            Op::Salvage(_) => Some("salvage"),
+        self.report.events.extend(requests.iter().zip(outcomes).filter_map(|(request, outcome)| match (&request.op, outcome) {
+            (AnyOp::Basic(Op::Merge(_)), Ok(_)) => Some("merge"),
+            (AnyOp::Basic(Op::Salvage(_)), Ok(_)) => Some("salvage"),
+            (AnyOp::Extended(ExtendedOp::Repack(_)), Ok(_)) => Some("repack"),
+            (AnyOp::Extended(ExtendedOp::Apply { .. }), Err(ErrorKind::SliceConflict)) => Some("write to a dropped pack"),
+            (AnyOp::Extended(ExtendedOp::Apply { .. }), Err(ErrorKind::SliceOfOlderEpoch)) => {
+                Some("write to a pack of an older epoch")
+            }
             _ => None,
         }));
     }

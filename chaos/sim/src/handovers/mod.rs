@@ -16,6 +16,7 @@ mod expiry;
 mod leader;
 mod operator;
 mod oracle;
+mod packs;
 mod steering;
 mod trees;
 mod upkeep;
@@ -46,6 +47,8 @@ pub enum Fault {
     PageDropped,
     /// A reader does not fall back on the sources of a slice (32).
     SourcesIgnored,
+    /// Only a repack has no sources (32).
+    RepackWithoutSources,
     /// Sources are deleted although a region without a cluster lacks their copy (32).
     SourcesDeleted,
     /// Deletions do not wait for backups (14).
@@ -94,6 +97,14 @@ pub fn run_with_trees(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Fai
     let mut world = World::new(seed, fault);
     (world.is_mixed, world.has_trees, world.has_heavy_tree) = (true, true, seed.is_multiple_of(12));
     run_world(world, seed, "trees")
+}
+
+/// Runs a mixed world whose clients also write packs and repack them. Every third one has trees too.
+pub fn run_with_packs(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
+    let mut world = World::new(seed, fault);
+    (world.is_mixed, world.has_packs, world.has_trees) = (true, true, seed.is_multiple_of(3));
+    world.has_slow_data_region = seed % 3 == 1;
+    run_world(world, seed, "packs")
 }
 
 /// `scenario` is the module whose test `replay` repeats the world.

@@ -203,8 +203,8 @@ impl Oracle {
         if request.sequence.0 != last.0 + 1 {
             return Err(format!("law 9: {entry} has {request:?} after sequence {last}").into());
         }
-        let (Ok(reply), Some(op)) = (outcome, request.op.basic()) else { return Ok(()) };
-        let is_new = match (op, reply) {
+        let (Ok(reply), Some(op)) = (outcome, request.op.effective()) else { return Ok(()) };
+        let is_new = match (&*op, reply) {
             (Op::Make { .. }, Reply::Attr(attr)) => self.inos.insert(attr.ino),
             // A clone that began before a fork may be finished in both histories.
             (Op::CloneTree(farshore_types::CloneAction::Begin { .. }), Reply::Cloning(begun)) => self.inos.insert(begun.clone),
@@ -236,7 +236,7 @@ impl Oracle {
             offset: u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position + old),
             length: u64::from(slice.size - old),
         };
-        Some(match request.op.basic()? {
+        Some(match &*request.op.effective()? {
             Op::Make { parent, name, node: NewNode::Directory, .. } => plain(Verb::Mkdir, Some(before.path(*parent, name))),
             Op::Make { parent, name, .. } => plain(Verb::Create, Some(before.path(*parent, name))),
             Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => {

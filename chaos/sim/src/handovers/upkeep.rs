@@ -56,7 +56,8 @@ impl World {
         if let Some(op) = self.merge(region, kv, id)? {
             return Ok(op);
         }
-        let newest = extents(kv, ino)?.pop().filter(|last| last.slice.id != SliceId::HOLE && last.ranges.len() == 1);
+        let newest =
+            extents(kv, ino)?.pop().filter(|last| last.slice.id != SliceId::HOLE && last.ranges.len() == 1 && !last.is_partial());
         if let Some(last) = newest.filter(|_| self.dice.chance(400)) {
             let content = [self.contents[&last.slice.id].as_slice(), &[id]].concat();
             let slice = self.upload_pages(region, id, last.ranges[0].position, content);
@@ -71,7 +72,7 @@ impl World {
         Op::AppendSlices { ino, slices: vec![self.upload_pages(region, id, 0, vec![id])], clear_set_id: false }
     }
 
-    fn upload_pages(&mut self, region: usize, id: SliceId, position: u32, content: Vec<SliceId>) -> farshore_types::NewSlice {
+    pub fn upload_pages(&mut self, region: usize, id: SliceId, position: u32, content: Vec<SliceId>) -> farshore_types::NewSlice {
         let size = content.len() as u32 * PAGE;
         self.contents.insert(id, content);
         self.upload(region, id, (0, position), size)
@@ -120,7 +121,11 @@ impl World {
             if self.buckets[region].objects.contains(&block.ok_or("law 32: a source is too short")?) {
                 return Ok(Some(self.contents[&slice.id][(offset / PAGE) as usize]));
             }
-            let sources = farshore_meta::sources(kv, slice.id, added)?.filter(|_| self.fault != Some(Fault::SourcesIgnored));
+            let sources = farshore_meta::sources(kv, slice.id, added)?.filter(|sources| match self.fault {
+                Some(Fault::SourcesIgnored) => false,
+                Some(Fault::RepackWithoutSources) => sources.ino != Ino::ROOT,
+                _ => true,
+            });
             let Some(sources) = sources else { return Ok(None) };
             match sources.split(offset..offset + PAGE)[0].1 {
                 Provenance::Original => return Ok(None),

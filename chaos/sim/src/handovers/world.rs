@@ -47,6 +47,7 @@ pub struct World {
     pub has_slow_data_region: bool,
     /// Whether this is a world of [`super::run_with_trees`].
     pub has_trees: bool,
+    pub has_packs: bool,
     pub has_heavy_tree: bool,
     pub trees: Trees,
     pub contents: Contents,
@@ -90,6 +91,7 @@ impl World {
             is_mixed: false,
             has_slow_data_region: false,
             has_trees: false,
+            has_packs: false,
             has_heavy_tree: false,
             trees: Trees::default(),
             contents: Contents::new(),

@@ -8,6 +8,7 @@ mod determinism;
 mod handovers;
 mod linear;
 mod mixed;
+mod packs;
 mod plants;
 mod regions;
 mod resting;

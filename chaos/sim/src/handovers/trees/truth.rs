@@ -102,8 +102,8 @@ impl World {
 
     fn note_request(&mut self, kv: &dyn KvRead, entry: &Entry, request: &SessionRequest, outcome: &Outcome) -> Checked {
         let at = entry.author();
-        let Some(op) = request.op.basic() else { return Ok(()) };
-        match (op, outcome) {
+        let Some(op) = request.op.effective() else { return Ok(()) };
+        match (&*op, outcome) {
             (_, Err(ErrorKind::NoSpace)) => self.report.note(at, "the volume's quota refuses"),
             (_, Err(ErrorKind::QuotaExceeded)) => self.report.note(at, "another quota refuses"),
             (Op::CloneTree(CloneAction::Begin { source, .. }), Ok(Reply::Cloning(progress))) => {
