@@ -18,6 +18,7 @@ use crate::deployment::running::recorded;
 use crate::deployment::steps::Step;
 use crate::deployment::{filling, hosts, secrets};
 use crate::doctor::Preflight;
+use crate::packing::PackingChange;
 use crate::progress::Unit;
 use crate::{Deployment, Error};
 use execute::Executor;
@@ -50,6 +51,9 @@ pub struct Applied {
     #[serde(rename = "founded", skip_serializing_if = "Option::is_none")]
     pub bootstrapped: Option<String>,
     pub done: Vec<Step>,
+    /// The changes of packing, which came after those steps.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub packing: Vec<PackingChange>,
 }
 
 impl fmt::Display for Applied {
@@ -59,7 +63,7 @@ impl fmt::Display for Applied {
                 writeln!(f, "the clusters and the volume {volume} are bootstrapped")?;
                 writeln!(f, "next: farshore token create {volume} --read-write --out FILE")
             }
-            None if self.done.is_empty() => writeln!(f, "the deployment is as declared"),
+            None if self.done.is_empty() && self.packing.is_empty() => writeln!(f, "the deployment is as declared"),
             None => Ok(()),
         }
     }
@@ -75,7 +79,7 @@ impl Deployment {
         }
         options.preflight.run(&deployment, &deployment.regions(None)?, &[]).await?;
         hosts::bootstrap(&deployment).await?;
-        Ok(Applied { bootstrapped: Some(deployment.volume(None)?.name.clone()), done: vec![] })
+        Ok(Applied { bootstrapped: Some(deployment.volume(None)?.name.clone()), done: vec![], packing: vec![] })
     }
 }
 
@@ -111,7 +115,11 @@ impl Change {
         for done in 0..steps.len() {
             self.take(done, &steps[done + 1..]).await?;
         }
-        let Difference { deployment, volumes, .. } = &self.difference;
+        let Difference { deployment, volumes, packing, .. } = &self.difference;
+        for change in packing {
+            deployment.set_packing(change).await?;
+            deployment.context.done(&format!("done: {change}"));
+        }
         for running in volumes {
             withdraw_ended(&deployment.for_volume(Some(&running.volume.name))?, &running.topology).await;
         }
@@ -132,7 +140,7 @@ impl Change {
         {
             self.difference.tidy(&[]).await?;
         }
-        Ok(Applied { bootstrapped: None, done: steps })
+        Ok(Applied { bootstrapped: None, done: steps, packing: self.difference.packing })
     }
 
     /// Records the declared topology, which new processes read. Draws all new ids before anything is started.
@@ -227,7 +235,7 @@ mod tests {
 
     #[test]
     fn the_json_names_the_volume_only_after_a_bootstrap() {
-        let json = |bootstrapped| serde_json::to_string(&Applied { bootstrapped, done: vec![] }).unwrap();
+        let json = |bootstrapped| serde_json::to_string(&Applied { bootstrapped, done: vec![], packing: vec![] }).unwrap();
         assert_eq!([json(None), json(Some("v".into()))], [r#"{"done":[]}"#, r#"{"founded":"v","done":[]}"#]);
     }
 }

@@ -39,6 +39,7 @@ pub mod journals;
 pub mod keys;
 pub mod members;
 pub mod observe;
+pub mod packing;
 #[doc(hidden)]
 pub mod periodic;
 pub mod plan;

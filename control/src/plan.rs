@@ -4,6 +4,7 @@ use crate::apply::Difference;
 use crate::deployment::hosts;
 use crate::deployment::record::Record;
 pub use crate::deployment::steps::Step;
+use crate::packing::PackingChange;
 use crate::text::{bytes, seconds};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -102,6 +103,9 @@ pub struct Plan {
     /// The region that is the primary. No step moves it.
     pub primary: String,
     pub steps: Vec<Planned>,
+    /// The changes of packing, which come after those steps.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub packing: Vec<PackingChange>,
     /// Whether an earlier `apply` was interrupted.
     pub interrupted: bool,
     /// Clients that report a problem on their machine, so that other clients must do their copying.
@@ -149,6 +153,7 @@ impl Deployment {
         Ok(Comparison::Plan(Plan {
             primary: running.primary.clone(),
             steps: with_costs(&difference, options.rates, [(0, status.volume)].into()).await?,
+            packing: difference.packing.clone(),
             interrupted: running.record.is_changing(),
             clients: problems(&status.sessions),
             initial_primary: deployment.volume(None)?.initial_primary.clone(),
@@ -233,12 +238,19 @@ fn numbered(steps: &[Planned], rate: u64) -> String {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let next = match (self.steps.is_empty(), self.interrupted) {
+        let next = match (self.steps.is_empty() && self.packing.is_empty(), self.interrupted) {
             (true, false) => "the deployment is as declared",
             (true, true) => "the deployment is as declared; `farshore apply` ends the change that was interrupted",
             (false, _) => "`farshore apply` carries this out, without remounting anybody",
         };
-        writeln!(f, "{}{next}", numbered(&self.steps, self.rates.bytes_per_second))?;
+        f.write_str(&numbered(&self.steps, self.rates.bytes_per_second))?;
+        for (number, change) in (self.steps.len() + 1..).zip(&self.packing) {
+            writeln!(f, "{number}. {change}")?;
+            if let Err(refusal) = change.check_nobody_is_shut_out() {
+                writeln!(f, "   {}; {}", refusal.what, refusal.fix)?;
+            }
+        }
+        writeln!(f, "{next}")?;
         if self.primary != self.initial_primary {
             writeln!(f, "the primary is still {}: `initial_primary` counts only when the volume is created", self.primary)?;
         }
@@ -283,6 +295,7 @@ mod tests {
         let plan = Plan {
             primary: "eu-west".into(),
             steps,
+            packing: vec![],
             interrupted: false,
             clients: vec!["h:/m: no keys".into()],
             initial_primary: "us-east".into(),

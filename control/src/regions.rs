@@ -263,7 +263,7 @@ impl RegionRequest {
             Step::RestartNodes { settings } => has_same_backup && settings == &["backup"],
             step => step.region().is_some_and(|region| region == self.region || Some(region) == heir),
         };
-        if let Some(other) = change.difference.steps().iter().find(|step| !is_asked_for(step)) {
+        if let Some(other) = change.difference.other_change(is_asked_for) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
         }

@@ -2,8 +2,11 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{Table, bytes, print, print_json};
+use crate::output::{Table, bytes, note, print, print_json};
+use crate::{prompt, render};
+use farshore_control::Deployment;
 use farshore_types::{RegionState, VolumeRecord};
+use serde::Serialize;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -15,6 +18,12 @@ pub struct Args {
     /// Keep removed files for so many days, also those that are in the trash already; 0 turns the trash off
     #[arg(long, value_name = "DAYS")]
     pub trash_days: Option<u32>,
+    /// Whether new small files share objects: on or off
+    #[arg(long, value_name = "STATE", value_parser = is_on)]
+    pub packing: Option<bool>,
+    /// Do not ask before shutting out the clients that cannot read packs
+    #[arg(long, requires = "packing")]
+    pub yes: bool,
     #[command(flatten)]
     pub world: DeploymentArgs,
     /// Print JSON
@@ -25,8 +34,18 @@ pub struct Args {
 pub const HELP: &str = "\
 With --bucket, mounts change while programs write, and nobody remounts. It does not concern those that were mounted with a --bucket of their own.";
 
+#[derive(Serialize)]
+struct Settings {
+    #[serde(flatten)]
+    volume: VolumeRecord,
+    packing: bool,
+}
+
 pub async fn run(args: Args) -> Done {
     let deployment = args.world.location().running()?.for_volume(args.volume.as_deref())?;
+    if let Some(packing) = args.packing {
+        set_packing(&deployment, packing, args.yes).await?;
+    }
     if let Some(days) = args.trash_days {
         deployment.set_trash_days(args.volume.as_deref(), days).await?;
     }
@@ -34,19 +53,39 @@ pub async fn run(args: Args) -> Done {
         Some((region, bucket)) => deployment.set_write_bucket(region, bucket).await?,
         None => deployment.volume_record().await?,
     };
+    let packing = deployment.packing(None).await?;
     if args.json {
-        print_json(&volume);
+        print_json(&Settings { volume, packing });
     } else {
-        print(&text(&volume));
+        print(&text(&volume, packing));
     }
     Ok(EXIT_DONE)
+}
+
+async fn set_packing(deployment: &Deployment, packing: bool, is_confirmed: bool) -> Result<(), CliError> {
+    let Some(change) = deployment.plan_packing(None, packing).await? else { return Ok(()) };
+    if !change.shut_out.is_empty() {
+        note(render::old_clients("These clients cannot read packs:", &change.shut_out).trim_end());
+        if !is_confirmed {
+            prompt::confirm("Shut them out? They lose what they have not committed.", "nothing was changed")?;
+        }
+    }
+    Ok(deployment.set_packing(&change).await?)
+}
+
+fn is_on(state: &str) -> Result<bool, &'static str> {
+    match state {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        _ => Err("write on or off"),
+    }
 }
 
 fn split(asked: &str) -> Result<(&str, &str), CliError> {
     asked.split_once('=').ok_or_else(|| CliError::usage(format!("--bucket: {asked:?} names no region"), "write REGION=BUCKET"))
 }
 
-fn text(volume: &VolumeRecord) -> String {
+fn text(volume: &VolumeRecord, packing: bool) -> String {
     let mut table = Table::new(&["REGION", "ROLE", "BUCKET", "CLIENTS WRITE TO"]);
     for region in volume.present() {
         let role = match (region.state, region.cluster) {
@@ -63,8 +102,9 @@ fn text(volume: &VolumeRecord) -> String {
     let (name, blocks) = (&volume.name, bytes(volume.block_size.into()));
     let (compression, encrypted) = (volume.compression.name(), if volume.encrypted { "  encrypted" } else { "" });
     format!(
-        "{name}  blocks of {blocks}  trash_days {}  compression {compression}{encrypted}\n{}",
+        "{name}  blocks of {blocks}  trash_days {}  compression {compression}{encrypted}  packing {}\n{}",
         volume.trash_days,
+        if packing { "on" } else { "off" },
         table.render()
     )
 }
@@ -89,7 +129,7 @@ mod tests {
         volume.regions[0].writes_to = Some(volume.regions[1].id);
         let former = FormerBucket { incarnation: Incarnation(0), address: "file:///old".into(), since: LogIndex(4) };
         volume.regions[0].former.push(former);
-        let said = text(&volume);
+        let said = text(&volume, false);
         let line = |of: &str| said.lines().find(|line| line.contains(of)).unwrap().split_whitespace().collect::<Vec<_>>();
         assert_eq!(line("file:///us"), ["us", "cluster", "file:///us", "eu"]);
         assert_eq!(line("file:///old"), ["former", "file:///old", "-"]);

@@ -17,6 +17,7 @@ impl Difference {
         let parts = self.volumes.iter().map(part).collect::<Result<Vec<_>, _>>()?;
         let volumes = Vec::from_iter(parts.iter().zip(&self.volumes));
         check_destroyed(&self.deployment.topology, &volumes, options)?;
+        self.packing.iter().try_for_each(|change| change.check_nobody_is_shut_out())?;
         // A node of an earlier release refuses a topology with a second volume, so it must not be able to come back.
         if let ([only], false) = (self.volumes.as_slice(), self.is_alone) {
             check_version(only, "before the deployment gets a second volume").await?;

@@ -6,6 +6,7 @@
 use super::recorded;
 use crate::deployment::running::Running;
 use crate::deployment::steps::Step;
+use crate::packing::PackingChange;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::Topology;
@@ -18,6 +19,8 @@ pub(crate) struct Difference {
     pub volumes: Vec<Running>,
     /// Each step with the position of its volume, or with `None` if the volumes share it.
     pub owned_steps: Vec<(Option<usize>, Step)>,
+    /// They come after the steps. [`Step`] is open, and so cannot have them.
+    pub packing: Vec<PackingChange>,
     /// Whether the deployment has one volume, before the change and after it.
     pub is_alone: bool,
 }
@@ -29,6 +32,18 @@ fn check_none_gone(running: &Topology, declared: &Topology) -> Result<(), Error>
         return Err(Error::invalid(what, format!("bring it back into the file; `farshore destroy {}` deletes it", gone.name)));
     }
     Ok(())
+}
+
+/// Asks only the clusters that run. A new volume gets its setting when it is bootstrapped.
+async fn packing_changes(declared: &Deployment, running: &Topology) -> Result<Vec<PackingChange>, Error> {
+    let (mut present, mut changes) = (declared.clone(), vec![]);
+    present.topology = running.clone();
+    for volume in running.volumes() {
+        if let Some(packing) = declared.topology.packing(&volume.name) {
+            changes.extend(present.packing_change(volume.name.clone(), packing).await?);
+        }
+    }
+    Ok(changes)
 }
 
 impl Difference {
@@ -80,12 +95,19 @@ impl Difference {
         let is_console = deployment.supervisor.as_ref().is_some_and(|supervisor| supervisor.is_called_by_console(dir));
         shared.extend((restarts_console && !is_console).then_some(Step::RestartConsole));
         owned_steps.extend(shared.into_iter().map(|step| (None, step)));
-        Ok(Difference { deployment, running, volumes, owned_steps, is_alone })
+        let packing = packing_changes(&deployment, &running).await?;
+        Ok(Difference { deployment, running, volumes, owned_steps, packing, is_alone })
     }
 
     /// All steps, in the order in which they are taken.
     pub fn steps(&self) -> Vec<Step> {
         self.owned_steps.iter().map(|(_, step)| step.clone()).collect()
+    }
+
+    /// Describes the first change that a command has not asked for.
+    pub fn other_change(&self, is_asked_for: impl Fn(&Step) -> bool) -> Option<String> {
+        let step = self.steps().into_iter().find(|step| !is_asked_for(step));
+        step.map(|step| step.to_string()).or_else(|| self.packing.first().map(PackingChange::to_string))
     }
 
     pub fn first_volume(&self) -> &Running {

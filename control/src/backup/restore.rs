@@ -312,6 +312,7 @@ async fn fill(tree: &mut TreeCopy<'_>, top: Top<'_>, target: &Deployment, root: 
         if !is_resumed && !Past::of(tree.store, true)?.is_empty() {
             Past::check_room(target, root).await?;
         }
+        rules::set_packing(tree, target).await?;
         let keeps_trash = rules::set_trash_days(tree, target).await?;
         past = Past::of(tree.store, keeps_trash)?;
     }

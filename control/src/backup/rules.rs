@@ -1,4 +1,4 @@
-//! Gives a restored volume the `trash_days`, the quotas and the snapshot schedules of its backup.
+//! Gives a restored volume the `trash_days`, the packing, the quotas and the snapshot schedules of its backup.
 //!
 //! Quotas come after the files, because a limit may be below the usage. Schedules come last, because each takes a snapshot at once.
 
@@ -32,6 +32,23 @@ pub async fn set_trash_days(tree: &TreeCopy<'_>, target: &Deployment) -> Result<
         target.set_trash_days(None, old).await?;
     }
     Ok(old > 0)
+}
+
+/// Switches packing on if the backup has it on, unless the topology declares its own. A refusal does not stop the restore.
+#[boxed]
+pub async fn set_packing(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
+    if !read(tree.store, farshore_meta::settings)?.packing || target.topology.packing(&target.volume(None)?.name).is_some() {
+        return Ok(());
+    }
+    let switch = async {
+        let Some(change) = target.plan_packing(None, true).await? else { return Ok(()) };
+        change.check_nobody_is_shut_out()?;
+        target.set_packing(&change).await
+    };
+    if let Err(error) = switch.await {
+        tree.context.note(&format!("the backup has packing on, which `farshore config --packing on` must set: {}", error.what));
+    }
+    Ok(())
 }
 
 /// Deletes the quotas that an earlier run has set, since they could refuse the files that it has left unfinished.

@@ -14,7 +14,7 @@ use farshore_objects::foreign::JuiceShards;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
 use farshore_types::{BucketIdentity, BucketKind, ClusterId, Role, Uuid, VolumeRecord};
-use farshore_wire::admin::{AdminAnswer, AdminCall, Health, NewMember};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall, Health, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,6 +72,9 @@ async fn bootstrap_volume(deployment: &Deployment, record: &mut Record, regions:
     // Once any cluster has begun, the volume exists, and any of them may be its primary.
     if begins(&volume.initial_primary) && !topology.clusters().any(|region| is_founded(&region.name)) {
         format(deployment, volume, &volume_record).await?;
+        if topology.packing(&volume.name) == Some(true) {
+            begin_packing(deployment, volume).await?;
+        }
     }
     // A mirror that has begun once needs no answer from its primary.
     for mirror in &volume.mirrors {
@@ -313,6 +316,13 @@ pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &Volum
         client.call_leader(&addresses, &call).await.map(|_| ())
     })
     .await
+}
+
+/// A new volume has no clients that this could shut out.
+async fn begin_packing(deployment: &Deployment, volume: &VolumeSpec) -> Result<(), Error> {
+    let (client, addresses) = (deployment.admin(CALL_DEADLINE)?, member_addresses(deployment.region(&volume.initial_primary)?));
+    let (what, call) = (format!("volume {} to pack small files", volume.name), ExtendedCall::Packing { set: Some(true) });
+    retry(deployment, &what, || client.call_leader_extended(&addresses, &call)).await.map(drop)
 }
 
 /// Makes the mirror follow the volume, and adds it to the present primary's roster, so that deletions wait for it (law 14).

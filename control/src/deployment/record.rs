@@ -321,7 +321,7 @@ fn in_order(topology: &Topology) -> Vec<&RegionSpec> {
     regions
 }
 
-/// Leaving `trash_days` out keeps its value, so that is no change.
+/// Leaving `trash_days` or `packing` out keeps its value, so that is no change.
 fn has_same_volumes(old: &Topology, new: &Topology) -> bool {
     let like = |(old, new): (&VolumeSpec, &VolumeSpec)| {
         // In a file of an earlier release, a missing key meant 0.
@@ -329,7 +329,10 @@ fn has_same_volumes(old: &Topology, new: &Topology) -> bool {
         let &VolumeSpec { trash_days, declares_trash_days, .. } = if is_change { new } else { old };
         *old == VolumeSpec { trash_days, declares_trash_days, ..new.clone() }
     };
-    old.volumes().len() == new.volumes().len() && old.volumes().iter().zip(new.volumes()).all(like)
+    let packs_alike = |volume: &VolumeSpec| new.packing(&volume.name).is_none_or(|it| Some(it) == old.packing(&volume.name));
+    old.volumes().len() == new.volumes().len()
+        && old.volumes().iter().zip(new.volumes()).all(like)
+        && new.volumes().iter().all(packs_alike)
 }
 
 /// Whether regions differ only in which nodes they have. At least one stays in each region, and none changes its address.

@@ -135,7 +135,7 @@ impl Deployment {
         }
         let change = Change::plan(declared.clone(), ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() }).await?;
         let is_asked_for = |step: &Step| *step == Step::RestartConsole || *step == Step::AddVolume { volume: new.name.clone() };
-        if let Some(other) = change.difference.steps().iter().find(|step| !is_asked_for(step)) {
+        if let Some(other) = change.difference.other_change(is_asked_for) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
         }

@@ -73,6 +73,8 @@ pub struct Topology {
     volumes: Vec<VolumeSpec>,
     /// The regions that have `worker = true`.
     workers: Vec<String>,
+    /// The volumes that have the key `packing`, with its value.
+    packing: Vec<(String, bool)>,
 }
 
 /// The files of PEM on each node's host, relative to the topology's directory.
@@ -315,6 +317,11 @@ impl Topology {
 
     pub fn volume(&self, name: &str) -> Option<&VolumeSpec> {
         self.volumes.iter().find(|volume| volume.name == name)
+    }
+
+    /// The volume's key `packing`, which says whether small files go into [packs](crate::pack). `None` if it is absent.
+    pub fn packing(&self, volume: &str) -> Option<bool> {
+        self.packing.iter().find(|(name, _)| name == volume).map(|(_, packing)| *packing)
     }
 
     /// The witness of the first volume, as in [`Topology::only`]; `None` under `fencing = "operator"`.

@@ -34,6 +34,7 @@ const VOLUME: Keys = Keys {
         "block_size",
         "trash_days",
         "compression",
+        "packing",
         "fencing",
         "witness",
         "automatic_failover",
@@ -100,6 +101,7 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
         regions: regions(&top)?,
         volumes: volumes(&top, defaults)?,
         workers: workers(&top)?,
+        packing: packing(&top)?,
     })
 }
 
@@ -385,6 +387,16 @@ fn compression(volume: &Section) -> Result<Compression, TopologyError> {
             near.map_or_else(|| "write \"lz4\", \"zstd\" or \"none\"".to_owned(), |near| format!("did you mean {near:?}?"));
         volume.error(Kind::BadValue, "compression", format!("is not a compression method{}", echo(name)), mend)
     })
+}
+
+fn packing(top: &Section) -> Result<Vec<(String, bool)>, TopologyError> {
+    let Some(volumes) = top.named("volume")? else { return Ok(Vec::new()) };
+    let mut declared = Vec::new();
+    for name in volumes.names() {
+        let section = volumes.section(name, &VOLUME)?.expect("the name came from the table");
+        declared.extend(section.boolean("packing")?.map(|packing| (name.to_owned(), packing)));
+    }
+    Ok(declared)
 }
 
 fn encryption(volume: &Section) -> Result<Option<EncryptionSpec>, TopologyError> {

@@ -57,6 +57,7 @@ impl Topology {
             regions: volume.present().map(region).collect::<Result<_, _>>()?,
             volumes: vec![spec],
             workers: vec![],
+            packing: vec![],
         })
     }
 }

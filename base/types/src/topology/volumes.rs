@@ -29,6 +29,7 @@ impl Topology {
             };
             only.regions = self.regions.iter().filter(|region| spec.uses(&region.name)).map(narrowed).collect();
             only.volumes = vec![spec.clone()];
+            only.packing.retain(|(name, _)| name == volume);
         }
         Some(only)
     }

@@ -66,6 +66,7 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::Version(version) => ("upgrade", format!("to version {version}")),
         Control::Set(Setting::RequiredFeatures(features)) if features.is_empty() => ("required features", "none".to_owned()),
         Control::Set(Setting::RequiredFeatures(features)) => ("required features", features.to_string()),
+        Control::Set(Setting::Packing(packing)) => ("packing", if *packing { "on" } else { "off" }.to_owned()),
         Control::TrashDays(days) => ("trash days", days.to_string()),
         Control::Compression(compression) => ("compression", compression.name().to_owned()),
         Control::Set(Setting::Keyring(keyring)) => ("key rotate", keyring.described()),

@@ -23,6 +23,8 @@ pub enum Feature {
     CacheGroup,
     /// `up` runs the workers, for all volumes. Otherwise the harness runs one in each region, for the first volume.
     DeclaredWorkers,
+    /// Small files share objects.
+    Packing,
 }
 
 /// The features that are drawn one by one, each with its chance in tenths.
@@ -43,13 +45,14 @@ const CHANCES: [(Feature, u64); 11] = [
 pub type Features = BTreeSet<Feature>;
 
 pub fn all() -> Features {
-    CHANCES.into_iter().map(|(feature, _)| feature).chain([Feature::Close, Feature::DeclaredWorkers]).collect()
+    CHANCES.into_iter().map(|(feature, _)| feature).chain([Feature::Close, Feature::DeclaredWorkers, Feature::Packing]).collect()
 }
 
 pub fn draw(seed: u64, random: &mut Random) -> Features {
     let mut drawn: Features = CHANCES.into_iter().filter(|(_, tenths)| random.below(10) < *tenths).map(|(it, _)| it).collect();
     drawn.extend((!drawn.contains(&Feature::Distant)).then_some(Feature::Close));
     drawn.extend(seed.is_multiple_of(2).then_some(Feature::DeclaredWorkers));
+    drawn.extend((!seed.is_multiple_of(3)).then_some(Feature::Packing));
     drawn
 }
 
@@ -64,6 +67,7 @@ pub fn topology(features: &Features, outside: &Path) -> String {
     text = text.replace("\nbucket = ", &format!("\n{}bucket = ", when(Feature::DeclaredWorkers, "worker = true")));
     text += if has(Feature::Trash) { "" } else { "trash_days = 0\n" };
     text += if has(Feature::Compression) { "compression = \"zstd\"\n" } else { "compression = \"none\"\n" };
+    text += &when(Feature::Packing, "packing = true");
     text += &when(Feature::Encryption, &format!("encryption = {{ key = {{ file = {key:?} }} }}"));
     text += &when(Feature::Backups, r#"backup = { every = "20s", keep = "1d", to = ["us-east", "eu-west"] }"#);
     text += &when(Feature::Audit, r#"audit = { keep = "1d", limit = "64MiB", reads = true }"#);
