@@ -43,6 +43,7 @@ fn every_operation_can_be_spawned() {
     };
     let _ = |it: &Deployment, filter: &crate::trash::TrashFilter| {
         is_send((it.trash(filter, 0), it.restore_trash(filter), it.empty_trash(None), it.set_trash_days(None, 1)));
+        is_send((it.packing(None), it.plan_packing(None, true), it.packs(None)));
         is_send((it.restore_all_trash(filter), it.empty_own_trash(None), it.is_operator(None), it.wait_for_journals(None, "a")));
     };
     let _ = |it: &Deployment, doctor: &DoctorOptions, heal: &mut Heal, audit: &mut AuditReader| {

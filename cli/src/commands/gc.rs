@@ -5,6 +5,7 @@ use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, bytes, print, print_json};
 use crate::shutdown;
 use farshore_control::check::Collected;
+use farshore_types::pack::PackTotals;
 use farshore_types::{HeldBytes, counted};
 use farshore_wire::garbage::{Hold, Holder};
 
@@ -26,16 +27,24 @@ pub const HELP: &str = "\
 `--delete` never frees what the trash, a snapshot, a backup or a late region holds. The exit code is 1 when a bucket or cluster does not \
 answer, or when objects that nothing holds could not be deleted.";
 
+#[derive(serde::Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    collected: &'a Collected,
+    packs: PackTotals,
+}
+
 pub async fn run(args: Args) -> Done {
     let deployment = args.world.location_for(args.json).running()?;
     let (collected, unadopted) = tokio::select! {
         collected = deployment.gc_with_unadopted(args.volume.as_deref(), args.delete) => collected?,
         interrupted = shutdown::interrupted() => return Err(interrupted),
     };
+    let packs = deployment.packs(args.volume.as_deref()).await?;
     if args.json {
-        print_json(&collected);
+        print_json(&Report { collected: &collected, packs });
     } else {
-        print(&summary(&collected, &unadopted));
+        print(&summary(&collected, packs, &unadopted));
     }
     let is_done = collected.errors.is_empty();
     collected.errors.into_iter().for_each(|error| CliError::from(error).print());
@@ -56,13 +65,14 @@ fn holder(hold: &Hold) -> (String, &'static str) {
 }
 
 /// In the regions `unadopted`, the clusters count the objects of JuiceFS together with the volume's own.
-fn summary(collected: &Collected, unadopted: &[String]) -> String {
+fn summary(collected: &Collected, packs: PackTotals, unadopted: &[String]) -> String {
     let HeldBytes { files, snapshots, trash, unlinked, removing, leaked } = collected.held;
     let mut rows: Vec<(&str, u64, String, &str)> = vec![
         ("all regions", snapshots, "snapshots".to_owned(), "`farshore snapshot delete`"),
         ("all regions", trash, "the trash".to_owned(), "its expiry, or `farshore trash empty`"),
         ("all regions", unlinked, "unlinked files".to_owned(), "their last close"),
         ("all regions", removing, "running removals".to_owned(), "their end"),
+        ("all regions", packs.dead_bytes, "packs (dead bytes)".to_owned(), "`farshore gc --delete`"),
         ("all regions", leaked, "nothing (leaked)".to_owned(), "`farshore gc --delete`"),
     ];
     let mut notes = String::new();
@@ -114,14 +124,14 @@ mod tests {
         let regions = vec![RegionGarbage { region: "us".to_owned(), garbage, deleted: amount, unknown_objects: Some(1) }];
         let held = HeldBytes { trash: 5, ..HeldBytes::default() };
         let mut collected = Collected { volume: "v".to_owned(), delete: true, held, faults: 0, regions, errors: vec![] };
-        let text = summary(&collected, &[]);
+        let text = summary(&collected, PackTotals::default(), &[]);
         for part in ["the trash", "region eu", "us: deleted 2 objects", "1 object that"] {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert!(!text.contains("snapshots") && !text.contains("fsck"), "{text}");
 
         collected.regions[0].garbage.free = amount;
-        let [own, loaded] = ["eu", "us"].map(|unadopted| summary(&collected, &[unadopted.to_owned()]));
+        let [own, loaded] = ["eu", "us"].map(|unadopted| summary(&collected, PackTotals::default(), &[unadopted.to_owned()]));
         assert!(own.contains("gc --delete") && !own.contains("adopt"), "{own}");
         assert!(loaded.contains("farshore adopt") && !loaded.contains("gc --delete"), "{loaded}");
     }

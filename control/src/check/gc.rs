@@ -78,6 +78,9 @@ impl Deployment {
         } else {
             (vec![], vec![not_compared()])
         };
+        if delete && is_sound {
+            errors.extend(self.repack(volume).await.err());
+        }
         let is_loaded = was_loaded(self, &observer).await?;
         // A heal that is not run is a set of workers, one for each bucket.
         let workers = if delete && is_sound { Some(self.begin_heal(volume).await?) } else { None };
@@ -222,7 +225,7 @@ fn reason(garbage: &Garbage, lease: Duration) -> String {
 fn patience(garbage: &Garbage, lease: Duration) -> Duration {
     if garbage.free.blocks > 0 {
         lease + DELETIONS_STILL_MAX
-    } else if garbage.holds.iter().any(|hold| hold.holder == Holder::Region) {
+    } else if garbage.holds.iter().any(|hold| matches!(hold.holder, Holder::Region | Holder::Sources)) {
         REGION_STILL_MAX
     } else {
         Duration::ZERO

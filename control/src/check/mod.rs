@@ -4,6 +4,7 @@
 
 mod gc;
 mod juicefs;
+mod packs;
 
 pub use gc::{Collected, RegionGarbage};
 
