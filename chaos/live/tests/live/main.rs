@@ -57,6 +57,7 @@ mod mount_options;
 mod once;
 mod other_buckets;
 mod owed_files;
+mod packs;
 mod pjdfstest;
 mod posix;
 mod power;
