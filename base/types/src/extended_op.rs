@@ -10,6 +10,8 @@ use std::borrow::Cow;
 
 /// The version from which on a journal can keep a truncation back.
 pub const KEPT_TRUNCATIONS_SINCE: u32 = 3;
+/// The version that introduced [`ExtendedOp::LeaseAhead`].
+pub const LEASES_AHEAD_SINCE: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExtendedOp {
@@ -20,6 +22,12 @@ pub enum ExtendedOp {
         change: ExtendedChange,
     },
     Repack(Repack),
+    /// Like [`crate::JournalAction::Lease`], for an inode that no program needs yet. It fails with [`crate::ErrorKind::Leased`] if another
+    /// journal has a lease on the inode, also one that is not in force, and neither recalls nor takes that.
+    LeaseAhead {
+        journal: Uuid,
+        ino: Ino,
+    },
 }
 
 /// The changes of a journal that came after [`crate::Change`].
@@ -50,6 +58,7 @@ impl ExtendedOp {
         match self {
             ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. } => KEPT_TRUNCATIONS_SINCE,
             ExtendedOp::Apply { change: ExtendedChange::WritePacked(_), .. } | ExtendedOp::Repack(_) => PACKS_SINCE,
+            ExtendedOp::LeaseAhead { .. } => LEASES_AHEAD_SINCE,
         }
     }
 }
@@ -86,12 +95,12 @@ impl AnyOp {
         }
     }
 
-    /// As [`Op::effective`]. `None` for a repack, which programs do not see.
+    /// As [`Op::effective`]. `None` for an extended operation that programs do not see.
     pub fn effective(&self) -> Option<Cow<'_, Op>> {
         match self {
             AnyOp::Basic(op) => Some(op.effective()),
             AnyOp::Extended(ExtendedOp::Apply { change, .. }) => Some(Cow::Owned(change.op())),
-            AnyOp::Extended(ExtendedOp::Repack(_)) => None,
+            AnyOp::Extended(ExtendedOp::Repack(_) | ExtendedOp::LeaseAhead { .. }) => None,
         }
     }
 
@@ -99,6 +108,9 @@ impl AnyOp {
     pub fn translated(self, grant: &Grant) -> AnyOp {
         match self {
             AnyOp::Basic(op) => op.translated(grant).into(),
+            AnyOp::Extended(ExtendedOp::LeaseAhead { journal, ino }) => {
+                ExtendedOp::LeaseAhead { journal, ino: grant.translate(ino) }.into()
+            }
             // These name only files, which have the same numbers for every token.
             AnyOp::Extended(ExtendedOp::Apply { .. } | ExtendedOp::Repack(_)) => self,
         }

@@ -64,7 +64,7 @@ pub use clone::{CloneAction, CloneProgress, Cloner, MAX_CLONER_GROUPS};
 pub use entry::{Control, JobId, LocalTime, SessionField, SessionInfo, SessionRequest, SharedBody, SharedEntry};
 pub use epoch::{Chain, Epoch, EpochId, Freeze, Lineage, Rank};
 pub use error::ErrorKind;
-pub use extended_op::{AnyOp, ExtendedChange, ExtendedOp, KEPT_TRUNCATIONS_SINCE};
+pub use extended_op::{AnyOp, ExtendedChange, ExtendedOp, KEPT_TRUNCATIONS_SINCE, LEASES_AHEAD_SINCE};
 pub use extent::{CROWDED, ChunkRange, CrowdedChunk, ExtentOrder, ExtentView, Merge, SharedRange};
 pub use feature::{Capabilities, Features, UnsupportedFeature};
 pub use file_lock::{

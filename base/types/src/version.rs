@@ -34,7 +34,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              A snapshot can be restored however often its files were copied, and names the clients whose changes it lacks. \
              A wrong clock deletes no snapshot of a schedule. \
              The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies. \
-             Write-back keeps the overwriting of files back too, and small files can share objects.",
+             Write-back removes and overwrites files in batches, and small files can share objects.",
         ),
         _ => None,
     }

@@ -141,7 +141,9 @@ fn committed_by(body: &SharedBody) -> BTreeMap<SliceId, Vec<u32>> {
             ExtendedOp::Apply { change: ExtendedChange::WritePacked(PackedWrite { pack, .. }), .. }
             | ExtendedOp::Repack(Repack { to: pack, .. }),
         ) => vec![(pack.id, pack.checksums.clone())],
-        AnyOp::Extended(ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. }) => vec![],
+        AnyOp::Extended(ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. } | ExtendedOp::LeaseAhead { .. }) => {
+            vec![]
+        }
     };
     requests.iter().flat_map(of).collect()
 }

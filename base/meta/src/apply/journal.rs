@@ -198,6 +198,22 @@ impl Apply<'_> {
         self.txn.row(&key::journal_lease(ino))
     }
 
+    /// A lease that is not in force may cover records of a client that will return. If a guess took it, they would all become a conflict.
+    pub(super) fn lease_ahead(
+        &mut self,
+        session: SessionId,
+        window: &mut Window,
+        journal: Uuid,
+        ino: Ino,
+    ) -> Result<Reply, Fail> {
+        let op = Op::Journal { journal, action: JournalAction::Lease { ino } };
+        self.authorize(&op)?;
+        if self.lease(ino)?.is_some_and(|lease| lease.journal != journal) {
+            return Err(ErrorKind::Leased.into());
+        }
+        self.dispatch(session, &op, window)
+    }
+
     fn grant_lease(&mut self, id: Uuid, ino: Ino) -> Result<Reply, Fail> {
         let mut inode = self.inode(ino)?;
         if inode.is_removed() {

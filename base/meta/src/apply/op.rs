@@ -25,6 +25,7 @@ impl Apply<'_> {
             AnyOp::Extended(ExtendedOp::Apply { journal, sequence, change }) => {
                 return self.apply_extended_change(session, window, (*journal, *sequence), change);
             }
+            AnyOp::Extended(ExtendedOp::LeaseAhead { journal, ino }) => return self.lease_ahead(session, window, *journal, *ino),
             AnyOp::Extended(ExtendedOp::Repack(repack)) => return self.repack(session, window, repack),
         };
         self.authorize(op)?;

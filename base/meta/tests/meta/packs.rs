@@ -285,6 +285,7 @@ fn law_26_packs_have_golden_bytes() {
     for (op, golden) in [
         (apply(ExtendedChange::Truncate { ino: Ino(3) }), format!("00{id}050003")),
         (apply(it.write(1)), format!("00{id}050104011e01070a0a00")),
+        (ExtendedOp::LeaseAhead { journal: ID, ino: Ino(3) }, format!("02{id}03")),
         (repack.clone(), "01011e0107010a0a020a0108".to_owned()),
     ] {
         let mut old = History::in_memory();

@@ -139,3 +139,22 @@ async fn a_lease_ahead_hides_no_read_and_another_client_ends_the_guessing() {
     }
     volume.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_38_a_guess_leaves_the_lease_of_a_lost_client_alone() {
+    let world = World::start().await;
+    let [(_, files), _] = older_files(&world, 20).await;
+    let lost = keeping(&world, held_timers()).await;
+    replace(&lost, files[12], b"kept").await;
+    let left = crash(&world, lost);
+    let mut config = world.config("us-east");
+    config.staging_dir = Some(world.path("other"));
+    let volume = Volume::connect(config).await.unwrap();
+    volume.enable_writeback(held_timers()).unwrap();
+    for ino in &files[..10] {
+        replace(&volume, *ino, b"mine").await;
+    }
+    until("the guesses beside it", || is_leased(&world, files[11]) && is_leased(&world, files[13])).await;
+    assert_eq!(volume.upload_journals(&left).await.unwrap().conflicts, Vec::<String>::new());
+    assert_eq!(content(&volume, "top/a/00012").await, b"kept");
+}

@@ -6,7 +6,9 @@ use super::rules::WriteBackState;
 use super::through::Unleased;
 use crate::invalidation::Invalidation;
 use crate::session::{OpError, PendingAnswer};
-use farshore_types::{DirEntry, ErrorKind, Ino, JournalAction, KeptBack, NodeKind, Op, Query, QueryReply, Reply};
+use farshore_types::{
+    AnyOp, DirEntry, ErrorKind, ExtendedOp, Ino, JournalAction, KeptBack, NodeKind, Op, Query, QueryReply, Reply,
+};
 use farshore_wire::boot_us;
 use std::collections::BTreeMap;
 use std::io;
@@ -25,8 +27,9 @@ const REPORT_EVERY: Duration = Duration::from_secs(1);
 impl Journal {
     /// Gets leases that the state has allowed to ask for, and waits only for that of `ino`.
     pub async fn lease(self: &Arc<Self>, ino: Ino, guesses: Vec<Ino>) -> Result<(), Unleased> {
-        let request = |ino: &Ino| (Op::Journal { journal: self.id, action: JournalAction::Lease { ino: *ino } }.into(), None);
-        let requests = [ino].iter().chain(&guesses).map(request).collect();
+        let needed = AnyOp::from(Op::Journal { journal: self.id, action: JournalAction::Lease { ino } });
+        let ahead = guesses.iter().map(|ino| ExtendedOp::LeaseAhead { journal: self.id, ino: *ino }.into());
+        let requests = std::iter::once(needed).chain(ahead).map(|op| (op, None)).collect();
         let mut answers = self.journals.session.begin_together(requests, self.generation).await.unwrap_or_default().into_iter();
         let (own, journal) = (answers.next(), self.clone());
         if !guesses.is_empty() {
