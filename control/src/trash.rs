@@ -112,6 +112,7 @@ impl Deployment {
     #[boxed]
     pub async fn empty_trash(&self, volume: Option<&str>) -> Result<(), Error> {
         let deployment = self.for_volume(volume)?;
+        deployment.wait_for_journals(None, "the trash").await?;
         call_primary(&deployment, &AdminCall::TrashEmpty).await?;
         let wait = self.context.wait("the trash to be emptied", self.context.limit(EMPTY_WITHIN));
         // A page from behind the last entry costs the leader nothing.

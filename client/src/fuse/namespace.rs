@@ -292,7 +292,7 @@ impl Shared {
     pub(super) fn statfs(self: &Arc<Self>, request: &Request, ino: Ino, reply: ReplyStatfs) {
         let volume = self.volume.clone();
         let work = async move {
-            let (figures, usage) = futures::future::join(volume.statfs(), volume.usage(ino)).await;
+            let (figures, usage) = futures::future::join(volume.statfs(), volume.limits(ino)).await;
             // The cluster may not have the inode yet, or any more. The volume's figures are then the answer.
             figures.map(|figures| (figures, usage.unwrap_or_default())).map_err(errno)
         };

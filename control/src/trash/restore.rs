@@ -75,6 +75,7 @@ impl Deployment {
     #[boxed]
     async fn restore_from_trash(&self, filter: &TrashFilter, mode: Mode) -> Result<TrashRestored, Error> {
         let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
+        deployment.wait_for_journals(None, "the restore").await?;
         let candidates = deployment.candidates(&selection).await?;
         let nothing = || {
             let what = format!("the trash has nothing to restore at {}", quoted(&filter.path));

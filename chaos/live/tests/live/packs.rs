@@ -120,7 +120,7 @@ fn assert_few_objects_are_read_at_the_mirror(world: &World) {
     // Two would do, but a slow machine writes only a few files while a batch gathers.
     let objects = [PRIMARY, MIRROR].map(|region| world.blocks(region).len());
     println!("objects in the two buckets: {objects:?}");
-    assert!(objects.iter().all(|count| (1..=MANY / 3).contains(count)));
+    assert!(objects.iter().all(|count| (1..=MANY * 2 / 3).contains(count)));
     run(world, "fsck demo");
     let far = world.mount(spec("far", MIRROR, &["--read-only", "--no-bgjob"]));
     world.kill_bucket(PRIMARY);

@@ -33,8 +33,8 @@ fn law_40_a_removed_tree_comes_back_as_it_was_just_before_its_removal_with_every
         shell(&writer.join(name), &format!("({PROJECT}); rm last"));
         let before = shell(&writer.join(name), LIST);
         shell(&writer.join(name), removal);
-        writer.unmount();
         let done = world.operate(PRIMARY, &format!("trash restore demo:/{name}/p --json")).done();
+        writer.unmount();
         assert!(done.json()["earlier"].as_u64() >= Some(3) && !done.stderr.contains("not known"), "{name}: {done:?}");
         assert_eq!(shell(&reader.join(name), LIST), before, "{name}");
         assert_eq!(

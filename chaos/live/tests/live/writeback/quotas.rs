@@ -48,6 +48,8 @@ fn law_10_a_quota_recalls_a_journal_and_the_next_one_keeps_back_only_what_it_has
     shell(&writer, &format!("dd if=/dev/zero of=team/kept bs={KEPT} count=1"));
     let list = quotas(&world);
     assert!(list["reserved_bytes"].as_u64() >= Some(KEPT) && used(&world) < KEPT, "{list}");
+    let size = shell(&writer, "mkdir team/new; df -B1 --output=size team/new | tail -1; rmdir team/new");
+    assert_eq!(size.trim(), LIMIT.to_string(), "a directory that is kept back has the quota of its parent");
     world.resume(&bucket);
 
     // This file outgrows the reservation, and also gets the room that was reserved. `df` tells the mount of the quota. A write that

@@ -205,6 +205,18 @@ impl Volume {
         }
     }
 
+    /// As [`Volume::usage`]. For an inode whose creation is kept back, the limits are those of its directory.
+    #[cfg(feature = "fuse")]
+    pub(crate) async fn limits(&self, mut ino: Ino) -> Result<farshore_types::quota::UsageView, FsError> {
+        loop {
+            let made_in = self.writeback().and_then(|writeback| writeback.current()?.state().made_in(ino));
+            match (self.usage(ino).await, made_in) {
+                (Err(error), Some(directory)) if error.is(ErrorKind::Stale) => ino = directory,
+                (usage, _) => return usage,
+            }
+        }
+    }
+
     /// Whether the journal can keep a file of this length back, as far as quotas are concerned.
     pub(in crate::volume) fn has_reserved(&self, ino: Ino, length: u64) -> bool {
         let Some(journal) = self.writeback().and_then(|writeback| writeback.current()) else { return false };

@@ -11,6 +11,8 @@ const DEFAULT_DRAIN_MAX: Duration = Duration::from_secs(60);
 const DEFAULT_GATHER: Duration = Duration::from_millis(250);
 /// A batch is full with so many records, writes or bytes. A program that unpacks files makes up to six records for each.
 const BATCH: Totals = Totals { records: 6 * 256, writes: 256, bytes: 4 << 20 };
+/// So many records after a pause go out at once. A script that makes a directory may name it to the cluster in its next command.
+const PROMPT_RECORDS: u64 = 8;
 /// Most memory for records, in bytes. Their data is on the disk.
 const MEMORY_MAX: usize = 24 << 20;
 /// The work of committing a record without data, as a number of bytes to upload.
@@ -145,6 +147,9 @@ pub(super) struct Backlog {
     gathered: Totals,
     /// The sequences of the records that somebody waits for.
     awaited: BTreeSet<u64>,
+    /// When the newest record was kept, and the last record that does not gather.
+    kept_us: Option<u64>,
+    prompt_through: u64,
     bytes: u64,
     memory: usize,
     /// Bytes of work that are committed in a second.
@@ -155,8 +160,21 @@ pub(super) struct Backlog {
 
 impl Backlog {
     pub fn new(options: WriteBackOptions) -> Backlog {
-        let (records, gathered, awaited) = Default::default();
-        Backlog { options, records, last: 0, sent: 0, gathered, awaited, bytes: 0, memory: 0, rate: FIRST_RATE, measured: (0, 0) }
+        let (records, gathered, awaited, kept_us, prompt_through) = Default::default();
+        Backlog {
+            options,
+            records,
+            last: 0,
+            sent: 0,
+            gathered,
+            awaited,
+            kept_us,
+            prompt_through,
+            bytes: 0,
+            memory: 0,
+            rate: FIRST_RATE,
+            measured: (0, 0),
+        }
     }
 
     pub fn last(&self) -> u64 {
@@ -189,6 +207,11 @@ impl Backlog {
     pub fn push(&mut self, record: Record, now_us: u64) {
         if self.records.is_empty() {
             self.measured = (now_us, 0);
+        }
+        let pause =
+            self.kept_us.replace(now_us).map_or(DEFAULT_GATHER, |before| Duration::from_micros(now_us.saturating_sub(before)));
+        if pause >= self.gather() {
+            self.prompt_through = self.last + PROMPT_RECORDS;
         }
         self.last = record.sequence;
         self.bytes += record.bytes();
@@ -227,7 +250,8 @@ impl Backlog {
     pub fn due_in(&self, now_us: u64) -> Option<Duration> {
         let (oldest, kept_us) = self.records.get(self.sent)?;
         let is_pressed = self.gathered.bytes >= self.options.bytes_max / 2 || !self.has_room(now_us);
-        if self.gathered.fill_a_batch() || is_pressed || self.is_awaited(oldest.sequence..=u64::MAX) {
+        let is_urgent = oldest.sequence <= self.prompt_through || self.is_awaited(oldest.sequence..=u64::MAX);
+        if self.gathered.fill_a_batch() || is_pressed || is_urgent {
             return Some(Duration::ZERO);
         }
         Some(self.gather().saturating_sub(Duration::from_micros(now_us.saturating_sub(*kept_us))))

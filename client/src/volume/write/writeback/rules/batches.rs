@@ -1,6 +1,7 @@
 //! Gathers records into batches, whose steps share entries of the changelog, and whose small files share packs (decision 0141).
 //!
 //! A batch is due when it is full, when its oldest record has waited long enough, or when somebody waits for one of its records.
+//! The first few records after a pause wait for nothing, so only a series of changes is delayed.
 
 use super::backlog::Backlog;
 use super::{Fault, Step, WriteBackState};

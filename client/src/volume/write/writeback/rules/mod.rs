@@ -295,6 +295,12 @@ impl WriteBackState {
         self.tree.get(ino).filter(|node| node.attr.kind == NodeKind::Directory)?.made_in
     }
 
+    /// The directory in which this journal has made any inode.
+    #[cfg(feature = "fuse")]
+    pub(crate) fn made_in(&self, ino: Ino) -> Option<Ino> {
+        self.tree.get(ino)?.made_in
+    }
+
     /// The length that the cluster has of a leased file, and the writes that lie over its content, the oldest first.
     pub fn content(&self, ino: Ino) -> Option<(u64, impl Iterator<Item = &Record>)> {
         let node = self.tree.get(ino)?;

@@ -239,6 +239,11 @@ fn a_batch_is_due_when_it_is_old_full_or_awaited() {
     let options = WriteBackOptions::default();
     let gathering = |options| {
         let mut state = journal(options);
+        for sequence in 1..=8 {
+            keep(&mut state, set(ROOT, Some(1), None));
+            assert!(state.next_batch(0).is_some(), "the first records go out at once");
+            state.applied(sequence, 0);
+        }
         assert_eq!(state.batch_due_in(0), None);
         let file = keep(&mut state, make("a", NewNode::File));
         keep(&mut state, write(file, 9));
@@ -251,10 +256,10 @@ fn a_batch_is_due_when_it_is_old_full_or_awaited() {
     assert_eq!([0, 0].map(|now_us| due(&mut state, now_us)), [256, 0]);
     keep(&mut state, write(file, 4 << 20));
     assert_eq!(due(&mut state, 0), 2);
-    state.resume(2, 0);
+    state.resume(10, 0);
     assert_eq!([0, 0].map(|now_us| due(&mut state, now_us)), [256, 2]);
     let waits: [fn(&mut WriteBackState); 3] =
-        [|state| state.hurry(1), |state| assert!(state.wanted(ROOT, 0)), WriteBackState::end];
+        [|state| state.hurry(9), |state| assert!(state.wanted(ROOT, 0)), WriteBackState::end];
     for wait in waits {
         let (mut state, _) = gathering(options);
         wait(&mut state);
