@@ -2,12 +2,13 @@
 //! cluster answers with the same version: equal versions mean equal content. After a warm-up, the first read of a file asks the
 //! cluster nothing more than the open did.
 //!
-//! The lists of crowded and of wasteful chunks are not kept: a merge replaces them, and the version stays.
+//! The lists of crowded and of wasteful chunks are not kept: a merge replaces them, and the version stays. A repack or a salvage can
+//! replace any list. A reader that has missed its invalidation finds the old blocks gone, and asks again.
 
 use farshore_types::{CROWDED, ExtentView, Ino, LogIndex, is_wasteful};
 use std::sync::Arc;
 
-/// Most extents in all lists. At the limit, lists that were not used lately are forgotten (law 27).
+/// Most extents in the lists of first chunks, and in all others. At the limit, lists that were not used lately are forgotten (law 27).
 const EXTENTS_MAX: u64 = 1 << 18;
 /// Estimated number of lists, which sizes the tables.
 const LISTS: usize = 1 << 16;
@@ -24,32 +25,44 @@ impl quick_cache::Weighter<(Ino, u32), Listed> for ByExtents {
     }
 }
 
+type Lists = quick_cache::sync::Cache<(Ino, u32), Listed, ByExtents>;
+
+/// The lists of first chunks lie apart from the others, so that forgetting a file searches those of no small files.
 #[derive(Debug)]
-pub(super) struct SliceLists(quick_cache::sync::Cache<(Ino, u32), Listed, ByExtents>);
+pub(super) struct SliceLists([Lists; 2]);
 
 impl Default for SliceLists {
     fn default() -> SliceLists {
-        SliceLists(quick_cache::sync::Cache::with_weighter(LISTS, EXTENTS_MAX, ByExtents))
+        SliceLists([(); 2].map(|()| Lists::with_weighter(LISTS, EXTENTS_MAX, ByExtents)))
     }
 }
 
 impl SliceLists {
+    fn of(&self, chunk: u32) -> &Lists {
+        &self.0[usize::from(chunk > 0)]
+    }
+
     pub fn get(&self, ino: Ino, chunk: u32, version: LogIndex) -> Option<Arc<[ExtentView]>> {
-        let (of, slices) = self.0.get(&(ino, chunk))?;
+        let (of, slices) = self.of(chunk).get(&(ino, chunk))?;
         (of == version).then_some(slices)
     }
 
     pub fn insert(&self, ino: Ino, chunk: u32, version: LogIndex, slices: Arc<[ExtentView]>) {
         if slices.len() < CROWDED && !is_wasteful(&slices, 0) {
-            self.0.insert((ino, chunk), (version, slices));
+            self.of(chunk).insert((ino, chunk), (version, slices));
         }
     }
 
     pub fn forget(&self, ino: Ino) {
-        self.0.retain(|(of, _), _| *of != ino);
+        self.forget_first(ino);
+        self.of(1).retain(|(of, _), _| *of != ino);
+    }
+
+    pub fn forget_first(&self, ino: Ino) {
+        self.of(0).remove(&(ino, 0));
     }
 
     pub fn clear(&self) {
-        self.0.clear();
+        self.0.iter().for_each(Lists::clear);
     }
 }

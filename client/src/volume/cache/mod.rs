@@ -245,6 +245,7 @@ impl MetadataCache {
                 if let Some(inode) = state.inodes.get_mut(ino) {
                     inode.merged(at);
                 }
+                self.lists.forget_first(*ino);
             }
             Invalidation::Reset => {
                 let at = state.changes.reset();
