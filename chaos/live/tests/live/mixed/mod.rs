@@ -81,6 +81,9 @@ fn findings_of(seed: u64, pairs: &mut Pairs) -> Vec<String> {
     let mut findings = run.site.findings.locked().clone();
     findings
         .extend(ended.err().map(|panic| format!("the run cannot go on: {}", panic.downcast_ref::<String>().map_or("", |it| it))));
+    if findings.is_empty() && run.site.has(Feature::Packing) {
+        run.site.tell(format_args!("the packs at the end: {}", run.site.attempt("gc demo --json").json()["packs"]));
+    }
     run.site.tell(format_args!(
         "FARSHORE_SEED={seed} ends with {} findings, and has restored {} backups",
         findings.len(),

@@ -1,9 +1,9 @@
 //! One run: its tenants, the load that they make, and the comparison of their journals with the volume.
 
-use super::change::Change;
+use super::change::{Change, Kind};
 use super::client::{Client, DOORS, Door, shell};
 use super::coverage::Pairs;
-use super::features;
+use super::features::{self, Feature};
 use super::journal::{Entry, Journal};
 use super::past::Past;
 use super::site::{Site, becomes_true};
@@ -21,6 +21,8 @@ pub const TENANTS: [&str; 3] = ["a", "b", "c"];
 /// Most changes of one tenant during one event. Each pause is longer than the last, so that they span a long event too.
 const CHANGES_MAX: u32 = 60;
 const PAUSE_GROWS_BY: Duration = Duration::from_millis(20);
+/// A client that can pack begins each event with so many new files, because chance seldom puts two into one batch.
+const FILES_TO_PACK: u32 = 5;
 
 /// The owner of one directory, which it changes through one door at a time.
 pub struct Tenant {
@@ -164,6 +166,7 @@ impl Run {
             for (Tenant { name, client, journal, random, files }, count) in self.tenants.iter_mut().zip(acknowledged) {
                 let Some(client) = client.as_ref() else { continue };
                 clients.push(client);
+                let packs = site.has(Feature::Packing) && client.door == Door::WriteBack;
                 scope.spawn(move || {
                     for made in 0..CHANGES_MAX {
                         if is_over.load(Ordering::SeqCst) || journal.error().is_some() {
@@ -171,6 +174,7 @@ impl Run {
                         }
                         *files += 1;
                         let kind = *random.pick(client.door.kinds());
+                        let kind = if packs && made < FILES_TO_PACK { Kind::Create } else { kind };
                         let Some(change) = Change::draw(kind, journal.tree(), &format!("{name}{files}"), random) else {
                             continue;
                         };
