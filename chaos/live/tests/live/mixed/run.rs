@@ -22,7 +22,8 @@ pub const TENANTS: [&str; 3] = ["a", "b", "c"];
 const CHANGES_MAX: u32 = 60;
 const PAUSE_GROWS_BY: Duration = Duration::from_millis(20);
 /// A client that can pack begins each event with so many new files, because chance seldom puts two into one batch.
-const FILES_TO_PACK: u32 = 5;
+/// The first four after a pause are sent at once.
+const FILES_TO_PACK: u32 = 8;
 
 /// The owner of one directory, which it changes through one door at a time.
 pub struct Tenant {
