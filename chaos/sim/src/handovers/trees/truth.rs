@@ -141,9 +141,10 @@ impl World {
     }
 }
 
-/// No entry may take usage above a limit, or raise a usage that is above its limit. A limit can be set below the usage.
+/// No entry may take usage above a limit, or raise a usage that is above its limit. A limit can be set below the usage. A quota is
+/// exact only once `quota set` would return: a journal that it has recalled still commits what it was promised.
 fn check_limits(entry: &Entry, before: &Quotas, after: &Quotas) -> Checked {
-    if before.is_counting || after.is_counting {
+    if before.is_counting || after.is_counting || before.recalled_journals > 0 {
         return Ok(());
     }
     for quota in &after.quotas {
