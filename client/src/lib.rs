@@ -100,6 +100,8 @@ pub use farshore_codec::{KeyError, KeyFile};
 pub use fs::FileSystem;
 pub use invalidation::{Invalidation, InvalidationStream};
 pub use layout::{BlockRef, Fragment, chunk_fragments};
+#[doc(hidden)]
+pub use session::promises;
 pub use session::{Session, streams};
 pub use stats::MountStats;
 pub use timer::Timed;

@@ -87,7 +87,7 @@ pub(crate) fn without_replies(kv: &dyn KvRead, entry: &SharedEntry) -> Result<Op
     Ok(Some(entry))
 }
 
-/// A broken rule of law 34.
+/// A broken rule of law 29 or 34.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PromiseFault {
     /// The primary reads a mark's index before it proves its lead and records the promises.
@@ -104,13 +104,23 @@ pub enum PromiseFault {
     RepeatNotHeld,
     /// Changes from the mirror's own region are not recorded, so they do not wait after their mount has given the mirror up.
     OwnRepeatNotHeld,
+    /// A new leader does not wait for the clients that have promises of the last one.
+    HoldersForgotten,
+    /// A reply does not wait for the recall of a client's promise.
+    RecallNotAwaited,
+    /// A switchover begins while clients trust their promises.
+    FreezeNotDelayed,
+    /// A file is purged before a client has said whether it has opened the file under a promise.
+    OpensNotAwaited,
+    /// A promise also covers an inode that has a journal's lease.
+    LeasesCovered,
 }
 
 thread_local! {
     static PROMISE_FAULT: std::cell::Cell<Option<PromiseFault>> = const { std::cell::Cell::new(None) };
 }
 
-/// Breaks one rule of law 34 on this thread; `None` restores all.
+/// Breaks one rule of promises on this thread; `None` restores all.
 #[cfg(feature = "planted-faults")]
 pub fn set_promise_fault(fault: Option<PromiseFault>) {
     PROMISE_FAULT.with(|cell| cell.set(fault));

@@ -50,6 +50,7 @@ pub fn describe_metrics() {
         "Time from the commit of a new block until its copy was reported."
     );
     describe_histogram!("farshore_promise_wait_seconds", Unit::Seconds, "Time for which replies to writers waited for a mirror.");
+    describe_histogram!("farshore_recall_wait_seconds", Unit::Seconds, "Time for which replies to writers waited for a reader.");
     describe_histogram!("farshore_mark_wait_seconds", Unit::Seconds, "Time for which a query at a mirror waited for a mark.");
     describe_gauge!("farshore_log_applied_index", Unit::Count, "LogIndex that this node has applied.");
     describe_gauge!("farshore_volume_epoch", Unit::Count, "Number of the volume's epoch.");
@@ -115,6 +116,11 @@ pub(crate) fn copied(volume: &str, region: &str, age_us: u64) {
 /// Records how long replies to one writer waited for the mirror of a region.
 pub(crate) fn waited_for_promise(volume: &str, region: &str, waited_us: u64) {
     histogram!("farshore_promise_wait_seconds", &of_region(volume, region)).record(waited_us as f64 / 1e6);
+}
+
+/// Records how long replies waited for a client that had a promise.
+pub(crate) fn waited_for_recall(volume: &str, waited_us: u64) {
+    histogram!("farshore_recall_wait_seconds", "volume" => volume.to_owned()).record(waited_us as f64 / 1e6);
 }
 
 /// Records how long a query at the mirror of a region waited for its mark.

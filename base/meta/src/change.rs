@@ -47,8 +47,7 @@ impl Touched {
     }
 }
 
-/// Which opens and lookups a session's request may affect. The primary decides by this whether the reply waits for a region that
-/// has a promise.
+/// Which opens and lookups a change may affect. A leader decides by this which promises it recalls, and whether a reply waits for that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// The inode has changed. `directory` is the inode itself if it is a directory, and else the parent in its row.
@@ -106,6 +105,12 @@ pub struct Changes {
     /// Each change with the session that caused it. That session receives no invalidation for it (law 29).
     pub touched: Vec<(Option<SessionId>, Touched)>,
     pub scopes: Vec<(SessionId, Scope)>,
+    /// The scopes of changes for which no reply waits: those of no session, and access times.
+    pub unawaited: Vec<Scope>,
+    /// The new inodes, each after its directory.
+    pub made: Vec<(Ino, Ino)>,
+    /// The directories that have got a name through which paths can lead: that of a directory or of a symbolic link.
+    pub branched: Vec<Ino>,
     pub events: Vec<Event>,
     /// Set by a rewind: the index that is now the last one.
     pub rewound: Option<LogIndex>,

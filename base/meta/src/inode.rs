@@ -169,6 +169,11 @@ impl Inode {
             btime: self.btime,
         }
     }
+
+    /// The scope of a change of this row.
+    pub fn scope(&self, ino: Ino) -> crate::Scope {
+        crate::Scope::Changed { ino, directory: if self.is_directory() { ino } else { self.parent } }
+    }
 }
 
 /// The outer `None` means invalid bytes, the inner one a directory without a lease.

@@ -90,7 +90,7 @@ pub use settings::settings;
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_owners_after, slice_record};
 pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_catalog, withheld};
 pub use sources::{first_with_sources, sources};
-pub use subtree::{deciding_directory, directories_below};
+pub use subtree::{covering_directory, deciding_directory, directories_above, directories_below};
 pub use trash::{MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, trash_page, trash_within};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
 pub use unnamed::awaits_its_creator;

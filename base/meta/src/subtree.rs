@@ -1,4 +1,4 @@
-//! Finds the directories for which a mirror needs promises (law 34).
+//! Finds the directories for which a mirror or a client needs promises (laws 29 and 34).
 
 use crate::inode::Inode;
 use crate::key;
@@ -10,11 +10,36 @@ use farshore_types::{Ino, NodeKind};
 /// The directory whose promise covers an open of the inode: the inode itself if it is a directory, else the parent of its only name.
 /// `None` for an inode with no name or several, since such an inode may change without any change in one given directory.
 pub fn deciding_directory(kv: &dyn KvRead, ino: Ino) -> Result<Option<Ino>, StorageError> {
-    Ok(match kv.row::<Inode>(&key::inode(ino))? {
-        Some(inode) if inode.is_directory() => (inode.nlink > 0).then_some(ino),
-        Some(inode) => (inode.nlink == 1).then_some(inode.parent),
-        None => None,
-    })
+    Ok(kv.row::<Inode>(&key::inode(ino))?.and_then(|inode| decided_by(ino, &inode)))
+}
+
+fn decided_by(ino: Ino, inode: &Inode) -> Option<Ino> {
+    if inode.is_directory() { (inode.nlink > 0).then_some(ino) } else { (inode.nlink == 1).then_some(inode.parent) }
+}
+
+/// The directory under whose promise a client may keep what it has read of an inode. Beyond [`deciding_directory`], that leaves out what
+/// changes without waiting for a recall: an inode with a journal's lease, in force or not, the trash, and the list of snapshots.
+pub fn covering_directory(kv: &dyn KvRead, ino: Ino) -> Result<Option<Ino>, StorageError> {
+    let Some(inode) = kv.row::<Inode>(&key::inode(ino))? else { return Ok(None) };
+    let is_left_out = inode.is_removed()
+        || inode.is_trash_directory()
+        || kv.bytes(&key::journal_lease(ino))?.is_some()
+        || (inode.is_directory() && crate::reserved::name_of(&kv, inode.parent, ino)?.is_some());
+    Ok(decided_by(ino, &inode).filter(|_| !is_left_out))
+}
+
+/// The directories between `directory` and `root`, both exclusive. `None` unless it is a directory that lies within `root`, at a depth of
+/// at most `depth_max`.
+pub fn directories_above(kv: &dyn KvRead, directory: Ino, root: Ino, depth_max: usize) -> Result<Option<Vec<Ino>>, StorageError> {
+    let (mut above, mut at) = (Vec::new(), directory);
+    while at != root {
+        let inode = kv.row::<Inode>(&key::inode(at))?.filter(|inode| inode.is_directory() && !inode.is_removed());
+        let Some(inode) = inode.filter(|_| at != Ino::ROOT && above.len() < depth_max) else { return Ok(None) };
+        at = inode.parent;
+        above.push(at);
+    }
+    above.pop();
+    Ok(Some(above))
 }
 
 /// At most `limit` directories below `root`, the nearest first. Reads at most `names_left` names, which it counts down.

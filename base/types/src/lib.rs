@@ -34,6 +34,8 @@ pub mod name;
 mod op;
 pub mod pack;
 mod plural;
+#[doc(hidden)]
+pub mod promise;
 pub mod quota;
 mod reason;
 mod recount;

@@ -123,7 +123,8 @@ impl World {
         let mut config = connect::beside(&self.deployment, &self.volume, &self.primary).map_err(failed)?;
         config.background_jobs = false;
         config.options = "bench".to_owned();
-        connect::connect(&self.deployment.context, config).await.map_err(failed)
+        // The loads measure the cluster, and not this process's memory.
+        connect::connect(&self.deployment.context, config).await.map_err(failed).inspect(|volume| volume.set_metadata_cache(0))
     }
 }
 

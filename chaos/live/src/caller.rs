@@ -181,12 +181,8 @@ impl<'w> Caller<'w> {
 
     /// Asks a question. Returns why the node ends the session instead of answering, if it does.
     pub fn refusal(&mut self) -> Option<Why> {
-        let queries = vec![v1::QueryRequest {
-            id: u64::MAX,
-            query: encode(&Query::GetAttr { ino: Ino::ROOT }),
-            fresh: false,
-            barrier: false,
-        }];
+        let queries =
+            vec![v1::QueryRequest { id: u64::MAX, query: encode(&Query::GetAttr { ino: Ino::ROOT }), ..Default::default() }];
         let frame = v1::ClientFrame { frame: Some(Send::Queries(v1::Queries { queries })) };
         // The session may have ended already. Then its refusal waits to be read.
         let _ = self.stream.as_ref().expect("it is connected").out.try_send(frame);
@@ -203,12 +199,8 @@ impl<'w> Caller<'w> {
     pub fn renew(&mut self) -> bool {
         self.send(Send::Renew(v1::Renew { wants_answer: true, ..Default::default() }));
         // A node answers a close without asking its peers, and after the renewal.
-        let queries = vec![v1::QueryRequest {
-            id: u64::MAX,
-            query: encode(&Query::Close { ino: Ino::ROOT }),
-            fresh: false,
-            barrier: false,
-        }];
+        let queries =
+            vec![v1::QueryRequest { id: u64::MAX, query: encode(&Query::Close { ino: Ino::ROOT }), ..Default::default() }];
         self.send(Send::Queries(v1::Queries { queries }));
         let mut is_answered = false;
         loop {
@@ -239,7 +231,7 @@ impl<'w> Caller<'w> {
         self.queries += 1;
         let id = self.queries;
         self.send(Send::Queries(v1::Queries {
-            queries: vec![v1::QueryRequest { id, query: encode(query), fresh: false, barrier: false }],
+            queries: vec![v1::QueryRequest { id, query: encode(query), ..Default::default() }],
         }));
         loop {
             match self.hear()? {

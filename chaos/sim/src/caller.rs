@@ -284,7 +284,7 @@ impl Session {
     }
 
     fn ask(&mut self, query: Query, flight: Flight) -> QueryRequest {
-        let request = QueryRequest { id: self.next_question, query: encode(&query), fresh: false, barrier: false };
+        let request = QueryRequest { id: self.next_question, query: encode(&query), ..Default::default() };
         self.questions.insert(self.next_question, (query, flight));
         self.next_question += 1;
         request
@@ -294,12 +294,8 @@ impl Session {
     async fn resend(&self, connection: &Connection) -> Result<(), End> {
         let requests =
             self.operations.iter().map(|(sequence, op, _)| Request { sequence: *sequence, op: encode(op), ..Default::default() });
-        let queries = self.questions.iter().map(|(id, (query, _))| QueryRequest {
-            id: *id,
-            query: encode(query),
-            fresh: false,
-            barrier: false,
-        });
+        let queries =
+            self.questions.iter().map(|(id, (query, _))| QueryRequest { id: *id, query: encode(query), ..Default::default() });
         self.send(requests.collect(), queries.collect(), connection).await
     }
 

@@ -1,6 +1,7 @@
 //! Planted faults. Tests plant one at a time, to show that the simulator finds it. Builds without debug assertions have none of those in
 //! the product's own crates.
 
+pub use farshore_client::promises::Fault as HolderFault;
 pub use farshore_client::streams::Fault as StreamFault;
 pub use farshore_client::writeback::Fault as WriteBackFault;
 pub use farshore_primary::plant::{PromiseFault, PurgeFault};
@@ -34,8 +35,10 @@ pub enum Fault {
     FalseEvidence,
     /// A broken rule of a mount's two streams (9, 29).
     Streams(StreamFault),
-    /// A broken rule of marks and promises (34).
+    /// A broken rule of marks and promises in a cluster (29, 34).
     Promises(PromiseFault),
+    /// The same in a mount (29).
+    Holder(HolderFault),
     /// A broken rule of the purge, by which a file ends while it is open at a mirror.
     Purge(PurgeFault),
     /// The lease before a deletion counts from the drop, not from the last floor that has passed it (14).

@@ -107,7 +107,10 @@ async fn open(target: &TargetArgs, path: &Remote) -> Result<Arc<Volume>, CliErro
     let client_options = ClientOptions { region: target.at.region.clone(), ..ClientOptions::default() };
     let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &client_options).await?;
     config.background_jobs = false;
-    Ok(connect::connect(&world.context, config).await?)
+    let volume = connect::connect(&world.context, config).await?;
+    // The figures are those of the cluster, and not of this process's memory.
+    volume.set_metadata_cache(0);
+    Ok(volume)
 }
 
 /// Creates the load's directory, runs the load there on threads of its own, and removes the directory.

@@ -9,9 +9,8 @@ use quick_cache::sync::Cache;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 
-/// Most inodes whose page version is remembered. At the limit closed files are forgotten, and the kernel drops their
-/// pages at their next open.
-const PAGES_MAX: usize = 1 << 16;
+/// The page versions of at least so many inodes are remembered.
+const PAGES_MIN: usize = 1 << 16;
 /// Most inodes whose last attributes are remembered. Without an entry, an open refreshes the kernel's attributes needlessly, and
 /// an inode that another client removes while it is used here cannot be shown any more.
 const ATTRIBUTES_MAX: usize = 1 << 16;
@@ -27,18 +26,20 @@ struct Pages {
 pub(super) struct KernelCache {
     /// The version of each file from which the kernel's pages may come.
     pages: Mutex<BTreeMap<Ino, Pages>>,
+    /// At so many, closed files are forgotten, and the kernel drops their pages at their next open.
+    pages_max: usize,
     /// The attributes that the kernel was sent last. Entries may be evicted.
     attributes: Cache<Ino, Attr>,
     pub summaries: Summaries,
 }
 
-impl Default for KernelCache {
-    fn default() -> Self {
-        KernelCache { pages: Mutex::default(), attributes: Cache::new(ATTRIBUTES_MAX), summaries: Summaries::default() }
-    }
-}
-
 impl KernelCache {
+    /// The records of a mount whose metadata cache takes so many files.
+    pub fn new(files: usize) -> Self {
+        let (pages_max, attributes) = (files.max(PAGES_MIN), Cache::new(ATTRIBUTES_MAX));
+        KernelCache { pages: Mutex::default(), pages_max, attributes, summaries: Summaries::default() }
+    }
+
     fn pages(&self) -> MutexGuard<'_, BTreeMap<Ino, Pages>> {
         self.pages.locked()
     }
@@ -47,7 +48,7 @@ impl KernelCache {
     /// have the same version.
     pub fn open(&self, ino: Ino, version: LogIndex) -> bool {
         let mut pages = self.pages();
-        if pages.len() >= PAGES_MAX && !pages.contains_key(&ino) {
+        if pages.len() >= self.pages_max && !pages.contains_key(&ino) {
             pages.retain(|_, file| file.opens > 0);
         }
         let file = pages.entry(ino).or_insert(Pages { version: LogIndex(0), opens: 0 });
@@ -80,11 +81,15 @@ impl KernelCache {
     }
 
     /// Forgets the versions of all pages, so that the kernel drops a file's pages at its next open. Returns the inodes
-    /// of which the kernel may have pages.
+    /// that the kernel may show without an open.
     pub fn reset(&self) -> BTreeSet<Ino> {
         self.summaries.expire_all();
         let mut pages = self.pages();
-        let inodes = pages.keys().copied().collect();
+        let inodes = pages
+            .iter()
+            .filter(|(ino, file)| file.opens > 0 || self.attributes.contains_key(*ino))
+            .map(|(ino, _)| *ino)
+            .collect();
         pages.retain(|_, file| {
             file.version = LogIndex(0);
             file.opens > 0
@@ -116,7 +121,7 @@ mod tests {
 
     #[test]
     fn pages_are_kept_only_while_the_version_stands_still() {
-        let kernel = KernelCache::default();
+        let kernel = KernelCache::new(0);
         assert!(!kernel.open(Ino(5), LogIndex(3)), "nothing is known of a first open");
         assert!(kernel.open(Ino(5), LogIndex(3)));
         assert!(!kernel.open(Ino(5), LogIndex(4)), "another client wrote");
@@ -130,10 +135,11 @@ mod tests {
 
     #[test]
     fn a_reset_names_what_the_kernel_may_hold_and_trusts_none_of_it_again() {
-        let kernel = KernelCache::default();
+        let kernel = KernelCache::new(0);
         kernel.open(Ino(1), LogIndex(3));
         kernel.open(Ino(2), LogIndex(3));
         kernel.close(Ino(2));
+        kernel.attributes_sent(&Attr::zero(Ino(2), NodeKind::File));
         assert_eq!(kernel.reset(), BTreeSet::from([Ino(1), Ino(2)]));
         assert!(!kernel.open(Ino(1), LogIndex(3)));
         assert!(!kernel.open(Ino(2), LogIndex(3)));
@@ -142,20 +148,20 @@ mod tests {
 
     #[test]
     fn law_27_at_the_bound_closed_files_are_forgotten_and_open_ones_are_not() {
-        let kernel = KernelCache::default();
+        let kernel = KernelCache::new(0);
         kernel.open(Ino(1), LogIndex(3));
-        for ino in 2..PAGES_MAX as u64 + 2 {
+        for ino in 2..PAGES_MIN as u64 + 2 {
             kernel.open(Ino(ino), LogIndex(3));
             kernel.close(Ino(ino));
         }
-        assert!(kernel.pages().len() <= PAGES_MAX);
+        assert!(kernel.pages().len() <= PAGES_MIN);
         assert!(kernel.is_open(Ino(1)));
         assert!(!kernel.open(Ino(2), LogIndex(3)));
     }
 
     #[test]
     fn law_27_the_last_attributes_of_so_many_inodes_are_known() {
-        let kernel = KernelCache::default();
+        let kernel = KernelCache::new(0);
         let attr = |ino, version| Attr { version: LogIndex(version), ..Attr::zero(Ino(ino), NodeKind::File) };
         assert!(!kernel.has_attributes_of(Ino(7), LogIndex(1)));
         kernel.attributes_sent(&attr(7, 1));

@@ -153,6 +153,7 @@ pub(super) fn errno_of_names(error: FsError) -> Errno {
 impl Shared {
     pub fn new(volume: Arc<Volume>, runtime: Handle, settings: MountSettings) -> Arc<Shared> {
         Arc::new(Shared {
+            kernel: Arc::new(KernelCache::new(volume.metadata_cache())),
             volume,
             runtime,
             settings,
@@ -166,7 +167,6 @@ impl Shared {
             disk_reads: PendingReads::default(),
             controls: Controls::default(),
             profile: Profile::default(),
-            kernel: Arc::new(KernelCache::default()),
             removed: Removed::default(),
             attributes: OnceLock::new(),
             connection: OnceLock::new(),

@@ -25,6 +25,7 @@ impl Driver {
             Recv::Nodes(nodes) => {
                 self.finder.learn(&nodes.addresses);
                 self.shared.learn_machine(nodes.machine);
+                self.begin_promises(nodes.machine);
                 self.shared.learn_losses(nodes.lacks_blocks, false);
                 self.shared.packing.store(nodes.packing, Ordering::Release);
                 self.tell_streams(|streams| streams.upgraded(nodes.machine));
@@ -33,6 +34,10 @@ impl Driver {
             }
             Recv::Repack(repack) => {
                 *self.shared.leased_pack.locked() = decode(&repack.pack).ok();
+                None
+            }
+            Recv::Promised(promised) => {
+                self.take_promised(promised);
                 None
             }
             // Leases go to workers, which have their own streams. A second welcome and a renewal's answer carry nothing new.
@@ -95,6 +100,9 @@ impl Driver {
         if let Some(waiter) = self.asked.remove(&answer.id)
             && self.may_answer(waiter.class, LogIndex(answer.log_index))
         {
+            if let Some(ticket) = waiter.manner.ticket {
+                self.shared.promises.keep((&waiter.query, ticket), (&result, &answer), &self.grant, &*self.observer);
+            }
             let _ = waiter.answer.send(result.map(|reply| (reply, LogIndex(answer.log_index))).map_err(OpError::Refused));
         }
         None
@@ -116,6 +124,7 @@ impl Driver {
 
     fn invalidate(&mut self, message: v1::Invalidations) {
         self.observe_index(message.log_index);
+        self.take_recalls(&message);
         if message.reset {
             return self.observer.reset();
         }

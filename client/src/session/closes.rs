@@ -20,7 +20,7 @@ impl Driver {
     /// close last.
     pub(super) fn opened(&mut self, sequence: u64, ino: Ino) -> Option<u64> {
         let crossed = self.closes.iter().any(|(last, closed)| *last >= sequence && *closed == ino);
-        let history = (!crossed).then(|| self.shared.count_open(ino));
+        let history = (!crossed).then(|| self.shared.count_open(ino, true));
         self.shared.tell_region(ino);
         history
     }
@@ -28,15 +28,15 @@ impl Driver {
     pub(super) fn send_closes(&mut self) {
         self.close_at = None;
         let closing = std::mem::take(&mut *self.shared.closing());
-        // Skips inodes that are open again. If one is opened after this check, the driver sends its `Open` after the close.
+        // Skips inodes that are open again. If one is opened after this check, the driver sends its `Open` or its report after the close.
         let closed: Vec<Ino> = {
-            let opens = self.shared.opens();
-            closing.into_iter().filter(|ino| !opens.contains_key(ino)).collect()
+            let mut opens = self.shared.opens();
+            closing.into_iter().filter(|ino| !opens.tell(*ino)).collect()
         };
         let close = |ino| QueryRequest {
             query: Query::Close { ino },
             class: QueryClass::Primary,
-            barrier: false,
+            manner: Default::default(),
             answer: oneshot::channel().0,
         };
         self.ask_new(closed.into_iter().map(close));

@@ -18,7 +18,7 @@ use super::region::RegionConfig;
 use super::streams::{QueryClass, Streams, WritingHello};
 use super::takeover::{Step, Vacancy};
 use super::window::Window;
-use super::{Observer, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
+use super::{Manner, Observer, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
 use crate::buckets::health::Reports;
 use crate::buckets::stores::Stores;
@@ -76,6 +76,7 @@ pub(crate) struct SessionConfig {
 pub(super) struct QueryWaiter {
     pub(super) query: Query,
     pub(super) class: QueryClass,
+    pub(super) manner: Manner,
     pub(super) answer: oneshot::Sender<QueryAnswer>,
 }
 
@@ -107,6 +108,8 @@ pub(crate) struct Driver {
     /// The rights of the last welcome. The driver translates outgoing and incoming inode numbers with this grant.
     pub(super) grant: Grant,
     pub(super) is_denied: bool,
+    /// What the last welcome has said of promises.
+    pub(super) gets_promises: bool,
     /// The end of the last certificate whose expiry was logged.
     pub(super) told_expiry: u64,
     pub(super) finder: Finder,
@@ -164,6 +167,7 @@ impl Driver {
             closed,
             grant: Grant::ALL,
             is_denied: false,
+            gets_promises: false,
             finder,
             session,
             opened: false,
@@ -211,6 +215,7 @@ impl Driver {
             let connected = Instant::now();
             let mut wait = Duration::ZERO;
             let end = self.serve(link).await;
+            self.end_promises();
             self.take_back_unsent();
             self.tell_streams(Streams::writing_lost);
             match end {
@@ -324,7 +329,7 @@ impl Driver {
         // A writer's session is shared state and must still exist. A reader's session exists only in the memory of one leader.
         hello.resumes = self.opened && self.config.kind == v1::hello::Kind::Writer;
         hello.reads_at = self.declared.and_then(|declared| declared.reads_at).map(|cluster| u32::from(cluster.0));
-        hello.open = self.shared.opens().keys().map(|ino| self.grant.translate(*ino).0).collect();
+        hello.open = self.shared.opens().tell_all().map(|ino| self.grant.translate(ino).0).collect();
         hello
     }
 
@@ -357,10 +362,12 @@ impl Driver {
                 Step::Serve => true,
                 Step::Hold => false,
                 Step::Vacate(vacated) => {
+                    self.end_promises();
                     tokio::spawn(link::say_goodbye(link));
                     return End::Vacated(vacated);
                 }
             };
+            let promises_at = self.send_for_promises();
             let has_space = self.outbox.len() < OUTBOX_MAX;
             let op_limit = if has_space && takes_ops { self.window.free_slots().min(BATCH_MAX) } else { 0 };
             let query_limit = if has_space { QUERIES_MAX.saturating_sub(self.asked.len()).min(BATCH_MAX) } else { 0 };
@@ -413,11 +420,18 @@ impl Driver {
                 _ = check.tick() => discovery = self.is_node_silent().then(|| discovery.take().unwrap_or_else(|| self.discover(true))),
                 Some(found) = OptionFuture::from(discovery.as_mut()) => return End::Outranked(found),
                 () = shared.orders.changed.notified() => {}
+                () = shared.promises.news.notified() => {}
+                Some(()) = OptionFuture::from(promises_at.map(sleep_until)) => {}
                 () = shared.region_changed() => {}
                 () = &mut closed => break,
             }
         }
-        if shared.orders.is_detached() {
+        self.leave(link).await
+    }
+
+    async fn leave(&mut self, link: Link) -> End {
+        self.end_promises();
+        if self.shared.orders.is_detached() {
             return End::Closed;
         }
         // A command ends at its first failed upload, and the cluster must still hear of a conflict. A full stream drops the report.
@@ -459,6 +473,10 @@ impl Driver {
         self.expired = false;
         self.shared.contact.begin(link.lease(), boot_us());
         self.shared.clock.begin(*now_us, boot_us());
+        self.gets_promises = welcome.gives_promises;
+        self.begin_promises(welcome.machine);
+        // The hello has said what is open, which may include a file that was closed, and opened again under a promise.
+        self.asked.retain(|_, waiter| !matches!(waiter.query, Query::Close { ino } if self.shared.opens().tell(ino)));
         self.resends = 0;
         self.resend_all();
     }

@@ -71,7 +71,9 @@ impl Driver {
         self.expire_caches(now_us);
         self.expired = false;
         match message.frame {
-            Some(Recv::Renewed(_)) => self.shared.contact.renewed(now_us),
+            Some(Recv::Renewed(_) | Recv::Promised(v1::Promised { is_renewed: false, .. })) => {
+                self.shared.contact.renewed(now_us)
+            }
             _ => self.shared.contact.received(now_us),
         }
         self.shared.clock.on_frame(message.now_us, now_us);

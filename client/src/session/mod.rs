@@ -9,6 +9,7 @@
 //! their deadline. `requests` sends them, `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and
 //! connects, `discovery` searches for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
 //! `region` adds a second stream, on which a client in a mirror's region reads. `leased` repeats what a journal's lease has stopped.
+//! `promised` answers queries from memory, by the rules in `promises`.
 
 mod answers;
 mod clock;
@@ -21,7 +22,10 @@ mod ended;
 mod leased;
 pub(crate) mod link;
 mod mirror;
+mod opens;
 mod pipelined;
+mod promised;
+pub mod promises;
 mod region;
 mod requests;
 pub mod streams;
@@ -52,7 +56,7 @@ use farshore_types::{
 use farshore_wire::boot_us;
 use farshore_wire::v1;
 use futures::FutureExt;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -78,6 +82,8 @@ pub(crate) trait Observer: Send + Sync + 'static {
     fn history_left(&self) {}
     /// The turn of a request that waits for a lock on this file has come.
     fn lock_ready(&self, _: Ino) {}
+    /// A lookup or a listing has brought the slices of small files.
+    fn found_slices(&self, _: farshore_types::promise::FoundSlices) {}
     /// Whether the client has lost an exclusive lock, so that no change of a file may be sent (law 33).
     fn is_fenced(&self) -> bool {
         false
@@ -115,11 +121,25 @@ pub(crate) struct OpWaiter {
     pub of_history: u64,
 }
 
+/// What a query asks for besides its answer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Manner {
+    /// A mirror answers such a lookup only when it has caught up, also if the name exists (law 34). A mirror of the release e34e12a9 cannot
+    /// do that, and the query is then refused as unsupported.
+    pub barrier: bool,
+    pub ticket: Option<promises::Ticket>,
+}
+
+impl Manner {
+    fn caching(self) -> i32 {
+        self.ticket.map(|ticket| ticket.caching).unwrap_or_default().into()
+    }
+}
+
 pub(crate) struct QueryRequest {
     pub query: Query,
     pub class: QueryClass,
-    /// See [`Session::query_behind_barrier`].
-    pub barrier: bool,
+    pub manner: Manner,
     pub answer: oneshot::Sender<QueryAnswer>,
 }
 
@@ -133,8 +153,8 @@ pub(crate) struct Shared {
     history: AtomicU64,
     /// How many failovers the volume had at the last welcome.
     failovers: AtomicU32,
-    /// Number of opens of each inode, in this history.
-    opens: Mutex<BTreeMap<Ino, u32>>,
+    opens: Mutex<opens::Opens>,
+    promises: promised::Promises,
     /// Inodes that were closed, but whose close was not sent yet.
     closing: Mutex<BTreeSet<Ino>>,
     /// Signals that `closing` has inodes.
@@ -164,10 +184,6 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    fn opens(&self) -> MutexGuard<'_, BTreeMap<Ino, u32>> {
-        self.opens.locked()
-    }
-
     fn closing(&self) -> MutexGuard<'_, BTreeSet<Ino>> {
         self.closing.locked()
     }
@@ -176,12 +192,6 @@ impl Shared {
         self.closing().insert(ino);
         self.tell_region(ino);
         self.closed.notify_one();
-    }
-
-    fn end_open(&self, ino: Ino, history: u64) {
-        if self.count_close(ino, history) {
-            self.close_soon(ino);
-        }
     }
 
     fn bucket(&self) -> Option<BucketId> {
@@ -196,26 +206,6 @@ impl Shared {
     fn learn_losses(&self, lacks_blocks: bool, is_new_connection: bool) {
         let was_known = self.lacks_blocks.swap(lacks_blocks, Ordering::AcqRel) && !is_new_connection;
         self.warnings.fetch_add(u64::from(lacks_blocks && !was_known), Ordering::AcqRel);
-    }
-
-    fn count_open(&self, ino: Ino) -> u64 {
-        let mut opens = self.opens();
-        *opens.entry(ino).or_default() += 1;
-        self.history.load(Ordering::Acquire)
-    }
-
-    fn count_close(&self, ino: Ino, history: u64) -> bool {
-        let mut opens = self.opens();
-        if history != self.history.load(Ordering::Acquire) {
-            return false;
-        }
-        let Some(count) = opens.get_mut(&ino) else { return false };
-        *count -= 1;
-        if *count == 0 {
-            opens.remove(&ino);
-            return true;
-        }
-        false
     }
 }
 
@@ -245,6 +235,7 @@ impl Session {
             history: AtomicU64::new(1),
             failovers: AtomicU32::new(config.rank.failovers),
             opens: Mutex::default(),
+            promises: Default::default(),
             closing: Mutex::default(),
             closed: Notify::new(),
             contact: Contact::new(),
@@ -297,19 +288,27 @@ impl Session {
     /// As [`Session::query`], with the index of the state that answered.
     #[boxed]
     pub async fn query_at(&self, query: Query) -> QueryAnswer {
-        let is_open = self.shared.region.is_some() && query.subject().is_some_and(|ino| self.shared.opens().contains_key(&ino));
+        self.query_in(query, Manner::default()).await
+    }
+
+    async fn query_in(&self, query: Query, manner: Manner) -> QueryAnswer {
+        let is_open = self.shared.region.is_some() && query.subject().is_some_and(|ino| self.shared.opens().count(ino) > 0);
         let class = QueryClass::of(&query, is_open);
-        self.query_as(query, class).await
+        self.send_query(query, class, manner).await
     }
 
     /// As [`Session::query_at`]. The class decides which stream may answer.
     pub(crate) async fn query_as(&self, query: Query, class: QueryClass) -> QueryAnswer {
+        self.send_query(query, class, Manner::default()).await
+    }
+
+    async fn send_query(&self, query: Query, class: QueryClass, manner: Manner) -> QueryAnswer {
         self.check_version(query.since())?;
         if let Some(region) = &self.shared.region {
-            return self.query_source(region, query, class, false).await;
+            return self.query_source(region, query, class, manner).await;
         }
         let (answer, receiver) = oneshot::channel();
-        self.ask(&self.queries, QueryRequest { query, class, barrier: false, answer }, receiver).await
+        self.ask(&self.queries, QueryRequest { query, class, manner, answer }, receiver).await
     }
 
     async fn ask<R, T>(
@@ -408,21 +407,6 @@ impl Session {
     /// The highest index that any answer carried.
     pub fn highest_index(&self) -> LogIndex {
         LogIndex(self.shared.highest_index())
-    }
-
-    /// Adds an open of `ino` to the list that every connection starts with. Returns the present history.
-    pub(crate) fn count_open(&self, ino: Ino) -> u64 {
-        self.shared.count_open(ino)
-    }
-
-    /// Removes an open from that list. Returns whether it was the inode's last one in the present history.
-    pub(crate) fn count_close(&self, ino: Ino, history: u64) -> bool {
-        self.shared.count_close(ino, history)
-    }
-
-    /// Removes an open from that list. If it was the inode's last one, the driver soon sends the close.
-    pub(crate) fn closed(&self, ino: Ino, history: u64) {
-        self.shared.end_open(ino, history);
     }
 
     /// Sends the close of an inode soon, together with others, unless the inode is open again by then.

@@ -44,6 +44,9 @@ impl Driver {
             }
             // An operation must not be sent after its caller has given up.
             if !request.waiter.answer.is_closed() {
+                for (directory, _) in request.op.basic().into_iter().flat_map(Op::names) {
+                    self.shared.promises.with(|holder, _| holder.changing(directory));
+                }
                 sequences.push(self.window.take(request.op, request.waiter));
             }
         }
@@ -99,7 +102,10 @@ impl Driver {
             }
             let id = self.next_query;
             self.next_query += 1;
-            self.asked.insert(id, QueryWaiter { query: request.query, class: request.class, answer: request.answer });
+            self.asked.insert(
+                id,
+                QueryWaiter { query: request.query, class: request.class, manner: request.manner, answer: request.answer },
+            );
             ids.push(id);
         }
         self.ask_ids(&ids);
@@ -108,8 +114,11 @@ impl Driver {
     fn ask_ids(&mut self, ids: &[u64]) {
         for ids in ids.chunks(BATCH_MAX) {
             let query = |id| encode(&self.asked[id].query.clone().translated(&self.grant));
-            let queries =
-                ids.iter().map(|id| v1::QueryRequest { id: *id, query: query(id), fresh: false, barrier: false }).collect();
+            let caching = |id| self.asked[id].manner.caching();
+            let queries = ids
+                .iter()
+                .map(|id| v1::QueryRequest { id: *id, query: query(id), caching: caching(id), ..Default::default() })
+                .collect();
             self.outbox.push_back(frame(Send::Queries(v1::Queries { queries })));
         }
     }

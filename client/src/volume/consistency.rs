@@ -1,4 +1,4 @@
-//! Says at which cluster a client reads, and changes its consistency while it runs.
+//! Says at which cluster a client reads, and changes its consistency and its metadata cache while it runs.
 
 use super::{ATTRIBUTE_TTL, Volume};
 use crate::error::FsError;
@@ -38,6 +38,18 @@ impl Volume {
             Some((_, Source::Region)) => ATTRIBUTE_TTL.saturating_sub(REGION_AGE_MAX),
             _ => ATTRIBUTE_TTL,
         }
+    }
+
+    /// The number of files whose names, attributes and slices the client keeps in memory at most. It answers for them without a query,
+    /// under promises that the cluster recalls before another client's change returns.
+    pub fn metadata_cache(&self) -> usize {
+        self.session.metadata_cache()
+    }
+
+    /// Changes that number, and empties the cache. With 0 every open asks the cluster, and no writer waits for this client.
+    pub fn set_metadata_cache(&self, files: usize) {
+        self.session.set_metadata_cache(files);
+        self.cache().keep_slices_of(files);
     }
 
     /// Asks the primary, wherever the client reads. A merge needs that: apply checks it against the changes after the index at which the

@@ -6,6 +6,7 @@ mod reopen;
 use super::Volume;
 use super::names::attributes::{commit, commit_in_background, learn};
 use super::names::entries::Created;
+use super::names::queries::attr_in;
 use super::read::blocks::Readahead;
 use super::table::{OpenInode, Unsent};
 use super::write::buffer::{Committed, WriteOffset};
@@ -109,18 +110,18 @@ impl FileHandle {
 }
 
 impl Volume {
-    /// Opens a file; asks the leader for its version (law 29).
+    /// Opens a file. Asks the leader for its version, unless it is only read and a promise covers it (law 29).
     #[boxed]
     pub async fn open(&self, ino: Ino, flags: OpenFlags) -> Result<(FileHandle, Attr), FsError> {
         if flags.write || flags.truncate {
             self.writable(|| format!("open {ino} for writing"))?;
         }
         let mut inode = self.open.enter(ino);
-        let mut opened = self.open_inode(&inode, flags.read).await;
+        let mut opened = self.open_inode(&inode, flags).await;
         if opened.is_ok() && inode.writer.is_stranded() {
             // The open has waited through a failover, and the program has seen nothing of the file yet.
             inode = self.open.enter(ino);
-            opened = self.open_inode(&inode, flags.read).await;
+            opened = self.open_inode(&inode, flags).await;
         }
         match opened {
             Ok((history, mut attr)) => {
@@ -147,16 +148,20 @@ impl Volume {
         }
     }
 
-    async fn open_inode(&self, inode: &OpenInode, reads: bool) -> Result<(u64, Attr), FsError> {
+    async fn open_inode(&self, inode: &OpenInode, flags: OpenFlags) -> Result<(u64, Attr), FsError> {
         let ino = inode.ino;
         let _guard = inode.opening.lock().await;
-        let leased = self.leased_file(ino, reads).await?;
-        let history = self.session.count_open(ino);
+        let leased = self.leased_file(ino, flags.read).await?;
+        let only_reads = !flags.write && !flags.truncate;
+        let history =
+            if only_reads || leased.is_some() { self.session.count_untold_open(ino) } else { self.session.count_open(ino) };
         if let Some(attr) = leased {
             return Ok((history, attr));
         }
         let since = self.cache().seq();
-        let attr = self.ask_attr_at(Query::Open { ino }, || format!("open {ino}")).await;
+        let (query, context) = (Query::Open { ino }, || format!("open {ino}"));
+        let attr =
+            if only_reads { attr_in(self.read_metadata(query).await, context) } else { self.ask_attr_at(query, context).await };
         let refusal = match &attr {
             Ok((attr, _)) if attr.kind == NodeKind::Directory => Some(ErrorKind::IsDirectory),
             Ok((attr, _)) if attr.kind != NodeKind::File => Some(ErrorKind::InvalidArgument),

@@ -5,6 +5,7 @@ use super::table::OpenInodes;
 use crate::invalidation::{Invalidation, InvalidationStream, Subscribers};
 use crate::session::Observer;
 use farshore_types::Ino;
+use farshore_types::promise::FoundSlices;
 use std::sync::{Arc, Weak};
 
 pub(crate) struct CacheObserver {
@@ -46,6 +47,10 @@ impl Observer for CacheObserver {
         if let Some(inode) = self.open.upgrade().and_then(|open| open.get(ino)) {
             inode.locks.ready.notify_waiters();
         }
+    }
+
+    fn found_slices(&self, found: FoundSlices) {
+        self.metadata.found_slices(found);
     }
 
     fn is_fenced(&self) -> bool {

@@ -184,8 +184,8 @@ impl State {
                 Event::LockReady { waiter, ino } if waiter == session => Some(ino.0),
                 _ => None,
             });
-            let message =
-                v1::Invalidations { log_index: applied.index.0, inodes, entries, reset: false, slices, locks: ready.collect() };
+            let locks = ready.collect();
+            let message = v1::Invalidations { log_index: applied.index.0, inodes, entries, slices, locks, ..Default::default() };
             let _ = out.try_send(self.message(Out::Invalidations(message)));
         }
     }
@@ -398,7 +398,7 @@ async fn answer(state: &State, session: SessionId, frame: In, out: &Sender) -> b
             }
             let answers = queries.queries.into_iter().map(|question| {
                 let result = state.query(decode(&question.query).unwrap());
-                v1::Answer { id: question.id, log_index: state.index(), result: encode(&result) }
+                v1::Answer { id: question.id, log_index: state.index(), result: encode(&result), ..Default::default() }
             });
             let answers = v1::Answers { answers: answers.collect() };
             return out.send(state.message(Out::Answers(answers))).await.is_ok();
@@ -417,7 +417,7 @@ async fn answer(state: &State, session: SessionId, frame: In, out: &Sender) -> b
         In::Renew(renew) if renew.wants_answer && !state.faults.loses_renewals.load(Ordering::Relaxed) => {
             return out.send(state.message(Out::Renewed(v1::Renewed {}))).await.is_ok();
         }
-        In::Renew(_) | In::Hello(_) | In::AwaitIndex(_) => {}
+        In::Renew(_) | In::Hello(_) | In::AwaitIndex(_) | In::PromiseRequest(_) | In::PromiseReport(_) => {}
     }
     true
 }

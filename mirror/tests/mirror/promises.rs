@@ -108,7 +108,7 @@ impl Stream {
     async fn look_up(&self, name: &str, fresh: bool) {
         let query = encode(&Query::Lookup { parent: Ino::ROOT, name: name.into() });
         self.send(In::Queries(v1::Queries {
-            queries: vec![v1::QueryRequest { id: fresh.into(), query, fresh, barrier: false }],
+            queries: vec![v1::QueryRequest { id: fresh.into(), query, fresh, ..Default::default() }],
         }))
         .await;
     }

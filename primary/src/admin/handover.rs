@@ -169,7 +169,10 @@ impl Admin {
         match steps::freeze_obstacle(&target.figures, (behind_us(target.applied)?, behind_us(synced)?), freeze.allow_behind) {
             Some(why) => Err(Failure::NotYet(why)),
             None if dry_run => Ok(AdminAnswer::Done),
-            None => self.propose_in(epoch, Control::Freeze(freeze)).await,
+            None => {
+                let _suspension = crate::serve::ingress::end_promises(self).await?;
+                self.propose_in(epoch, Control::Freeze(freeze)).await
+            }
         }
     }
 

@@ -5,7 +5,7 @@
 use crate::replicate::handover::history::Evidence;
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LossRecord;
-use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, Rank, VolumeRecord};
+use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, Rank, SessionId, VolumeRecord};
 use farshore_wire::handover::Ballot;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -65,6 +65,8 @@ pub enum Proposal {
     Halt { rank: Rank, evidence: Evidence },
     /// The history that ends with this chain shares its entries up to `index` with the followed one, and no more (law 8).
     Common { chain: Chain, index: LogIndex },
+    /// Changes the list of the clients that may trust promises of this cluster. A new leader waits for them (law 29).
+    Holders { added: Vec<SessionId>, removed: Vec<SessionId> },
 }
 
 /// An entry of the log that this node cannot decode. The node stops; it never guesses (law 4).
@@ -86,6 +88,7 @@ impl Proposal {
             Proposal::Local(op) => op.since(),
             Proposal::Losses { records, .. } => records.iter().map(LossRecord::since).fold(1, u32::max),
             Proposal::Halt { .. } | Proposal::Common { .. } => 2,
+            Proposal::Holders { .. } => farshore_types::promise::CLIENT_PROMISES_SINCE,
             Proposal::Shared(_)
             | Proposal::Mirrored { .. }
             | Proposal::Follow { .. }
@@ -137,6 +140,8 @@ mod tests {
         assert_eq!(&*Proposal::Halt { rank, evidence: Evidence::Bucket }.encode(), [1, 18, 1, 2, 3, 4]);
         let common = Proposal::Common { chain: Chain([9; 32]), index: LogIndex(5) };
         assert_eq!(&*common.encode(), [&[1, 19][..], &[9; 32], &[5]].concat());
+        let holders = Proposal::Holders { added: vec![SessionId([4; 16])], removed: vec![] };
+        assert_eq!(&*holders.encode(), [&[1, 20, 1][..], &[4; 16], &[0]].concat());
         let mirrored = Proposal::Mirrored {
             index: LogIndex(5),
             previous: Chain([9; 32]),

@@ -120,6 +120,7 @@ pub fn apply(
         Proposal::Promise(bid) => handover::promise(kv, bid),
         Proposal::Halt { rank, evidence } => Ok(history::halt(kv, rank, evidence).map(|()| Effect::accepted())?),
         Proposal::Common { chain, index } => handover::set_common(kv, chain, index),
+        Proposal::Holders { added, removed } => Ok(local::change_holders(kv, &added, &removed).map(|()| Effect::accepted())?),
     }
 }
 

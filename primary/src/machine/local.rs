@@ -12,6 +12,7 @@
 //! - `PR`: present once this cluster has left the volume
 //! - `Ps`: the first epoch that this cluster started
 //! - `Ph`: decisions about handovers
+//! - `PH`: the clients that may trust promises
 //! - `Pl...`: records of losses (see `handover::losses`)
 //! - `Px`, `Pk` and `Pw`: what the chain has shown about a second history (see `handover::history`)
 //! - `Pt<token>` and `Pu<number>`: revoked tokens (see `revocations`)
@@ -20,9 +21,10 @@
 
 use crate::consensus::raft::types::{LogId, StoredMembership};
 use farshore_meta::kv::{KvRead, KvWrite, Space, StorageError};
-use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, LogTime, NodeId, RaftIndex, VolumeRecord};
+use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, LogTime, NodeId, RaftIndex, SessionId, VolumeRecord};
 use farshore_wire::handover::Ballot;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::collections::BTreeSet;
 
 const APPLIED: &[u8] = b"Pa";
 const FOLLOWED: &[u8] = b"Pf";
@@ -32,6 +34,7 @@ const DIVERGED: &[u8] = b"PD";
 const RETIRED: &[u8] = b"PR";
 const FIRST_START: &[u8] = b"Ps";
 const DECISIONS: &[u8] = b"Ph";
+const HOLDERS: &[u8] = b"PH";
 const DIGEST: &[u8] = b"Pd";
 const POSITION: &[u8] = b"Pi";
 const GONE: &[u8] = b"Pg";
@@ -281,4 +284,18 @@ pub fn first_start(kv: &dyn KvRead) -> Result<Option<u64>, StorageError> {
 
 pub fn store_first_start(kv: &mut dyn KvWrite, number: u64) -> Result<(), StorageError> {
     if first_start(kv)?.is_none() { save(kv, FIRST_START, &number) } else { Ok(()) }
+}
+
+/// The clients that may trust promises which a leader of this cluster has given as the primary.
+pub(crate) fn holders(kv: &dyn KvRead) -> Result<BTreeSet<SessionId>, StorageError> {
+    Ok(load(kv, HOLDERS)?.unwrap_or_default())
+}
+
+pub(crate) fn change_holders(kv: &mut dyn KvWrite, added: &[SessionId], removed: &[SessionId]) -> Result<(), StorageError> {
+    let mut all = holders(kv)?;
+    for session in removed {
+        all.remove(session);
+    }
+    all.extend(added);
+    save(kv, HOLDERS, &all)
 }

@@ -63,6 +63,10 @@ impl Clients for ClientRegistry {
     fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
         ClientRegistry::holders(self, inos)
     }
+
+    fn has_heard(&self, index: farshore_types::LogIndex) -> bool {
+        ClientRegistry::has_heard(self, index)
+    }
 }
 
 /// Starts the loop, and the dispatcher.

@@ -62,6 +62,10 @@ pub trait Clients: Sync {
     fn last_heard(&self, session: SessionId) -> Option<LocalTime>;
     /// The sessions that hold each of these inodes open.
     fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>>;
+    /// Whether [`Clients::holders`] is complete for the orphans of the state at this index.
+    fn has_heard(&self, _index: LogIndex) -> bool {
+        true
+    }
 }
 
 /// A leader's observations besides the state.
@@ -337,6 +341,9 @@ pub fn expire_sessions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Pl
 /// A silent session keeps its open inodes, up to [`PINNED_MAX`]. The open inodes of a session that this leader has never heard are
 /// unknown, so such a session expires after a lease, as soon as any inode waits to be freed.
 pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
+    if !observed.clients.has_heard(farshore_meta::header(kv)?.index) {
+        return Ok(vec![]);
+    }
     let hint = std::mem::take(&mut memory.orphan_hint);
     let due = observed.now.saturating_sub(memory.purged_us) > PURGE_SCAN_US;
     let is_past_grace = observed.now.saturating_sub(memory.leads_since) > PURGE_GRACE_US;

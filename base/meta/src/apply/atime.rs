@@ -1,4 +1,4 @@
-//! The access time. A read is no change: it keeps `ctime` and the version, and invalidates no client's caches.
+//! The access time. A read is no change: it keeps `ctime` and the version, and waits for no holder of a promise.
 
 use super::{Apply, Fail};
 use crate::key;
@@ -14,6 +14,7 @@ impl Apply<'_> {
         inode.set_times(self.now, inode.mtime(), inode.ctime);
         // `put_inode` would end a region's promise for the directory.
         self.txn.put(&key::inode(ino), encode(&inode))?;
+        self.changes.unawaited.push(inode.scope(ino));
         Ok(Reply::Attr(inode.attr(ino)))
     }
 }

@@ -268,11 +268,12 @@ impl<'a> Apply<'a> {
     /// Stores an inode whose number has just been issued.
     pub fn put_new_inode(&mut self, ino: Ino, inode: &Inode) -> Result<(), StorageError> {
         self.index_import(ino, inode)?;
+        self.changes.made.push((inode.parent, ino));
         self.txn.put_new(&key::inode(ino), encode(inode))
     }
 
     pub fn put_inode(&mut self, ino: Ino, inode: &Inode) -> Result<(), StorageError> {
-        self.affect(Scope::Changed { ino, directory: if inode.is_directory() { ino } else { inode.parent } });
+        self.affect(inode.scope(ino));
         self.index_import(ino, inode)?;
         self.txn.put(&key::inode(ino), encode(inode))
     }
@@ -286,7 +287,10 @@ impl<'a> Apply<'a> {
     }
 
     fn affect(&mut self, scope: Scope) {
-        self.changes.scopes.extend(self.session.map(|session| (session, scope)));
+        match self.session {
+            Some(session) => self.changes.scopes.push((session, scope)),
+            None => self.changes.unawaited.push(scope),
+        }
     }
 
     /// Reads an inode that another row refers to. Its absence is damage.

@@ -19,19 +19,29 @@ pub(super) struct Savepoint {
     changed_chunks: BTreeMap<(Ino, u32), bool>,
     overwritten_chunks: BTreeSet<(Ino, u32)>,
     /// The lists of [`Changes`] only grow.
-    lengths: [usize; 6],
+    lengths: [usize; 9],
 }
 
 impl Apply<'_> {
     pub(super) fn savepoint(&self) -> Savepoint {
-        let Changes { added, dropped, removed, touched, scopes, events, rewound: _ } = &self.changes;
+        let Changes { added, dropped, removed, touched, scopes, unawaited, made, branched, events, rewound: _ } = &self.changes;
         Savepoint {
             header: Header { lineage: Lineage::default(), slots: Vec::new(), ..self.header },
             usage: self.usage,
             sub: self.sub,
             changed_chunks: self.changed_chunks.clone(),
             overwritten_chunks: self.overwritten_chunks.clone(),
-            lengths: [added.len(), dropped.len(), removed.len(), touched.len(), scopes.len(), events.len()],
+            lengths: [
+                added.len(),
+                dropped.len(),
+                removed.len(),
+                touched.len(),
+                scopes.len(),
+                events.len(),
+                unawaited.len(),
+                made.len(),
+                branched.len(),
+            ],
         }
     }
 
@@ -43,7 +53,7 @@ impl Apply<'_> {
             sub,
             changed_chunks,
             overwritten_chunks,
-            changes: Changes { added, dropped, removed, touched, scopes, events, rewound: _ },
+            changes: Changes { added, dropped, removed, touched, scopes, unawaited, made, branched, events, rewound: _ },
             // The transaction remembers what its writes have replaced, and the meter counts from that.
             txn: _,
             meter: _,
@@ -75,6 +85,9 @@ impl Apply<'_> {
         removed.truncate(lengths[2]);
         touched.truncate(lengths[3]);
         scopes.truncate(lengths[4]);
+        unawaited.truncate(lengths[6]);
+        made.truncate(lengths[7]);
+        branched.truncate(lengths[8]);
         events.truncate(lengths[5]);
     }
 }

@@ -156,6 +156,7 @@ impl Apply<'_> {
             self.count_link(ino, parent, true)?;
             (copy.nlink, copy.version) = (copy.nlink + 1, self.index);
             self.txn.put(&key::inode(ino), encode(&copy))?;
+            self.affect(copy.scope(ino));
             self.touch(Touched::Inode(ino));
             return self.put_entry(parent, name, Dentry { ino, ..dentry });
         }

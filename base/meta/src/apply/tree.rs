@@ -186,7 +186,7 @@ impl Apply<'_> {
     fn put_absent_entry(&mut self, parent: Ino, name: &[u8], dentry: Dentry) -> Result<bool, StorageError> {
         let absent = self.txn.put_absent(&key::entry(parent, name), encode(&dentry))?;
         if absent {
-            self.touch(Touched::Entry { parent, name: name.to_vec() });
+            self.touch_name(parent, name, dentry);
         }
         Ok(absent)
     }
@@ -194,14 +194,19 @@ impl Apply<'_> {
     /// Adds an entry whose name the caller has found to be free.
     fn put_new_entry(&mut self, parent: Ino, name: &[u8], dentry: Dentry) -> Result<(), StorageError> {
         self.txn.put_new(&key::entry(parent, name), encode(&dentry))?;
-        self.touch(Touched::Entry { parent, name: name.to_vec() });
+        self.touch_name(parent, name, dentry);
         Ok(())
     }
 
     pub(super) fn put_entry(&mut self, parent: Ino, name: &[u8], dentry: Dentry) -> Result<(), StorageError> {
         self.txn.put(&key::entry(parent, name), encode(&dentry))?;
-        self.touch(Touched::Entry { parent, name: name.to_vec() });
+        self.touch_name(parent, name, dentry);
         Ok(())
+    }
+
+    fn touch_name(&mut self, parent: Ino, name: &[u8], dentry: Dentry) {
+        self.touch(Touched::Entry { parent, name: name.to_vec() });
+        self.changes.branched.extend(matches!(dentry.kind, NodeKind::Directory | NodeKind::Symlink).then_some(parent));
     }
 
     pub(super) fn delete_entry(&mut self, parent: Ino, name: &[u8]) -> Result<(), StorageError> {

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use farshore_meta::kv::Store;
-use farshore_meta::{Scope, deciding_directory, directories_below};
+use farshore_meta::{Scope, covering_directory, deciding_directory, directories_above, directories_below};
 use farshore_types::*;
 
 #[test]
@@ -39,4 +39,21 @@ fn law_27_a_search_for_directories_takes_the_nearest_and_reads_few_names() {
     assert_eq!(below(9, 9), (vec![a, b, deep], 5), "neither `z` nor the names of the leaf `b` are read");
     assert_eq!(below(1, 9), (vec![a], 8));
     assert_eq!(below(9, 3), (vec![a, b], 0));
+}
+
+#[test]
+fn law_29_no_promise_covers_a_leased_inode_and_an_access_time_recalls_without_a_wait() {
+    let mut h = History::newest();
+    let a = h.make(Ino::ROOT, "a", NewNode::Directory);
+    let b = h.make(a, "b", NewNode::Directory);
+    let ino = h.make(b, "f", NewNode::File);
+    assert_eq!(h.apply_op(ALICE, Op::SetAtime { ino }).changes.unawaited, [Scope::Changed { ino, directory: b }]);
+    let open = JournalAction::Open { claim: 1, adopt: false, directory: "j".to_owned() };
+    for (action, cover) in [(open, Some(b)), (JournalAction::Lease { ino }, None), (JournalAction::Close, Some(b))] {
+        h.op(Op::Journal { journal: Uuid([4; 16]), action }).unwrap();
+        assert_eq!(covering_directory(&*h.store.read().unwrap(), ino).unwrap(), cover);
+    }
+    let above = |directory, root, depth| directories_above(&*h.store.read().unwrap(), directory, root, depth).unwrap();
+    assert_eq!([above(b, Ino::ROOT, 2), above(b, b, 2)], [Some(vec![a]), Some(vec![])]);
+    assert_eq!([above(b, Ino::ROOT, 1), above(a, b, 9), above(ino, a, 9)], [None, None, None]);
 }

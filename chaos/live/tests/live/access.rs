@@ -280,7 +280,9 @@ fn mounts_keep_to_their_tokens_and_lose_them_at_a_revocation_also_over_a_leader_
     // It fails, unless the mount has committed the data by itself before the revocation.
     let _ = unsynced.sync_all();
     wait_mirror_knows(&world, &far, false);
-    assert_eq!(errno(File::open(reader.join("file"))), Some(libc::EACCES));
+    wait_for("the reader's promises to end", SOON, || {
+        (errno(File::open(reader.join("file"))) == Some(libc::EACCES)).then_some(())
+    });
     let revoked = material(&world, "team");
     create(&world, "team", "--read-write --subdir /team");
     wait_for("the mount to use the new token in its file", SOON, || write_durably(&writer.join("again"), b"again").ok());

@@ -108,13 +108,17 @@ fn cost(mount: &Mount, work: impl Fn()) -> [u64; 3] {
 fn caches_save_requests_for_as_long_as_asked(world: &World, writer: &Mount) {
     fs::create_dir(writer.join("dir")).unwrap();
     write_durably(&writer.join("cached"), b"one").unwrap();
-    let long = mount(world, "long", "--no-bgjob --attr-cache 3600 --entry-cache 1h --dir-entry-cache 0 --open-cache 1h");
-    let short = mount(world, "short", "--no-bgjob --attr-cache 0 --entry-cache 0 --dir-entry-cache 1h");
+    let long = mount(
+        world,
+        "long",
+        "--no-bgjob --attr-cache 3600 --entry-cache 1h --dir-entry-cache 0 --open-cache 1h --metadata-cache 0",
+    );
+    let short = mount(world, "short", "--no-bgjob --attr-cache 0 --entry-cache 0 --dir-entry-cache 1h --metadata-cache 0");
     let stat = |mount: &Mount, name| cost(mount, || assert!(mount.join(name).exists()));
     let open = |mount: &Mount| cost(mount, || drop(File::open(mount.join("cached")).unwrap()));
     assert_eq!((stat(&long, "cached"), stat(&long, "dir")[0], open(&long)), ([0; 3], 10, [0; 3]));
     let (file, dir) = (stat(&short, "cached"), stat(&short, "dir"));
-    assert!(file[0] == 10 && dir[0] == 0 && dir[1] >= 10 && open(writer)[2] >= 10, "{file:?} {dir:?}");
+    assert!(file[0] == 10 && dir[0] == 0 && dir[1] >= 10 && open(&short)[2] >= 10, "{file:?} {dir:?}");
     // The default would have expired after this pause.
     std::thread::sleep(Duration::from_millis(1100));
     let before = stats(&long).operations["lookup"].count;

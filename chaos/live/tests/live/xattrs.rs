@@ -37,7 +37,8 @@ fn queries(mount: &Mount, work: impl FnOnce()) -> u64 {
 /// The kernel's times are long, so that the counts do not depend on the machine's speed.
 fn plain_files_cost_no_query(world: &World) {
     crate::backups::write(world, "unseen");
-    let flags = &["-o", "allow_other", "--attr-cache", "1h", "--entry-cache", "1h", "--dir-entry-cache", "1h", "--no-bgjob"];
+    let flags =
+        &["-o", "allow_other", "--attr-cache=1h", "--entry-cache=1h", "--dir-entry-cache=1h", "--metadata-cache=0", "--no-bgjob"];
     let mount = world.mount(MountSpec { name: "counted", flags, ..MountSpec::default() });
     // A mount's first write makes it ask for slice ids in the background, which the close waits for.
     fs::write(mount.join("first"), "line\n").unwrap();

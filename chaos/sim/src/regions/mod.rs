@@ -55,6 +55,8 @@ pub struct Report {
     pub checked: Checked,
     /// The close-to-open reads that a mirror has answered in less than a round trip to the primary.
     pub promised_reads: u64,
+    /// The reads that a mount has answered itself.
+    pub local_reads: u64,
 }
 
 /// A world that has broken a rule.
@@ -82,12 +84,12 @@ impl std::fmt::Display for Failure {
 pub fn run(seed: u64, script: &Script) -> Result<Report, Box<Failure>> {
     let trace = Arc::new(Trace::default());
     match simulate(seed, false, &trace, live(seed, script, trace.clone())).0 {
-        Ok((checked, promised_reads)) => Ok(Report { trace: trace.lines(), checked, promised_reads }),
+        Ok((checked, [promised_reads, local_reads])) => Ok(Report { trace: trace.lines(), checked, promised_reads, local_reads }),
         Err(what) => Err(Box::new(Failure { seed, script: script.name, what, trace: trace.lines() })),
     }
 }
 
-async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<(Checked, u64), String> {
+async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<(Checked, [u64; 2]), String> {
     let net = Net::new(Arc::new(Dice::new(seed)), trace.clone(), nodes::names(&CLUSTERS));
     net.lines.pipeline();
     let buckets = Arc::new(Buckets::default());
@@ -114,7 +116,7 @@ async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<(Checked,
     finished?;
     common.end();
     common.trace.say(format!("{checked:?}"));
-    Ok((checked, world.promised_reads.load(Ordering::Relaxed)))
+    Ok((checked, [&world.promised_reads, &world.local_reads].map(|reads| reads.load(Ordering::Relaxed))))
 }
 
 fn check(world: &World) -> Result<Checked, String> {
@@ -146,7 +148,7 @@ async fn finish(world: &World) -> Result<(), String> {
             match mount.client.role {
                 Role::Writer => has_written && has_read,
                 Role::WriteBack => has_written,
-                Role::Reader => has_read,
+                Role::Reader | Role::Rereader => has_read,
                 Role::Probe => true,
             }
         };

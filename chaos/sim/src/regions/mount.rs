@@ -37,6 +37,7 @@ pub struct Mount {
     is_dead: AtomicBool,
     is_paused: AtomicBool,
     breaks_lines: AtomicBool,
+    is_deaf: AtomicBool,
 }
 
 /// Where to connect after a connection has ended.
@@ -58,6 +59,7 @@ impl Mount {
             is_dead: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
             breaks_lines: AtomicBool::new(false),
+            is_deaf: AtomicBool::new(false),
         });
         for source in [Source::Primary, Source::Region] {
             drop(SimRuntime::spawn(mount.clone().keep_connected(source)));
@@ -88,6 +90,11 @@ impl Mount {
         self.is_paused.store(is_paused, Ordering::Relaxed);
     }
 
+    /// Holds back all that the mount would receive, also the end of a connection, while its programs run on.
+    pub fn deafen(&self, is_deaf: bool) {
+        self.is_deaf.store(is_deaf, Ordering::Relaxed);
+    }
+
     pub fn break_lines(&self, breaks: bool) {
         self.breaks_lines.store(breaks, Ordering::Relaxed);
     }
@@ -115,6 +122,11 @@ impl Mount {
     /// `None` without an answer in time.
     pub async fn query(&self, query: Query) -> Option<Answer> {
         self.awake().await?;
+        let page = self.session().list_ahead(&query);
+        if let Some(page) = page {
+            SimRuntime::timeout(QUERY_PATIENCE, page).await.ok()?.ok()?;
+            self.awake().await?;
+        }
         let answer = self.session().query(query);
         SimRuntime::timeout(QUERY_PATIENCE, answer).await.ok()?.ok()
     }
@@ -195,7 +207,11 @@ impl Mount {
     /// `None` if the connection has ended, or has been silent for too long.
     async fn next_frame(&self, received: impl Future<Output = Option<ServerFrame>> + Send) -> Option<Out> {
         let since_us = now_us();
-        let message = SimRuntime::timeout(SILENCE_MAX, received).await.ok()??;
+        let message = SimRuntime::timeout(SILENCE_MAX, received).await;
+        while self.is_alive() && self.is_deaf.load(Ordering::Relaxed) {
+            SimRuntime::sleep(PAUSE).await;
+        }
+        let message = message.ok()??;
         self.awake().await?;
         message.frame.filter(|_| Duration::from_micros(now_us() - since_us) <= SILENCE_MAX)
     }

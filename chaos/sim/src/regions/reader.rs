@@ -50,7 +50,16 @@ fn listeners(world: &World) -> Vec<Arc<Mount>> {
 pub fn before_change(world: &Arc<World>, writer: usize, file: u32) {
     for mount in listeners(world) {
         let world = world.clone();
-        drop(SimRuntime::spawn(async move { read(&world, &mount, writer, file).await }));
+        drop(SimRuntime::spawn(async move {
+            let opened_us = now_us();
+            match open(&world, &mount, writer, file).await {
+                Some(ino) if world.script.holds && mount.client.role == Role::Rereader && world.writes_through(writer) => {
+                    hold(&world, &mount, (writer, file), ino, opened_us).await;
+                }
+                Some(ino) => mount.session().end_use(ino),
+                None => {}
+            }
+        }));
     }
 }
 
@@ -105,6 +114,19 @@ pub async fn browse(world: Arc<World>, mount: Arc<Mount>) {
     }
 }
 
+/// Reads all files of a writer again and again, so that the mount has promises wherever it can get them.
+pub async fn reread(world: Arc<World>, mount: Arc<Mount>) {
+    while mount.awake().await.is_some() {
+        if let Some((writer, _)) = any_writer(&world, |_| true) {
+            for file in 0..FILES {
+                let (world, mount) = (world.clone(), mount.clone());
+                drop(SimRuntime::spawn(async move { read(&world, &mount, writer, file).await }));
+            }
+        }
+        world.dawdle(BROWSE_US).await;
+    }
+}
+
 /// Opens a file, and closes it again.
 async fn read(world: &World, mount: &Mount, writer: usize, file: u32) {
     if let Some(ino) = open(world, mount, writer, file).await {
@@ -130,9 +152,10 @@ async fn open(world: &World, mount: &Mount, writer: usize, file: u32) -> Option<
             Consistency::CloseToOpen => Guarantee::CloseToOpen,
             Consistency::Region => Guarantee::Region(client.region.0),
         };
-        if guarantee == Guarantee::CloseToOpen && answer.source == Source::Region && now_us() < began + ROUND_TRIP_US {
+        if guarantee == Guarantee::CloseToOpen && answer.source == Some(Source::Region) && now_us() < began + ROUND_TRIP_US {
             world.promised_reads.fetch_add(1, Ordering::Relaxed);
         }
+        world.local_reads.fetch_add(u64::from(answer.source.is_none()), Ordering::Relaxed);
         let (mount, failovers) = ((client.role != Role::Probe).then_some(mount.number), answer.failovers);
         world.history().reads.push(Read { mount, guarantee, writer, file, began, ended: now_us(), failovers, found });
         return opened;
@@ -164,24 +187,30 @@ pub async fn hold_files(world: Arc<World>, mount: Arc<Mount>) {
         let is_wanted = |other: u32| other != mount.number && world.client_of(other).role == Role::Writer;
         let Some((writer, _)) = any_writer(&world, is_wanted) else { continue };
         let (file, opened_us) = (world.common.dice.below(u64::from(BUSY_FILES)) as u32, now_us());
-        let Some(ino) = open(&world, &mount, writer, file).await else { continue };
-        let end_us = now_us() + world.common.dice.between(HOLD_US.0, HOLD_US.1);
-        while mount.is_alive() && now_us() < end_us {
-            world.dawdle(REREAD_US).await;
-            stat(&world, &mount, (writer, file), ino).await;
-            if let Some(Err(kind)) = fetch(&world, &mount, ino).await {
-                if !world.has_failed_over() && world.silenced_us.load(Ordering::Relaxed) < opened_us {
-                    let number = mount.number;
-                    world
-                        .common
-                        .trace
-                        .broken(format!("open file: mount-{number} has held {ino:?} since {opened_us}, and gets {kind:?}"));
-                }
-                break;
-            }
+        if let Some(ino) = open(&world, &mount, writer, file).await {
+            hold(&world, &mount, (writer, file), ino, opened_us).await;
         }
-        mount.session().end_use(ino);
     }
+}
+
+/// Reads an open file for a while, and closes it.
+async fn hold(world: &Arc<World>, mount: &Mount, (writer, file): (usize, u32), ino: Ino, opened_us: u64) {
+    let end_us = now_us() + world.common.dice.between(HOLD_US.0, HOLD_US.1);
+    while mount.is_alive() && now_us() < end_us {
+        world.dawdle(REREAD_US).await;
+        stat(world, mount, (writer, file), ino).await;
+        if let Some(Err(kind)) = fetch(world, mount, ino).await {
+            if !world.has_failed_over() && world.silenced_us.load(Ordering::Relaxed) < opened_us {
+                let number = mount.number;
+                world
+                    .common
+                    .trace
+                    .broken(format!("open file: mount-{number} has held {ino:?} since {opened_us}, and gets {kind:?}"));
+            }
+            break;
+        }
+    }
+    mount.session().end_use(ino);
 }
 
 /// Records the attributes of an open file, which the cache may answer.

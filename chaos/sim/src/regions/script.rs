@@ -16,6 +16,8 @@ pub enum Role {
     /// They only write, and the mount keeps their changes back.
     WriteBack,
     Reader,
+    /// They read all files again and again, and keep those open that are about to change.
+    Rereader,
     /// They only read, and the mount asks its region however late that is. A real mount would turn to the primary, and so hide a mirror
     /// that breaks law 34.
     Probe,
@@ -27,6 +29,8 @@ pub struct Client {
     pub region: ClusterId,
     pub consistency: Consistency,
     pub role: Role,
+    /// Without promises every read tests a cluster.
+    pub takes_promises: bool,
 }
 
 /// Times are milliseconds. A fault lasts until the next [`Step::Heal`].
@@ -54,6 +58,8 @@ pub enum Step {
     /// Lets the mounts' connections to the primary break often while a request is unanswered.
     BreakLines,
     PauseMounts(ClusterId),
+    /// Holds back what the mounts of [`Role::Rereader`] would receive, so that they hear of no recall and of no new leader.
+    DeafenReaders,
     KillMounts(ClusterId),
     /// Starts a further mount.
     Mount(Client),
@@ -76,6 +82,7 @@ impl Step {
                 | Step::Cut(..)
                 | Step::Separate(..)
                 | Step::PauseMounts(_)
+                | Step::DeafenReaders
         )
     }
 }
@@ -101,16 +108,21 @@ const PAST_GRACE: Step = Step::Wait(11_000);
 const EPISODES: usize = 5;
 
 fn strict(region: ClusterId, role: Role) -> Client {
-    Client { region, consistency: Consistency::CloseToOpen, role }
+    Client { region, consistency: Consistency::CloseToOpen, role, takes_promises: role == Role::Rereader }
 }
 
 fn regional(region: ClusterId, role: Role) -> Client {
-    Client { region, consistency: Consistency::Region, role }
+    Client { consistency: Consistency::Region, ..strict(region, role) }
+}
+
+/// Lets the mounts take promises, as they do by default.
+fn promising(clients: &[Client]) -> Vec<Client> {
+    clients.iter().map(|client| Client { takes_promises: client.role != Role::Probe, ..*client }).collect()
 }
 
 /// Mounts of every kind, in all regions.
 fn everybody() -> Vec<Client> {
-    vec![
+    promising(&[
         strict(US, Role::Writer),
         strict(EU, Role::Writer),
         regional(EU, Role::Reader),
@@ -118,7 +130,7 @@ fn everybody() -> Vec<Client> {
         strict(EU, Role::WriteBack),
         regional(AP, Role::Writer),
         strict(AP, Role::Reader),
-    ]
+    ])
 }
 
 fn any_fault(dice: &Dice) -> Step {
@@ -147,7 +159,7 @@ impl Script {
         std::iter::once(Script::drawn(seed)).chain(Script::directed()).find(|script| script.name == name)
     }
 
-    fn directed() -> [Script; 14] {
+    fn directed() -> [Script; 19] {
         [
             Script::races(),
             Script::broken_lines(),
@@ -163,6 +175,11 @@ impl Script {
             Script::failover(),
             Script::write_back(),
             Script::write_back_failover(),
+            Script::deaf_holder(),
+            Script::holder_and_new_leader(),
+            Script::holder_and_switchover(),
+            Script::holder_in_a_late_region(),
+            Script::holder_and_write_back(),
         ]
     }
 
@@ -267,7 +284,7 @@ impl Script {
     pub fn failover() -> Script {
         let clients =
             [strict(US, Role::Writer), regional(EU, Role::Reader), regional(AP, Role::Writer), strict(AP, Role::Reader)];
-        Script { attention: 500, ..Script::new("failover", &clients, &Script::lose_the_primary()) }
+        Script { attention: 500, ..Script::new("failover", &promising(&clients), &Script::lose_the_primary()) }
     }
 
     fn lose_the_primary() -> Vec<Step> {
@@ -300,5 +317,51 @@ impl Script {
             attention: 500,
             ..Script::new("write_back_failover", &Script::write_back_clients()[..4], &Script::lose_the_primary())
         }
+    }
+}
+
+/// Mounts that read under promises of their own.
+impl Script {
+    /// A mount has promises on the directories of several writers. It stops hearing, and then `event` happens.
+    fn deafened(name: &'static str, before: Step, event: Step) -> Script {
+        let writer = strict(US, Role::Writer);
+        let steps = [before, Step::DeafenReaders, event, Step::Wait(1_800), Step::Heal, Step::Wait(1_000)];
+        Script { browses: false, ..Script::new(name, &[strict(US, Role::Rereader), writer, writer, writer], &steps) }
+    }
+
+    /// The mount goes on opening files, which change and lose their names.
+    pub fn deaf_holder() -> Script {
+        Script { holds: true, ..Script::deafened("deaf_holder", PAST_GRACE, Step::Wait(0)) }
+    }
+
+    pub fn holder_and_new_leader() -> Script {
+        Script::deafened("holder_and_new_leader", WARM, Step::TransferLead(US))
+    }
+
+    pub fn holder_and_switchover() -> Script {
+        Script::deafened("holder_and_switchover", WARM, Step::Switchover(EU))
+    }
+
+    /// Mounts get promises from the primary for directories whose last changes their region lacks.
+    pub fn holder_in_a_late_region() -> Script {
+        let mut steps = vec![Step::Late(EU, 250)];
+        steps.extend(
+            [
+                Step::Mount(strict(US, Role::Writer)),
+                Step::Wait(2_000),
+                Step::KillMounts(EU),
+                Step::Mount(strict(EU, Role::Rereader)),
+            ]
+            .repeat(3),
+        );
+        steps.push(Step::Wait(3_000));
+        Script::new("holder_in_a_late_region", &[strict(EU, Role::Rereader)], &steps)
+    }
+
+    /// Mounts get promises for directories on which a journal has leases.
+    pub fn holder_and_write_back() -> Script {
+        let writer = strict(US, Role::WriteBack);
+        let steps = [WARM, Step::Mount(strict(US, Role::Rereader)), Step::Mount(regional(EU, Role::Rereader)), WARM];
+        Script::new("holder_and_write_back", &[writer, writer], &steps)
     }
 }

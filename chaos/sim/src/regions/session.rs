@@ -3,12 +3,15 @@
 //!
 //! It never waits. `mount` has the tasks that connect, and that pass frames and time to it.
 
+mod promised;
+
 use super::script::{Client, Role};
 use crate::common::Common;
 use crate::identity::frame;
 use crate::nodes::US;
 use crate::plant::{self, Fault};
 use crate::trace::now_us;
+use farshore_client::promises::{Holder, Ticket};
 use farshore_client::streams::{QueryClass, Question, ReadingHello, Route, Source, Streams, WritingHello, WritingWelcome};
 use farshore_history::mounts::Closed;
 use farshore_types::{
@@ -37,7 +40,8 @@ pub struct Done {
 #[derive(Clone)]
 pub struct Answer {
     pub result: Result<QueryReply, ErrorKind>,
-    pub source: Source,
+    /// `None` if the mount has answered under a promise.
+    pub source: Option<Source>,
     pub failovers: u32,
     /// Whether a late region has answered, because the primary was away too. Only the reads of open files go on so.
     pub is_late: bool,
@@ -72,6 +76,7 @@ struct Pending {
 struct Asked {
     query: Query,
     class: QueryClass,
+    ticket: Option<Ticket>,
     /// The id, route and question with which it was last sent; `None` if it must be sent.
     sent: Option<(u64, Route, Question)>,
     answer: oneshot::Sender<Answer>,
@@ -82,6 +87,7 @@ pub struct Session {
     name: String,
     client: Client,
     streams: Streams<(u64, Outcome)>,
+    holder: Holder,
     /// The source that the trace has named last.
     source: Source,
     id: SessionId,
@@ -109,8 +115,11 @@ impl Session {
     pub fn new(common: Arc<Common>, name: String, client: Client) -> Self {
         let (id, first) = (SessionId(common.dice.id()), Rank { failovers: 0, epoch: EpochId { number: 1, cluster: US } });
         let mut streams = Streams::new(id, client.region, client.consistency, (first, MACHINE_VERSION));
-        if let Some(Fault::Streams(fault)) = plant::planted() {
-            streams.plant(fault);
+        let mut holder = Holder::default();
+        match plant::planted() {
+            Some(Fault::Streams(fault)) => streams.plant(fault),
+            Some(Fault::Holder(fault)) => holder.plant(fault),
+            _ => {}
         }
         Session {
             common,
@@ -118,6 +127,7 @@ impl Session {
             client,
             source: streams.source(),
             streams,
+            holder,
             id,
             is_known: false,
             generation: 0,
@@ -144,14 +154,6 @@ impl Session {
         receiver
     }
 
-    pub fn query(&mut self, query: Query) -> oneshot::Receiver<Answer> {
-        let (answer, receiver) = oneshot::channel();
-        let class = QueryClass::of(&query, query.subject().is_some_and(|ino| self.opens.contains_key(&ino)));
-        self.queries.push(Asked { query, class, sent: None, answer });
-        self.advance();
-        receiver
-    }
-
     /// Counts a user of an inode, before its `Open` is sent.
     pub fn begin_use(&mut self, ino: Ino) {
         *self.opens.entry(ino).or_default() += 1;
@@ -165,7 +167,7 @@ impl Session {
             self.opens.remove(&ino);
             self.attributes.remove(&ino);
             for source in [Source::Primary, Source::Region] {
-                self.send_query(source, &Query::Close { ino }, false);
+                self.send_query(source, &Query::Close { ino }, false, None);
             }
         }
     }
@@ -245,11 +247,12 @@ impl Session {
                 if self.streams.writing_welcomed(hello, WritingWelcome { session: self.id, rank, version: welcome.machine }) {
                     (self.writing, self.is_known, self.failovers) = (Some(line), true, rank.failovers);
                     self.attributes.clear();
+                    self.holder.connected();
                     self.send_requests(0);
                     // The region may have opened these while the hello was on its way.
                     let unlisted: Vec<Ino> = self.opens.keys().copied().filter(|ino| !listed.contains(&ino.0)).collect();
                     for ino in unlisted {
-                        self.send_query(Source::Primary, &Query::Open { ino }, false);
+                        self.send_query(Source::Primary, &Query::Open { ino }, false, None);
                     }
                 }
             }
@@ -284,7 +287,10 @@ impl Session {
             return;
         }
         match source {
-            Source::Primary => self.streams.writing_lost(),
+            Source::Primary => {
+                self.streams.writing_lost();
+                self.end_promises();
+            }
             Source::Region => self.streams.reading_lost(),
         }
         for asked in &mut self.queries {
@@ -315,9 +321,10 @@ impl Session {
     }
 
     /// Gives the query the id `last_query`.
-    fn send_query(&mut self, source: Source, query: &Query, fresh: bool) {
+    fn send_query(&mut self, source: Source, query: &Query, fresh: bool, ticket: Option<Ticket>) {
+        let caching = ticket.map(|ticket| ticket.caching).unwrap_or_default().into();
         self.last_query += 1;
-        let queries = vec![v1::QueryRequest { id: self.last_query, query: encode(query), fresh, barrier: false }];
+        let queries = vec![v1::QueryRequest { id: self.last_query, query: encode(query), fresh, barrier: false, caching }];
         self.send(source, In::Queries(v1::Queries { queries }));
     }
 }
@@ -350,11 +357,13 @@ impl Session {
                 self.streams.region_reported(LogIndex(position.applied), age, now_us());
             }
             Out::Invalidations(message) if source == Source::Primary || self.streams.obeys_region() => {
+                self.holder.recalled(message.recalled.iter().copied().map(Ino), message.recall_serial, now_us());
                 self.attributes.retain(|ino, _| !message.reset && !message.inodes.contains(&ino.0));
                 if self.client.role == Role::WriteBack {
                     self.invalidated.extend(message.inodes.iter().copied().map(Ino));
                 }
             }
+            Out::Promised(promised) => self.holder.promised(&promised, self.streams.source() == Source::Primary, now_us()),
             Out::Nodes(nodes) if source == Source::Primary => self.streams.upgraded(nodes.machine),
             _ => {}
         }
@@ -407,15 +416,20 @@ impl Session {
         };
         if is_used {
             let is_late = source == Source::Region && !self.streams.region_serves(now_us());
-            let (asked, answer) = (self.queries.remove(at), Answer { result, source, failovers, is_late });
-            if let Query::GetAttr { ino } = asked.query
-                && self.opens.contains_key(&ino)
-            {
-                self.attributes.insert(ino, answer.clone());
-            }
-            // The program may have stopped waiting.
-            let _ = asked.answer.send(answer);
+            let (asked, found) = (self.queries.remove(at), Answer { result, source: Some(source), failovers, is_late });
+            self.keep(&asked, &found, answer);
+            self.hand_on(&asked.query, found, asked.answer);
         }
+    }
+
+    fn hand_on(&mut self, query: &Query, answer: Answer, to: oneshot::Sender<Answer>) {
+        if let Query::GetAttr { ino } = query
+            && self.opens.contains_key(ino)
+        {
+            self.attributes.insert(*ino, answer.clone());
+        }
+        // The program may have stopped waiting.
+        let _ = to.send(answer);
     }
 
     /// Does all that [`Streams`] asks for after an event.
@@ -440,6 +454,7 @@ impl Session {
         if std::mem::replace(&mut self.source, self.streams.source()) != self.source {
             self.common.trace.say(format!("{} reads at {:?}", self.name, self.source));
         }
+        self.send_for_promises();
         self.queries.retain(|asked| !asked.answer.is_closed());
         (0..self.queries.len()).for_each(|at| self.route(at));
     }
@@ -457,7 +472,7 @@ impl Session {
         if self.line(route.source).is_some() && self.queries[at].sent.is_none_or(|(_, sent, _)| sent != route) {
             self.queries[at].sent = Some((self.last_query + 1, route, question));
             let query = self.queries[at].query.clone();
-            self.send_query(route.source, &query, route.is_fresh);
+            self.send_query(route.source, &query, route.is_fresh, self.queries[at].ticket);
         }
     }
 }

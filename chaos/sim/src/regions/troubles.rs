@@ -68,6 +68,7 @@ impl Troubles {
             }
             Step::BreakLines => world.mounts().iter().for_each(|mount| mount.break_lines(true)),
             Step::PauseMounts(region) => mounts_in(region).for_each(|mount| mount.pause(true)),
+            Step::DeafenReaders => world.mounts().iter().for_each(|mount| mount.deafen(mount.client.role == Role::Rereader)),
             Step::KillMounts(region) => {
                 for mount in mounts_in(region).filter(|mount| mount.client.role != Role::Probe) {
                     mount.kill();
@@ -102,6 +103,7 @@ impl Troubles {
         common.oracle.storages().iter().for_each(|node| node.disk.flush_every(0));
         for mount in world.mounts() {
             mount.pause(false);
+            mount.deafen(false);
             mount.break_lines(false);
         }
         for at in std::mem::take(&mut self.killed_nodes) {

@@ -26,6 +26,8 @@ pub struct World {
     journals: Mutex<Vec<Arc<Journal>>>,
     /// The close-to-open reads that a mirror has answered in less than a round trip to the primary.
     pub promised_reads: AtomicU64,
+    /// The reads that a mount has answered itself.
+    pub local_reads: AtomicU64,
     /// Files that were opened before this time may be lost, because a fault has outlasted what a cluster waits for.
     pub silenced_us: AtomicU64,
     pub has_failed_over: AtomicBool,
@@ -40,6 +42,7 @@ impl World {
             history: Mutex::default(),
             journals: Mutex::default(),
             promised_reads: AtomicU64::new(0),
+            local_reads: AtomicU64::new(0),
             silenced_us: AtomicU64::new(0),
             has_failed_over: AtomicBool::new(false),
         })
@@ -62,6 +65,11 @@ impl World {
         self.mounts.locked()[mount as usize].client
     }
 
+    pub fn writes_through(&self, writer: usize) -> bool {
+        let mount = self.history().writers[writer].mount;
+        self.client_of(mount).role == Role::Writer
+    }
+
     pub fn has_failed_over(&self) -> bool {
         self.has_failed_over.load(Ordering::Relaxed)
     }
@@ -77,6 +85,9 @@ impl World {
         if client.role == Role::WriteBack {
             Journal::adopt_all(self, &mount);
             return;
+        }
+        if client.role == Role::Rereader {
+            drop(SimRuntime::spawn(reader::reread(self.clone(), mount.clone())));
         }
         if self.script.browses {
             drop(SimRuntime::spawn(reader::browse(self.clone(), mount.clone())));

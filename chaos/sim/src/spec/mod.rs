@@ -1,5 +1,5 @@
-//! Two specifications of how a volume changes hands among three regions, one of a mirror's [`promises`], and a search through all their
-//! states within bounds.
+//! Two specifications of how a volume changes hands among three regions, one of a mirror's [`promises`], one of clients as their
+//! [`holders`], and a search through all their states within bounds.
 //!
 //! [`operator`] has histories, blocks and the loss manifest; [`witness`] has leases, promises and time. Each action names the function that
 //! it stands for: whoever changes a condition there changes it here. A cluster is one process whose commits are atomic and durable, which is
@@ -8,6 +8,7 @@
 //! The network has no state of its own. A message that was once sent can arrive at any later step, any number of times, or never. That covers loss,
 //! delay, duplication, reordering and every cut. A region that is lost or paused takes no step. Nothing here proves liveness.
 
+pub mod holders;
 pub mod operator;
 pub mod promises;
 mod search;

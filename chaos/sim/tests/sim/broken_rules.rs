@@ -4,7 +4,7 @@
 //! `cargo test -p farshore-sim --test sim -- --nocapture broken_rules` prints the seed that finds each fault.
 
 use crate::worlds;
-use farshore_sim::plant::{self, Fault, PromiseFault, PurgeFault, StreamFault, WriteBackFault};
+use farshore_sim::plant::{self, Fault, HolderFault, PromiseFault, PurgeFault, StreamFault, WriteBackFault};
 use farshore_sim::regions::{Script, run};
 
 /// The number of worlds within which a fault must be found.
@@ -117,4 +117,39 @@ fn law_10_a_rename_that_overtakes_its_file_s_data_is_found() {
 #[test]
 fn law_10_a_lease_that_goes_back_before_its_changes_are_committed_is_found() {
     is_found(Fault::WriteBack(WriteBackFault::ReleasedEarly), &Script::write_back(), &[CLOSE_TO_OPEN, REFUSED]);
+}
+
+#[test]
+fn law_29_a_reply_that_waits_for_no_holder_is_found() {
+    is_found(Fault::Promises(PromiseFault::RecallNotAwaited), &Script::deaf_holder(), &[CLOSE_TO_OPEN]);
+}
+
+#[test]
+fn law_29_a_holder_that_trusts_expired_promises_is_found() {
+    is_found(Fault::Holder(HolderFault::AgeIgnored), &Script::deaf_holder(), &[CLOSE_TO_OPEN]);
+}
+
+#[test]
+fn law_29_a_purge_that_waits_for_no_holder_is_found() {
+    is_found(Fault::Promises(PromiseFault::OpensNotAwaited), &Script::deaf_holder(), &[OPEN_FILE]);
+}
+
+#[test]
+fn law_29_a_new_leader_that_waits_for_no_holder_is_found() {
+    is_found(Fault::Promises(PromiseFault::HoldersForgotten), &Script::holder_and_new_leader(), &[CLOSE_TO_OPEN]);
+}
+
+#[test]
+fn law_29_a_switchover_that_waits_for_no_holder_is_found() {
+    is_found(Fault::Promises(PromiseFault::FreezeNotDelayed), &Script::holder_and_switchover(), &[CLOSE_TO_OPEN]);
+}
+
+#[test]
+fn law_29_a_holder_that_keeps_its_region_s_old_answer_is_found() {
+    is_found(Fault::Holder(HolderFault::OldAnswerKept), &Script::holder_in_a_late_region(), &[CLOSE_TO_OPEN, PREFIX_ORDER]);
+}
+
+#[test]
+fn law_29_a_holder_that_keeps_a_leased_inode_is_found() {
+    is_found(Fault::Promises(PromiseFault::LeasesCovered), &Script::holder_and_write_back(), &[CLOSE_TO_OPEN]);
 }

@@ -16,6 +16,7 @@ const BOUND_MIN: usize = 30;
 fn world(seed: u64, script: &Script) -> Report {
     let report = run(seed, script).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(report.checked.bound >= BOUND_MIN, "seed {seed} of `{}` checks too little: {:?}", script.name, report.checked);
+    assert!(report.local_reads > 0 || !script.name.contains("holder"), "no mount of `{}` has used a promise", script.name);
     report
 }
 
@@ -33,7 +34,9 @@ fn holds(script: &Script, events: &[&str]) {
 /// Runs the seeds `part`, `part + 2` and so on, so that two tests can run in parallel.
 fn drawn(part: u64) {
     let seeds = (part..worlds::seeds(DRAWN_SEEDS).max(2)).step_by(2);
-    let promised: u64 = seeds.map(|seed| world(seed, &Script::drawn(seed)).promised_reads).sum();
+    let reports = seeds.map(|seed| world(seed, &Script::drawn(seed)));
+    let (promised, local) = reports.fold((0, 0), |sum, report| (sum.0 + report.promised_reads, sum.1 + report.local_reads));
+    assert!(local > 0, "no mount has answered an open itself");
     assert!(promised > 0, "no mirror has answered an open without the primary: the worlds do not test promises");
 }
 
@@ -115,6 +118,23 @@ fn script_of_write_back_holds() {
 #[test]
 fn script_of_write_back_in_a_failover_holds() {
     holds(&Script::write_back_failover(), &["which it had kept back", "ends its session: Stale"]);
+}
+
+#[test]
+fn script_of_a_holder_that_hears_no_recall_holds() {
+    for script in [Script::deaf_holder(), Script::holder_and_new_leader(), Script::holder_and_switchover()] {
+        holds(&script, &[]);
+    }
+}
+
+#[test]
+fn script_of_a_holder_in_a_late_region_holds() {
+    holds(&Script::holder_in_a_late_region(), &[]);
+}
+
+#[test]
+fn script_of_a_holder_beside_write_back_holds() {
+    holds(&Script::holder_and_write_back(), &["which it had kept back"]);
 }
 
 #[test]

@@ -220,3 +220,35 @@ mod promises {
         }
     }
 }
+
+mod holders {
+    use super::{finds, holds};
+    use farshore_sim::spec::holders::{Fact, Holders, Plant};
+
+    #[test]
+    fn law_29_a_client_answers_nothing_without_a_change_that_has_returned() {
+        for is_switchover in [false, true] {
+            holds(
+                &Holders { is_switchover, plant: None },
+                &[Fact::StaleOpen],
+                &[Fact::OpenByPromise, Fact::Held, Fact::HolderPassed],
+            );
+        }
+    }
+
+    #[test]
+    fn each_planted_fault_leads_to_a_stale_open() {
+        for plant in [
+            Plant::Reordered,
+            Plant::PromiseFromAnswer,
+            Plant::OldAnswerKept,
+            Plant::ForgottenAtClose,
+            Plant::Unlisted,
+            Plant::HelloBelieved,
+            Plant::RenewalUnproven,
+            Plant::FreezeNotDelayed,
+        ] {
+            finds(&Holders { is_switchover: plant == Plant::FreezeNotDelayed, plant: Some(plant) }, Fact::StaleOpen);
+        }
+    }
+}

@@ -9,7 +9,7 @@ mod writing;
 
 use super::link::new_session_id;
 use super::streams::{Consistency, QueryClass, Route, Source, Streams};
-use super::{OpError, QueryAnswer, QueryRequest, Session, SessionConfig, Shared, within};
+use super::{Manner, OpError, QueryAnswer, QueryRequest, Session, SessionConfig, Shared, within};
 use farshore_types::{BlockKey, ClusterId, ErrorKind, Ino, Locked, Outcome, Query, SessionId};
 use farshore_wire::{boot_us, v1};
 use std::collections::BTreeSet;
@@ -141,6 +141,10 @@ impl Shared {
         }
     }
 
+    pub(super) fn reads_in_region(&self) -> bool {
+        self.region.as_ref().is_some_and(|region| region.read(|streams| streams.source() == Source::Region))
+    }
+
     /// The highest index in an answer of either stream.
     pub(super) fn highest_index(&self) -> u64 {
         let seen = self.region.as_ref().map_or(0, |region| region.read(|streams| streams.seen().0));
@@ -149,26 +153,17 @@ impl Shared {
 }
 
 impl Session {
-    /// Asks for a lookup that a mirror answers only when it has caught up, also if the name exists (law 34). A mirror of the release
-    /// e34e12a9 cannot do that, and the query is then refused as unsupported.
-    pub(crate) async fn query_behind_barrier(&self, lookup: Query) -> QueryAnswer {
-        match &self.shared.region {
-            Some(region) => self.query_source(region, lookup, QueryClass::Names, true).await,
-            None => self.query_at(lookup).await,
-        }
-    }
-
     /// Asks the stream that is the source, again after each change of the source.
-    pub(super) async fn query_source(&self, region: &Region, query: Query, class: QueryClass, barrier: bool) -> QueryAnswer {
+    pub(super) async fn query_source(&self, region: &Region, query: Query, class: QueryClass, manner: Manner) -> QueryAnswer {
         let asking = async {
-            match self.query_routed(region, &query, class, barrier).await {
+            match self.query_routed(region, &query, class, manner).await {
                 // Only the primary can recall a lease.
                 Err(OpError::Refused(ErrorKind::Leased)) => {}
                 // A file that this client has created may have lost its name before the region has heard that it is open.
                 Err(OpError::Refused(ErrorKind::Stale)) if self.reopens(&query) => {}
                 answer => return answer,
             }
-            let answer = self.query_routed(region, &query, QueryClass::Referred, barrier).await;
+            let answer = self.query_routed(region, &query, QueryClass::Referred, manner).await;
             if let Query::Open { ino } = query {
                 self.shared.tell_region(ino);
             }
@@ -186,14 +181,14 @@ impl Session {
         answer
     }
 
-    async fn query_routed(&self, region: &Region, query: &Query, class: QueryClass, barrier: bool) -> QueryAnswer {
+    async fn query_routed(&self, region: &Region, query: &Query, class: QueryClass, manner: Manner) -> QueryAnswer {
         loop {
             let route = region.next_route(class, None).await;
             let queue = if route.source == Source::Region { &region.queries } else { &self.queries };
             let (answer, receiver) = oneshot::channel();
             // A stream drops the query if its answer must not be used.
             let asking = async {
-                match queue.send(QueryRequest { query: query.clone(), class, barrier, answer }).await {
+                match queue.send(QueryRequest { query: query.clone(), class, manner, answer }).await {
                     Ok(()) => receiver.await.ok(),
                     Err(_) => Some(Err(OpError::Closed)),
                 }
@@ -211,7 +206,7 @@ impl Session {
 
     /// Whether the query opens an inode that another handle of this client holds open.
     fn reopens(&self, query: &Query) -> bool {
-        matches!(query, Query::Open { ino } if self.shared.opens().get(ino).is_some_and(|count| *count > 1))
+        matches!(query, Query::Open { ino } if self.shared.opens().count(*ino) > 1)
     }
 
     /// The queue of the cluster that copies blocks into this client's first bucket.

@@ -8,7 +8,7 @@ use crate::session::answers::invalidations_of;
 use crate::session::driver::{BATCH_MAX, OUTBOX_MAX, QUERIES_MAX};
 use crate::session::link::{self, Finder, Link, frame};
 use crate::session::streams::{Question, ReadingHello, TICK};
-use crate::session::{Observer, OpError, QueryAnswer, QueryRequest, SessionConfig, Shared};
+use crate::session::{Manner, Observer, OpError, QueryRequest, SessionConfig, Shared};
 use farshore_types::{BlockKey, ErrorKind, Grant, Locked, LogIndex, Query, QueryReply, SessionInfo};
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Out, server_frame::Frame as In};
@@ -16,7 +16,7 @@ use farshore_wire::{boot_us, decode, encode};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::StreamExt;
 
@@ -52,7 +52,7 @@ struct Connection<'a> {
     observer: &'a dyn Observer,
     grant: Grant,
     takes_barriers: bool,
-    asked: BTreeMap<u64, (Question, oneshot::Sender<QueryAnswer>)>,
+    asked: BTreeMap<u64, (Question, QueryRequest)>,
     last_query: u64,
     /// The highest index that the region was asked to report.
     awaited: Option<LogIndex>,
@@ -150,7 +150,7 @@ impl Reader {
         let info = SessionInfo { bucket: shared.bucket(), ..self.info.clone() };
         let hello = link::hello(&self.volume, self.group, wanted.session, v1::hello::Kind::Reader, encode(&info));
         let grant = *shared.grant.locked();
-        let open = shared.opens().keys().map(|ino| grant.translate(*ino).0).collect();
+        let open = shared.opens().tell_all().map(|ino| grant.translate(ino).0).collect();
         v1::Hello { reading: true, open, ..hello }
     }
 
@@ -195,7 +195,7 @@ impl Reader {
                 }
                 _ = ticks.tick() => {
                     if is_silent(heard_us) { return End::Failed(None) }
-                    connection.asked.retain(|_, (_, answer)| !answer.is_closed());
+                    connection.asked.retain(|_, (_, request)| !request.answer.is_closed());
                     if has_space { connection.report_opens() }
                 }
                 () = region.wakes_reading.notified() => {}
@@ -220,9 +220,10 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn request(&mut self, query: Query, fresh: bool, barrier: bool) -> v1::QueryRequest {
+    fn request(&mut self, query: Query, fresh: bool, manner: Manner) -> v1::QueryRequest {
+        let (barrier, caching) = (manner.barrier && fresh, manner.caching());
         self.last_query += 1;
-        v1::QueryRequest { id: self.last_query, query: encode(&query.translated(&self.grant)), fresh, barrier }
+        v1::QueryRequest { id: self.last_query, query: encode(&query.translated(&self.grant)), fresh, barrier, caching }
     }
 
     fn push_queries(&mut self, queries: &[v1::QueryRequest]) {
@@ -232,15 +233,14 @@ impl<'a> Connection<'a> {
 
     fn ask(&mut self, requests: impl Iterator<Item = QueryRequest>) {
         let mut queries = Vec::new();
-        for QueryRequest { query, class, barrier, answer } in requests.filter(|request| !request.answer.is_closed()) {
-            let question = self.region.read(|streams| streams.question(class));
-            let barrier = barrier && question.is_fresh;
-            if barrier && !self.takes_barriers {
-                let _ = answer.send(Err(OpError::Refused(ErrorKind::Unsupported)));
+        for request in requests.filter(|request| !request.answer.is_closed()) {
+            let question = self.region.read(|streams| streams.question(request.class));
+            if request.manner.barrier && question.is_fresh && !self.takes_barriers {
+                let _ = request.answer.send(Err(OpError::Refused(ErrorKind::Unsupported)));
                 continue;
             }
-            queries.push(self.request(query, question.is_fresh, barrier));
-            self.asked.insert(self.last_query, (question, answer));
+            queries.push(self.request(request.query.clone(), question.is_fresh, request.manner));
+            self.asked.insert(self.last_query, (question, request));
         }
         self.push_queries(&queries);
     }
@@ -250,11 +250,11 @@ impl<'a> Connection<'a> {
     fn report_opens(&mut self) {
         let unreported = self.region.unreported.locked().as_mut().map(std::mem::take).unwrap_or_default();
         let news: Vec<Query> = {
-            let opens = self.shared.opens();
-            let news_of = |ino| if opens.contains_key(&ino) { Query::Open { ino } } else { Query::Close { ino } };
+            let mut opens = self.shared.opens();
+            let news_of = |ino| if opens.tell(ino) { Query::Open { ino } } else { Query::Close { ino } };
             unreported.into_iter().map(news_of).collect()
         };
-        let queries: Vec<_> = news.into_iter().map(|query| self.request(query, false, false)).collect();
+        let queries: Vec<_> = news.into_iter().map(|query| self.request(query, false, Manner::default())).collect();
         self.push_queries(&queries);
     }
 
@@ -284,12 +284,15 @@ impl<'a> Connection<'a> {
             Ok(result) => result.map(|reply| reply.translated(&self.grant)),
             Err(_) => return Some(End::Failed(None)),
         };
-        let ((question, waiter), index) = (self.asked.remove(&answer.id)?, LogIndex(answer.log_index));
+        let ((question, request), index) = (self.asked.remove(&answer.id)?, LogIndex(answer.log_index));
         if self.region.update(|streams, now_us| streams.region_answered(question, index, now_us)) {
             if let Ok(QueryReply::Attr(attr)) = &result {
                 self.shared.clock.observe(attr.ctime);
             }
-            let _ = waiter.send(result.map(|reply| (reply, index)).map_err(OpError::Refused));
+            if let Some(ticket) = request.manner.ticket {
+                self.shared.promises.keep((&request.query, ticket), (&result, &answer), &self.grant, self.observer);
+            }
+            let _ = request.answer.send(result.map(|reply| (reply, index)).map_err(OpError::Refused));
         }
         None
     }

@@ -38,7 +38,7 @@ impl Driver {
             self.epoch = hello.history.map_or(self.epoch, |history| history.epoch);
             self.rank = self.rank.max(hello.newest);
             self.observe_index(hello.seen.0);
-            self.listed = self.shared.opens().keys().copied().collect();
+            self.listed = self.shared.opens().tell_all().collect();
         }
     }
 
@@ -62,13 +62,12 @@ impl Driver {
     /// Opens at the primary what the region has opened since the hello, so that the primary sends the invalidations of these files from now on.
     /// Nobody waits for the answers, and nothing is repeated, because the next hello lists all open inodes.
     fn open_unlisted(&mut self, listed: &BTreeSet<Ino>, grant: &Grant) {
-        let unlisted: Vec<Ino> = self.shared.opens().keys().filter(|ino| !listed.contains(ino)).copied().collect();
+        let unlisted: Vec<Ino> = self.shared.opens().tell_all().filter(|ino| !listed.contains(ino)).collect();
         for inos in unlisted.chunks(BATCH_MAX) {
             let open = |(id, ino): (u64, &Ino)| v1::QueryRequest {
                 id,
                 query: encode(&Query::Open { ino: grant.translate(*ino) }),
-                fresh: false,
-                barrier: false,
+                ..Default::default()
             };
             let queries = (self.next_query..).zip(inos).map(open).collect();
             self.next_query += inos.len() as u64;

@@ -1,14 +1,16 @@
-//! The slices of files that were open here. Each list belongs to one version of its file, so a later open can use it if the
+//! The slices of files that were open here, or were found under a promise. Each list belongs to one version of its file, so a later open can use it if the
 //! cluster answers with the same version: equal versions mean equal content. After a warm-up, the first read of a file asks the
 //! cluster nothing more than the open did.
 //!
 //! The lists of crowded and of wasteful chunks are not kept: a merge replaces them, and the version stays. A repack or a salvage can
 //! replace any list. A reader that has missed its invalidation finds the old blocks gone, and asks again.
 
+use crate::promises::DEFAULT_METADATA_CACHE;
+use farshore_types::promise::FoundSlices;
 use farshore_types::{CROWDED, ExtentView, Ino, LogIndex, is_wasteful};
 use std::sync::Arc;
 
-/// Most extents in the lists of first chunks, and in all others. At the limit, lists that were not used lately are forgotten (law 27).
+/// Most extents in the lists of later chunks. First chunks have at least as many. At the limit, lists that were not used lately are forgotten (law 27).
 const EXTENTS_MAX: u64 = 1 << 18;
 /// Estimated number of lists, which sizes the tables.
 const LISTS: usize = 1 << 16;
@@ -33,7 +35,22 @@ pub(super) struct SliceLists([Lists; 2]);
 
 impl Default for SliceLists {
     fn default() -> SliceLists {
-        SliceLists([(); 2].map(|()| Lists::with_weighter(LISTS, EXTENTS_MAX, ByExtents)))
+        SliceLists([weight_of(DEFAULT_METADATA_CACHE), EXTENTS_MAX].map(|weight| Lists::with_weighter(LISTS, weight, ByExtents)))
+    }
+}
+
+/// The room for the first chunks of so many files with one extent.
+fn weight_of(files: usize) -> u64 {
+    (files as u64).saturating_mul(2).max(EXTENTS_MAX)
+}
+
+impl super::MetadataCache {
+    pub fn found_slices(&self, found: FoundSlices) {
+        found.into_iter().for_each(|(ino, version, slices)| self.lists.insert(ino, 0, version, slices.into()));
+    }
+
+    pub fn keep_slices_of(&self, files: usize) {
+        self.lists.of(0).set_capacity(weight_of(files));
     }
 }
 

@@ -1,5 +1,5 @@
-//! The metadata cache. Only this module decides whether cached attributes, a missing name or a list of slices may be
-//! used, or the client must ask the cluster.
+//! The metadata cache. It decides whether cached attributes, a missing name or a list of slices may be used, or the client must
+//! send a query. The session may then answer that query under a promise.
 //!
 //! Owns the cluster's answers, what this client knows from its own operations, and the leases on directories. Assumes
 //! that the cluster sends a client invalidations for changes by other clients to what it has cached, in order with its
@@ -36,7 +36,7 @@
 //! | other operation of this client on names or attributes | attributes are those of the answer; after a rename not shown until a newer answer | attributes of the directories that it names are asked for again | | |
 //! | the same, refused or without an answer | | forgotten | | |
 //!
-//! Opening a file asks the leader (law 29). `creations` has the files that the cluster does not know yet, and
+//! Opening a file always takes a query (law 29). `creations` has the files that the cluster does not know yet, and
 //! decides when to send them. [`Volume::with_local`](super::Volume) adds uncommitted changes to the cache's answers.
 
 #[cfg(feature = "fuse")]

@@ -1,6 +1,7 @@
 //! Operations on names and attributes.
 
 use super::attributes::SetAttr;
+use super::queries::attr_in;
 use super::removals::Remover;
 use crate::backoff;
 use crate::config::Durable;
@@ -73,11 +74,16 @@ impl Volume {
         if !is_reserved && self.cache().lacks_name(parent, name, self.cache_time()) {
             return Err(FsError::refused(ErrorKind::NotFound, context()));
         }
+        let query = Query::Lookup { parent, name: name.to_vec() };
+        self.creations.wait_for_query(&query).await;
+        if let Some(answer) = self.session.promised(&query).await {
+            return Ok(self.with_local(attr_in(answer, context)?.0));
+        }
         let attr = match self.find_listed(parent, name).await {
             Some(attr) => attr,
             None => {
                 let since = self.cache().seq();
-                let (attr, as_of) = self.ask_attr_at(Query::Lookup { parent, name: name.to_vec() }, context).await?;
+                let (attr, as_of) = attr_in(self.session.query_and_keep(query, false).await, context)?;
                 self.cache().found([&attr], (since, as_of), self.cache_time());
                 attr
             }
@@ -99,17 +105,15 @@ impl Volume {
     }
 
     /// As [`Volume::lookup`], but reflects every change that was acknowledged in any region before the call, and none that this client
-    /// keeps back. It is for servers whose protocols promise that. It costs a query, and in a mirror's region also what an open costs.
+    /// keeps back. It is for servers whose protocols promise that. It costs what an open costs.
     #[boxed]
     pub async fn lookup_current(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
         let lookup = || Query::Lookup { parent, name: name.to_vec() };
         self.creations.wait_for_query(&lookup()).await;
-        match self.session.query_behind_barrier(lookup()).await {
-            Ok((QueryReply::Attr(attr), _)) => return Ok(attr),
-            Ok((other, _)) => return Err(unexpected(&other, context())),
+        match self.session.read(lookup(), true).await {
             Err(OpError::Refused(ErrorKind::Unsupported)) => {}
-            Err(error) => return Err(FsError::of_op(error, context())),
+            answer => return Ok(attr_in(answer, context)?.0),
         }
         // An older mirror catches up only before it says that a name is missing, and no directory has this one.
         let missing = Query::Lookup { parent, name: format!(".{:032x}", rand::random::<u128>()).into() };
@@ -125,7 +129,7 @@ impl Volume {
             return Ok(self.with_local(attr));
         }
         let since = self.cache().seq();
-        let attr = self.ask_attr(Query::GetAttr { ino }, || format!("attributes of {ino}")).await?;
+        let (attr, _) = attr_in(self.read_metadata(Query::GetAttr { ino }).await, || format!("attributes of {ino}"))?;
         self.cache().directory_answered(&attr, since, self.cache_time());
         Ok(self.with_local(attr))
     }
@@ -264,7 +268,7 @@ impl Volume {
         if let Some(target) = self.leased_target(ino).await? {
             return Ok(target);
         }
-        match self.ask(Query::ReadLink { ino }, context).await? {
+        match self.read_metadata(Query::ReadLink { ino }).await.map_err(|error| FsError::of_op(error, context()))?.0 {
             QueryReply::Target(target) => Ok(target),
             other => Err(unexpected(&other, context())),
         }
@@ -323,7 +327,7 @@ impl Volume {
     /// Lists entries as the cluster has them, and keeps them for lookups.
     async fn list(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
         let (context, since) = (|| format!("list the directory {ino}"), self.cache().seq());
-        let answer = self.session.query_at(Query::ReadDir { ino, after, limit }).await;
+        let answer = self.session.read(Query::ReadDir { ino, after, limit }, false).await;
         match answer.map_err(|error| FsError::of_op(error, context()))? {
             (QueryReply::Entries { entries, more }, as_of) => {
                 self.cache().entries_answered(ino, &entries, (since, as_of), self.cache_time());
@@ -349,7 +353,7 @@ impl Volume {
         if let Some(parent) = self.leased_parent(ino).await? {
             return Ok(parent);
         }
-        match self.ask(Query::Parent { ino }, context).await? {
+        match self.read_metadata(Query::Parent { ino }).await.map_err(|error| FsError::of_op(error, context()))?.0 {
             QueryReply::Parent(parent) => Ok(parent),
             other => Err(unexpected(&other, context())),
         }
@@ -362,28 +366,6 @@ impl Volume {
         match self.ask(Query::PathOf { ino }, context).await? {
             QueryReply::Path(path) => Ok(path),
             other => Err(unexpected(&other, context())),
-        }
-    }
-
-    pub(in crate::volume) async fn ask(&self, query: Query, context: impl Fn() -> String) -> Result<QueryReply, FsError> {
-        self.creations.wait_for_query(&query).await;
-        self.session.query(query).await.map_err(|error| FsError::of_op(error, context()))
-    }
-
-    pub(in crate::volume) async fn ask_attr(&self, query: Query, context: impl Fn() -> String) -> Result<Attr, FsError> {
-        self.ask_attr_at(query, context).await.map(|(attr, _)| attr)
-    }
-
-    /// Asks for attributes. Also returns the index of the state that they come from.
-    pub(in crate::volume) async fn ask_attr_at(
-        &self,
-        query: Query,
-        context: impl Fn() -> String,
-    ) -> Result<(Attr, LogIndex), FsError> {
-        self.creations.wait_for_query(&query).await;
-        match self.session.query_at(query).await.map_err(|error| FsError::of_op(error, context()))? {
-            (QueryReply::Attr(attr), index) => Ok((attr, index)),
-            (other, _) => Err(unexpected(&other, context())),
         }
     }
 

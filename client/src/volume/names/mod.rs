@@ -5,6 +5,7 @@ pub(super) mod atime;
 pub(super) mod attributes;
 pub(super) mod clones;
 pub(super) mod entries;
+pub(super) mod queries;
 pub(super) mod removals;
 mod tree;
 pub(super) mod unnamed;

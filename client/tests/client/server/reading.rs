@@ -31,5 +31,5 @@ fn answer(state: &State, request: &v1::QueryRequest) -> v1::Answer {
     state.asked.lock().unwrap().push(query.clone());
     let old = state.faults.old_answers.lock().unwrap().iter().find(|(of, _)| *of == query).map(|(_, reply)| reply.clone());
     let result = old.filter(|_| !request.barrier).map_or_else(|| state.query(query), Ok);
-    v1::Answer { id: request.id, log_index: state.index(), result: encode(&result) }
+    v1::Answer { id: request.id, log_index: state.index(), result: encode(&result), ..Default::default() }
 }

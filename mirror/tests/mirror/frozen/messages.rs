@@ -45,7 +45,7 @@ pub fn client() -> Named {
     let make = Op::Make { parent: Ino::ROOT, name: b"frozen".to_vec(), node: NewNode::File, mode: 0o644, uid: 1, gid: 2 };
     let request = v1::Request { sequence: 1, op: encode(&make), ..Default::default() };
     let lookup = Query::Lookup { parent: Ino::ROOT, name: b"frozen".to_vec() };
-    let query = v1::QueryRequest { id: 9, query: encode(&lookup), fresh: false, barrier: false };
+    let query = v1::QueryRequest { id: 9, query: encode(&lookup), ..Default::default() };
     let fresh = v1::QueryRequest { id: 9, fresh: true, ..Default::default() };
     let copied = v1::completion::Result::Copied(v1::Copied { length: 4, crc32c: 5, from_region: 1 });
     let completion = v1::Completion { task: vec![1; 16].into(), result: Some(copied) };
@@ -106,7 +106,7 @@ pub fn server() -> Named {
     };
     let touched = v1::TouchedEntry { parent: 1, name: b"n".to_vec().into() };
     let reply = v1::Reply { sequence: 1, log_index: 5, outcome: vec![0, 1].into(), opened: false };
-    let answer = v1::Answer { id: 9, log_index: 5, result: vec![0, 1].into() };
+    let answer = v1::Answer { id: 9, log_index: 5, result: vec![0, 1].into(), ..Default::default() };
     let refused = v1::Refused { kind: v1::refused::Kind::NotLeader.into(), text: "t".into(), leader: "h:2".into() };
     use server_frame::Frame;
     let frames = [
@@ -120,8 +120,7 @@ pub fn server() -> Named {
                 inodes: vec![1],
                 entries: vec![touched],
                 reset: true,
-                slices: vec![],
-                locks: vec![],
+                ..Default::default()
             }),
         ),
         ("leases", Frame::Leases(v1::Leases { leases: vec![lease] })),

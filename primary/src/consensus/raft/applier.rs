@@ -205,6 +205,7 @@ impl Applier {
             responses.push(response);
         }
         local::set_applied(&mut *kv, &position)?;
+        self.observer.committing(&applied);
         kv.commit()?;
         self.notify(&applied, local_changed);
         Ok(responses)

@@ -33,6 +33,8 @@ const FLUSH_POLL: Duration = Duration::from_millis(100);
 
 /// Receives every applied shared entry, in order, after its transaction has committed.
 pub trait Observer: Send + Sync + 'static {
+    /// Readers are about to see these entries. [`Observer::applied`] follows for each.
+    fn committing(&self, _applied: &[Applied]) {}
     fn applied(&self, applied: &Applied);
     /// Local rows changed: figures, leases and floors may have moved.
     fn local_changed(&self);

@@ -123,6 +123,11 @@ impl Gate {
             self.was_away(now) || (!self.unheard.is_empty() && self.returned_us.is_none_or(|returned| now < returned + ASK_US));
         asks.then_some("it was away, and asks the other clusters whether it is still the primary")
     }
+
+    /// Whether the leases of a volume with a witness last until then.
+    pub fn lasts_until(&self, time: LocalTime) -> bool {
+        self.lease.is_none_or(|(_, until)| time <= until)
+    }
 }
 
 #[cfg(test)]

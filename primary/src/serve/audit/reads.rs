@@ -52,6 +52,10 @@ impl AuditLog {
         actor.filter(|_| self.has_reads && matches!(query, Query::Open { .. } | Query::ReadDir { .. })).cloned()
     }
 
+    pub(crate) fn has_reads(&self) -> bool {
+        self.has_reads
+    }
+
     /// Records reads whose answers are about to be sent.
     pub(crate) fn record_reads(&self, state: &State, now_us: u64, mut reads: Vec<AnsweredRead>) {
         let mut paths = self.paths.locked();

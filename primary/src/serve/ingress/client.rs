@@ -7,7 +7,7 @@ use farshore_meta::Touched;
 use farshore_types::{Capabilities, Ino, LogIndex, SessionInfo};
 use farshore_wire::usage::Activity;
 use farshore_wire::v1::{self, ServerFrame, hello::Kind, server_frame::Frame};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 
@@ -20,6 +20,9 @@ pub(super) struct PendingInvalidations {
     pub index: LogIndex,
     pub touched: BTreeSet<Touched>,
     pub reset: bool,
+    /// The directories whose promises are recalled, which the client's table bounds, and the last serial.
+    recalled: Vec<u64>,
+    recall_serial: u64,
 }
 
 /// A connected client.
@@ -38,6 +41,10 @@ pub struct Client {
     /// Inodes that the client holds open. It reports each inode once, however many handles it has, so a repeated report after a
     /// reconnect changes nothing.
     pub(super) opens: BTreeSet<Ino>,
+    /// The highest id of a query so far.
+    pub(super) last_query: u64,
+    /// The open inodes that a report of promises has named, each with `last_query` at that time. A report overtakes queued queries.
+    pub(super) reported: BTreeMap<Ino, u64>,
     /// Directories that the client created on this connection, and their parents.
     pub(super) made: BTreeSet<Ino>,
     pub(super) pending: PendingInvalidations,
@@ -70,11 +77,12 @@ impl Client {
 
     /// Takes the pending invalidations, if there are any.
     pub(super) fn take_invalidations(&mut self) -> Option<v1::Invalidations> {
-        if self.closed || (self.pending.touched.is_empty() && !self.pending.reset) {
+        if self.closed || (self.pending.touched.is_empty() && self.pending.recalled.is_empty() && !self.pending.reset) {
             return None;
         }
         let pending = std::mem::take(&mut self.pending);
         let mut message = v1::Invalidations { log_index: pending.index.0, reset: pending.reset, ..Default::default() };
+        (message.recalled, message.recall_serial) = (pending.recalled, pending.recall_serial);
         // A reset covers them all.
         for touched in pending.touched.into_iter().filter(|_| !(pending.reset && self.is_confined)) {
             match touched {
@@ -98,6 +106,13 @@ impl Client {
         } else {
             self.pending.reset = true;
         }
+        self.wake.notify_one();
+    }
+
+    /// Queues the recall of a promise in the same way.
+    pub(super) fn recall(&mut self, directory: Ino, serial: u64) {
+        self.pending.recalled.push(directory.0);
+        self.pending.recall_serial = serial;
         self.wake.notify_one();
     }
 

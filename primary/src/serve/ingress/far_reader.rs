@@ -193,6 +193,7 @@ mod tests {
                 has_waited: false,
                 fresh,
                 barrier,
+                caching: Default::default(),
                 connection: self.connection,
                 grant: Grant::ALL,
                 capabilities: Capabilities::CURRENT,

@@ -1,34 +1,66 @@
 //! Begins the grace period of a new leader of the primary, which does not know the promises of the last one (law 34).
 //!
 //! A mirror uses promises only for sessions that write to its region's bucket. So the leader waits only for regions that have such a
-//! session, or had one a moment ago. A volume without far mounts has no grace period.
+//! session, or had one a moment ago. It also waits for the clients on the list of holders (law 29). A volume with neither has no grace period.
 
-use super::registry::Lead;
-use crate::machine::state::Stopped;
+use super::registry::{ClientRegistry, Lead, Suspension};
+use crate::admin::Admin;
+use crate::consensus::raft::Consensus;
+use crate::machine::local;
+use crate::machine::state::{State, Stopped};
 use crate::node::Node;
+use crate::plant::{self, PromiseFault};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, FIRST_VERSION, LogTime, RegionId, RegionRecord, Role, SessionId};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// For so long after a session has left a region's bucket, a new leader still waits for that region, in microseconds. A client takes no
 /// answer from a state that is more than half a second old. The rest allows for the difference between the two leaders' clocks.
 const LEFT_US: u64 = 3_000_000;
 /// Most entries that are searched for such sessions. With more entries in that time, the leader waits for every mirror.
 const SEARCHED_ENTRIES_MAX: usize = 1 << 16;
+/// The pause between two looks whether the promises of clients have ended.
+const POLL: Duration = Duration::from_millis(5);
 
 impl Node {
     /// Begins a grace period if this node's lead or the epoch is new. To be called after an entry is applied and before its replies are
     /// sent. Earlier calls let the period end earlier.
     pub(crate) fn check_grace(&self) -> Result<(), Stopped> {
-        let progress = self.consensus.progress();
-        let is_caught_up = progress.applied.is_some_and(|last| last.leader_id == progress.vote.leader_id);
-        let lead = Lead { vote: progress.vote, is_caught_up };
+        let lead = lead_of(&*self.consensus);
         if let Some((epochs, is_handover)) = self.registry.lacks_grace(lead) {
+            await_holders(lead, &self.state, &self.registry)?;
             let since = LogTime(self.host.wall_us().saturating_sub(LEFT_US));
             let mirrors = self.state.read(|kv| mirrors_with_promises(kv, self.config.cluster, is_handover, since))?;
             self.registry.begin_grace(lead, epochs, mirrors);
         }
         Ok(())
+    }
+}
+
+fn lead_of(consensus: &dyn Consensus) -> Lead {
+    let progress = consensus.progress();
+    Lead { vote: progress.vote, is_caught_up: progress.applied.is_some_and(|last| last.leader_id == progress.vote.leader_id) }
+}
+
+fn await_holders(lead: Lead, state: &State, registry: &ClientRegistry) -> Result<(), Stopped> {
+    let holders = if plant::has(PromiseFault::HoldersForgotten) { BTreeSet::new() } else { state.read(local::holders)? };
+    registry.await_holders(lead, holders);
+    Ok(())
+}
+
+/// Waits until no client trusts a promise of this cluster, and gives none until the result is dropped. A switchover needs that, because its
+/// target has no list of holders.
+pub(crate) async fn end_promises(admin: &Admin) -> Result<Suspension<'_>, Stopped> {
+    let suspension = admin.registry.suspend_promises();
+    loop {
+        await_holders(lead_of(&*admin.consensus), &admin.state, &admin.registry)?;
+        if !admin.registry.client_grantor(|grantor, now| grantor.awaits_anybody(now))
+            || plant::has(PromiseFault::FreezeNotDelayed)
+        {
+            return Ok(suspension);
+        }
+        admin.host.sleep(POLL).await;
     }
 }
 

@@ -6,6 +6,7 @@ mod away;
 mod batcher;
 mod cache_tracker;
 mod client;
+mod covers;
 mod far_reader;
 mod features;
 mod grace;
@@ -14,6 +15,7 @@ mod reader;
 mod recalls;
 mod refuse;
 mod registry;
+mod renewals;
 mod rights;
 mod route;
 mod session;
@@ -23,6 +25,7 @@ pub(crate) use admission::STILL_LOADING;
 pub use batcher::Queued;
 pub use client::Client;
 pub(crate) use features::shut_out;
+pub(crate) use grace::end_promises;
 pub use reader::QueuedQuery;
 pub use refuse::{not_leader, refused};
 pub use registry::{ClientRegistry, OpenInodes};
@@ -41,6 +44,7 @@ pub struct Ingress {
     pub queries: mpsc::Sender<QueuedQuery>,
     /// The queries of reading streams.
     far_queries: mpsc::Sender<QueuedQuery>,
+    renewals: mpsc::Sender<renewals::QueuedRenewal>,
     /// Each query that waits for the recall of a lease has a clone.
     held_back: Arc<()>,
 }
@@ -50,6 +54,7 @@ pub struct Queues {
     requests: mpsc::Receiver<Queued>,
     queries: mpsc::Receiver<QueuedQuery>,
     far_queries: mpsc::Receiver<QueuedQuery>,
+    renewals: mpsc::Receiver<renewals::QueuedRenewal>,
 }
 
 impl Ingress {
@@ -57,8 +62,9 @@ impl Ingress {
         let (requests, requests_in) = mpsc::channel(QUEUE);
         let (queries, queries_in) = mpsc::channel(QUEUE);
         let (far_queries, far_queries_in) = mpsc::channel(QUEUE);
-        let queues = Queues { requests: requests_in, queries: queries_in, far_queries: far_queries_in };
-        (Ingress { requests, queries, far_queries, held_back: Arc::default() }, queues)
+        let (renewals, renewals_in) = mpsc::channel(QUEUE);
+        let queues = Queues { requests: requests_in, queries: queries_in, far_queries: far_queries_in, renewals: renewals_in };
+        (Ingress { requests, queries, far_queries, renewals, held_back: Arc::default() }, queues)
     }
 }
 
@@ -67,6 +73,7 @@ pub fn spawn(node: &Arc<Node>, queues: Queues, flushes: Arc<Notify>) {
     node.host.spawn(batcher::run(Arc::downgrade(node), queues.requests, flushes));
     node.host.spawn(reader::run(Arc::downgrade(node), queues.queries));
     node.host.spawn(far_reader::run(Arc::downgrade(node), node.registry.clone(), queues.far_queries));
+    node.host.spawn(renewals::run(Arc::downgrade(node), queues.renewals));
     node.host.spawn(ticker::run(Arc::downgrade(node), node.registry.clone()));
 }
 

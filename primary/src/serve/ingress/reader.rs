@@ -11,13 +11,15 @@ use crate::serve::audit::AnsweredRead;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, LogIndex, Query, QueryReply, Role, SessionId};
 use farshore_wire::audit::Actor;
-use farshore_wire::v1::{self, server_frame::Frame};
+use farshore_wire::v1::{self, query_request::Caching};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tokio::sync::mpsc;
 
 /// Most queries in one read transaction, which bounds its duration.
 pub(super) const BATCH: usize = 1024;
+/// A frame takes no further answer at this size. Many listings together would exceed the limit of the protocol.
+const FRAME_BYTES: usize = 4 << 20;
 
 /// A query that waits for its answer.
 pub struct QueuedQuery {
@@ -32,6 +34,7 @@ pub struct QueuedQuery {
     pub(super) fresh: bool,
     /// Whether that also holds for a lookup that finds its name.
     pub(super) barrier: bool,
+    pub(super) caching: Caching,
     pub(super) connection: u64,
     pub(super) grant: Grant,
     pub(super) capabilities: Capabilities,
@@ -81,7 +84,7 @@ pub(super) fn register_opens(node: &Node, batch: &mut [QueuedQuery]) {
     for asked in batch {
         match asked.query {
             Query::Open { ino } => asked.first |= node.registry.open(asked.session, ino),
-            Query::Close { ino } => node.registry.close(asked.session, ino),
+            Query::Close { ino } => node.registry.close_by(asked.session, ino, asked.id),
             _ => {}
         }
     }
@@ -134,10 +137,13 @@ pub(super) fn answer_unless(
             let mut result = answer(node, kv, &asked)?;
             let Some(asked) = super::recalls::hold_back(node, kv, asked, &mut result)? else { continue };
             reads.extend(asked.actor.as_ref().and_then(|actor| AnsweredRead::of(actor, &asked.query, &result)));
-            let answer = v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result) };
+            let mut answer =
+                v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result), ..Default::default() };
+            super::covers::add(kv, &asked, &result, &mut answer)?;
             let of_session = by_session.entry(asked.session).or_default();
             of_session.answers.push(answer);
-            of_session.inos.extend(result.iter().flat_map(inodes_in));
+            // The client keeps such a listing only under a promise, which brings its invalidations.
+            of_session.inos.extend(result.iter().filter(|_| asked.caching != Caching::Ahead).flat_map(inodes_in));
         }
         Ok((index, by_session))
     })?;
@@ -146,7 +152,16 @@ pub(super) fn answer_unless(
     }
     for (session, AnswerBatch { answers, inos }) in by_session {
         node.registry.record_cached(session, inos, index);
-        node.registry.send(session, Frame::Answers(v1::Answers { answers }));
+        let (mut frame, mut bytes) = (Vec::new(), 0);
+        for answer in answers {
+            if bytes >= FRAME_BYTES {
+                node.registry.send_answers(session, index, std::mem::take(&mut frame));
+                bytes = 0;
+            }
+            bytes += answer.result.len() + answer.slices.len();
+            frame.push(answer);
+        }
+        node.registry.send_answers(session, index, frame);
     }
     Ok(waiting)
 }
@@ -172,7 +187,7 @@ fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<Qu
         };
         if refused {
             if asked.first {
-                node.registry.close(asked.session, ino);
+                node.registry.close_by(asked.session, ino, asked.id);
             }
             return Ok(Err(result.err().unwrap_or(ErrorKind::Stale)));
         }

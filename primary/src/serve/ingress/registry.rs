@@ -8,11 +8,13 @@ mod far;
 #[cfg(test)]
 mod far_tests;
 mod opens;
+mod promised;
 #[cfg(test)]
 mod tests;
 
 pub(super) use far::{FarClient, Lead};
 pub use opens::OpenInodes;
+pub(super) use promised::{Renewal, Suspension};
 
 use super::away::DisconnectedClients;
 use super::cache_tracker::CacheTracker;
@@ -42,9 +44,14 @@ struct Inner {
     rewound: bool,
     stopped: Option<String>,
     far: far::Far,
+    promised: promised::Promised,
 }
 
 impl Inner {
+    fn connected(&mut self, session: SessionId, connection: u64) -> Option<&mut Client> {
+        self.clients.get_mut(&session).filter(|client| client.connection == connection)
+    }
+
     /// Adds an inode to one of the client's sets, and pins it so that the client gets its invalidations. Returns whether the set
     /// did not have it.
     fn keep(&mut self, session: SessionId, ino: Ino, kept: impl FnOnce(&mut Client) -> &mut BTreeSet<Ino>) -> bool {
@@ -57,6 +64,7 @@ impl Inner {
     /// Records that the client has closed the inode. Returns whether it was open.
     fn close_inode(&mut self, session: SessionId, ino: Ino) -> bool {
         let Some(client) = self.clients.get_mut(&session) else { return false };
+        client.reported.remove(&ino);
         let was_open = client.opens.remove(&ino);
         if was_open && !client.made.contains(&ino) {
             self.cache_tracker.unpin(session, ino);
@@ -128,9 +136,15 @@ impl Inner {
         }
     }
 
+    fn forget_absent(&mut self) {
+        self.away = DisconnectedClients::default();
+        self.promised.grantor.give_up(|_| true);
+    }
+
     /// Stops tracking a client that has disconnected or connected again.
     fn left(&mut self, session: SessionId, client: &Client) {
         self.cache_tracker.left(session, client.opens.union(&client.made));
+        self.promised.grantor.closed(client.connection);
     }
 }
 
@@ -184,6 +198,8 @@ impl ClientRegistry {
             wake: wake.clone(),
             heard_us: self.host.boot_us(),
             opens: BTreeSet::new(),
+            last_query: 0,
+            reported: BTreeMap::new(),
             made: BTreeSet::new(),
             pending: PendingInvalidations::default(),
             closed: false,
@@ -271,7 +287,7 @@ impl ClientRegistry {
     pub fn refuse_all(&self, refused: &v1::Refused) {
         let sessions: Vec<SessionId> = self.inner().clients.keys().copied().collect();
         sessions.into_iter().for_each(|session| self.refuse(session, refused.clone()));
-        self.inner().away = DisconnectedClients::default();
+        self.inner().forget_absent();
     }
 
     /// Records that the session holds the inode open. Returns whether it did not before.
@@ -287,14 +303,6 @@ impl ClientRegistry {
     /// The session's present connection.
     pub fn connection(&self, session: SessionId) -> Option<u64> {
         self.inner().clients.get(&session).map(|client| client.connection)
-    }
-
-    /// Records that the session has closed the inode.
-    pub fn close(&self, session: SessionId, ino: Ino) {
-        let mut inner = self.inner();
-        if inner.close_inode(session, ino) {
-            inner.orphan_hint = true;
-        }
     }
 
     /// Records that the session will cache these inodes from a read that has not started. It gets invalidations for all changes
@@ -329,19 +337,6 @@ impl ClientRegistry {
         for ino in [directory, parent] {
             inner.keep(session, ino, |client| &mut client.made);
         }
-    }
-
-    /// The sessions that hold each of these inodes open, as far as this leader has heard, connected or not.
-    pub fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
-        let inner = self.inner();
-        let connected = inner.clients.iter().map(|(session, client)| (*session, &client.opens));
-        let mut holders: BTreeMap<Ino, Vec<SessionId>> = BTreeMap::new();
-        for (session, opens) in connected.chain(inner.away.opens()).filter(|(_, opens)| !opens.is_empty()) {
-            for ino in inos.iter().filter(|ino| opens.contains(ino)) {
-                holders.entry(*ino).or_default().push(session);
-            }
-        }
-        holders
     }
 
     /// Recalls a journal's lease on an inode, for a query that waits.
@@ -401,6 +396,10 @@ impl ClientRegistry {
 }
 
 impl Observer for ClientRegistry {
+    fn committing(&self, applied: &[Applied]) {
+        self.inner().promised.committing(applied);
+    }
+
     fn applied(&self, applied: &Applied) {
         let mut inner = self.inner();
         let changes = &applied.changes;
@@ -416,6 +415,7 @@ impl Observer for ClientRegistry {
                 }),
                 Event::SessionEnded(session) => {
                     inner.away.remove(*session);
+                    inner.promised.grantor.give_up(|of| of == *session);
                     inner.orphan_hint = true;
                 }
                 _ => {}
@@ -425,7 +425,7 @@ impl Observer for ClientRegistry {
         let reset = changes.rewound.is_some() || changes.events.iter().any(|event| matches!(event, Event::Lineage(_)));
         if reset {
             // Forgets the open files of absent clients, which may have used another cluster since.
-            inner.away = DisconnectedClients::default();
+            inner.forget_absent();
             inner.cache_tracker.skips_to(applied.index);
             for client in inner.clients.values_mut() {
                 client.pending.index = applied.index;
@@ -436,8 +436,10 @@ impl Observer for ClientRegistry {
             }
         }
         let now = self.host.boot_us();
+        inner.recall_promises(applied, now);
         inner.queue_invalidations(applied, now);
         let is_promised = inner.applied_far(applied, reset, now);
+        inner.send_early_answers();
         drop(inner);
         if is_promised {
             self.far_news.notify_waiters();

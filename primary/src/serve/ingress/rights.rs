@@ -50,6 +50,11 @@ pub fn reaches(node: &Node, grant: &Grant, ino: Ino) -> Result<bool, Refused> {
     Ok(!grant.is_confined() || node.state.read(|kv| farshore_meta::is_within(kv, ino, grant.root))?)
 }
 
+/// Those of the inodes that a client may reach.
+pub fn reached(node: &Node, grant: &Grant, inos: &[u64]) -> Result<Vec<u64>, Refused> {
+    inos.iter().filter_map(|ino| reaches(node, grant, Ino(*ino)).map(|reaches| reaches.then_some(*ino)).transpose()).collect()
+}
+
 /// Whether a client may hold open the inode that an operation creates. The client may choose the inode number, and could name another
 /// file's.
 pub fn may_open(node: &Node, grant: &Grant, op: &Op) -> Result<bool, Refused> {

@@ -3,9 +3,9 @@
 #[cfg(test)]
 mod tests;
 
+mod queries;
 mod requests;
 
-use super::reader::QueuedQuery;
 use super::refuse::{not_leader, refused};
 use super::route::{self, Route};
 use super::{admission, features, history, rights};
@@ -15,10 +15,9 @@ use crate::machine::role::Tenure;
 use crate::node::Node;
 use crate::replicate::scheduler::WorkerOffer;
 use crate::serve::access::Principal;
-use crate::serve::audit::AnsweredRead;
 use farshore_types::{
-    Capabilities, Control, ErrorKind, Grant, Ino, LogIndex, Query, QueryReply, Rank, RegionId, RegionRecord, RegionState, Role,
-    Sequence, SessionField, SessionId, SessionInfo, SharedBody, TokenId, VolumeRecord,
+    Capabilities, Control, Grant, LogIndex, Rank, RegionId, RegionRecord, RegionState, Role, Sequence, SessionField, SessionId,
+    SessionInfo, SharedBody, TokenId, VolumeRecord,
 };
 use farshore_wire::accept::Caller;
 use farshore_wire::audit::{Actor, AuditEvent};
@@ -153,10 +152,9 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         _ => Sequence(0),
     };
     let RegionRecord { id: region, name, .. } = region_of(&volume, &info, &hello, node)?;
-    let mut opens = Vec::with_capacity(hello.open.len());
-    for &ino in &hello.open {
-        opens.extend(rights::reaches(node, &principal.grant, Ino(ino))?.then_some(ino));
-    }
+    let opens = rights::reached(node, &principal.grant, &hello.open)?;
+    // Only a connection that begins in the grace period can end the wait for its client.
+    node.check_grace()?;
     let seen = (&opens[..], hello.machine);
     let (connection, wake) = node.registry.connect(session, kind, info, name.clone(), seen, output.clone());
     node.registry.amend(session, |client| {
@@ -193,6 +191,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         lacks_blocks: node.may_lack_blocks()?,
         packing: node.state.read(farshore_meta::settings)?.packing,
         takes_barriers: true,
+        gives_promises: node.gives_promises(),
     };
     node.registry.send(session, Out::Welcome(welcome));
     route::begin(node, session, connection, route)?;
@@ -311,6 +310,7 @@ enum StreamEvent {
 }
 
 async fn serve_stream(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Receiver<ClientFrame>) {
+    let mut is_first = true;
     loop {
         let event = tokio::select! {
             biased;
@@ -327,6 +327,9 @@ async fn serve_stream(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Rec
         match event {
             StreamEvent::Frame(Some(ClientFrame { frame: Some(frame) })) => {
                 node.registry.heard(client.session);
+                if std::mem::take(&mut is_first) {
+                    node.registry.returned(client.session, client.connection);
+                }
                 if let Err(refusal) = handle(node, client, frame).await {
                     node.registry.refuse(client.session, refusal);
                     break;
@@ -353,7 +356,13 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
     match frame {
         In::Hello(_) => Err(refused(Why::Invalid, "Hello comes once")),
         In::Requests(requests) => requests::queue(node, client, requests).await,
-        In::Queries(queries) => queue_queries(node, client, queries).await,
+        In::Queries(queries) => queries::queue(node, client, queries).await,
+        In::PromiseRequest(request) => queries::queue_renewal(node, client, request).await,
+        In::PromiseReport(report) => {
+            let open = rights::reached(node, &client.principal.grant, &report.open)?;
+            node.registry.take_report(client.session, client.connection, &v1::PromiseReport { open, ..report });
+            Ok(())
+        }
         In::Renew(_) if node.state.tenure()? != client.tenure => Err(admission::changed()),
         In::Renew(renew) => {
             history::check_conflicts(node, &renew.conflicts, &client.principal.grant, client.tenure).await?;
@@ -404,46 +413,9 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
     }
 }
 
-async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries) -> Result<(), Refused> {
-    node.registry.amend(client.session, |client| client.activity.queries += queries.queries.len() as u64);
-    for asked in queries.queries {
-        let query: Query = decode(&asked.query).map_err(invalid)?;
-        let grant = client.principal.grant;
-        let actor = node.audit_log().and_then(|log| log.reader(client.actor.as_ref(), &query));
-        if !query.subject().map_or(Ok(true), |ino| rights::reaches(node, &grant, ino))? {
-            let refusal = Err::<QueryReply, _>(ErrorKind::Stale);
-            if let Some((log, read)) = node.audit_log().zip(actor.and_then(|actor| AnsweredRead::of(&actor, &query, &refusal))) {
-                log.record_reads(&node.state, node.host.wall_us(), vec![read]);
-            }
-            let result = encode(&refusal);
-            let answers = vec![v1::Answer { id: asked.id, log_index: node.state.header()?.index.0, result }];
-            node.registry.send(client.session, Out::Answers(v1::Answers { answers }));
-            continue;
-        }
-        let Admitted { session, capabilities, tenure, route, connection, .. } = *client;
-        let queue = if route == Route::Reading { &node.ingress.far_queries } else { &node.ingress.queries };
-        let (id, fresh, first, has_waited) = (asked.id, asked.fresh && route == Route::Reading, false, false);
-        let queued = QueuedQuery {
-            session,
-            id,
-            query,
-            first,
-            has_waited,
-            fresh,
-            barrier: fresh && asked.barrier,
-            connection,
-            grant,
-            capabilities,
-            tenure,
-            actor,
-        };
-        queue.send(queued).await.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
-    }
-    Ok(())
-}
-
 /// Closes the session at once when its client says goodbye. Law 11 is for clients that vanish.
 async fn goodbye(node: &Arc<Node>, client: &Admitted) -> Result<(), Refused> {
+    node.registry.take_report(client.session, client.connection, &v1::PromiseReport { rests: true, ..Default::default() });
     if client.kind == Kind::Writer {
         let body = SharedBody::Control(Control::CloseSession { session: client.session });
         if let Err(error) = node.shared_log.propose(body).await {

@@ -1,5 +1,5 @@
 //! The periodic work for far mounts: promises expire, writing streams hear that the leader is alive, and reading streams hear their
-//! position. Without far mounts the task rests. It is apart from the reconcile loop, whose rounds may wait for a quorum.
+//! position. Without far mounts and withheld replies the task rests. It is apart from the reconcile loop, whose rounds may wait for a quorum.
 
 use super::ClientRegistry;
 use crate::node::Node;

@@ -24,6 +24,6 @@ pub const PINNED_MAX: usize = 128;
 pub const RANGES_MAX: usize = 256;
 
 /// How long a silent mirror, or a silent client of a mirror, is waited for. A short lease would not outlast an election.
-fn patience_us(session_lease: Duration) -> u64 {
+pub(super) fn patience_us(session_lease: Duration) -> u64 {
     (session_lease.as_micros() as u64).max(PURGE_GRACE_US)
 }

@@ -36,7 +36,8 @@ impl Node {
     /// The orphans of the state `kv` that this node's clients hold open; `None` if the node cannot know them. `now` is a time of its boot
     /// clock.
     pub fn open_orphans(&self, kv: &dyn KvRead, now: LocalTime) -> Result<Option<OpenOrphans>, StorageError> {
-        let is_wanted = farshore_meta::header(kv)?.version >= REPORTS_SINCE;
+        let header = farshore_meta::header(kv)?;
+        let is_wanted = header.version >= REPORTS_SINCE && self.registry.has_heard(header.index);
         // An open is registered before its own read. So the registry has every open that found its inode with a name before `kv`.
         let clients = match farshore_meta::orphans(kv, None, 1)?.pop() {
             Some(first) if is_wanted => self.registry.opens_from(first),

@@ -1,4 +1,4 @@
-//! The registry's part for far mounts (law 34): the promises of this leader, the replies that wait for a mirror, and the positions that
+//! The registry's part for far mounts (law 34): the promises of this leader, the replies that wait for a recall, and the positions that
 //! reading streams are told.
 //!
 //! A reply is judged when it is sent, by the route of the connection that gets it. A reply that waits is dropped with its connection, and
@@ -24,10 +24,10 @@ const OVERTAKING_MAX: usize = 8192;
 /// not rely on its leases, so its next change is a request, and gets a reply.
 const ALIVE_US: u64 = 30_000_000;
 
-/// A reply that waits for a mirror.
+/// A reply that waits for a mirror, or else for a client.
 struct Withheld {
     reply: v1::Reply,
-    mirror: ClusterId,
+    mirror: Option<ClusterId>,
     since_us: LocalTime,
 }
 
@@ -106,16 +106,20 @@ impl Inner {
     }
 
     /// Sends the withheld replies that no longer wait.
-    fn release(&mut self, now: LocalTime) {
-        let Inner { clients, far: Far { grantor, sessions, regions, volume, .. }, .. } = self;
+    pub(super) fn release(&mut self, now: LocalTime) {
+        let Inner { clients, far: Far { grantor, sessions, regions, volume, .. }, promised, .. } = self;
         for session in sessions.iter() {
             let Some(client) = clients.get_mut(session) else { continue };
             let reads_at = client.route.reads_at();
-            let is_free = |held: &&Withheld| grantor.blocker(*session, reads_at, LogIndex(held.reply.log_index)).is_none();
+            let is_free = |held: &&Withheld| {
+                let index = LogIndex(held.reply.log_index);
+                grantor.blocker(*session, reads_at, index).is_none() && !promised.grantor.holds(*session, index)
+            };
             let count = client.far.withheld.iter().take_while(is_free).count();
             let Some(first) = client.far.withheld.front().filter(|_| count > 0) else { continue };
-            if let Some(region) = regions.get(&first.mirror) {
-                telemetry::waited_for_promise(volume, region, now.saturating_sub(first.since_us));
+            match first.mirror.and_then(|mirror| regions.get(&mirror)) {
+                Some(region) => telemetry::waited_for_promise(volume, region, now.saturating_sub(first.since_us)),
+                None => telemetry::waited_for_recall(volume, now.saturating_sub(first.since_us)),
             }
             let index = LogIndex(first.reply.log_index);
             let replies = client.far.withheld.drain(..count).map(|held| held.reply).collect();
@@ -180,7 +184,7 @@ impl ClientRegistry {
         }
     }
 
-    /// Sends the replies of one entry to a session, or withholds them until a mirror has applied the entry. With `connection` they are
+    /// Sends the replies of one entry to a session, or withholds them while a promise is in their way. With `connection` they are
     /// valid on that connection only. Never waits, so the entry's place in the batcher is free at once.
     pub(in crate::serve::ingress) fn send_replies(
         &self,
@@ -190,7 +194,7 @@ impl ClientRegistry {
         replies: Vec<v1::Reply>,
     ) {
         let mut inner = self.inner();
-        let Inner { clients, far, .. } = &mut *inner;
+        let Inner { clients, far, promised, .. } = &mut *inner;
         let Some(client) = clients.get_mut(&session).filter(|client| connection.is_none_or(|on| on == client.connection)) else {
             return;
         };
@@ -201,15 +205,16 @@ impl ClientRegistry {
             far.grantor.hurry(cluster, index);
         }
         match blocker {
-            None => client.send(Frame::Replies(v1::Replies { replies })),
-            Some(_) if client.far.withheld.len() + replies.len() > WITHHELD_MAX => {
+            None if !promised.grantor.holds(session, index) => client.send(Frame::Replies(v1::Replies { replies })),
+            _ if client.far.withheld.len() + replies.len() > WITHHELD_MAX => {
                 client.closed = true;
                 client.wake.notify_one();
             }
-            Some(mirror) => {
+            mirror => {
                 let since_us = self.host.boot_us();
                 client.far.withheld.extend(replies.into_iter().map(|reply| Withheld { reply, mirror, since_us }));
                 far.sessions.insert(session);
+                self.needs_ticks.notify_one();
             }
         }
         drop(inner);
@@ -248,6 +253,7 @@ impl ClientRegistry {
     pub(in crate::serve::ingress) fn tick(&self) -> bool {
         let (mut inner, now) = (self.inner(), self.host.boot_us());
         inner.far.grantor.tick(now);
+        inner.promised.grantor.tick(now);
         inner.release(now);
         let Inner { clients, far, .. } = &mut *inner;
         let is_far = |client: &Client| client.route != Route::Direct || !client.far.withheld.is_empty();

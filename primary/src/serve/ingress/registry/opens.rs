@@ -1,7 +1,9 @@
-//! Lists what each client holds open, for a mirror's report of its open orphans.
+//! What each client holds open, for the purge and for a mirror's report of its open orphans.
 
 use super::ClientRegistry;
+use crate::plant::{self, PromiseFault};
 use farshore_types::{Ino, LocalTime, SessionId};
+use std::collections::BTreeMap;
 
 /// Inodes that one client holds open.
 pub struct OpenInodes {
@@ -12,6 +14,37 @@ pub struct OpenInodes {
 }
 
 impl ClientRegistry {
+    /// Records that the session has closed the inode.
+    pub fn close(&self, session: SessionId, ino: Ino) {
+        self.close_by(session, ino, u64::MAX);
+    }
+
+    /// The same by the query with this id, unless the client has reported the inode as open since it sent that query.
+    pub(in crate::serve::ingress) fn close_by(&self, session: SessionId, ino: Ino, query: u64) {
+        let mut inner = self.inner();
+        let reported = inner.clients.get(&session).and_then(|client| client.reported.get(&ino));
+        if reported.is_none_or(|last_query| query > *last_query) && inner.close_inode(session, ino) {
+            inner.orphan_hint = true;
+        }
+    }
+
+    /// The sessions that hold each of these inodes open or may do so, as far as this leader has heard, connected or not.
+    pub fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
+        let inner = self.inner();
+        let connected = inner.clients.iter().map(|(session, client)| (*session, &client.opens));
+        let mut holders: BTreeMap<Ino, Vec<SessionId>> = BTreeMap::new();
+        for (session, opens) in connected.chain(inner.away.opens()).filter(|(_, opens)| !opens.is_empty()) {
+            for ino in inos.iter().filter(|ino| opens.contains(ino)) {
+                holders.entry(*ino).or_default().push(session);
+            }
+        }
+        let unreported = inos.iter().flat_map(|ino| inner.promised.grantor.maybe_open(*ino..=*ino));
+        for (ino, session, _) in unreported.filter(|_| !plant::has(PromiseFault::OpensNotAwaited)) {
+            holders.entry(ino).or_default().push(session);
+        }
+        holders
+    }
+
     /// The open inodes from `first` on (inclusive) of all clients that have any, connected or not.
     pub fn opens_from(&self, first: Ino) -> Vec<OpenInodes> {
         let inner = self.inner();
@@ -24,6 +57,11 @@ impl ClientRegistry {
                 all.push(OpenInodes { session, heard_us, inos });
             }
         }
+        let mut unreported: BTreeMap<(SessionId, LocalTime), Vec<Ino>> = BTreeMap::new();
+        for (ino, session, heard_us) in inner.promised.grantor.maybe_open(first..=Ino(u64::MAX)) {
+            unreported.entry((session, heard_us)).or_default().push(ino);
+        }
+        all.extend(unreported.into_iter().map(|((session, heard_us), inos)| OpenInodes { session, heard_us, inos }));
         all
     }
 }

@@ -37,7 +37,8 @@ fn law_34_one_round_trip_serves_a_tree_and_writers_wait_once_and_go_on_through_a
     flip_reads_at_the_primary_and_delays_nobody(&world, &mut near, &mut flip);
 
     let listener = format!("127.0.0.1:{}", world.free_port());
-    let mut far = Site::new(&world, "far", MIRROR, &["--metrics", &listener]);
+    // The counts are those of the mirror's promises, so the mount takes none of its own.
+    let mut far = Site::new(&world, "far", MIRROR, &["--metrics", &listener, "--metadata-cache=0"]);
     let mut loose = Site::new(&world, "loose", MIRROR, &["--consistency", "region"]);
     let wait_gauge = |expected: u64| {
         let gauge = || value(&world, MIRROR, &listener, "farshore_reads_in_region");

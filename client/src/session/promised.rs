@@ -1,0 +1,172 @@
+//! Runs the [`Holder`] for a session: callers ask it before the cluster, and the driver carries its frames.
+
+use super::driver::{Driver, OUTBOX_MAX};
+use super::link::frame;
+use super::promises::{Answer, Due, Holder, Look, Ticket};
+use super::{Manner, Observer, OpError, QueryAnswer, Session, Shared};
+use farshore_types::promise::CLIENT_PROMISES_SINCE;
+use farshore_types::{ErrorKind, Grant, Ino, Locked, LogIndex, Query, QueryReply};
+use farshore_wire::v1::{self, client_frame::Frame as Send};
+use farshore_wire::{boot_us, decode};
+use std::sync::Mutex;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// How long a query waits for a promise that is on its way, before it goes to the cluster after all.
+const PATIENCE: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Default)]
+pub(super) struct Promises {
+    holder: Mutex<Holder>,
+    /// Wakes the driver.
+    pub news: Notify,
+    /// Wakes the queries that wait for the answer to a request.
+    answered: Notify,
+}
+
+impl Promises {
+    pub fn with<T>(&self, work: impl FnOnce(&mut Holder, u64) -> T) -> T {
+        let mut holder = self.holder.locked();
+        let result = work(&mut holder, boot_us());
+        if holder.take_news() {
+            self.news.notify_one();
+        }
+        result
+    }
+
+    /// Takes an answer that its stream hands on.
+    pub fn keep(
+        &self,
+        (query, ticket): (&Query, Ticket),
+        (result, answer): (&Result<QueryReply, ErrorKind>, &v1::Answer),
+        grant: &Grant,
+        observer: &dyn Observer,
+    ) {
+        let covers: Vec<Option<Ino>> = answer.covers.iter().map(|ino| (*ino != 0).then(|| grant.translate(Ino(*ino)))).collect();
+        let slices = decode(&answer.slices).unwrap_or_default();
+        // The lock keeps the slices of a lost history from arriving after the caches were dropped.
+        self.with(|holder, now_us| {
+            if holder.answered(ticket, Answer { query, result, index: LogIndex(answer.log_index), covers: &covers }, now_us) {
+                observer.found_slices(slices);
+            }
+        });
+    }
+}
+
+impl Session {
+    /// The answer to a query, if a promise gives it at once or after a renewal or a listing. It reflects every change that was acknowledged
+    /// before the call. An open must have been counted.
+    pub(crate) async fn promised(&self, query: &Query) -> Option<QueryAnswer> {
+        let (promises, deadline) = (&self.shared.promises, Instant::now() + PATIENCE);
+        let mut may_list = true;
+        loop {
+            let answered = promises.answered.notified();
+            match promises.with(|holder, now_us| holder.look(query, now_us)) {
+                Look::Found(result, index) => return Some(result.map(|reply| (reply, index)).map_err(OpError::Refused)),
+                // A region answers sooner than the primary.
+                Look::Soon if self.shared.reads_in_region() => return None,
+                Look::Soon => tokio::time::timeout_at(deadline, answered).await.ok()?,
+                Look::Ask if std::mem::take(&mut may_list) => {
+                    let (page, ticket) = promises.with(|holder, now_us| holder.list_ahead(query, now_us))?;
+                    if let Err(OpError::Unknown) =
+                        Box::pin(self.query_in(page, Manner { barrier: false, ticket: Some(ticket) })).await
+                    {
+                        // The call has used up its time.
+                        return Some(Err(OpError::Unknown));
+                    }
+                }
+                Look::Ask => return None,
+            }
+        }
+    }
+
+    /// Asks the cluster, and keeps what promises cover of the answer. `barrier` is as in [`Manner`].
+    pub(crate) async fn query_and_keep(&self, query: Query, barrier: bool) -> QueryAnswer {
+        let ticket = self.shared.promises.with(|holder, _| holder.ticket(&query));
+        self.query_in(query, Manner { barrier, ticket }).await
+    }
+
+    /// Answers by a promise, or else by the cluster.
+    pub(crate) async fn read(&self, query: Query, barrier: bool) -> QueryAnswer {
+        if let Some(answer) = self.promised(&query).await {
+            return answer;
+        }
+        if let Query::Open { ino } = query {
+            self.shared.opens().tell(ino);
+        }
+        self.query_and_keep(query, barrier).await
+    }
+
+    pub(crate) fn metadata_cache(&self) -> usize {
+        self.shared.promises.with(|holder, _| holder.capacity())
+    }
+
+    pub(crate) fn set_metadata_cache(&self, files: usize) {
+        self.shared.promises.with(|holder, _| holder.set_capacity(files));
+    }
+}
+
+impl Shared {
+    /// Whether a file that was opened under a promise is still open. If so, the region hears of it soon, and the primary must too.
+    fn report_open(&self, ino: Ino) -> bool {
+        let is_open = self.opens().tell(ino);
+        if is_open {
+            self.tell_region(ino);
+        }
+        is_open
+    }
+}
+
+impl Driver {
+    /// Begins to use promises, if the leader gives them and the volume has their version.
+    pub(super) fn begin_promises(&self, version: u32) {
+        if self.gets_promises && version >= CLIENT_PROMISES_SINCE {
+            self.shared.promises.with(|holder, _| holder.connected());
+        }
+    }
+
+    pub(super) fn end_promises(&self) {
+        for ino in self.shared.promises.with(|holder, _| holder.disconnected()) {
+            self.shared.report_open(ino);
+        }
+        self.shared.promises.answered.notify_waiters();
+    }
+
+    /// Puts the holder's frames into the outbox. Returns when the next one is due.
+    pub(super) fn send_for_promises(&mut self) -> Option<Instant> {
+        while self.outbox.len() < OUTBOX_MAX {
+            match self.shared.promises.with(|holder, now_us| (holder.due(now_us), now_us)) {
+                (Due::Nothing(at_us), now_us) => return Some(Instant::now() + Duration::from_micros(at_us? - now_us)),
+                (Due::Request(mut request), _) => {
+                    self.translate(&mut request.directories);
+                    self.outbox.push_back(frame(Send::PromiseRequest(request)));
+                }
+                (Due::Report(mut report), _) => {
+                    report.open.retain(|ino| self.shared.report_open(Ino(*ino)));
+                    self.translate(&mut report.released);
+                    if report != v1::PromiseReport::default() {
+                        self.outbox.push_back(frame(Send::PromiseReport(report)));
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    pub(super) fn take_promised(&self, mut promised: v1::Promised) {
+        self.translate(&mut promised.directories);
+        let is_own_source = !self.shared.reads_in_region();
+        self.shared.promises.with(|holder, now_us| holder.promised(&promised, is_own_source, now_us));
+        self.shared.promises.answered.notify_waiters();
+    }
+
+    pub(super) fn take_recalls(&self, message: &v1::Invalidations) {
+        let directories = message.recalled.iter().map(|ino| self.grant.translate(Ino(*ino)));
+        self.shared.promises.with(|holder, now_us| holder.recalled(directories, message.recall_serial, now_us));
+    }
+
+    fn translate(&self, directories: &mut [u64]) {
+        directories.iter_mut().for_each(|ino| *ino = self.grant.translate(Ino(*ino)).0);
+    }
+}
