@@ -111,8 +111,15 @@ impl Deployment {
     /// Removes for good what is in the trash now, and waits until that is done. The cluster goes on if the caller does not wait.
     #[boxed]
     pub async fn empty_trash(&self, volume: Option<&str>) -> Result<(), Error> {
+        self.wait_for_journals(volume, "the trash").await?;
+        self.empty_trash_at_once(volume).await
+    }
+
+    /// The same for a caller that has waited for the journals itself, before it counted the entries.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn empty_trash_at_once(&self, volume: Option<&str>) -> Result<(), Error> {
         let deployment = self.for_volume(volume)?;
-        deployment.wait_for_journals(None, "the trash").await?;
         call_primary(&deployment, &AdminCall::TrashEmpty).await?;
         let wait = self.context.wait("the trash to be emptied", self.context.limit(EMPTY_WITHIN));
         // A page from behind the last entry costs the leader nothing.

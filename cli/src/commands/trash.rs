@@ -146,11 +146,12 @@ async fn empty(deployment: &Deployment, volume: &str, yes: bool, json: bool) -> 
     let ask =
         |what: &str| if yes { Ok(()) } else { confirm(&format!("Remove {what} from {volume} for good?"), "nothing was removed") };
     let (count, size) = if deployment.is_operator(Some(volume)).await? {
+        deployment.wait_for_journals(Some(volume), "the trash").await?;
         let list = deployment.trash(&TrashFilter { volume: Some(volume.to_owned()), ..TrashFilter::default() }, 0).await?;
         if list.count > 0 {
             ask(&totals(list.count, list.bytes))?;
             deployment.context.next_step();
-            deployment.empty_trash(Some(volume)).await?;
+            deployment.empty_trash_at_once(Some(volume)).await?;
         }
         (list.count, list.bytes)
     } else {
