@@ -36,11 +36,10 @@ struct Report<'a> {
 
 pub async fn run(args: Args) -> Done {
     let deployment = args.world.location_for(args.json).running()?;
-    let (collected, unadopted) = tokio::select! {
+    let (collected, packs, unadopted) = tokio::select! {
         collected = deployment.gc_with_unadopted(args.volume.as_deref(), args.delete) => collected?,
         interrupted = shutdown::interrupted() => return Err(interrupted),
     };
-    let packs = deployment.packs(args.volume.as_deref()).await?;
     if args.json {
         print_json(&Report { collected: &collected, packs });
     } else {

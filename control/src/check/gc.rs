@@ -7,6 +7,7 @@ use crate::observe::Observer;
 use crate::progress::Unit;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
+use farshore_types::pack::PackTotals;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{HeldBytes, LogIndex, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -63,10 +64,14 @@ impl Deployment {
         Ok(self.gc_with_unadopted(volume, delete).await?.0)
     }
 
-    /// Also returns the regions whose figures may count objects of JuiceFS, which only `adopt` frees.
+    /// Also returns the packs' totals, and the regions whose figures may count objects of JuiceFS, which only `adopt` frees.
     #[doc(hidden)]
     #[boxed]
-    pub async fn gc_with_unadopted(&self, volume: Option<&str>, delete: bool) -> Result<(Collected, Vec<String>), Error> {
+    pub async fn gc_with_unadopted(
+        &self,
+        volume: Option<&str>,
+        delete: bool,
+    ) -> Result<(Collected, PackTotals, Vec<String>), Error> {
         let observer = self.observer(volume)?;
         let (run, first) = recount(&self.context, &observer).await?;
         let repaired = if delete { repair(&self.context, &observer, (run, &first), true).await? } else { None };
@@ -78,9 +83,11 @@ impl Deployment {
         } else {
             (vec![], vec![not_compared()])
         };
-        if delete && is_sound {
-            errors.extend(self.repack(volume).await.err());
-        }
+        let repacked = if delete && is_sound { self.repack(volume).await.map_err(|error| errors.push(error)).ok() } else { None };
+        let packs = match repacked {
+            Some(totals) => totals,
+            None => self.packs(volume).await.map_err(|error| errors.push(error)).unwrap_or_default(),
+        };
         let is_loaded = was_loaded(self, &observer).await?;
         // A heal that is not run is a set of workers, one for each bucket.
         let workers = if delete && is_sound { Some(self.begin_heal(volume).await?) } else { None };
@@ -103,7 +110,7 @@ impl Deployment {
             workers.stop_workers(WORKERS_STOP_MAX).await;
         }
         let volume = observer.volume().to_owned();
-        Ok((Collected { volume, delete, held: counted.held, faults: counted.fault_count(), regions, errors }, unadopted))
+        Ok((Collected { volume, delete, held: counted.held, faults: counted.fault_count(), regions, errors }, packs, unadopted))
     }
 }
 

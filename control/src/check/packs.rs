@@ -46,13 +46,13 @@ impl Deployment {
         Ok(survey(&self.for_volume(volume)?).await?.totals)
     }
 
-    /// Returns when the replaced packs are dropped. It needs the key of an encrypted volume only if a pack has dead bytes.
+    /// Returns the totals when the replaced packs are dropped. It needs the key of an encrypted volume only if a pack has dead bytes.
     #[boxed]
-    pub(super) async fn repack(&self, volume: Option<&str>) -> Result<(), Error> {
+    pub(super) async fn repack(&self, volume: Option<&str>) -> Result<PackTotals, Error> {
         let part = self.for_volume(volume)?;
         let found = settled(&part).await?;
         if found.sparse == 0 {
-            return Ok(());
+            return Ok(found.totals);
         }
         let config = connect::config(&part, part.volume(None)?, &ClientOptions::default()).await?;
         let client = connect::connect(&self.context, ClientConfig { background_jobs: false, ..config })
@@ -67,7 +67,7 @@ impl Deployment {
 }
 
 /// Only the failures of the last pass count, because each pass tries the packs that are left.
-async fn repack_all(part: &Deployment, client: &Volume, mut found: Survey) -> Result<(), Error> {
+async fn repack_all(part: &Deployment, client: &Volume, mut found: Survey) -> Result<PackTotals, Error> {
     let (mut replaced, mut last) = (0, Pass::default());
     for _ in 0..PASSES_MAX {
         last = pass(part, client, &found).await?;
@@ -81,7 +81,7 @@ async fn repack_all(part: &Deployment, client: &Volume, mut found: Survey) -> Re
     if replaced > 0 {
         part.context.note(&format!("repacked {}", counted(replaced, "pack")));
     }
-    last.last_error.map_or(Ok(()), |error| {
+    last.last_error.map_or(Ok(found.totals), |error| {
         let what = format!("{} could not be repacked: {error}", counted(last.failed, "pack"));
         Err(Error::failed(what, "`farshore fsck` checks the blocks, and `farshore doctor` the buckets"))
     })

@@ -230,9 +230,13 @@ impl Clusters {
         call: &ExtendedCall,
         within: Duration,
     ) -> Result<ExtendedAnswer, AdminError> {
-        let (context, nodes) = (&self.deployment.context, member_addresses(region));
-        let wait = context.wait(format!("the cluster of {}", region.name), context.at_most(within));
-        wait.retry(|| Box::pin(self.client.call_leader_extended(&nodes, call))).await
+        let nodes = member_addresses(region);
+        self.wait_for_cluster(region, within).retry(|| Box::pin(self.client.call_leader_extended(&nodes, call))).await
+    }
+
+    fn wait_for_cluster(&self, region: &RegionSpec, within: Duration) -> crate::wait::Wait {
+        let context = &self.deployment.context;
+        context.wait(format!("the cluster of {}", region.name), context.at_most(within))
     }
 
     /// Repeats a call while it may still succeed, also at the next leader. `--timeout` may shorten `within`.
@@ -242,11 +246,7 @@ impl Clusters {
         call: &AdminCall,
         within: Duration,
     ) -> Result<AdminAnswer, AdminError> {
-        self.deployment
-            .context
-            .wait(format!("the cluster of {}", region.name), self.deployment.context.at_most(within))
-            .retry(|| self.ask(region, call))
-            .await
+        self.wait_for_cluster(region, within).retry(|| self.ask(region, call)).await
     }
 
     /// Collects the mounts from all leaders that answer. A mount that copies blocks is connected to every cluster. Any other writer is
