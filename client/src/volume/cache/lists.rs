@@ -70,9 +70,10 @@ impl SliceLists {
         }
     }
 
-    pub fn forget(&self, ino: Ino) {
-        self.forget_first(ino);
-        self.of(1).retain(|(of, _), _| *of != ino);
+    pub fn forget(&self, mut inos: Vec<Ino>) {
+        inos.sort_unstable();
+        inos.iter().for_each(|ino| self.forget_first(*ino));
+        self.of(1).retain(|(of, _), _| inos.binary_search(of).is_err());
     }
 
     pub fn forget_first(&self, ino: Ino) {

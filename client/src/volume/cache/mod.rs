@@ -216,12 +216,18 @@ impl MetadataCache {
 
     /// Invalidates all that is cached of an open inode, for example because blocks of its slices are gone.
     pub fn discard(&self, ino: Ino) {
+        self.discard_all(vec![ino]);
+    }
+
+    pub fn discard_all(&self, inos: Vec<Ino>) {
         let mut state = self.state();
         let at = state.changes.next();
-        if let Some(inode) = state.inodes.get_mut(&ino) {
-            inode.discard(at);
+        for ino in &inos {
+            if let Some(inode) = state.inodes.get_mut(ino) {
+                inode.discard(at);
+            }
         }
-        self.lists.forget(ino);
+        self.lists.forget(inos);
     }
 }
 

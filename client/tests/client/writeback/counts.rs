@@ -2,6 +2,7 @@
 //! machine gets the same counts. This server makes one entry of each frame.
 
 use super::*;
+use farshore_meta::kv::{KvRead, Space};
 
 const DIRECTORIES: u64 = 100;
 const EACH: u64 = 100;
@@ -59,6 +60,11 @@ async fn a_hundred_small_files_cost_about_one_entry_and_less_than_one_object() {
     };
     assert_per_file("PUTs of tar x", run(&world, ("tar x", 0.02), tar).await, 0.005);
     assert_per_file("objects to copy", world.blocks("us-east").await.len() as u64, 0.005);
+    let sizes = |kv: &dyn KvRead| {
+        kv.scan(Space::Shared, &[], None).unwrap().map(Result::unwrap).map(|(key, row)| key.len() + row.len()).sum()
+    };
+    let state: usize = world.cluster.state.read(sizes);
+    assert_per_file("bytes of state", state as u64, 200.0);
 
     let overwrite = async |volume: &Volume| {
         for ino in &files {
@@ -157,4 +163,18 @@ async fn law_38_a_guess_leaves_the_lease_of_a_lost_client_alone() {
     until("the guesses beside it", || is_leased(&world, files[11]) && is_leased(&world, files[13])).await;
     assert_eq!(volume.upload_journals(&left).await.unwrap().conflicts, Vec::<String>::new());
     assert_eq!(content(&volume, "top/a/00012").await, b"kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_purge_of_a_removed_file_does_not_end_the_guessing() {
+    let world = World::start().await;
+    let [(directory, files), _] = older_files(&world, 40).await;
+    let volume = keeping(&world, held_timers()).await;
+    volume.unlink(directory, b"00000").await.unwrap();
+    volume.commit_kept().await.unwrap();
+    world.cluster.state.apply(SharedBody::Control(Control::Purge { inos: vec![files[0]] }));
+    for file in 1..12 {
+        volume.unlink(directory, format!("{file:05}").as_bytes()).await.unwrap();
+    }
+    until("a lease ahead", || is_leased(&world, files[14])).await;
 }

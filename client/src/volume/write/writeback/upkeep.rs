@@ -138,8 +138,8 @@ impl Journal {
             // The cache has not followed the changes of these inodes.
             for ino in &inos {
                 self.journals.caches.metadata.invalidated(&Invalidation::Inode(*ino));
-                self.journals.caches.metadata.discard(*ino);
             }
+            self.journals.caches.metadata.discard_all(inos.clone());
             self.change(|state| state.released(&inos));
         }
     }

@@ -18,7 +18,7 @@ impl WriteBackState {
         self.backlog.hurry(sequence);
     }
 
-    /// Whether somebody waits for one of these records, and for none after it.
+    /// Whether somebody waits for one of these records.
     pub fn is_awaited(&self, sequences: RangeInclusive<u64>) -> bool {
         self.backlog.is_awaited(sequences)
     }

@@ -1,7 +1,7 @@
 //! The rules of write-back: which changes a client may keep back, in what order it commits them, and when it gives a lease back
 //! (decision 0118). Pure: callers pass the time, in microseconds of any clock that does not go back, and carry out the requests.
 //!
-//! A [`WriteBackState`] belongs to one journal. Its driver does this, where each request is an [`Op::Journal`]:
+//! A [`WriteBackState`] belongs to one journal. Its driver does this, where most requests are an [`Op::Journal`]:
 //!
 //! | when | the driver |
 //! |---|---|
@@ -415,8 +415,11 @@ impl WriteBackState {
         let concerns = self.concerns(ino);
         if concerns {
             self.wanted.insert(ino);
-            self.wanted_us = Some(now_us);
-            self.contended(now_us);
+            // The purge of a file that this journal has removed invalidates it too.
+            if self.tree.get(ino).is_none_or(|node| node.attr.nlink > 0) {
+                self.wanted_us = Some(now_us);
+                self.contended(now_us);
+            }
             self.recall(ino);
             self.hurry(self.last_change(ino).max(self.recalled.get(&ino).copied().unwrap_or(0)));
         }
