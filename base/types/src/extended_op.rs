@@ -28,6 +28,8 @@ pub enum ExtendedOp {
         journal: Uuid,
         ino: Ino,
     },
+    /// Like [`Op::CommitSlices`], for bytes in a pack.
+    WritePacked(PackedWrite),
 }
 
 /// The changes of a journal that came after [`crate::Change`].
@@ -41,13 +43,11 @@ pub enum ExtendedChange {
 }
 
 impl ExtendedChange {
-    /// The operation that has the same effect on files. That of a packed write describes it, and cannot be applied.
+    /// The operation that has the same effect on files.
     pub fn op(&self) -> Op {
         match self {
             ExtendedChange::Truncate { ino } => Op::Truncate { ino: *ino, size: 0 },
-            ExtendedChange::WritePacked(write) => {
-                Op::CommitSlices { ino: write.ino, slices: vec![write.place()], clear_set_id: write.clear_set_id }
-            }
+            ExtendedChange::WritePacked(write) => write.op(),
         }
     }
 }
@@ -57,7 +57,9 @@ impl ExtendedOp {
     pub fn since(&self) -> u32 {
         match self {
             ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. } => KEPT_TRUNCATIONS_SINCE,
-            ExtendedOp::Apply { change: ExtendedChange::WritePacked(_), .. } | ExtendedOp::Repack(_) => PACKS_SINCE,
+            ExtendedOp::Apply { change: ExtendedChange::WritePacked(_), .. }
+            | ExtendedOp::Repack(_)
+            | ExtendedOp::WritePacked(_) => PACKS_SINCE,
             ExtendedOp::LeaseAhead { .. } => LEASES_AHEAD_SINCE,
         }
     }
@@ -100,6 +102,7 @@ impl AnyOp {
         match self {
             AnyOp::Basic(op) => Some(op.effective()),
             AnyOp::Extended(ExtendedOp::Apply { change, .. }) => Some(Cow::Owned(change.op())),
+            AnyOp::Extended(ExtendedOp::WritePacked(write)) => Some(Cow::Owned(write.op())),
             AnyOp::Extended(ExtendedOp::Repack(_) | ExtendedOp::LeaseAhead { .. }) => None,
         }
     }
@@ -112,7 +115,7 @@ impl AnyOp {
                 ExtendedOp::LeaseAhead { journal, ino: grant.translate(ino) }.into()
             }
             // These name only files, which have the same numbers for every token.
-            AnyOp::Extended(ExtendedOp::Apply { .. } | ExtendedOp::Repack(_)) => self,
+            AnyOp::Extended(ExtendedOp::Apply { .. } | ExtendedOp::Repack(_) | ExtendedOp::WritePacked(_)) => self,
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Packs: slices of one block, of which each of many small files shows a part (decision 0142).
 
-use crate::{ChunkRange, ExtentView, Ino, NewSlice, Slice};
+use crate::{ChunkRange, ExtentView, Ino, NewSlice, Op, Slice};
 use serde::{Deserialize, Serialize};
 
 /// The version that introduced packs.
 pub const PACKS_SINCE: u32 = 3;
 /// Most bytes of one file in a pack, inclusive.
 pub const MAX_PACKED_BYTES: u32 = 64 << 10;
+/// Most files that a client puts into one pack, inclusive.
+pub const MAX_PACKED_FILES: usize = 256;
 
 /// Whether an extent is like that of a packed file. A dump does not say which slices are packs.
 pub fn looks_packed(view: &ExtentView) -> bool {
@@ -27,9 +29,10 @@ pub struct PackedWrite {
 }
 
 impl PackedWrite {
-    /// The place of the bytes in the file, as that of a slice without checksums.
-    pub fn place(&self) -> NewSlice {
-        NewSlice { chunk: 0, position: 0, id: self.pack.id, size: self.part.length, checksums: Vec::new() }
+    /// An operation that describes the write, for rights and records. Its slice has no checksums, so it cannot be applied.
+    pub fn op(&self) -> Op {
+        let place = NewSlice { chunk: 0, position: 0, id: self.pack.id, size: self.part.length, checksums: Vec::new() };
+        Op::CommitSlices { ino: self.ino, slices: vec![place], clear_set_id: self.clear_set_id }
     }
 }
 

@@ -139,6 +139,7 @@ fn committed_by(body: &SharedBody) -> BTreeMap<SliceId, Vec<u32>> {
         AnyOp::Basic(op) => checksums_of(op),
         AnyOp::Extended(
             ExtendedOp::Apply { change: ExtendedChange::WritePacked(PackedWrite { pack, .. }), .. }
+            | ExtendedOp::WritePacked(PackedWrite { pack, .. })
             | ExtendedOp::Repack(Repack { to: pack, .. }),
         ) => vec![(pack.id, pack.checksums.clone())],
         AnyOp::Extended(ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. } | ExtendedOp::LeaseAhead { .. }) => {

@@ -4,7 +4,7 @@
 
 use super::{OpAnswer, OpError, OpRequest, OpWaiter, Session, within};
 use crate::backoff;
-use farshore_types::{ErrorKind, LogTime, Op};
+use farshore_types::{AnyOp, ErrorKind, LogTime};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -16,9 +16,9 @@ impl Session {
     /// Executes an operation. Also returns whether it was repeated, in which case later operations may have overtaken it.
     ///
     /// A lease that outlasts the call timeout gives [`OpError::Unknown`], since callers drop written data that is refused.
-    pub(crate) async fn call_past_leases(&self, op: Op, open: bool, at: Option<LogTime>) -> (OpAnswer, bool) {
+    pub(crate) async fn call_past_leases(&self, op: AnyOp, open: bool, at: Option<LogTime>) -> (OpAnswer, bool) {
         // A change of names may have to recall the lease of a directory too, which its caller does.
-        if !op.waits_for_leases() || !op.names().is_empty() {
+        if op.basic().is_some_and(|op| !op.waits_for_leases() || !op.names().is_empty()) {
             return (self.call_once(op, (open, at), None).await, false);
         }
         // The operation's slice ids, and the locks under which it was made, end with the session.
@@ -41,11 +41,11 @@ impl Session {
         (Box::pin(within(self.call_timeout, again)).await, true)
     }
 
-    async fn call_once(&self, op: Op, (open, at): (bool, Option<LogTime>), of_session: Option<u64>) -> OpAnswer {
+    async fn call_once(&self, op: AnyOp, (open, at): (bool, Option<LogTime>), of_session: Option<u64>) -> OpAnswer {
         self.check_version(op.since())?;
         let (answer, receiver) = oneshot::channel();
         let waiter = OpWaiter { answer, open, at, of_session, of_history: self.history() };
-        self.ask(&self.ops, OpRequest { op: op.into(), waiter }, receiver).await
+        self.ask(&self.ops, OpRequest { op, waiter }, receiver).await
     }
 }
 

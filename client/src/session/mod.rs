@@ -269,14 +269,14 @@ impl Session {
 
     /// As [`Session::call`], for a change that was made at this time.
     pub(crate) async fn call_at(&self, op: Op, at: Option<LogTime>) -> Result<(Reply, LogIndex), OpError> {
-        let done = self.call_past_leases(op, false, at).await.0?;
+        let done = self.call_past_leases(op.into(), false, at).await.0?;
         Ok((done.reply, done.index))
     }
 
     /// As [`Session::call`]. With `open`, the session also holds open the inode that the operation creates, as if
     /// [`Session::count_open`] and [`Query::Open`] had followed. [`Done::opened`] says whether it does.
     pub(crate) async fn call_to(&self, op: Op, open: bool) -> OpAnswer {
-        self.call_past_leases(op, open, None).await.0
+        self.call_past_leases(op.into(), open, None).await.0
     }
 
     /// Sends a query, again after every lost connection, and waits for the answer.

@@ -62,7 +62,7 @@ impl Storage {
     }
 
     /// The same with the kind and the place of the bucket's credentials. `host` has the node and the console's address of a deployment that
-    /// other machines reach, which also gets an audit log.
+    /// other machines reach, which also gets an audit log and packs small files.
     #[doc(hidden)]
     pub fn topology_with(
         &self,
@@ -77,16 +77,17 @@ impl Storage {
             bucket.insert("credentials", InlineTable::from_iter([source]).into());
         }
         let mut node = InlineTable::from_iter([("name", "node"), ("listen", "127.0.0.1:7411")]);
-        let (mut console, mut audit) = (String::new(), "");
+        let (mut console, mut settings) = (String::new(), "");
         if let Some((spec, address)) = host {
             node.extend([("name", spec.name.clone()), ("listen", spec.listen.to_string())]);
             node.extend(spec.advertise.iter().map(|address| ("advertise", address)));
-            (console, audit) = (format!("console = {{ listen = \"{address}\" }}\n"), "audit = { keep = \"30d\" }\n");
+            (console, settings) =
+                (format!("console = {{ listen = \"{address}\" }}\n"), "audit = { keep = \"30d\" }\npacking = true\n");
         }
         let [region_key, volume_key] = [region, volume].map(toml_edit::Key::new);
         let text = format!(
             "format = 1\nname = {volume:?}\n{console}\n[region.{region_key}]\nnodes = [{node}]\n\
-             bucket = {bucket}\nworker = true\n\n[volume.{volume_key}]\ninitial_primary = {region:?}\n{audit}"
+             bucket = {bucket}\nworker = true\n\n[volume.{volume_key}]\ninitial_primary = {region:?}\n{settings}"
         );
         Ok(Topology::parse(&text, origin)?)
     }

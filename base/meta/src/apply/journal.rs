@@ -49,6 +49,11 @@ impl Apply<'_> {
                 let (applied, room) = (row.applied, self.reservation(id)?.map(|reservation| reservation.left));
                 (row, room.map_or(Reply::Journal { applied }, |room| Reply::Reserved { applied, room }))
             }
+            (JournalAction::Apply { first, last, change }, row) => {
+                return self.apply_next(session, (id, row), (*first, *last), |it, row| {
+                    it.apply_change(session, window, (id, row), change)
+                });
+            }
             (JournalAction::Release { .. } | JournalAction::Close, _) if !is_owner => return Ok(Reply::Done),
             (_, None) => return Err(ErrorKind::NotPermitted.into()),
             _ if !is_owner => return Err(ErrorKind::NotPermitted.into()),
@@ -68,13 +73,6 @@ impl Apply<'_> {
             (JournalAction::Release { inos }, Some(_)) => {
                 inos.iter().try_for_each(|ino| self.end_lease(id, *ino))?;
                 return Ok(Reply::Done);
-            }
-            (JournalAction::Apply { first, last, change }, Some(mut row)) => {
-                if row.applied.checked_add(1) != Some(*first) || last < first {
-                    return Err(ErrorKind::InvalidArgument.into());
-                }
-                let reply = self.apply_change(session, window, (id, &mut row), change)?;
-                (JournalRow { applied: *last, ..row }, reply)
             }
             (JournalAction::Report { kept, is_stalled }, Some(row)) => {
                 (JournalRow { kept: *kept, is_stalled: *is_stalled, ..row }, Reply::Done)
@@ -134,17 +132,30 @@ impl Apply<'_> {
     ) -> Result<Reply, Fail> {
         let op = change.op();
         self.authorize(&op)?;
-        let row =
-            self.txn.row::<JournalRow>(&key::journal(id))?.filter(|row| row.owner == session).ok_or(ErrorKind::NotPermitted)?;
-        if row.applied.checked_add(1) != Some(sequence) {
+        let row = self.txn.row(&key::journal(id))?;
+        self.apply_next(session, (id, row), (sequence, sequence), |it, _| {
+            it.check_leased(id, &op)?;
+            match change {
+                ExtendedChange::Truncate { .. } => it.dispatch(session, &op, window),
+                ExtendedChange::WritePacked(write) => it.write_packed(session, window, write),
+            }
+        })
+    }
+
+    /// Lets `perform` carry out the records from `first` to `last`, if they are the next ones of a journal that the session owns.
+    fn apply_next(
+        &mut self,
+        session: SessionId,
+        (id, row): (Uuid, Option<JournalRow>),
+        (first, last): (u64, u64),
+        perform: impl FnOnce(&mut Self, &mut JournalRow) -> Result<Reply, Fail>,
+    ) -> Result<Reply, Fail> {
+        let mut row = row.filter(|row| row.owner == session).ok_or(ErrorKind::NotPermitted)?;
+        if row.applied.checked_add(1) != Some(first) || last < first {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        self.check_leased(id, &op)?;
-        let reply = match change {
-            ExtendedChange::Truncate { .. } => self.dispatch(session, &op, window)?,
-            ExtendedChange::WritePacked(write) => self.write_packed(session, window, write)?,
-        };
-        self.txn.put(&key::journal(id), encode(&JournalRow { applied: sequence, ..row }))?;
+        let reply = perform(self, &mut row)?;
+        self.txn.put(&key::journal(id), encode(&JournalRow { applied: last, ..row }))?;
         Ok(reply)
     }
 
@@ -257,7 +268,12 @@ impl Apply<'_> {
     }
 
     /// Applies an operation that comes from no journal, on a volume that has some.
-    pub(super) fn beside_journals(&mut self, session: SessionId, op: &Op, window: &mut Window) -> Result<Reply, Fail> {
+    pub(super) fn beside_journals(
+        &mut self,
+        session: SessionId,
+        op: &Op,
+        perform: impl FnOnce(&mut Self) -> Result<Reply, Fail>,
+    ) -> Result<Reply, Fail> {
         for ino in self.named_by(op)? {
             self.check_unleased(ino, Some(session))?;
         }
@@ -268,7 +284,7 @@ impl Apply<'_> {
             }
         }
         let before = self.changes.touched.len();
-        let reply = self.dispatch(session, op, window)?;
+        let reply = perform(self)?;
         let changed = |(_, touched): &(Option<SessionId>, Touched)| matches!(touched, Touched::Inode(_)).then(|| touched.ino());
         let inos: Vec<Ino> = self.changes.touched[before..].iter().filter_map(changed).collect();
         inos.into_iter().try_for_each(|ino| self.tell_holder(ino))?;

@@ -20,19 +20,32 @@ impl Apply<'_> {
         if op.since() > self.header.version {
             return Err(ErrorKind::Unsupported.into());
         }
-        let op = match op {
-            AnyOp::Basic(op) => op,
-            AnyOp::Extended(ExtendedOp::Apply { journal, sequence, change }) => {
-                return self.apply_extended_change(session, window, (*journal, *sequence), change);
+        match op {
+            AnyOp::Basic(op) => self.guarded(session, op, |apply| apply.dispatch(session, op, window)),
+            AnyOp::Extended(ExtendedOp::WritePacked(write)) => {
+                self.guarded(session, &write.op(), |apply| apply.commit_packed(session, window, write))
             }
-            AnyOp::Extended(ExtendedOp::LeaseAhead { journal, ino }) => return self.lease_ahead(session, window, *journal, *ino),
-            AnyOp::Extended(ExtendedOp::Repack(repack)) => return self.repack(session, window, repack),
-        };
+            AnyOp::Extended(ExtendedOp::Apply { journal, sequence, change }) => {
+                self.apply_extended_change(session, window, (*journal, *sequence), change)
+            }
+            AnyOp::Extended(ExtendedOp::LeaseAhead { journal, ino }) => self.lease_ahead(session, window, *journal, *ino),
+            AnyOp::Extended(ExtendedOp::Repack(repack)) => self.repack(session, window, repack),
+        }
+    }
+
+    /// Lets `perform` carry out an operation, unless the session's rights or a journal's lease are in the way.
+    fn guarded(
+        &mut self,
+        session: SessionId,
+        op: &Op,
+        perform: impl FnOnce(&mut Self) -> Result<Reply, Fail>,
+    ) -> Result<Reply, Fail> {
         self.authorize(op)?;
         if matches!(op, Op::Journal { .. }) || !self.has_journals()? {
-            return self.dispatch(session, op, window);
+            perform(self)
+        } else {
+            self.beside_journals(session, op, perform)
         }
-        self.beside_journals(session, op, window)
     }
 
     pub(super) fn dispatch(&mut self, session: SessionId, op: &Op, window: &mut Window) -> Result<Reply, Fail> {

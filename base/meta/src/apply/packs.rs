@@ -47,9 +47,9 @@ impl Apply<'_> {
     pub(super) fn write_packed(&mut self, session: SessionId, window: &mut Window, write: &PackedWrite) -> Result<Reply, Fail> {
         let PackedWrite { ino, ref pack, part, clear_set_id } = *write;
         let mut inode = self.inode(ino)?;
-        take_content(&mut inode.clone())?;
+        let (size, _) = take_content(&mut inode.clone())?;
         inode.check_own_content()?;
-        inode.check_change(false)?;
+        inode.check_change(size == 0)?;
         if !(1..=MAX_PACKED_BYTES).contains(&part.length) || part.end() > pack.size {
             return Err(ErrorKind::InvalidArgument.into());
         }
@@ -60,6 +60,18 @@ impl Apply<'_> {
         inode.flags.set(InodeFlags::PARTIAL_SLICES, true);
         let range = ChunkRange { position: 0, length: part.length };
         self.put_references(ino, inode, &[SharedRange { chunk: 0, range, slice: pack.id, offset: part.position }], clear_set_id)
+    }
+
+    /// The same outside a journal. Like a commit of slices it is idempotent, because a client repeats it when its outcome is unknown.
+    pub(super) fn commit_packed(&mut self, session: SessionId, window: &mut Window, write: &PackedWrite) -> Result<Reply, Fail> {
+        let inode = self.inode(write.ino)?;
+        if !self.has_none(&key::references_in(write.pack.id, write.ino))? {
+            return Ok(Reply::Attr(inode.attr(write.ino)));
+        }
+        if self.grant.is_some_and(|grant| grant.access == Access::Append) && inode.size() > 0 {
+            return Err(ErrorKind::Denied.into());
+        }
+        self.write_packed(session, window, write)
     }
 
     /// Each write to a pack is refused where a new slice would be, because the pack's block may be lost by now (laws 10 and 12).

@@ -55,8 +55,12 @@ impl Packing {
     }
 
     fn write(&self, number: u32) -> ExtendedChange {
+        ExtendedChange::WritePacked(self.part(number))
+    }
+
+    fn part(&self, number: u32) -> PackedWrite {
         let (ino, pack) = (self.files[number as usize], self.pack.clone());
-        ExtendedChange::WritePacked(PackedWrite { ino, pack, part: range(number * PART, PART), clear_set_id: false })
+        PackedWrite { ino, pack, part: range(number * PART, PART), clear_set_id: false }
     }
 
     fn step(&mut self, session: SessionId, change: ExtendedChange) -> Outcome {
@@ -286,6 +290,7 @@ fn law_26_packs_have_golden_bytes() {
         (apply(ExtendedChange::Truncate { ino: Ino(3) }), format!("00{id}050003")),
         (apply(it.write(1)), format!("00{id}050104011e01070a0a00")),
         (ExtendedOp::LeaseAhead { journal: ID, ino: Ino(3) }, format!("02{id}03")),
+        (ExtendedOp::WritePacked(it.part(1)), "0304011e01070a0a00".to_owned()),
         (repack.clone(), "01011e0107010a0a020a0108".to_owned()),
     ] {
         let mut old = History::in_memory();
@@ -300,4 +305,17 @@ fn law_26_packs_have_golden_bytes() {
     it.h.op(repack).unwrap();
     let old = format!("2b0101 1001{}1e010a0aff01", hex(&ALICE.0));
     assert_eq!(it.rows(), [&old, "2b0102 10000a01000a8002", "2d0101 101a", "6a0a0101 1002010a0a"]);
+}
+
+#[test]
+fn a_session_writes_the_parts_of_its_pack_in_any_order_without_a_journal() {
+    let mut it = Packing::new(3);
+    it.h.op(of_journal(JournalAction::Close)).unwrap();
+    it.h.op(Op::SetFlags { ino: it.files[0], flags: InodeFlags::IMMUTABLE }).unwrap();
+    let refusals = [0, 2, 1].map(|number| it.h.op(ExtendedOp::WritePacked(it.part(number))).err());
+    assert_eq!(refusals, [Some(ErrorKind::Protected), None, None]);
+    assert_eq!(it.sparse().unwrap().live, [range(PART, 2 * PART)]);
+    let cut = it.h.op(Op::Truncate { ino: it.files[1], size: 1 });
+    assert_eq!(it.h.op(ExtendedOp::WritePacked(it.part(1))), cut, "a repeat changes nothing");
+    assert_eq!(it.remove(&[1, 2]), [it.pack.id]);
 }

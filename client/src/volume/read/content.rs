@@ -12,7 +12,7 @@ use crate::volume::names::entries::unexpected;
 use crate::volume::table::OpenInode;
 use bytes::{Bytes, BytesMut};
 use farshore_macros::boxed;
-use farshore_types::pack::MAX_PACKED_BYTES;
+use farshore_types::pack::{MAX_PACKED_BYTES, looks_packed};
 use farshore_types::{CHUNK_SIZE, ExtentView, InodeFlags, Locked, Query, QueryReply};
 use futures::StreamExt;
 use std::collections::BTreeSet;
@@ -238,7 +238,7 @@ impl Volume {
             let (ino, blocks, block_size) = (handle.ino(), self.blocks.clone(), self.record.block_size);
             let begin = handle.fetches_towards(range.end);
             let read = move |views: &[ExtentView]| {
-                if size <= MAX_PACKED_BYTES.into() && views.iter().any(ExtentView::is_partial) {
+                if size <= MAX_PACKED_BYTES.into() && views.iter().any(looks_packed) {
                     return;
                 }
                 let mut asked = BTreeSet::new();

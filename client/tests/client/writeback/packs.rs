@@ -92,3 +92,31 @@ async fn law_32_repacked_files_are_read_from_either_pack_alone() {
         assert_files(&*world.client("us-east").await, (1..12).step_by(4)).await;
     }
 }
+
+/// One thread, so that all closes begin before any upload ends.
+#[tokio::test]
+async fn concurrent_closes_share_a_pack_and_a_refused_file_fails_alone() {
+    let world = packing_world(4 << 20).await;
+    let (volume, other) = (world.client("us-east").await, world.client("eu-west").await);
+    let mut files = Vec::new();
+    for number in 0..40 {
+        let (file, _) = volume.create(ROOT, number.to_string().as_bytes(), 0o644, (0, 0), OpenFlags::READ_WRITE).await.unwrap();
+        files.push((number, file));
+    }
+    other.session().call(Op::SetFlags { ino: files[2].1.ino(), flags: farshore_types::InodeFlags::IMMUTABLE }).await.unwrap();
+    for (number, file) in &files {
+        volume.write(file, 0, pattern(*number, LENGTH).into()).await.unwrap();
+    }
+    let closes = futures::future::join_all(files.iter().map(|(_, file)| volume.flush(file)));
+    let closed = tokio::task::unconstrained(closes).await;
+    assert_eq!((0..40).filter(|at| closed[*at].is_err()).collect::<Vec<_>>(), [2]);
+    assert_eq!(volume.counters().bucket_puts(), 3, "two files have found a free lane");
+    assert_files(&other, (0..40).filter(|number| *number != 2)).await;
+    let mut grown = pattern(9, LENGTH);
+    for _ in 0..20 {
+        volume.write(&files[9].1, grown.len() as u64, b"more"[..].into()).await.unwrap();
+        volume.fsync(&files[9].1).await.unwrap();
+        grown.extend(b"more");
+    }
+    assert!(content(&other, "9").await == grown);
+}

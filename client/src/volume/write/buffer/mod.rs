@@ -4,6 +4,7 @@
 //! - `writer` fills and flushes that buffer. All handles of an inode share it.
 //! - `upload` stores frozen blocks in the first bucket, in the background, with ids from `ids`. The volume's flusher
 //!   commits old data, and all data when the buffer is full.
+//! - `packer` lets small files share an upload.
 //! - `refusal` says what becomes of data whose commit has failed.
 //! - `tails` caches the last slices of files, so that short appends make few slices.
 //! - `progress` tracks whether uploads and commits advance, and `pressure` whether writers wait for buffer space.
@@ -12,6 +13,7 @@
 //! ends first, the client uploads the same bytes again under new ids (law 10).
 
 mod ids;
+mod packer;
 mod pending;
 mod pressure;
 mod progress;

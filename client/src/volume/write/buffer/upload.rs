@@ -9,6 +9,7 @@
 //! Journals have a bound of their own.
 
 use super::ids::{Issued, SliceIds};
+use super::packer::{Packer, Part};
 use super::pressure::Pressure;
 use super::progress::{Progress, UploadFailureKind};
 use crate::backoff;
@@ -117,6 +118,8 @@ pub(super) struct SliceUpload {
     blocks: Mutex<Vec<State>>,
     /// An object with this slice id has other content, so the id must not be used again.
     has_conflict: AtomicBool,
+    /// Set if the bytes were stored in a pack instead.
+    pub packed: OnceLock<Part>,
 }
 
 impl SliceUpload {
@@ -146,6 +149,7 @@ pub(crate) struct Uploads {
     buffer_bytes: usize,
     options: WriteOptions,
     keeps_back: AtomicBool,
+    pub(super) packer: Packer,
     pub pressure: Pressure,
     pub progress: Progress,
     pub staging: Staging,
@@ -171,6 +175,7 @@ impl Uploads {
             buffer_bytes,
             options,
             keeps_back: AtomicBool::new(false),
+            packer: Packer::default(),
             pressure: Pressure::default(),
             progress: Progress::new(),
             staging,

@@ -9,6 +9,7 @@ mod at_end;
 mod batch;
 mod failed;
 mod keep;
+mod store;
 mod stranded;
 mod uncommitted;
 
@@ -22,10 +23,11 @@ use crate::error::FsError;
 use crate::session::OpError;
 use crate::volume::write::staging::Sent;
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, NewSlice, Op, Reply};
+use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, Op, Reply};
 use futures::future::{BoxFuture, OptionFuture};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use store::Stored;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
@@ -100,6 +102,8 @@ struct Sending {
     position: u32,
     size: u32,
     is_appended: bool,
+    /// Whether it is a small file's beginning, whose upload has not begun.
+    may_pack: bool,
     upload: Arc<SliceUpload>,
     blocks: Vec<Bytes>,
 }
@@ -376,41 +380,24 @@ impl Writer {
     ) -> Result<(Attempt, Option<T>), FsError> {
         self.check()?;
         let session = &self.uploads.session;
-        self.renew(batch, |upload| !self.uploads.is_usable(upload));
-        for slice in batch.iter() {
-            for (index, data) in slice.blocks.iter().enumerate() {
-                self.uploads.start(&slice.upload, index as u32, data.clone());
-            }
-        }
-        let mut slices = Vec::with_capacity(batch.len());
-        for slice in batch.iter() {
-            let (id, checksums) = match self.uploads.finish(&slice.upload, &slice.blocks).await {
-                Err(_) if self.uploads.is_void(&slice.upload) => return Ok((Attempt::Again, None)),
-                finished => finished?,
-            };
-            slices.push(NewSlice { chunk: slice.chunk, position: slice.position, id, size: slice.size, checksums });
-        }
-        if !batch.iter().all(|slice| self.uploads.is_usable(&slice.upload)) {
+        let Some(Stored { op, uploads }) = self.store(batch, clear_set_id, inode).await? else {
             return Ok((Attempt::Again, None));
-        }
+        };
         inode.begin().await?;
         let staging = &self.uploads.staging;
         if staging.is_used() {
-            let sent = batch.iter().zip(&slices).map(|(of, slice)| (of.serial, Sent { chunk: slice.chunk, id: slice.id }));
+            let sent = batch
+                .iter()
+                .zip(&uploads)
+                .filter_map(|(of, upload)| Some((of.serial, Sent { chunk: of.chunk, id: upload.id()? })));
             staging.sending(self.ino, sent.collect()).await;
         }
         let context = || format!("commit {} of inode {}", farshore_types::counted(batch.len(), "slice"), self.ino);
         let serials: Vec<u64> = batch.iter().map(|slice| slice.serial).collect();
         // `join` polls `commit` first, so the session sends the commit before the operation of `behind`.
         let modified = self.lock().modified;
-        // If a failover has taken the volume's version back, appended data goes where it is buffered.
-        let (ino, is_appended) = (self.ino, batch.iter().any(|slice| slice.is_appended) && session.knows(at_end::APPENDS_SINCE));
-        let op = if is_appended {
-            Op::AppendSlices { ino, slices, clear_set_id }
-        } else {
-            Op::CommitSlices { ino, slices, clear_set_id }
-        };
-        let appended = is_appended.then(|| op.clone());
+        let appended = op.basic().filter(|op| matches!(op, Op::AppendSlices { .. })).cloned();
+        let has_older_form = !matches!(op.basic(), Some(Op::CommitSlices { .. }));
         let commit = session.call_past_leases(op, false, Some(modified));
         let ((committed, was_repeated), behind) = futures::future::join(commit, OptionFuture::from(behind)).await;
         let (committed, behind) = (committed.map(|done| (done.reply, done.index)), behind.filter(|_| !was_repeated));
@@ -424,8 +411,8 @@ impl Writer {
                 Ok(Attempt::Done)
             }
             Ok((other, _)) => Err(FsError::io(format!("{}: unexpected answer {other:?}", context()))),
-            Err(OpError::Refused(ErrorKind::Unsupported)) if is_appended => Ok(Attempt::Again),
-            Err(OpError::Refused(_)) if batch.iter().any(|slice| self.uploads.is_too_new(&slice.upload)) => Ok(Attempt::Again),
+            Err(OpError::Refused(ErrorKind::Unsupported)) if has_older_form => Ok(Attempt::Again),
+            Err(OpError::Refused(_)) if uploads.iter().any(|upload| self.uploads.is_too_new(upload)) => Ok(Attempt::Again),
             Err(error) => self.failed(&serials, error, context()).await,
         };
         Ok((attempt?, behind))

@@ -4,6 +4,7 @@ use super::{FlushScope, Sending, Writer};
 use crate::volume::write::buffer::pending::PendingSlice;
 use crate::volume::write::buffer::upload::SliceUpload;
 use farshore_types::MAX_APPENDED_SLICES;
+use farshore_types::pack::MAX_PACKED_BYTES;
 use std::sync::Arc;
 
 /// Most slices in one commit.
@@ -27,19 +28,30 @@ impl Writer {
             blocks += slice.length().div_ceil(self.uploads.block_size) as usize;
             first || blocks <= COMMIT_BLOCKS_MAX
         };
-        let most = if is_appended { APPENDED_MAX } else { COMMIT_MAX };
+        let most = match buffer.pending.slices().next() {
+            Some(first) if first.upload.packed.get().is_some() => 1,
+            _ if is_appended => APPENDED_MAX,
+            _ => COMMIT_MAX,
+        };
         let mut count = buffer.pending.slices().take(most).take_while(wanted).take_while(fits).count();
         if is_appended {
             count = buffer.pending.whole_appends(count).min(MAX_APPENDED_SLICES);
         }
         let full = buffer.pending.seal_first(count);
-        self.start(&mut buffer, full);
+        let is_small = |slice: &PendingSlice<_>| slice.file_start() == 0 && slice.length() <= MAX_PACKED_BYTES;
+        let may_pack = (count == 1 && !is_appended && self.uploads.session.packs())
+            && full.first().is_some_and(|block| block.index == 0)
+            && buffer.pending.slices().all(is_small);
+        if !may_pack && !self.uploads.keeps_back() {
+            self.start(&mut buffer, full);
+        }
         let sending = |slice: &PendingSlice<Arc<SliceUpload>>| Sending {
             serial: slice.serial,
             chunk: slice.chunk,
             position: slice.position,
             size: slice.length(),
             is_appended,
+            may_pack,
             upload: slice.upload.clone(),
             blocks: slice.frozen(),
         };

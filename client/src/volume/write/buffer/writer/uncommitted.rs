@@ -92,7 +92,7 @@ impl Writer {
             serial: slice.serial,
             chunk: slice.chunk,
             position: slice.position,
-            id: slice.upload.id(),
+            id: slice.upload.packed.get().map_or(slice.upload.id(), |part| Some(part.pack.id)),
             clear_set_id: buffer.clear_set_id,
             blocks: slice.frozen(),
         };

@@ -1,0 +1,103 @@
+//! Lets small files that are committed at the same time share one upload (decision 0142).
+//!
+//! Only [`LANES`] such uploads begin without a wait. The files that come meanwhile gather in a pack, which leaves with the next free lane.
+//! So a lone writer waits for nobody, and packs grow with the number of writers.
+
+use super::upload::SliceUpload;
+use bytes::Bytes;
+use farshore_types::pack::MAX_PACKED_FILES;
+use farshore_types::{ChunkRange, Locked, Slice};
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+const LANES: usize = 2;
+/// After this time a pack leaves without a lane, so that slow uploads delay no other file for long.
+const GATHER_MAX: Duration = Duration::from_millis(50);
+
+/// A pack that takes no more files.
+pub(super) struct Pack {
+    pub block: Bytes,
+    pub upload: Arc<SliceUpload>,
+    /// It is free again when all writers have dropped the pack.
+    _lane: Option<OwnedSemaphorePermit>,
+}
+
+/// A file's bytes in a pack that the bucket has. A commit whose outcome is unknown is repeated with them.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub upload: Arc<SliceUpload>,
+    pub pack: Slice,
+    pub range: ChunkRange,
+}
+
+type Sealed = Shared<BoxFuture<'static, Arc<Pack>>>;
+
+struct Gathering {
+    data: Vec<u8>,
+    files: usize,
+    sealed: Sealed,
+}
+
+/// A pack while it gathers, and `None` afterwards.
+type Place = Arc<Mutex<Option<Gathering>>>;
+
+pub(super) struct Packer {
+    lanes: Arc<Semaphore>,
+    newest: Mutex<Place>,
+}
+
+impl Default for Packer {
+    fn default() -> Packer {
+        Packer { lanes: Arc::new(Semaphore::new(LANES)), newest: Mutex::default() }
+    }
+}
+
+impl Packer {
+    /// Adds a file's bytes to a pack of at most one block. Returns the pack when it may be uploaded, and the file's part of it.
+    pub async fn join(&self, data: &[u8], block_size: u32) -> (Arc<Pack>, ChunkRange) {
+        let (sealed, position) = self.add(data, block_size);
+        (sealed.await, ChunkRange { position, length: data.len() as u32 })
+    }
+
+    fn add(&self, data: &[u8], block_size: u32) -> (Sealed, u32) {
+        let mut newest = self.newest.locked();
+        let has_room =
+            |pack: &&mut Gathering| pack.files < MAX_PACKED_FILES && pack.data.len() + data.len() <= block_size as usize;
+        if let Some(pack) = newest.locked().as_mut().filter(has_room) {
+            let position = pack.data.len() as u32;
+            pack.data.extend_from_slice(data);
+            pack.files += 1;
+            return (pack.sealed.clone(), position);
+        }
+        *newest = Place::default();
+        let sealed = seal(self.lanes.clone(), newest.clone()).boxed().shared();
+        *newest.locked() = Some(Gathering { data: data.to_vec(), files: 1, sealed: sealed.clone() });
+        // The pack must leave the queue for a lane also if all its writers give up.
+        tokio::spawn(sealed.clone().map(drop));
+        (sealed, 0)
+    }
+}
+
+async fn seal(lanes: Arc<Semaphore>, place: Place) -> Arc<Pack> {
+    let lane = tokio::time::timeout(GATHER_MAX, lanes.acquire_owned()).await.ok().and_then(Result::ok);
+    let Gathering { data, .. } = place.locked().take().expect("a pack is sealed once, after its first file was added");
+    Arc::new(Pack { block: data.into(), upload: Arc::default(), _lane: lane })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn files_gather_only_while_the_lanes_are_taken_and_up_to_a_block() {
+        let packer = Packer::default();
+        let alone = [(); LANES].map(|()| packer.join(b"a", 4).now_or_never().unwrap().0);
+        assert!(alone.iter().all(|pack| pack.block == "a"));
+        let joined = futures::future::join_all(["bc", "de", "f"].map(|data| packer.join(data.as_bytes(), 4))).await;
+        let parts: Vec<(&[u8], u32)> = joined.iter().map(|(pack, part)| (&pack.block[..], part.position)).collect();
+        assert_eq!(parts, [(&b"bcde"[..], 0), (b"bcde", 2), (b"f", 0)]);
+    }
+}
