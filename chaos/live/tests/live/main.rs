@@ -61,6 +61,7 @@ mod packs;
 mod pjdfstest;
 mod posix;
 mod power;
+mod promises;
 mod protocols;
 mod python;
 mod restart;

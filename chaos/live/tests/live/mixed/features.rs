@@ -25,6 +25,8 @@ pub enum Feature {
     DeclaredWorkers,
     /// Small files share objects.
     Packing,
+    /// Mounts go on reading during events. So the promises stay in force under which they have read their neighbours' trees.
+    Promises,
 }
 
 /// The features that are drawn one by one, each with its chance in tenths.
@@ -45,7 +47,11 @@ const CHANCES: [(Feature, u64); 11] = [
 pub type Features = BTreeSet<Feature>;
 
 pub fn all() -> Features {
-    CHANCES.into_iter().map(|(feature, _)| feature).chain([Feature::Close, Feature::DeclaredWorkers, Feature::Packing]).collect()
+    CHANCES
+        .into_iter()
+        .map(|(feature, _)| feature)
+        .chain([Feature::Close, Feature::DeclaredWorkers, Feature::Packing, Feature::Promises])
+        .collect()
 }
 
 pub fn draw(seed: u64, random: &mut Random) -> Features {
@@ -53,6 +59,7 @@ pub fn draw(seed: u64, random: &mut Random) -> Features {
     drawn.extend((!drawn.contains(&Feature::Distant)).then_some(Feature::Close));
     drawn.extend(seed.is_multiple_of(2).then_some(Feature::DeclaredWorkers));
     drawn.extend((!seed.is_multiple_of(3)).then_some(Feature::Packing));
+    drawn.extend((seed % 4 != 1 && !drawn.contains(&Feature::Audit)).then_some(Feature::Promises));
     drawn
 }
 

@@ -24,6 +24,8 @@ const PAUSE_GROWS_BY: Duration = Duration::from_millis(20);
 /// A client that can pack begins each event with so many new files, because chance seldom puts two into one batch.
 /// The first four after a pause are sent at once.
 const FILES_TO_PACK: u32 = 8;
+/// So many lookups before each change make a mount renew its promises, also after a long pause.
+const LOOKUPS: usize = 16;
 
 /// The owner of one directory, which it changes through one door at a time.
 pub struct Tenant {
@@ -168,11 +170,14 @@ impl Run {
                 let Some(client) = client.as_ref() else { continue };
                 clients.push(client);
                 let packs = site.has(Feature::Packing) && client.door == Door::WriteBack;
+                let home = client.directory().filter(|_| site.has(Feature::Promises) && client.door != Door::Confined);
+                let absent = home.map(|home| home.with_file_name("absent"));
                 scope.spawn(move || {
                     for made in 0..CHANGES_MAX {
                         if is_over.load(Ordering::SeqCst) || journal.error().is_some() {
                             break;
                         }
+                        assert!(!absent.iter().cycle().take(LOOKUPS).any(|name| name.exists()));
                         *files += 1;
                         let kind = *random.pick(client.door.kinds());
                         let kind = if packs && made < FILES_TO_PACK { Kind::Create } else { kind };
