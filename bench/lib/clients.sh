@@ -27,6 +27,7 @@ begin_mount() {
       "${program[juicefs]}" mount "${juicefs_options[@]}" --cache-dir "$cache" --cache-size "$cache_mib" "$(redis_url always)" "$at" \
         >>"$dir/$1.log" 2>&1 &
       ;;
+    floor) "$bin/farshore-bench" floor "$top/source" "$at" >>"$dir/$1.log" 2>&1 & ;;
   esac
   mount_pid[$1]=$!
   for _ in $(seq $((mount_max * 10))); do

@@ -25,9 +25,11 @@ tree() { bounded "$long" "$tools/farshore-bench" tree "$@"; }
 # A git repository with small files and a C program. All headers are in the last include directory, so the compiler tries the others in vain.
 make_project() {
   local project=$top/project number
+  rm -rf "$project"
   tree --out "$project" --files "$((files / 2))" >&2
   for number in $(seq "$include_directories"); do
     mkdir "$project/include-$number"
+    touch "$project/include-$number/.keep"
     includes+=("-Iinclude-$number")
   done
   for number in $(seq "$headers"); do
@@ -92,7 +94,7 @@ measure_reads() {
   for who in near far; do unmount "$who"; done
   git_with git-kept --writeback
   git_with git-region --consistency region
-  row "\`git status\` of $((files / 2 + headers + 1)) files" git-far git-near 'at most 1.2'
+  row "\`git status\` of $((files / 2 + headers + include_directories + 1)) files" git-far git-near 'at most 1.2'
   row "the same with git's \`--no-optional-locks\`" unlocked-far unlocked-near ''
   row "the same on mounts with \`--writeback\`" git-kept-far git-kept-near ''
   row "the same on mounts with \`--consistency region\`" git-region-far git-region-near ''
@@ -187,12 +189,11 @@ drain() {
 }
 
 measure_bucket() {
-  local peer
+  local peer juicefs_options=("${juicefs_options[@]}" --writeback)
   heading "with \`--writeback\` and a bucket $bucket_ms ms away" "JuiceFS CE with its \`--writeback\`"
   [ -z "$(no_juicefs)" ] || { not_run "\`tar x\`" "$(no_juicefs)"; return; }
   start_with_far_bucket
   start_juicefs always
-  juicefs_options+=(--writeback)
   for round in $(seq "$rounds"); do
     say "bucket, round $round"
     for peer in $(in_turn farshore juicefs); do

@@ -5,12 +5,14 @@
 //! waits until no block is owed, `merged` until a file's small extents are merged. `etcd-puts` runs the same load on etcd.
 //! `unlinks` removes files, and `beside` creates them while a command runs.
 //! `tree` and `jumps` are loads on any directory. `report` creates the committed result files from the parts of a run.
+//! `floor` is a minimal FUSE file system.
 
 mod beside;
 mod cpu;
 mod error;
 mod etcd;
 mod failover;
+mod floor;
 mod idle;
 mod lag;
 mod load;
@@ -74,6 +76,8 @@ enum Verb {
     EtcdPuts(etcd::Args),
     /// Writes a tree of small files, the same tree in each run
     Tree(tree::Args),
+    /// Mounts a copy of a tree from memory, which shows the least that FUSE costs
+    Floor(floor::Args),
     /// Creates a directory with many names, without a mount
     Names(names::Args),
     /// Measures how long `seekdir` and `readdir` take at random positions of a directory
@@ -124,6 +128,7 @@ async fn run(verb: Verb) -> Result<(), BenchError> {
         Verb::Tree(args) => print(&tree::run(&args)?),
         Verb::Names(args) => print(&names::run(args).await?),
         Verb::Jumps(args) => print(&names::jump(&args)?),
+        Verb::Floor(args) => floor::run(&args)?,
         Verb::Report(args) => report::run(&args)?,
     }
     Ok(())
