@@ -37,7 +37,6 @@ pub struct Mount {
     is_dead: AtomicBool,
     is_paused: AtomicBool,
     breaks_lines: AtomicBool,
-    is_deaf: AtomicBool,
 }
 
 /// Where to connect after a connection has ended.
@@ -59,7 +58,6 @@ impl Mount {
             is_dead: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
             breaks_lines: AtomicBool::new(false),
-            is_deaf: AtomicBool::new(false),
         });
         for source in [Source::Primary, Source::Region] {
             drop(SimRuntime::spawn(mount.clone().keep_connected(source)));
@@ -88,11 +86,6 @@ impl Mount {
     /// Stops the mount and its programs, while its clock runs on.
     pub fn pause(&self, is_paused: bool) {
         self.is_paused.store(is_paused, Ordering::Relaxed);
-    }
-
-    /// Holds back all that the mount would receive, also the end of a connection, while its programs run on.
-    pub fn deafen(&self, is_deaf: bool) {
-        self.is_deaf.store(is_deaf, Ordering::Relaxed);
     }
 
     pub fn break_lines(&self, breaks: bool) {
@@ -208,7 +201,7 @@ impl Mount {
     async fn next_frame(&self, received: impl Future<Output = Option<ServerFrame>> + Send) -> Option<Out> {
         let since_us = now_us();
         let message = SimRuntime::timeout(SILENCE_MAX, received).await;
-        while self.is_alive() && self.is_deaf.load(Ordering::Relaxed) {
+        while self.is_alive() && self.session().is_cut_off {
             SimRuntime::sleep(PAUSE).await;
         }
         let message = message.ok()??;

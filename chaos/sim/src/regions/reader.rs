@@ -50,16 +50,16 @@ fn listeners(world: &World) -> Vec<Arc<Mount>> {
 pub fn before_change(world: &Arc<World>, writer: usize, file: u32) {
     for mount in listeners(world) {
         let world = world.clone();
-        drop(SimRuntime::spawn(async move {
-            let opened_us = now_us();
-            match open(&world, &mount, writer, file).await {
-                Some(ino) if world.script.holds && mount.client.role == Role::Rereader && world.writes_through(writer) => {
-                    hold(&world, &mount, (writer, file), ino, opened_us).await;
-                }
-                Some(ino) => mount.session().end_use(ino),
-                None => {}
-            }
-        }));
+        drop(SimRuntime::spawn(async move { read(&world, &mount, writer, file).await }));
+    }
+}
+
+/// Opens all files of all writers at once, and holds them for a while.
+pub fn hold_all(world: &Arc<World>, mount: &Arc<Mount>) {
+    let writers = world.history().writers.len();
+    for file in (0..writers).flat_map(|writer| (0..FILES).map(move |file| (writer, file))) {
+        let (world, mount) = (world.clone(), mount.clone());
+        drop(SimRuntime::spawn(async move { hold(&world, &mount, file).await }));
     }
 }
 
@@ -186,15 +186,14 @@ pub async fn hold_files(world: Arc<World>, mount: Arc<Mount>) {
         world.dawdle(REREAD_US).await;
         let is_wanted = |other: u32| other != mount.number && world.client_of(other).role == Role::Writer;
         let Some((writer, _)) = any_writer(&world, is_wanted) else { continue };
-        let (file, opened_us) = (world.common.dice.below(u64::from(BUSY_FILES)) as u32, now_us());
-        if let Some(ino) = open(&world, &mount, writer, file).await {
-            hold(&world, &mount, (writer, file), ino, opened_us).await;
-        }
+        hold(&world, &mount, (writer, world.common.dice.below(u64::from(BUSY_FILES)) as u32)).await;
     }
 }
 
-/// Reads an open file for a while, and closes it.
-async fn hold(world: &Arc<World>, mount: &Mount, (writer, file): (usize, u32), ino: Ino, opened_us: u64) {
+/// Opens a file, reads it for a while, and closes it.
+async fn hold(world: &Arc<World>, mount: &Mount, (writer, file): (usize, u32)) {
+    let opened_us = now_us();
+    let Some(ino) = open(world, mount, writer, file).await else { return };
     let end_us = now_us() + world.common.dice.between(HOLD_US.0, HOLD_US.1);
     while mount.is_alive() && now_us() < end_us {
         world.dawdle(REREAD_US).await;

@@ -16,7 +16,7 @@ pub enum Role {
     /// They only write, and the mount keeps their changes back.
     WriteBack,
     Reader,
-    /// They read all files again and again, and keep those open that are about to change.
+    /// They read all files again and again.
     Rereader,
     /// They only read, and the mount asks its region however late that is. A real mount would turn to the primary, and so hide a mirror
     /// that breaks law 34.
@@ -58,8 +58,8 @@ pub enum Step {
     /// Lets the mounts' connections to the primary break often while a request is unanswered.
     BreakLines,
     PauseMounts(ClusterId),
-    /// Holds back what the mounts of [`Role::Rereader`] would receive, so that they hear of no recall and of no new leader.
-    DeafenReaders,
+    /// Cuts off the mounts of [`Role::Rereader`], whose programs run on. They hear of no recall and of no new leader.
+    CutOffReaders,
     KillMounts(ClusterId),
     /// Starts a further mount.
     Mount(Client),
@@ -82,7 +82,7 @@ impl Step {
                 | Step::Cut(..)
                 | Step::Separate(..)
                 | Step::PauseMounts(_)
-                | Step::DeafenReaders
+                | Step::CutOffReaders
         )
     }
 }
@@ -175,7 +175,7 @@ impl Script {
             Script::failover(),
             Script::write_back(),
             Script::write_back_failover(),
-            Script::deaf_holder(),
+            Script::cut_off_holder(),
             Script::holder_and_new_leader(),
             Script::holder_and_switchover(),
             Script::holder_in_a_late_region(),
@@ -322,24 +322,27 @@ impl Script {
 
 /// Mounts that read under promises of their own.
 impl Script {
-    /// A mount has promises on the directories of several writers. It stops hearing, and then `event` happens.
-    fn deafened(name: &'static str, before: Step, event: Step) -> Script {
+    /// A mount has promises on the directories of several writers. It is cut off, and then `event` happens.
+    fn cut_off(name: &'static str, before: Step, event: Step) -> Script {
         let writer = strict(US, Role::Writer);
-        let steps = [before, Step::DeafenReaders, event, Step::Wait(1_800), Step::Heal, Step::Wait(1_000)];
-        Script { browses: false, ..Script::new(name, &[strict(US, Role::Rereader), writer, writer, writer], &steps) }
+        // It comes after the writers have made their directories, so that it keeps its promise for the root.
+        let reader = Step::Mount(strict(US, Role::Rereader));
+        let steps =
+            [before, reader, Step::Wait(2_000), Step::CutOffReaders, event, Step::Wait(1_800), Step::Heal, Step::Wait(1_000)];
+        Script { browses: false, attention: 300, ..Script::new(name, &[writer; 3], &steps) }
     }
 
-    /// The mount goes on opening files, which change and lose their names.
-    pub fn deaf_holder() -> Script {
-        Script { holds: true, ..Script::deafened("deaf_holder", PAST_GRACE, Step::Wait(0)) }
+    /// The mount opens files, which change and lose their names.
+    pub fn cut_off_holder() -> Script {
+        Script { holds: true, ..Script::cut_off("cut_off_holder", Step::Wait(7_000), Step::Wait(500)) }
     }
 
     pub fn holder_and_new_leader() -> Script {
-        Script::deafened("holder_and_new_leader", WARM, Step::TransferLead(US))
+        Script::cut_off("holder_and_new_leader", Step::Wait(1_000), Step::TransferLead(US))
     }
 
     pub fn holder_and_switchover() -> Script {
-        Script::deafened("holder_and_switchover", WARM, Step::Switchover(EU))
+        Script::cut_off("holder_and_switchover", Step::Wait(1_000), Step::Switchover(EU))
     }
 
     /// Mounts get promises from the primary for directories whose last changes their region lacks.

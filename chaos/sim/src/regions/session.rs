@@ -88,6 +88,8 @@ pub struct Session {
     client: Client,
     streams: Streams<(u64, Outcome)>,
     holder: Holder,
+    /// Whether the mount is cut off without knowing it.
+    pub is_cut_off: bool,
     /// The source that the trace has named last.
     source: Source,
     id: SessionId,
@@ -128,6 +130,7 @@ impl Session {
             source: streams.source(),
             streams,
             holder,
+            is_cut_off: false,
             id,
             is_known: false,
             generation: 0,
@@ -307,7 +310,7 @@ impl Session {
 
     /// Without a connection the frame is dropped. A connection that takes no more frames ends.
     fn send(&mut self, source: Source, message: In) {
-        if self.line(source).as_ref().is_some_and(|line| line.send.try_send(frame(message)).is_err()) {
+        if !self.is_cut_off && self.line(source).as_ref().is_some_and(|line| line.send.try_send(frame(message)).is_err()) {
             self.lose(source);
         }
     }

@@ -2,10 +2,11 @@
 
 use super::script::{Client, Role, Step};
 use super::world::World;
-use super::{FULL_SYNC_EVERY_US, wait_until};
+use super::{FULL_SYNC_EVERY_US, reader, wait_until};
 use crate::nodes::{self, Loss};
 use crate::trace::now_us;
 use crate::world::look;
+use farshore_client::streams::Source;
 use farshore_types::{ClusterId, Freeze, Rank};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::handover::{At, Failover, HandoverCall};
@@ -68,7 +69,14 @@ impl Troubles {
             }
             Step::BreakLines => world.mounts().iter().for_each(|mount| mount.break_lines(true)),
             Step::PauseMounts(region) => mounts_in(region).for_each(|mount| mount.pause(true)),
-            Step::DeafenReaders => world.mounts().iter().for_each(|mount| mount.deafen(mount.client.role == Role::Rereader)),
+            Step::CutOffReaders => {
+                for mount in world.mounts().into_iter().filter(|mount| mount.client.role == Role::Rereader) {
+                    mount.session().is_cut_off = true;
+                    if world.script.holds {
+                        reader::hold_all(&world, &mount);
+                    }
+                }
+            }
             Step::KillMounts(region) => {
                 for mount in mounts_in(region).filter(|mount| mount.client.role != Role::Probe) {
                     mount.kill();
@@ -103,7 +111,10 @@ impl Troubles {
         common.oracle.storages().iter().for_each(|node| node.disk.flush_every(0));
         for mount in world.mounts() {
             mount.pause(false);
-            mount.deafen(false);
+            if std::mem::take(&mut mount.session().is_cut_off) {
+                // The connections have lost frames.
+                [Source::Primary, Source::Region].into_iter().for_each(|source| mount.session().lose(source));
+            }
             mount.break_lines(false);
         }
         for at in std::mem::take(&mut self.killed_nodes) {

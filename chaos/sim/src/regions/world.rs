@@ -65,11 +65,6 @@ impl World {
         self.mounts.locked()[mount as usize].client
     }
 
-    pub fn writes_through(&self, writer: usize) -> bool {
-        let mount = self.history().writers[writer].mount;
-        self.client_of(mount).role == Role::Writer
-    }
-
     pub fn has_failed_over(&self) -> bool {
         self.has_failed_over.load(Ordering::Relaxed)
     }

@@ -121,17 +121,17 @@ fn law_10_a_lease_that_goes_back_before_its_changes_are_committed_is_found() {
 
 #[test]
 fn law_29_a_reply_that_waits_for_no_holder_is_found() {
-    is_found(Fault::Promises(PromiseFault::RecallNotAwaited), &Script::deaf_holder(), &[CLOSE_TO_OPEN]);
+    is_found(Fault::Promises(PromiseFault::RecallNotAwaited), &Script::cut_off_holder(), &[CLOSE_TO_OPEN]);
 }
 
 #[test]
 fn law_29_a_holder_that_trusts_expired_promises_is_found() {
-    is_found(Fault::Holder(HolderFault::AgeIgnored), &Script::deaf_holder(), &[CLOSE_TO_OPEN]);
+    is_found(Fault::Holder(HolderFault::AgeIgnored), &Script::cut_off_holder(), &[CLOSE_TO_OPEN]);
 }
 
 #[test]
 fn law_29_a_purge_that_waits_for_no_holder_is_found() {
-    is_found(Fault::Promises(PromiseFault::OpensNotAwaited), &Script::deaf_holder(), &[OPEN_FILE]);
+    is_found(Fault::Promises(PromiseFault::OpensNotAwaited), &Script::cut_off_holder(), &[OPEN_FILE]);
 }
 
 #[test]

@@ -122,7 +122,7 @@ fn script_of_write_back_in_a_failover_holds() {
 
 #[test]
 fn script_of_a_holder_that_hears_no_recall_holds() {
-    for script in [Script::deaf_holder(), Script::holder_and_new_leader(), Script::holder_and_switchover()] {
+    for script in [Script::cut_off_holder(), Script::holder_and_new_leader(), Script::holder_and_switchover()] {
         holds(&script, &[]);
     }
 }
