@@ -465,8 +465,8 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
         });
         let commits = ops
             .iter()
-            .filter_map(AnyOp::basic)
-            .any(|op| matches!(op, Op::CommitSlices { .. } | Op::CommitAppend { .. } | Op::AppendSlices { .. }));
+            .filter_map(|op| op.effective().filter(|_| !matches!(op, AnyOp::Basic(Op::Journal { .. }))))
+            .any(|op| matches!(*op, Op::CommitSlices { .. } | Op::CommitAppend { .. } | Op::AppendSlices { .. }));
         if commits && ordered(&state.faults.older_epoch) {
             // A new epoch begins just before the commit arrives.
             let count = state.read(|kv| header(kv).unwrap().lineage.0.len()) as u16;

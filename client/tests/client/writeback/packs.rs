@@ -1,6 +1,7 @@
 //! Small files that share objects: how they are written, changed, read and repacked.
 
 use super::*;
+use farshore_client::FileHandle;
 
 const LENGTH: usize = 4000;
 
@@ -93,30 +94,56 @@ async fn law_32_repacked_files_are_read_from_either_pack_alone() {
     }
 }
 
-/// One thread, so that all closes begin before any upload ends.
+async fn written_files(volume: &Volume, count: u64) -> Vec<FileHandle> {
+    let mut files = Vec::new();
+    for number in 0..count {
+        files.push(volume.create(ROOT, number.to_string().as_bytes(), 0o644, (0, 0), READ_WRITE).await.unwrap().0);
+    }
+    for (number, file) in (0..).zip(&files) {
+        volume.write(file, 0, pattern(number, LENGTH).into()).await.unwrap();
+    }
+    files
+}
+
+/// On one thread, all closes begin before any upload ends.
+async fn close_together(volume: &Volume, files: &[FileHandle]) -> Vec<Result<(), FsError>> {
+    tokio::task::unconstrained(futures::future::join_all(files.iter().map(|file| volume.flush(file)))).await
+}
+
 #[tokio::test]
 async fn concurrent_closes_share_a_pack_and_a_refused_file_fails_alone() {
     let world = packing_world(4 << 20).await;
     let (volume, other) = (world.client("us-east").await, world.client("eu-west").await);
-    let mut files = Vec::new();
-    for number in 0..40 {
-        let (file, _) = volume.create(ROOT, number.to_string().as_bytes(), 0o644, (0, 0), OpenFlags::READ_WRITE).await.unwrap();
-        files.push((number, file));
-    }
-    other.session().call(Op::SetFlags { ino: files[2].1.ino(), flags: farshore_types::InodeFlags::IMMUTABLE }).await.unwrap();
-    for (number, file) in &files {
-        volume.write(file, 0, pattern(*number, LENGTH).into()).await.unwrap();
-    }
-    let closes = futures::future::join_all(files.iter().map(|(_, file)| volume.flush(file)));
-    let closed = tokio::task::unconstrained(closes).await;
+    let files = written_files(&volume, 40).await;
+    other.session().call(Op::SetFlags { ino: files[2].ino(), flags: InodeFlags::IMMUTABLE }).await.unwrap();
+    let closed = close_together(&volume, &files).await;
     assert_eq!((0..40).filter(|at| closed[*at].is_err()).collect::<Vec<_>>(), [2]);
     assert_eq!(volume.counters().bucket_puts(), 3, "two files have found a free lane");
     assert_files(&other, (0..40).filter(|number| *number != 2)).await;
     let mut grown = pattern(9, LENGTH);
     for _ in 0..20 {
-        volume.write(&files[9].1, grown.len() as u64, b"more"[..].into()).await.unwrap();
-        volume.fsync(&files[9].1).await.unwrap();
+        volume.write(&files[9], grown.len() as u64, b"more"[..].into()).await.unwrap();
+        volume.fsync(&files[9]).await.unwrap();
         grown.extend(b"more");
     }
     assert!(content(&other, "9").await == grown);
+}
+
+#[tokio::test]
+async fn law_10_a_packed_commit_whose_outcome_is_unknown_does_not_undo_a_later_change() {
+    let world = packing_world(4 << 20).await;
+    let config = farshore_client::ClientConfig { call_timeout: std::time::Duration::from_secs(3), ..world.config("us-east") };
+    let volume = Volume::connect(config).await.unwrap();
+    let files = written_files(&volume, 5).await;
+    let state = &world.cluster.state;
+    *state.faults.late_to.lock().unwrap() = state.read(|kv| farshore_meta::session_ids(kv).unwrap().pop());
+    // These two take the lanes, and never come to their commits.
+    let mut first = Box::pin(close_together(&volume, &files[..2]));
+    assert!(futures::FutureExt::now_or_never(&mut first).is_none());
+    assert!(close_together(&volume, &files[2..]).await.iter().all(Result::is_err));
+    let (other, packed) = (world.client("eu-west").await, &files[2]);
+    assert!(other.truncate(packed.ino(), 1).await.unwrap().flags.has_any(InodeFlags::PARTIAL_SLICES));
+    *state.faults.late_to.lock().unwrap() = None;
+    volume.fsync(packed).await.unwrap();
+    assert_eq!(content(&other, "2").await, pattern(2, LENGTH)[..1]);
 }
