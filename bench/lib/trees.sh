@@ -39,7 +39,7 @@ compile_project() (
 
 # A worker copies the packs of the tree, and rclone the objects that JuiceFS CE has made of the same files.
 copy_tree() {
-  local slots=16 worker_pid=''
+  local slots=16
   farshore replication resume >&2
   record copy-farshore worker_copy
   farshore replication pause >&2
@@ -70,7 +70,7 @@ measure_trees() {
   for _ in $(seq $(((files + 99) / 100))); do head -n 100 "$top/order-2"; done >"$top/hot"
   start_with_far_bucket
   farshore config --packing on >&2
-  [ -n "$(no_juicefs)" ] || { start_juicefs always && compared+=(juicefs); }
+  [ -n "$(no_juicefs)" ] || { start_juicefs always; compared+=(juicefs); }
   for round in $(seq "$rounds"); do
     for load in untar_tree read_tree remove_tree clone_project compile_project; do
       say "$load, round $round"

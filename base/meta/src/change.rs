@@ -109,7 +109,7 @@ pub struct Changes {
     pub unawaited: Vec<Scope>,
     /// The new inodes, each after its directory.
     pub made: Vec<(Ino, Ino)>,
-    /// The directories that have got a name through which paths can lead: that of a directory or of a symbolic link.
+    /// The directories that have got a name which leads out of their scope: that of a directory, a symbolic link or a hard link.
     pub branched: Vec<Ino>,
     pub events: Vec<Event>,
     /// Set by a rewind: the index that is now the last one.

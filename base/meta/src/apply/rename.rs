@@ -174,6 +174,7 @@ impl Apply<'_> {
             self.count_link(ino, from, false)?;
             self.count_link(ino, to, true)?;
         }
+        self.changes.branched.extend((inode.parent != to).then_some(to));
         inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));

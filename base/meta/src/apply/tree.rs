@@ -173,6 +173,7 @@ impl Apply<'_> {
         } else {
             self.count_link(ino, new_parent, true)?;
         }
+        self.changes.branched.extend((inode.parent != new_parent).then_some(new_parent));
         inode.nlink += 1;
         inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;

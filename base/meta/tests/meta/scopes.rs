@@ -57,3 +57,18 @@ fn law_29_no_promise_covers_a_leased_inode_and_an_access_time_recalls_without_a_
     assert_eq!([above(b, Ino::ROOT, 2), above(b, b, 2)], [Some(vec![a]), Some(vec![])]);
     assert_eq!([above(b, Ino::ROOT, 1), above(a, b, 9), above(ino, a, 9)], [None, None, None]);
 }
+
+#[test]
+fn law_29_apply_names_the_directories_whose_new_name_leads_elsewhere() {
+    let mut h = History::newest();
+    let [a, b] = ["a", "b"].map(|name| h.make(Ino::ROOT, name, NewNode::Directory));
+    let ino = h.make(a, "f", NewNode::File);
+    for (op, branched) in [
+        (rename(a, "f", b, "f", RenameMode::Replace), vec![]),
+        (link(ino, a, "g"), vec![a]),
+        (rename(a, "g", a, "h", RenameMode::Replace), vec![a]),
+        (rename(Ino::ROOT, "a", b, "a", RenameMode::Replace), vec![b]),
+    ] {
+        assert_eq!(h.apply_op(ALICE, op).changes.branched, branched);
+    }
+}

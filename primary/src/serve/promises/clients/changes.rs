@@ -142,14 +142,18 @@ impl ClientGrantor {
         table.exposed.insert((recall.serial, ino));
     }
 
-    /// A client's own change needs no hold, because the recall reaches it before the reply.
+    /// A client never waits for itself, because its recalls reach it before its replies.
     fn hold(&mut self, writer: Writer, connection: Connection, recall: Recall, now: LocalTime) {
         let (Some(Change { index, by, holds_everybody }), Some(until), terms) =
             (writer, recall.until, self.tables[&connection].terms)
         else {
             return;
         };
-        if terms.is_binding && by != terms.session && now < until && !plant::has(PromiseFault::RecallNotAwaited) {
+        if terms.is_binding
+            && (holds_everybody || by != terms.session)
+            && now < until
+            && !plant::has(PromiseFault::RecallNotAwaited)
+        {
             let holds = self.holds.entry((!holds_everybody).then_some(by)).or_default();
             holds.entry((connection, recall.serial)).or_insert(Hold { index, since_us: now, until });
         }

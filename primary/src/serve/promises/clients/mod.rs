@@ -243,8 +243,9 @@ impl ClientGrantor {
 
     /// Whether the session's reply of the entry `index` must wait.
     pub fn holds(&self, session: SessionId, index: LogIndex) -> bool {
-        let mut holds = [None, Some(session)].into_iter().filter_map(|of| self.holds.get(&of)).flat_map(BTreeMap::values);
-        !self.unheard.0.is_empty() || holds.any(|hold| hold.index <= index)
+        let mut holds = [None, Some(session)].into_iter().filter_map(|of| self.holds.get(&of)).flatten();
+        let is_own = |connection| self.tables.get(connection).is_some_and(|table| table.terms.session == session);
+        !self.unheard.0.is_empty() || holds.any(|((connection, _), hold)| hold.index <= index && !is_own(connection))
     }
 
     /// Whether a client may trust a promise that was recalled, or that an earlier leader has given.

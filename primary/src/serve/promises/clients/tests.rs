@@ -142,11 +142,11 @@ fn law_27_a_client_has_a_bounded_table_which_ends_with_its_session() {
 
 #[test]
 fn law_29_a_new_subdirectory_holds_all_writers_because_any_may_write_below_it() {
-    for branched in [vec![], vec![DIR]] {
+    for (by, branched) in [(WRITER, vec![]), (WRITER, vec![DIR]), (READER, vec![DIR])] {
         let (mut grantor, is_held) = (promised(TERMS), !branched.is_empty());
-        let scopes = vec![(WRITER, Scope::Changed { ino: DIR, directory: DIR })];
+        let scopes = vec![(by, Scope::Changed { ino: DIR, directory: DIR })];
         apply(&mut grantor, Changes { scopes, branched, ..Changes::default() }, 1);
-        assert_eq!([WRITER, OTHER].map(|session| grantor.holds(session, INDEX)), [true, is_held]);
+        assert_eq!([WRITER, OTHER, READER].map(|session| grantor.holds(session, INDEX)), [true, is_held, false]);
     }
 }
 
