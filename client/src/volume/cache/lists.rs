@@ -5,7 +5,7 @@
 //! The lists of crowded and of wasteful chunks are not kept: a merge replaces them, and the version stays. A repack or a salvage can
 //! replace any list. A reader that has missed its invalidation finds the old blocks gone, and asks again.
 
-use crate::promises::DEFAULT_METADATA_CACHE;
+use crate::session::promises::DEFAULT_METADATA_CACHE;
 use farshore_types::promise::FoundSlices;
 use farshore_types::{CROWDED, ExtentView, Ino, LogIndex, is_wasteful};
 use std::sync::Arc;
