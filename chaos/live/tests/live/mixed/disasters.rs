@@ -3,7 +3,7 @@
 use super::client::{Door, shell};
 use super::features::Feature::*;
 use super::journal::Journal;
-use super::run::{Run, Stage};
+use super::run::{Run, Stage, read_tenants};
 use super::{Event, region};
 use crate::handovers::wait_follows;
 use farshore_live::wait_for;
@@ -129,6 +129,7 @@ fn shift_clocks_of_clients(stage: &mut Stage) {
 }
 
 /// No change may hang. A mount with write-back then loses what it has kept back since its last fsync, and nothing else is lost.
+/// If it goes on without its journal, the loss is a gap in its changes, and the conflict directory must name each file of that gap.
 fn kill_disks_of_clients(run: &mut Run) {
     run.under_load(|stage| {
         stage
@@ -143,7 +144,14 @@ fn kill_disks_of_clients(run: &mut Run) {
         farshore_live::process::wait_gone(client.pid().unwrap(), SOON);
         fs::remove_dir_all(&client.cache).unwrap();
     }
-    run.collect_leftovers();
+    let list = run.collect_leftovers();
+    let trees = read_tenants(&run.site.inspect().join("tenants"));
+    for (tenant, found) in run.tenants.iter_mut().zip(trees) {
+        if tenant.journal.explain(&found).is_empty() && tenant.journal.lacks_only(&list, &found) {
+            run.site.tell(format_args!("{} has lost what is listed: {list}", tenant.name));
+            tenant.journal = Journal::after(found);
+        }
+    }
     run.compare(Journal::durable);
 }
 

@@ -38,6 +38,11 @@ pub fn name_of(path: &str) -> &str {
     path.rsplit('/').next().unwrap()
 }
 
+/// The words of a list of losses, among which are the names of its files.
+pub fn words(list: &str) -> impl Iterator<Item = &str> {
+    list.split(|letter: char| !letter.is_alphanumeric())
+}
+
 impl Journal {
     pub fn after(tree: Tree) -> Journal {
         Journal { entries: vec![], trees: vec![tree] }
@@ -87,6 +92,18 @@ impl Journal {
             }
         }
         all
+    }
+
+    /// Whether a tree has every acknowledged change, apart from the files of those that were not durable and that a list of losses names.
+    pub fn lacks_only(&self, list: &str, found: &Tree) -> bool {
+        let listed: BTreeSet<&str> = words(list).collect();
+        let at_risk = (0..self.entries.len()).filter(|entry| !self.entries[*entry].is_durable || *entry == self.acknowledged());
+        let lost: BTreeSet<&str> =
+            at_risk.map(|entry| self.names_of(entry)).filter(|names| !names.is_disjoint(&listed)).flatten().collect();
+        let rest = |tree: &Tree| -> Tree {
+            tree.clone().into_iter().filter(|(path, _)| !path.split('/').any(|name| lost.contains(name))).collect()
+        };
+        is_between(&rest(found), &self.trees[self.acknowledged()..].iter().map(rest).collect::<Vec<_>>())
     }
 
     /// Whether an entry has left the tree as it was. A tool may not even send such a change.
@@ -173,6 +190,17 @@ mod tests {
         assert_eq!(least_loss(&[("a", b"ned", 0o600)]), Some(vec![1, 2, 3]));
         assert_eq!(least_loss(&[("a", b"old", 0o600), ("c", b"old", 0o600)]), Some(vec![1, 2]));
         assert_eq!(journal().names_of(1), BTreeSet::from(["a", "b"]));
+    }
+
+    #[test]
+    fn a_list_excuses_only_the_files_that_it_names_and_no_durable_change() {
+        let mut journal = journal();
+        let mut found = journal.tree().clone();
+        found.get_mut("b").unwrap().content = text(b"old");
+        assert!(!journal.lacks_only("lost write\t/a", &found));
+        journal.entries.iter_mut().for_each(|entry| entry.is_durable = false);
+        assert!(journal.lacks_only("lost write\t/a", &found));
+        assert!(!journal.lacks_only("lost write\t/c", &found));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::client::{Client, Door, as_file, shell};
 use super::commands;
 use super::features::Feature;
-use super::journal::{Explanation, Journal, name_of};
+use super::journal::{Explanation, Journal, name_of, words};
 use super::run::{Run, Stage, read_tenants};
 use super::site::Site;
 use super::tree::{self, Content, Tree};
@@ -264,12 +264,7 @@ impl Loss {
         let (home, journal) = (&self.home, &self.journal);
         let lines = manifest["lines"].as_array().unwrap().iter();
         let paths: Vec<&str> = lines.flat_map(|line| [&line["path"], &line["to"]]).filter_map(Value::as_str).collect();
-        let named: BTreeSet<&str> = paths
-            .iter()
-            .copied()
-            .chain([leftovers])
-            .flat_map(|text| text.split(|letter: char| !letter.is_alphanumeric()))
-            .collect();
+        let named: BTreeSet<&str> = paths.iter().copied().chain([leftovers]).flat_map(words).collect();
         let unnamed = |it: &Explanation| -> Vec<usize> {
             it.lost
                 .iter()
