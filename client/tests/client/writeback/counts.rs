@@ -64,7 +64,7 @@ async fn a_hundred_small_files_cost_about_one_entry_and_less_than_one_object() {
         kv.scan(Space::Shared, &[], None).unwrap().map(Result::unwrap).map(|(key, row)| key.len() + row.len()).sum()
     };
     let state: usize = world.cluster.state.read(sizes);
-    assert_per_file("bytes of state", state as u64, 200.0);
+    assert_per_file("bytes of state", state as u64, 120.0);
 
     let overwrite = async |volume: &Volume| {
         for ino in &files {
