@@ -83,7 +83,7 @@ impl Journal {
                 all.push(Explanation { kept, lost: (kept..self.acknowledged()).collect() });
             }
             let Some(last) = self.entries.last().filter(|_| kept + 1 < count) else { continue };
-            let mut on_top: Vec<Tree> = versions.iter().map(|tree| last.change.applied_to(tree)).collect();
+            let mut on_top: Vec<Tree> = versions.iter().map(|tree| self.last_change_in(tree).applied_to(tree)).collect();
             if last.error.is_some() && last.change.has_steps() {
                 on_top.extend(versions);
             }
@@ -92,6 +92,24 @@ impl Journal {
             }
         }
         all
+    }
+
+    /// The last change as it reaches an earlier tree. A call that has found its file still changes that file if a rename of it is lost.
+    fn last_change_in(&self, tree: &Tree) -> Change {
+        let last = self.entries.len() - 1;
+        let mut change = self.entries[last].change.clone();
+        if let Change::Write { path, .. }
+        | Change::Truncate { path, .. }
+        | Change::Chmod { path, .. }
+        | Change::Chown { path }
+        | Change::SetAcl { path } = &mut change
+            && !tree.contains_key(path)
+            && let Some(meant) = self.trees[last].get(path)
+            && let Some((earlier, _)) = tree.iter().find(|(_, node)| node.inode == meant.inode)
+        {
+            path.clone_from(earlier);
+        }
+        change
     }
 
     /// Whether a tree has every acknowledged change, apart from the files of those that were not durable and that a list of losses names.
@@ -201,6 +219,15 @@ mod tests {
         journal.entries.iter_mut().for_each(|entry| entry.is_durable = false);
         assert!(journal.lacks_only("lost write\t/a", &found));
         assert!(!journal.lacks_only("lost write\t/c", &found));
+    }
+
+    #[test]
+    fn the_last_write_follows_its_file_when_a_rename_is_lost() {
+        let mut journal = journal();
+        let change = Change::Write { path: "b".into(), offset: 5, data: text(b"!") };
+        journal.record(Entry { change, error: None, is_durable: true });
+        let found = Tree::from([("a".to_owned(), journal.tree()["b"].clone())]);
+        assert_eq!(journal.explain(&found).pop(), Some(Explanation { kept: 2, lost: vec![2, 3] }));
     }
 
     #[test]
