@@ -135,90 +135,93 @@ impl Leader {
     }
 }
 
-/// Adds a possible action with its effect.
-type Add<'a> = &'a mut dyn FnMut(bool, Action, &dyn Fn(&mut State));
+type Steps<'a> = super::Steps<'a, Action, State>;
 
 impl Holders {
     fn has(&self, plant: Plant) -> bool {
         self.plant == Some(plant)
     }
 
-    fn cluster(&self, state: &State, add: Add) {
-        add(true, Action::Tick, &|next| {
+    fn cluster(&self, state: &State, steps: &mut Steps) {
+        steps.add(true, Action::Tick, |next| {
             (next.is_unheard, next.client.is_renewed) = (false, false);
             next.leaders.iter_mut().for_each(|leader| (leader.is_renewed, leader.holds) = (false, false));
             next.client.request = next.client.request.map(|request| Request { is_recent: false, ..request });
         });
         let first = state.leaders[0];
-        add(self.is_switchover, Action::Suspend, &|next| {
+        steps.add(self.is_switchover, Action::Suspend, |next| {
             next.leaders[0].is_suspended = true;
             next.leaders[0].recall();
         });
         let is_drained = first.is_suspended && (!first.holds || self.has(Plant::FreezeNotDelayed));
-        add(state.leader == 0 && (!self.is_switchover || is_drained), Action::Elect, &|next| {
+        steps.add(state.leader == 0 && (!self.is_switchover || is_drained), Action::Elect, |next| {
             next.is_listed &= !self.is_switchover;
             (next.leader, next.is_unheard, next.leaders[1].applied) = (1, next.is_listed, first.applied);
         });
-        add(true, Action::Close, &|next| {
+        steps.add(true, Action::Close, |next| {
             next.leaders[0].is_closed = true;
             if self.has(Plant::ForgottenAtClose) {
                 next.leaders[0].table = Table::None;
             }
         });
-        add(state.client.leader < state.leader, Action::Reconnect, &|next| {
+        steps.add(state.client.leader < state.leader, Action::Reconnect, |next| {
             next.client = Client { leader: 1, ..Client::default() }
         });
-        add(state.client.leader == 1 || self.has(Plant::HelloBelieved), Action::Return, &|next| next.is_unheard = false);
+        steps.add(state.client.leader == 1 || self.has(Plant::HelloBelieved), Action::Return, |next| next.is_unheard = false);
         let is_renewing =
             state.client.leader == state.leader && state.client.request.is_some_and(|it| it.is_proven && !it.is_answered);
-        add(!state.leaders[state.leader].is_renewed && !state.is_unheard && !is_renewing, Action::Unlist, &|next| {
+        steps.add(!state.leaders[state.leader].is_renewed && !state.is_unheard && !is_renewing, Action::Unlist, |next| {
             next.is_listed = false
         });
-        add(!state.leaders[state.leader].applied, Action::Commit, &|next| {
+        steps.add(!state.leaders[state.leader].applied, Action::Commit, |next| {
             next.leaders[state.leader].applied = true;
             next.leaders[state.leader].recall();
         });
         for (at, leader) in state.leaders.iter().enumerate() {
             let is_held = leader.holds || (at == 1 && state.is_unheard);
-            add(leader.applied && !is_held, Action::Reply(at), &|next| next.has_returned = true);
+            steps.add(leader.applied && !is_held, Action::Reply(at), |next| next.has_returned = true);
         }
     }
 
-    fn client(&self, state: &State, add: Add) {
+    fn client(&self, state: &State, steps: &mut Steps) {
         let (client, at) = (state.client, state.client.leader);
         let (leader, leads) = (state.leaders[at], at == state.leader);
         for index in [false, state.leaders[state.leader].applied] {
             let is_covered = client.promise.is_some_and(|from| index || !from || self.has(Plant::OldAnswerKept));
-            add(is_covered, Action::Keep(index), &|next| next.client.kept = Some(index));
+            steps.add(is_covered, Action::Keep(index), |next| next.client.kept = Some(index));
         }
         let is_behind_answer = client.request.is_some_and(|request| request.is_answered && !request.follows_recall);
-        add(leader.table == Table::Recalling && !is_behind_answer, Action::TakeRecall, &|next| {
+        steps.add(leader.table == Table::Recalling && !is_behind_answer, Action::TakeRecall, |next| {
             (next.client.promise, next.client.kept, next.leaders[at].table) = (None, None, Table::Obeyed);
         });
-        add(leader.table == Table::Obeyed, Action::Obeyed, &|next| {
+        steps.add(leader.table == Table::Obeyed, Action::Obeyed, |next| {
             (next.leaders[at].table, next.leaders[at].holds) = (Table::None, false)
         });
         let Some(request) = client.request else {
-            return add(true, Action::Request, &|next| {
+            return steps.add(true, Action::Request, |next| {
                 next.client.request = Some(Request { is_recent: true, ..Request::default() })
             });
         };
-        add(leads, Action::List, &|next| next.is_listed = true);
-        add(
+        steps.add(leads, Action::List, |next| next.is_listed = true);
+        steps.add(
             (leads || self.has(Plant::RenewalUnproven)) && (state.is_listed || self.has(Plant::Unlisted)),
             Action::Prove,
-            &|next| {
+            |next| {
                 next.client.request = Some(Request { is_proven: true, ..request });
             },
         );
-        add(request.is_proven && !request.is_answered && !leader.is_closed && !leader.is_suspended, Action::Renew, &|next| {
-            let (gives, follows_recall) =
-                ((leader.table == Table::None).then_some(leader.applied), leader.table == Table::Recalling);
-            (next.leaders[at].table, next.leaders[at].is_renewed) = (gives.map_or(leader.table, |_| Table::Given), true);
-            next.client.request = Some(Request { is_answered: true, gives, follows_recall, ..request });
-        });
+        steps.add(
+            request.is_proven && !request.is_answered && !leader.is_closed && !leader.is_suspended,
+            Action::Renew,
+            |next| {
+                let (gives, follows_recall) =
+                    ((leader.table == Table::None).then_some(leader.applied), leader.table == Table::Recalling);
+                (next.leaders[at].table, next.leaders[at].is_renewed) = (gives.map_or(leader.table, |_| Table::Given), true);
+                next.client.request = Some(Request { is_answered: true, gives, follows_recall, ..request });
+            },
+        );
         let is_behind_recall = request.follows_recall && leader.table == Table::Recalling && !self.has(Plant::Reordered);
-        add(request.is_answered && !is_behind_recall, Action::TakePromised, &|next| {
+        steps.add(request.is_answered && !is_behind_recall, Action::TakePromised, |next| {
             let is_renewed = request.is_recent || self.has(Plant::PromiseFromAnswer);
             next.client = Client { request: None, is_renewed, promise: request.gives.or(client.promise), ..client };
         });
@@ -235,15 +238,9 @@ impl Spec for Holders {
     }
 
     fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
-        let mut add = |is_possible: bool, action: Action, change: &dyn Fn(&mut State)| {
-            if is_possible {
-                let mut next = *state;
-                change(&mut next);
-                steps.push((action, next));
-            }
-        };
-        self.cluster(state, &mut add);
-        self.client(state, &mut add);
+        let mut steps = Steps { from: state, all: steps };
+        self.cluster(state, &mut steps);
+        self.client(state, &mut steps);
     }
 
     fn shows(&self, state: &State, fact: Fact) -> bool {

@@ -174,19 +174,7 @@ impl State {
     }
 }
 
-/// The possible actions in one state.
-struct Steps<'a>(&'a State, &'a mut Vec<(Action, State)>);
-
-impl Steps<'_> {
-    fn add(&mut self, is_possible: bool, action: Action, change: impl FnOnce(&mut State)) {
-        if is_possible {
-            let mut next = *self.0;
-            change(&mut next);
-            next.forget();
-            self.1.push((action, next));
-        }
-    }
-}
+type Steps<'a> = super::Steps<'a, Action, State>;
 
 impl Promises {
     fn has(&self, plant: Plant) -> bool {
@@ -306,11 +294,12 @@ impl Spec for Promises {
 
     fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
         if !matches!(state.step, Step::Answered { .. }) {
-            let mut steps = Steps(state, steps);
+            let mut steps = Steps { from: state, all: steps };
             self.clusters(state, &mut steps);
             self.requests(state, &mut steps);
             self.writer(state, &mut steps);
             self.opener(state, &mut steps);
+            steps.all.iter_mut().for_each(|(_, next)| next.forget());
         }
     }
 
