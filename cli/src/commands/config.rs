@@ -22,7 +22,7 @@ pub struct Args {
     #[arg(long, value_name = "STATE", value_parser = is_on)]
     pub packing: Option<bool>,
     /// Do not ask before shutting out the clients that cannot read packs
-    #[arg(long, requires = "packing")]
+    #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
     pub world: DeploymentArgs,
