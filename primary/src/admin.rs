@@ -279,7 +279,7 @@ impl Admin {
             AdminCall::LoadBegin { plan } => self.load(LoadStep::Begin(plan)).await,
             AdminCall::LoadAdd { id, position, records } => self.load(LoadStep::Add { id, position, records: records.0 }).await,
             AdminCall::Dump { run, offset } => self.dump(run, offset),
-            AdminCall::Garbage { region, through, after } => self.garbage(region, through, after),
+            AdminCall::Garbage { region, through, after } => self.garbage(region, through, after, 0..0).map(AdminAnswer::Garbage),
             AdminCall::FullSyncStart { dry_run, region } => {
                 self.full_sync.start(&self.kept(region)?, dry_run).await.map_err(Failure::Message)
             }

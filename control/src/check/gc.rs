@@ -10,12 +10,13 @@ use farshore_macros::boxed;
 use farshore_types::pack::PackTotals;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{HeldBytes, LogIndex, counted};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::unexpected;
 use farshore_wire::garbage::{Garbage, GarbageCursor, GarbagePage, Holder};
 use farshore_wire::view::{Amount, FullSyncView};
 use futures::future::join_all;
 use serde::Serialize;
+use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -136,7 +137,7 @@ impl Queue<'_> {
         // A bucket that could not be listed takes no deletions either.
         let waits = delete && listing.is_some();
         let unadopted = if self.is_loaded && listing.is_some() { self.unadopted().await } else { None };
-        let is_unadopted = unadopted.is_some();
+        let foreign = unadopted.as_ref().map(|bucket| bucket.ids.clone());
         let own = match unadopted.filter(|_| waits) {
             Some(bucket) => Some((bucket.own_blocks().await?, bucket)),
             None => None,
@@ -152,6 +153,10 @@ impl Queue<'_> {
         }
         // A dry run counts the objects of dropped blocks among the unknown ones.
         let unknown_objects = listing.map(|listing| listing.unknown.saturating_sub(if delete { 0 } else { before.blocks }));
+        let (garbage, is_unadopted) = match foreign {
+            Some(ids) => self.read_own(first.through, ids).await?.map_or((garbage, true), |own| (own, false)),
+            None => (garbage, false),
+        };
         let region = self.region.name.clone();
         let stuck = (waits && garbage.free.blocks > 0).then(|| {
             let fix = "`farshore replication status` shows whether the region is paused or its bucket refuses deletions";
@@ -202,11 +207,33 @@ impl Queue<'_> {
         Ok(all)
     }
 
+    /// The same without the slices of JuiceFS. `None` if the nodes are of a release that cannot leave them out.
+    async fn read_own(&self, through: LogIndex, foreign: Range<u64>) -> Result<Option<Garbage>, Error> {
+        let (mut all, mut after) = (Garbage::default(), None);
+        loop {
+            let region = self.region.nodes.is_empty().then(|| self.region.name.clone());
+            let call = ExtendedCall::OwnGarbage { region, through: Some(through), after, foreign: foreign.clone() };
+            let wait = self.deployment.context.wait_for_answer(self.keeper(), SILENT_MAX);
+            let page = match wait.retry(|| self.observer.ask_keeper_extended(self.region, &call)).await {
+                Ok(ExtendedAnswer::OwnGarbage(page)) => page,
+                Ok(other) => return Err(unexpected(&self.region.name, &other).into()),
+                Err(error) if error.is_unknown_call() => return Ok(None),
+                Err(error) => return Err(error.into()),
+            };
+            all.absorb(page.garbage);
+            after = page.next;
+            if after.is_none() {
+                return Ok(Some(all));
+            }
+        }
+    }
+
+    fn keeper(&self) -> String {
+        format!("the cluster that keeps the ledger of {}", self.region.name)
+    }
+
     async fn page(&self, through: Option<LogIndex>, after: Option<GarbageCursor>) -> Result<GarbagePage, Error> {
-        let wait = self
-            .deployment
-            .context
-            .wait_for_answer(format!("the cluster that keeps the ledger of {}", self.region.name), SILENT_MAX);
+        let wait = self.deployment.context.wait_for_answer(self.keeper(), SILENT_MAX);
         let ask = || self.observer.ask_keeper(self.region, move |region| AdminCall::Garbage { region, through, after });
         match wait.retry(ask).await? {
             AdminAnswer::Garbage(page) => Ok(page),

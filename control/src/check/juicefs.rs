@@ -1,7 +1,7 @@
 //! Tells `gc` what is really deleted in a bucket whose blocks of JuiceFS the volume has not adopted (decision 0134).
 //!
 //! The dropped blocks of JuiceFS pass through the deletion queue like all others, but their objects stay. The cluster does not know
-//! that, so the queue says too much, and only a listing of the volume's own objects shows what is gone.
+//! that, so it is told which ids to leave out. A listing of the volume's own objects shows what is gone, also with nodes that cannot do so.
 
 use super::ask_primary;
 use crate::deployment::bootstrap::{bucket_error, open_bucket};
@@ -14,6 +14,7 @@ use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use farshore_wire::view::Amount;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Most objects of one page of a listing.
@@ -34,6 +35,8 @@ pub(super) struct Unadopted<'a> {
     bucket: Arc<dyn Bucket>,
     region: &'a RegionSpec,
     volume: &'a str,
+    /// The ids of the slices of JuiceFS.
+    pub ids: Range<u64>,
 }
 
 impl<'a> Unadopted<'a> {
@@ -41,7 +44,7 @@ impl<'a> Unadopted<'a> {
     pub async fn of(deployment: &Deployment, region: &'a RegionSpec, volume: &'a str) -> Result<Option<Self>, Error> {
         let bucket = open_bucket(&deployment.dir, &deployment.topology, region).await?;
         let link = Link::read(&*bucket, volume).await.map_err(|error| bucket_error(region, &error))?;
-        Ok(link.filter(|link| !link.juicefs.is_adopted).map(|_| Unadopted { bucket, region, volume }))
+        Ok(link.filter(|link| !link.juicefs.is_adopted).map(|link| Unadopted { bucket, region, volume, ids: link.juicefs.ids }))
     }
 
     /// The blocks that the volume itself has stored in the bucket.

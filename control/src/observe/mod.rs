@@ -22,7 +22,7 @@ pub use verdict::{is_broken, overall, region_verdicts, why_not_serving};
 use farshore_macros::boxed;
 use farshore_types::Locked;
 use farshore_types::topology::{RegionSpec, Topology};
-use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall, Health};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use farshore_wire::health::Outage;
 use farshore_wire::tls::Identity;
@@ -286,6 +286,16 @@ impl Observer {
         let (keeper, call) =
             if region.nodes.is_empty() { (self.primary().await?, call(Some(region.name.clone()))) } else { (region, call(None)) };
         self.client.call_leader(&self.addresses(keeper), &call).await.map(|(_, answer)| answer)
+    }
+
+    /// As [`Observer::ask_keeper`], for a call that nodes of an earlier release may not know.
+    pub(crate) async fn ask_keeper_extended(
+        &self,
+        region: &RegionSpec,
+        call: &ExtendedCall,
+    ) -> Result<ExtendedAnswer, AdminError> {
+        let keeper = if region.nodes.is_empty() { self.primary().await? } else { region };
+        self.client.call_leader_extended(&self.addresses(keeper), call).await
     }
 
     /// A node's health, and how far its clock is at least from this machine's.

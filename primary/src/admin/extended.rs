@@ -31,6 +31,9 @@ impl Admin {
             ExtendedCall::Packs { after } => {
                 Ok(ExtendedAnswer::Packs(self.state.read(|kv| farshore_meta::pack_page(kv, after))?))
             }
+            ExtendedCall::OwnGarbage { region, through, after, foreign } => {
+                self.garbage(region, through, after, foreign).map(ExtendedAnswer::OwnGarbage)
+            }
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
     }

@@ -6,9 +6,9 @@ use crate::replicate::handover::{history, losses};
 use crate::replicate::{dispatch, ledgers};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{BlockKey, LogIndex};
-use farshore_wire::admin::AdminAnswer;
 use farshore_wire::garbage::{Garbage, GarbageCursor, GarbagePage, Hold, Holder};
 use farshore_wire::view::Amount;
+use std::ops::Range;
 
 /// Most blocks of one page.
 const PAGE: usize = 8192;
@@ -17,22 +17,25 @@ const PAGE: usize = 8192;
 type Limit = (Holder, Option<String>, LogIndex);
 
 impl Admin {
+    /// Leaves out the slices whose ids are `foreign`.
     pub(super) fn garbage(
         &self,
         region: Option<String>,
         through: Option<LogIndex>,
         after: Option<GarbageCursor>,
-    ) -> Result<AdminAnswer, Failure> {
+        foreign: Range<u64>,
+    ) -> Result<GarbagePage, Failure> {
         let (region, lease_seconds) = (self.kept(region)?, self.config.session_lease.as_secs());
         let of_ledger = |ledger: &dyn KvRead| -> Result<GarbagePage, StorageError> {
             let through = through.unwrap_or(farshore_meta::header(ledger)?.index);
             let from = after.map_or((LogIndex(0), None), |(index, block)| (index, Some(block)));
-            let blocks = farshore_syncer::dropped_after(ledger, from, through, PAGE)?;
+            let mut blocks = farshore_syncer::dropped_after(ledger, from, through, PAGE)?;
             let next = blocks.get(PAGE - 1).copied();
+            blocks.retain(|(_, block)| !foreign.contains(&block.slice.0));
             Ok(GarbagePage { garbage: add_up(&blocks, &limits(ledger)?), through, next, lease_seconds })
         };
         let page = self.state.read(|kv| ledgers::read(kv, region.id, of_ledger))?;
-        page.map(AdminAnswer::Garbage).ok_or_else(|| Failure::NotYet(format!("the ledger of {} is not set up yet", region.name)))
+        page.ok_or_else(|| Failure::NotYet(format!("the ledger of {} is not set up yet", region.name)))
     }
 }
 
@@ -78,7 +81,7 @@ mod tests {
     use super::*;
     use crate::fake;
     use farshore_types::{Control, Op, RegionId, SharedBody, SliceId, blocks_of};
-    use farshore_wire::admin::AdminCall;
+    use farshore_wire::admin::{AdminAnswer, AdminCall};
 
     #[test]
     fn law_14_a_block_is_free_only_if_it_was_dropped_at_or_below_every_limit() {

@@ -1,11 +1,13 @@
 //! The calls that came after [`super::AdminCall`], which can gain no variant (docs/operating/UPGRADING.md). They travel in the same way. A node of an
 //! earlier release refuses them as unknown, and a call that fails gets the answer that an `AdminCall` would get.
 
+use crate::garbage::{GarbageCursor, GarbagePage};
 use crate::handover::{LackingBlock, LackingCursor};
 use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
 use farshore_types::{BlockKey, Ino, LogIndex, SliceId, Withheld};
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 /// A call to a cluster's leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,6 +30,8 @@ pub enum ExtendedCall {
     Packing { set: Option<bool> },
     /// Returns a page of the packs.
     Packs { after: Option<SliceId> },
+    /// As [`super::AdminCall::Garbage`], without the blocks of the slices whose ids are `foreign`.
+    OwnGarbage { region: Option<String>, through: Option<LogIndex>, after: Option<GarbageCursor>, foreign: Range<u64> },
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -63,4 +67,5 @@ pub enum ExtendedAnswer {
         packing: bool,
     },
     Packs(PackPage),
+    OwnGarbage(GarbagePage),
 }

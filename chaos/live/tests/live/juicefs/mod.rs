@@ -80,15 +80,23 @@ fn no_object_of_juicefs_is_deleted_or_replaced_before_the_volume_adopts_them() {
     drop(crowded);
     ["large", "clone", "part"].iter().for_each(|name| fs::remove_file(near.join(name)).unwrap());
     let copies = |end: &str| world.blocks(MIRROR).keys().filter(|name| name.ends_with(end)).count();
+    // All blocks that the volume itself has written are together shorter than one full block of JuiceFS.
+    let assert_only_own = |line: &str| {
+        let collected = run(line).done().json();
+        let of_primary = collected["regions"].as_array().unwrap().iter().find(|it| it["region"] == PRIMARY).unwrap();
+        assert!(
+            ["dropped", "free", "deleted"].iter().all(|key| of_primary[key]["bytes"].as_u64().unwrap() < 65_536),
+            "{collected}"
+        );
+    };
     wait_for("merged and removed slices to be deleted", 3 * SOON, || {
+        std::thread::sleep(SOON / 20);
+        assert_only_own("gc demo --json");
         (copies("_100") < 70 && copies("_65536") == 0).then_some(())
     });
     run("heal demo").done();
-    let collected = run("gc demo --delete --json").done().json();
+    assert_only_own("gc demo --delete --json");
     assert!(objects(&world) == before);
-    // All blocks that the volume itself has written are together shorter than one full block of JuiceFS.
-    let of_primary = collected["regions"].as_array().unwrap().iter().find(|it| it["region"] == PRIMARY).unwrap();
-    assert!(of_primary["deleted"]["bytes"].as_u64().unwrap() < 65_536, "{collected}");
     assert!(run("gc demo").done().stderr.contains("us-east: the objects of JuiceFS stay until `farshore adopt demo`"));
 
     // One object is lost, and one gets another length. The mirror has both.
