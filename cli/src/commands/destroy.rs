@@ -2,12 +2,12 @@
 
 use super::down;
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done, EXIT_DONE};
+use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{note, print_outcome};
 use crate::world::host;
 use farshore_control::Deployment;
 use farshore_control::deployment::hosts;
-use farshore_control::enrollment::Host;
+use farshore_control::enrollment::{Host, key_copies};
 use farshore_control::volumes::DestroyOptions;
 use farshore_types::topology::NodeInRegion;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,13 @@ fn dissolve(deployment: &Deployment, file: Option<PathBuf>, leaves_objects: bool
         _ => {}
     }
     let shown = dir.root().canonicalize().unwrap_or_else(|_| dir.root().to_owned());
+    // The marks of the keys go with the directory, and until then a repetition needs the keys.
+    let file = file.filter(|_| !leaves_objects);
+    let keys = file.as_ref().map(|file| key_copies::removable(dir, file)).unwrap_or_default();
     down::stop(dir, None, true, !leaves_objects)?;
+    for left in keys.iter().filter(|file| file.exists()) {
+        std::fs::remove_file(left).map_err(|error| io_error("remove", left, &error))?;
+    }
     note(&match leaves_objects {
         true => format!(
             "that was the last volume, so the deployment is stopped; {} stays, for the other objects in its buckets",
@@ -75,7 +81,7 @@ fn dissolve(deployment: &Deployment, file: Option<PathBuf>, leaves_objects: bool
         ),
         false => format!("that was the last volume, so the deployment is stopped, and {} is removed", shown.display()),
     });
-    file.filter(|_| !leaves_objects).map_or(Ok(()), |file| host::retire(&file))
+    file.map_or(Ok(()), |file| host::retire(&file))
 }
 
 fn ask(volume: &str, is_last: bool) -> Result<String, CliError> {

@@ -156,7 +156,7 @@ impl Subject {
         let (entry, keys) = source.declared(&url, &beside, is_copied)?;
         options.credentials = Some(entry);
         let is_written = keys.map(|keys| write_keys(&beside, &keys)).transpose()?.unwrap_or(false);
-        if is_written && is_copied {
+        if is_written && deployment.dir.exists() {
             key_copies::remember(&deployment.dir, &beside)?;
         }
         let done = self.change(edit(options)).await;

@@ -57,7 +57,7 @@ impl Storage {
 
     /// A topology of one node and one volume in this bucket. `origin` is the file that it is meant for.
     pub fn topology(&self, volume: &str, region: &str, origin: &Path) -> Result<Topology, Error> {
-        let keys = self.keys.as_ref().map(|_| ("file".to_owned(), origin.with_file_name(KEY_FILE).display().to_string()));
+        let keys = self.keys.as_ref().map(|_| ("file".to_owned(), Storage::key_file(origin).display().to_string()));
         self.topology_with((volume, region), keys, None, origin)
     }
 
@@ -92,6 +92,12 @@ impl Storage {
         Ok(Topology::parse(&text, origin)?)
     }
 
+    /// Where the keys of the topology in this file are written.
+    #[doc(hidden)]
+    pub fn key_file(topology: &Path) -> PathBuf {
+        topology.with_file_name(KEY_FILE)
+    }
+
     /// Writes the keys, readable by the owner only, and then the topology's file.
     pub fn write(&self, topology: &Topology) -> Result<(), Error> {
         let write = |path: &Path, text: &str, mode: u32| {
@@ -99,7 +105,7 @@ impl Storage {
         };
         if let Some((access, secret)) = &self.keys {
             let json = serde_json::json!({ "access_key": access, "secret_key": secret });
-            write(&topology.origin.with_file_name(KEY_FILE), &format!("{json}\n"), 0o600)?;
+            write(&Storage::key_file(&topology.origin), &format!("{json}\n"), 0o600)?;
         }
         write(&topology.origin, &topology.text, 0o644)
     }
