@@ -21,7 +21,7 @@ use std::path::Path;
 
 /// The region of the first node, unless `--primary` names it: without `--listen`, and with it.
 const REGIONS: [&str; 2] = ["local", "main"];
-/// The console takes the first of these ports that is free.
+/// The console takes the first of these ports that is free, unless `--console-port` names one.
 const CONSOLE_PORTS: std::ops::Range<u16> = 7400..7410;
 
 #[derive(Debug, clap::Args)]
@@ -46,6 +46,9 @@ pub struct FoundingArgs {
     /// The name of that node [default: REGION-1]
     #[arg(long, value_name = "NAME", requires = "listen")]
     node: Option<String>,
+    /// The port of that console, on 127.0.0.1 [default: the first free one from 7400]
+    #[arg(long, value_name = "PORT", requires = "listen", value_parser = clap::value_parser!(u16).range(1..))]
+    console_port: Option<u16>,
     /// Install units of systemd, which start it at every boot. Its files are then in /etc/farshore and /var/lib/farshore
     #[arg(long, requires = "listen")]
     systemd: bool,
@@ -125,7 +128,11 @@ impl<'a> Founding<'a> {
         let regions = deployment.regions(None)?;
         // A repetition with other keys must begin anew.
         self.check_bucket(&deployment, &[]).await.inspect_err(|_| drop(is_new.then(|| std::fs::remove_file(&file))))?;
-        up::bring_up(&deployment, &regions, &Progress::new(Unit::Steps, self.json)).await?;
+        let started = up::bring_up(&deployment, &regions, &Progress::new(Unit::Steps, self.json)).await;
+        if is_new && storage.keys.is_some() && deployment.dir.exists() {
+            key_copies::remember(&deployment.dir, &Storage::key_file(&file))?;
+        }
+        started?;
         if is_new {
             registry::add(&deployment);
         }
@@ -142,11 +149,7 @@ impl<'a> Founding<'a> {
         let source =
             self.args.credentials.get(&url)?.map(|source| source.declared(&url, keys_name.as_ref(), true)).transpose()?;
         let (entry, keys) = source.unzip();
-        let mut consoles = CONSOLE_PORTS.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        let console = consoles.find(|address| *address != node.listen && TcpListener::bind(address).is_ok());
-        let console = console.ok_or_else(|| {
-            CliError::failed(format!("none of the ports {CONSOLE_PORTS:?} is free for the console"), "free one")
-        })?;
+        let console = self.console_address(node.listen.port(), known.is_some())?;
         let (topology, keyring) =
             complete(&storage.topology_with((self.volume, region), entry, Some((&node, console)), &planned.topology)?)?;
         let mut own = known.clone().unwrap_or(planned);
@@ -171,6 +174,10 @@ impl<'a> Founding<'a> {
             let what = format!("--listen: this machine runs the node {} of {} already", own.node, deployment.topology.name);
             return Err(CliError::usage(what, "leave --bucket and --listen out to add a volume to that deployment"));
         }
+        if self.args.console_port.is_some_and(|port| deployment.topology.console.map(|it| it.port()) != Some(port)) {
+            let what = "--console-port: the deployment exists, and has no console on this port";
+            return Err(CliError::usage(what, "leave the flag out, or change `console` in the topology"));
+        }
         self.is_about(&deployment, storage)?;
         if self.args.systemd && !std::mem::replace(&mut own.has_units, true) {
             own.save(&dir)?;
@@ -180,6 +187,20 @@ impl<'a> Founding<'a> {
             deployment.apply(&ApplyOptions { preflight: Preflight::Skip, ..ApplyOptions::default() }).await?;
         }
         Ok(location)
+    }
+
+    /// When the command is repeated, the console itself may hold the port that is named.
+    fn console_address(&self, node_port: u16, is_repeated: bool) -> Result<SocketAddr, CliError> {
+        let at = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let is_free = |address: &SocketAddr| address.port() != node_port && TcpListener::bind(address).is_ok();
+        match self.args.console_port.map(at) {
+            Some(named) if is_repeated || is_free(&named) => Ok(named),
+            Some(named) => Err(CliError::failed(format!("--console-port: {named} is not available"), "name another port")),
+            None => CONSOLE_PORTS.map(at).find(is_free).ok_or_else(|| {
+                let what = format!("none of the ports {CONSOLE_PORTS:?} is free for the console");
+                CliError::failed(what, "name another with --console-port")
+            }),
+        }
     }
 
     /// Writes the files of a new host, if its bucket passes the checks.
