@@ -182,12 +182,12 @@ pub async fn await_node(deployment: &Deployment, member: NodeInRegion<'_>) -> Re
     let (client, name, address) = (deployment.admin(CALL_DEADLINE)?, &member.node.name, member.node.address());
     let answered =
         deployment.context.wait_for_answer(format!("{name} to start"), START_MAX).retry(|| client.health(&address)).await;
-    let start = if deployment.dir.is_enrolled() {
-        "farshore up".to_owned()
+    let (start, otherwise) = if deployment.dir.is_enrolled() {
+        ("farshore up".to_owned(), format!("; if that host is lost, run `farshore node remove {name}`"))
     } else {
-        format!("systemctl enable --now farshore-node@{name}")
+        (format!("systemctl enable --now farshore-node@{name}"), String::new())
     };
-    let fix = format!("start it on its host with `{start}`, then repeat the command");
+    let fix = format!("start it on its host with `{start}`, then repeat the command{otherwise}");
     answered.map(drop).map_err(|error| Error::unavailable(format!("{name} does not answer: {error}"), fix))
 }
 

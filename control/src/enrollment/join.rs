@@ -27,6 +27,8 @@ use tokio::net::TcpListener;
 const SILENT_MAX: Duration = Duration::from_secs(30);
 const OTHER_CHANGE_MAX: Duration = Duration::from_secs(600);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+const OTHER_CHANGE: &str = "`farshore plan` shows it, and `farshore apply` finishes it; if it adds a host that is lost, run \
+                            `farshore node remove NAME` instead";
 
 /// The outcome of [`Invitation::join`].
 #[derive(Debug, Serialize)]
@@ -84,7 +86,7 @@ impl Invitation {
         let change = loop {
             match self.declare(location.to_change().await?, node, bucket.as_ref()).await? {
                 Some(change) => break change,
-                None => wait.pause("`farshore plan` shows it, and `farshore apply` finishes it", LOOK_EVERY).await?,
+                None => wait.pause(OTHER_CHANGE, LOOK_EVERY).await?,
             }
         };
         let deployment = change.difference.deployment.clone();

@@ -11,7 +11,7 @@ mod invitation;
 mod join;
 pub mod key_copies;
 mod register;
-mod seat;
+pub(crate) mod seat;
 mod service;
 mod stored;
 

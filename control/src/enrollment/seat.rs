@@ -8,7 +8,7 @@ use farshore_types::topology::{NodeSpec, Topology, nearest};
 use toml_edit::InlineTable;
 
 /// The topology with this node. A region that gets its first node mirrors every volume. It can be repeated.
-pub(super) fn with_node(before: &Topology, node: &NodeSpec, region: &str, bucket: Option<&NewBucket>) -> Result<Topology, Error> {
+pub(crate) fn with_node(before: &Topology, node: &NodeSpec, region: &str, bucket: Option<&NewBucket>) -> Result<Topology, Error> {
     let known = before.region(region);
     if let Some((known, new)) = known.zip(bucket)
         && !BucketUrl::parse(&new.url).is_ok_and(|url| url.has_location_of(&known.bucket.declared))

@@ -1,7 +1,7 @@
 //! Changes a cluster's members step by step, as the leader's view requires.
 
 use super::plan::{self, MemberChange, Step};
-use super::{majority, standby};
+use super::{lost_join, majority, standby};
 use crate::deployment::hosts;
 use crate::observe::member_addresses;
 use crate::progress::{Task, Unit};
@@ -38,7 +38,7 @@ pub struct MembersChanged {
     pub members: MembersView,
     /// A sentence that says whether the removed node's process has ended.
     #[serde(skip)]
-    ended: Option<String>,
+    pub(super) ended: Option<String>,
 }
 
 impl Deployment {
@@ -50,7 +50,7 @@ impl Deployment {
     }
 
     /// Removes a node from its cluster for good. The topology need not declare it any more. If the hosts share their topology, the node is
-    /// taken out of that too, and a hot standby node gets the place of a voter.
+    /// taken out of that too, and a hot standby node gets the place of a voter. It also ends the join of a host that was lost.
     #[boxed]
     pub async fn remove_node(&self, name: &str) -> Result<MembersChanged, Error> {
         majority::needed(self, name, async { remove_for_good(&self.adopted().await?, name).await }).await
@@ -90,6 +90,9 @@ async fn remove_for_good(deployment: &Deployment, name: &str) -> Result<MembersC
     let Some(leaving) = deployment.topology.node(name).filter(|_| deployment.dir.is_enrolled()) else {
         return remove(deployment, name).await;
     };
+    if let Some(undone) = Box::pin(lost_join::end(deployment, leaving)).await? {
+        return Ok(undone);
+    }
     if leaving.region.standby_kind(name).is_some() {
         return Box::pin(remove(&standby::undeclare(deployment, leaving)?, name)).await;
     }
@@ -103,6 +106,11 @@ async fn remove_for_good(deployment: &Deployment, name: &str) -> Result<MembersC
         return Err(Error::refused(what, fix));
     };
     Box::pin(replace(deployment, name, &heir.name)).await
+}
+
+/// The members of one volume's cluster in a region.
+pub(super) async fn members_of(part: &Deployment, region: &str) -> Result<MembersView, Error> {
+    Cluster::of(part, part.region(region)?)?.members().await
 }
 
 /// The outcome of [`remove_if_member`].

@@ -4,6 +4,7 @@
 //! operations then reconcile the cluster with it. They choose each step by the present state, so they can be interrupted and repeated.
 
 pub(crate) mod change;
+mod lost_join;
 mod majority;
 mod plan;
 mod recover;

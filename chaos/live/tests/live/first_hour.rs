@@ -84,7 +84,11 @@ fn the_readme_s_commands_make_three_nodes_and_a_mirror_which_come_back_after_a_l
 #[test]
 fn an_invitation_works_once_until_it_expires_or_is_revoked_and_all_of_that_is_audited() {
     let (machines, variables) = start(Duration::ZERO);
-    let said = machines.run("va1", &format!("{variables}{FOUND} && {FOUND}"));
+    let found = |port: u16| format!("{variables}{FOUND} --console-port {port}\n");
+    machines.refused("va1", &found(7411), "is not available");
+    let said = machines.run("va1", &found(7500).repeat(2));
+    assert!(said.contains("console: http://127.0.0.1:7500/"), "{said}");
+    machines.refused("va1", &found(7501), "no console on this port");
     machines.run("office", &format!("{}\necho one >files/one", said.lines().last().unwrap()));
     let invite = |line: &str, to: &str| machines.run("va1", &format!("farshore node invite {line} --out ../{to}"));
     let join = |last: u8, file: &str| format!("farshore node join {file} --listen 10.1.0.{last}");
@@ -167,7 +171,7 @@ fn hosts_join_at_once_and_a_change_on_any_of_them_reaches_all_files_but_replaces
     let text = fs::read_to_string(machines.hosts.dir("va1").join("topology.toml")).unwrap();
     assert!(!text.contains("volume.more") && text.contains("volume.files"), "{text}");
 
-    // The topology has a node that never comes, as after a join whose host was lost.
+    // The topology has a node that never comes, and an edit puts another in its place.
     let gone = r#"standby = [{ name = "gone", listen = "10.1.0.77:7411", kind = "hot" }]"#;
     machines.refused("va1", &format!("sed -i 's/^worker = true/&\\n{gone}/' topology.toml; farshore apply --timeout 1s"), "gone");
     machines.refused("va1", "sed -i 's/gone/n14/; s/0.77/0.14/' topology.toml; farshore apply --timeout 1s", "n14");
@@ -183,11 +187,31 @@ fn hosts_join_at_once_and_a_change_on_any_of_them_reaches_all_files_but_replaces
     assert_eq!(machines.run("va1", "farshore apply"), "the deployment is as declared\n");
 }
 
+/// Leaves the node `lost` in all topologies. The first attempt makes its directory, and in the second it cannot open its log.
+fn lose_during_join(machines: &Machines, flags: &str) {
+    machines.run("va1", &format!("farshore node invite lost {flags} >../va4/lost"));
+    machines.refused("va4", "farshore node join lost --listen 10.1.0.99", "does not reach this one");
+    machines.refused("va4", "mkdir -p .farshore/logs/lost.log; farshore node join lost --listen 10.1.0.14", "lost.log");
+    machines.run("va4", "farshore down --purge && grep lost ../va1/topology.toml");
+}
+
 #[test]
 fn the_first_host_is_replaced_with_a_copy_of_the_ca_s_key_and_a_mirror_joins_two_volumes() {
     let (machines, variables) = start(Duration::ZERO);
     let join = |name: &str, at: &str| format!("farshore node invite {name} | ssh {at} farshore node join --listen {at}\n");
-    machines.run("va1", &format!("{variables}{FOUND}\n{}{}farshore format more", join("b", "10.1.0.12"), join("c", "10.1.0.13")));
+    machines.run("va1", &format!("{variables}{FOUND}\n{}farshore format more", join("b", "10.1.0.12")));
+    lose_during_join(&machines, "--region far --bucket $PWD/far");
+    machines.refused("va1", "farshore node remove lost", "apply --destroyed far");
+    machines.run("va1", r"sed -i '/^\[.*far\]$/,/^$/d' topology.toml && farshore apply --destroyed far");
+    lose_during_join(&machines, "");
+    assert!(machines.run("va2", "farshore node remove lost").contains("its voters are main-1\n"));
+    assert_eq!(machines.run("va1", "! grep lost topology.toml && farshore plan"), "the deployment is as declared\n");
+    // This time the standby node gets its vote.
+    lose_during_join(&machines, "");
+    machines.refused("va1", "farshore apply --timeout 5s", "farshore node remove lost");
+    machines.refused("va1", "farshore node remove lost", "b votes already");
+    assert!(machines.run("va1", &(join("c", "10.1.0.13") + "farshore node remove lost")).contains("c votes in main"));
+
     machines.power_off("va1");
     soon(&machines, "va2", "farshore ls files:/ && farshore ls more:/");
     machines.refused("va2", "farshore format third --timeout 5s", "a new volume needs all its nodes");
@@ -233,6 +257,10 @@ fn without_listen_a_volume_is_found_from_any_directory_unless_something_names_an
     }
     machines.run("va1", &make("c", "one"));
     machines.refused("va1", "farshore cat one:/n", "several deployments");
+
+    let keys = "mkdir d; cd d; farshore format four --bucket $FIRST --access-key a --secret-key b >&2
+        ls; farshore destroy four --confirm four >&2; ls";
+    assert_eq!(machines.run("va1", &format!("{variables}{keys}")), "bucket-keys.json\ntopology.toml\ntopology.toml.old\n");
 
     // The last volume takes its own objects along, and leaves the imported ones.
     let script = r#"mkdir outside; echo kept >outside/object; farshore sync outside $FIRST/theirs --credentials $FIRST_KEYS >&2
