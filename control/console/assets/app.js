@@ -38,6 +38,11 @@ function latest(path, every) {
   return { value: entry.value, error: entry.error, age: now - entry.answeredAt };
 }
 
+/** Lets the next drawing ask anew, also for what is not polled. */
+function askAgain() {
+  answers.forEach(entry => { entry.askedAt = -Infinity; });
+}
+
 /** Why the figures are not of now; null if they are. */
 function staleness({ value, error, age }) {
   if (error || age > FRESH_SECONDS) return `the console does not answer (${error ?? "for " + seconds(age)})`;
@@ -84,17 +89,19 @@ function arrive() {
     sessionStorage.setItem("key", place().key);
     history.replaceState(null, "", "/");
   }
+  askAgain();
   draw();
 }
 
 document.addEventListener("click", event => {
   const button = event.target.closest("button[data-action]");
-  if (button) begin(JSON.parse(button.dataset.action), button.dataset.subject, () => answers.forEach(entry => { entry.askedAt = -Infinity; }));
+  if (button) begin(JSON.parse(button.dataset.action), button.dataset.subject, askAgain);
   if (!event.target.closest("#switch summary")) document.getElementById("switch")?.removeAttribute("open");
 });
 document.addEventListener("submit", event => {
   if (event.target.role !== "search") return;
   event.preventDefault();
+  askAgain();
   location.hash = new URLSearchParams({ ...place(), ...Object.fromEntries(new FormData(event.target)) });
 });
 addEventListener("hashchange", arrive);

@@ -9,7 +9,8 @@ export function trashPage(view, latest) {
   const form = h("form", { id: `search-${encodeURIComponent(search)}`, role: "search", "data-keep": "" },
     h("label", null, "Part of the path ", h("input", { type: "search", name: "search", value: search, autocomplete: "off", spellcheck: "false" })), " ",
     h("button", null, "Search"));
-  return { sections: [section("trash", "Trash", null, form, listed(latest(`trash?search=${encodeURIComponent(search)}`, 9.9), list => entries(view, list, search)))] };
+  // Each answer takes a pass over the whole trash, so the page does not poll.
+  return { sections: [section("trash", "Trash", null, form, listed(latest(`trash?search=${encodeURIComponent(search)}`, Infinity), list => entries(view, list, search)))] };
 }
 
 /** A restore takes the newest version of a path, so only that has a button. */
@@ -20,7 +21,7 @@ function entries(view, { entries, count, bytes: length, trash_days: days }, sear
   const row = it => [text(it.path ?? `${it.in_trash} (its directory is gone)`), it.removed, String(it.uid), it.is_directory ? "directory" : bytes(it.bytes), action(it)];
   const kept = days ? `Removed files are kept for ${plural(days, "day")}.` : "The trash is switched off.";
   return [
-    h("p", null, `${plural(count, "entry")}${search && " found"}, whose lengths add up to ${bytes(length)}. ${kept}`),
+    h("p", null, `${plural(count, "entry")}${search && " found"}, whose lengths add up to ${bytes(length)}. ${kept} Search again to refresh the list.`),
     table(["Path", "Removed", "Owner", "Length", "Action"], entries.toReversed().map(row), ""),
     count > entries.length && note(`These are the newest ${entries.length}. Search for others.`),
   ];

@@ -66,7 +66,8 @@ impl Deployment {
         self.restore_from_trash(filter, Mode::RestoreAll).await
     }
 
-    /// Counts what [`Deployment::restore_trash`] would move, and what it could not because a name is taken. Changes nothing.
+    /// Counts what [`Deployment::restore_trash`] would move, and what it could not because a name is taken. Changes nothing, and does
+    /// not wait for the removals that clients with write-back keep back.
     #[boxed]
     pub async fn preview_trash_restore(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
         self.restore_from_trash(filter, Mode::Preview).await
@@ -75,7 +76,9 @@ impl Deployment {
     #[boxed]
     async fn restore_from_trash(&self, filter: &TrashFilter, mode: Mode) -> Result<TrashRestored, Error> {
         let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
-        deployment.wait_for_journals(None, "the restore").await?;
+        if mode != Mode::Preview {
+            deployment.wait_for_journals(None, "the restore").await?;
+        }
         let candidates = deployment.candidates(&selection).await?;
         let nothing = || {
             let what = format!("the trash has nothing to restore at {}", quoted(&filter.path));

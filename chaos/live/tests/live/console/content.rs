@@ -133,6 +133,12 @@ fn quotas_are_set_and_snapshots_and_the_trash_bring_files_back() {
     go(&mut page, "page=trash");
     page.shows("#trash", &["/other", &path]);
     assert_readable(&mut page, "trash");
+    // The page does not poll, so the same search must ask anew each time.
+    for name in ["later", "latest"] {
+        fs::write(mount.join(name), "").and_then(|()| fs::remove_file(mount.join(name))).unwrap();
+        page.activate("Search");
+        page.shows("#trash", &[name]);
+    }
     page.fill("search", "$(id) 'ü'");
     page.press("Enter");
     page.shows("#trash", &["1 entry found"]);
