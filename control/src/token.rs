@@ -188,6 +188,15 @@ impl Deployment {
         Ok(file)
     }
 
+    /// The credentials and the given certificate that such a file would have now. Unlike the file, this makes no key. It fails
+    /// when that certificate has expired.
+    #[doc(hidden)]
+    pub fn token_inputs(&self, options: &TokenOptions) -> Result<Vec<Option<String>>, Error> {
+        let keys = bucket_keys(&self.for_volume(Some(&options.volume))?, options)?.into_iter().map(|bucket| bucket.keys);
+        let given = options.certificate.as_ref().map(|_| certificate(self, options, "")).transpose()?;
+        Ok(keys.chain(given.into_iter().flat_map(|it| [it.authority, it.certificate, it.key]).map(Some)).collect())
+    }
+
     /// The tokens that the cluster of a region knows. `None` means the only volume, and the primary.
     #[boxed]
     pub async fn tokens(&self, volume: Option<&str>, region: Option<&str>) -> Result<TokenList, Error> {

@@ -21,6 +21,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(60);
 /// How long an attachment waits to learn whether credentials may write. The controller need not reach every bucket.
 const PROBE_WITHIN: Duration = Duration::from_secs(5);
 
+/// The texts of the certificate and of all credentials.
+type Inputs = Vec<Option<String>>;
+
 pub struct Issuer {
     deployment: Deployment,
     /// The volume, the certificate, and the credentials of writers.
@@ -29,8 +32,8 @@ pub struct Issuer {
     readers: Vec<(String, Credentials)>,
     /// Without it, an attachment holds its whole token file, which is never renewed.
     sharing: Option<Sharing>,
-    /// What the nodes have, and when that was last seen.
-    shared: Mutex<Option<(Shared, Instant)>>,
+    /// What the nodes have, what it was made of, and when it was last seen.
+    shared: Mutex<Option<(Shared, Inputs, Instant)>>,
 }
 
 /// The present content of the files that credentials were read from.
@@ -56,6 +59,14 @@ impl Issuer {
         &self.writers.volume
     }
 
+    fn inputs(&self) -> Result<Inputs, Status> {
+        let mut options = self.writers.clone();
+        options.credentials = reread(&options.credentials)?;
+        let mut inputs = self.deployment.token_inputs(&options).map_err(status)?;
+        inputs.extend(reread(&self.readers)?.iter().map(|(_, keys)| keys.text()));
+        Ok(inputs)
+    }
+
     /// The files of writers and of readers. Where no credentials are known that can only read, readers get those of writers.
     fn templates(&self) -> Result<[TokenFile; 2], Status> {
         let mut options = self.writers.clone();
@@ -75,17 +86,20 @@ impl Issuer {
 
     /// Gives the nodes the present credentials, unless they have them. The seed stays what it was when it was first made.
     async fn share(&self, sharing: &Sharing) -> Result<Shared, Status> {
-        let ([read_write, read_only], mut known) = (self.templates()?, self.shared.lock().await);
+        let mut known = self.shared.lock().await;
+        // They are read before the templates, so a change in between is noticed the next time.
+        let inputs = self.inputs()?;
+        if let Some((old, ..)) = known.as_ref().filter(|(_, made_of, seen)| *made_of == inputs && seen.elapsed() < CHECK_EVERY) {
+            return Ok(old.clone());
+        }
+        let [read_write, read_only] = self.templates()?;
         let mut new = Shared { seed: hex::encode(rand::random::<[u8; 32]>()), read_write, read_only };
-        if let Some((old, seen)) = &*known {
+        if let Some((old, ..)) = &*known {
             new.seed.clone_from(&old.seed);
             // With the CA's key, each template has a certificate of its own.
             let is_same = |one: &TokenFile, other: &TokenFile| self.writers.certificate.is_none() && one.buckets == other.buckets;
             if is_same(&old.read_write, &new.read_write) && is_same(&old.read_only, &new.read_only) {
                 new = old.clone();
-            }
-            if new == *old && seen.elapsed() < CHECK_EVERY {
-                return Ok(new);
             }
         }
         let stored = sharing.read().await.map_err(Status::unavailable)?.map(|json| Shared::parse(&json)).transpose();
@@ -99,7 +113,7 @@ impl Issuer {
                 .map_err(Status::unavailable)?;
             tracing::info!("the nodes get new credentials");
         }
-        Ok(known.insert((new, Instant::now())).0.clone())
+        Ok(known.insert((new, inputs, Instant::now())).0.clone())
     }
 
     pub(crate) async fn keep_shared(&self) -> Infallible {
