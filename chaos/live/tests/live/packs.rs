@@ -105,7 +105,7 @@ fn the_setting_lists_the_clients_that_cannot_read_packs_before_it_is_switched_on
 
     world.edit_topology(|text| text.replace(PACKING, "") + "[volume.more]\ninitial_primary = \"eu-west\"\n" + PACKING);
     run(&world, "apply");
-    assert_eq!(run(&world, "config more")["packing"], true);
+    assert_eq!(run(&world, "config more --yes")["packing"], true);
     assert_eq!(run(&world, "config demo")["packing"], true, "a topology without the key keeps the setting");
     assert_eq!(run(&world, "config demo --packing off")["packing"], false);
     assert!(world.operate(PRIMARY, "config demo --packing on").done().text().contains("packing on"));
@@ -180,19 +180,71 @@ fn a_mount_repacks_what_is_mostly_dead_and_gc_the_rest_while_a_snapshot_keeps_it
     assert_eq!(run(&world, "fsck demo")["metadata"]["faults"], json!([]));
 }
 
-#[test]
-fn law_32_a_failover_keeps_repacked_files_and_names_those_of_packs_that_were_never_copied() {
+/// A deployment whose mirror has the packs of `old` only as they were before a repack. `settings` are further keys of the volume.
+fn with_uncopied_repack(settings: &str, before_the_repack: impl FnOnce(&World)) -> World {
     fuse::require_fuse();
-    let world = World::start_with(LARGE_BLOCKS, &format!("{PACKING}[clients]\nsession_lease = \"10s\"\n"));
+    let world = World::start_with(LARGE_BLOCKS, &format!("{PACKING}{settings}[clients]\nsession_lease = \"10s\"\n"));
     untar(&world, "old", FILES);
     remove(&world, "old", |at| at % 2 == 1);
+    before_the_repack(&world);
     world.worker(MIRROR);
     wait_follows(&world, MIRROR, PRIMARY);
     world.wait_recoverable();
     run(&world, "replication pause demo");
-    let copied = world.blocks(MIRROR);
     let collected = world.operate(PRIMARY, "gc demo --delete");
     assert!(collected.stderr.contains("repacked") && dead_bytes(&world) == 0, "{}", collected.stderr);
+    world
+}
+
+#[test]
+fn law_32_an_export_reads_older_packs() {
+    let world = with_uncopied_repack("compression = \"lz4\"\n", |_| ());
+    let (mount, names) = (quiet(&world, "cutter", PRIMARY), || (0..FILES).step_by(2).map(|at| format!("old/{at:03}")));
+    for path in names().flat_map(|name| [mount.join(&name), expected(&world, "").join(name)]) {
+        fs::File::options().write(true).open(path).unwrap().set_len(FILE_BYTES as u64 - 1).unwrap();
+    }
+    mount.unmount();
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    let lost = world.scratch("lost");
+    let failover = format!("failover demo --to eu-west --at data --confirm-dead us-east --export {}", lost.display());
+    world.operate(MIRROR, &failover).done();
+    for name in names() {
+        assert_eq!(fs::read(lost.join("epoch-1").join(&name)).unwrap(), fs::read(expected(&world, "").join(name)).unwrap());
+    }
+}
+
+#[test]
+fn law_32_a_restore_reads_older_packs_and_a_salvage_keeps_them_shared() {
+    let world = with_uncopied_repack(&format!("compression = \"lz4\"\n{}", backup_to(MIRROR)), |world| {
+        run(world, "snapshot create demo one");
+        wait_busy(world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    });
+    run(&world, "clone demo:/old demo:/clone");
+    wait_follows(&world, MIRROR, PRIMARY);
+    let packs = garbage(&world)["packs"].clone();
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+    world.operate(MIRROR, "replication resume demo --target eu-west").done();
+    world.operate(MIRROR, "format restored --primary eu-west --no-doctor").done();
+    wait_busy(&world, "the backup to have the clone", || {
+        let restored = world.operate(MIRROR, "restore demo --as restored --at 0s --from eu-west --path /clone");
+        assert!(!restored.stderr.contains("has holes"), "{}", restored.stderr);
+        restored.status.success()
+    });
+    tree::assert_equal(&expected(&world, "old"), world.mount_volume("restored", spec("restored", MIRROR, &[])).path());
+
+    let healed = world.operate(MIRROR, "heal demo");
+    assert!(healed.stderr.contains("salvaged"), "{}", healed.stderr);
+    assert_eq!(world.operate(MIRROR, "gc demo --json").json()["packs"], packs);
+    let reader = quiet(&world, "reader", MIRROR);
+    ["old", "clone", ".snapshots/one/old"].iter().for_each(|it| tree::assert_equal(&expected(&world, "old"), &reader.join(it)));
+}
+
+#[test]
+fn law_32_a_failover_keeps_repacked_files_and_names_those_of_packs_that_were_never_copied() {
+    let world = with_uncopied_repack("", |_| ());
+    let copied = world.blocks(MIRROR);
     untar(&world, "new", FILES);
     remove(&world, "new", |at| *at == 0);
     wait_follows(&world, MIRROR, PRIMARY);
@@ -207,6 +259,28 @@ fn law_32_a_failover_keeps_repacked_files_and_names_those_of_packs_that_were_nev
     let reader = quiet(&world, "reader", MIRROR);
     tree::assert_equal(&expected(&world, "old"), &reader.join("old"));
     assert_eq!(fs::read(reader.join("new/001")).unwrap_err().raw_os_error(), Some(libc::EIO));
+}
+
+/// Clones two files of `tree` until their pack has more than the 4,096 references that any other slice may have. Returns the name of
+/// one of them, and the path of its last clone.
+fn crowd_a_pack(world: &World) -> (String, String) {
+    let mut packs = BTreeMap::<String, Vec<String>>::new();
+    let names = (0..FILES).map(|at| format!("{at:03}")).filter(|name| expected(world, "tree").join(name).exists());
+    let mut full = names.filter_map(|name| {
+        let pack =
+            packs.entry(run(world, &format!("info demo:/tree/{name} --blocks"))["blocks"][0]["block"].to_string()).or_default();
+        pack.push(name);
+        (pack.len() == 2).then(|| pack.clone())
+    });
+    let (names, mount) = (full.next().expect("two files share a pack"), quiet(world, "cloner", PRIMARY));
+    (0..=5).for_each(|level| fs::create_dir(mount.join(format!("level{level}"))).unwrap());
+    mount.unmount();
+    let clone = |from: String, to: String| drop(run(world, &format!("clone demo:/{from} demo:/{to}")));
+    (0..4).for_each(|at| clone(format!("tree/{}", names[at % 2]), format!("level0/{at}")));
+    for level in 1..=5 {
+        (0..4).for_each(|at| clone(format!("level{}", level - 1), format!("level{level}/{at}")));
+    }
+    (names[1].clone(), format!("level5{}", "/3".repeat(6)))
 }
 
 #[test]
@@ -226,10 +300,12 @@ fn packed_files_come_back_from_a_dump_and_from_a_backup() {
     tree::assert_equal(&expected(&world, "tree"), &point.join("tree"));
     assert!(String::from_utf8_lossy(&restored.run("config").stdout).contains("packing on"));
 
+    let (name, last_clone) = crowd_a_pack(&world);
     run(&world, "dump demo demo.dump");
     run(&world, "load loaded demo.dump --primary us-east");
     let loaded = world.mount_volume("loaded", spec("loaded", PRIMARY, &["--no-bgjob"]));
     tree::assert_equal(&expected(&world, "tree"), &loaded.join("tree"));
+    assert_eq!(fs::read(loaded.join(&last_clone)).unwrap(), fs::read(expected(&world, "tree").join(name)).unwrap());
     run(&world, "fsck loaded");
     assert_eq!(run(&world, "gc loaded")["packs"], run(&world, "gc demo")["packs"], "the packs are recognised");
 }

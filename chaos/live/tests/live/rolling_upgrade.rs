@@ -85,6 +85,7 @@ fn law_26_a_deployment_of_e34e12a9_is_upgraded_under_load_and_keeps_its_mounts_g
     write_large(&old_mount.join("large-before"));
 
     hosts.install("office", binary::farshore());
+    deployment.new_commands_do_without_the_calls_for_packs();
     let restart = |node: &&str, program: &Path| {
         deployment.restart(node, program);
         servers.go_on(hosts);
@@ -197,6 +198,18 @@ impl Deployment {
         let report = json(&self.hosts, "office", "upgrade --yes");
         assert!(report["raised"] == false && report["old_nodes"].as_array().unwrap().len() == nodes.len(), "{report}");
         assert_eq!(self.version(), self.old_version);
+    }
+
+    /// All nodes are old. They have no packs, and name all files of a block in one answer.
+    fn new_commands_do_without_the_calls_for_packs(&self) {
+        let run = |line: &str| -> Value {
+            serde_json::from_str(&self.hosts.run("office", &format!("farshore {line} --json"))).unwrap()
+        };
+        let collected = run("gc files");
+        assert!(collected["packs"]["packs"] == 0 && collected["regions"].as_array().unwrap().len() == 2, "{collected}");
+        // A list that could not be read is null.
+        let preview = run("failover files --to europe --dry-run");
+        assert!(preview["metadata"]["absent"].is_array(), "{preview}");
     }
 
     fn raise(&self) {
