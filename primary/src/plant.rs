@@ -114,6 +114,12 @@ pub enum PromiseFault {
     OpensNotAwaited,
     /// A promise also covers an inode that has a journal's lease.
     LeasesCovered,
+    /// A promise also covers a file that has a further name.
+    LinksCovered,
+    /// A promise also covers the attributes of subdirectories.
+    SubdirectoriesCovered,
+    /// A change for which nobody waits, such as a step of a job, recalls no promise.
+    UnawaitedNotRecalled,
 }
 
 thread_local! {

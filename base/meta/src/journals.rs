@@ -5,6 +5,7 @@
 
 use crate::key::{self, Key};
 use crate::kv::{KvRead, Space, StorageError};
+use crate::plant::{self, MetaFault};
 use crate::row::{InoRange, decode};
 use crate::txn::SharedRead;
 use farshore_types::{Attr, ErrorKind, Ino, KeptBack, NodeKind, Query, QueryReply, SessionId, Uuid, Withheld};
@@ -118,6 +119,7 @@ pub fn leases_in_the_way(
     let is_leased = |ino| Ok::<_, StorageError>(lease_holder(kv, ino)?.is_some_and(|holder| holder != session));
     let (found, needs_subject): (Vec<&Attr>, bool) = match (query, answer) {
         (Query::Lookup { .. }, Ok(QueryReply::Attr(attr))) => (vec![attr], is_leased(attr.ino)?),
+        (Query::Open { .. }, _) if plant::has(MetaFault::OpenNotHeld) => (Vec::new(), false),
         (_, Ok(QueryReply::Attr(attr))) => (vec![attr], false),
         (_, Ok(QueryReply::Entries { entries, .. })) => (entries.iter().map(|entry| &entry.attr).collect(), true),
         _ => (Vec::new(), true),

@@ -27,6 +27,7 @@ mod locks;
 mod packed;
 mod packs;
 mod paths;
+mod plant;
 mod query;
 mod quotas;
 mod recount;
@@ -74,6 +75,8 @@ pub use journals::{JournalRecord, LeaseInTheWay, journals, lease_holder, leases_
 pub use locks::{locked_files, locks_of};
 pub use packs::{is_pack_within, pack_page, packs_to_repack, sparse_pack};
 pub use paths::{Paths, paths_of, resolve};
+#[cfg(feature = "planted-faults")]
+pub use plant::{MetaFault, set_meta_fault};
 pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,
     session, session_ids, sessions, staged_reports,
@@ -90,7 +93,7 @@ pub use settings::settings;
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_owners_after, slice_record};
 pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_catalog, withheld};
 pub use sources::{first_with_sources, sources};
-pub use subtree::{covering_directory, deciding_directory, directories_above, directories_below};
+pub use subtree::{covering_directory, covering_directory_of_entry, deciding_directory, directories_above, directories_below};
 pub use trash::{MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, trash_page, trash_within};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
 pub use unnamed::awaits_its_creator;

@@ -5,7 +5,7 @@ use crate::key;
 use crate::kv::{KvRead, StorageError};
 use crate::row::{Dentry, decode};
 use crate::txn::SharedRead;
-use farshore_types::{Ino, NodeKind};
+use farshore_types::{Attr, Ino, NodeKind};
 
 /// The directory whose promise covers an open of the inode: the inode itself if it is a directory, else the parent of its only name.
 /// `None` for an inode with no name or several, since such an inode may change without any change in one given directory.
@@ -26,6 +26,14 @@ pub fn covering_directory(kv: &dyn KvRead, ino: Ino) -> Result<Option<Ino>, Stor
         || kv.bytes(&key::journal_lease(ino))?.is_some()
         || (inode.is_directory() && crate::reserved::name_of(&kv, inode.parent, ino)?.is_some());
     Ok(decided_by(ino, &inode).filter(|_| !is_left_out))
+}
+
+/// The same for an inode that was found in `directory`, which covers itself. It does not read a file's inode again.
+pub fn covering_directory_of_entry(kv: &dyn KvRead, directory: Ino, found: &Attr) -> Result<Option<Ino>, StorageError> {
+    if found.kind == NodeKind::Directory {
+        return covering_directory(kv, found.ino);
+    }
+    Ok((found.nlink == 1 && kv.bytes(&key::journal_lease(found.ino))?.is_none()).then_some(directory))
 }
 
 /// The directories between `directory` and `root`, both exclusive. `None` unless it is a directory that lies within `root`, at a depth of

@@ -4,6 +4,7 @@
 pub use farshore_client::promises::Fault as HolderFault;
 pub use farshore_client::streams::Fault as StreamFault;
 pub use farshore_client::writeback::Fault as WriteBackFault;
+pub use farshore_meta::MetaFault;
 pub use farshore_primary::plant::{PromiseFault, PurgeFault};
 
 /// A broken law, planted in the ledger, in apply, in a mount's streams, or in the simulator's own wiring.
@@ -45,6 +46,8 @@ pub enum Fault {
     LeaseFromDrop,
     /// A broken rule of a journal's order or leases (10).
     WriteBack(WriteBackFault),
+    /// A broken rule of journals or packs in the state machine (10, 14, 29).
+    Meta(MetaFault),
     /// An operation that a write-back mount sends directly does not wait for the changes that are kept back (10).
     JournalOvertaken,
     /// A standby node gets a vote without an operator's command.
@@ -79,6 +82,7 @@ thread_local! {
 pub fn set(fault: Option<Fault>) {
     PLANTED.with(|cell| cell.set(fault));
     farshore_syncer::plant::set(fault.and_then(Fault::of_syncer));
+    farshore_meta::set_meta_fault(if let Some(Fault::Meta(fault)) = fault { Some(fault) } else { None });
     farshore_primary::plant::set_reads_unproven(fault == Some(Fault::StaleRead));
     farshore_primary::plant::set_reply_table_ignored(fault == Some(Fault::ReplyTableIgnored));
     farshore_primary::plant::set_promise_fault(if let Some(Fault::Promises(fault)) = fault { Some(fault) } else { None });

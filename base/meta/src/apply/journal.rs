@@ -13,6 +13,7 @@ use crate::change::{Event, Touched};
 use crate::journals::{JournalRow, LeaseRow, holder};
 use crate::key::{self, Key};
 use crate::kv::StorageError;
+use crate::plant::{self, MetaFault};
 use crate::row::{InoRange, Window, encode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::{
@@ -151,7 +152,7 @@ impl Apply<'_> {
         perform: impl FnOnce(&mut Self, &mut JournalRow) -> Result<Reply, Fail>,
     ) -> Result<Reply, Fail> {
         let mut row = row.filter(|row| row.owner == session).ok_or(ErrorKind::NotPermitted)?;
-        if row.applied.checked_add(1) != Some(first) || last < first {
+        if (row.applied.checked_add(1) != Some(first) && !plant::has(MetaFault::RefusalSkipped)) || last < first {
             return Err(ErrorKind::InvalidArgument.into());
         }
         let reply = perform(self, &mut row)?;
@@ -241,7 +242,9 @@ impl Apply<'_> {
         }
         self.begin_lease(id, ino)?;
         // The grant counts as a change of the inode, so that no cache and no other region answers for it any more.
-        self.put_inode(ino, &inode)?;
+        if !plant::has(MetaFault::GrantRecallsNothing) {
+            self.put_inode(ino, &inode)?;
+        }
         self.touch(Touched::Inode(ino));
         Ok(Reply::Attr(inode.attr(ino)))
     }
@@ -322,6 +325,7 @@ impl Apply<'_> {
         let Some(lease) = self.lease(ino)? else { return Ok(()) };
         match holder(&self.txn, lease.journal)?.filter(|holder| Some(*holder) != self.session) {
             Some(holder) => self.event(Event::Recalled { holder, directory: ino }),
+            None if plant::has(MetaFault::LeaseNotMarked) => {}
             None => self.txn.put(&key::journal_lease(ino), encode(&LeaseRow { is_changed: true, ..lease }))?,
         }
         Ok(())

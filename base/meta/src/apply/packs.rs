@@ -9,6 +9,7 @@ use crate::change::Touched;
 use crate::key;
 use crate::kv::StorageError;
 use crate::packs::{self, MAX_PARTS, PackRow, Referrer, contains, referrers};
+use crate::plant::{self, MetaFault};
 use crate::row::{Extent, Reference, Window, encode};
 use crate::slice_index;
 use crate::txn::SharedRead;
@@ -96,7 +97,9 @@ impl Apply<'_> {
         // No slice belongs to the root, so this refuses every id that is in use.
         self.check_slices(session, window, Ino::ROOT, from_ref(&slice))?;
         let origin = self.origin(session)?;
-        self.consume_slice(session, window, id)?;
+        if !plant::has(MetaFault::PackRevived) {
+            self.consume_slice(session, window, id)?;
+        }
         self.add_detached(Ino::ROOT, &slice, self.stored_slice(&slice, self.header.time, origin))?;
         Ok(self.txn.put_new(&key::pack(id), encode(&PackRow { writer, size, parts: Vec::new() }))?)
     }

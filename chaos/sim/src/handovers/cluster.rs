@@ -224,6 +224,11 @@ impl World {
             (AnyOp::Extended(ExtendedOp::Apply { .. }), Err(ErrorKind::SliceOfOlderEpoch)) => {
                 Some("write to a pack of an older epoch")
             }
+            (AnyOp::Extended(ExtendedOp::Apply { .. }), Err(ErrorKind::Changed)) => Some("record in conflict"),
+            (AnyOp::Extended(ExtendedOp::WritePacked(_)), Ok(_)) => Some("direct write to a pack"),
+            (AnyOp::Extended(ExtendedOp::WritePacked(_)), Err(ErrorKind::SliceConflict)) => {
+                Some("direct write to a dropped pack")
+            }
             _ => None,
         }));
     }

@@ -13,6 +13,7 @@ mod checks;
 mod clients;
 mod cluster;
 mod expiry;
+mod journals;
 mod leader;
 mod operator;
 mod oracle;
@@ -25,6 +26,7 @@ mod world;
 pub use expiry::repeat_and_expire;
 
 use crate::{Failure, panics};
+use farshore_meta::MetaFault;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use world::World;
@@ -57,6 +59,8 @@ pub enum Fault {
     RevocationsRewound,
     /// A snapshot is expected to show the tree of the moment when its job ends, as a copy without kept rows would.
     SnapshotTakenLate,
+    /// A broken rule of journals or packs (10, 14). Only builds with debug assertions have these faults.
+    Meta(MetaFault),
 }
 
 /// The trace and the events of one simulated world.
@@ -111,10 +115,12 @@ pub fn run_with_packs(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Fai
 fn run_world(mut world: World, seed: u64, scenario: &'static str) -> Result<Report, Box<Failure>> {
     let fault = world.fault;
     farshore_primary::plant::set_fence_ignored(fault == Some(Fault::FenceIgnored));
+    farshore_meta::set_meta_fault(if let Some(Fault::Meta(fault)) = fault { Some(fault) } else { None });
     panics::watch();
     let lived = catch_unwind(AssertUnwindSafe(|| world.live())).unwrap_or_else(|_| Err(panics::take().join("; ").into()));
     panics::unwatch();
     farshore_primary::plant::set_fence_ignored(false);
+    farshore_meta::set_meta_fault(None);
     match lived {
         Ok(()) => Ok(world.report),
         Err(what) => Err(Box::new(Failure { seed, scenario, what: what.to_string(), trace: world.report.trace })),

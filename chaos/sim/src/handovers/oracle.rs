@@ -2,6 +2,7 @@
 //! and their outcomes at the time of the commit. It reads no lineage, before-image, ledger or record of losses.
 
 use super::Checked;
+use super::journals::Journals;
 use super::world::BLOCK_SIZE;
 use farshore_meta::Changes;
 use farshore_primary::Proposal;
@@ -46,6 +47,7 @@ pub struct Entry {
     pub operations: Vec<Operation>,
     /// The last request that this history has carried out, of each session that it ever had.
     pub sequences: BTreeMap<SessionId, Sequence>,
+    pub journals: Journals,
     /// Of all inodes with a name, except whiteouts. Clients make no hard links and move no directories.
     pub paths: BTreeMap<Ino, String>,
     /// Each with the index that added it.
@@ -143,6 +145,7 @@ impl Oracle {
             canonical,
             operations: vec![],
             sequences: parent.sequences.clone(),
+            journals: parent.journals.clone(),
             paths: parent.paths.clone(),
             live: parent.live.clone(),
             added: changes.added.iter().map(|slice| slice.id).collect(),
@@ -204,6 +207,7 @@ impl Oracle {
             return Err(format!("law 9: {entry} has {request:?} after sequence {last}").into());
         }
         let (Ok(reply), Some(op)) = (outcome, request.op.effective()) else { return Ok(()) };
+        entry.journals.carry_out(&request.op)?;
         let is_new = match (&*op, reply) {
             (Op::Make { .. }, Reply::Attr(attr)) => self.inos.insert(attr.ino),
             // A clone that began before a fork may be finished in both histories.

@@ -9,12 +9,14 @@
 mod journal;
 mod mount;
 mod reader;
+mod scenes;
 mod script;
 mod session;
 mod troubles;
 mod world;
 mod writer;
 
+pub use scenes::Scene;
 pub use script::{Client, Role, Script, Step};
 
 use crate::bucket::Buckets;

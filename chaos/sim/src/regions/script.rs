@@ -3,6 +3,7 @@
 //! [`Script::drawn`] draws its faults. Each of the others leads to one situation, in which a rule of the streams, the promises or the
 //! deletion is all that keeps a program from seeing something wrong.
 
+use super::scenes::Scene;
 use crate::dice::Dice;
 use crate::nodes::{AP, EU, US};
 use farshore_client::streams::Consistency;
@@ -63,6 +64,8 @@ pub enum Step {
     KillMounts(ClusterId),
     /// Starts a further mount.
     Mount(Client),
+    /// Plays a scene to its end, with a reader in this region.
+    Play(Scene, ClusterId),
     /// These three end when the handover has.
     Switchover(ClusterId),
     Failover(ClusterId),
@@ -107,7 +110,7 @@ const PAST_GRACE: Step = Step::Wait(11_000);
 /// The number of episodes of [`Script::drawn`], each with one or two faults.
 const EPISODES: usize = 5;
 
-fn strict(region: ClusterId, role: Role) -> Client {
+pub(super) fn strict(region: ClusterId, role: Role) -> Client {
     Client { region, consistency: Consistency::CloseToOpen, role, takes_promises: role == Role::Rereader }
 }
 
@@ -159,7 +162,7 @@ impl Script {
         std::iter::once(Script::drawn(seed)).chain(Script::directed()).find(|script| script.name == name)
     }
 
-    fn directed() -> [Script; 19] {
+    fn directed() -> [Script; 20] {
         [
             Script::races(),
             Script::broken_lines(),
@@ -180,6 +183,7 @@ impl Script {
             Script::holder_and_switchover(),
             Script::holder_in_a_late_region(),
             Script::holder_and_write_back(),
+            Script::holder_in_scenes(),
         ]
     }
 
@@ -366,5 +370,12 @@ impl Script {
         let writer = strict(US, Role::WriteBack);
         let steps = [WARM, Step::Mount(strict(US, Role::Rereader)), Step::Mount(regional(EU, Role::Rereader)), WARM];
         Script::new("holder_and_write_back", &[writer, writer], &steps)
+    }
+
+    /// Each [`Scene`], first with a reader beside the primary and then with a far one.
+    pub fn holder_in_scenes() -> Script {
+        let scenes = [Scene::SecondName, Scene::Subdirectory, Scene::KeptRename, Scene::DeletedSnapshot];
+        let steps = [US, EU].map(|region| scenes.map(|scene| Step::Play(scene, region)));
+        Script { browses: false, ..Script::new("holder_in_scenes", &[strict(US, Role::Writer)], steps.as_flattened()) }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::script::{Client, Role, Step};
 use super::world::World;
-use super::{FULL_SYNC_EVERY_US, reader, wait_until};
+use super::{FULL_SYNC_EVERY_US, reader, scenes, wait_until};
 use crate::nodes::{self, Loss};
 use crate::trace::now_us;
 use crate::world::look;
@@ -84,6 +84,7 @@ impl Troubles {
                 }
             }
             Step::Mount(client) => world.mount(client),
+            Step::Play(scene, region) => scenes::play(&world, scene, region).await?,
             Step::Switchover(to) => self.switch_over(to).await?,
             Step::Failover(to) => self.fail_over(to).await?,
             Step::Failback(cluster) => self.fail_back(cluster).await?,

@@ -4,7 +4,7 @@
 //! `cargo test -p farshore-sim --test sim -- --nocapture broken_rules` prints the seed that finds each fault.
 
 use crate::worlds;
-use farshore_sim::plant::{self, Fault, HolderFault, PromiseFault, PurgeFault, StreamFault, WriteBackFault};
+use farshore_sim::plant::{self, Fault, HolderFault, MetaFault, PromiseFault, PurgeFault, StreamFault, WriteBackFault};
 use farshore_sim::regions::{Script, run};
 
 /// The number of worlds within which a fault must be found.
@@ -152,4 +152,29 @@ fn law_29_a_holder_that_keeps_its_region_s_old_answer_is_found() {
 #[test]
 fn law_29_a_holder_that_keeps_a_leased_inode_is_found() {
     is_found(Fault::Promises(PromiseFault::LeasesCovered), &Script::holder_and_write_back(), &[CLOSE_TO_OPEN]);
+}
+
+#[test]
+fn law_29_a_holder_that_keeps_a_file_with_two_names_is_found() {
+    is_found(Fault::Promises(PromiseFault::LinksCovered), &Script::holder_in_scenes(), &["SecondName:"]);
+}
+
+#[test]
+fn law_29_a_holder_that_keeps_a_subdirectory_without_its_promise_is_found() {
+    is_found(Fault::Promises(PromiseFault::SubdirectoriesCovered), &Script::holder_in_scenes(), &["Subdirectory:"]);
+}
+
+#[test]
+fn law_29_a_job_that_recalls_no_promise_is_found() {
+    is_found(Fault::Promises(PromiseFault::UnawaitedNotRecalled), &Script::holder_in_scenes(), &["DeletedSnapshot:"]);
+}
+
+#[test]
+fn law_29_a_lease_that_recalls_no_promise_is_found() {
+    is_found(Fault::Meta(MetaFault::GrantRecallsNothing), &Script::holder_in_scenes(), &["KeptRename:"]);
+}
+
+#[test]
+fn law_10_an_open_that_waits_for_no_lease_is_found() {
+    is_found(Fault::Meta(MetaFault::OpenNotHeld), &Script::holder_in_scenes(), &["KeptRename:"]);
 }

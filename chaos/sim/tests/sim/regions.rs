@@ -138,6 +138,11 @@ fn script_of_a_holder_beside_write_back_holds() {
 }
 
 #[test]
+fn script_of_a_holder_in_scenes_holds() {
+    run(0, &Script::holder_in_scenes()).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn the_same_seed_is_the_same_world() {
     let script = Script::giving_up();
     assert!(world(1, &script).trace == world(1, &script).trace, "the traces of two runs differ");

@@ -22,6 +22,16 @@ fn cover(kv: &dyn KvRead, ino: Ino) -> Result<u64, StorageError> {
     Ok(find(kv, ino)?.map_or(0, |directory| directory.0))
 }
 
+/// The cover of an inode that was found in a directory which covers itself.
+fn cover_of_entry(kv: &dyn KvRead, directory: Ino, found: &Attr) -> Result<u64, StorageError> {
+    match found.kind {
+        NodeKind::File if found.nlink > 1 && plant::has(PromiseFault::LinksCovered) => Ok(directory.0),
+        NodeKind::Directory if plant::has(PromiseFault::SubdirectoriesCovered) => Ok(directory.0),
+        _ if plant::has(PromiseFault::LeasesCovered) => cover(kv, found.ino),
+        _ => Ok(farshore_meta::covering_directory_of_entry(kv, directory, found)?.map_or(0, |directory| directory.0)),
+    }
+}
+
 /// Fills in the `covers` and `slices` of an answer with this result.
 pub(super) fn add(
     kv: &dyn KvRead,
@@ -37,10 +47,11 @@ pub(super) fn add(
         (_, Ok(QueryReply::Entries { entries, .. })) if is_promised => entries.iter().map(|entry| &entry.attr).collect(),
         _ => Vec::new(),
     };
-    answer.covers.push(cover(kv, subject)?);
+    let of_subject = cover(kv, subject)?;
+    answer.covers.push(of_subject);
     let mut slices = FoundSlices::new();
     for attr in found {
-        let directory = cover(kv, attr.ino)?;
+        let directory = if of_subject == subject.0 { cover_of_entry(kv, subject, attr)? } else { cover(kv, attr.ino)? };
         answer.covers.push(directory);
         let is_small = attr.kind == NodeKind::File && (1..=SMALL_BYTES).contains(&attr.size);
         if (is_promised && is_small && directory != 0)

@@ -63,7 +63,10 @@ impl World {
         let before = self.trees.after.get(&entry.previous).cloned().unwrap_or_default();
         let (quotas, snapshots) = (farshore_meta::quotas(&*kv)?, farshore_meta::snapshot_catalog(&*kv)?.snapshots);
         let mut after = After { quotas, snapshots, excess: before.excess };
-        check_limits(entry, &before.quotas, &after.quotas)?;
+        // `quota set` does not wait for a stalled journal, which commits later what it was promised.
+        if !self.oracle.entry(entry.previous)?.journals.has_stalled_record(body) {
+            check_limits(entry, &before.quotas, &after.quotas)?;
+        }
         if after.snapshots.iter().any(|snapshot| snapshot.index == entry.index) {
             self.trees.frozen.insert(entry.chain, Listing::read(&*kv, &self.contents, Ino::ROOT)?);
         }

@@ -46,7 +46,8 @@ impl ClientGrantor {
         applied.changes.made.iter().for_each(|(directory, ino)| self.made(*directory, *ino, now));
         let branched: BTreeSet<Ino> = applied.changes.branched.iter().copied().collect();
         let awaited = applied.changes.scopes.iter().map(|(session, scope)| (Some(*session), *scope));
-        for (by, scope) in awaited.chain(applied.changes.unawaited.iter().map(|scope| (None, *scope))) {
+        let unawaited = applied.changes.unawaited.iter().filter(|_| !plant::has(PromiseFault::UnawaitedNotRecalled));
+        for (by, scope) in awaited.chain(unawaited.map(|scope| (None, *scope))) {
             let (Scope::Changed { ino, directory } | Scope::Left { ino, directory }) = scope;
             let writer = by.map(|by| Change { index: applied.index, by, holds_everybody: branched.contains(&ino) });
             self.changed(writer, (ino, directory), now, &mut notices);

@@ -1,0 +1,34 @@
+//! Planted faults of journals and packs, for the tests that must find them. Without the feature `planted-faults` nothing can be planted.
+
+/// A broken rule of law 10, 14 or 29.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MetaFault {
+    /// An open does not wait for the lease on its file, as if a lookup always came first.
+    OpenNotHeld,
+    /// The grant of a lease recalls no promise.
+    GrantRecallsNothing,
+    /// A change does not mark a lease that is out of force.
+    LeaseNotMarked,
+    /// A journal's record is applied although an earlier one was refused.
+    RefusalSkipped,
+    /// A pack does not use its id up, so a late write adds a dropped pack again.
+    PackRevived,
+}
+
+/// Whether this build has planted faults. It takes debug assertions too, because a release that is built together with the simulator gets
+/// the simulator's features.
+const ENABLED: bool = cfg!(all(feature = "planted-faults", debug_assertions));
+
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<MetaFault>> = const { std::cell::Cell::new(None) };
+}
+
+/// Breaks one rule on this thread; `None` restores all.
+#[cfg(feature = "planted-faults")]
+pub fn set_meta_fault(fault: Option<MetaFault>) {
+    PLANTED.with(|cell| cell.set(fault));
+}
+
+pub(crate) fn has(fault: MetaFault) -> bool {
+    ENABLED && PLANTED.with(|cell| cell.get()) == Some(fault)
+}
