@@ -18,8 +18,20 @@ pub(super) struct Savepoint {
     sub: u16,
     changed_chunks: BTreeMap<(Ino, u32), bool>,
     overwritten_chunks: BTreeSet<(Ino, u32)>,
-    /// The lists of [`Changes`] only grow.
-    lengths: [usize; 9],
+    lengths: Lengths,
+}
+
+/// Of the lists of [`Changes`], which only grow.
+struct Lengths {
+    added: usize,
+    dropped: usize,
+    removed: usize,
+    touched: usize,
+    scopes: usize,
+    unawaited: usize,
+    made: usize,
+    branched: usize,
+    events: usize,
 }
 
 impl Apply<'_> {
@@ -31,17 +43,17 @@ impl Apply<'_> {
             sub: self.sub,
             changed_chunks: self.changed_chunks.clone(),
             overwritten_chunks: self.overwritten_chunks.clone(),
-            lengths: [
-                added.len(),
-                dropped.len(),
-                removed.len(),
-                touched.len(),
-                scopes.len(),
-                events.len(),
-                unawaited.len(),
-                made.len(),
-                branched.len(),
-            ],
+            lengths: Lengths {
+                added: added.len(),
+                dropped: dropped.len(),
+                removed: removed.len(),
+                touched: touched.len(),
+                scopes: scopes.len(),
+                unawaited: unawaited.len(),
+                made: made.len(),
+                branched: branched.len(),
+                events: events.len(),
+            },
         }
     }
 
@@ -80,14 +92,14 @@ impl Apply<'_> {
             lengths: _,
         } = saved;
         let lengths = saved.lengths;
-        added.truncate(lengths[0]);
-        dropped.truncate(lengths[1]);
-        removed.truncate(lengths[2]);
-        touched.truncate(lengths[3]);
-        scopes.truncate(lengths[4]);
-        unawaited.truncate(lengths[6]);
-        made.truncate(lengths[7]);
-        branched.truncate(lengths[8]);
-        events.truncate(lengths[5]);
+        added.truncate(lengths.added);
+        dropped.truncate(lengths.dropped);
+        removed.truncate(lengths.removed);
+        touched.truncate(lengths.touched);
+        scopes.truncate(lengths.scopes);
+        unawaited.truncate(lengths.unawaited);
+        made.truncate(lengths.made);
+        branched.truncate(lengths.branched);
+        events.truncate(lengths.events);
     }
 }
