@@ -64,6 +64,10 @@ impl Clients for ClientRegistry {
         ClientRegistry::holders(self, inos)
     }
 
+    fn presumed_holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
+        ClientRegistry::presumed_holders(self, inos)
+    }
+
     fn has_heard(&self, index: farshore_types::LogIndex) -> bool {
         ClientRegistry::has_heard(self, index)
     }

@@ -62,6 +62,10 @@ pub trait Clients: Sync {
     fn last_heard(&self, session: SessionId) -> Option<LocalTime>;
     /// The sessions that hold each of these inodes open.
     fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>>;
+    /// The sessions that may have opened each of them under a promise. These can become holders at any time.
+    fn presumed_holders(&self, _inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
+        BTreeMap::new()
+    }
     /// Whether [`Clients::holders`] is complete for the orphans of the state at this index.
     fn has_heard(&self, _index: LogIndex) -> bool {
         true
@@ -339,7 +343,8 @@ pub fn expire_sessions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Pl
 /// open.
 ///
 /// A silent session keeps its open inodes, up to [`PINNED_MAX`]. The open inodes of a session that this leader has never heard are
-/// unknown, so such a session expires after a lease, as soon as any inode waits to be freed.
+/// unknown, so such a session expires after a lease, as soon as any inode waits to be freed. Opens that are only presumed end no session:
+/// at the bound their inodes are freed.
 pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     if !observed.clients.has_heard(farshore_meta::header(kv)?.index) {
         return Ok(vec![]);
@@ -356,6 +361,7 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
     memory.searched = page.last().copied().filter(|_| page.len() == PURGE);
     let sessions: BTreeSet<SessionId> = farshore_meta::session_ids(kv)?.into_iter().collect();
     // Looks up the holders after reading the state, because an open is registered before its own read.
+    let presumed = observed.clients.presumed_holders(&page);
     let holders = observed.clients.holders(&page);
     let heard = |session: &SessionId| {
         let last = observed.clients.last_heard(*session).max(memory.heard.get(session).copied());
@@ -364,10 +370,17 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
     let lead = (memory.leads_since, observed.now);
     let mirrors = AwaitedMirrors::of(kv, observed.cluster, &observed.mirror_opens, lead, observed.session_lease)?;
     let (mut free, mut pinned, mut awaits_report) = (vec![], vec![], false);
+    // The session of a reader is not in the state. Its open inodes are kept until it has been silent for a lease.
+    let last_of = |holders: &BTreeMap<Ino, Vec<SessionId>>, ino: &Ino| {
+        let all = holders.get(ino).into_iter().flatten().map(heard);
+        all.filter(|(heard, session)| sessions.contains(session) || !observed.is_silent(*heard)).max()
+    };
+    let is_pinned =
+        |ino: &&Ino| last_of(&holders, ino).max(last_of(&presumed, ino)).is_some_and(|(heard, _)| observed.is_silent(heard));
+    let has_room = page.iter().filter(is_pinned).count() <= PINNED_MAX;
     for ino in page {
-        let of = holders.get(&ino).into_iter().flatten().map(heard);
-        // The session of a reader is not in the state. Its open inodes are kept until it has been silent for a lease.
-        match of.filter(|(heard, session)| sessions.contains(session) || !observed.is_silent(*heard)).max() {
+        let presumed = last_of(&presumed, &ino).filter(|(heard, _)| has_room || !observed.is_silent(*heard));
+        match last_of(&holders, &ino).max(presumed) {
             None if farshore_meta::awaits_its_creator(kv, ino)? => {}
             None => match mirrors.verdict(kv, ino)? {
                 Verdict::Closed => free.push(ino),

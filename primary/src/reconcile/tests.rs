@@ -36,6 +36,7 @@ const WEEK_US: u64 = 7 * 86_400_000_000;
 pub(super) struct FakeClients {
     heard: BTreeMap<SessionId, LocalTime>,
     open: BTreeMap<Ino, Vec<SessionId>>,
+    presumed: BTreeMap<Ino, Vec<SessionId>>,
 }
 
 impl Clients for FakeClients {
@@ -45,6 +46,10 @@ impl Clients for FakeClients {
 
     fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
         self.open.iter().filter(|(ino, _)| inos.contains(ino)).map(|(ino, of)| (*ino, of.clone())).collect()
+    }
+
+    fn presumed_holders(&self, _: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
+        self.presumed.clone()
     }
 }
 
@@ -404,6 +409,19 @@ fn law_27_a_silent_session_keeps_a_bounded_number_of_unlinked_inodes() {
     };
     assert_eq!(due(PINNED_MAX), [purge(&inos[PINNED_MAX..])], "and nothing that others have unlinked waits for her");
     assert_eq!(due(PINNED_MAX + 1), [expire(ALICE, LED), purge(&inos[PINNED_MAX + 1..])]);
+}
+
+#[test]
+fn law_27_presumed_opens_cost_a_silent_client_neither_its_session_nor_its_open_files() {
+    let (primary, inos) = with_unlinked(PINNED_MAX + 1);
+    let due = |presumed: usize, now| {
+        let [open, presumed] = [1, presumed].map(|count| inos[..count].iter().map(|ino| (*ino, vec![ALICE])).collect());
+        let clients = FakeClients { open, presumed, ..heard([(ALICE, LED)]) };
+        primary.due(plan::purge_orphans, &observed(now, &clients), &mut PlanState::new(LED))
+    };
+    assert_eq!(due(PINNED_MAX + 1, LED + LEASE_US), [], "she is not silent yet");
+    assert_eq!(due(PINNED_MAX, LED + LEASE_US + 1), [purge(&inos[PINNED_MAX..])]);
+    assert_eq!(due(PINNED_MAX + 1, LED + LEASE_US + 1), [purge(&inos[1..])]);
 }
 
 #[test]

@@ -55,13 +55,13 @@ impl Node {
 }
 
 /// The orphans that these clients keep. A client that was last heard before `silent_before` keeps them only while it has a session at
-/// the primary. Beyond [`PINNED_MAX`], those that have been silent longest lose them.
+/// the primary. Beyond [`PINNED_MAX`], presumed opens go first, and then those of the clients that have been silent longest.
 fn held_orphans(kv: &dyn KvRead, mut clients: Vec<OpenInodes>, silent_before: LocalTime) -> Result<BTreeSet<Ino>, StorageError> {
     let open: BTreeSet<Ino> = clients.iter().flat_map(|client| client.inos.iter().copied()).collect();
     let orphans = orphans_among(kv, &open, SEEKS_MAX)?;
-    clients.sort_by_key(|client| Reverse(client.heard_us));
+    clients.sort_by_key(|client| (client.is_presumed, Reverse(client.heard_us)));
     let (mut held, mut pinned) = (BTreeSet::new(), 0);
-    for OpenInodes { session, heard_us, mut inos } in clients {
+    for OpenInodes { session, heard_us, mut inos, .. } in clients {
         inos.retain(|ino| orphans.contains(ino));
         if heard_us < silent_before && !inos.is_empty() {
             if pinned + inos.len() > PINNED_MAX || farshore_meta::session(kv, session)?.is_none() {

@@ -11,6 +11,8 @@ pub struct OpenInodes {
     /// When the client last sent a frame, on the boot clock.
     pub heard_us: LocalTime,
     pub inos: Vec<Ino>,
+    /// Whether the client only may have opened them, under promises.
+    pub is_presumed: bool,
 }
 
 impl ClientRegistry {
@@ -28,7 +30,7 @@ impl ClientRegistry {
         }
     }
 
-    /// The sessions that hold each of these inodes open or may do so, as far as this leader has heard, connected or not.
+    /// The sessions that hold each of these inodes open, as far as this leader has heard, connected or not.
     pub fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
         let inner = self.inner();
         let connected = inner.clients.iter().map(|(session, client)| (*session, &client.opens));
@@ -38,6 +40,14 @@ impl ClientRegistry {
                 holders.entry(*ino).or_default().push(session);
             }
         }
+        holders
+    }
+
+    /// The sessions that may have opened each of these inodes under a promise, and have not answered its recall. An answer makes them
+    /// [holders](Self::holders), so ask for those afterwards.
+    pub fn presumed_holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
+        let inner = self.inner();
+        let mut holders: BTreeMap<Ino, Vec<SessionId>> = BTreeMap::new();
         let unreported = inos.iter().flat_map(|ino| inner.promised.grantor.maybe_open(*ino..=*ino));
         for (ino, session, _) in unreported.filter(|_| !plant::has(PromiseFault::OpensNotAwaited)) {
             holders.entry(ino).or_default().push(session);
@@ -54,14 +64,19 @@ impl ClientRegistry {
         for (session, heard_us, opens) in connected.chain(away) {
             let inos: Vec<Ino> = opens.range(first..).copied().collect();
             if !inos.is_empty() {
-                all.push(OpenInodes { session, heard_us, inos });
+                all.push(OpenInodes { session, heard_us, inos, is_presumed: false });
             }
         }
         let mut unreported: BTreeMap<(SessionId, LocalTime), Vec<Ino>> = BTreeMap::new();
         for (ino, session, heard_us) in inner.promised.grantor.maybe_open(first..=Ino(u64::MAX)) {
             unreported.entry((session, heard_us)).or_default().push(ino);
         }
-        all.extend(unreported.into_iter().map(|((session, heard_us), inos)| OpenInodes { session, heard_us, inos }));
+        all.extend(unreported.into_iter().map(|((session, heard_us), inos)| OpenInodes {
+            session,
+            heard_us,
+            inos,
+            is_presumed: true,
+        }));
         all
     }
 }
