@@ -100,7 +100,7 @@ impl Driver {
         if let Some(waiter) = self.asked.remove(&answer.id)
             && self.may_answer(waiter.class, LogIndex(answer.log_index))
         {
-            if let Some(ticket) = waiter.manner.ticket {
+            if let Some(ticket) = waiter.options.ticket {
                 self.shared.promises.keep((&waiter.query, ticket), (&result, &answer), &self.grant, &*self.observer);
             }
             let _ = waiter.answer.send(result.map(|reply| (reply, LogIndex(answer.log_index))).map_err(OpError::Refused));

@@ -36,7 +36,7 @@ impl Driver {
         let close = |ino| QueryRequest {
             query: Query::Close { ino },
             class: QueryClass::Primary,
-            manner: Default::default(),
+            options: Default::default(),
             answer: oneshot::channel().0,
         };
         self.ask_new(closed.into_iter().map(close));

@@ -18,7 +18,7 @@ use super::region::RegionConfig;
 use super::streams::{QueryClass, Streams, WritingHello};
 use super::takeover::{Step, Vacancy};
 use super::window::Window;
-use super::{Manner, Observer, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
+use super::{Observer, OpRequest, OpWaiter, QueryAnswer, QueryOptions, QueryRequest, Shared};
 use crate::backoff;
 use crate::buckets::health::Reports;
 use crate::buckets::stores::Stores;
@@ -76,7 +76,7 @@ pub(crate) struct SessionConfig {
 pub(super) struct QueryWaiter {
     pub(super) query: Query,
     pub(super) class: QueryClass,
-    pub(super) manner: Manner,
+    pub(super) options: QueryOptions,
     pub(super) answer: oneshot::Sender<QueryAnswer>,
 }
 

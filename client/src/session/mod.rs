@@ -55,6 +55,7 @@ use farshore_types::{
 };
 use farshore_wire::boot_us;
 use farshore_wire::v1;
+use farshore_wire::v1::query_request::Caching;
 use futures::FutureExt;
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -123,23 +124,26 @@ pub(crate) struct OpWaiter {
 
 /// What a query asks for besides its answer.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Manner {
+pub(crate) struct QueryOptions {
     /// A mirror answers such a lookup only when it has caught up, also if the name exists (law 34). A mirror of the release e34e12a9 cannot
     /// do that, and the query is then refused as unsupported.
     pub barrier: bool,
     pub ticket: Option<promises::Ticket>,
+    /// The answer may lack what other clients keep back.
+    pub is_guess: bool,
 }
 
-impl Manner {
+impl QueryOptions {
     fn caching(self) -> i32 {
-        self.ticket.map(|ticket| ticket.caching).unwrap_or_default().into()
+        let unkept = if self.is_guess { Caching::Guess } else { Caching::None };
+        self.ticket.map_or(unkept, |ticket| ticket.caching).into()
     }
 }
 
 pub(crate) struct QueryRequest {
     pub query: Query,
     pub class: QueryClass,
-    pub manner: Manner,
+    pub options: QueryOptions,
     pub answer: oneshot::Sender<QueryAnswer>,
 }
 
@@ -288,27 +292,32 @@ impl Session {
     /// As [`Session::query`], with the index of the state that answered.
     #[boxed]
     pub async fn query_at(&self, query: Query) -> QueryAnswer {
-        self.query_in(query, Manner::default()).await
+        self.query_in(query, QueryOptions::default()).await
     }
 
-    async fn query_in(&self, query: Query, manner: Manner) -> QueryAnswer {
+    /// Asks without recalling any lease, so the answer may lack what other clients keep back.
+    pub(crate) async fn query_for_guess(&self, query: Query) -> QueryAnswer {
+        self.query_in(query, QueryOptions { is_guess: true, ..QueryOptions::default() }).await
+    }
+
+    async fn query_in(&self, query: Query, options: QueryOptions) -> QueryAnswer {
         let is_open = self.shared.region.is_some() && query.subject().is_some_and(|ino| self.shared.opens().count(ino) > 0);
         let class = QueryClass::of(&query, is_open);
-        self.send_query(query, class, manner).await
+        self.send_query(query, class, options).await
     }
 
     /// As [`Session::query_at`]. The class decides which stream may answer.
     pub(crate) async fn query_as(&self, query: Query, class: QueryClass) -> QueryAnswer {
-        self.send_query(query, class, Manner::default()).await
+        self.send_query(query, class, QueryOptions::default()).await
     }
 
-    async fn send_query(&self, query: Query, class: QueryClass, manner: Manner) -> QueryAnswer {
+    async fn send_query(&self, query: Query, class: QueryClass, options: QueryOptions) -> QueryAnswer {
         self.check_version(query.since())?;
         if let Some(region) = &self.shared.region {
-            return self.query_source(region, query, class, manner).await;
+            return self.query_source(region, query, class, options).await;
         }
         let (answer, receiver) = oneshot::channel();
-        self.ask(&self.queries, QueryRequest { query, class, manner, answer }, receiver).await
+        self.ask(&self.queries, QueryRequest { query, class, options, answer }, receiver).await
     }
 
     async fn ask<R, T>(

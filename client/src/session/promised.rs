@@ -3,7 +3,7 @@
 use super::driver::{Driver, OUTBOX_MAX};
 use super::link::frame;
 use super::promises::{Answer, Due, Holder, Look, Ticket};
-use super::{Manner, Observer, OpError, QueryAnswer, Session, Shared};
+use super::{Observer, OpError, QueryAnswer, QueryOptions, Session, Shared};
 use farshore_types::promise::CLIENT_PROMISES_SINCE;
 use farshore_types::{ErrorKind, Grant, Ino, Locked, LogIndex, Query, QueryReply};
 use farshore_wire::v1::{self, client_frame::Frame as Send};
@@ -44,11 +44,10 @@ impl Promises {
         observer: &dyn Observer,
     ) {
         let covers: Vec<Option<Ino>> = answer.covers.iter().map(|ino| (*ino != 0).then(|| grant.translate(Ino(*ino)))).collect();
-        let slices = decode(&answer.slices).unwrap_or_default();
         // The lock keeps the slices of a lost history from arriving after the caches were dropped.
         self.with(|holder, now_us| {
             if holder.answered(ticket, Answer { query, result, index: LogIndex(answer.log_index), covers: &covers }, now_us) {
-                observer.found_slices(slices);
+                observer.found_slices(decode(&answer.slices).unwrap_or_default());
             }
         });
     }
@@ -70,7 +69,7 @@ impl Session {
                 Look::Ask if std::mem::take(&mut may_list) => {
                     let (page, ticket) = promises.with(|holder, now_us| holder.list_ahead(query, now_us))?;
                     if let Err(OpError::Unknown) =
-                        Box::pin(self.query_in(page, Manner { barrier: false, ticket: Some(ticket) })).await
+                        Box::pin(self.query_in(page, QueryOptions { ticket: Some(ticket), ..QueryOptions::default() })).await
                     {
                         // The call has used up its time.
                         return Some(Err(OpError::Unknown));
@@ -81,10 +80,10 @@ impl Session {
         }
     }
 
-    /// Asks the cluster, and keeps what promises cover of the answer. `barrier` is as in [`Manner`].
+    /// Asks the cluster, and keeps what promises cover of the answer. `barrier` is as in [`QueryOptions`].
     pub(crate) async fn query_and_keep(&self, query: Query, barrier: bool) -> QueryAnswer {
         let ticket = self.shared.promises.with(|holder, _| holder.ticket(&query));
-        self.query_in(query, Manner { barrier, ticket }).await
+        self.query_in(query, QueryOptions { barrier, ticket, is_guess: false }).await
     }
 
     /// Answers by a promise, or else by the cluster.

@@ -104,7 +104,7 @@ impl Driver {
             self.next_query += 1;
             self.asked.insert(
                 id,
-                QueryWaiter { query: request.query, class: request.class, manner: request.manner, answer: request.answer },
+                QueryWaiter { query: request.query, class: request.class, options: request.options, answer: request.answer },
             );
             ids.push(id);
         }
@@ -114,7 +114,7 @@ impl Driver {
     fn ask_ids(&mut self, ids: &[u64]) {
         for ids in ids.chunks(BATCH_MAX) {
             let query = |id| encode(&self.asked[id].query.clone().translated(&self.grant));
-            let caching = |id| self.asked[id].manner.caching();
+            let caching = |id| self.asked[id].options.caching();
             let queries = ids
                 .iter()
                 .map(|id| v1::QueryRequest { id: *id, query: query(id), caching: caching(id), ..Default::default() })

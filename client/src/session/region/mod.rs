@@ -9,7 +9,7 @@ mod writing;
 
 use super::link::new_session_id;
 use super::streams::{Consistency, QueryClass, Route, Source, Streams};
-use super::{Manner, OpError, QueryAnswer, QueryRequest, Session, SessionConfig, Shared, within};
+use super::{OpError, QueryAnswer, QueryOptions, QueryRequest, Session, SessionConfig, Shared, within};
 use farshore_types::{BlockKey, ClusterId, ErrorKind, Ino, Locked, Outcome, Query, SessionId};
 use farshore_wire::{boot_us, v1};
 use std::collections::BTreeSet;
@@ -154,16 +154,22 @@ impl Shared {
 
 impl Session {
     /// Asks the stream that is the source, again after each change of the source.
-    pub(super) async fn query_source(&self, region: &Region, query: Query, class: QueryClass, manner: Manner) -> QueryAnswer {
+    pub(super) async fn query_source(
+        &self,
+        region: &Region,
+        query: Query,
+        class: QueryClass,
+        options: QueryOptions,
+    ) -> QueryAnswer {
         let asking = async {
-            match self.query_routed(region, &query, class, manner).await {
+            match self.query_routed(region, &query, class, options).await {
                 // Only the primary can recall a lease.
                 Err(OpError::Refused(ErrorKind::Leased)) => {}
                 // A file that this client has created may have lost its name before the region has heard that it is open.
                 Err(OpError::Refused(ErrorKind::Stale)) if self.reopens(&query) => {}
                 answer => return answer,
             }
-            let answer = self.query_routed(region, &query, QueryClass::Referred, manner).await;
+            let answer = self.query_routed(region, &query, QueryClass::Referred, options).await;
             if let Query::Open { ino } = query {
                 self.shared.tell_region(ino);
             }
@@ -181,14 +187,14 @@ impl Session {
         answer
     }
 
-    async fn query_routed(&self, region: &Region, query: &Query, class: QueryClass, manner: Manner) -> QueryAnswer {
+    async fn query_routed(&self, region: &Region, query: &Query, class: QueryClass, options: QueryOptions) -> QueryAnswer {
         loop {
             let route = region.next_route(class, None).await;
             let queue = if route.source == Source::Region { &region.queries } else { &self.queries };
             let (answer, receiver) = oneshot::channel();
             // A stream drops the query if its answer must not be used.
             let asking = async {
-                match queue.send(QueryRequest { query: query.clone(), class, manner, answer }).await {
+                match queue.send(QueryRequest { query: query.clone(), class, options, answer }).await {
                     Ok(()) => receiver.await.ok(),
                     Err(_) => Some(Err(OpError::Closed)),
                 }

@@ -8,7 +8,7 @@ use crate::session::answers::invalidations_of;
 use crate::session::driver::{BATCH_MAX, OUTBOX_MAX, QUERIES_MAX};
 use crate::session::link::{self, Finder, Link, frame};
 use crate::session::streams::{Question, ReadingHello, TICK};
-use crate::session::{Manner, Observer, OpError, QueryRequest, SessionConfig, Shared};
+use crate::session::{Observer, OpError, QueryOptions, QueryRequest, SessionConfig, Shared};
 use farshore_types::{BlockKey, ErrorKind, Grant, Locked, LogIndex, Query, QueryReply, SessionInfo};
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Out, server_frame::Frame as In};
@@ -220,8 +220,8 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn request(&mut self, query: Query, fresh: bool, manner: Manner) -> v1::QueryRequest {
-        let (barrier, caching) = (manner.barrier && fresh, manner.caching());
+    fn request(&mut self, query: Query, fresh: bool, options: QueryOptions) -> v1::QueryRequest {
+        let (barrier, caching) = (options.barrier && fresh, options.caching());
         self.last_query += 1;
         v1::QueryRequest { id: self.last_query, query: encode(&query.translated(&self.grant)), fresh, barrier, caching }
     }
@@ -235,11 +235,11 @@ impl<'a> Connection<'a> {
         let mut queries = Vec::new();
         for request in requests.filter(|request| !request.answer.is_closed()) {
             let question = self.region.read(|streams| streams.question(request.class));
-            if request.manner.barrier && question.is_fresh && !self.takes_barriers {
+            if request.options.barrier && question.is_fresh && !self.takes_barriers {
                 let _ = request.answer.send(Err(OpError::Refused(ErrorKind::Unsupported)));
                 continue;
             }
-            queries.push(self.request(request.query.clone(), question.is_fresh, request.manner));
+            queries.push(self.request(request.query.clone(), question.is_fresh, request.options));
             self.asked.insert(self.last_query, (question, request));
         }
         self.push_queries(&queries);
@@ -254,7 +254,7 @@ impl<'a> Connection<'a> {
             let news_of = |ino| if opens.tell(ino) { Query::Open { ino } } else { Query::Close { ino } };
             unreported.into_iter().map(news_of).collect()
         };
-        let queries: Vec<_> = news.into_iter().map(|query| self.request(query, false, Manner::default())).collect();
+        let queries: Vec<_> = news.into_iter().map(|query| self.request(query, false, QueryOptions::default())).collect();
         self.push_queries(&queries);
     }
 
@@ -289,7 +289,7 @@ impl<'a> Connection<'a> {
             if let Ok(QueryReply::Attr(attr)) = &result {
                 self.shared.clock.observe(attr.ctime);
             }
-            if let Some(ticket) = request.manner.ticket {
+            if let Some(ticket) = request.options.ticket {
                 self.shared.promises.keep((&request.query, ticket), (&result, &answer), &self.grant, self.observer);
             }
             let _ = request.answer.send(result.map(|reply| (reply, index)).map_err(OpError::Refused));

@@ -13,7 +13,7 @@ use std::time::Duration;
 const PAGE: u32 = 1024;
 /// Most directories that one search lists.
 const LISTINGS_MAX: usize = 64;
-/// A listing waits for the leases of other clients. So a search ends after this time, or after that for which changes gather.
+/// A program waits meanwhile. So a search ends after this time, or after that for which changes gather.
 const SEARCH_MAX: Duration = Duration::from_millis(500);
 /// Most large directories in which the program's place is remembered. At this bound all are forgotten.
 const CURSORS_MAX: usize = 64;
@@ -58,7 +58,7 @@ impl Journal {
                 }
                 if is_directory {
                     listings = listings.checked_sub(1)?;
-                    let (entries, _) = self.page(attr.ino, None, PAGE).await.ok().filter(|(_, more)| !more)?;
+                    let (entries, _) = self.peek(attr.ino, None).await.filter(|(_, more)| !more)?;
                     stack.extend(entries.into_iter().rev().map(|entry| entry.attr));
                 }
                 found.push(attr.ino);
@@ -73,11 +73,14 @@ impl Journal {
     }
 
     async fn parent_of(&self, ino: Ino) -> Option<Ino> {
-        if let Ok(QueryReply::Parent(parent)) = self.journals.session.query(Query::Parent { ino }).await {
-            Some(parent)
-        } else {
-            None
-        }
+        let (reply, _) = self.journals.session.query_for_guess(Query::Parent { ino }).await.ok()?;
+        if let QueryReply::Parent(parent) = reply { Some(parent) } else { None }
+    }
+
+    /// One page of a directory, and whether more follow.
+    async fn peek(&self, ino: Ino, after: Option<Vec<u8>>) -> Option<(Vec<DirEntry>, bool)> {
+        let (reply, _) = self.journals.session.query_for_guess(Query::ReadDir { ino, after, limit: PAGE }).await.ok()?;
+        if let QueryReply::Entries { entries, more } = reply { Some((entries, more)) } else { None }
     }
 
     /// The entries of one page from the program's place on, and then the earlier ones, as a stack. If the page lacks that place, the next
@@ -85,7 +88,7 @@ impl Journal {
     async fn entries_from(&self, directory: Ino, is_place: impl Fn(&DirEntry) -> bool) -> Option<Vec<Attr>> {
         let after = self.cursors.0.locked().remove(&directory);
         let is_first = after.is_none();
-        let (mut entries, more) = self.page(directory, after, PAGE).await.ok()?;
+        let (mut entries, more) = self.peek(directory, after).await?;
         let place = entries.iter().position(is_place);
         let cursor = place.map_or(entries.last().filter(|_| more), |at| entries.get(at).filter(|_| more || !is_first));
         if let Some(entry) = cursor {

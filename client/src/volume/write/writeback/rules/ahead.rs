@@ -20,6 +20,8 @@ const CONTENDED_US: u64 = 60_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
     credit: usize,
+    /// The credit that the next search needs besides [`CREDIT_MIN`]. It doubles while searches find nothing.
+    backoff: usize,
     contended_us: Option<u64>,
 }
 
@@ -30,17 +32,19 @@ impl WriteBackState {
         let earned = EARNED * (1 + self.tree.take_right_guesses());
         let is_contended = self.ahead.contended_us.is_some_and(|at| now_us.saturating_sub(at) < CONTENDED_US);
         self.ahead.credit = if is_contended || self.has_no_room() { 0 } else { (self.ahead.credit + earned).min(CREDIT_MAX) };
-        if self.ahead.credit >= CREDIT_MIN { self.ahead.credit } else { 0 }
+        if self.ahead.credit >= CREDIT_MIN + self.ahead.backoff { self.ahead.credit } else { 0 }
     }
 
     /// Records that the driver has looked for further inodes, and asks for so many leases.
     pub fn guessed(&mut self, count: usize) {
-        self.ahead.credit = self.ahead.credit.saturating_sub(count.max(SEARCH_COST));
+        let Ahead { credit, backoff, .. } = &mut self.ahead;
+        *backoff = if count == 0 { (2 * *backoff).clamp(1, CREDIT_MAX - CREDIT_MIN) } else { 0 };
+        *credit = credit.saturating_sub(count.max(SEARCH_COST) + *backoff);
     }
 
     /// Records that another client uses the same inodes.
     pub fn contended(&mut self, now_us: u64) {
-        self.ahead = Ahead { credit: 0, contended_us: Some(now_us) };
+        self.ahead = Ahead { contended_us: Some(now_us), ..Ahead::default() };
     }
 
     /// Whether an inode is worth a guess. One of another owner, or with a name elsewhere, could fall under further quotas.

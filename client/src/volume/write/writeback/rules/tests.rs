@@ -299,3 +299,20 @@ fn law_27_wrong_guesses_cost_two_leases_for_each_that_is_needed() {
     }
     assert_eq!(guesses, 160);
 }
+
+#[test]
+fn searches_that_find_nothing_become_rare_until_one_finds_something() {
+    let mut state = journal(WriteBackOptions::default());
+    let mut searches = |misses, found| {
+        let mut count = 0;
+        for _ in 0..misses {
+            if state.missed(0) > 0 {
+                state.guessed(found);
+                count += 1;
+            }
+        }
+        count
+    };
+    assert!((8..=16).contains(&searches(1000, 0)));
+    assert!(searches(1000, 16) > 100);
+}
