@@ -4,6 +4,7 @@
 //! | file | content |
 //! |---|---|
 //! | `lock` | locked by the owner |
+//! | `lock3` | the same file, once the directory has records of version 3; earlier programs take no directory without `lock` |
 //! | `keyring` | of an encrypted volume, as JSON, so that an export needs no cluster; the other files are then `sealed` |
 //! | `top` | if the token is for a subdirectory, the number of that directory in decimal |
 //! | `INO.file` | a [`FileRecord`]; it is there before the file's slices |
@@ -23,6 +24,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const LOCK: &str = "lock";
+const LOCK_OF_VERSION_3: &str = "lock3";
 const KEYRING: &str = "keyring";
 const TOP: &str = "top";
 /// Only the client's user may read what programs wrote.
@@ -93,14 +95,20 @@ impl Directory {
     /// Takes over a directory even if its client still has the lock.
     pub fn seize(root: &Path, id: Uuid, key: Key) -> io::Result<Directory> {
         let path = root.join(id.to_string());
-        let lock = File::open(path.join(LOCK))?;
+        let lock = File::open(lock_in(&path))?;
         // If the lock is free, it keeps other clients from taking the directory as well.
         let _ = lock.try_lock();
         Ok(Directory { path, id, key, _lock: lock })
     }
 
     pub fn lock_path(&self) -> PathBuf {
-        self.path.join(LOCK)
+        lock_in(&self.path)
+    }
+
+    /// Keeps the clients of e34e12a9 from taking the directory over.
+    pub fn require_version_3(&self) -> io::Result<()> {
+        fs::rename(self.lock_path(), self.path.join(LOCK_OF_VERSION_3))?;
+        farshore_disk::sync_directory(&self.path)
     }
 
     pub fn files(&self) -> io::Result<Vec<StagedFile>> {
@@ -226,14 +234,18 @@ pub(super) fn key_of(directory: &Path, file: Option<&KeyFile>) -> io::Result<Key
     Ok(Some(file.unlock(&keyring).map_err(io::Error::other)?.into()))
 }
 
+fn lock_in(directory: &Path) -> PathBuf {
+    Some(directory.join(LOCK_OF_VERSION_3)).filter(|path| path.exists()).unwrap_or_else(|| directory.join(LOCK))
+}
+
 /// Locks a directory; `None` if its client lives, or has just removed it.
 fn lock(path: &Path) -> io::Result<Option<File>> {
-    let file = match File::open(path.join(LOCK)) {
+    let file = match File::open(lock_in(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
     match file.try_lock() {
-        Ok(()) => Ok(path.join(LOCK).exists().then_some(file)),
+        Ok(()) => Ok(lock_in(path).exists().then_some(file)),
         Err(TryLockError::WouldBlock) => Ok(None),
         Err(TryLockError::Error(error)) => Err(error),
     }

@@ -192,11 +192,12 @@ pub(crate) struct Segments {
     segments: VecDeque<Segment>,
     /// What the lock file says; 0 if it is empty.
     durable: u64,
+    has_truncations: bool,
 }
 
 impl Segments {
     pub fn new(directory: Directory) -> Segments {
-        Segments { directory, segments: VecDeque::new(), durable: 0 }
+        Segments { directory, segments: VecDeque::new(), durable: 0, has_truncations: false }
     }
 
     /// Reads what another process has left: each intact record, with the place of its data.
@@ -267,6 +268,10 @@ impl Segments {
 
     /// Writes a record and its data, and returns the place of the data. After an error the journal is as it was.
     pub fn append(&mut self, record: &Record, blocks: &[Bytes]) -> io::Result<Stored> {
+        if record.truncated().is_some() && !self.has_truncations {
+            self.directory.require_version_3()?;
+            self.has_truncations = true;
+        }
         if self.segments.back().is_none_or(|segment| segment.length >= SEGMENT_BYTES) {
             let path = self.directory.path.join(format!("{:020}.{EXTENSION}", record.sequence));
             let file = File::options().read(true).write(true).create_new(true).mode(FILE_MODE).open(&path)?;
@@ -386,6 +391,23 @@ mod tests {
         let record = Record { change: Change::Unlink { parent: Ino(1), name: b"a".to_vec() }, ..write(7) };
         assert_eq!(hex(&format::encode(&record, &[])), "4653544a0100000037d98ac00700000007050101010161");
         assert_eq!(hex(&format::encode(&Durable(7), &[])), "4653544401000000727da9a90100000007");
+    }
+
+    #[test]
+    fn law_26_a_journal_with_a_truncation_lacks_the_lock_file_that_earlier_programs_take() {
+        let root = tempfile::tempdir().unwrap();
+        let abandoned = || Directory::take_abandoned(root.path(), None, Ino::ROOT).unwrap();
+        let mut segments = Segments::new(Directory::create(root.path(), Uuid([7; 16]), None, Ino::ROOT).unwrap());
+        segments.append(&write(1), &[Bytes::from_static(b"abc")]).unwrap();
+        segments.note_durable(1);
+        let lock = segments.directory.path.join("lock");
+        assert!(lock.exists());
+        let change = Change::Write { ino: Ino(3), slices: vec![], is_append: false, clear_set_id: false };
+        segments.append(&Record { change, ..write(2) }, &[]).unwrap();
+        assert!(!lock.exists() && abandoned().is_empty(), "its owner lives");
+        drop(segments);
+        let (adopted, records) = Segments::read(abandoned().remove(0), 2).unwrap();
+        assert_eq!((adopted.durable, records.len()), (1, 2));
     }
 
     #[test]
