@@ -56,6 +56,7 @@ const char *farshore_last_error(void);
  *   timeout                        milliseconds, for connecting and for each call
  *   cache-dir                      directories, with colons between them
  *   cache-size                     bytes
+ *   metadata-cache                 a number of files; with 0 every open asks the cluster
  *   staging-dir, encryption-key    a path
  *   group-sharing                  true for a member of the cache group, false for a client that only reads from it
  *   group-listen, group-weight     IP:PORT, and a number

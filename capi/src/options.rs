@@ -54,6 +54,9 @@ pub fn parse(text: &str) -> Result<ConnectOptions> {
         let bytes = given.parsed("cache-size", "a number of bytes")?.unwrap_or(DEFAULT_CACHE_SIZE);
         options = options.cache(directories.split(':'), bytes);
     }
+    if let Some(files) = given.parsed::<u32>("metadata-cache", "a number of files")? {
+        options = options.metadata_cache(files as usize);
+    }
     if let Some(directory) = given.text("staging-dir") {
         options = options.staging_dir(directory);
     }

@@ -47,6 +47,7 @@ fn an_option_is_used_or_refused() {
         ("read-only=yes", "true or false"),
         ("consistency=strong", "close-to-open or region"),
         ("cache-size=5", "needs cache-dir"),
+        ("metadata-cache=1g", "a number of files"),
         ("cache-group=g\ngroup-weight=3", "group-sharing set to true"),
     ] {
         assert_fails(guard(|| options::parse(text).map(|_| 0)), libc::EINVAL, words);

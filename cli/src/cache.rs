@@ -2,7 +2,7 @@
 
 use crate::error::CliError;
 use crate::output::{bytes, note};
-use farshore_client::{ClientConfig, FreeSpace};
+use farshore_client::{ClientConfig, FreeSpace, Volume};
 use farshore_control::Deployment;
 use farshore_types::topology::units;
 use std::ffi::{CString, OsStr, OsString};
@@ -13,6 +13,25 @@ use std::path::{Component, Path, PathBuf};
 const SYSTEM_DIR: &str = "/var/cache/farshore";
 /// A bare `--cache-size` counts MiB as in JuiceFS, but from this number on bytes, as in release 7dc3be6. Nobody means 16 TiB by it.
 const BARE_BYTES_MIN: u64 = 1 << 24;
+
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct MetadataCacheArgs {
+    /// Keep the names and attributes of at most this many files in memory; with 0 every open asks the cluster [default: 1048576]
+    #[arg(long, value_name = "FILES", value_parser = files)]
+    pub metadata_cache: Option<u32>,
+}
+
+impl MetadataCacheArgs {
+    pub fn apply(&self, volume: &Volume) {
+        if let Some(files) = self.metadata_cache {
+            volume.set_metadata_cache(files as usize);
+        }
+    }
+}
+
+fn files(text: &str) -> Result<u32, &'static str> {
+    text.parse().map_err(|_| "write a number of files below 4294967296, for example 4000000; each takes about 700 bytes")
+}
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct CacheArgs {

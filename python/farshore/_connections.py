@@ -27,6 +27,7 @@ class Settings:
     read_only: bool
     cache_dirs: tuple[str, ...]
     cache_size: int
+    metadata_cache: int | None
     cache_group: str | None
     encryption_key: str | None
     background_jobs: bool

@@ -36,6 +36,7 @@ class FarshoreFileSystem(Base):
     read_only: refuses all changes.
     cache_dir: one or more directories for a cache on disk, which processes and mounts may share.
     cache_size: the most bytes in that cache.
+    metadata_cache: the most files whose names and attributes a process keeps in memory. With 0 every open asks the cluster.
     cache_group: a cache group to read from.
     encryption_key: the file with an RSA key of an encrypted volume.
     background_jobs: whether the process also copies blocks between regions, as a mount does. Child processes never do.
@@ -66,6 +67,7 @@ class FarshoreFileSystem(Base):
         use_listings_cache: bool = False,
         listings_expiry_time: float | None = None,
         max_paths: int | None = None,
+        metadata_cache: int | None = None,
     ) -> None:
         super().__init__()
         token = token or os.environ.get("FARSHORE_TOKEN")
@@ -76,6 +78,8 @@ class FarshoreFileSystem(Base):
                 raise ValueError(f"{name} is {seconds}; it must be a number of seconds above 0")
         if cache_size < 0:
             raise ValueError(f"cache_size is {cache_size}; it must be a number of bytes")
+        if metadata_cache is not None and not 0 <= metadata_cache < 1 << 32:
+            raise ValueError(f"metadata_cache is {metadata_cache}; it must be a number of files below 4294967296")
         cache_dirs = [cache_dir] if isinstance(cache_dir, str | os.PathLike) else cache_dir
         # The paths are absolute because the program may change its directory, and the client reads its token file again and again.
         self._settings = _connections.Settings(
@@ -86,6 +90,7 @@ class FarshoreFileSystem(Base):
             read_only=read_only,
             cache_dirs=tuple(map(os.path.abspath, cache_dirs)),
             cache_size=cache_size,
+            metadata_cache=metadata_cache,
             cache_group=cache_group,
             encryption_key=None if encryption_key is None else os.path.abspath(encryption_key),
             background_jobs=background_jobs,

@@ -67,6 +67,7 @@ struct Settings {
     read_only: bool,
     cache_dirs: Vec<PathBuf>,
     cache_size: u64,
+    metadata_cache: Option<usize>,
     cache_group: Option<String>,
     encryption_key: Option<PathBuf>,
     background_jobs: bool,
@@ -93,6 +94,9 @@ impl Settings {
             let unknown =
                 || PyValueError::new_err(format!("consistency is {name:?}; it must be \"close-to-open\" or \"region\""));
             options = options.consistency(known.ok_or_else(unknown)?);
+        }
+        if let Some(files) = self.metadata_cache {
+            options = options.metadata_cache(files);
         }
         if let Some(path) = &self.encryption_key {
             options = options.encryption_key(KeyFile::new(path));

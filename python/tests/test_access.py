@@ -56,6 +56,7 @@ def test_a_revoked_token_ends_a_running_client(top: str) -> None:
         ({"nodes": "no-port"}, ValueError, "HOST:PORT"),
         ({"call_timeout": math.nan}, ValueError, "call_timeout"),
         ({"cache_size": -1}, ValueError, "cache_size"),
+        ({"metadata_cache": -1}, ValueError, "metadata_cache"),
         ({"cache_directory": "x"}, TypeError, "cache_directory"),
     ],
 )

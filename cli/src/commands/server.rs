@@ -1,6 +1,6 @@
 //! What `farshore gateway` and `farshore webdav` have in common: their options, their clients, and their life.
 
-use crate::cache::CacheArgs;
+use crate::cache::{CacheArgs, MetadataCacheArgs};
 use crate::commands::cache::GroupArgs;
 use crate::commands::paths::Where;
 use crate::deployment_args::KeyArgs;
@@ -50,6 +50,8 @@ pub struct ServerArgs {
     #[command(flatten)]
     pub cache: CacheArgs,
     #[command(flatten)]
+    pub metadata: MetadataCacheArgs,
+    #[command(flatten)]
     pub key: KeyArgs,
     #[command(flatten)]
     pub metrics: MetricsArgs,
@@ -84,7 +86,7 @@ impl ServerArgs {
         config.cache_group = GroupArgs { cache_group: self.cache_group.clone(), ..GroupArgs::default() }.options(false);
         config.background_jobs = is_own && !self.no_bgjob && file.background_jobs != Some(false);
         (config.mount, config.options) = (self.address.to_string(), self.metrics.append_to(verb));
-        connect::connect(&world.context, config).await
+        connect::connect(&world.context, config).await.inspect(|volume| self.metadata.apply(volume))
     }
 
     fn own_keys(&self, [name, secret]: [&str; 2]) -> Result<Option<(String, String)>, CliError> {

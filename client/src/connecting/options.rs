@@ -34,6 +34,7 @@ pub struct ConnectOptions {
     call_timeout: Duration,
     cache_dirs: Vec<PathBuf>,
     cache_size: u64,
+    metadata_cache: Option<usize>,
     staging_dir: Option<PathBuf>,
     background_jobs: bool,
     name: String,
@@ -52,6 +53,7 @@ impl Default for ConnectOptions {
             call_timeout: DEFAULT_CALL_TIMEOUT,
             cache_dirs: vec![],
             cache_size: DEFAULT_CACHE_SIZE,
+            metadata_cache: None,
             staging_dir: None,
             background_jobs: true,
             name: String::new(),
@@ -106,6 +108,11 @@ impl ConnectOptions {
         ConnectOptions { cache_dirs: directories.into_iter().map(Into::into).collect(), cache_size: bytes, ..self }
     }
 
+    /// Bounds the [metadata cache](Volume::metadata_cache). With 0 every open asks the cluster, and no writer waits for this client.
+    pub fn metadata_cache(self, files: usize) -> ConnectOptions {
+        ConnectOptions { metadata_cache: Some(files), ..self }
+    }
+
     /// Keeps written data in this directory while it cannot be committed, so that it survives the program. The next client with the same
     /// directory uploads it. Without a directory such data is in memory only.
     pub fn staging_dir(self, directory: impl Into<PathBuf>) -> ConnectOptions {
@@ -157,6 +164,9 @@ impl ConnectOptions {
         };
         *last = format!("the cluster or the bucket of {} does not answer", config.region);
         let volume = Volume::connect(config).await.map_err(AccessError::Start)?;
+        if let Some(files) = self.metadata_cache {
+            volume.set_metadata_cache(files);
+        }
         // The session opens in the background, so only a query shows whether the cluster admits it.
         volume.getattr(Ino::ROOT).await.map_err(AccessError::Root)?;
         Ok(FileSystem::new(volume))

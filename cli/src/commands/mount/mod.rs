@@ -183,9 +183,7 @@ async fn connect_with_session(
 async fn find_root(volume: &Arc<Volume>, args: &Args, is_takeover: bool) -> Result<(Option<Subdir>, MountSettings), CliError> {
     let unread = |error| CliError::failed(format!("cannot read the root directory: {error}"), "see `farshore status`");
     volume.getattr(Ino::ROOT).await.map_err(unread)?;
-    if let Some(files) = args.tuning.metadata_cache {
-        volume.set_metadata_cache(files as usize);
-    }
+    args.tuning.metadata.apply(volume);
     let mut settings = args.tuning.settings(volume, args.flags())?;
     let mut subdir: Option<Subdir> = None;
     if let Some(path) = &args.subdir {

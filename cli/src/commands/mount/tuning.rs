@@ -1,6 +1,7 @@
 //! The options of a mount that limit its traffic, set the times of its caches, or change who its callers are. They have the names that
 //! JuiceFS gives them, and a number without a unit has JuiceFS's meaning.
 
+use crate::cache::MetadataCacheArgs;
 use crate::error::CliError;
 use crate::moment;
 use farshore_client::fuse::{AtimeMode, MountFlags, MountSettings};
@@ -41,9 +42,8 @@ pub struct TuningArgs {
     /// How long a file may be opened again for reading without asking the cluster; this gives up close-to-open consistency [default: 0]
     #[arg(long, value_name = "DURATION", value_parser = moment::duration)]
     open_cache: Option<Duration>,
-    /// Keep the names and attributes of at most this many files in memory; with 0 every open asks the cluster [default: 1048576]
-    #[arg(long, value_name = "FILES", value_parser = files)]
-    pub metadata_cache: Option<u32>,
+    #[command(flatten)]
+    pub metadata: MetadataCacheArgs,
     /// When reads change the access time [default: noatime, unless -o names a mode]
     #[arg(long, value_name = "MODE", value_enum)]
     atime_mode: Option<Atime>,
@@ -118,7 +118,7 @@ impl TuningArgs {
             limits.upload_rate.map(|rate| format!("upload-limit={rate}B/s")),
             limits.download_rate.map(|rate| format!("download-limit={rate}B/s")),
             self.open_cache.filter(|time| !time.is_zero()).map(|time| format!("open-cache={time:?}")),
-            self.metadata_cache.map(|files| format!("metadata-cache={files}")),
+            self.metadata.metadata_cache.map(|files| format!("metadata-cache={files}")),
         ];
         words.into_iter().flatten()
     }
@@ -132,10 +132,6 @@ fn with_unit(text: &str, unit: &str) -> String {
 
 fn count(text: &str) -> Result<NonZeroU32, &'static str> {
     text.parse().map_err(|_| "write a whole number above 0, for example 20")
-}
-
-fn files(text: &str) -> Result<u32, &'static str> {
-    text.parse().map_err(|_| "write a number of files below 4294967296, for example 4000000; each takes about 700 bytes")
 }
 
 fn buffer_size(text: &str) -> Result<u64, &'static str> {

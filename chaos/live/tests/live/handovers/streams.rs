@@ -121,9 +121,10 @@ fn blocks_go_to_the_regions_bucket_first(world: &World, near: &mut Site<'_>, far
 /// The region applies the client's changes like all others, and must know whose they are (law 29).
 fn a_client_hears_only_of_the_changes_of_others(world: &World, near: &mut Site<'_>) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let options = ConnectOptions::new().region(MIRROR).background_jobs(false);
+    let options = ConnectOptions::new().region(MIRROR).background_jobs(false).metadata_cache(1000);
     let fs = runtime.block_on(options.connect("demo", world.scratch("").join("team.token"))).unwrap();
     let volume = fs.volume();
+    assert_eq!(volume.metadata_cache(), 1000);
     runtime.block_on(fs.write("/own", "first")).unwrap();
     let [own, marker] = ["own", "by-cp"].map(|name| runtime.block_on(volume.lookup(Ino::ROOT, name.as_bytes())).unwrap().ino);
     let is_in_region = || volume.reading().unwrap().source == farshore_client::streams::Source::Region;

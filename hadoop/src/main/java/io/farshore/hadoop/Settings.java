@@ -12,7 +12,7 @@ final class Settings {
   private static final String PER_VOLUME = "volume.";
   /** Keys that farshore_connect takes as they are. */
   private static final List<String> OF_CLIENT = Arrays.asList("region", "consistency", "read-only", "background-jobs", "cache-dir",
-      "staging-dir", "encryption-key", "cache-group", "group-sharing", "group-listen", "group-weight");
+      "metadata-cache", "staging-dir", "encryption-key", "cache-group", "group-sharing", "group-listen", "group-weight");
   private static final List<String> OTHERS = Arrays.asList("token", "nodes", "timeout", "cache-size", "block-size", "users", "groups",
       "superuser", "supergroup", "ranger-service", "impl", "impl.disable.cache");
   private static final long DEFAULT_BLOCK_SIZE = 128 << 20;
