@@ -5,13 +5,30 @@ use crate::merge::{Pair, Pairs};
 use crate::options::Action;
 use crate::store::TOP;
 use crate::{Entry, Error, ErrorKind, Event, Kind};
+use farshore_types::pack::MAX_PACKED_BYTES;
 use futures::TryStreamExt;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+
+/// The slots of a thread. A file that will be packed takes one, because a pack gets only files that are written at the same time. All other
+/// work takes a whole thread.
+const THREAD: u32 = 16;
 
 /// An entry that fails is reported and counted, and the others go on. An error ends the run early, with no unfinished file left.
 pub(crate) async fn run(job: Job, pairs: Pairs) -> Result<(), Error> {
-    let mut run = Run { job: Arc::new(job), tasks: JoinSet::new(), shadows: vec![], unentered: vec![], left_out: None, taken: 0 };
+    let packs = job.destination.begin_packs();
+    let slots = Arc::new(Semaphore::new(usize::from(job.options.threads.get()) * THREAD as usize));
+    let mut run = Run {
+        job: Arc::new(job),
+        tasks: JoinSet::new(),
+        slots,
+        packs,
+        shadows: vec![],
+        unentered: vec![],
+        left_out: None,
+        taken: 0,
+    };
     if let Err(error) = run.phases(pairs).await {
         run.job.monitor.end(error);
     }
@@ -29,8 +46,10 @@ struct Shadow {
 
 struct Run {
     job: Arc<Job>,
-    /// At most `threads`.
     tasks: JoinSet<()>,
+    slots: Arc<Semaphore>,
+    /// Whether the destination packs small files.
+    packs: bool,
     /// Those that the merge has not passed yet. Each one's name is a prefix of the next one's.
     shadows: Vec<Shadow>,
     /// If modes are kept: the directories above the present key in which nothing was copied yet, each with the destination's.
@@ -56,7 +75,7 @@ impl Run {
             self.delete(&postponed.extras, Job::delete_extra).await?;
         }
         while let Some(entry) = postponed.blocked.pop()? {
-            self.start(|job| async move { job.copy(&entry, None).await }).await?;
+            self.start(self.slots_of(&entry), |job| async move { job.copy(&entry, None).await }).await?;
         }
         self.drain().await?;
         while let Some(entry) = postponed.directories.pop()? {
@@ -89,7 +108,9 @@ impl Run {
                 }
                 Some(Pair::Source(source, _) | Pair::Unpaired(source)) if is_left_out(&source) => {}
                 Some(Pair::Source(source, there)) => self.meet(source, there).await?,
-                Some(Pair::Unpaired(source)) => self.start(|job| async move { job.look_and_bring(&source).await }).await?,
+                Some(Pair::Unpaired(source)) => {
+                    self.start(self.slots_of(&source), |job| async move { job.look_and_bring(&source).await }).await?
+                }
                 Some(Pair::OnlyDestination(there)) => self.meet_extra(&there).await?,
             }
         }
@@ -139,7 +160,10 @@ impl Run {
         match action {
             Action::Skip => monitor.count(|counts| counts.skipped += 1),
             _ if is_made_first => {}
-            action => self.start(move |job| async move { job.bring(action, &source, there.as_ref()).await }).await?,
+            action => {
+                self.start(self.slots_of(&source), move |job| async move { job.bring(action, &source, there.as_ref()).await })
+                    .await?
+            }
         }
         Ok(())
     }
@@ -174,23 +198,30 @@ impl Run {
                 if entry.kind == Kind::Directory {
                     self.drain().await?;
                 }
-                self.start(|job| delete(job, entry)).await?;
+                self.start(THREAD, |job| delete(job, entry)).await?;
             }
         }
         self.drain().await
     }
 
-    /// Starts work on an entry when a thread is free.
-    async fn start<F>(&mut self, work: impl FnOnce(Arc<Job>) -> F) -> Result<(), Error>
+    fn slots_of(&self, source: &Entry) -> u32 {
+        let is_small = source.kind == Kind::File && source.size <= MAX_PACKED_BYTES.into();
+        if is_small && self.packs { 1 } else { THREAD }
+    }
+
+    /// Starts work on an entry when so many slots are free.
+    async fn start<F>(&mut self, slots: u32, work: impl FnOnce(Arc<Job>) -> F) -> Result<(), Error>
     where
         F: Future<Output = Result<(), Error>> + Send + 'static,
     {
-        if self.tasks.len() >= self.job.options.threads.get().into() {
-            self.tasks.join_next().await.transpose()?;
-        }
+        let taken = self.slots.clone().acquire_many_owned(slots).await.expect("nobody closes it");
+        while self.tasks.try_join_next().transpose()?.is_some() {}
         self.job.monitor.outcome()?;
         let (job, work) = (self.job.clone(), work(self.job.clone()));
-        self.tasks.spawn(async move { job.settle(work.await) });
+        self.tasks.spawn(async move {
+            job.settle(work.await);
+            drop(taken);
+        });
         Ok(())
     }
 

@@ -101,6 +101,11 @@ pub trait Store: Send + Sync {
     /// Whether it has real directories, symbolic links and permissions.
     fn is_file_system(&self) -> bool;
 
+    /// Prepares for many small files at a time. Returns whether these will share objects.
+    fn begin_packs(&self) -> bool {
+        false
+    }
+
     /// Comes before all of the following calls.
     async fn prepare(&self, missing: Missing) -> Result<(), Error>;
 

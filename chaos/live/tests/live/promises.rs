@@ -86,7 +86,7 @@ fn law_29_warm_reads_ask_nobody_near_far_and_on_a_mirror_and_see_every_change() 
 
 #[test]
 fn a_first_shuffled_epoch_takes_few_queries_and_the_next_one_none() {
-    const DIRECTORIES: u64 = 40;
+    const DIRECTORIES: u64 = 100;
     const FILES: u64 = 100 * DIRECTORIES;
     fuse::require_fuse();
     let world = World::start_with(SINGLE, "packing = true\n");
@@ -103,7 +103,7 @@ fn a_first_shuffled_epoch_takes_few_queries_and_the_next_one_none() {
     };
     let [first, second] = [(); 2].map(|()| cost(&reader, || shuffled().for_each(read)));
     println!("{objects} objects; queries and requests of two epochs: {first:?}, {second:?}");
-    assert!(objects <= FILES / 2, "`cp` has made {objects} objects");
+    assert!(objects <= FILES / 10, "`cp` has made {objects} objects");
     assert!(first.0 <= FILES * 6 / 100, "{first:?}");
     assert!(
         second.1 < FILES * 4,

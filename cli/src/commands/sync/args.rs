@@ -99,7 +99,7 @@ pub struct Args {
     /// End when more files have failed; -1 is no limit
     #[arg(long, value_name = "N", default_value_t = -1, allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
     max_failure: i64,
-    /// Files that are copied at once
+    /// Files that are copied at once; 16 small files count as one if the destination packs them
     #[arg(short = 'p', long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=THREADS_MAX))]
     pub threads: u16,
     /// Read at most this much, such as 10MiB/s; a bare number counts Mbit/s, and 0 is no limit

@@ -201,6 +201,10 @@ impl Store for VolumeDirectory {
         [self.name.as_bytes(), b":", &self.path[usize::from(is_apart)..]].concat()
     }
 
+    fn begin_packs(&self) -> bool {
+        self.volume.favour_large_packs()
+    }
+
     fn is_file_system(&self) -> bool {
         true
     }

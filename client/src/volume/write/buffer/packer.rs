@@ -1,7 +1,8 @@
 //! Lets small files that are committed at the same time share one upload (decision 0142).
 //!
 //! Only [`LANES`] such uploads begin without a wait. The files that come meanwhile gather in a pack, which leaves with the next free lane.
-//! So a lone writer waits for nobody, and packs grow with the number of writers.
+//! So a lone writer waits for nobody, and packs grow with the number of writers. A bulk copy cares for no single file's latency, so its
+//! packs also wait while further files keep coming.
 
 use super::upload::SliceUpload;
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use farshore_types::pack::MAX_PACKED_FILES;
 use farshore_types::{ChunkRange, Locked, Slice};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -16,6 +18,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const LANES: usize = 2;
 /// After this time a pack leaves without a lane, so that slow uploads delay no other file for long.
 const GATHER_MAX: Duration = Duration::from_millis(50);
+/// A pack of a bulk copy waits until no file has come in one such interval, and for so many intervals at most.
+const LINGER: Duration = Duration::from_millis(20);
+const LINGERS_MAX: usize = 50;
 
 /// A pack that takes no more files.
 pub(super) struct Pack {
@@ -47,11 +52,12 @@ type Place = Arc<Mutex<Option<Gathering>>>;
 pub(super) struct Packer {
     lanes: Arc<Semaphore>,
     newest: Mutex<Place>,
+    pub is_bulk: AtomicBool,
 }
 
 impl Default for Packer {
     fn default() -> Packer {
-        Packer { lanes: Arc::new(Semaphore::new(LANES)), newest: Mutex::default() }
+        Packer { lanes: Arc::new(Semaphore::new(LANES)), newest: Mutex::default(), is_bulk: false.into() }
     }
 }
 
@@ -73,7 +79,7 @@ impl Packer {
             return (pack.sealed.clone(), position);
         }
         *newest = Place::default();
-        let sealed = seal(self.lanes.clone(), newest.clone()).boxed().shared();
+        let sealed = seal(self.lanes.clone(), newest.clone(), self.is_bulk.load(Ordering::Relaxed)).boxed().shared();
         *newest.locked() = Some(Gathering { data: data.to_vec(), files: 1, sealed: sealed.clone() });
         // The pack must leave the queue for a lane also if all its writers give up.
         tokio::spawn(sealed.clone().map(drop));
@@ -81,7 +87,21 @@ impl Packer {
     }
 }
 
-async fn seal(lanes: Arc<Semaphore>, place: Place) -> Arc<Pack> {
+async fn linger(place: &Place) {
+    let files = || place.locked().as_ref().map(|pack| pack.files);
+    for _ in 0..LINGERS_MAX {
+        let before = files();
+        tokio::time::sleep(LINGER).await;
+        if [before, Some(MAX_PACKED_FILES)].contains(&files()) {
+            return;
+        }
+    }
+}
+
+async fn seal(lanes: Arc<Semaphore>, place: Place, is_bulk: bool) -> Arc<Pack> {
+    if is_bulk {
+        linger(&place).await;
+    }
     let lane = tokio::time::timeout(GATHER_MAX, lanes.acquire_owned()).await.ok().and_then(Result::ok);
     let Gathering { data, .. } = place.locked().take().expect("a pack is sealed once, after its first file was added");
     Arc::new(Pack { block: data.into(), upload: Arc::default(), _lane: lane })
@@ -90,6 +110,13 @@ async fn seal(lanes: Arc<Semaphore>, place: Place) -> Arc<Pack> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_files_of_a_bulk_copy_gather_although_lanes_are_free() {
+        let packer = Packer { is_bulk: true.into(), ..Packer::default() };
+        let joined = futures::future::join_all(["a", "b", "c"].map(|data| packer.join(data.as_bytes(), 4))).await;
+        assert!(joined.iter().all(|(pack, _)| pack.block == "abc"));
+    }
 
     #[tokio::test]
     async fn files_gather_only_while_the_lanes_are_taken_and_up_to_a_block() {

@@ -194,6 +194,10 @@ impl Uploads {
         )
     }
 
+    pub fn favour_large_packs(&self) {
+        self.packer.is_bulk.store(true, Ordering::Relaxed);
+    }
+
     /// Lets writers pass their data to a journal. They then upload no block before its commit is due.
     pub fn keep_back(&self) {
         self.keeps_back.store(true, Ordering::Release);
