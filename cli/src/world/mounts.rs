@@ -84,7 +84,8 @@ fn running(dir: &Directory) -> Vec<LiveMount> {
 pub fn unmount(dir: &Directory, mounts: &[LiveMount]) -> Result<Vec<String>, CliError> {
     let named = |mount: &LiveMount| (quoted(mount.point.as_os_str().as_bytes()), mount.process.clone());
     let Stopped { killed, .. } = process::end(&mounts.iter().map(named).collect::<Vec<_>>(), UNMOUNT_MAX)?;
-    process::wait_gone(&running(dir).iter().map(named).collect::<Vec<_>>(), UNMOUNT_MAX);
+    let ending: Vec<_> = running(dir).iter().filter(|mount| !fuse::is_mounted(&mount.point)).map(named).collect();
+    process::wait_gone(&ending, UNMOUNT_MAX);
     for (record, LiveMount { point, process }) in records(dir) {
         if process.is_alive() {
             continue;
