@@ -44,6 +44,13 @@ impl Clusters {
         standings.values().filter(|(at, _)| now < at + RECENT_US).map(|(_, standing)| standing.clone()).collect()
     }
 
+    /// Another node of the same cluster as this address, if it has proven after `since` that it leads.
+    pub fn other_leader(&self, address: &str, since: LocalTime) -> Option<String> {
+        let standings = self.standings.locked();
+        let of_cluster = standings.values().filter(|(at, it)| *at > since && it.nodes.iter().any(|node| node == address));
+        of_cluster.filter_map(|(_, it)| Some(&it.leader.as_ref()?.address)).find(|leader| *leader != address).cloned()
+    }
+
     /// Addresses of a cluster's nodes: first those that it last reported, then those in the topology, or else in the volume's record.
     pub fn addresses(&self, node: &Node, cluster: ClusterId) -> Vec<String> {
         // The read fails only while the node is stopping.

@@ -2,7 +2,7 @@
 //! acknowledges the entries that are committed there. Checks here are an optimisation; the judge in apply decides (law 3).
 
 use crate::acknowledge::Acknowledgements;
-use crate::clusters::{Clusters, running};
+use crate::clusters::{Clusters, hears_primary, running};
 use crate::pace::Pace;
 use crate::snapshot;
 use crate::upstream::{Upstream, UpstreamError};
@@ -28,6 +28,8 @@ use tokio::sync::mpsc;
 const IN_FLIGHT: usize = 512;
 /// The longest wait for a frame before the tail checks its proposals and acknowledges.
 const POLL: Duration = Duration::from_millis(100);
+/// How often the tail checks whether another node leads the primary.
+const SUCCESSOR_POLL: Duration = Duration::from_millis(500);
 /// A mirror is far behind when it lacks an entry of this age, in milliseconds. Views then say how it catches up.
 const FAR_BEHIND_MS: u64 = 10_000;
 /// The pause between attempts to find the primary: the first one, and the upper bound.
@@ -106,7 +108,11 @@ async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterI
         return node.host.sleep(PAUSE.1).await;
     };
     let (began, upstream) = (node.host.boot_us(), &*clusters.upstream);
-    let ended = tail(node, upstream, &address).await;
+    let ended = tokio::select! {
+        biased;
+        ended = tail(node, upstream, &address) => ended,
+        leader = successor(node, clusters, &address) => Ended::Refused { kind: Why::NotLeader, text: "it is silent".to_owned(), leader },
+    };
     tracing::debug!(%address, error = %ended, "the tail ended");
     match &ended {
         Ended::Refused { kind: Why::NotLeader, leader, .. } if !leader.is_empty() => search.hint = Some(leader.clone()),
@@ -135,6 +141,20 @@ async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterI
     let is_short = node.host.boot_us() - began > 1_000_000 || node.registry.has_reading_streams();
     search.pause = if is_short { PAUSE.0 } else { (search.pause * 2).clamp(PAUSE.0, PAUSE.1) };
     node.host.sleep(search.pause).await;
+}
+
+/// Returns the primary's new leader once the node at this address is silent and has been replaced. The kernel of a node that hangs still
+/// accepts connections, and waiting them out takes a minute.
+async fn successor(node: &Node, clusters: &Clusters, address: &str) -> String {
+    let mut since = node.host.boot_us();
+    loop {
+        node.host.pause(SUCCESSOR_POLL).await;
+        if hears_primary(node) {
+            since = node.host.boot_us();
+        } else if let Some(leader) = clusters.other_leader(address, since) {
+            return leader;
+        }
+    }
 }
 
 /// `None` unless this node has to follow now; else the primary's cluster, if it is known. A mirror with entries that the primary lacks

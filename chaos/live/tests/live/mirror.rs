@@ -1,5 +1,6 @@
 //! Reading from a mirror (law 28).
 
+use farshore_live::world::{MIRROR, PRIMARY};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, tree, wait_for};
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
@@ -86,4 +87,16 @@ fn what_is_changed_is_seen_through_the_mirror_without_remounting() {
             (fs::read_to_string(mirror.join("file")).ok()? == content).then_some(())
         });
     }
+}
+
+#[test]
+fn a_mirror_follows_the_successor_of_a_leader_that_hangs() {
+    let world = World::start(WorldOptions { nodes: 3, block_size: "64KiB" });
+    crate::handovers::wait_follows(&world, MIRROR, PRIMARY);
+    let leader = world.wait_leader(PRIMARY);
+    world.pause(&leader);
+    wait_for("another leader", SOON, || world.leader(PRIMARY).filter(|other| *other != leader));
+    world.operate(PRIMARY, &format!("cp -r {} demo:/later", world.scratch("empty").display())).done();
+    world.operate(PRIMARY, "wait demo --region eu-west --timeout 20s").done();
+    world.resume(&leader);
 }
