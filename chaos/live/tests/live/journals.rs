@@ -213,3 +213,20 @@ fn a_failover_names_what_clients_kept(world: &World) {
     world.operate(PRIMARY, &format!("staged dismiss demo {}", &journal["id"].as_str().unwrap()[..8])).done();
     assert!(journals(world).is_empty());
 }
+
+#[test]
+fn a_running_mount_closes_the_journal_that_a_failover_has_brought_back() {
+    fuse::require_fuse();
+    let world = World::start(ONE);
+    let mount = mount(&world, "mount");
+    fs::write(mount.join("never-copied"), KEPT).unwrap();
+    wait_journal(&world, &mount, "the journal to be listed", |_| true);
+    wait_for("the idle journal to end", 3 * SOON, || journals(&world).is_empty().then_some(()));
+    crate::handovers::wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    mount.pause();
+    world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
+    wait_journal(&world, &mount, "the journal to be back", |_| true);
+    mount.resume();
+    wait_for("the mount to close it again", 3 * SOON, || journals(&world).is_empty().then_some(()));
+}

@@ -17,7 +17,7 @@ use crate::volume::{Recovered, Volume};
 use farshore_macros::{SendSync, boxed};
 use farshore_types::{Change, Ino, JOURNALS_SINCE, JournalAction, KeptBack, Locked, Op, Reply, Uuid};
 use farshore_wire::boot_us;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
@@ -26,6 +26,18 @@ use tokio::sync::{Semaphore, watch};
 
 /// Interval between searches for the journals of clients that have ended.
 const SCAN_EVERY: Duration = Duration::from_secs(60);
+/// Interval between checks for a failover, which may have undone the end of a journal.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+/// Most closed journals that are remembered. If a failover goes back to an older one, an operator must dismiss it.
+const CLOSED_MAX: usize = 32;
+
+/// A journal that this client has closed, and the volume's failovers before that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Closed {
+    pub id: Uuid,
+    pub claim: u64,
+    pub failovers: u32,
+}
 
 #[derive(SendSync)]
 pub(in crate::volume) struct Journals {
@@ -44,6 +56,7 @@ pub(in crate::volume) struct Journals {
     running: Mutex<Vec<Weak<Journal>>>,
     /// What those journals have that this client will adopt when the cluster answers.
     waiting: Mutex<BTreeMap<Uuid, KeptBack>>,
+    closed: Mutex<VecDeque<Closed>>,
 }
 
 impl Journals {
@@ -55,7 +68,7 @@ impl Journals {
         open: &Arc<OpenInodes>,
     ) -> Arc<Journals> {
         let (open, call_timeout, stalled_after) = (Arc::downgrade(open), config.call_timeout, config.stalled_after);
-        let (upload_memory, (running, waiting)) = (Semaphore::new(UPLOAD_BYTES_MAX as usize), Default::default());
+        let (upload_memory, (running, waiting, closed)) = (Semaphore::new(UPLOAD_BYTES_MAX as usize), Default::default());
         Arc::new(Journals {
             session,
             uploads,
@@ -68,6 +81,7 @@ impl Journals {
             readers: Semaphore::new(READERS_MAX),
             running,
             waiting,
+            closed,
         })
     }
 
@@ -98,6 +112,39 @@ impl Journals {
     /// Whether the client has lost an exclusive lock (law 33).
     pub(super) fn is_fenced(&self) -> bool {
         self.caches.is_fenced()
+    }
+
+    pub(super) fn remember(&self, journal: Closed) {
+        let mut closed = self.closed.locked();
+        closed.truncate(CLOSED_MAX - 1);
+        closed.push_front(journal);
+    }
+
+    /// Removes a journal and its leases from the cluster. Without `adopt` that is refused if the journal has another claim.
+    async fn close(&self, journal: Uuid, claim: u64, adopt: bool) -> Result<(), OpError> {
+        loop {
+            // A `Close` by a session that does not own the journal would do nothing.
+            let generation = self.session.generation();
+            let action = JournalAction::Open { claim, adopt, directory: String::new() };
+            self.session.call(Op::Journal { journal, action }).await?;
+            let (reply, _) = self.session.call(Op::Journal { journal, action: JournalAction::Close }).await?;
+            if reply == Reply::Done && generation == self.session.generation() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Closes the journals again that were closed before a failover. The volume may be back at a moment when one of them was open, and
+    /// would report its client as lost.
+    async fn close_again(&self) {
+        let failovers = self.session.failovers();
+        let doubtful: Vec<Closed> = self.closed.locked().iter().filter(|it| it.failovers != failovers).copied().collect();
+        for journal in doubtful {
+            if !matches!(self.close(journal.id, journal.claim, false).await, Ok(()) | Err(OpError::Refused(_))) {
+                return;
+            }
+            self.closed.locked().iter_mut().filter(|it| **it == journal).for_each(|it| it.failovers = failovers);
+        }
     }
 
     /// Commits or saves the records of a journal, and adds the outcome to `all`. If this gives up waiting, the work goes on.
@@ -194,7 +241,7 @@ pub(in crate::volume) async fn adopt_all(journals: &Arc<Journals>, roots: &[Path
     }
 }
 
-/// Repeats [`adopt_all`] from time to time, until `stop` is true or the volume is gone.
+/// Repeats [`adopt_all`] and [`Journals::close_again`] from time to time, until `stop` is true or the volume is gone.
 pub(in crate::volume) async fn adopt_later(journals: Arc<Journals>, roots: Vec<PathBuf>, mut stop: watch::Receiver<bool>) {
     let scan = async {
         loop {
@@ -202,8 +249,20 @@ pub(in crate::volume) async fn adopt_later(journals: Arc<Journals>, roots: Vec<P
             adopt_all(&journals, &roots).await;
         }
     };
+    // This gets some time to finish, because a journal that it has opened would stay listed.
+    let mut stopped = stop.clone();
+    let close = async {
+        while tokio::time::timeout(CHECK_EVERY, stopped.wait_for(|stop| *stop)).await.is_err() {
+            journals.close_again().await;
+        }
+    };
+    let patience = async {
+        drop(stop.wait_for(|stop| *stop).await);
+        tokio::time::sleep(CHECK_EVERY).await;
+    };
     tokio::select! {
-        () = async { drop(stop.wait_for(|stop| *stop).await) } => {}
+        () = close => {}
+        () = patience => {}
         () = scan => {}
     }
 }
@@ -242,16 +301,7 @@ impl Volume {
     /// conflict directory.
     #[boxed]
     pub async fn dismiss_journal(&self, journal: Uuid) -> Result<(), FsError> {
-        let failed = |error| FsError::of_op(error, format!("dismiss the journal {journal}"));
-        loop {
-            // A `Close` by a session that does not own the journal would do nothing.
-            let generation = self.session.generation();
-            let action = JournalAction::Open { claim: rand::random(), adopt: true, directory: String::new() };
-            self.session.call(Op::Journal { journal, action }).await.map_err(failed)?;
-            let (reply, _) = self.session.call(Op::Journal { journal, action: JournalAction::Close }).await.map_err(failed)?;
-            if reply == Reply::Done && generation == self.session.generation() {
-                return Ok(());
-            }
-        }
+        let closed = self.journals.close(journal, rand::random(), true).await;
+        closed.map_err(|error| FsError::of_op(error, format!("dismiss the journal {journal}")))
     }
 }

@@ -1,6 +1,7 @@
 //! Commits the records of a journal. Their data is uploaded in any order, and their steps are sent in order, many at a time and without
 //! waiting for each answer. The cluster applies no step after one that it has refused, so after any failure it says where to go on (law 10).
 
+use super::adopt::Closed;
 use super::journal::Journal;
 use super::rules::WriteBackState;
 use super::uploads::Prepared;
@@ -115,7 +116,7 @@ impl Journal {
         if self.journals.is_fenced() {
             return Err(Stop::Again("a program has lost an exclusive lock, and must close the locked file".to_owned()));
         }
-        let generation = self.journals.session.generation();
+        let (generation, failovers) = (self.journals.session.generation(), self.journals.session.failovers());
         match self.open(false, generation).await {
             Ok(applied) => {
                 // Their answers may have been lost, and with them what the cache would have learnt.
@@ -148,6 +149,7 @@ impl Journal {
         while self.call(JournalAction::Close, generation).await? != Reply::Done {
             self.journals.uploads.progress.moved();
         }
+        self.journals.remember(Closed { id: self.id, claim: self.claim, failovers });
         Ok(self.exclusively(false, move |_, segments| if has_disk { segments.discard() } else { Ok(()) }).await?)
     }
 

@@ -51,7 +51,7 @@ pub(super) struct Journal {
     pub path: PathBuf,
     pub journals: Arc<Journals>,
     /// Tells this process from other owners of the journal.
-    claim: u64,
+    pub claim: u64,
     /// The session and the number of failovers with which the journal began here. Its leases are trusted in no other.
     pub generation: u64,
     failovers: u32,
