@@ -4,7 +4,7 @@
 //! writes, a read needs many fragments of few blocks; [`by_block`] groups them, so that each block is read once.
 
 use farshore_codec::Frames;
-use farshore_types::{BlockKey, ChunkRange, ExtentView, SliceId};
+use farshore_types::{BlockKey, ChunkRange, ExtentView, Provenance, Slice, SliceId, Sources};
 use std::ops::Range;
 
 /// A block, and the checksum and length that its object must have (law 16).
@@ -68,6 +68,44 @@ pub struct Fragment {
     pub at: u32,
     /// In bytes, at least 1.
     pub length: u32,
+}
+
+impl Fragment {
+    /// The fragments of its slice's sources that have the same bytes, and the ranges of the answer that no source has. The rest is zeros.
+    #[doc(hidden)]
+    pub fn trace(&self, sources: Option<&Sources>, block_size: u32) -> (Vec<Fragment>, Vec<Range<u32>>) {
+        let start = self.block.key.index * block_size + self.inside;
+        let (bytes, mut older, mut lost) = (start..start + self.length, Vec::new(), Vec::new());
+        for (part, provenance) in sources.map_or(vec![(bytes.clone(), Provenance::Original)], |sources| sources.split(bytes)) {
+            let at = self.at + (part.start - start);
+            let target = at..at + (part.end - part.start);
+            let found = match provenance {
+                Provenance::Original => None,
+                Provenance::Zeros => Some(Vec::new()),
+                Provenance::Copied(source, offset) => fragments_of(&source.slice, offset, target.clone(), block_size),
+            };
+            match found {
+                Some(found) => older.extend(found),
+                None => lost.push(target),
+            }
+        }
+        (older, lost)
+    }
+}
+
+/// The fragments that put a slice's bytes from `offset` on into the range `target` of a buffer. `None` if the slice is too short.
+pub(crate) fn fragments_of(slice: &Slice, mut offset: u32, mut target: Range<u32>, block_size: u32) -> Option<Vec<Fragment>> {
+    let mut fragments = Vec::new();
+    let (checksums, stored_lengths) = farshore_types::split_checksums(&slice.checksums, slice.size, block_size);
+    while !target.is_empty() {
+        let (index, inside) = (offset / block_size, offset % block_size);
+        let size = slice.size.checked_sub(offset - inside)?.min(block_size);
+        let length = size.checked_sub(inside).filter(|left| *left > 0)?.min(target.end - target.start);
+        let block = BlockRef::of_slice(BlockKey { slice: slice.id, index, size }, checksums, stored_lengths)?;
+        fragments.push(Fragment { block, inside, at: target.start, length });
+        (offset, target.start) = (offset + length, target.start + length);
+    }
+    Some(fragments)
 }
 
 /// The fragments of one block.

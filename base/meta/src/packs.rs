@@ -25,7 +25,28 @@ pub(crate) struct PackRow {
     pub writer: Option<SessionId>,
     pub size: u32,
     /// Each with the number of its references, in order. They may overlap.
+    #[serde(with = "fixed_width")]
     pub parts: Vec<(ChunkRange, u32)>,
+}
+
+/// Each packed file that comes or goes rewrites all parts of its pack. So they are stored in a form that needs no parsing: the position, the
+/// length and the references of each, as 32 bits in little-endian order.
+mod fixed_width {
+    use farshore_types::ChunkRange;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(parts: &[(ChunkRange, u32)], to: S) -> Result<S::Ok, S::Error> {
+        let encode = |(part, references): &(ChunkRange, u32)| [part.position, part.length, *references].map(u32::to_le_bytes);
+        to.serialize_bytes(parts.iter().map(encode).collect::<Vec<_>>().as_flattened().as_flattened())
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(ChunkRange, u32)>, D::Error> {
+        let (numbers, odd_bytes) = <&[u8]>::deserialize(from)?.as_chunks();
+        let ((parts, []), []) = (numbers.as_chunks(), odd_bytes) else { return Err(Error::custom("a part is cut off")) };
+        let decoded = parts.iter().map(|part: &[[u8; 4]; 3]| part.map(u32::from_le_bytes));
+        Ok(decoded.map(|[position, length, references]| (ChunkRange { position, length }, references)).collect())
+    }
 }
 
 impl PackRow {
@@ -93,13 +114,23 @@ pub(crate) fn contains(whole: ChunkRange, part: ChunkRange) -> bool {
 
 /// What a client needs in order to repack this slice. `None` unless it is a pack with dead bytes that is not being repacked.
 pub(crate) fn sparse(shared: &impl SharedRead, id: SliceId) -> Result<Option<SparsePack>, StorageError> {
-    let Some(row) = shared.row::<PackRow>(&key::pack(id))?.filter(|row| row.dead_bytes() > 0) else { return Ok(None) };
+    let row = shared.row::<PackRow>(&key::pack(id))?.filter(|row| row.dead_bytes() > 0);
+    row.map_or(Ok(None), |row| to_repack(shared, id, row.live()))
+}
+
+/// The same for a repack that keeps every byte, as a salvage does.
+pub(crate) fn whole(shared: &impl SharedRead, id: SliceId) -> Result<Option<SparsePack>, StorageError> {
+    let row = shared.row::<PackRow>(&key::pack(id))?;
+    row.map_or(Ok(None), |row| to_repack(shared, id, vec![ChunkRange { position: 0, length: row.size }]))
+}
+
+fn to_repack(shared: &impl SharedRead, id: SliceId, live: Vec<ChunkRange>) -> Result<Option<SparsePack>, StorageError> {
     if shared.bytes(&key::job(JobId::Repack(id)))?.is_some() {
         return Ok(None);
     }
     let (stored, size, _) = slice_index::detached(shared, id)?;
     let checksums = join_checksums(&stored.checksums, &stored.stored_lengths);
-    Ok(Some(SparsePack { pack: Slice { id, size, checksums }, live: row.live() }))
+    Ok(Some(SparsePack { pack: Slice { id, size, checksums }, live }))
 }
 
 /// See [`SparsePack`]. `None` also while the pack is being repacked.

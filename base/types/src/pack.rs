@@ -52,7 +52,7 @@ impl SparsePack {
 }
 
 /// Replaces a pack by one that has its live bytes, one after the other. The files keep their attributes and their versions. Fails with
-/// [`crate::ErrorKind::Changed`] if other bytes are live by now.
+/// [`crate::ErrorKind::Changed`] if other bytes are live by now. A salvage names the whole pack as live.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repack {
     pub from: SparsePack,

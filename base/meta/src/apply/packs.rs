@@ -145,7 +145,8 @@ impl Apply<'_> {
             return Err(ErrorKind::Denied.into());
         }
         let (old, replacement) = (from.pack.id, Replacement { to: to.id, ranges: from.live.clone() });
-        if packs::sparse(&self.txn, old)?.as_ref() != Some(from) {
+        let present = if from.dead_bytes() == 0 { packs::whole(&self.txn, old)? } else { packs::sparse(&self.txn, old)? };
+        if present.as_ref() != Some(from) {
             return Err(ErrorKind::Changed.into());
         }
         if to.size != from.pack.size - from.dead_bytes() {

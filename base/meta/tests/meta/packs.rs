@@ -303,8 +303,8 @@ fn law_26_packs_have_golden_bytes() {
     }
     assert_eq!(hex(&postcard::to_stdvec(&(Setting::Packing(true), JobId::Repack(SliceId(1)))).unwrap()), "02010701");
     it.h.op(repack).unwrap();
-    let old = format!("2b0101 1001{}1e010a0aff01", hex(&ALICE.0));
-    assert_eq!(it.rows(), [&old, "2b0102 10000a01000a8002", "2d0101 101a", "6a0a0101 1002010a0a"]);
+    let old = format!("2b0101 1001{}1e0c0a0000000a000000ff000000", hex(&ALICE.0));
+    assert_eq!(it.rows(), [&old, "2b0102 10000a0c000000000a00000000010000", "2d0101 101a", "6a0a0101 1002010a0a"]);
 }
 
 #[test]

@@ -4,9 +4,9 @@
 //! source. They are reported as lost, and never filled with what lay there before.
 
 use super::blocks::Access;
-use crate::layout::{BlockRead, BlockRef, Fragment, by_block};
+use crate::layout::{BlockRead, Fragment, by_block};
 use crate::volume::Volume;
-use farshore_types::{BlockKey, Ino, LogIndex, Provenance, Query, QueryReply, Slice, SliceId, Sources};
+use farshore_types::{Ino, LogIndex, Query, QueryReply, SliceId, Sources};
 use futures::StreamExt;
 use std::collections::HashMap;
 use std::ops::Range;
@@ -97,52 +97,14 @@ impl Volume {
                 let sources = self.sources_of(ino, slice, added.get(&slice).copied()).await;
                 added.extend(sources.iter().flat_map(|it| &it.slices).map(|source| (source.slice.id, source.added)));
                 for fragment in wanted[number].fragments() {
-                    self.trace(fragment, sources.as_deref(), &mut older, &mut gathered);
+                    let (found, lost) = fragment.trace(sources.as_deref(), self.record.block_size);
+                    gathered.fell_back |= lost.iter().map(Range::len).sum::<usize>() < fragment.length as usize;
+                    gathered.lost.extend(lost);
+                    older.extend(found);
                 }
             }
             level = older;
         }
         gathered
     }
-
-    /// Replaces a fragment that cannot be read by fragments of its sources.
-    fn trace(&self, fragment: &Fragment, sources: Option<&Sources>, older: &mut Vec<Fragment>, gathered: &mut Gathered) {
-        let block_size = self.record.block_size;
-        let start = fragment.block.key.index * block_size + fragment.inside;
-        let bytes = start..start + fragment.length;
-        for (part, provenance) in sources.map_or(vec![(bytes.clone(), Provenance::Original)], |sources| sources.split(bytes)) {
-            let at = fragment.at + (part.start - start);
-            let target = at..at + (part.end - part.start);
-            let found = match provenance {
-                Provenance::Original => None,
-                Provenance::Zeros => Some(Vec::new()),
-                Provenance::Copied(source, offset) => fragments_of(&source.slice, offset, target.clone(), block_size),
-            };
-            gathered.fell_back |= found.is_some();
-            match found {
-                Some(found) => older.extend(found),
-                None => gathered.lost.push(target),
-            }
-        }
-    }
-}
-
-/// The fragments that put a slice's bytes from `offset` on into the range `target` of a buffer. `None` if the slice is too short.
-pub(in crate::volume) fn fragments_of(
-    slice: &Slice,
-    mut offset: u32,
-    mut target: Range<u32>,
-    block_size: u32,
-) -> Option<Vec<Fragment>> {
-    let mut fragments = Vec::new();
-    let (checksums, stored_lengths) = farshore_types::split_checksums(&slice.checksums, slice.size, block_size);
-    while !target.is_empty() {
-        let (index, inside) = (offset / block_size, offset % block_size);
-        let size = slice.size.checked_sub(offset - inside)?.min(block_size);
-        let length = size.checked_sub(inside).filter(|left| *left > 0)?.min(target.end - target.start);
-        let block = BlockRef::of_slice(BlockKey { slice: slice.id, index, size }, checksums, stored_lengths)?;
-        fragments.push(Fragment { block, inside, at: target.start, length });
-        (offset, target.start) = (offset + length, target.start + length);
-    }
-    Some(fragments)
 }

@@ -27,8 +27,13 @@ impl Volume {
     }
 
     pub(super) async fn repack_one(&self, from: SparsePack, uploads: Arc<Uploads>) -> Result<bool, FsError> {
+        let live = self.live_bytes(&from).await.map_err(|why| FsError::io(format!("repack slice {}: {why}", from.pack.id)))?;
+        self.replace_pack(from, live, uploads).await
+    }
+
+    /// Commits the live bytes of a pack as a new one. Returns false if the pack has changed meanwhile.
+    pub(super) async fn replace_pack(&self, from: SparsePack, live: Bytes, uploads: Arc<Uploads>) -> Result<bool, FsError> {
         let (context, generation) = (format!("repack slice {}", from.pack.id), self.session.generation());
-        let live = self.live_bytes(&from).await.map_err(|why| FsError::io(format!("{context}: {why}")))?;
         let (size, mut stream) = (live.len() as u32, SliceStream::new(uploads.clone()));
         stream.push(live).await?;
         let (issued, checksums) = stream.finish().expect("the slice has a block");

@@ -5,13 +5,16 @@
 
 use super::{Uploader, plan};
 use crate::error::FsError;
+use crate::layout::fragments_of;
 use crate::volume::Volume;
 use crate::volume::names::entries::unexpected;
 use crate::volume::read::blocks::Access;
-use crate::volume::read::sources::fragments_of;
 use crate::volume::write::buffer::SliceStream;
 use bytes::BytesMut;
-use farshore_types::{ChunkRange, EndangeredSlice, Op, Query, QueryReply, Salvage, Span, visible_spans};
+use farshore_types::pack::SparsePack;
+use farshore_types::{
+    ChunkRange, EndangeredSlice, Ino, Op, Query, QueryReply, Salvage, Slice, Span, join_checksums, visible_spans,
+};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -55,11 +58,18 @@ impl Volume {
                 QueryReply::Endangered { slices, next } => (slices, next),
                 other => return Err(unexpected(&other, context())),
             };
-            for slice in slices {
-                if !attempts.tried.contains(&slice) {
-                    let bytes = self.salvage(slice, uploader).await?;
+            for chunks in slices.chunk_by(|one, next| one.slice == next.slice) {
+                let untried: Vec<_> = chunks.iter().filter(|chunk| !attempts.tried.contains(chunk)).collect();
+                if let Some(first) = untried.first()
+                    && let Some(bytes) = self.salvage_pack(**first, uploader).await?
+                {
+                    saved += bytes;
+                    continue;
+                }
+                for chunk in untried {
+                    let bytes = self.salvage(*chunk, uploader).await?;
                     if bytes == 0 {
-                        attempts.remember(slice);
+                        attempts.remember(*chunk);
                     }
                     saved += bytes;
                 }
@@ -69,6 +79,34 @@ impl Volume {
             }
             from = next;
         }
+    }
+
+    /// Replaces the result of a repack by one copy, so that its files, clones and snapshots go on sharing their bytes. `None` if the slice
+    /// must be salvaged file by file.
+    async fn salvage_pack(&self, first: EndangeredSlice, uploader: &mut Uploader) -> Result<Option<u64>, FsError> {
+        let (EndangeredSlice { ino, chunk, slice }, grant) = (first, self.session.grant());
+        let ask = |query| self.ask_primary(query, || format!("salvage the pack {slice}"));
+        let sources = ask(Query::Sources { ino, slice, added: None }).await;
+        let is_pack = matches!(sources, Ok(QueryReply::Sources(Some(sources))) if sources.ino == Ino::ROOT);
+        if !is_pack || grant.is_confined() || !grant.background_jobs {
+            return Ok(None);
+        }
+        let Ok(QueryReply::Slices(views)) = ask(Query::Slices { ino, chunk }).await else { return Ok(None) };
+        let Some(view) = views.iter().find(|view| view.slice.id == slice) else { return Ok(None) };
+        let size = view.slice.size;
+        let pack = Slice { id: slice, size, checksums: join_checksums(&view.slice.checksums, &view.stored_lengths) };
+        let Some(fragments) = fragments_of(&pack, 0, 0..size, self.record.block_size) else { return Ok(None) };
+        let mut content = vec![0; size as usize];
+        let gathered = self.gather(ino, fragments, &mut content, Access::Sequential).await;
+        if !gathered.fell_back || !gathered.lost.is_empty() {
+            return Ok(None);
+        }
+        let whole = SparsePack { pack, live: vec![ChunkRange { position: 0, length: size }] };
+        if !self.replace_pack(whole, content.into(), uploader.get(self).await?).await? {
+            return Ok(Some(0));
+        }
+        tracing::info!(%slice, bytes = size, "salvaged from an older pack");
+        Ok(Some(size.into()))
     }
 
     /// Copies all readable bytes that the chunk shows of the slice, so that the slice is dropped unless some are lost.
@@ -128,7 +166,7 @@ fn without(spans: &[Span], mut lost: Vec<Range<u32>>) -> Vec<ChunkRange> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{Ino, SliceId};
+    use farshore_types::SliceId;
 
     #[test]
     fn law_27_the_memory_of_attempts_is_bounded_and_only_the_first_failure_is_news() {
