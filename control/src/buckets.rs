@@ -9,6 +9,7 @@ use farshore_objects::{Bucket, BucketError, BucketUrl};
 use farshore_types::name::printable;
 use farshore_types::{BlockKey, BucketIdentity, VolumeRecord};
 use futures::future::join_all;
+use quick_cache::sync::Cache;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -19,6 +20,8 @@ const TRIES: usize = 3;
 /// How long a bucket may be silent: usually, and for [`Buckets::patient`].
 const USUAL: Duration = Duration::from_secs(5);
 const PATIENT: Duration = Duration::from_secs(15);
+/// Most blocks that are kept in memory.
+const PACKS_MAX: usize = 32;
 
 /// The buckets in which a block of a volume may be.
 pub struct Buckets<'a> {
@@ -31,6 +34,8 @@ pub struct Buckets<'a> {
     /// Whether a bucket could not be opened.
     lacks_source: AtomicBool,
     codec: Codec,
+    /// The last blocks that were read and may be packs. Otherwise each of a pack's files would fetch all of it.
+    packs: Cache<BlockRef, Bytes>,
 }
 
 /// Whether the object of a block is whole, as far as that shows without its checksum in metadata.
@@ -63,7 +68,15 @@ struct Source {
 impl<'a> Buckets<'a> {
     pub fn new(deployment: &'a Deployment, record: &'a VolumeRecord) -> Buckets<'a> {
         let codec = if record.encrypted { Codec::Locked } else { Codec::Plain };
-        Buckets { deployment, record, sources: OnceCell::new(), patience: USUAL, lacks_source: false.into(), codec }
+        Buckets {
+            deployment,
+            record,
+            sources: OnceCell::new(),
+            patience: USUAL,
+            lacks_source: false.into(),
+            codec,
+            packs: Cache::new(PACKS_MAX),
+        }
     }
 
     /// The same buckets, whose blocks [`Buckets::read`] decodes so.
@@ -118,9 +131,15 @@ impl<'a> Buckets<'a> {
 
     /// Reads a block, verified against metadata (law 16).
     #[boxed]
-    pub async fn read(&self, BlockRef { key, crc32c, .. }: BlockRef) -> Option<Bytes> {
+    pub async fn read(&self, block: BlockRef) -> Option<Bytes> {
+        let BlockRef { key, crc32c, .. } = block;
         let decode = |stored: Bytes| self.codec.decode(key, crc32c, &stored).ok().filter(|_| crc32c::crc32c(&stored) == crc32c);
-        self.find(key, decode).await
+        let found = self.find(key, decode);
+        if key.index > 0 {
+            found.await
+        } else {
+            self.packs.get_or_insert_async(&block, async { found.await.ok_or(()) }).await.ok()
+        }
     }
 
     /// What `accept` makes of the first object of the block that it takes.

@@ -78,6 +78,7 @@ pub struct LostChunk {
     pub attr: Attr,
     pub path: Option<Vec<u8>>,
     pub chunk: u32,
+    /// Where several have one order, the later ones show bytes of the first from the older slices that it was copied from (law 32).
     pub extents: Vec<ExtentView>,
 }
 
@@ -158,6 +159,10 @@ impl LossRecord {
                 Verb::Clone => op.verb = Verb::Create,
                 _ => {}
             }
+        }
+        if let (LossRecord::Chunk(chunk), ..=crate::FIRST_VERSION) = (&mut self, version) {
+            // Such a program reads no parts of slices.
+            chunk.extents.dedup_by_key(|extent| extent.order);
         }
         (self.since() <= version.max(crate::FIRST_VERSION)).then_some(self)
     }

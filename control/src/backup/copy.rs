@@ -12,7 +12,9 @@ use farshore_client::copies::Attributes;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
 use farshore_meta::kv::{KvRead, Lmdb, StorageError, Store};
 use farshore_types::name::quoted;
-use farshore_types::{Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply, TimeChange};
+use farshore_types::{
+    Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply, SliceId, Sources, TimeChange,
+};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -228,27 +230,38 @@ impl TreeCopy<'_> {
 
     async fn fill(&self, file: &FileHandle, attr: &Attr, path: &[u8]) -> Result<(), Error> {
         let (refused, mut missing, mut end) = (|error: FsError| volume_error(&quoted(path), &error), 0, 0);
+        let block_size = self.buckets.record.block_size;
         for chunk in 0..attr.size.div_ceil(CHUNK_SIZE) {
             let (start, query) = (chunk * CHUNK_SIZE, Query::Slices { ino: attr.ino, chunk: chunk as u32 });
             let length = (attr.size - start).min(CHUNK_SIZE);
             let QueryReply::Slices(extents) = ask(self.store, path, &query)? else { continue };
-            let Some(fragments) = chunk_fragments(&extents, length as u32, self.buckets.record.block_size) else {
+            let Some(fragments) = chunk_fragments(&extents, length as u32, block_size) else {
                 missing += length;
                 continue;
             };
-            for fragments in fragments.chunk_by(|one, next| one.block == next.block) {
-                let block = self.buckets.read(fragments[0].block).await;
-                for fragment in fragments {
-                    let (offset, inside, length) =
-                        (start + u64::from(fragment.at), fragment.inside as usize, u64::from(fragment.length));
-                    let Some(block) = &block else {
-                        missing += length;
+            // Each list is sorted by block, and comes with the sources that have named its slices. A source is older than its copy.
+            let mut lists = vec![(fragments, None)];
+            while let Some((fragments, named_by)) = lists.pop() {
+                for fragments in fragments.chunk_by(|one, next| one.block == next.block) {
+                    let Some(block) = self.buckets.read(fragments[0].block).await else {
+                        let sources = self.sources(attr.ino, fragments[0].block.key.slice, named_by.as_ref(), path)?;
+                        let mut older = Vec::new();
+                        for (found, lost) in fragments.iter().map(|it| it.trace(sources.as_ref(), block_size)) {
+                            missing += lost.iter().map(|range| range.len() as u64).sum::<u64>();
+                            older.extend(found);
+                        }
+                        older.sort_unstable();
+                        lists.push((older, sources));
                         continue;
                     };
-                    self.to.write(file, offset, block.slice(inside..inside + length as usize)).await.map_err(refused)?;
-                    end = end.max(offset + length);
-                    self.counts.bytes.fetch_add(length, Relaxed);
-                    self.progress.advance(length);
+                    for fragment in fragments {
+                        let (offset, inside, length) =
+                            (start + u64::from(fragment.at), fragment.inside as usize, u64::from(fragment.length));
+                        self.to.write(file, offset, block.slice(inside..inside + length as usize)).await.map_err(refused)?;
+                        end = end.max(offset + length);
+                        self.counts.bytes.fetch_add(length, Relaxed);
+                        self.progress.advance(length);
+                    }
                 }
             }
         }
@@ -259,6 +272,15 @@ impl TreeCopy<'_> {
             self.context.note(&format!("{} has holes: no bucket has {missing} of its bytes", quoted(path)));
         }
         if end < attr.size { self.to.extend(file, attr.size).await.map_err(refused) } else { Ok(()) }
+    }
+
+    /// The older slices from which a merge or a repack has copied a slice that no bucket has (law 32).
+    fn sources(&self, ino: Ino, slice: SliceId, named_by: Option<&Sources>, path: &[u8]) -> Result<Option<Sources>, Error> {
+        let added = named_by.and_then(|it| it.slices.iter().find(|source| source.slice.id == slice)).map(|source| source.added);
+        match ask(self.store, path, &Query::Sources { ino, slice, added })? {
+            QueryReply::Sources(sources) => Ok(sources),
+            other => unreachable!("sources are answered by {other:?}"),
+        }
     }
 
     /// Gives the copy of a directory its attributes.

@@ -18,7 +18,7 @@ const CHUNKS_MAX: usize = 65_536;
 const UNLIMITED: LogIndex = LogIndex(u64::MAX);
 
 /// An index at which the bucket of this ledger has every block; `None` while its history is being listed.
-fn complete_at(ledger: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
+pub(super) fn complete_at(ledger: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
     if farshore_syncer::history(ledger)?.pending {
         return Ok(None);
     }

@@ -3,7 +3,7 @@
 //! The leader reads a tail from the log and proposes its records, the [`LostTail`] last. Apply rewinds a tail only if that record exists.
 //! A key is `Pl`, the kind of record, the rank and last index of the tail, and what tells records of one tail apart.
 
-use super::{changes, history};
+use super::{changes, history, older};
 use crate::consensus::proposal::Proposal;
 use crate::machine::local::{load, save};
 use farshore_meta::ReverseReplay;
@@ -178,6 +178,11 @@ impl Recorder {
             };
             records.extend(found);
             records.extend(changes::of(kv, index, entry)?.map(LossRecord::Change));
+        }
+        for record in &mut records {
+            if let LossRecord::Chunk(chunk) = record {
+                older::add_older(kv, &mut chunk.extents, self.tail.after)?;
+            }
         }
         Ok(records)
     }

@@ -8,6 +8,7 @@ pub mod history;
 pub(crate) mod lacking;
 pub mod losses;
 pub(crate) mod notices;
+mod older;
 pub(crate) mod slots;
 pub mod steps;
 

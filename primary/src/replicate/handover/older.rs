@@ -1,0 +1,67 @@
+//! Lets the export of a lost file read the bytes that a merge, an append or a repack of the lost tail has only copied (law 32).
+//!
+//! The rewind takes the sources of such a copy along, and its blocks may lie only in the lost region. So the record of the file's chunk gets
+//! further extents, which show the same bytes from older slices. This cluster's bucket has those, and keeps them with the manifest.
+
+use crate::replicate::sources::complete_at;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::{ChunkRange, ExtentView, LogIndex, Provenance, Slice, SliceId, split_checksums};
+use std::collections::BTreeMap;
+
+/// Most further extents of one chunk, counted together with their checksums. Beyond it the export needs the copy (law 27).
+const ADDED_MAX: usize = 16_384;
+
+/// Puts such extents on top of each copy among these. The tail begins above the index `after`.
+pub(super) fn add_older(kv: &dyn KvRead, extents: &mut Vec<ExtentView>, after: LogIndex) -> Result<(), StorageError> {
+    if farshore_meta::first_with_sources(kv, after)?.is_none() {
+        return Ok(());
+    }
+    let Some((complete, home)) = complete_at(kv)?.zip(farshore_syncer::home(kv)?) else { return Ok(()) };
+    let mut room = ADDED_MAX;
+    for view in std::mem::take(extents) {
+        let (order, older) = (view.order, older_bytes(kv, &view, after, complete)?);
+        extents.push(view);
+        for (range, slice, offset) in older {
+            let Some(left) = room.checked_sub(1 + slice.checksums.len()) else { break };
+            room = left;
+            let (checksums, lengths) = split_checksums(&slice.checksums, slice.size, home.block_size);
+            let (slice, stored_lengths) = (Slice { checksums: checksums.to_vec(), ..slice }, lengths.to_vec());
+            extents.push(ExtentView { offset, stored_lengths, ..ExtentView::new(order, vec![range], slice, None) });
+        }
+    }
+    Ok(())
+}
+
+/// The ranges of an extent that were copied from slices which the bucket has, each with that slice and the offset in it. The bucket has
+/// every block that was live at the index `complete`.
+fn older_bytes(
+    kv: &dyn KvRead,
+    view: &ExtentView,
+    after: LogIndex,
+    complete: LogIndex,
+) -> Result<Vec<(ChunkRange, Slice, u32)>, StorageError> {
+    let Some(record) = farshore_meta::slice_record(kv, view.slice.id)? else { return Ok(Vec::new()) };
+    let placed = view.ranges.iter().scan(view.offset, |end, range| Some((*range, std::mem::replace(end, *end + range.length))));
+    let (mut open, mut found) = (BTreeMap::from([((record.added, view.slice.id), placed.collect::<Vec<_>>())]), Vec::new());
+    while let Some(((added, slice), wanted)) = open.pop_last().filter(|((added, _), _)| *added > after.max(complete)) {
+        let Some(sources) = farshore_meta::sources(kv, slice, added)? else { continue };
+        for (range, start) in wanted {
+            for (part, provenance) in sources.split(start..start + range.length) {
+                let range = ChunkRange { position: range.position + (part.start - start), length: part.end - part.start };
+                match provenance {
+                    Provenance::Original => {}
+                    Provenance::Zeros => {
+                        found.push((range, Slice { id: SliceId::HOLE, size: range.length, checksums: Vec::new() }, 0));
+                    }
+                    Provenance::Copied(source, offset) if source.added <= complete => {
+                        found.push((range, source.slice.clone(), offset))
+                    }
+                    Provenance::Copied(source, offset) => {
+                        open.entry((source.added, source.slice.id)).or_default().push((range, offset))
+                    }
+                }
+            }
+        }
+    }
+    Ok(found)
+}
