@@ -110,6 +110,7 @@ fn law_26_a_deployment_of_e34e12a9_is_upgraded_under_load_and_keeps_its_mounts_g
     servers.go_on(hosts);
     if is_raised {
         deployment.old_program_refuses_to_be_a_node();
+        deployment.the_old_mount_reads_and_changes_packed_files();
     }
     let assert_served = servers.meet_new_clients(hosts);
     let trees = sample::describe(&old_mount.join("trees"));
@@ -158,7 +159,8 @@ impl Deployment {
         specs.iter().for_each(|(name, ..)| hosts.install(name, &old_program));
         // The program of 5e5fe75 does not create a mount's directory.
         hosts.run("office", "mkdir near");
-        hosts.run("office", &(buckets(&hosts) + &readme().replace("--background", "--background --no-bgjob")));
+        let first_steps = readme().replace("packing = true\n", "").replace("--background", "--background --no-bgjob");
+        hosts.run("office", &(buckets(&hosts) + &first_steps));
         hosts.run("office", "cp app.token ../branch");
         for (host, region) in [("office", "virginia"), ("branch", "europe")] {
             hosts.run(host, &format!("farshore worker files --region {region} --token app.token >log 2>&1 & echo $! >pid"));
@@ -198,6 +200,20 @@ impl Deployment {
         let report = json(&self.hosts, "office", "upgrade --yes");
         assert!(report["raised"] == false && report["old_nodes"].as_array().unwrap().len() == nodes.len(), "{report}");
         assert_eq!(self.version(), self.old_version);
+    }
+
+    /// A new mount keeps reading them, so it has a promise when the old one writes.
+    fn the_old_mount_reads_and_changes_packed_files(&self) {
+        let run = |script: &str| drop(self.hosts.run("office", script));
+        run("farshore config files --packing on; mkdir small; for n in $(seq 50); do seq $n >small/$n; done");
+        run("farshore cp -r small files:/small; diff -r small near/small");
+        assert!(json(&self.hosts, "office", "gc files")["packs"]["packs"].as_u64() > Some(0));
+        run("farshore mount files warm --read-only --background");
+        let _watchdog = watch(&self.hosts.dir("office").join("warm"));
+        run(
+            "for n in 1 2 3; do diff -r small warm/small; done; echo more | tee -a small/7 near/small/7; cat warm/small/7 | cmp - small/7",
+        );
+        run("farshore umount warm");
     }
 
     /// All nodes are old. They have no packs, and name all files of a block in one answer.
