@@ -4,7 +4,7 @@ use super::down;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{note, print_outcome};
-use crate::world::host;
+use crate::world::{host, registry};
 use farshore_control::Deployment;
 use farshore_control::deployment::hosts;
 use farshore_control::enrollment::{Host, key_copies};
@@ -71,8 +71,9 @@ fn dissolve(deployment: &Deployment, file: Option<PathBuf>, leaves_objects: bool
     let file = file.filter(|_| !leaves_objects);
     let keys = file.as_ref().map(|file| key_copies::removable(dir, file)).unwrap_or_default();
     down::stop(dir, None, true, !leaves_objects)?;
-    for left in keys.iter().filter(|file| file.exists()) {
+    for left in keys.iter().filter(|file| file.exists() && !registry::uses_keys(file)) {
         std::fs::remove_file(left).map_err(|error| io_error("remove", left, &error))?;
+        note(&format!("{} is removed", left.display()));
     }
     note(&match leaves_objects {
         true => format!(

@@ -9,9 +9,11 @@ use crate::{files, log_file, place};
 use clap::ArgMatches;
 use farshore_control::enrollment::Host;
 use farshore_control::{Deployment, Location};
+use farshore_objects::key_file;
+use farshore_types::topology::Credentials;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// The arguments that may have a volume's name.
@@ -55,6 +57,15 @@ fn all() -> Vec<(Entry, Deployment)> {
         Some((entry, location.declared().ok().filter(|deployment| deployment.dir.exists())?))
     };
     directory().and_then(|directory| directory.read_dir().ok()).into_iter().flatten().flatten().filter_map(open).collect()
+}
+
+/// Whether one of the deployments takes a bucket's credentials from this file.
+pub fn uses_keys(file: &Path) -> bool {
+    let is_same = |other: PathBuf| other.canonicalize().ok() == file.canonicalize().ok();
+    all().iter().map(|(_, deployment)| &deployment.topology).any(|topology| {
+        let mut sources = topology.regions().iter().map(|region| &region.bucket.credentials);
+        sources.any(|source| matches!(source, Credentials::File(path) if is_same(key_file(topology.base_dir(), path))))
+    })
 }
 
 /// Whether the deployment that this command would use has the volume.

@@ -261,6 +261,10 @@ fn without_listen_a_volume_is_found_from_any_directory_unless_something_names_an
     let keys = "mkdir d; cd d; farshore format four --bucket $FIRST --access-key a --secret-key b >&2
         ls; farshore destroy four --confirm four >&2; ls";
     assert_eq!(machines.run("va1", &format!("{variables}{keys}")), "bucket-keys.json\ntopology.toml\ntopology.toml.old\n");
+    let shared = "mkdir e f; cd e; farshore format five --bucket $FIRST --access-key a --secret-key b
+        cd ../f; farshore format six --bucket $FIRST --credentials ../e/bucket-keys.json
+        cd ../e; farshore destroy five --confirm five; cd ../f; farshore destroy six --confirm six";
+    machines.run("va1", &format!("{variables}{shared}"));
 
     // The last volume takes its own objects along, and leaves the imported ones.
     let script = r#"mkdir outside; echo kept >outside/object; farshore sync outside $FIRST/theirs --credentials $FIRST_KEYS >&2
