@@ -28,7 +28,9 @@ pub(super) async fn end(deployment: &Deployment, lost: NodeInRegion<'_>) -> Resu
         return Ok(None);
     }
     let Some(known) = before.topology.region(region).filter(|known| !known.nodes.is_empty()) else {
-        let fix = format!("if it is lost, take that mirror out of the topology, and run `farshore apply --destroyed {region}`");
+        let fix = format!(
+            "if it is lost, take out of the topology what the join has added, and run `farshore apply --destroyed {region}`"
+        );
         return Err(Error::refused(format!("{name} was to be the first node of {region}"), fix));
     };
     if !seat::with_node(&before.topology, lost.node, region, None).is_ok_and(|joined| joined.text == deployment.topology.text) {
