@@ -117,7 +117,8 @@ impl Journal {
             return Err(Stop::Again("a program has lost an exclusive lock, and must close the locked file".to_owned()));
         }
         let (generation, failovers) = (self.journals.session.generation(), self.journals.session.failovers());
-        match self.open(false, generation).await {
+        let opened = self.open(false, generation).await;
+        match opened {
             Ok(applied) => {
                 // Their answers may have been lost, and with them what the cache would have learnt.
                 if !self.state().is_applied(applied) {
@@ -149,7 +150,9 @@ impl Journal {
         while self.call(JournalAction::Close, generation).await? != Reply::Done {
             self.journals.uploads.progress.moved();
         }
-        self.journals.remember(Closed { id: self.id, claim: self.claim, failovers });
+        if opened.is_ok() {
+            self.journals.remember(Closed { id: self.id, claim: self.claim, failovers });
+        }
         Ok(self.exclusively(false, move |_, segments| if has_disk { segments.discard() } else { Ok(()) }).await?)
     }
 
