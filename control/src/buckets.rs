@@ -20,8 +20,8 @@ const TRIES: usize = 3;
 /// How long a bucket may be silent: usually, and for [`Buckets::patient`].
 const USUAL: Duration = Duration::from_secs(5);
 const PATIENT: Duration = Duration::from_secs(15);
-/// Most blocks that are kept in memory.
-const PACKS_MAX: usize = 32;
+/// Most bytes of the blocks that are kept in memory.
+const KEPT_BYTES: u32 = 128 << 20;
 
 /// The buckets in which a block of a volume may be.
 pub struct Buckets<'a> {
@@ -75,7 +75,7 @@ impl<'a> Buckets<'a> {
             patience: USUAL,
             lacks_source: false.into(),
             codec,
-            packs: Cache::new(PACKS_MAX),
+            packs: Cache::new((KEPT_BYTES / record.block_size.max(1)) as usize),
         }
     }
 

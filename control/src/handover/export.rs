@@ -135,8 +135,25 @@ async fn export_file(context: &Context, dir: &ExportDir, chunks: &[LostChunk], b
     Ok(false)
 }
 
-/// Writes one chunk. Returns the ranges of the file whose blocks are absent.
+/// Writes one chunk, if necessary from the older slices that its record names. Returns the ranges of the file whose blocks are absent.
 async fn fill(draft: &mut Draft<'_>, chunk: &LostChunk, buckets: &Buckets<'_>) -> io::Result<Vec<ByteRange>> {
+    let mut own = chunk.clone();
+    own.extents.dedup_by_key(|extent| extent.order);
+    let missing = write_visible(draft, &own, buckets).await?;
+    if missing.is_empty() || own.extents.len() == chunk.extents.len() {
+        return Ok(missing);
+    }
+    let (missing, of_older) = (joined(missing), joined(write_visible(draft, chunk, buckets).await?));
+    Ok(missing.iter().flat_map(|one| of_older.iter().filter_map(|other| overlap(one, other))).collect())
+}
+
+fn overlap(one: &ByteRange, other: &ByteRange) -> Option<ByteRange> {
+    let (offset, end) = (one.offset.max(other.offset), (one.offset + one.length).min(other.offset + other.length));
+    (offset < end).then(|| ByteRange { offset, length: end - offset })
+}
+
+/// Writes what the uppermost extents show, and returns the ranges that it could not.
+async fn write_visible(draft: &mut Draft<'_>, chunk: &LostChunk, buckets: &Buckets<'_>) -> io::Result<Vec<ByteRange>> {
     let start = u64::from(chunk.chunk) * CHUNK_SIZE;
     let length = chunk.attr.size.saturating_sub(start).min(CHUNK_SIZE);
     let Some(fragments) = chunk_fragments(&chunk.extents, length as u32, buckets.record.block_size) else {

@@ -181,7 +181,7 @@ impl Recorder {
         }
         for record in &mut records {
             if let LossRecord::Chunk(chunk) = record {
-                older::add_older(kv, &mut chunk.extents, self.tail.after)?;
+                older::add_older(kv, &mut chunk.extents)?;
             }
         }
         Ok(records)

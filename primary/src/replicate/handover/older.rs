@@ -1,7 +1,8 @@
-//! Lets the export of a lost file read the bytes that a merge, an append or a repack of the lost tail has only copied (law 32).
+//! Lets the export of a lost file read the bytes that a merge, an append or a repack has only copied (law 32).
 //!
-//! The rewind takes the sources of such a copy along, and its blocks may lie only in the lost region. So the record of the file's chunk gets
-//! further extents, which show the same bytes from older slices. This cluster's bucket has those, and keeps them with the manifest.
+//! The sources of such a copy are rewound or forgotten, and its blocks may lie only in the lost region. So the record of the file's chunk gets
+//! further extents, which show the same bytes from older slices. This cluster's bucket has those. It keeps them with the manifest if the tail
+//! has made the copy, and otherwise until the copy has arrived or is salvaged.
 
 use crate::replicate::sources::complete_at;
 use farshore_meta::kv::{KvRead, StorageError};
@@ -11,15 +12,15 @@ use std::collections::BTreeMap;
 /// Most further extents of one chunk, counted together with their checksums. Beyond it the export needs the copy (law 27).
 const ADDED_MAX: usize = 16_384;
 
-/// Puts such extents on top of each copy among these. The tail begins above the index `after`.
-pub(super) fn add_older(kv: &dyn KvRead, extents: &mut Vec<ExtentView>, after: LogIndex) -> Result<(), StorageError> {
-    if farshore_meta::first_with_sources(kv, after)?.is_none() {
+/// Puts such extents on top of each copy among these.
+pub(super) fn add_older(kv: &dyn KvRead, extents: &mut Vec<ExtentView>) -> Result<(), StorageError> {
+    if farshore_meta::first_with_sources(kv, LogIndex(0))?.is_none() {
         return Ok(());
     }
     let Some((complete, home)) = complete_at(kv)?.zip(farshore_syncer::home(kv)?) else { return Ok(()) };
     let mut room = ADDED_MAX;
     for view in std::mem::take(extents) {
-        let (order, older) = (view.order, older_bytes(kv, &view, after, complete)?);
+        let (order, older) = (view.order, older_bytes(kv, &view, complete)?);
         extents.push(view);
         for (range, slice, offset) in older {
             let Some(left) = room.checked_sub(1 + slice.checksums.len()) else { break };
@@ -34,16 +35,11 @@ pub(super) fn add_older(kv: &dyn KvRead, extents: &mut Vec<ExtentView>, after: L
 
 /// The ranges of an extent that were copied from slices which the bucket has, each with that slice and the offset in it. The bucket has
 /// every block that was live at the index `complete`.
-fn older_bytes(
-    kv: &dyn KvRead,
-    view: &ExtentView,
-    after: LogIndex,
-    complete: LogIndex,
-) -> Result<Vec<(ChunkRange, Slice, u32)>, StorageError> {
+fn older_bytes(kv: &dyn KvRead, view: &ExtentView, complete: LogIndex) -> Result<Vec<(ChunkRange, Slice, u32)>, StorageError> {
     let Some(record) = farshore_meta::slice_record(kv, view.slice.id)? else { return Ok(Vec::new()) };
     let placed = view.ranges.iter().scan(view.offset, |end, range| Some((*range, std::mem::replace(end, *end + range.length))));
     let (mut open, mut found) = (BTreeMap::from([((record.added, view.slice.id), placed.collect::<Vec<_>>())]), Vec::new());
-    while let Some(((added, slice), wanted)) = open.pop_last().filter(|((added, _), _)| *added > after.max(complete)) {
+    while let Some(((added, slice), wanted)) = open.pop_last().filter(|((added, _), _)| *added > complete) {
         let Some(sources) = farshore_meta::sources(kv, slice, added)? else { continue };
         for (range, start) in wanted {
             for (part, provenance) in sources.split(start..start + range.length) {
