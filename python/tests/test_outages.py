@@ -20,6 +20,8 @@ from support import LONG, content, paused, wait_for
 from farshore import FarshoreFileSystem
 
 NODES, BUCKETS = ("use-", "euw-"), ("bucket",)
+# A waiting call runs the signal handlers ten times a second.
+STUCK_AFTER = 10
 
 
 def is_at(frame: FrameType, call: str) -> bool:
@@ -32,12 +34,13 @@ def interrupt(work: Callable[[], object], call: str) -> None:
     last: list[tuple[FrameType, int]] = []
 
     def handle(number: int, frame: FrameType | None) -> None:
-        # A handler finds the same frame at the same instruction twice only if one call has let it run both times.
+        # A handler finds the same frame at the same instruction again only if one call has let it run. A call that is merely slow does so
+        # a few times, the last of them after it has returned.
         if frame and is_at(frame, call) and not done.is_set():
-            if last == [(frame, frame.f_lasti)]:
+            if last[-STUCK_AFTER:] == [(frame, frame.f_lasti)] * STUCK_AFTER:
                 done.set()
                 raise KeyboardInterrupt
-            last[:] = [(frame, frame.f_lasti)]
+            last.append((frame, frame.f_lasti))
 
     def press() -> bool:
         signal.pthread_kill(main, signal.SIGINT)
