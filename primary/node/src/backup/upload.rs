@@ -11,7 +11,7 @@ use farshore_objects::{Bucket, BucketError};
 use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_types::topology::{BackupSpec, Topology};
-use farshore_types::{Control, Keyring, Locked, LogIndex, Role, SharedBody, SharedEntry, is_far_ahead};
+use farshore_types::{BucketIdentity, Control, Keyring, Locked, LogIndex, Role, SharedBody, SharedEntry, is_far_ahead};
 use farshore_wire::{boot_us, wall_us};
 use futures::future::{join_all, try_join3};
 use std::convert::Infallible;
@@ -162,7 +162,7 @@ impl Backup<'_> {
         let catalogue = Catalogue::of(&*bucket, self.volume()).await?;
         super::older_copy::check(self.node, &*bucket, &catalogue, self.failovers).await?;
         // Pruning frees space in a full bucket. The probe fails before a checkpoint is taken for a bucket that refuses writes.
-        self.prune(&*bucket, &catalogue, target).await?;
+        self.prune(&*bucket, target).await?;
         bucket.put_replace(&format!("{}/backup/probe", self.volume()), "probe".into()).await?;
         Spans::begin(&*bucket, self.volume()).await?;
         // A backup that was switched off for a while has lost blocks, and is not continued.
@@ -291,7 +291,7 @@ impl Backup<'_> {
             }
             if newest.is_some() && pruned_us + every_us <= boot_us() {
                 pruned_us = boot_us();
-                self.prune(bucket, &Catalogue::of(bucket, self.volume()).await?, target).await?;
+                self.prune(bucket, target).await?;
             }
             sleep(POLL_EVERY).await;
         }
@@ -334,9 +334,25 @@ impl Backup<'_> {
         Ok(Some(checkpoint))
     }
 
+    /// `None` if a shard of the bucket is away, as on a disk that is not mounted. The checkpoints whose marks lie there would look
+    /// unfinished.
+    async fn whole_catalogue(&self, bucket: &dyn Bucket) -> Result<Option<Catalogue>, BucketError> {
+        let identity = format!("{}/{}", self.volume(), BucketIdentity::OBJECT);
+        let listed = async {
+            bucket.head(&identity).await?;
+            let catalogue = Catalogue::of(bucket, self.volume()).await?;
+            bucket.head(&identity).await.map(|_| catalogue)
+        };
+        match listed.await {
+            Err(BucketError::NotFound { .. }) => Ok(None),
+            listed => listed.map(Some),
+        }
+    }
+
     /// Deletes the objects that no moment within `keep` needs, but keeps the last confirmed moment. Then releases the blocks that no
     /// bucket's backup needs.
-    async fn prune(&self, bucket: &dyn Bucket, catalogue: &Catalogue, target: usize) -> Result<(), Failure> {
+    async fn prune(&self, bucket: &dyn Bucket, target: usize) -> Result<(), Failure> {
+        let Some(catalogue) = self.whole_catalogue(bucket).await? else { return Ok(()) };
         let from_us = self.node.observations.clock().expired_before(self.spec.keep, wall_us());
         let from_us = catalogue.confirmed().last().map_or(from_us, |last| from_us.min(last.until_us));
         let Some((lowest, surplus)) = catalogue.surplus(self.volume(), from_us) else { return Ok(()) };
