@@ -122,7 +122,7 @@ class Crates:
 
     def methods(self, item: Item) -> list[Item]:
         """The methods and constants that `cargo doc` shows of a type, apart from those of its traits."""
-        blocks = (self.index[id] for id in body(item).get("impls", []))
+        blocks = (self.index[id] for id in body(item).get("impls", []) if is_shown(self.index[id]))
         members = (self.index[id] for block in blocks if body(block)["trait"] is None for id in body(block)["items"])
         return [member for member in members if member["visibility"] == "public" and is_shown(member)]
 
