@@ -104,6 +104,8 @@ pub enum PromiseFault {
     RepeatNotHeld,
     /// Changes from the mirror's own region are not recorded, so they do not wait after their mount has given the mirror up.
     OwnRepeatNotHeld,
+    /// A change is not held although it was made through a name that a mirror takes for missing.
+    NewPathsNotHeld,
     /// A new leader does not wait for the clients that have promises of the last one.
     HoldersForgotten,
     /// A reply does not wait for the recall of a client's promise.

@@ -94,6 +94,14 @@ pub enum Event {
     },
 }
 
+/// A new name that leads out of its directory's scope: that of a directory, a symbolic link or a hard link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Branch {
+    pub directory: Ino,
+    /// `None` for a link.
+    pub subdirectory: Option<Ino>,
+}
+
 /// Everything that one entry changed. After a rewind, `added` has the slices that are live again, and `removed` those whose
 /// commit was undone. After an ordinary entry, `removed` is empty and `rewound` is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,8 +117,7 @@ pub struct Changes {
     pub unawaited: Vec<Scope>,
     /// The new inodes, each after its directory.
     pub made: Vec<(Ino, Ino)>,
-    /// The directories that have got a name which leads out of their scope: that of a directory, a symbolic link or a hard link.
-    pub branched: Vec<Ino>,
+    pub branched: Vec<Branch>,
     pub events: Vec<Event>,
     /// Set by a rewind: the index that is now the last one.
     pub rewound: Option<LogIndex>,

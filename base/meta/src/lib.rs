@@ -61,7 +61,7 @@ pub use apply::{
     SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, is_loading, last_sequences,
     load_state,
 };
-pub use change::{Applied, Changes, Event, Scope, SliceAdded, SliceDropped, Touched};
+pub use change::{Applied, Branch, Changes, Event, Scope, SliceAdded, SliceDropped, Touched};
 pub use clones::is_clone_holder;
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;

@@ -3,7 +3,7 @@
 
 use super::op::{MAX_LINKS, check_name};
 use super::{Apply, Fail};
-use crate::change::Touched;
+use crate::change::{Branch, Touched};
 use crate::inode::{Body, Inode, Lease};
 use crate::key;
 use crate::kv::{Space, StorageError};
@@ -173,7 +173,9 @@ impl Apply<'_> {
         } else {
             self.count_link(ino, new_parent, true)?;
         }
-        self.changes.branched.extend((inode.parent != new_parent).then_some(new_parent));
+        self.changes
+            .branched
+            .extend((inode.parent != new_parent).then_some(Branch { directory: new_parent, subdirectory: None }));
         inode.nlink += 1;
         inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
@@ -207,7 +209,8 @@ impl Apply<'_> {
 
     fn touch_name(&mut self, parent: Ino, name: &[u8], dentry: Dentry) {
         self.touch(Touched::Entry { parent, name: name.to_vec() });
-        self.changes.branched.extend(matches!(dentry.kind, NodeKind::Directory | NodeKind::Symlink).then_some(parent));
+        let branch = Branch { directory: parent, subdirectory: (dentry.kind == NodeKind::Directory).then_some(dentry.ino) };
+        self.changes.branched.extend(matches!(dentry.kind, NodeKind::Directory | NodeKind::Symlink).then_some(branch));
     }
 
     pub(super) fn delete_entry(&mut self, parent: Ino, name: &[u8]) -> Result<(), StorageError> {

@@ -69,6 +69,6 @@ fn law_29_apply_names_the_directories_whose_new_name_leads_elsewhere() {
         (rename(a, "g", a, "h", RenameMode::Replace), vec![a]),
         (rename(Ino::ROOT, "a", b, "a", RenameMode::Replace), vec![b]),
     ] {
-        assert_eq!(h.apply_op(ALICE, op).changes.branched, branched);
+        assert_eq!(Vec::from_iter(h.apply_op(ALICE, op).changes.branched.iter().map(|branch| branch.directory)), branched);
     }
 }

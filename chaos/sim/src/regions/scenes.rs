@@ -1,26 +1,28 @@
 //! Changes that the writers' programs never make. One mount makes such a change while another has a promise for the directory, and both
-//! must then see the same (law 29).
+//! must then see the same (laws 29 and 34).
 
 use super::mount::Mount;
 use super::script::{Role, strict};
 use super::world::World;
 use super::writer::NAME;
 use crate::nodes::{self, US};
-use farshore_types::snapshot::SnapshotChange;
+use farshore_types::snapshot::{SnapshotChange, SnapshotState};
 use farshore_types::trash::SNAPSHOTS_NAMES;
-use farshore_types::{Attr, Change, ClusterId, Ino, JournalAction, NewNode, Op, Query, QueryReply, Reply, Uuid};
+use farshore_types::{
+    Attr, Change, ClusterId, Ino, JournalAction, LogIndex, NewNode, Op, Query, QueryReply, RenameMode, Reply, Uuid,
+};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The numbers of the two mounts, which no other mount reaches.
-const NUMBERS: [u32; 2] = [1000, 1001];
-/// Most lookups until a promise answers one, and the pause between two.
+/// The numbers of a scene's mounts, which no other mount reaches.
+const NUMBERS: [u32; 3] = [1000, 1001, 1002];
+/// Most lookups until a promise, a name or a snapshot is there, and the pause between two.
 const LOOKUPS: usize = 200;
 const PAUSE: Duration = Duration::from_millis(20);
-/// Until then a small snapshot is taken or deleted.
+/// Until then a small snapshot is deleted.
 const JOB: Duration = Duration::from_secs(2);
 /// For so long a journal keeps its change back.
 const KEPT: Duration = Duration::from_millis(400);
@@ -39,6 +41,10 @@ pub enum Scene {
     DeletedSnapshot,
     /// A journal keeps a rename over a file back, and the reader opens that file without a lookup, as by a name in the kernel's cache.
     KeptRename,
+    /// A subdirectory is made, and a further mount writes into it before the first has its reply. Only the reader's mirror has a promise.
+    NewPath,
+    /// The same, with a subdirectory that is moved there.
+    MovedPath,
 }
 
 struct Stage<'a> {
@@ -51,7 +57,8 @@ struct Stage<'a> {
 /// Plays a scene with a reader in this region.
 pub async fn play(world: &World, scene: Scene, region: ClusterId) -> Result<(), String> {
     let writer = Mount::start(&world.common, NUMBERS[0], strict(US, Role::Writer));
-    let reader = Mount::start(&world.common, NUMBERS[1], strict(region, Role::Rereader));
+    let role = if matches!(scene, Scene::NewPath | Scene::MovedPath) { Role::Probe } else { Role::Rereader };
+    let reader = Mount::start(&world.common, NUMBERS[1], strict(region, role));
     let (stage, name) = (Stage { world, scene, writer, reader }, format!("{scene:?}-{}", region.0));
     let directory = stage.make(Ino::ROOT, name.as_bytes(), NewNode::Directory).await?;
     match scene {
@@ -59,6 +66,7 @@ pub async fn play(world: &World, scene: Scene, region: ClusterId) -> Result<(), 
         Scene::Subdirectory => stage.subdirectory(directory).await?,
         Scene::DeletedSnapshot => stage.deleted_snapshot(directory, &name).await?,
         Scene::KeptRename => stage.kept_rename(directory).await?,
+        Scene::NewPath | Scene::MovedPath => stage.new_path(directory).await?,
     }
     stage.writer.kill();
     stage.reader.kill();
@@ -98,23 +106,32 @@ impl Stage<'_> {
         self.make(directory, NAME, NewNode::File).await?;
         let change = SnapshotChange::Create { name: name.to_owned(), path: format!("/{name}"), nonce: 0 };
         nodes::ask(common, US, AdminCall::Snapshot { change }).await?;
-        SimRuntime::sleep(JOB).await;
+        let index = self.ready_snapshot(name).await?;
         let mut copy = Ino::ROOT;
         for name in [SNAPSHOTS_NAMES[0], name, name] {
-            copy = find(&self.writer, lookup(copy, name.as_bytes())).await?.ok_or("liveness: no snapshot was taken")?.ino;
+            copy = find(&self.writer, lookup(copy, name.as_bytes())).await?.ok_or("a ready snapshot lacks its directory")?.ino;
         }
         self.get_promise(copy).await?;
-        if let AdminAnswer::Snapshots { catalog } = nodes::ask(common, US, AdminCall::Snapshots).await? {
-            for snapshot in catalog.snapshots {
-                nodes::ask(common, US, AdminCall::Snapshot { change: SnapshotChange::Delete { index: snapshot.index } }).await?;
-            }
-        }
+        nodes::ask(common, US, AdminCall::Snapshot { change: SnapshotChange::Delete { index } }).await?;
         // Nobody waits for this recall, so the reader may be behind for a while. It keeps its promises in use meanwhile.
         for _ in 0..JOB.as_millis() / PAUSE.as_millis() {
             find(&self.reader, lookup(copy, NAME)).await?;
             SimRuntime::sleep(PAUSE).await;
         }
         self.compare(lookup(copy, NAME)).await
+    }
+
+    /// Waits until the snapshot is complete, and returns its index.
+    async fn ready_snapshot(&self, name: &str) -> Result<LogIndex, String> {
+        for _ in 0..LOOKUPS {
+            if let AdminAnswer::Snapshots { catalog } = nodes::ask(&self.world.common, US, AdminCall::Snapshots).await?
+                && let Some(ready) = catalog.snapshots.iter().find(|it| it.name == name && it.state == SnapshotState::Ready)
+            {
+                return Ok(ready.index);
+            }
+            SimRuntime::sleep(PAUSE).await;
+        }
+        Err("liveness: no snapshot was taken".to_owned())
     }
 
     async fn kept_rename(&self, parent: Ino) -> Result<(), String> {
@@ -137,6 +154,37 @@ impl Stage<'_> {
         let (opened, committed) = tokio::join!(find(&self.reader, Query::Open { ino: old }), commit);
         committed?;
         self.expect_same(opened?, None)
+    }
+
+    async fn new_path(&self, parent: Ino) -> Result<(), String> {
+        let writer = Mount::start(&self.world.common, NUMBERS[2], strict(US, Role::Writer));
+        let second = Stage { writer, reader: self.reader.clone(), ..*self };
+        let name = format!("{:?}-source", self.scene).into_bytes();
+        second.make(Ino::ROOT, &name, NewNode::Directory).await?;
+        // The first of these brings the directory to the mirror, and the next one its promise.
+        for _ in 0..3 {
+            find(&self.reader, lookup(parent, NAME)).await?;
+        }
+        let op = match self.scene {
+            Scene::NewPath => Op::Make { parent, name: NAME.to_vec(), node: NewNode::Directory, mode: 0o755, uid: 0, gid: 0 },
+            _ => Op::Rename { parent: Ino::ROOT, name, new_parent: parent, new_name: NAME.to_vec(), mode: RenameMode::NoReplace },
+        };
+        let (added, compared) = tokio::join!(self.call(op), second.write_below(parent));
+        second.writer.kill();
+        added.and(compared)
+    }
+
+    /// Makes a file in the subdirectory [`NAME`] as soon as that exists. The reader must then find the subdirectory.
+    async fn write_below(&self, parent: Ino) -> Result<(), String> {
+        for _ in 0..LOOKUPS {
+            if let Some(below) = find(&self.writer, lookup(parent, NAME)).await? {
+                self.make(below.ino, NAME, NewNode::File).await?;
+                let found = find(&self.reader, lookup(parent, NAME)).await?;
+                return found.map(drop).ok_or(format!("{:?}: the reader finds no path to a file that was made", self.scene));
+            }
+            SimRuntime::sleep(PAUSE).await;
+        }
+        Err(format!("liveness: the subdirectory of {:?} does not appear", self.scene))
     }
 
     async fn call(&self, op: Op) -> Result<Reply, String> {

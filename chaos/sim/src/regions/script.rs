@@ -162,10 +162,12 @@ impl Script {
         std::iter::once(Script::drawn(seed)).chain(Script::directed()).find(|script| script.name == name)
     }
 
-    fn directed() -> [Script; 20] {
+    fn directed() -> [Script; 22] {
         [
             Script::races(),
             Script::broken_lines(),
+            Script::new_path(),
+            Script::moved_path(),
             Script::giving_up(),
             Script::late_region(),
             Script::deposed_region(),
@@ -215,6 +217,20 @@ impl Script {
     pub fn broken_lines() -> Script {
         let clients = [strict(US, Role::Writer), regional(EU, Role::Writer), strict(EU, Role::Probe)];
         Script::new("broken_lines", &clients, &[WARM, Step::Late(EU, 300), Step::BreakLines, Step::Wait(8_000)])
+    }
+
+    /// A mount writes into a directory that a late mirror takes for missing.
+    pub fn new_path() -> Script {
+        Script::late_in("new_path", Scene::NewPath)
+    }
+
+    pub fn moved_path() -> Script {
+        Script::late_in("moved_path", Scene::MovedPath)
+    }
+
+    fn late_in(name: &'static str, scene: Scene) -> Script {
+        let steps = [WARM, Step::Late(EU, 250), Step::Play(scene, EU)];
+        Script { browses: false, ..Script::new(name, &[strict(US, Role::Writer)], &steps) }
     }
 
     /// A mirror is late enough for its mounts to leave it, and not late enough to lose its promises.
@@ -372,7 +388,7 @@ impl Script {
         Script::new("holder_and_write_back", &[writer, writer], &steps)
     }
 
-    /// Each [`Scene`], first with a reader beside the primary and then with a far one.
+    /// Each [`Scene`] of a client's promise, first with a reader beside the primary and then with a far one.
     pub fn holder_in_scenes() -> Script {
         let scenes = [Scene::SecondName, Scene::Subdirectory, Scene::KeptRename, Scene::DeletedSnapshot];
         let steps = [US, EU].map(|region| scenes.map(|scene| Step::Play(scene, region)));

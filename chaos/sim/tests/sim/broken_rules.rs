@@ -54,6 +54,12 @@ fn law_34_a_mark_that_is_read_before_its_promise_is_recorded_is_found() {
 }
 
 #[test]
+fn law_34_a_write_through_a_path_that_the_mirror_takes_for_missing_is_found() {
+    is_found(Fault::Promises(PromiseFault::NewPathsNotHeld), &Script::new_path(), &["NewPath:"]);
+    is_found(Fault::Promises(PromiseFault::NewPathsNotHeld), &Script::moved_path(), &["MovedPath:"]);
+}
+
+#[test]
 fn law_34_a_deposed_leader_of_the_region_that_answers_is_found() {
     is_found(Fault::Promises(PromiseFault::RegionUnproven), &Script::deposed_region(), &[IN_A_REGION, CLOSE_TO_OPEN]);
 }

@@ -143,6 +143,13 @@ fn script_of_a_holder_in_scenes_holds() {
 }
 
 #[test]
+fn script_of_a_write_through_a_new_path_holds() {
+    for script in [Script::new_path(), Script::moved_path()] {
+        (0..worlds::seeds(1)).for_each(|seed| drop(run(seed, &script).unwrap_or_else(|failure| panic!("{failure}"))));
+    }
+}
+
+#[test]
 fn the_same_seed_is_the_same_world() {
     let script = Script::giving_up();
     assert!(world(1, &script).trace == world(1, &script).trace, "the traces of two runs differ");

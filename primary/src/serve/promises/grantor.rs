@@ -7,7 +7,7 @@
 use super::table::Table;
 use super::{GRACE_US, KEPT_US};
 use crate::plant::{self, PromiseFault};
-use farshore_meta::Scope;
+use farshore_meta::Changes;
 use farshore_types::{ClusterId, Ino, LocalTime, LogIndex, SessionId};
 use farshore_wire::v1;
 use std::collections::BTreeMap;
@@ -99,18 +99,23 @@ impl Grantor {
     pub fn applied(
         &mut self,
         index: LogIndex,
-        scopes: &[(SessionId, Scope)],
+        changes: &Changes,
         reads_at: impl Fn(SessionId) -> Option<ClusterId>,
         now: LocalTime,
     ) -> bool {
         let mut is_covered = false;
         for (feed, table) in &mut self.tables {
             let mirror = self.mirrors.entry(feed.cluster).or_default();
-            for &(session, scope) in scopes {
+            // Nobody waits for an entry that belongs to no session.
+            if !changes.scopes.is_empty() && mirror.applied < index && table.branched(index, changes, now) {
+                is_covered = true;
+                mirror.await_entry(index);
+            }
+            for &(session, scope) in &changes.scopes {
                 if table.changed(index, scope, reads_at(session) == Some(feed.cluster), now) {
                     is_covered = true;
                     if mirror.applied < index {
-                        table.hold(session, index, now);
+                        table.hold(Some(session), index, now);
                         mirror.await_entry(index);
                     }
                 }

@@ -5,7 +5,7 @@
 
 use super::{BUSY_US, DIRECTORIES_MAX};
 use crate::plant::{self, PromiseFault};
-use farshore_meta::Scope;
+use farshore_meta::{Branch, Changes, Scope};
 use farshore_types::{Ino, LocalTime, LogIndex, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -39,8 +39,11 @@ pub(super) struct Table {
     busy: BTreeMap<Ino, LocalTime>,
     /// Inodes that have left a promised directory, by an entry that the mirror has not applied. The mirror still finds them there.
     moved: BTreeMap<Ino, LogIndex>,
-    /// Each session's holds, the oldest first. The table expires soon after a hold has grown old, which bounds them and `moved`.
-    holds: BTreeMap<SessionId, VecDeque<Hold>>,
+    /// New directories whose paths the mirror takes for missing, under the promise for this ancestor, until it has applied this entry.
+    unseen: BTreeMap<Ino, (Ino, LogIndex)>,
+    /// Each session's holds, the oldest first; `None` has those of all sessions. The table expires soon after a hold has grown old, which
+    /// bounds them, `moved` and `unseen`.
+    holds: BTreeMap<Option<SessionId>, VecDeque<Hold>>,
     swept_us: LocalTime,
 }
 
@@ -62,6 +65,26 @@ impl Table {
         gives
     }
 
+    /// Records an entry's new paths, and returns whether the mirror may take one for missing. Any client can write through such a path, in a
+    /// directory without a promise.
+    pub fn branched(&mut self, index: LogIndex, changes: &Changes, now: LocalTime) -> bool {
+        let mut is_covered = false;
+        for &Branch { directory, subdirectory } in changes.branched.iter().filter(|_| !plant::has(PromiseFault::NewPathsNotHeld))
+        {
+            let own = self.promises.contains_key(&directory).then_some((directory, index));
+            let Some((promised, until)) = own.or(self.unseen.get(&directory).copied()) else { continue };
+            is_covered = true;
+            if let Some(new) = subdirectory.filter(|ino| changes.made.contains(&(directory, *ino))) {
+                self.unseen.insert(new, (promised, until));
+                continue;
+            }
+            // A link or a moved directory may lead anywhere. So that everybody waits only once, even the mirror's own region loses its promise.
+            self.hold(None, index, now);
+            self.changed(index, Scope::Changed { ino: promised, directory: promised }, false, now);
+        }
+        is_covered
+    }
+
     /// Records a change, and returns whether a promise covers it. `is_own` says that a mount of the mirror's region made it.
     pub fn changed(&mut self, index: LogIndex, scope: Scope, is_own: bool, now: LocalTime) -> bool {
         match scope {
@@ -77,7 +100,8 @@ impl Table {
                     self.busy.insert(directory, now);
                     self.recall(directory);
                 }
-                (is_promised || self.moved.contains_key(&ino)) && !(is_own && plant::has(PromiseFault::OwnRepeatNotHeld))
+                let is_covered = is_promised || self.moved.contains_key(&ino) || self.unseen.contains_key(&directory);
+                is_covered && !(is_own && plant::has(PromiseFault::OwnRepeatNotHeld))
             }
         }
     }
@@ -89,20 +113,20 @@ impl Table {
         }
     }
 
-    pub fn hold(&mut self, session: SessionId, index: LogIndex, now: LocalTime) {
+    pub fn hold(&mut self, session: Option<SessionId>, index: LogIndex, now: LocalTime) {
         let holds = self.holds.entry(session).or_default();
         if holds.back().is_none_or(|last| last.index < index) {
             holds.push_back(Hold { index, since_us: now });
         }
     }
 
-    /// Whether the session has made a change up to `index` (inclusive) that is held.
+    /// Whether a change up to `index` (inclusive) holds the session's replies.
     pub fn holds(&self, session: SessionId, index: LogIndex) -> bool {
-        self.holds.get(&session).and_then(VecDeque::front).is_some_and(|first| first.index <= index)
+        [Some(session), None].iter().filter_map(|of| self.holds.get(of)?.front()).any(|first| first.index <= index)
     }
 
     pub fn drop_holds(&mut self, session: SessionId) {
-        self.holds.remove(&session);
+        self.holds.remove(&Some(session));
     }
 
     /// The age of the oldest hold in microseconds; 0 if there is none.
@@ -113,6 +137,7 @@ impl Table {
     /// Ends the holds of the entries that the mirror has applied.
     pub fn reached(&mut self, applied: LogIndex) {
         self.moved.retain(|_, index| *index > applied);
+        self.unseen.retain(|_, (_, index)| *index > applied);
         self.holds.retain(|_, holds| {
             holds.retain(|hold| hold.index > applied);
             !holds.is_empty()

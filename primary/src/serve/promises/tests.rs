@@ -5,7 +5,7 @@ use super::holder::{HURRIED_US, RENEW_US};
 use super::table::{AGE_MAX_US, PROMISES_MAX};
 use super::*;
 use crate::plant::{PromiseFault, set_promise_fault};
-use farshore_meta::Scope;
+use farshore_meta::{Branch, Changes, Scope};
 use farshore_types::{ClusterId, Ino, LogIndex, SessionId};
 use farshore_wire::v1;
 
@@ -51,9 +51,21 @@ impl Pair {
     }
 
     fn apply(&mut self, session: SessionId, scope: Scope) -> Option<ClusterId> {
+        self.apply_all(session, &Changes { scopes: vec![(session, scope)], ..Changes::default() })
+    }
+
+    /// Adds a name that leads out of the directory. With `is_new` it is that of a new directory.
+    fn branch(&mut self, session: SessionId, branch: Branch, is_new: bool) -> Option<ClusterId> {
+        let directory = branch.directory;
+        let made = Vec::from_iter(branch.subdirectory.filter(|_| is_new).map(|ino| (directory, ino)));
+        let scopes = vec![(session, Scope::Changed { ino: directory, directory })];
+        self.apply_all(session, &Changes { scopes, made, branched: vec![branch], ..Changes::default() })
+    }
+
+    fn apply_all(&mut self, session: SessionId, changes: &Changes) -> Option<ClusterId> {
         self.index = self.index.next();
         let reads_at = |session: SessionId| (session == FAR).then_some(EU);
-        self.grantor.applied(self.index, &[(session, scope)], reads_at, self.now);
+        self.grantor.applied(self.index, changes, reads_at, self.now);
         self.grantor.blocker(session, reads_at(session), self.index)
     }
 
@@ -113,11 +125,45 @@ fn law_34_a_writer_waits_once_for_a_directory_and_nobody_else_waits() {
 }
 
 #[test]
+fn law_34_writers_below_a_new_directory_wait_until_the_mirror_has_it_and_no_others_do() {
+    let (mut pair, new, below) = (Pair::with_promise(), Ino(20), Ino(21));
+    assert_eq!(pair.branch(FAR, Branch { directory: DIR, subdirectory: Some(new) }, true), None);
+    assert_eq!(pair.branch(FAR, Branch { directory: new, subdirectory: Some(below) }, true), None);
+    assert_eq!((pair.write(BOB, OTHER), pair.write(BOB, new), pair.write(ALICE, below)), (None, Some(EU), Some(EU)));
+    pair.catch_up();
+    assert!(pair.write(BOB, below).is_none() && pair.is_promised());
+}
+
+#[test]
+fn law_34_everybody_waits_once_for_a_link_or_a_moved_directory() {
+    for (by, subdirectory) in [(ALICE, None), (FAR, None), (FAR, Some(OTHER))] {
+        let (mut pair, branch) = (Pair::with_promise(), Branch { directory: DIR, subdirectory });
+        pair.branch(by, branch, false);
+        assert_eq!((pair.write(BOB, OTHER), pair.write(FAR, OTHER)), (Some(EU), None));
+        pair.catch_up();
+        pair.branch(by, branch, false);
+        assert!(pair.write(BOB, OTHER).is_none() && !pair.is_promised());
+    }
+}
+
+#[test]
+fn law_39_a_link_below_a_new_directory_ends_the_promise_above_it() {
+    let mut pair = Pair::with_promise();
+    for (new, blocker) in [(Ino(20), Some(EU)), (Ino(21), None)] {
+        pair.branch(FAR, Branch { directory: DIR, subdirectory: Some(new) }, true);
+        pair.branch(FAR, Branch { directory: new, subdirectory: None }, false);
+        assert_eq!(pair.write(BOB, OTHER), blocker);
+        pair.catch_up();
+    }
+}
+
+#[test]
 fn without_reading_streams_nothing_is_sent_and_nothing_is_held() {
     let (mut grantor, mut holder) = (Grantor::default(), Holder::default());
     let feed = grantor.open(EU);
     assert_eq!(holder.due(LogIndex(5), false, 0), Due::Nothing { for_us: None, awaits_entry: false });
-    assert!(!grantor.applied(LogIndex(6), &[(ALICE, Scope::Changed { ino: FILE, directory: DIR })], |_| None, 0));
+    let changes = Changes { scopes: vec![(ALICE, Scope::Changed { ino: FILE, directory: DIR })], ..Changes::default() };
+    assert!(!grantor.applied(LogIndex(6), &changes, |_| None, 0));
     assert_eq!((grantor.blocker(ALICE, None, LogIndex(6)), grantor.next_recall(feed, &v1::Recall::default())), (None, None));
     assert!(grantor.is_idle());
 }

@@ -102,7 +102,7 @@ impl Inner {
             }
         }
         let reads_at = |session: SessionId| clients.get(&session).and_then(|client| client.route.reads_at());
-        far.grantor.applied(applied.index, &applied.changes.scopes, reads_at, now)
+        far.grantor.applied(applied.index, &applied.changes, reads_at, now)
     }
 
     /// Sends the withheld replies that no longer wait.

@@ -44,7 +44,7 @@ impl ClientGrantor {
             return notices;
         }
         applied.changes.made.iter().for_each(|(directory, ino)| self.made(*directory, *ino, now));
-        let branched: BTreeSet<Ino> = applied.changes.branched.iter().copied().collect();
+        let branched: BTreeSet<Ino> = applied.changes.branched.iter().map(|branch| branch.directory).collect();
         let awaited = applied.changes.scopes.iter().map(|(session, scope)| (Some(*session), *scope));
         let unawaited = applied.changes.unawaited.iter().filter(|_| !plant::has(PromiseFault::UnawaitedNotRecalled));
         for (by, scope) in awaited.chain(unawaited.map(|scope| (None, *scope))) {
