@@ -8,7 +8,7 @@ use farshore_types::{
     BlockKey, ClusterId, EndangeredCursor, EndangeredSlice, Ino, LogIndex, Provenance, RegionState, SliceId, SourceSlice,
     blocks_of,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Most owed blocks that one page of endangered slices examines.
@@ -105,7 +105,7 @@ pub(crate) fn unbacked_with(
     let Some(complete) = complete_at(kv)?.filter(|complete| *complete < added) else { return Ok(bytes) };
     let (mut lacking, block_size) = (Vec::new(), farshore_syncer::home(kv)?.map(|home| home.block_size));
     // One missing block holds the watermark back, while later ones are copied.
-    let mut is_here = |source: &SourceSlice, bytes: Range<u32>| -> Result<bool, StorageError> {
+    let is_here = |source: &SourceSlice, bytes: Range<u32>| -> Result<bool, StorageError> {
         let Some(block_size) = block_size else { return Ok(source.added <= complete) };
         let (wanted, mut has_all) = (bytes.start / block_size..bytes.end.div_ceil(block_size), true);
         for block in
@@ -124,30 +124,42 @@ pub(crate) fn unbacked_with(
         }
         Ok(has_all)
     };
-    // Each slice with some of its bytes, and where these begin in the first slice. A source is older than its copy, so this ends.
-    let mut open = vec![((slice, added), bytes.into_iter().map(|bytes| (bytes.start, bytes)).collect::<Vec<_>>())];
-    while let Some(((slice, added), wanted)) = open.pop() {
-        let Some(sources) = farshore_meta::sources(kv, slice, added)? else {
-            lacking.extend(wanted.into_iter().map(|(at, bytes)| at..at + (bytes.end - bytes.start)));
-            continue;
-        };
-        let mut older = std::collections::BTreeMap::<_, Vec<_>>::new();
+    let wanted = bytes.into_iter().map(|bytes| (bytes.start, bytes)).collect();
+    trace(kv, (slice, added), wanted, is_here, |place, provenance| {
+        lacking.extend((provenance == Provenance::Original).then_some(place));
+    })?;
+    lacking.sort_unstable_by_key(|bytes| bytes.start);
+    Ok(lacking)
+}
+
+/// Follows bytes of a slice through its sources, until they are original, are zeros, or lie in a source that `is_here` accepts. Each wanted
+/// range comes with the place at which it begins for the caller, and `found` gets the places of its parts.
+pub(super) fn trace(
+    kv: &dyn KvRead,
+    (slice, added): (SliceId, LogIndex),
+    wanted: Vec<(u32, Range<u32>)>,
+    mut is_here: impl FnMut(&SourceSlice, Range<u32>) -> Result<bool, StorageError>,
+    mut found: impl FnMut(Range<u32>, Provenance<'_>),
+) -> Result<(), StorageError> {
+    // A source is older than its copy, so each slice is read once.
+    let mut open = BTreeMap::from([((added, slice), wanted)]);
+    while let Some(((added, slice), wanted)) = open.pop_last() {
+        let sources = farshore_meta::sources(kv, slice, added)?;
         for (start, bytes) in wanted {
-            for (part, provenance) in sources.split(bytes.clone()) {
+            let parts =
+                sources.as_ref().map_or_else(|| vec![(bytes.clone(), Provenance::Original)], |it| it.split(bytes.clone()));
+            for (part, provenance) in parts {
                 let (at, length) = (start + (part.start - bytes.start), part.end - part.start);
                 match provenance {
-                    Provenance::Original => lacking.push(at..at + length),
                     Provenance::Copied(source, offset) if !is_here(source, offset..offset + length)? => {
-                        older.entry((source.slice.id, source.added)).or_default().push((at, offset..offset + length));
+                        open.entry((source.added, source.slice.id)).or_default().push((at, offset..offset + length));
                     }
-                    Provenance::Copied(..) | Provenance::Zeros => {}
+                    _ => found(at..at + length, provenance),
                 }
             }
         }
-        open.extend(older);
     }
-    lacking.sort_unstable_by_key(|bytes| bytes.start);
-    Ok(lacking)
+    Ok(())
 }
 
 /// Whether a file shows bytes of this owed block that a salvage would save. A write-off would let their sources be deleted.

@@ -4,10 +4,9 @@
 //! further extents, which show the same bytes from older slices. This cluster's bucket has those. It keeps them with the manifest if the tail
 //! has made the copy, and otherwise until the copy has arrived or is salvaged.
 
-use crate::replicate::sources::complete_at;
+use crate::replicate::sources::{complete_at, trace};
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ChunkRange, ExtentView, LogIndex, Provenance, Slice, SliceId, split_checksums};
-use std::collections::BTreeMap;
+use farshore_types::{ChunkRange, ExtentView, LogIndex, Provenance, Slice, SliceId, SourceSlice, split_checksums};
 
 /// Most further extents of one chunk, counted together with their checksums. Beyond it the export needs the copy (law 27).
 const ADDED_MAX: usize = 16_384;
@@ -36,28 +35,21 @@ pub(super) fn add_older(kv: &dyn KvRead, extents: &mut Vec<ExtentView>) -> Resul
 /// The ranges of an extent that were copied from slices which the bucket has, each with that slice and the offset in it. The bucket has
 /// every block that was live at the index `complete`.
 fn older_bytes(kv: &dyn KvRead, view: &ExtentView, complete: LogIndex) -> Result<Vec<(ChunkRange, Slice, u32)>, StorageError> {
-    let Some(record) = farshore_meta::slice_record(kv, view.slice.id)? else { return Ok(Vec::new()) };
-    let placed = view.ranges.iter().scan(view.offset, |end, range| Some((*range, std::mem::replace(end, *end + range.length))));
-    let (mut open, mut found) = (BTreeMap::from([((record.added, view.slice.id), placed.collect::<Vec<_>>())]), Vec::new());
-    while let Some(((added, slice), wanted)) = open.pop_last().filter(|((added, _), _)| *added > complete) {
-        let Some(sources) = farshore_meta::sources(kv, slice, added)? else { continue };
-        for (range, start) in wanted {
-            for (part, provenance) in sources.split(start..start + range.length) {
-                let range = ChunkRange { position: range.position + (part.start - start), length: part.end - part.start };
-                match provenance {
-                    Provenance::Original => {}
-                    Provenance::Zeros => {
-                        found.push((range, Slice { id: SliceId::HOLE, size: range.length, checksums: Vec::new() }, 0));
-                    }
-                    Provenance::Copied(source, offset) if source.added <= complete => {
-                        found.push((range, source.slice.clone(), offset))
-                    }
-                    Provenance::Copied(source, offset) => {
-                        open.entry((source.added, source.slice.id)).or_default().push((range, offset))
-                    }
-                }
-            }
-        }
+    let record = farshore_meta::slice_record(kv, view.slice.id)?;
+    let Some(added) = record.map(|record| record.added).filter(|added| *added > complete) else { return Ok(Vec::new()) };
+    let (mut wanted, mut offset, mut found) = (Vec::new(), view.offset, Vec::new());
+    for range in &view.ranges {
+        wanted.push((range.position, offset..offset + range.length));
+        offset += range.length;
     }
+    let is_here = |source: &SourceSlice, _| Ok(source.added <= complete);
+    trace(kv, (view.slice.id, added), wanted, is_here, |place, provenance| {
+        let range = ChunkRange { position: place.start, length: place.end - place.start };
+        found.extend(match provenance {
+            Provenance::Original => None,
+            Provenance::Zeros => Some((range, Slice { id: SliceId::HOLE, size: range.length, checksums: Vec::new() }, 0)),
+            Provenance::Copied(source, offset) => Some((range, source.slice.clone(), offset)),
+        });
+    })?;
     Ok(found)
 }
