@@ -9,7 +9,7 @@ use crate::buckets::Buckets;
 use crate::progress::Task;
 use crate::{Context, Error, volume_error};
 use farshore_client::copies::Attributes;
-use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
+use farshore_client::{FileHandle, Fragment, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
 use farshore_meta::kv::{KvRead, Lmdb, StorageError, Store};
 use farshore_types::name::quoted;
 use farshore_types::{
@@ -23,6 +23,26 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 pub const AT_ONCE: usize = 16;
 /// Entries of a directory that are read from the restored state at once.
 pub const ENTRIES_AT_ONCE: u32 = 1000;
+
+/// What has become of a chunk.
+#[derive(Default)]
+struct Filled {
+    /// The bytes that no bucket has.
+    missing: u64,
+    /// The offset in the file after the last byte that was written.
+    end: u64,
+}
+
+/// The fragments of the sources that have the same bytes, sorted by block, and the number of bytes that no source has.
+fn trace_all(fragments: &[Fragment], sources: Option<&Sources>, block_size: u32) -> (Vec<Fragment>, u64) {
+    let (mut older, mut missing) = (Vec::new(), 0);
+    for (found, lost) in fragments.iter().map(|fragment| fragment.trace(sources, block_size)) {
+        missing += lost.iter().map(|range| range.len() as u64).sum::<u64>();
+        older.extend(found);
+    }
+    older.sort_unstable();
+    (older, missing)
+}
 
 /// The counts of copied names and bytes.
 #[derive(Debug, Default)]
@@ -239,31 +259,9 @@ impl TreeCopy<'_> {
                 missing += length;
                 continue;
             };
-            // Each list is sorted by block, and comes with the sources that have named its slices. A source is older than its copy.
-            let mut lists = vec![(fragments, None)];
-            while let Some((fragments, named_by)) = lists.pop() {
-                for fragments in fragments.chunk_by(|one, next| one.block == next.block) {
-                    let Some(block) = self.buckets.read(fragments[0].block).await else {
-                        let sources = self.sources(attr.ino, fragments[0].block.key.slice, named_by.as_ref(), path)?;
-                        let mut older = Vec::new();
-                        for (found, lost) in fragments.iter().map(|it| it.trace(sources.as_ref(), block_size)) {
-                            missing += lost.iter().map(|range| range.len() as u64).sum::<u64>();
-                            older.extend(found);
-                        }
-                        older.sort_unstable();
-                        lists.push((older, sources));
-                        continue;
-                    };
-                    for fragment in fragments {
-                        let (offset, inside, length) =
-                            (start + u64::from(fragment.at), fragment.inside as usize, u64::from(fragment.length));
-                        self.to.write(file, offset, block.slice(inside..inside + length as usize)).await.map_err(refused)?;
-                        end = end.max(offset + length);
-                        self.counts.bytes.fetch_add(length, Relaxed);
-                        self.progress.advance(length);
-                    }
-                }
-            }
+            let filled = self.fill_chunk(file, attr.ino, start, fragments, path).await?;
+            missing += filled.missing;
+            end = end.max(filled.end);
         }
         if missing > 0 {
             self.journal.add_holes(attr.ino)?;
@@ -272,6 +270,40 @@ impl TreeCopy<'_> {
             self.context.note(&format!("{} has holes: no bucket has {missing} of its bytes", quoted(path)));
         }
         if end < attr.size { self.to.extend(file, attr.size).await.map_err(refused) } else { Ok(()) }
+    }
+
+    /// Writes the fragments of the chunk that begins at `start`, from their blocks or from their sources.
+    async fn fill_chunk(
+        &self,
+        file: &FileHandle,
+        ino: Ino,
+        start: u64,
+        fragments: Vec<Fragment>,
+        path: &[u8],
+    ) -> Result<Filled, Error> {
+        let (refused, mut filled) = (|error: FsError| volume_error(&quoted(path), &error), Filled::default());
+        // Each list is sorted by block, and comes with the sources that have named its slices. A source is older than its copy.
+        let mut lists = vec![(fragments, None)];
+        while let Some((fragments, named_by)) = lists.pop() {
+            for fragments in fragments.chunk_by(|one, next| one.block == next.block) {
+                let Some(block) = self.buckets.read(fragments[0].block).await else {
+                    let sources = self.sources(ino, fragments[0].block.key.slice, named_by.as_ref(), path)?;
+                    let (older, missing) = trace_all(fragments, sources.as_ref(), self.buckets.record.block_size);
+                    filled.missing += missing;
+                    lists.push((older, sources));
+                    continue;
+                };
+                for fragment in fragments {
+                    let (offset, inside, length) =
+                        (start + u64::from(fragment.at), fragment.inside as usize, u64::from(fragment.length));
+                    self.to.write(file, offset, block.slice(inside..inside + length as usize)).await.map_err(refused)?;
+                    filled.end = filled.end.max(offset + length);
+                    self.counts.bytes.fetch_add(length, Relaxed);
+                    self.progress.advance(length);
+                }
+            }
+        }
+        Ok(filled)
     }
 
     /// The older slices from which a merge or a repack has copied a slice that no bucket has (law 32).
