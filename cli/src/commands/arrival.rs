@@ -437,9 +437,9 @@ impl Waiter<'_> {
                     None => return Ok(page.index.0),
                 },
                 Ok(all) => {
+                    let lacking = lacking_blocks(&page, &all);
                     // A file that was rewritten or compacted has other blocks now, so its page is read again.
                     read = (!all.contains(&Presence::Dropped)).then_some(page);
-                    let lacking = all.iter().filter(|it| **it != Presence::Present).count();
                     let (_, line) = self.poll_lag(failovers).await?;
                     self.pause(self.with_pause(format!("it lacks at least {}", counted(lacking, "block")), &line)?).await;
                 }
@@ -456,6 +456,29 @@ fn line<'a>(view: &'a LagView, region: &str) -> Option<&'a RegionLag> {
     view.regions.iter().find(|line| line.region == region)
 }
 
+/// Counts the page's blocks that are not present. Files may share one, as in a pack.
+fn lacking_blocks(page: &FilePage, presence: &[Presence]) -> usize {
+    let blocks = page.files.iter().flat_map(|file| &file.blocks).zip(presence);
+    blocks.filter_map(|(block, it)| (*it != Presence::Present).then_some(block)).collect::<BTreeSet<_>>().len()
+}
+
 fn hopeless(why: &str) -> CliError {
     CliError::failed(format!("it cannot arrive: {why}"), "see `farshore status` and `farshore info`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_types::SliceId;
+    use farshore_wire::inventory::FileBlocks;
+
+    #[test]
+    fn a_block_that_files_share_is_lacking_once() {
+        let file = |slice| {
+            let blocks = vec![BlockKey { slice: SliceId(slice), index: 0, size: 9 }];
+            FileBlocks { path: Vec::new(), size: 1, blocks, is_imported: false }
+        };
+        let page = FilePage { files: [1, 2, 1, 3].map(file).into(), ..FilePage::default() };
+        assert_eq!(lacking_blocks(&page, &[Presence::Owed, Presence::Present, Presence::Owed, Presence::Owed]), 2);
+    }
 }
