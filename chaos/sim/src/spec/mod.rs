@@ -1,5 +1,5 @@
 //! Two specifications of how a volume changes hands among three regions, one of a mirror's [`promises`], one of clients as their
-//! [`holders`], and a search through all their states within bounds.
+//! [`holders`], those of [`zones`], and a search through all their states within bounds.
 //!
 //! [`operator`] has histories, blocks and the loss manifest; [`witness`] has leases, promises and time. Each action names the function that
 //! it stands for: whoever changes a condition there changes it here. A cluster is one process whose commits are atomic and durable, which is
@@ -13,6 +13,7 @@ pub mod operator;
 pub mod promises;
 mod search;
 pub mod witness;
+pub mod zones;
 
 pub use search::{Finding, Spec, search};
 

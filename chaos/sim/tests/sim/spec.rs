@@ -252,3 +252,88 @@ mod holders {
         }
     }
 }
+
+mod zones {
+    use super::{finds, holds};
+
+    #[test]
+    fn a_cut_and_a_snapshot_have_the_cause_of_each_effect_and_cuts_end_with_the_writes() {
+        use farshore_sim::spec::zones::cuts::{Cuts, Fact, Plant, VIOLATIONS};
+        for zones in [[0, 1], [1, 0], [1, 1], [1, 2]] {
+            holds(&Cuts { zones, plant: None }, VIOLATIONS, &[Fact::CutBetween]);
+        }
+        for (plant, fact) in [
+            (Plant::EarlierQuestion, Fact::CutLacksCause),
+            (Plant::UnprovenAnswer, Fact::CutLacksCause),
+            (Plant::Pipelined, Fact::CutLacksCause),
+            (Plant::CopiedApart, Fact::SnapshotLacksCause),
+            (Plant::ReturnedAtOnce, Fact::ChangeIgnored),
+            (Plant::RequestsAnnounced, Fact::NeverClosed),
+            (Plant::EnteringCounts, Fact::NeverRests),
+        ] {
+            finds(&Cuts { zones: [1, 2], plant: Some(plant) }, fact);
+        }
+    }
+
+    #[test]
+    fn law_33_no_zone_commits_under_a_lock_that_has_ended_in_another() {
+        use farshore_sim::spec::zones::sessions::{Fact, Plant, Sessions};
+        holds(&Sessions { plant: None }, &[Fact::WriteWithoutLock], &[Fact::WriteAfterFailover, Fact::WriteFenced]);
+        for plant in [
+            Plant::ZoneExpires,
+            Plant::FreedAtOnce,
+            Plant::JoinUnrecorded,
+            Plant::JoinWhileEnding,
+            Plant::JoinCarried,
+            Plant::CheckedOnArrival,
+            Plant::SeenByZone,
+        ] {
+            finds(&Sessions { plant: Some(plant) }, Fact::WriteWithoutLock);
+        }
+    }
+
+    #[test]
+    fn law_21_a_switchover_loses_nothing_in_any_zone() {
+        use farshore_sim::spec::zones::switchover::{Fact, Plant, Switchover};
+        holds(&Switchover { plant: None }, &[Fact::WriteLost, Fact::PromiseOutlives], &[Fact::SwitchedAfterVoid]);
+        for plant in [
+            Plant::ZoneNotAwaited,
+            Plant::EarlierFreeze,
+            Plant::AnswerOutlastsFreeze,
+            Plant::ThawedByAnswer,
+            Plant::BlocksNotAwaited,
+        ] {
+            finds(&Switchover { plant: Some(plant) }, Fact::WriteLost);
+        }
+        finds(&Switchover { plant: Some(Plant::PromisesKept) }, Fact::PromiseOutlives);
+    }
+
+    #[test]
+    fn no_zone_serves_beyond_the_lease_of_the_voters() {
+        use farshore_sim::spec::zones::leases::{Fact, Leases, Plant};
+        holds(&Leases { plant: None }, &[Fact::TwoWriters], &[Fact::ZoneServes, Fact::Started]);
+        for plant in [Plant::WholeLease, Plant::CountedFromAnswer] {
+            finds(&Leases { plant: Some(plant) }, Fact::TwoWriters);
+        }
+    }
+
+    #[test]
+    fn law_29_nobody_writes_through_a_name_that_a_holder_takes_for_missing() {
+        use farshore_sim::spec::zones::names::{Fact, Names, Plant};
+        for spec in [Names { is_one_zone: false, plant: None }, Names { is_one_zone: true, plant: Some(Plant::RepliesHeld) }] {
+            holds(&spec, &[Fact::StaleLookup], &[Fact::LookupByPromise]);
+        }
+        for plant in [Plant::RepliesHeld, Plant::AnswersHeld, Plant::PromisedMeanwhile, Plant::ProposedInGrace] {
+            finds(&Names { is_one_zone: false, plant: Some(plant) }, Fact::StaleLookup);
+        }
+    }
+
+    #[test]
+    fn the_shares_of_a_quota_never_exceed_its_limit() {
+        use farshore_sim::spec::zones::shares::{Fact, Plant, Shares};
+        holds(&Shares { plant: None }, &[Fact::Exceeded], &[Fact::AllRoomMoved]);
+        for plant in [Plant::FreedAtOrder, Plant::EarlierOrder, Plant::EarlierReport, Plant::BelowUse] {
+            finds(&Shares { plant: Some(plant) }, Fact::Exceeded);
+        }
+    }
+}
