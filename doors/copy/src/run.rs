@@ -11,14 +11,14 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-/// The slots of a thread. A file that will be packed takes one, because a pack gets only files that are written at the same time. All other
+/// A file that will be packed takes one slot, because a pack gets only files that are written at the same time. All other
 /// work takes a whole thread.
-const THREAD: u32 = 16;
+const SLOTS_PER_THREAD: u32 = 16;
 
 /// An entry that fails is reported and counted, and the others go on. An error ends the run early, with no unfinished file left.
 pub(crate) async fn run(job: Job, pairs: Pairs) -> Result<(), Error> {
     let packs = job.destination.begin_packs();
-    let slots = Arc::new(Semaphore::new(usize::from(job.options.threads.get()) * THREAD as usize));
+    let slots = Arc::new(Semaphore::new(usize::from(job.options.threads.get()) * SLOTS_PER_THREAD as usize));
     let mut run = Run {
         job: Arc::new(job),
         tasks: JoinSet::new(),
@@ -198,7 +198,7 @@ impl Run {
                 if entry.kind == Kind::Directory {
                     self.drain().await?;
                 }
-                self.start(THREAD, |job| delete(job, entry)).await?;
+                self.start(SLOTS_PER_THREAD, |job| delete(job, entry)).await?;
             }
         }
         self.drain().await
@@ -206,7 +206,7 @@ impl Run {
 
     fn slots_of(&self, source: &Entry) -> u32 {
         let is_small = source.kind == Kind::File && source.size <= MAX_PACKED_BYTES.into();
-        if is_small && self.packs { 1 } else { THREAD }
+        if is_small && self.packs { 1 } else { SLOTS_PER_THREAD }
     }
 
     /// Starts work on an entry when so many slots are free.

@@ -86,6 +86,7 @@ impl Volume {
     async fn salvage_pack(&self, first: EndangeredSlice, uploader: &mut Uploader) -> Result<Option<u64>, FsError> {
         let (EndangeredSlice { ino, chunk, slice }, grant) = (first, self.session.grant());
         let ask = |query| self.ask_primary(query, || format!("salvage the pack {slice}"));
+        // The reader's cache of sources must not get this answer, or `gather` would not try the pack itself.
         let sources = ask(Query::Sources { ino, slice, added: None }).await;
         let is_pack = matches!(sources, Ok(QueryReply::Sources(Some(sources))) if sources.ino == Ino::ROOT);
         if !is_pack || grant.is_confined() || !grant.background_jobs {

@@ -77,7 +77,7 @@ impl Journal {
         if let QueryReply::Parent(parent) = reply { Some(parent) } else { None }
     }
 
-    /// One page of a directory, and whether more follow.
+    /// One page of a directory, and whether more follow. Unlike [`Journal::page`], it recalls no lease of another client.
     async fn peek(&self, ino: Ino, after: Option<Vec<u8>>) -> Option<(Vec<DirEntry>, bool)> {
         let (reply, _) = self.journals.session.query_for_guess(Query::ReadDir { ino, after, limit: PAGE }).await.ok()?;
         if let QueryReply::Entries { entries, more } = reply { Some((entries, more)) } else { None }
