@@ -68,8 +68,10 @@ fn regions_of_different_layouts_copy_heal_back_up_and_move_their_blocks() {
         || ["old-0", "old-1"].map(|it| tree::read(&root.path().join(it).join("demo/backup/0000000000")).unwrap_or_default());
     let before = backed_up();
     fs::rename(&shard, &aside).unwrap();
-    // This is the duration of the fault, in which the backup is due for pruning.
-    std::thread::sleep(std::time::Duration::from_secs(4));
+    let names_the_shard = |notice: &str| notice.contains("the backup to") && notice.contains("old-2");
+    wait_for("status to say that the backup misses a shard", SOON, || {
+        world.status()["notices"].as_array()?.iter().any(|notice| names_the_shard(&notice.to_string())).then_some(())
+    });
     let kept = before.iter().zip(backed_up()).all(|(before, after)| before.keys().all(|name| after.contains_key(name)));
     assert!(kept && before.iter().any(|it| !it.is_empty()), "the other shards have lost objects of the backup");
     let examined = world.operate(PRIMARY, "doctor");
