@@ -84,6 +84,7 @@ pub async fn dump(deployment: &Deployment, options: &DumpOptions) -> Result<Dump
     deployment.wait_for_journals(Some(&options.volume), "the dump").await?;
     let partial = file.with_added_extension("partial");
     let export = fetch(&mut primary, &partial).await?;
+    note_lacking_blocks(&primary).await;
     let written = match storage {
         Some(storage) => write_juicefs(&primary.deployment, export, file, storage).await,
         None => {
@@ -100,6 +101,20 @@ pub async fn dump(deployment: &Deployment, options: &DumpOptions) -> Result<Dump
         deployment.context.note(&format!("the dump leaves out {}", counted(head.snapshots, "snapshot")));
     }
     Ok(Dumped { volume: options.volume.clone(), index: head.index.0, time: rfc3339(head.time.0), inodes })
+}
+
+/// A dump does not have the sources from which clients read a merged slice that no bucket has (law 32).
+async fn note_lacking_blocks(primary: &Primary) {
+    let Some(AdminAnswer::Lag(view)) = primary.call_last_leader(&AdminCall::Lag).await else { return };
+    let own = view.regions.iter().filter(|line| line.region == view.primary);
+    let lacking: u64 = own.flat_map(|line| [line.blocks_behind, line.damaged_blocks]).flatten().sum();
+    if lacking > 0 {
+        let (region, blocks) = (&view.primary, counted(lacking, "block"));
+        primary.deployment.context.note(&format!(
+            "the bucket of {region} lacks {blocks}, which a load of this dump may need; \
+             unless they are being copied, run `farshore heal` and dump again"
+        ));
+    }
 }
 
 fn directory_of(file: &Path) -> &Path {

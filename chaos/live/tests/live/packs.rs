@@ -234,8 +234,11 @@ fn law_32_a_restore_reads_older_packs_and_a_salvage_keeps_them_shared() {
     });
     tree::assert_equal(&expected(&world, "old"), world.mount_volume("restored", spec("restored", MIRROR, &[])).path());
 
+    let dump_warns = || world.operate(MIRROR, "dump demo demo.dump").done().stderr.contains("run `farshore heal`");
+    assert!(dump_warns());
     let healed = world.operate(MIRROR, "heal demo");
     assert!(healed.stderr.contains("salvaged"), "{}", healed.stderr);
+    wait_for("a dump without a warning", SOON, || (!dump_warns()).then_some(()));
     assert_eq!(world.operate(MIRROR, "gc demo --json").json()["packs"], packs);
     let reader = quiet(&world, "reader", MIRROR);
     ["old", "clone", ".snapshots/one/old"].iter().for_each(|it| tree::assert_equal(&expected(&world, "old"), &reader.join(it)));
