@@ -179,6 +179,13 @@ impl RegionRequest {
     /// Checks that the edit fits the region, and makes it in the text of the topology.
     fn edit<'a>(&'a self, before: &'a Deployment) -> Result<Edit<'a>, Error> {
         let mut edit = Edit::of(&before.topology, &before.volume(self.volume.as_deref())?.name, &self.region);
+        if let (Some(other), RegionEdit::RemoveMirror { destroyed: true, .. }) = (edit.shared_with(), &self.edit) {
+            let region = &self.region;
+            return Err(Error::invalid(
+                format!("--destroyed holds for all volumes of {region}, and {other} uses it too"),
+                format!("edit the topology as runbooks/mirror-lost.md says, and run `farshore apply --destroyed {region}`"),
+            ));
+        }
         let is_about_all = matches!(
             self.edit,
             RegionEdit::RemoveMirror { keep_bucket: true, .. } | RegionEdit::RemoveTarget { hand_to: Some(_) }

@@ -64,6 +64,7 @@ fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
     world.cli(&["switchover", "more", "--to", "us-east"]).done();
     let remove = ["mirror", "remove", "more", "--region", "eu-west"];
     assert!(world.cli(&[&remove[..], &["--keep-bucket"]].concat()).stderr.contains("demo uses it too"));
+    assert!(world.cli(&[&remove[..], &["--destroyed"]].concat()).stderr.contains("farshore apply --destroyed eu-west"));
     world.cli(&remove).done();
     let mirrors = |volume: &str| world.cli(&["mirror", "list", volume, "--json"]).done().json().as_array().unwrap().len();
     assert_eq!([mirrors("demo"), mirrors("more")], [1, 0]);
