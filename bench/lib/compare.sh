@@ -109,7 +109,7 @@ table() {
   row mirror "a mirror catches up with $backlog creates, /s" mirror mirror_creates_per_second
   row mirror "changelog bytes of a create, 1 caller" mirror changelog_bytes_of_a_create_by_one_caller
   row mirror "changelog bytes of a create, 256 callers" mirror changelog_bytes_of_a_create_by_many_callers
-  row untar "\`tar x\` of 10,000 small files, s" untar seconds
+  row untar "\`tar x\` of $tar_files small files, s" untar seconds
   row failover "the leader killed $kills times: median until the next create, ms" failover p50_ms
   row failover "the longest of them, ms" failover max_ms
   row size "state of $files files, bytes each" size page_bytes_per_file_without_undo

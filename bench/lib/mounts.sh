@@ -2,7 +2,7 @@
 # The same loads on mounts, each by the kernel: ext4 (or whatever the disk has), Farshore, JuiceFS CE on both Redis. Sourced by bench/run and
 # bench/compare.
 
-mounted=()
+mounted=() tar_files=${BENCH_TAR_FILES:-10000}
 
 # Where a peer is mounted; makes it so. The plain directory is no mount.
 mount_peer() {
@@ -41,7 +41,7 @@ untar() {
   local at=$dir/mnt-$1/untar-$2
   mkdir "$at" || return 1
   sync
-  timed 10000 bounded "$long" tar xf "$dir/small.tar" -C "$at" || return 1
+  timed "$tar_files" bounded "$long" tar xf "$dir/small.tar" -C "$at" || return 1
   rm -rf "$at"
 }
 
@@ -61,14 +61,14 @@ untar_without_mirror() {
 }
 
 pack_small_files() {
-  "$bin/farshore-bench" tree --out "$dir/small" >&2
+  "$bin/farshore-bench" tree --out "$dir/small" --files "$tar_files" >&2
   tar cf "$dir/small.tar" -C "$dir" small
 }
 
 mounts() {
   local peer round why
   pack_small_files
-  local peers=(plain farshore farshore-close juicefs-always juicefs-everysec) ready=()
+  local peers=(plain farshore farshore-close "${syncs[@]/#/juicefs-}") ready=()
   for peer in "${peers[@]}"; do
     case $peer in juicefs-*) why=$(no_juicefs) ;; *) why= ;; esac
     if [ -z "$why" ] && mount_peer "$peer"; then
@@ -81,8 +81,8 @@ mounts() {
   for round in $(seq "$rounds"); do
     for peer in "${ready[@]}"; do part "untar-$peer-$round" untar "$peer" "$round"; done
     for peer in "${ready[@]}"; do part "mdtest-$peer-1-$round" mdtest_of "$peer" 1 50; done
-    for peer in "${ready[@]}"; do part "mdtest-$peer-64-$round" mdtest_of "$peer" 64 10; done
+    for peer in "${ready[@]}"; do part "mdtest-$peer-64-$round" mdtest_of "$peer" 64 $(((tar_files + 999) / 1000)); done
   done
-  untar_without_mirror
+  if wanted alone; then untar_without_mirror; fi
   unmount_peers
 }

@@ -70,6 +70,29 @@ timed() {
 # The median of the numbers in the input; of an even count the lower one in the middle.
 median() { sort -g | awk '{ all[NR] = $1 } END { if (NR) print all[int((NR + 1) / 2)] }'; }
 
+# The input has the same tables once for each round. Prints them once, with the median of the rounds in each cell that is a number.
+median_tables() {
+  awk -F '|' -v OFS='|' -v rounds="$rounds" '
+    function median(row, column,  round, cells, sorted, at) {
+      for (round = 0; round < rounds; round++) {
+        split(lines[row + round * rows], cells, "|")
+        for (at = round; at > 0 && sorted[at] + 0 > cells[column] + 0; at--) sorted[at + 1] = sorted[at]
+        sorted[at + 1] = cells[column]
+      }
+      return sorted[int((rounds + 1) / 2)]
+    }
+    { lines[NR] = $0 }
+    END {
+      if (NR % rounds) { print "the rounds have different rows" >"/dev/stderr"; exit 1 }
+      rows = NR / rounds
+      for (row = 1; row <= rows; row++) {
+        $0 = lines[row]
+        for (column = 1; column <= NF; column++) if ($column ~ /^ [0-9.]+ $/) $column = median(row, column)
+        print
+      }
+    }'
+}
+
 # A key of a JSON object on one line.
 key() { sed -n "s/.*\"$2\": *\"\{0,1\}\([^,\"}]*\).*/\1/p" "$1"; }
 

@@ -68,27 +68,29 @@ measure_trees() {
   make_project
   for load in order-1 order-2; do (cd "$top/source" && find small -type f | shuf >"$top/$load"); done
   for _ in $(seq $(((files + 99) / 100))); do head -n 100 "$top/order-2"; done >"$top/hot"
-  start_with_far_bucket
-  farshore config --packing on >&2
-  [ -n "$(no_juicefs)" ] || { start_juicefs always; compared+=(juicefs); }
+  [ -n "$(no_juicefs)" ] || compared+=(juicefs)
   for round in $(seq "$rounds"); do
+    # Each round has a new deployment, so that only its own tree is copied.
+    start_with_far_bucket
+    farshore config --packing on >&2
+    [ -n "$(no_juicefs)" ] || start_juicefs always
     for load in untar_tree read_tree remove_tree clone_project compile_project; do
       say "$load, round $round"
       case $load in read_tree | compile_project) kept=() ;; *) kept=(--writeback) ;; esac
       case $load in read_tree | remove_tree) peers=("${compared[@]}" floor) ;; *) peers=("${compared[@]}") ;; esac
       farshore_options=("${kept[@]}" --topology "$dir/clients.toml") juicefs_options=("${usual[@]}" "${kept[@]}")
       for peer in $(in_turn "${peers[@]}"); do with_mount "$peer" "$load"; done
-      [ "$load-$round" != untar_tree-1 ] || copy_tree
+      [ "$load" != untar_tree ] || copy_tree
     done
+    end_deployment
   done
-  end_deployment
   {
     printf "\n| with a bucket %d ms away | seconds | times the rate of JuiceFS CE | times the disk's time | times the floor's time | aims |\n" "$bucket_ms"
     echo '|---|---|---|---|---|---|'
     tree_row "\`tar x\` of $files files, with write-back" untar '10, 6'
     tree_row "\`git clone\` of $((files / 2 + headers + include_directories + 1)) files, with write-back" clone '5, 3'
     tree_row "\`rm -r\` of $files files, with write-back" remove '5, none, 2'
-    tree_row 'their copy to the other region over loopback, beside rclone; one round' copy 20
+    tree_row 'their copy to the other region over loopback, beside rclone' copy 20
     tree_row 'a first shuffled epoch' first 10
     tree_row 'a second shuffled epoch' second '5, 10'
     tree_row "$files warm opens of 100 files" warm '5, 10'

@@ -209,7 +209,7 @@ fn mounts(parts: &Parts, text: &mut String) {
     );
     let untar = MOUNTS.map(|peer| figure(parts.median(&format!("untar-{peer}"), "seconds"), 2));
     let line = |name: String, cells: [String; MOUNTS.len()]| [vec![name], cells.to_vec()].concat();
-    row(text, &line("`tar x` of 10,000 small files, s".to_owned(), untar));
+    row(text, &line("`tar x` of small files, s".to_owned(), untar));
     let alone = MOUNTS.map(|peer| figure(parts.median(&format!("untar-alone-{peer}"), "seconds"), 2));
     row(text, &line("the same, the mirror's nodes killed, s".to_owned(), alone));
     for threads in MOUNT_THREADS {
