@@ -96,7 +96,7 @@ pub enum Event {
 
 /// A new name that leads out of its directory's scope: that of a directory, a symbolic link or a hard link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Branch {
+pub struct Passage {
     pub directory: Ino,
     /// `None` for a link.
     pub subdirectory: Option<Ino>,
@@ -117,7 +117,7 @@ pub struct Changes {
     pub unawaited: Vec<Scope>,
     /// The new inodes, each after its directory.
     pub made: Vec<(Ino, Ino)>,
-    pub branched: Vec<Branch>,
+    pub passages: Vec<Passage>,
     pub events: Vec<Event>,
     /// Set by a rewind: the index that is now the last one.
     pub rewound: Option<LogIndex>,

@@ -47,6 +47,7 @@ mod txn;
 mod undo;
 mod unnamed;
 mod xattrs;
+mod zones;
 
 pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};
@@ -61,7 +62,7 @@ pub use apply::{
     SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, is_loading, last_sequences,
     load_state,
 };
-pub use change::{Applied, Branch, Changes, Event, Scope, SliceAdded, SliceDropped, Touched};
+pub use change::{Applied, Changes, Event, Passage, Scope, SliceAdded, SliceDropped, Touched};
 pub use clones::is_clone_holder;
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;
@@ -97,3 +98,4 @@ pub use subtree::{covering_directory, covering_directory_of_entry, deciding_dire
 pub use trash::{MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, trash_page, trash_within};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
 pub use unnamed::awaits_its_creator;
+pub use zones::{is_ending, zone_births, zone_orders};

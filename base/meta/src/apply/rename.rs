@@ -3,7 +3,7 @@
 use super::op::{MAX_LINKS, check_name};
 use super::tree::NewInode;
 use super::{Apply, Fail};
-use crate::change::{Branch, Touched};
+use crate::change::{Passage, Touched};
 use crate::inode::Inode;
 use crate::kv::{Space, StorageError};
 use crate::row::Dentry;
@@ -174,7 +174,7 @@ impl Apply<'_> {
             self.count_link(ino, from, false)?;
             self.count_link(ino, to, true)?;
         }
-        self.changes.branched.extend((inode.parent != to).then_some(Branch { directory: to, subdirectory: None }));
+        self.changes.passages.extend((inode.parent != to).then_some(Passage { directory: to, subdirectory: None }));
         inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));

@@ -30,13 +30,13 @@ struct Lengths {
     scopes: usize,
     unawaited: usize,
     made: usize,
-    branched: usize,
+    passages: usize,
     events: usize,
 }
 
 impl Apply<'_> {
     pub(super) fn savepoint(&self) -> Savepoint {
-        let Changes { added, dropped, removed, touched, scopes, unawaited, made, branched, events, rewound: _ } = &self.changes;
+        let Changes { added, dropped, removed, touched, scopes, unawaited, made, passages, events, rewound: _ } = &self.changes;
         Savepoint {
             header: Header { lineage: Lineage::default(), slots: Vec::new(), ..self.header },
             usage: self.usage,
@@ -51,7 +51,7 @@ impl Apply<'_> {
                 scopes: scopes.len(),
                 unawaited: unawaited.len(),
                 made: made.len(),
-                branched: branched.len(),
+                passages: passages.len(),
                 events: events.len(),
             },
         }
@@ -65,7 +65,7 @@ impl Apply<'_> {
             sub,
             changed_chunks,
             overwritten_chunks,
-            changes: Changes { added, dropped, removed, touched, scopes, unawaited, made, branched, events, rewound: _ },
+            changes: Changes { added, dropped, removed, touched, scopes, unawaited, made, passages, events, rewound: _ },
             // The transaction remembers what its writes have replaced, and the meter counts from that.
             txn: _,
             meter: _,
@@ -99,7 +99,7 @@ impl Apply<'_> {
         scopes.truncate(lengths.scopes);
         unawaited.truncate(lengths.unawaited);
         made.truncate(lengths.made);
-        branched.truncate(lengths.branched);
+        passages.truncate(lengths.passages);
         events.truncate(lengths.events);
     }
 }

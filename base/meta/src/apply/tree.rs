@@ -3,7 +3,7 @@
 
 use super::op::{MAX_LINKS, check_name};
 use super::{Apply, Fail};
-use crate::change::{Branch, Touched};
+use crate::change::{Passage, Touched};
 use crate::inode::{Body, Inode, Lease};
 use crate::key;
 use crate::kv::{Space, StorageError};
@@ -174,8 +174,8 @@ impl Apply<'_> {
             self.count_link(ino, new_parent, true)?;
         }
         self.changes
-            .branched
-            .extend((inode.parent != new_parent).then_some(Branch { directory: new_parent, subdirectory: None }));
+            .passages
+            .extend((inode.parent != new_parent).then_some(Passage { directory: new_parent, subdirectory: None }));
         inode.nlink += 1;
         inode.changed(self.stamp());
         self.put_inode(ino, &inode)?;
@@ -209,8 +209,8 @@ impl Apply<'_> {
 
     fn touch_name(&mut self, parent: Ino, name: &[u8], dentry: Dentry) {
         self.touch(Touched::Entry { parent, name: name.to_vec() });
-        let branch = Branch { directory: parent, subdirectory: (dentry.kind == NodeKind::Directory).then_some(dentry.ino) };
-        self.changes.branched.extend(matches!(dentry.kind, NodeKind::Directory | NodeKind::Symlink).then_some(branch));
+        let passage = Passage { directory: parent, subdirectory: (dentry.kind == NodeKind::Directory).then_some(dentry.ino) };
+        self.changes.passages.extend(matches!(dentry.kind, NodeKind::Directory | NodeKind::Symlink).then_some(passage));
     }
 
     pub(super) fn delete_entry(&mut self, parent: Ino, name: &[u8]) -> Result<(), StorageError> {

@@ -63,12 +63,12 @@ fn law_29_apply_names_the_directories_whose_new_name_leads_elsewhere() {
     let mut h = History::newest();
     let [a, b] = ["a", "b"].map(|name| h.make(Ino::ROOT, name, NewNode::Directory));
     let ino = h.make(a, "f", NewNode::File);
-    for (op, branched) in [
+    for (op, passages) in [
         (rename(a, "f", b, "f", RenameMode::Replace), vec![]),
         (link(ino, a, "g"), vec![a]),
         (rename(a, "g", a, "h", RenameMode::Replace), vec![a]),
         (rename(Ino::ROOT, "a", b, "a", RenameMode::Replace), vec![b]),
     ] {
-        assert_eq!(Vec::from_iter(h.apply_op(ALICE, op).changes.branched.iter().map(|branch| branch.directory)), branched);
+        assert_eq!(Vec::from_iter(h.apply_op(ALICE, op).changes.passages.iter().map(|passage| passage.directory)), passages);
     }
 }

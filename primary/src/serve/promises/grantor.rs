@@ -107,7 +107,7 @@ impl Grantor {
         for (feed, table) in &mut self.tables {
             let mirror = self.mirrors.entry(feed.cluster).or_default();
             // Nobody waits for an entry that belongs to no session.
-            if !changes.scopes.is_empty() && mirror.applied < index && table.branched(index, changes, now) {
+            if !changes.scopes.is_empty() && mirror.applied < index && table.note_passages(index, changes, now) {
                 is_covered = true;
                 mirror.await_entry(index);
             }

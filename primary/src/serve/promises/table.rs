@@ -5,7 +5,7 @@
 
 use super::{BUSY_US, DIRECTORIES_MAX};
 use crate::plant::{self, PromiseFault};
-use farshore_meta::{Branch, Changes, Scope};
+use farshore_meta::{Changes, Passage, Scope};
 use farshore_types::{Ino, LocalTime, LogIndex, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -67,9 +67,9 @@ impl Table {
 
     /// Records an entry's new paths, and returns whether the mirror may take one for missing. Any client can write through such a path, in a
     /// directory without a promise.
-    pub fn branched(&mut self, index: LogIndex, changes: &Changes, now: LocalTime) -> bool {
+    pub fn note_passages(&mut self, index: LogIndex, changes: &Changes, now: LocalTime) -> bool {
         let mut is_covered = false;
-        for &Branch { directory, subdirectory } in changes.branched.iter().filter(|_| !plant::has(PromiseFault::NewPathsNotHeld))
+        for &Passage { directory, subdirectory } in changes.passages.iter().filter(|_| !plant::has(PromiseFault::NewPathsNotHeld))
         {
             let own = self.promises.contains_key(&directory).then_some((directory, index));
             let Some((promised, until)) = own.or(self.unseen.get(&directory).copied()) else { continue };

@@ -5,7 +5,7 @@ use super::holder::{HURRIED_US, RENEW_US};
 use super::table::{AGE_MAX_US, PROMISES_MAX};
 use super::*;
 use crate::plant::{PromiseFault, set_promise_fault};
-use farshore_meta::{Branch, Changes, Scope};
+use farshore_meta::{Changes, Passage, Scope};
 use farshore_types::{ClusterId, Ino, LogIndex, SessionId};
 use farshore_wire::v1;
 
@@ -55,11 +55,11 @@ impl Pair {
     }
 
     /// Adds a name that leads out of the directory. With `is_new` it is that of a new directory.
-    fn branch(&mut self, session: SessionId, branch: Branch, is_new: bool) -> Option<ClusterId> {
-        let directory = branch.directory;
-        let made = Vec::from_iter(branch.subdirectory.filter(|_| is_new).map(|ino| (directory, ino)));
+    fn passage(&mut self, session: SessionId, passage: Passage, is_new: bool) -> Option<ClusterId> {
+        let directory = passage.directory;
+        let made = Vec::from_iter(passage.subdirectory.filter(|_| is_new).map(|ino| (directory, ino)));
         let scopes = vec![(session, Scope::Changed { ino: directory, directory })];
-        self.apply_all(session, &Changes { scopes, made, branched: vec![branch], ..Changes::default() })
+        self.apply_all(session, &Changes { scopes, made, passages: vec![passage], ..Changes::default() })
     }
 
     fn apply_all(&mut self, session: SessionId, changes: &Changes) -> Option<ClusterId> {
@@ -127,8 +127,8 @@ fn law_34_a_writer_waits_once_for_a_directory_and_nobody_else_waits() {
 #[test]
 fn law_34_writers_below_a_new_directory_wait_until_the_mirror_has_it_and_no_others_do() {
     let (mut pair, new, below) = (Pair::with_promise(), Ino(20), Ino(21));
-    assert_eq!(pair.branch(FAR, Branch { directory: DIR, subdirectory: Some(new) }, true), None);
-    assert_eq!(pair.branch(FAR, Branch { directory: new, subdirectory: Some(below) }, true), None);
+    assert_eq!(pair.passage(FAR, Passage { directory: DIR, subdirectory: Some(new) }, true), None);
+    assert_eq!(pair.passage(FAR, Passage { directory: new, subdirectory: Some(below) }, true), None);
     assert_eq!((pair.write(BOB, OTHER), pair.write(BOB, new), pair.write(ALICE, below)), (None, Some(EU), Some(EU)));
     pair.catch_up();
     assert!(pair.write(BOB, below).is_none() && pair.is_promised());
@@ -137,11 +137,11 @@ fn law_34_writers_below_a_new_directory_wait_until_the_mirror_has_it_and_no_othe
 #[test]
 fn law_34_everybody_waits_once_for_a_link_or_a_moved_directory() {
     for (by, subdirectory) in [(ALICE, None), (FAR, None), (FAR, Some(OTHER))] {
-        let (mut pair, branch) = (Pair::with_promise(), Branch { directory: DIR, subdirectory });
-        pair.branch(by, branch, false);
+        let (mut pair, passage) = (Pair::with_promise(), Passage { directory: DIR, subdirectory });
+        pair.passage(by, passage, false);
         assert_eq!((pair.write(BOB, OTHER), pair.write(FAR, OTHER)), (Some(EU), None));
         pair.catch_up();
-        pair.branch(by, branch, false);
+        pair.passage(by, passage, false);
         assert!(pair.write(BOB, OTHER).is_none() && !pair.is_promised());
     }
 }
@@ -150,8 +150,8 @@ fn law_34_everybody_waits_once_for_a_link_or_a_moved_directory() {
 fn law_39_a_link_below_a_new_directory_ends_the_promise_above_it() {
     let mut pair = Pair::with_promise();
     for (new, blocker) in [(Ino(20), Some(EU)), (Ino(21), None)] {
-        pair.branch(FAR, Branch { directory: DIR, subdirectory: Some(new) }, true);
-        pair.branch(FAR, Branch { directory: new, subdirectory: None }, false);
+        pair.passage(FAR, Passage { directory: DIR, subdirectory: Some(new) }, true);
+        pair.passage(FAR, Passage { directory: new, subdirectory: None }, false);
         assert_eq!(pair.write(BOB, OTHER), blocker);
         pair.catch_up();
     }

@@ -44,12 +44,12 @@ impl ClientGrantor {
             return notices;
         }
         applied.changes.made.iter().for_each(|(directory, ino)| self.made(*directory, *ino, now));
-        let branched: BTreeSet<Ino> = applied.changes.branched.iter().map(|branch| branch.directory).collect();
+        let passages: BTreeSet<Ino> = applied.changes.passages.iter().map(|passage| passage.directory).collect();
         let awaited = applied.changes.scopes.iter().map(|(session, scope)| (Some(*session), *scope));
         let unawaited = applied.changes.unawaited.iter().filter(|_| !plant::has(PromiseFault::UnawaitedNotRecalled));
         for (by, scope) in awaited.chain(unawaited.map(|scope| (None, *scope))) {
             let (Scope::Changed { ino, directory } | Scope::Left { ino, directory }) = scope;
-            let writer = by.map(|by| Change { index: applied.index, by, holds_everybody: branched.contains(&ino) });
+            let writer = by.map(|by| Change { index: applied.index, by, holds_everybody: passages.contains(&ino) });
             self.changed(writer, (ino, directory), now, &mut notices);
             if matches!(scope, Scope::Left { .. }) {
                 self.moved(writer, ino, now, &mut notices);

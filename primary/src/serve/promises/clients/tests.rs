@@ -1,5 +1,5 @@
 use super::*;
-use farshore_meta::{Applied, Branch, Changes, Scope};
+use farshore_meta::{Applied, Changes, Passage, Scope};
 
 const READER: SessionId = SessionId([1; 16]);
 const WRITER: SessionId = SessionId([2; 16]);
@@ -142,11 +142,11 @@ fn law_27_a_client_has_a_bounded_table_which_ends_with_its_session() {
 
 #[test]
 fn law_29_a_new_subdirectory_holds_all_writers_because_any_may_write_below_it() {
-    let link = Branch { directory: DIR, subdirectory: None };
-    for (by, branched) in [(WRITER, vec![]), (WRITER, vec![link]), (READER, vec![link])] {
-        let (mut grantor, is_held) = (promised(TERMS), !branched.is_empty());
+    let link = Passage { directory: DIR, subdirectory: None };
+    for (by, passages) in [(WRITER, vec![]), (WRITER, vec![link]), (READER, vec![link])] {
+        let (mut grantor, is_held) = (promised(TERMS), !passages.is_empty());
         let scopes = vec![(by, Scope::Changed { ino: DIR, directory: DIR })];
-        apply(&mut grantor, Changes { scopes, branched, ..Changes::default() }, 1);
+        apply(&mut grantor, Changes { scopes, passages, ..Changes::default() }, 1);
         assert_eq!([WRITER, OTHER, READER].map(|session| grantor.holds(session, INDEX)), [true, is_held, false]);
     }
 }
