@@ -130,6 +130,14 @@ pub(super) struct Marks {
     pub backed_up: Mutex<Option<(u64, u64)>>,
 }
 
+/// The backup in one bucket, as a listing has shown it.
+struct Listed {
+    catalogue: Catalogue,
+    /// Set if a shard of the bucket was away, as on a disk that is not mounted. The checkpoints whose marks lie there then look
+    /// unfinished, so nothing may be pruned.
+    shard_error: Option<BucketError>,
+}
+
 impl Backup<'_> {
     fn volume(&self) -> &str {
         &self.node.config.volume
@@ -159,11 +167,11 @@ impl Backup<'_> {
             keep_blocks(self.node, |before| before.or(Some(now))).await?.ok_or("the cluster keeps no blocks for it")?;
         let region = self.deployment.region(&self.spec.to[target]).map_err(|error| error.what)?;
         let bucket = open_bucket(&self.deployment.dir, &self.deployment.topology, region).await.map_err(|error| error.what)?;
-        let (catalogue, whole) = self.list(&*bucket).await?;
-        super::older_copy::check(self.node, &*bucket, &catalogue, self.failovers).await?;
-        whole?;
+        let listed = self.list(&*bucket).await?;
+        let catalogue = &listed.catalogue;
+        super::older_copy::check(self.node, &*bucket, catalogue, self.failovers).await?;
         // Pruning frees space in a full bucket. The probe fails before a checkpoint is taken for a bucket that refuses writes.
-        self.prune(&*bucket, &catalogue, target).await?;
+        self.prune(&*bucket, &listed, target).await?;
         bucket.put_replace(&format!("{}/backup/probe", self.volume()), "probe".into()).await?;
         Spans::begin(&*bucket, self.volume()).await?;
         // A backup that was switched off for a while has lost blocks, and is not continued.
@@ -292,9 +300,7 @@ impl Backup<'_> {
             }
             if newest.is_some() && pruned_us + every_us <= boot_us() {
                 pruned_us = boot_us();
-                let (catalogue, whole) = self.list(bucket).await?;
-                whole?;
-                self.prune(bucket, &catalogue, target).await?;
+                self.prune(bucket, &self.list(bucket).await?, target).await?;
             }
             sleep(POLL_EVERY).await;
         }
@@ -337,19 +343,20 @@ impl Backup<'_> {
         Ok(Some(checkpoint))
     }
 
-    /// Lists the backup. The second result is an error if a shard of the bucket is away, as on a disk that is not mounted. The checkpoints
-    /// whose marks lie there then look unfinished, so nothing may be pruned.
-    async fn list(&self, bucket: &dyn Bucket) -> Result<(Catalogue, Result<(), Failure>), BucketError> {
+    async fn list(&self, bucket: &dyn Bucket) -> Result<Listed, BucketError> {
         let identity = BucketIdentity::object_of(self.volume());
         let before = bucket.head(&identity).await;
         let catalogue = Catalogue::of(bucket, self.volume()).await?;
-        let whole = before.and(bucket.head(&identity).await).map(drop);
-        Ok((catalogue, whole.map_err(|error| format!("{error}; `farshore doctor` examines the bucket").into())))
+        Ok(Listed { catalogue, shard_error: before.and(bucket.head(&identity).await).err() })
     }
 
     /// Deletes the objects that no moment within `keep` needs, but keeps the last confirmed moment. Then releases the blocks that no
     /// bucket's backup needs.
-    async fn prune(&self, bucket: &dyn Bucket, catalogue: &Catalogue, target: usize) -> Result<(), Failure> {
+    async fn prune(&self, bucket: &dyn Bucket, listed: &Listed, target: usize) -> Result<(), Failure> {
+        if let Some(error) = &listed.shard_error {
+            return Err(format!("{error}; `farshore doctor` examines the bucket").into());
+        }
+        let catalogue = &listed.catalogue;
         let from_us = self.node.observations.clock().expired_before(self.spec.keep, wall_us());
         let from_us = catalogue.confirmed().last().map_or(from_us, |last| from_us.min(last.until_us));
         let Some((lowest, surplus)) = catalogue.surplus(self.volume(), from_us) else { return Ok(()) };
