@@ -21,6 +21,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
+/// How long the cluster of a region may be silent whose bucket was not listed. The operation has failed there already.
+const UNLISTED_SILENT_MAX: Duration = Duration::from_secs(3);
 /// How long a region may hold blocks before it counts as late, and is no longer waited for.
 const REGION_STILL_MAX: Duration = Duration::from_secs(10);
 /// How long free blocks may stay, beyond the session lease for which they wait.
@@ -94,7 +96,8 @@ impl Deployment {
         let workers = if delete && is_sound { Some(self.begin_heal(volume).await?) } else { None };
         let queues = observer.topology().regions().iter().map(|region| {
             let listing = listings.iter().find(|listing| listing.region == region.name);
-            Queue { deployment: self, observer: &observer, region, is_loaded }.collect(listing, delete)
+            let silent_max = if listing.is_some() { SILENT_MAX } else { UNLISTED_SILENT_MAX };
+            Queue { deployment: self, observer: &observer, region, is_loaded, silent_max }.collect(listing, delete)
         });
         let (mut regions, mut unadopted) = (vec![], vec![]);
         for outcome in join_all(queues).await {
@@ -122,6 +125,8 @@ struct Queue<'a> {
     region: &'a RegionSpec,
     /// Whether the volume may have blocks of JuiceFS.
     is_loaded: bool,
+    /// How long the cluster that keeps the queue may be silent.
+    silent_max: Duration,
 }
 
 /// What has become of one region's queue.
@@ -213,7 +218,7 @@ impl Queue<'_> {
         loop {
             let region = self.region.nodes.is_empty().then(|| self.region.name.clone());
             let call = ExtendedCall::OwnGarbage { region, through: Some(through), after, foreign: foreign.clone() };
-            let wait = self.deployment.context.wait_for_answer(self.keeper(), SILENT_MAX);
+            let wait = self.deployment.context.wait_for_answer(self.keeper(), self.silent_max);
             let page = match wait.retry(|| self.observer.ask_keeper_extended(self.region, &call)).await {
                 Ok(ExtendedAnswer::OwnGarbage(page)) => page,
                 Ok(other) => return Err(unexpected(&self.region.name, &other).into()),
@@ -233,7 +238,7 @@ impl Queue<'_> {
     }
 
     async fn page(&self, through: Option<LogIndex>, after: Option<GarbageCursor>) -> Result<GarbagePage, Error> {
-        let wait = self.deployment.context.wait_for_answer(self.keeper(), SILENT_MAX);
+        let wait = self.deployment.context.wait_for_answer(self.keeper(), self.silent_max);
         let ask = || self.observer.ask_keeper(self.region, move |region| AdminCall::Garbage { region, through, after });
         match wait.retry(ask).await? {
             AdminAnswer::Garbage(page) => Ok(page),

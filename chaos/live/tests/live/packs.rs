@@ -239,7 +239,11 @@ fn law_32_a_restore_reads_older_packs_and_a_salvage_keeps_them_shared() {
     let healed = world.operate(MIRROR, "heal demo");
     assert!(healed.stderr.contains("salvaged"), "{}", healed.stderr);
     wait_for("a dump without a warning", SOON, || (!dump_warns()).then_some(()));
-    assert_eq!(world.operate(MIRROR, "gc demo --json").json()["packs"], packs);
+    let began = std::time::Instant::now();
+    let collected = world.operate(MIRROR, "gc demo --json");
+    assert!(began.elapsed().as_secs() < 40, "gc has waited for the dead region: {}", collected.stderr);
+    assert!(!collected.status.success() && collected.stderr.contains(PRIMARY), "{}", collected.stderr);
+    assert_eq!(collected.json()["packs"], packs);
     let reader = quiet(&world, "reader", MIRROR);
     ["old", "clone", ".snapshots/one/old"].iter().for_each(|it| tree::assert_equal(&expected(&world, "old"), &reader.join(it)));
 }
