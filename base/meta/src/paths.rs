@@ -4,6 +4,7 @@
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
+use crate::parts::{has_junction, top_named};
 use crate::query::{MAX_PATH_DEPTH, a_parent, query};
 use crate::row::{Dentry, decode};
 use crate::txn::SharedRead;
@@ -19,13 +20,27 @@ pub(crate) type Names = BTreeMap<Ino, (Ino, Vec<u8>)>;
 
 /// The inode at a path from the root. It follows no symbolic link, because a client may have made it.
 pub fn resolve(kv: &dyn KvRead, path: &[u8]) -> Result<Result<Attr, ErrorKind>, StorageError> {
+    Ok(resolve_in_zone(kv, path)?.and_then(|(found, rest)| if rest.is_empty() { Ok(found) } else { Err(ErrorKind::NotFound) }))
+}
+
+/// An inode, and the path below it with a slash before each name.
+type Reached = (Attr, Vec<u8>);
+
+/// Like [`resolve`], but it stops at a junction.
+pub fn resolve_in_zone(kv: &dyn KvRead, path: &[u8]) -> Result<Result<Reached, ErrorKind>, StorageError> {
     let mut names = names_of(path);
     let mut next = Query::GetAttr { ino: Ino::ROOT };
     loop {
-        next = match (query(kv, &next)?, names.next()) {
-            (Ok(QueryReply::Attr(found)), Some(name)) => Query::Lookup { parent: found.ino, name: name.to_vec() },
-            (Ok(QueryReply::Attr(found)), None) => return Ok(Ok(found)),
-            (other, _) => return Ok(Err(other.err().unwrap_or(ErrorKind::NotFound))),
+        let found = match query(kv, &next)? {
+            Ok(QueryReply::Attr(found)) => found,
+            other => return Ok(Err(other.err().unwrap_or(ErrorKind::NotFound))),
+        };
+        let Some(name) = (if has_junction(kv, found.ino)? { None } else { names.next() }) else {
+            return Ok(Ok((found, names.flat_map(|name| [b"/", name].concat()).collect())));
+        };
+        next = match top_named(&kv, found.ino, name)? {
+            Some(ino) if kv.bytes(&key::entry(found.ino, name))?.is_none() => Query::GetAttr { ino },
+            _ => Query::Lookup { parent: found.ino, name: name.to_vec() },
         };
     }
 }

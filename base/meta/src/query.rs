@@ -58,7 +58,13 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
             let (size, _) = take_content(&mut inode.clone())?;
             Ok(QueryReply::Seek(crate::holes::seek(&kv, (*ino, &inode), *offset..size, *target)?))
         }
-        Query::Usage { ino } => Ok(QueryReply::Usage(crate::quotas::usage_view(&kv, *ino, &inode(kv, *ino)?)?)),
+        Query::Usage { ino } => {
+            let mut view = crate::quotas::usage_view(&kv, *ino, &inode(kv, *ino)?)?;
+            if view.tree.is_some() && crate::spans_zones(kv, *ino)? {
+                view.tree = None;
+            }
+            Ok(QueryReply::Usage(view))
+        }
         Query::StatFs => {
             let volume = volume(kv)?.ok_or(ErrorKind::NotFound)?;
             let usage: Usage = kv.row(key::USAGE)?.unwrap_or_default();
@@ -66,7 +72,10 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
         }
         Query::Parent { ino } => match inode(kv, *ino)? {
             inode if has_no_name(&inode, root) && !inode.is_directory() => Err(ErrorKind::Stale.into()),
-            inode => Ok(QueryReply::Parent(a_parent_within(kv, *ino, &inode, root)?)),
+            inode => Ok(QueryReply::Parent(match crate::parts::top_row(&kv, *ino)? {
+                Some(top) if root == Ino::ROOT => farshore_types::zone::parent_in(top.above),
+                _ => a_parent_within(kv, *ino, &inode, root)?,
+            })),
         },
         Query::PathOf { ino } => Ok(QueryReply::Path(path_within(kv, *ino, root, &mut { MAX_PATH_NAMES })?)),
         Query::NextMerge => Ok(QueryReply::Merge(crowded_chunks(kv, None, 1)?.pop())),

@@ -44,12 +44,12 @@ pub(crate) fn lookup(shared: &impl SharedRead, parent: Ino, name: &[u8]) -> Resu
     }
 }
 
-/// The reserved name of an inode whose parent is `parent`, if it has one.
+/// The reserved name of an inode whose parent is `parent`, if it has one. So has the top of a part, but only in paths.
 pub(crate) fn name_of(shared: &impl SharedRead, parent: Ino, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
     for reserved in ALL.iter().filter(|_| parent == Ino::ROOT) {
         if reserved.directory(shared)? == Some(ino) {
             return Ok(Some(reserved.name(shared)?.as_bytes().to_vec()));
         }
     }
-    Ok(None)
+    if parent == Ino::ROOT { crate::parts::name_of_top(shared, ino) } else { Ok(None) }
 }

@@ -6,12 +6,14 @@
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
+use crate::parts::{TOPS, TopRow};
 use crate::paths::{NAMES_MAX, Names, Paths};
 use crate::query::session_id;
 use crate::row::{Dentry, SessionRow, Window, decode, extent_key, key_id, key_number};
 use crate::txn::SharedRead;
 use crate::undo::{BeforeImage, images_of};
 use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostXattrs, Verb};
+use farshore_types::zone::top_name;
 use farshore_types::{
     Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, RenameMode, Reply, Sequence,
     SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId, file_offset,
@@ -114,6 +116,10 @@ impl ReverseReplay {
             match key.first() {
                 Some(&(key::SESSION_TAG | key::WINDOW_TAG | key::REPLY_TAG)) => {
                     self.rows.entry(key.to_vec()).or_insert_with(|| value.to_vec());
+                }
+                Some(&key::PART_TAG) if key.get(1) == Some(&TOPS) => {
+                    let top = Ino(key_id(key, 2)?);
+                    self.name(top, Ino::ROOT, &top_name(decode::<TopRow>(key, value)?.above, top));
                 }
                 Some(&key::ENTRY_TAG) => {
                     let parent = Ino(key_id(key, 1)?);

@@ -15,6 +15,7 @@ use crate::reserved;
 use crate::row::key_number;
 use crate::txn::SharedRead;
 use farshore_types::trash::{HOUR_US, TrashCursor, TrashEntry, TrashPage, hour_of};
+use farshore_types::zone::{ZoneId, top_name};
 use farshore_types::{Ino, InodeFlags, JobId, LogTime};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -122,7 +123,8 @@ fn queue_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<(Vec<T
 
 /// Gives the entries their paths. If these are too long for a page, it removes the last entries, and returns where they begin.
 pub(crate) fn find_paths(kv: &dyn KvRead, entries: &mut Vec<TrashEntry>) -> Result<Option<TrashCursor>, StorageError> {
-    let ways = entries.iter().map(|entry| way_from(kv, entry.parent, &entry.name)).collect::<Result<Vec<_>, _>>()?;
+    let zone = crate::header(kv)?.zones.map(|own| own.zone);
+    let ways = entries.iter().map(|entry| way_from(kv, zone, entry)).collect::<Result<Vec<_>, _>>()?;
     let anchors: BTreeSet<Ino> = ways.iter().flatten().map(|(anchor, _)| *anchor).collect();
     let (paths, mut bytes, mut last) = (paths_of(kv, &anchors, PAGE_PATH_NAMES)?, 0, None);
     for (at, way) in ways.into_iter().enumerate() {
@@ -171,9 +173,15 @@ pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, root: Ino) -> Result<Tra
     Ok(found)
 }
 
-/// The nearest directory at or above `parent` that was not removed, and the path from it to `name`, with a leading slash.
-fn way_from(kv: &dyn KvRead, mut parent: Ino, name: &[u8]) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
-    let mut names = vec![name.to_vec()];
+/// The nearest directory above an entry that was not removed, and the path from it, with a leading slash. A removed top keeps the name
+/// that it had in the paths of this `zone`.
+fn way_from(kv: &dyn KvRead, zone: Option<ZoneId>, entry: &TrashEntry) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
+    let place = |ino: Ino, parent: Ino, name: Vec<u8>| match ZoneId::of_id(parent.0) {
+        above if zone.is_some_and(|own| own != above) => (Ino::ROOT, top_name(above, ino)),
+        _ => (parent, name),
+    };
+    let (mut parent, name) = place(entry.ino, entry.parent, entry.name.clone());
+    let mut names = vec![name];
     while names.len() <= MAX_PATH_DEPTH {
         let Some(directory) = kv.row::<Inode>(&key::inode(parent))?.filter(|inode| inode.nlink > 0) else { break };
         if !directory.is_trashed() {
@@ -182,8 +190,9 @@ fn way_from(kv: &dyn KvRead, mut parent: Ino, name: &[u8]) -> Result<Option<(Ino
             return Ok(Some((parent, names.join(&b'/'))));
         }
         let above = origin(&kv, parent)?;
-        names.push(above.name);
-        parent = above.parent;
+        let (next, name) = place(parent, above.parent, above.name);
+        names.push(name);
+        parent = next;
     }
     Ok(None)
 }

@@ -4,6 +4,7 @@
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 
 use crate::pack::{PACKS_SINCE, PackedWrite, Repack};
+use crate::zone::{PartOp, ZONES_SINCE};
 use crate::{Grant, Ino, Op, Uuid};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -30,6 +31,7 @@ pub enum ExtendedOp {
     },
     /// Like [`Op::CommitSlices`], for bytes in a pack.
     WritePacked(PackedWrite),
+    Part(PartOp),
 }
 
 /// The changes of a journal that came after [`crate::Change`].
@@ -61,6 +63,7 @@ impl ExtendedOp {
             | ExtendedOp::Repack(_)
             | ExtendedOp::WritePacked(_) => PACKS_SINCE,
             ExtendedOp::LeaseAhead { .. } => LEASES_AHEAD_SINCE,
+            ExtendedOp::Part(_) => ZONES_SINCE,
         }
     }
 }
@@ -103,6 +106,7 @@ impl AnyOp {
             AnyOp::Basic(op) => Some(op.effective()),
             AnyOp::Extended(ExtendedOp::Apply { change, .. }) => Some(Cow::Owned(change.op())),
             AnyOp::Extended(ExtendedOp::WritePacked(write)) => Some(Cow::Owned(write.op())),
+            AnyOp::Extended(ExtendedOp::Part(op)) => op.effective(),
             AnyOp::Extended(ExtendedOp::Repack(_) | ExtendedOp::LeaseAhead { .. }) => None,
         }
     }
@@ -116,6 +120,8 @@ impl AnyOp {
             }
             // These name only files, which have the same numbers for every token.
             AnyOp::Extended(ExtendedOp::Apply { .. } | ExtendedOp::Repack(_) | ExtendedOp::WritePacked(_)) => self,
+            // Apply refuses these to every token that has a root of its own.
+            AnyOp::Extended(ExtendedOp::Part(_)) => self,
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::machine::local;
 use crate::replicate::ledgers;
 use farshore_meta::kv::KvRead;
 use farshore_types::name::quoted;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, BlockKey, ErrorKind, Ino, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::NO_SUCH_PATH;
@@ -21,15 +22,29 @@ const TREE_US: u64 = 2_000_000;
 const TREE_PAUSE: Duration = Duration::from_millis(1);
 
 impl Admin {
-    pub(super) fn resolve(&self, path: &[u8]) -> Result<Attr, Failure> {
+    pub(super) fn inode_at(&self, path: &[u8]) -> Result<Attr, Failure> {
+        self.own(self.reach(path)?.0, path)
+    }
+
+    /// Refuses a junction, which stands for a tree that this zone does not have.
+    fn own(&self, found: Attr, path: &[u8]) -> Result<Attr, Failure> {
+        if self.state.header()?.owns(found.ino.0) {
+            return Ok(found);
+        }
+        let what = format!("{} lies in zone {}", quoted(path), ZoneId::of_id(found.ino.0));
+        Err(Failure::Message(format!("{what}; use a farshore program that knows zones")))
+    }
+
+    /// The inode at a path, or the first junction with the rest of the path.
+    pub(super) fn reach(&self, path: &[u8]) -> Result<(Attr, Vec<u8>), Failure> {
         let missing = || Failure::Message(format!("{NO_SUCH_PATH} {}; symbolic links are not followed here", quoted(path)));
-        self.state.read(|kv| farshore_meta::resolve(kv, path))?.map_err(|_| missing())
+        self.state.read(|kv| farshore_meta::resolve_in_zone(kv, path))?.map_err(|_| missing())
     }
 
     /// The directory that the operator has named by `flag`. A refusal ends with `fix`.
     pub(super) fn directory_at(&self, flag: &str, path: &str, fix: &str) -> Result<Ino, Failure> {
-        match self.state.read(|kv| farshore_meta::resolve(kv, path.as_bytes()))? {
-            Ok(attr) if attr.kind == NodeKind::Directory => Ok(attr.ino),
+        match self.state.read(|kv| farshore_meta::resolve_in_zone(kv, path.as_bytes()))? {
+            Ok((attr, _)) if attr.kind == NodeKind::Directory => self.own(attr, path.as_bytes()).map(|attr| attr.ino),
             other => Err(Failure::Message(format!("{flag} {path}: {}; {fix}", other.err().unwrap_or(ErrorKind::NotDirectory)))),
         }
     }
@@ -45,7 +60,7 @@ impl Admin {
 
     pub(super) fn files(&self, path: &[u8], after: Option<WalkCursor>) -> Result<FilePage, Failure> {
         self.check_history()?;
-        let (top, block_size) = (self.resolve(path)?, self.volume()?.block_size);
+        let (top, block_size) = (self.inode_at(path)?, self.volume()?.block_size);
         let (index, (files, next)) =
             self.state.read(|kv| Ok((farshore_meta::header(kv)?.index, walk::page(kv, &top, after, Some(block_size))?)))?;
         let file = |(names, attr, blocks): walk::Visit| {
@@ -82,7 +97,7 @@ impl Admin {
 
     /// Counts a page of each subtree in turn, so that a large one leaves time for the others.
     pub(super) async fn tree(&self, path: &[u8]) -> Result<AdminAnswer, Failure> {
-        let top = self.resolve(path)?;
+        let top = self.inode_at(path)?;
         let (names, more) = self.state.read(|kv| walk::list(kv, top.ino, None, TREE_NAMES))?;
         let (mut entries, mut unfinished) = (vec![], VecDeque::new());
         for entry in names {

@@ -31,6 +31,11 @@ impl Admin {
             let what = format!("quotas need version {QUOTAS_SINCE}, and the volume is at version {version}");
             return Err(Failure::Message(format!("{what}; raise it with `farshore upgrade`")));
         }
+        match change {
+            QuotaChange::Set { target: QuotaTarget::Directory(ino), .. } => self.check_in_one_zone(ino, "a quota")?,
+            QuotaChange::Set { target, .. } => self.check_in_one_zone(Ino::ROOT, &format!("the quota of {target}"))?,
+            QuotaChange::Delete { .. } | QuotaChange::Recount => {}
+        }
         let known = self.state.read(farshore_meta::quotas)?.quotas;
         let has = |target: QuotaTarget| known.iter().any(|quota| quota.target == target);
         match change {

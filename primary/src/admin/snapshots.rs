@@ -22,6 +22,7 @@ impl Admin {
         };
         let message = match refusal {
             Some(ErrorKind::Busy) => return Err(Failure::NotYet("another snapshot is being taken".to_owned())),
+            Some(ErrorKind::Unsupported) => return Err(super::parts::spanning("a snapshot")),
             Some(ErrorKind::Exists) => "a snapshot has this name already; choose another, or delete that one".to_owned(),
             Some(ErrorKind::NotFound | ErrorKind::NotDirectory) => {
                 "--path names no directory of the volume; give its path from the root, without symbolic links".to_owned()

@@ -5,12 +5,18 @@ use farshore_types::{Control, Role, SharedBody, Token, TokenId};
 use farshore_wire::admin::AdminAnswer;
 
 impl Admin {
-    /// Adds a token whose root is the directory at its `subdir` now.
+    /// Adds a token whose root is the directory at its `subdir` now. The caller has found a root that lies in a part.
     pub(super) async fn add_token(&self, mut token: Token) -> Result<AdminAnswer, Failure> {
         if self.token(token.id)?.is_some_and(|known| known.hash == token.hash) {
             return Ok(AdminAnswer::Done);
         }
-        token.grant.root = self.directory_at("--subdir", &token.subdir, "make the directory first")?;
+        let header = self.state.header()?;
+        if header.zones.is_none() || !token.grant.is_confined() {
+            token.grant.root = self.directory_at("--subdir", &token.subdir, "make the directory first")?;
+        }
+        if token.grant.is_confined() && header.owns(token.grant.root.0) {
+            self.check_in_one_zone(token.grant.root, "a token's --subdir")?;
+        }
         accepted(self.shared_log.propose(SharedBody::Control(Control::AddToken(token))).await?)
     }
 

@@ -143,6 +143,9 @@ impl Apply<'_> {
             self.check_unleased(source, row.session)?;
         }
         let original = self.named_inode(source)?;
+        if original.is_directory() {
+            self.check_in_one_zone(source)?;
+        }
         // The entries of a directory in the trash may come from anywhere.
         if original.flags.has_any(InodeFlags::TRASH) && !self.is_reachable(source)? {
             return Err(ErrorKind::Denied.into());

@@ -219,11 +219,12 @@ impl Apply<'_> {
         ino: Ino,
     ) -> Result<Reply, Fail> {
         let op = Op::Journal { journal, action: JournalAction::Lease { ino } };
-        self.authorize(&op)?;
-        if self.lease(ino)?.is_some_and(|lease| lease.journal != journal) {
-            return Err(ErrorKind::Leased.into());
-        }
-        self.dispatch(session, &op, window)
+        self.guarded(session, &op, None, |apply| {
+            if apply.lease(ino)?.is_some_and(|lease| lease.journal != journal) {
+                return Err(ErrorKind::Leased.into());
+            }
+            apply.dispatch(session, &op, window)
+        })
     }
 
     fn grant_lease(&mut self, id: Uuid, ino: Ino) -> Result<Reply, Fail> {
@@ -321,7 +322,7 @@ impl Apply<'_> {
     }
 
     /// Recalls the lease on an inode that the present session has changed, or marks it if no holder would take notice.
-    fn tell_holder(&mut self, ino: Ino) -> Result<(), StorageError> {
+    pub(super) fn tell_holder(&mut self, ino: Ino) -> Result<(), StorageError> {
         let Some(lease) = self.lease(ino)? else { return Ok(()) };
         match holder(&self.txn, lease.journal)?.filter(|holder| Some(*holder) != self.session) {
             Some(holder) => self.event(Event::Recalled { holder, directory: ino }),

@@ -27,6 +27,7 @@ mod merge;
 mod meter;
 mod op;
 mod packs;
+mod parts;
 mod protect;
 mod quotas;
 mod region;
@@ -49,6 +50,7 @@ mod tree;
 mod truncate;
 mod waste;
 mod xattrs;
+mod zones;
 
 use crate::change::{Applied, Changes, Event, Scope, Touched};
 use crate::header::{Header, header};

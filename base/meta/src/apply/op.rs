@@ -21,26 +21,32 @@ impl Apply<'_> {
             return Err(ErrorKind::Unsupported.into());
         }
         match op {
-            AnyOp::Basic(op) => self.guarded(session, op, |apply| apply.dispatch(session, op, window)),
+            AnyOp::Basic(op) => self.guarded(session, op, None, |apply| apply.dispatch(session, op, window)),
             AnyOp::Extended(ExtendedOp::WritePacked(write)) => {
-                self.guarded(session, &write.op(), |apply| apply.commit_packed(session, window, write))
+                self.guarded(session, &write.op(), None, |apply| apply.commit_packed(session, window, write))
             }
             AnyOp::Extended(ExtendedOp::Apply { journal, sequence, change }) => {
                 self.apply_extended_change(session, window, (*journal, *sequence), change)
             }
             AnyOp::Extended(ExtendedOp::LeaseAhead { journal, ino }) => self.lease_ahead(session, window, *journal, *ino),
             AnyOp::Extended(ExtendedOp::Repack(repack)) => self.repack(session, window, repack),
+            AnyOp::Extended(ExtendedOp::Part(op)) => self.part_op(session, op, window),
         }
     }
 
-    /// Lets `perform` carry out an operation, unless the session's rights or a journal's lease are in the way.
-    fn guarded(
+    /// Lets `perform` carry out an operation, unless the session's rights, a journal's lease or another zone are in the way. It may make
+    /// or remove this `junction`.
+    pub(super) fn guarded(
         &mut self,
         session: SessionId,
         op: &Op,
+        junction: Option<Ino>,
         perform: impl FnOnce(&mut Self) -> Result<Reply, Fail>,
     ) -> Result<Reply, Fail> {
         self.authorize(op)?;
+        let perform = |apply: &mut Self| {
+            if apply.header.zones.is_some() { apply.beside_zones(op, junction, perform) } else { perform(apply) }
+        };
         if matches!(op, Op::Journal { .. }) || !self.has_journals()? {
             perform(self)
         } else {

@@ -39,6 +39,7 @@ impl Apply<'_> {
             // The root's quota is the volume's.
             (ino != Ino::ROOT).then_some(()).ok_or(ErrorKind::InvalidArgument)?;
         }
+        self.check_in_one_zone(if let QuotaTarget::Directory(ino) = target { ino } else { Ino::ROOT })?;
         let (row, all) = (quota_key(target), Key::tag(key::QUOTA_TAG));
         let known: Option<Limits> = self.txn.row(&row)?;
         if known.is_none() && self.txn.keys(&all, &all.end())?.len() >= MAX_QUOTAS {

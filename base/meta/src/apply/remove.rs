@@ -6,6 +6,7 @@ use crate::change::{Event, Touched};
 use crate::inode::Body;
 use crate::key;
 use crate::kv::StorageError;
+use crate::parts::{SPREADING, part_key};
 use crate::row::{Dentry, encode};
 use crate::txn::SharedRead;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
@@ -67,6 +68,9 @@ impl Apply<'_> {
         self.purge_xattrs(ino, inode.flags)?;
         if let Body::File { mut inline, .. } = inode.body {
             self.cut(ino, (0, None), &mut inline, &mut Vec::new())?;
+        }
+        if inode.flags.has_any(farshore_types::InodeFlags::SPREADS) {
+            self.txn.delete(&part_key(SPREADING, ino))?;
         }
         self.txn.delete(&orphan)?;
         self.txn.delete(&key::inode(ino))?;

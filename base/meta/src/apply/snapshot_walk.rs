@@ -15,6 +15,7 @@ use crate::txn::SharedRead;
 use crate::xattrs::XattrRow;
 use farshore_types::name::names_of;
 use farshore_types::snapshot::{SNAPSHOTS_SINCE, TreeSnapshot};
+use farshore_types::zone::parse_top_name;
 use farshore_types::{ExtentOrder, ExtentView, Ino, InodeFlags, JobId, LogIndex, NodeKind, Slice, SliceId, Xattr};
 
 /// The job waits unless so many inode numbers are left, which is more than one entry uses.
@@ -120,8 +121,10 @@ impl Apply<'_> {
             let only = names_of(snapshot.path.as_bytes()).nth(task.depth as usize).map(<[u8]>::to_vec);
             if let Some(name) = only {
                 let key = key::entry(task.source, &name);
-                let Some(value) = past(&self.txn, &key)? else { return Ok(()) };
-                return self.freeze_entry(snapshot, &task, &name, decode(&key, &value)?);
+                let entry = past(&self.txn, &key)?.map(|value| decode(&key, &value)).transpose()?;
+                // The path was checked at the snapshot's index, so a name without an entry was that of a top.
+                let top = parse_top_name(&name).map(|(_, ino)| Dentry { ino, kind: NodeKind::Directory });
+                return entry.or(top).map_or(Ok(()), |dentry| self.freeze_entry(snapshot, &task, &name, dentry));
             }
         }
         let all = if source.is_directory() { key::entries(task.source) } else { key::extents(task.source) };

@@ -9,6 +9,7 @@ use crate::inode::{Body, Inode};
 use crate::journals::{JournalRecord, records};
 use crate::key;
 use crate::kv::{Space, StorageError};
+use crate::parts::top_named;
 use crate::reserved;
 use crate::row::{Dentry, encode};
 use crate::snapshots::{RECORDS, SCHEDULES, Taking, Task, all, record_key, schedule_key, surplus, task_key, withheld_key};
@@ -22,6 +23,8 @@ use farshore_types::{ErrorKind, Ino, InodeFlags, JobId, LogIndex, NodeKind, WITH
 
 /// Everybody may list the snapshots. Each tree has the permissions of its source.
 const DIRECTORY_MODE: u16 = 0o555;
+/// Only the owner of its top enters the snapshot of a part, because the directories that shield the top lie in other zones.
+const PART_MODE: u16 = 0o500;
 /// Most clients that a snapshot names, and most bytes of a host's name and of a mount point.
 const WITHHELD_MAX: usize = 8;
 const WITHHELD_TEXT: usize = 128;
@@ -55,22 +58,30 @@ impl Apply<'_> {
         }
     }
 
-    /// Refuses a path that does not lead to a directory by entries alone.
-    fn check_snapshot_path(&self, path: &str) -> Result<(), Fail> {
+    /// Refuses a path that does not lead to a directory by entries alone, or whose tree spans zones. Returns the top with which it begins,
+    /// if it lies in a part.
+    fn check_snapshot_path(&self, path: &str) -> Result<Option<Ino>, Fail> {
         if path.len() > MAX_SNAPSHOT_PATH {
             return Err(ErrorKind::NameTooLong.into());
         }
-        let mut at = Ino::ROOT;
+        let (mut at, mut top) = (Ino::ROOT, None);
         self.inode(at)?;
         for name in names_of(path.as_bytes()) {
             super::op::check_name(name)?;
-            let dentry = self.dentry(at, name)?.ok_or(ErrorKind::NotFound)?;
+            if !self.header.owns(at.0) {
+                break;
+            }
+            let Some(dentry) = self.dentry(at, name)? else {
+                top = top_named(&self.txn, at, name)?;
+                at = top.ok_or(ErrorKind::NotFound)?;
+                continue;
+            };
             if dentry.kind != NodeKind::Directory {
                 return Err(ErrorKind::NotDirectory.into());
             }
             at = dentry.ino;
         }
-        Ok(())
+        self.check_in_one_zone(at).map(|()| top)
     }
 
     fn set_schedule(&mut self, rule: &SnapshotRule) -> Result<(), Fail> {
@@ -106,7 +117,7 @@ impl Apply<'_> {
             let is_repeated = schedule.is_none() && same.schedule.is_none() && same.nonce == nonce && same.path == path;
             return if is_repeated { Ok(()) } else { Err(ErrorKind::Exists.into()) };
         }
-        self.check_snapshot_path(path)?;
+        let part = self.check_snapshot_path(path)?;
         if known.len() >= MAX_SNAPSHOTS {
             return Err(ErrorKind::TooManyLinks.into());
         }
@@ -115,14 +126,15 @@ impl Apply<'_> {
         }
         self.first_id(self.header.next_ino, 3, 3)?;
         let (index, root) = (self.index, self.named_inode(Ino::ROOT)?);
-        let directory = match reserved::SNAPSHOTS.directory(&self.txn)? {
-            Some(directory) => directory,
-            None => self.make_snapshots_directory(&root)?,
-        };
+        let directory = self.snapshots_directory(&root)?;
         let mut copy = self.frozen_inode(&root, directory);
         let top = self.next_snapshot_ino();
-        let xattrs = crate::xattrs::all(&self.txn, Ino::ROOT, &root)?;
-        self.copy_xattrs(top, &mut copy, xattrs)?;
+        if let Some(part) = part {
+            (copy.mode, copy.uid) = (PART_MODE, self.named_inode(part)?.uid);
+        } else {
+            let xattrs = crate::xattrs::all(&self.txn, Ino::ROOT, &root)?;
+            self.copy_xattrs(top, &mut copy, xattrs)?;
+        }
         self.put_new_inode(top, &copy)?;
         self.charge(0, 1)?;
         let holder = self.put_own_inode(&root, directory, Body::File { size: 0, inline: None }, 0)?;
@@ -149,7 +161,11 @@ impl Apply<'_> {
         if clients.is_empty() { Ok(()) } else { self.txn.put(&withheld_key(self.index), encode(&clients)) }
     }
 
-    fn make_snapshots_directory(&mut self, root: &Inode) -> Result<Ino, StorageError> {
+    /// The directory of snapshots. Makes it if it does not exist.
+    pub(super) fn snapshots_directory(&mut self, root: &Inode) -> Result<Ino, StorageError> {
+        if let Some(directory) = reserved::SNAPSHOTS.directory(&self.txn)? {
+            return Ok(directory);
+        }
         let ino = self.put_own_inode(root, Ino::ROOT, Body::Directory { lease: None }, DIRECTORY_MODE)?;
         self.txn.put(reserved::SNAPSHOTS.key, encode(&ino))?;
         // Clients may have cached that the name is missing.

@@ -28,7 +28,13 @@ impl Apply<'_> {
         if row.len() > MAX_TOKEN_BYTES {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        self.inode(token.grant.root)?.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
+        // Only the zone of its root can check a token, and only there does it allow anything.
+        if self.header.owns(token.grant.root.0) {
+            self.inode(token.grant.root)?.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
+            if token.grant.is_confined() {
+                self.check_in_one_zone(token.grant.root)?;
+            }
+        }
         match self.txn.row::<Token>(&key)? {
             // The operator repeated the call.
             Some(known) if known == *token => return Ok(()),

@@ -46,24 +46,38 @@ impl Apply<'_> {
 
     /// Like [`Apply::drop_name`], but an inode that loses its last name goes to the trash, if the volume has one.
     pub(super) fn remove_name(&mut self, dentry: Dentry, parent: Ino, name: &[u8]) -> Result<Attr, StorageError> {
-        if self.volume.as_ref().is_none_or(|volume| volume.trash_days == 0) || self.holds_uploads(parent)? {
+        if !self.header.owns(dentry.ino.0) {
+            return self.drop_junction(dentry.ino);
+        }
+        if !self.has_trash() || self.holds_uploads(parent)? {
             return self.drop_name(dentry, parent);
         }
         let (ino, time) = (dentry.ino, self.header.time);
-        let mut inode = self.named_inode(ino)?;
+        let inode = self.named_inode(ino)?;
         let is_last = inode.is_directory() || inode.nlink == 1;
-        // One more number is left for the whiteout of a rename.
-        let has_numbers = outcome(self.first_id(self.header.next_ino, LEVELS + 1, LEVELS + 1))?.is_ok();
         if !is_last {
             let attr = self.drop_name(dentry, parent)?;
             self.remember_link(TrashCursor { time, ino }, &LinkRow { parent, name: name.to_vec(), changed: attr.ctime })?;
             return Ok(attr);
         }
-        if !has_numbers || inode.flags.has_any(InodeFlags::TRASH) {
+        if !self.has_numbers_for_trash()? || inode.flags.has_any(InodeFlags::TRASH) {
             return self.drop_name(dentry, parent);
         }
         let home = self.grant.filter(|grant| grant.is_confined()).map_or(parent, |grant| grant.root);
-        self.put_in_trash(ino, &mut inode, &Origin { time, parent, name: name.to_vec(), home })?;
+        self.move_to_trash(ino, inode, &Origin { time, parent, name: name.to_vec(), home })
+    }
+
+    pub(super) fn has_trash(&self) -> bool {
+        self.volume.as_ref().is_some_and(|volume| volume.trash_days > 0)
+    }
+
+    /// One more number is left for the whiteout of a rename.
+    pub(super) fn has_numbers_for_trash(&self) -> Result<bool, StorageError> {
+        Ok(outcome(self.first_id(self.header.next_ino, LEVELS + 1, LEVELS + 1))?.is_ok())
+    }
+
+    pub(super) fn move_to_trash(&mut self, ino: Ino, mut inode: Inode, origin: &Origin) -> Result<Attr, StorageError> {
+        self.put_in_trash(ino, &mut inode, origin)?;
         if let Body::Directory { lease } = &mut inode.body {
             // The holder forgets the lease of a directory that it removes, and would never release it.
             *lease = None;
@@ -102,17 +116,20 @@ impl Apply<'_> {
 
     /// The bin of this owner and the hour of `time`. Makes it if it does not exist.
     fn bin(&mut self, uid: u32, time: LogTime) -> Result<Ino, StorageError> {
-        let top = match reserved::TRASH.directory(&self.txn)? {
-            Some(top) => top,
-            None => {
-                let top = self.new_trash_directory(Ino::ROOT, LISTED_MODE, 0)?;
-                self.txn.put(key::TRASH, encode(&top))?;
-                top
-            }
-        };
+        let top = self.trash_top()?;
         let (name, end) = (hour_name(time), hour_of(time).0.saturating_add(HOUR_US));
         let hour = self.trash_directory((top, name), LogTime(end.saturating_add(HOUR_AFTER_BINS_US)), LISTED_MODE, 0)?;
         self.trash_directory((hour, uid.to_string()), LogTime(end), BIN_MODE, uid)
+    }
+
+    /// The top of the trash. Makes it if it does not exist.
+    pub(super) fn trash_top(&mut self) -> Result<Ino, StorageError> {
+        if let Some(top) = reserved::TRASH.directory(&self.txn)? {
+            return Ok(top);
+        }
+        let top = self.new_trash_directory(Ino::ROOT, LISTED_MODE, 0)?;
+        self.txn.put(key::TRASH, encode(&top))?;
+        Ok(top)
     }
 
     fn trash_directory(

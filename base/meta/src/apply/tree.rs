@@ -85,7 +85,7 @@ impl Apply<'_> {
     }
 
     /// A new inode, with what it inherits from its directory.
-    fn new_inode(&self, (parent, dir): (Ino, &Inode), new: &NewInode, body: Body) -> Inode {
+    pub(super) fn new_inode(&self, (parent, dir): (Ino, &Inode), new: &NewInode, body: Body) -> Inode {
         let NewInode { node, mode, uid, gid, .. } = *new;
         let inherits = dir.mode & SET_GID != 0;
         let mode = match node {

@@ -112,7 +112,16 @@ impl Apply<'_> {
         let key = key::xattr(parent, DEFAULT_ACL);
         let row = self.txn.row::<XattrRow>(&key)?;
         let XattrRow(value) = row.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "a flagged ACL has no row"))?;
-        let acl = stored_acl(&key, &value)?;
+        self.take_default_acl((stored_acl(&key, &value)?, value), ino, inode)
+    }
+
+    /// The same, for a default ACL and its bytes.
+    pub(super) fn take_default_acl(
+        &mut self,
+        (acl, value): (Acl, Vec<u8>),
+        ino: Ino,
+        inode: &mut Inode,
+    ) -> Result<(), StorageError> {
         inode.mode &= acl.over_mode(inode.mode);
         if inode.is_directory() {
             self.put_xattr(ino, inode, DEFAULT_ACL, value)?;

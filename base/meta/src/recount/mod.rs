@@ -6,6 +6,7 @@
 
 mod imports;
 mod names;
+mod parts;
 mod places;
 #[cfg(feature = "test-support")]
 mod plant;
@@ -55,6 +56,7 @@ pub fn recount_within(kv: &dyn KvRead, progress: &dyn Fn(u64), other_names_max: 
     counter.guarded(Counter::check_digest)?;
     counter.count_names(other_names_max)?;
     counter.check_listed_imports()?;
+    counter.check_parts()?;
     counter.count_slices()?;
     counter.guarded(Counter::check_usage)?;
     counter.guarded(Counter::check_quotas)?;

@@ -84,6 +84,7 @@ impl Counter<'_> {
             self.each_from((&first[..], &end[..]), |counter, key, value| {
                 counter.found.inodes += 1;
                 let (ino, inode) = (Ino(key_id(key, 1)?), decode::<Inode>(key, value)?);
+                counter.found.inodes -= u64::from(inode.is_directory() && crate::has_junction(counter.kv, ino)?);
                 counter.check_import(ino, &inode)?;
                 counter.check_inode(ino, &inode, pass.parents(ino, &inode))
             })?;

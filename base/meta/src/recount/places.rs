@@ -41,12 +41,12 @@ impl Place {
 /// The places of directories. `None`: the directory's ancestors lead to no top.
 pub(super) type Places = BTreeMap<Ino, Option<Place>>;
 
-/// The place of a directory that rightly has no entry: the root, a reserved directory, or the holder of a clone.
+/// The place of a directory that rightly has no entry: the root, a reserved directory, the top of a part, or the holder of a clone.
 pub(super) fn top(kv: &dyn KvRead, ino: Ino, inode: &Inode) -> Result<Option<Place>, StorageError> {
     if !inode.is_directory() || inode.parent != Ino::ROOT {
         return Ok(None);
     }
-    if ino == Ino::ROOT || crate::is_clone_holder(kv, ino)? {
+    if ino == Ino::ROOT || crate::is_clone_holder(kv, ino)? || crate::parts::top_row(&kv, ino)?.is_some() {
         return Ok(Some(Place::Files));
     }
     if reserved::TRASH.directory(&kv)? == Some(ino) {

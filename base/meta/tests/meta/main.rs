@@ -23,6 +23,7 @@ mod merge;
 mod model;
 mod namespace;
 mod packs;
+mod parts;
 mod quotas;
 mod recount;
 mod region;

@@ -7,7 +7,7 @@ use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, Verb
 use farshore_types::*;
 
 /// The operations of the entries above `after`, oldest first, and the chunks of their files.
-fn tail(h: &History<Memory>, after: LogIndex) -> (Vec<LostOperation>, Vec<LostChunk>) {
+pub fn tail(h: &History<Memory>, after: LogIndex) -> (Vec<LostOperation>, Vec<LostChunk>) {
     let mut retrace = ReverseReplay::new(&h.header());
     let kv = h.store.read().unwrap();
     let (mut operations, mut chunks) = (vec![], vec![]);
@@ -22,7 +22,7 @@ fn tail(h: &History<Memory>, after: LogIndex) -> (Vec<LostOperation>, Vec<LostCh
     (operations, chunks)
 }
 
-fn text(path: &Option<Vec<u8>>) -> &str {
+pub fn text(path: &Option<Vec<u8>>) -> &str {
     std::str::from_utf8(path.as_deref().unwrap_or_default()).unwrap()
 }
 

@@ -7,7 +7,7 @@ use farshore_types::name::text;
 use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::snapshot::SnapshotChange;
 use farshore_types::{ClusterId, RegionChange, RegionId, VolumeRecord, counted};
-use farshore_wire::admin::AdminCall;
+use farshore_wire::admin::{AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::audit::AuditEvent;
 use farshore_wire::handover::HandoverCall;
 use farshore_wire::size::bytes;
@@ -83,6 +83,17 @@ pub fn of_call_in(state: &State, call: &AdminCall) -> Option<AuditEvent> {
     });
     // The read fails only while the node is stopping.
     describe(call, names.unwrap_or_default())
+}
+
+/// The action and the detail of an extended call that has succeeded; `None` if it has changed nothing, and is no dump.
+pub fn of_extended_call(call: &ExtendedCall, answer: &ExtendedAnswer) -> Option<(&'static str, String)> {
+    Some(match (call, answer) {
+        (_, ExtendedAnswer::Evicted { count: count @ 1.., .. }) => ("trash empty", counted(*count, "entry")),
+        (ExtendedCall::Packing { set: Some(on) }, _) => ("config", format!("packing {}", if *on { "on" } else { "off" })),
+        (ExtendedCall::ZonesAdd { count }, _) => ("zone add", counted(u64::from(*count), "zone")),
+        (ExtendedCall::DumpAt { offset: 0, .. }, _) => ("dump", String::new()),
+        _ => return None,
+    })
 }
 
 fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {

@@ -3,6 +3,7 @@
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
+use farshore_types::zone::PartOp;
 use farshore_types::{AnyOp, ExtendedOp, Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
 use farshore_wire::audit::AuditEvent;
 
@@ -47,6 +48,10 @@ impl Intent {
             let (subject, detail) =
                 (Subject { ino: Ino::ROOT, name: None, path: None }, format!("repack of slice {}", repack.from.pack.id));
             return Some(Intent { action: "write", subject, to: None, detail });
+        }
+        if let AnyOp::Extended(ExtendedOp::Part(PartOp::Spread { directory, on })) = *op {
+            let (subject, detail) = (Subject { ino: directory, name: None, path: None }, if on { "spread" } else { "no spread" });
+            return Some(Intent { action: "setflags", subject, to: None, detail: detail.to_owned() });
         }
         Intent::of_effective(&*op.effective()?)
     }

@@ -1,0 +1,183 @@
+//! The steps in the zone of a junction, and the checks that every operation needs in a volume with several zones.
+
+use crate::apply::op::check_name;
+use crate::apply::rename::MAX_DEPTH;
+use crate::apply::tree::NewInode;
+use crate::apply::{Apply, Fail, MAX_LINKS};
+use crate::change::Touched;
+use crate::inode::{Body, Inode};
+use crate::key;
+use crate::kv::StorageError;
+use crate::parts::{COUNTS, JUNCTIONS, junctions_at, part_key, top_row};
+use crate::row::{Dentry, encode};
+use crate::txn::SharedRead;
+use farshore_types::trash::UPLOADS_NAME;
+use farshore_types::zone::{parse_top_name, spread};
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JournalAction, NewNode, NodeKind, Op, RenameMode, Reply};
+
+/// A name in a directory.
+pub(super) type Place<'a> = (Ino, &'a [u8]);
+/// Directories, and the number of junctions that each of them gains.
+type Gain = (Vec<Ino>, i64);
+
+impl Apply<'_> {
+    pub(super) fn attach(&mut self, parent: Ino, name: &[u8], top: Ino, uid: u32) -> Result<Reply, Fail> {
+        check_name(name)?;
+        if top <= self.other_zone(top)?.root() || self.txn.bytes(&key::inode(top))?.is_some() {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        let (mut directory, way) = (self.directory(parent)?, self.way_up(parent)?);
+        if self.dentry(parent, name)?.is_some() {
+            return Err(ErrorKind::Exists.into());
+        }
+        if directory.nlink >= MAX_LINKS {
+            return Err(ErrorKind::TooManyLinks.into());
+        }
+        if self.is_anchored(&way, Some(((parent, name), top)))? {
+            return Err(ErrorKind::Unsupported.into());
+        }
+        let new = NewInode { node: &NewNode::Directory, mode: 0, uid, gid: 0, number: None, holder: None };
+        let junction = self.new_inode((parent, &directory), &new, Body::Directory { lease: None });
+        // Only the top counts as a used inode.
+        self.put_new_inode(top, &junction)?;
+        self.put_entry(parent, name, Dentry { ino: top, kind: NodeKind::Directory })?;
+        directory.nlink += 1;
+        self.put_modified(parent, directory)?;
+        self.txn.put(&part_key(JUNCTIONS, top), encode(&()))?;
+        self.count_junctions(([vec![top], way].concat(), 1))?;
+        Ok(Reply::Attr(junction.attr(top)))
+    }
+
+    /// Deletes a junction that has lost its name. Programs hold its top open, and the trash takes that.
+    pub(in crate::apply) fn drop_junction(&mut self, ino: Ino) -> Result<Attr, StorageError> {
+        let mut junction = Inode { nlink: 0, ..self.named_inode(ino)? };
+        junction.changed(self.stamp());
+        [key::inode(ino), part_key(JUNCTIONS, ino), part_key(COUNTS, ino)].iter().try_for_each(|key| self.txn.delete(key))?;
+        self.touch(Touched::Inode(ino));
+        Ok(junction.attr(ino))
+    }
+
+    /// Lets `perform` carry out an operation, if it keeps the zones one tree. `junction` is the one that it may make or remove.
+    pub(in crate::apply) fn beside_zones(
+        &mut self,
+        op: &Op,
+        junction: Option<Ino>,
+        perform: impl FnOnce(&mut Self) -> Result<Reply, Fail>,
+    ) -> Result<Reply, Fail> {
+        op.subjects().try_for_each(|ino| self.check_own(ino))?;
+        match op {
+            Op::Journal { action: JournalAction::Lease { ino }, .. } => self.check_unsealed(*ino)?,
+            // A client has already shown a directory that has a number to its program, so that one is made here.
+            Op::Make { parent, name, node: NewNode::Directory, .. }
+            | Op::MakeAs { parent, name, node: NewNode::Directory, ino: None, .. }
+                if junction.is_none() =>
+            {
+                self.check_placement((*parent, name))?
+            }
+            _ => {}
+        }
+        let effective = op.effective();
+        for (parent, _) in effective.names() {
+            self.check_unsealed(parent)?;
+        }
+        let gains = match &*effective {
+            Op::Rmdir { parent, name } => self.plan_removal(*parent, self.subdirectory((*parent, name))?, junction)?,
+            Op::Rename { parent, name, new_parent, new_name, mode } => {
+                self.plan_rename((*parent, name), (*new_parent, new_name), *mode, junction)?
+            }
+            _ => Vec::new(),
+        };
+        // An entry with such a name would take the paths of a part.
+        if let Some(&(Ino::ROOT, name)) = effective.names().last()
+            && parse_top_name(name).is_some()
+            && self.dentry(Ino::ROOT, name)?.is_none()
+        {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        let reply = perform(self)?;
+        gains.into_iter().try_for_each(|gain| self.count_junctions(gain))?;
+        Ok(reply)
+    }
+
+    /// Fails with `Changed` if a new directory belongs in another zone. Where no junction may be, it stays with its parent.
+    fn check_placement(&self, (parent, name): Place) -> Result<(), Fail> {
+        check_name(name)?;
+        let zone = spread(name, self.header.zone_count());
+        let belongs_elsewhere = self.inode(parent)?.flags.has_any(InodeFlags::SPREADS)
+            && zone != self.header.zone()
+            && name != UPLOADS_NAME
+            && self.dentry(parent, name)?.is_none()
+            && !self.is_anchored(&self.way_up(parent)?, Some(((parent, name), zone.root())))?;
+        if belongs_elsewhere { Err(ErrorKind::Changed.into()) } else { Ok(()) }
+    }
+
+    fn subdirectory(&self, (parent, name): Place) -> Result<Option<Ino>, Fail> {
+        check_name(name)?;
+        Ok(self.dentry(parent, name)?.filter(|dentry| dentry.kind == NodeKind::Directory).map(|dentry| dentry.ino))
+    }
+
+    /// Fails with `Changed` unless an operation removes exactly the junction that it may, so its success says that the junction is gone.
+    fn plan_removal(&self, parent: Ino, removed: Option<Ino>, junction: Option<Ino>) -> Result<Vec<Gain>, Fail> {
+        if removed.filter(|ino| !self.header.owns(ino.0)) != junction {
+            return Err(ErrorKind::Changed.into());
+        }
+        junction.iter().map(|_| Ok((self.way_up(parent)?, -1))).collect()
+    }
+
+    fn plan_rename(&self, old: Place, new: Place, mode: RenameMode, junction: Option<Ino>) -> Result<Vec<Gain>, Fail> {
+        let (source, target) = (self.subdirectory(old)?, self.subdirectory(new)?);
+        // Only a directory can replace one, so the rename has its own refusal.
+        if source.is_none() && target.is_some() && mode != RenameMode::Exchange {
+            return Ok(Vec::new());
+        }
+        let replaces = old != new && mode != RenameMode::Exchange && !mode.keeps_target();
+        let moves = [(source, old.0, new), (target.filter(|_| mode == RenameMode::Exchange), new.0, old)];
+        let mut gains = Vec::new();
+        for (moved, from, to) in moves {
+            if let Some(moved) = moved {
+                gains.extend(self.plan_move(moved, from, to)?);
+            }
+        }
+        gains.extend(self.plan_removal(new.0, target.filter(|_| replaces), junction)?);
+        Ok(gains)
+    }
+
+    /// A directory stays in its part, because no zone can tell whether another part lies below it. One in the trash is empty.
+    fn plan_move(&self, moved: Ino, from: Ino, to: Place) -> Result<Vec<Gain>, Fail> {
+        let carried = junctions_at(&self.txn, moved)?.cast_signed();
+        if (carried == 0 && from == to.0) || self.named_inode(from)?.is_trash_directory() {
+            return Ok(Vec::new());
+        }
+        let (left, entered) = (self.way_up(from)?, self.way_up(to.0)?);
+        if self.part_of(&left)? != self.part_of(&entered)? || (carried > 0 && self.is_anchored(&entered, Some((to, moved)))?) {
+            return Err(ErrorKind::Unsupported.into());
+        }
+        Ok(if carried == 0 { Vec::new() } else { vec![(entered, carried), (left, -carried)] })
+    }
+
+    /// The top at which a way up ends; `None` if it leads to the volume's root.
+    fn part_of(&self, way: &[Ino]) -> Result<Option<Ino>, StorageError> {
+        way.last().map_or(Ok(None), |last| Ok(top_row(&self.txn, *last)?.map(|_| *last)))
+    }
+
+    /// A directory and those above it, without the zone's root. Fails beyond [`MAX_DEPTH`], and where no path leads.
+    pub(super) fn way_up(&self, mut at: Ino) -> Result<Vec<Ino>, Fail> {
+        let mut way = Vec::new();
+        while at != Ino::ROOT {
+            let directory = self.inode(at)?;
+            directory.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
+            (!directory.is_removed()).then_some(()).ok_or(ErrorKind::NotFound)?;
+            (way.len() < MAX_DEPTH).then_some(()).ok_or(ErrorKind::InvalidArgument)?;
+            way.push(at);
+            at = directory.parent;
+        }
+        Ok(way)
+    }
+
+    fn count_junctions(&mut self, (directories, gained): Gain) -> Result<(), StorageError> {
+        directories.into_iter().try_for_each(|ino| match junctions_at(&self.txn, ino)?.saturating_add_signed(gained) {
+            0 => self.txn.delete(&part_key(COUNTS, ino)),
+            count => self.txn.put(&part_key(COUNTS, ino), encode(&count)),
+        })
+    }
+}

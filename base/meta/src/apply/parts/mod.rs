@@ -1,0 +1,88 @@
+//! Makes and removes directories that lie in another zone than their parents. [`crate::parts`] describes the rows.
+//!
+//! A zone cannot read another's state, so it trusts a session to say what it has done there. Only sessions that may write everywhere in
+//! the volume get that trust. Whatever they say, a top that has content is never removed.
+
+mod anchors;
+mod junctions;
+mod tops;
+
+use super::{Apply, Fail};
+use crate::change::Touched;
+use crate::parts::{SPREADING, obstacle, part_key};
+use crate::row::{Window, encode};
+use farshore_types::zone::{PartOp, ZoneId};
+use farshore_types::{Access, ErrorKind, Ino, InodeFlags, Op, Reply, SessionId};
+
+impl Apply<'_> {
+    pub(super) fn part_op(&mut self, session: SessionId, op: &PartOp, window: &mut Window) -> Result<Reply, Fail> {
+        let only_adds = matches!(op, PartOp::MakeTop { .. } | PartOp::Attach { .. } | PartOp::Release { .. });
+        let access = self.grant.filter(|grant| !grant.is_confined()).map(|grant| grant.access);
+        if !matches!((access, only_adds), (Some(Access::ReadWrite), _) | (Some(Access::Append), true)) {
+            return Err(ErrorKind::Denied.into());
+        }
+        if self.header.zone_count() < 2 {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        match op {
+            PartOp::MakeTop { parent, inherited, mode, uid, gid } => {
+                self.make_top(session, *parent, inherited, (*mode, *uid, *gid))
+            }
+            PartOp::Attach { parent, name, top, uid } => {
+                let mkdir = op.effective().ok_or(ErrorKind::InvalidArgument)?;
+                self.guarded(session, &mkdir, Some(*top), |apply| apply.attach(*parent, name, *top, *uid))
+            }
+            PartOp::Seal { top, parent, name } => self.seal(session, *top, *parent, name),
+            PartOp::Detach { top, op: op @ (Op::Rmdir { .. } | Op::Rename { .. }) } => {
+                self.guarded(session, op, Some(*top), |apply| apply.dispatch(session, op, window))
+            }
+            PartOp::Detach { .. } => Err(ErrorKind::InvalidArgument.into()),
+            PartOp::Release { top, has_junction } => self.release_top(*top, session, *has_junction),
+            PartOp::Spread { directory, on } => self.set_spread(*directory, *on),
+            PartOp::Revive { top, parent } => self.revive(session, *top, *parent),
+        }
+    }
+
+    fn set_spread(&mut self, ino: Ino, on: bool) -> Result<Reply, Fail> {
+        self.check_own(ino)?;
+        self.check_unleased(ino, self.session)?;
+        let mut directory = self.directory(ino)?;
+        if on && self.is_anchored(&self.way_up(ino)?, None)? {
+            return Err(ErrorKind::Unsupported.into());
+        }
+        let key = part_key(SPREADING, ino);
+        if on { self.txn.put(&key, encode(&())) } else { self.txn.delete(&key) }?;
+        directory.flags.set(InodeFlags::SPREADS, on);
+        directory.changed(self.stamp());
+        self.put_inode(ino, &directory)?;
+        self.touch(Touched::Inode(ino));
+        self.tell_holder(ino)?;
+        Ok(Reply::Attr(directory.attr(ino)))
+    }
+
+    /// Refuses to change a junction, or the root of a further zone.
+    fn check_own(&self, ino: Ino) -> Result<(), ErrorKind> {
+        if ZoneId::of_id(ino.0) == self.header.zone() { Ok(()) } else { Err(ErrorKind::Protected) }
+    }
+
+    /// The zone of an inode that must lie in another one. [`Ino::ROOT`] means the volume's root here.
+    fn other_zone(&self, ino: Ino) -> Result<ZoneId, ErrorKind> {
+        let zone = ZoneId::of_id(ino.0);
+        if zone != self.header.zone() && zone.0 < self.header.zone_count() { Ok(zone) } else { Err(ErrorKind::InvalidArgument) }
+    }
+
+    pub(super) fn check_zones_possible(&self) -> Result<(), Fail> {
+        obstacle(&self.txn)?.map_or(Ok(()), |_| Err(ErrorKind::Unsupported.into()))
+    }
+
+    /// Makes the directories in which clients show the trash and the snapshots of the further zones. That waits for the first session
+    /// that joins one, because a load needs a volume that has issued no number.
+    pub(super) fn make_reserved_directories(&mut self) -> Result<(), Fail> {
+        let root = self.inode(Ino::ROOT)?;
+        if self.first_id(self.header.next_ino, 2, 2).is_ok() {
+            self.trash_top()?;
+            self.snapshots_directory(&root)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,82 @@
+//! A directory that lies in another zone than its parent is the *top* of a *part*. A *junction* with the same inode number has its name.
+//!
+//! A client makes or removes such a directory in three steps of one session: it takes a *hold* on the top, changes the junction, and
+//! releases the hold. The second step decides. So every junction has its top at every cut, and a top without one is empty and unseen.
+
+use super::ZoneId;
+use crate::{Ino, NewNode, Op};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PartOp {
+    /// In the top's zone: makes a directory as if in `parent`, and holds it. Answers with its attributes.
+    MakeTop { parent: Ino, inherited: Inherited, mode: u16, uid: u32, gid: u32 },
+    /// In the parent's zone: gives a held top its name. `uid` is the top's owner, for the audit log.
+    Attach { parent: Ino, name: Vec<u8>, top: Ino, uid: u32 },
+    /// In the top's zone: checks that the top may be removed, and holds it. Until the release, adding a name fails with `Leased`.
+    /// The trash remembers `parent` and `name`, which are the junction's.
+    Seal { top: Ino, parent: Ino, name: Vec<u8> },
+    /// In the parent's zone: an `Rmdir` or a `Rename` that may remove the junction of this sealed top. Without that, such an operation
+    /// fails with `Changed`.
+    Detach { top: Ino, op: Op },
+    /// In the top's zone: ends the session's hold, and removes a top that has no junction.
+    Release { top: Ino, has_junction: bool },
+    /// Sets or clears [`crate::InodeFlags::SPREADS`], and answers with the directory.
+    Spread { directory: Ino, on: bool },
+    /// In the top's zone: takes a directory out of the trash as a sealed top, for a junction in `parent`. Without one it goes back.
+    Revive { top: Ino, parent: Ino },
+}
+
+impl PartOp {
+    /// The operation that programs see in this step, if it is the one that decides.
+    pub fn effective(&self) -> Option<Cow<'_, Op>> {
+        match self {
+            &PartOp::Attach { parent, ref name, uid, .. } => {
+                Some(Cow::Owned(Op::Make { parent, name: name.clone(), node: NewNode::Directory, mode: 0, uid, gid: 0 }))
+            }
+            PartOp::Detach { op, .. } => Some(Cow::Borrowed(op)),
+            PartOp::MakeTop { .. }
+            | PartOp::Seal { .. }
+            | PartOp::Release { .. }
+            | PartOp::Spread { .. }
+            | PartOp::Revive { .. } => None,
+        }
+    }
+}
+
+/// What a new directory takes from its parent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inherited {
+    /// The parent's group, if the parent has the set-group-ID bit.
+    pub gid: Option<u32>,
+    pub default_acl: Option<Vec<u8>>,
+}
+
+/// What a zone answers for the parent of a top, which only the zone `above` knows. It is the number of no inode.
+pub fn parent_in(above: ZoneId) -> Ino {
+    Ino(above.counters().start)
+}
+
+/// The inverse of [`parent_in`]; `None` for the number of an inode.
+pub fn zone_of_parent(answer: Ino) -> Option<ZoneId> {
+    Some(ZoneId::of_id(answer.0)).filter(|zone| parent_in(*zone) == answer)
+}
+
+/// The zone of a new subdirectory of a directory that spreads them over `count` zones. Apply depends on it, so it never changes.
+pub fn spread(name: &[u8], count: u16) -> ZoneId {
+    // Names that differ only in their last digit go to neighbouring zones. The prime keeps long names from overflowing.
+    let hash = name.iter().fold(0u64, |hash, byte| (hash * 257 + u64::from(*byte)) % 2_147_483_647);
+    ZoneId((hash % u64::from(count.max(1))) as u16)
+}
+
+/// The first name of the paths in a part, as its own zone knows them. No program sees it. `above` is the zone of its junction.
+pub fn top_name(above: ZoneId, top: Ino) -> Vec<u8> {
+    format!("@{above}-{top}").into_bytes()
+}
+
+/// The inverse of [`top_name`].
+pub fn parse_top_name(name: &[u8]) -> Option<(ZoneId, Ino)> {
+    let (above, top) = str::from_utf8(name).ok()?.strip_prefix('@')?.split_once('-')?;
+    Some((ZoneId(above.parse().ok()?), Ino(top.parse().ok()?))).filter(|(above, top)| top_name(*above, *top) == name)
+}

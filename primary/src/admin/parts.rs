@@ -1,0 +1,58 @@
+//! Answers the calls by which tools find their way between zones. Every path here is one within the called zone.
+
+use super::{Admin, Failure};
+use farshore_meta::PartRole;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::{Ino, Query, QueryReply};
+use farshore_wire::admin::ExtendedAnswer;
+use farshore_wire::zone::{PartPage, TopView};
+
+/// Most directories of a page.
+const PAGE_PARTS: usize = 1024;
+/// Most inodes whose paths one call asks for, and most names that it reads for them.
+const PATHS_MAX: usize = 16 * PAGE_PARTS;
+const PATH_NAMES: usize = 1 << 22;
+
+impl Admin {
+    pub(super) fn parts(&self, after: Option<Ino>) -> Result<ExtendedAnswer, Failure> {
+        Ok(ExtendedAnswer::Parts(self.state.read(|kv| page(kv, after))?))
+    }
+
+    pub(super) fn paths(&self, inos: Vec<Ino>) -> Result<ExtendedAnswer, Failure> {
+        if inos.len() > PATHS_MAX {
+            return Err(Failure::Message(format!("ask for at most {PATHS_MAX} paths at once")));
+        }
+        let inos = inos.into_iter().collect();
+        let paths = self.state.read(|kv| farshore_meta::paths_of(kv, &inos, PATH_NAMES))?;
+        Ok(ExtendedAnswer::Paths { paths: paths.into_iter().collect() })
+    }
+
+    pub(super) fn resolve(&self, path: Vec<u8>) -> Result<ExtendedAnswer, Failure> {
+        self.reach(&path).map(|(found, rest)| ExtendedAnswer::Resolved { ino: found.ino, rest })
+    }
+
+    /// Refuses `what` for a directory whose tree has a junction.
+    pub(super) fn check_in_one_zone(&self, directory: Ino, what: &str) -> Result<(), Failure> {
+        if self.state.read(|kv| farshore_meta::spans_zones(kv, directory))? { Err(spanning(what)) } else { Ok(()) }
+    }
+}
+
+pub(super) fn spanning(what: &str) -> Failure {
+    Failure::Message(format!("{what} cannot span zones; name a directory whose tree lies in one zone (see `farshore zone list`)"))
+}
+
+fn page(kv: &dyn KvRead, after: Option<Ino>) -> Result<PartPage, StorageError> {
+    let found = farshore_meta::parts(kv, after, PAGE_PARTS)?;
+    let mut page = PartPage { next: found.get(PAGE_PARTS - 1).map(|(ino, _)| *ino), ..PartPage::default() };
+    for (ino, role) in found {
+        match role {
+            PartRole::Top { above, is_held } => page.tops.push(TopView { ino, above, is_held }),
+            PartRole::Junction => page.junctions.push(ino),
+            PartRole::Spreading => {
+                let answer = farshore_meta::query(kv, &Query::GetAttr { ino })?;
+                page.spreading.extend(matches!(answer, Ok(QueryReply::Attr(attr)) if attr.nlink > 0).then_some(ino));
+            }
+        }
+    }
+    Ok(page)
+}
