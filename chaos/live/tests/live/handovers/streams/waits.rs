@@ -67,6 +67,32 @@ fn law_34_one_round_trip_serves_a_tree_and_writers_wait_once_and_go_on_through_a
     assert_eq!(flip.run("cat file"), "alone");
 }
 
+/// One mount makes a path in a promised directory, and waits for the mirror. Another one writes through it meanwhile, and must wait too.
+#[test]
+fn law_34_a_file_that_was_closed_through_a_new_path_is_never_missing_at_a_far_mount() {
+    fuse::require_fuse();
+    let world = World::start_apart_with(SINGLE, "", LineSpec { delay: Duration::from_millis(150), ..LineSpec::default() });
+    let [mut maker, mut writer, mut far] = [("maker", PRIMARY), ("writer", PRIMARY), ("far", MIRROR)]
+        .map(|(name, region)| Site::new(&world, name, region, &["--metadata-cache=0"]));
+    for make in ["mkdir $tree/new", "mv $tree-aside $tree/new"] {
+        wait_for("a write that waits under a promise", UNDISTURBED_WITHIN, || {
+            let tree = maker.run("tree=$(mktemp -d trees-XXXXXX)/tree; mkdir $tree $tree-aside; echo $tree");
+            world.wait_recoverable();
+            far.wait_reading(IN_REGION);
+            let mut look = || far.run(&format!("test ! -e {tree}/first && test ! -e {tree}/second"));
+            look();
+            let before = (marks(&world), holds(&world));
+            look();
+            let is_promised = marks(&world) == before.0;
+            maker.run(&format!("{make} > /dev/null 2>&1 &"));
+            writer.run(&format!("until test -d {tree}/new; do :; done; : > {tree}/new/file"));
+            assert!(!far.fails(&format!("test -f {tree}/new/file")), "after `{make}`");
+            maker.run("wait $!");
+            (is_promised && holds(&world) >= before.1 + 2).then_some(())
+        });
+    }
+}
+
 fn compile(site: &mut Site<'_>, tree: &str) -> String {
     site.run(&format!("(cd {tree} && {COMPILE})"))
 }
