@@ -8,6 +8,7 @@
 //! its lease while it makes progress, however slow, and while it waits for one of the worker's own limits. The worker drops a task that has
 //! stalled for a whole lease, on this machine's clock (law 6), and reports nothing, since another worker may have the task by then.
 //!
+//! `zones` starts a session for each zone of a cluster. All of them share the worker's limits of bandwidth and memory.
 //! `session` keeps the stream, `running` the tasks, and `target` the limit of each bucket. `task` does the work, and `meter` adds up what
 //! copies move. `by_service` leaves a copy and its checksum to the service that has both buckets.
 
@@ -20,6 +21,7 @@ mod target;
 mod task;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 use crate::buckets::health::{self, Watched};
 use crate::buckets::stores::Stores;
@@ -28,6 +30,7 @@ use crate::counters::Counters;
 use crate::error::ConnectError;
 use farshore_macros::boxed;
 use farshore_objects::Bandwidth;
+use farshore_types::zone::ZoneId;
 use farshore_types::{ClusterId, RegionRecord, SessionInfo, VolumeRecord};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +49,7 @@ pub const DEFAULT_SLOTS: u32 = 128;
 /// The bounds of a worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerOptions {
-    /// Most concurrent tasks on one bucket, for each cluster. The adaptive limit gets this high only if throughput gains from it.
+    /// Most concurrent tasks on one bucket, for each zone of each cluster. The adaptive limit gets this high only if throughput gains from it.
     pub slots: u32,
     /// Bytes a second that are read from buckets, and as many that are written; `None`: no bound.
     pub bandwidth: Option<u64>,
@@ -123,12 +126,14 @@ impl Worker {
                 let session = session::WorkerSession {
                     identity: config.identity.clone(),
                     volume,
+                    zone: ZoneId::FIRST,
+                    zones: Default::default(),
                     nodes,
                     info,
                     slots: options.slots,
                     tasks,
                 };
-                running.entry(cluster).or_insert_with(|| sessions.spawn(session.run(shutdown.clone())));
+                running.entry(cluster).or_insert_with(|| sessions.spawn(zones::serve_all(session, shutdown.clone())));
             }
             tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => break,

@@ -1,12 +1,13 @@
-//! A worker's stream with one cluster. The worker sends its capacity, receives leases, reports the progress of its tasks, and sends
-//! completions in batches.
+//! A worker's stream with one zone of a cluster. The worker sends its capacity, receives leases, reports the progress of its tasks, and
+//! sends completions in batches.
 
 use super::running::{Ended, RESULTS_MAX, RunningTasks};
 use super::task::Tasks;
-use crate::buckets::health::Watched;
-use crate::buckets::stores::Stores;
+use super::zones::KnownZones;
+use crate::buckets::health::{Reports, Watched};
 use crate::session::link::{self, Finder, Link, frame};
-use farshore_types::SessionInfo;
+use farshore_types::zone::ZoneId;
+use farshore_types::{Rank, SessionInfo};
 use farshore_wire::encode;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::Arc;
@@ -24,9 +25,12 @@ const TICK: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// One worker's session.
+#[derive(Clone)]
 pub(super) struct WorkerSession {
     pub identity: farshore_wire::tls::Identity,
     pub volume: String,
+    pub zone: ZoneId,
+    pub zones: KnownZones,
     pub nodes: Vec<String>,
     pub info: SessionInfo,
     pub slots: u32,
@@ -46,7 +50,7 @@ impl WorkerSession {
     /// after a drain, because the stream also reports the health of the buckets.
     pub async fn run(self, mut shutdown: watch::Receiver<bool>) {
         let mut finder = Finder::new(self.nodes.clone());
-        let group = self.tasks.record.group.0;
+        let (name, group, mut named) = (self.zone.group_name(&self.volume), self.tasks.record.group.0, Vec::new());
         let (running, ended, listed) = RunningTasks::new(self.tasks.clone(), self.slots);
         let ends_when_drained = self.info.mount.is_empty();
         let mut work = Work { running, ended, listed, ends_when_drained };
@@ -54,9 +58,13 @@ impl WorkerSession {
             if ends_when_drained && self.tasks.is_drained.load(Ordering::Relaxed) {
                 return;
             }
+            // All nodes of a further zone may have been replaced while it could not be reached.
+            if std::mem::replace(&mut named, self.zones.nodes_of(self.zone)) != named {
+                finder.learn(&named);
+            }
             let node = finder.node();
             // The hello names no rank: a cluster that has not reached the newest epoch needs its copies all the more.
-            let mut hello = link::hello(&self.volume, group, link::new_session_id(), v1::hello::Kind::Worker, encode(&self.info));
+            let mut hello = link::hello(&name, group, link::new_session_id(), v1::hello::Kind::Worker, encode(&self.info));
             hello.region = Some(self.tasks.stores.reports(Watched::All).region());
             let opened = tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => return,
@@ -66,7 +74,7 @@ impl WorkerSession {
                 Ok(link) => {
                     finder.served();
                     finder.learn(&link.welcome.nodes);
-                    let end = serve(link, &mut finder, &mut work, &self.tasks.stores, shutdown.clone()).await;
+                    let end = serve(link, &mut finder, &mut work, &self, shutdown.clone()).await;
                     work.running.unlease();
                     match end {
                         None => return,
@@ -74,7 +82,7 @@ impl WorkerSession {
                     }
                 }
                 Err(error) => {
-                    tracing::debug!(volume = self.volume, "no worker's session: {}", error.text(&node));
+                    tracing::debug!(volume = name, "no worker's session: {}", error.text(&node));
                     finder.not_opened(&error)
                 }
             };
@@ -84,6 +92,21 @@ impl WorkerSession {
             }
         }
     }
+
+    /// Takes the volume's record and the nodes of the zones, for both of which only zone 0 is trusted.
+    fn learn(&self, (rank, record): (Rank, &[u8]), zones: &[v1::ZoneNodes], reports: &mut Reports) {
+        if self.zone.is_first() {
+            self.tasks.stores.on_volume_record(rank, record, reports);
+            self.zones.learn(zones);
+        }
+    }
+
+    fn renewal(&self, reports: &mut Reports) -> v1::Renew {
+        if let Some(record) = self.tasks.stores.record().filter(|_| !self.zone.is_first()) {
+            reports.follow(&record.regions);
+        }
+        reports.renewal()
+    }
 }
 
 /// Executes tasks until the stream ends. Returns `None` if the worker is to stop, else the leader if the node named one.
@@ -91,13 +114,13 @@ async fn serve(
     mut link: Link,
     finder: &mut Finder,
     work: &mut Work,
-    stores: &Arc<Stores>,
+    session: &WorkerSession,
     mut shutdown: watch::Receiver<bool>,
 ) -> Option<Option<String>> {
     let Work { running, ended, listed, ends_when_drained } = work;
-    let mut reports = stores.reports(Watched::All);
+    let mut reports = session.tasks.stores.reports(Watched::All);
     let rank = link::rank(&link.welcome);
-    stores.on_volume_record(rank, &link.welcome.volume, &mut reports);
+    session.learn((rank, &link.welcome.volume), &link.welcome.zones, &mut reports);
     let mut renew = link.renewals();
     let mut ticker = tokio::time::interval(TICK);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -126,7 +149,7 @@ async fn serve(
                     Some(Recv::Revoked(revoked)) => running.revoke(&revoked.tasks),
                     Some(Recv::Nodes(nodes)) => {
                         finder.learn(&nodes.addresses);
-                        stores.on_volume_record(rank, &nodes.volume, &mut reports);
+                        session.learn((rank, &nodes.volume), &nodes.zones, &mut reports);
                     }
                     Some(Recv::Refused(refused)) => break Some(Some(refused.leader)),
                     _ => {}
@@ -151,7 +174,7 @@ async fn serve(
                     outgoing = Some(frame(Send::Progress(progress)));
                 }
             }
-            _ = renew.tick(), if idle => outgoing = Some(frame(Send::Renew(reports.renewal()))),
+            _ = renew.tick(), if idle => outgoing = Some(frame(Send::Renew(session.renewal(&mut reports)))),
             () = reports.changed() => renew.reset_immediately(),
         }
     };
