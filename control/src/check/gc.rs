@@ -2,7 +2,8 @@
 //! lease deletions to workers by their usual rules (laws 14, 17), and this operation supplies workers and waits.
 
 use super::juicefs::{Unadopted, was_loaded};
-use super::{SILENT_MAX, not_compared, recount, repair};
+use super::zones::recount_all;
+use super::{Repairs, SILENT_MAX, not_compared};
 use crate::observe::Observer;
 use crate::progress::Unit;
 use crate::{Deployment, Error};
@@ -14,7 +15,7 @@ use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall}
 use farshore_wire::admin_client::unexpected;
 use farshore_wire::garbage::{Garbage, GarbageCursor, GarbagePage, Holder};
 use farshore_wire::view::{Amount, FullSyncView};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use serde::Serialize;
 use std::ops::Range;
 use std::time::Duration;
@@ -76,8 +77,9 @@ impl Deployment {
         delete: bool,
     ) -> Result<(Collected, PackTotals, Vec<String>), Error> {
         let observer = self.observer(volume)?;
-        let (run, first) = recount(&self.context, &observer).await?;
-        let repaired = if delete { repair(&self.context, &observer, (run, &first), true).await? } else { None };
+        let zones = self.for_volume(volume)?.zones().await?;
+        let (first, repaired) = recount_all(&zones, delete.then_some(Repairs::Leaks)).await?;
+        let zones = zones.iter().map(|zone| zone.observer(None)).collect::<Result<Vec<_>, _>>()?;
         let counted = repaired.unwrap_or(first);
         let is_sound = !counted.index_is_broken;
         let (listings, mut errors) = if is_sound {
@@ -96,8 +98,9 @@ impl Deployment {
         let workers = if delete && is_sound { Some(self.begin_heal(volume).await?) } else { None };
         let queues = observer.topology().regions().iter().map(|region| {
             let listing = listings.iter().find(|listing| listing.region == region.name);
-            let silent_max = if listing.is_some() { SILENT_MAX } else { UNLISTED_SILENT_MAX };
-            Queue { deployment: self, observer: &observer, region, is_loaded, silent_max }.collect(listing, delete)
+            let silent_max = if listing.is_some() || !is_sound { SILENT_MAX } else { UNLISTED_SILENT_MAX };
+            Queue { deployment: self, volume: observer.volume(), zones: &zones, region, is_loaded, silent_max }
+                .collect(listing, delete)
         });
         let (mut regions, mut unadopted) = (vec![], vec![]);
         for outcome in join_all(queues).await {
@@ -121,12 +124,23 @@ impl Deployment {
 /// The deletion queue of one region.
 struct Queue<'a> {
     deployment: &'a Deployment,
-    observer: &'a Observer,
+    volume: &'a str,
+    /// Each zone keeps its own part of the queue.
+    zones: &'a [Observer],
     region: &'a RegionSpec,
     /// Whether the volume may have blocks of JuiceFS.
     is_loaded: bool,
     /// How long the cluster that keeps the queue may be silent.
     silent_max: Duration,
+}
+
+/// The blocks of a queue that were dropped up to some point.
+#[derive(Default)]
+struct Dropped {
+    garbage: Garbage,
+    /// That point in each zone.
+    through: Vec<LogIndex>,
+    lease_seconds: u64,
 }
 
 /// What has become of one region's queue.
@@ -147,7 +161,7 @@ impl Queue<'_> {
             Some(bucket) => Some((bucket.own_blocks().await?, bucket)),
             None => None,
         };
-        let first = self.read(None).await?;
+        let first = self.read(&[]).await?;
         let garbage = if waits { self.drained(&first).await? } else { first.garbage.clone() };
         let (before, after) = (first.garbage.dropped, garbage.dropped);
         let mut deleted = decrease(before, after);
@@ -159,7 +173,7 @@ impl Queue<'_> {
         // A dry run counts the objects of dropped blocks among the unknown ones.
         let unknown_objects = listing.map(|listing| listing.unknown.saturating_sub(if delete { 0 } else { before.blocks }));
         let (garbage, is_unadopted) = match foreign {
-            Some(ids) => self.read_own(first.through, ids).await?.map_or((garbage, true), |own| (own, false)),
+            Some(ids) => self.read_own(&first.through, ids).await?.map_or((garbage, true), |own| (own, false)),
             None => (garbage, false),
         };
         let region = self.region.name.clone();
@@ -172,8 +186,8 @@ impl Queue<'_> {
 
     /// The region's bucket, if blocks of JuiceFS stay in it. Tells the operator so.
     async fn unadopted(&self) -> Option<Unadopted<'_>> {
-        let found = Unadopted::of(self.deployment, self.region, self.observer.volume()).await;
-        let (region, volume) = (&self.region.name, self.observer.volume());
+        let found = Unadopted::of(self.deployment, self.region, self.volume).await;
+        let (region, volume) = (&self.region.name, self.volume);
         self.deployment.context.note(&match &found {
             Ok(None) => return None,
             Ok(Some(_)) => format!("{region}: the objects of JuiceFS stay until `farshore adopt {volume}`"),
@@ -183,7 +197,7 @@ impl Queue<'_> {
     }
 
     /// Waits while the blocks of `first` are deleted. Later drops are left out, so that the wait ends on a busy volume too.
-    async fn drained(&self, first: &GarbagePage) -> Result<Garbage, Error> {
+    async fn drained(&self, first: &Dropped) -> Result<Garbage, Error> {
         let what = format!("the deletions in {}", self.region.name);
         let progress = self.deployment.context.task(&what, Unit::Steps, Some(first.garbage.dropped.blocks));
         let wait = self.deployment.context.wait(what, self.deployment.context.limit(Duration::MAX));
@@ -191,7 +205,7 @@ impl Queue<'_> {
         let (mut garbage, mut moved) = (first.garbage.clone(), Instant::now());
         while moved.elapsed() < patience(&garbage, lease) {
             wait.pause(reason(&garbage, lease), POLL_EVERY).await?;
-            let now = self.read(Some(first.through)).await?.garbage;
+            let now = self.read(&first.through).await?.garbage;
             if (now.dropped, now.free) != (garbage.dropped, garbage.free) {
                 moved = Instant::now();
             }
@@ -202,10 +216,22 @@ impl Queue<'_> {
     }
 
     /// Adds up all pages of the queue, of the blocks that were dropped up to `through`, or else up to now.
-    async fn read(&self, through: Option<LogIndex>) -> Result<GarbagePage, Error> {
-        let mut all = self.page(through, None).await?;
+    async fn read(&self, through: &[LogIndex]) -> Result<Dropped, Error> {
+        let reads: Vec<_> =
+            self.zones.iter().enumerate().map(|(at, zone)| self.read_zone(zone, through.get(at).copied())).collect();
+        let mut all = Dropped::default();
+        for page in try_join_all(reads).await? {
+            all.garbage.absorb(page.garbage);
+            all.through.push(page.through);
+            all.lease_seconds = page.lease_seconds;
+        }
+        Ok(all)
+    }
+
+    async fn read_zone(&self, zone: &Observer, through: Option<LogIndex>) -> Result<GarbagePage, Error> {
+        let mut all = self.page(zone, through, None).await?;
         while all.next.is_some() {
-            let page = self.page(Some(all.through), all.next).await?;
+            let page = self.page(zone, Some(all.through), all.next).await?;
             all.garbage.absorb(page.garbage);
             all.next = page.next;
         }
@@ -213,13 +239,13 @@ impl Queue<'_> {
     }
 
     /// The same without the slices of JuiceFS. `None` if the nodes are of a release that cannot leave them out.
-    async fn read_own(&self, through: LogIndex, foreign: Range<u64>) -> Result<Option<Garbage>, Error> {
-        let (mut all, mut after) = (Garbage::default(), None);
-        loop {
+    async fn read_own(&self, through: &[LogIndex], foreign: Range<u64>) -> Result<Option<Garbage>, Error> {
+        let (mut all, mut at, mut after) = (Garbage::default(), 0, None);
+        while let Some(zone) = self.zones.get(at) {
             let region = self.region.nodes.is_empty().then(|| self.region.name.clone());
-            let call = ExtendedCall::OwnGarbage { region, through: Some(through), after, foreign: foreign.clone() };
+            let call = ExtendedCall::OwnGarbage { region, through: Some(through[at]), after, foreign: foreign.clone() };
             let wait = self.deployment.context.wait_for_answer(self.keeper(), self.silent_max);
-            let page = match wait.retry(|| self.observer.ask_keeper_extended(self.region, &call)).await {
+            let page = match wait.retry(|| zone.ask_keeper_extended(self.region, &call)).await {
                 Ok(ExtendedAnswer::OwnGarbage(page)) => page,
                 Ok(other) => return Err(unexpected(&self.region.name, &other).into()),
                 Err(error) if error.is_unknown_call() => return Ok(None),
@@ -227,19 +253,18 @@ impl Queue<'_> {
             };
             all.absorb(page.garbage);
             after = page.next;
-            if after.is_none() {
-                return Ok(Some(all));
-            }
+            at += usize::from(after.is_none());
         }
+        Ok(Some(all))
     }
 
     fn keeper(&self) -> String {
         format!("the cluster that keeps the ledger of {}", self.region.name)
     }
 
-    async fn page(&self, through: Option<LogIndex>, after: Option<GarbageCursor>) -> Result<GarbagePage, Error> {
+    async fn page(&self, zone: &Observer, through: Option<LogIndex>, after: Option<GarbageCursor>) -> Result<GarbagePage, Error> {
         let wait = self.deployment.context.wait_for_answer(self.keeper(), self.silent_max);
-        let ask = || self.observer.ask_keeper(self.region, move |region| AdminCall::Garbage { region, through, after });
+        let ask = || zone.ask_keeper(self.region, move |region| AdminCall::Garbage { region, through, after });
         match wait.retry(ask).await? {
             AdminAnswer::Garbage(page) => Ok(page),
             other => Err(unexpected(&self.region.name, &other).into()),

@@ -5,6 +5,7 @@
 mod gc;
 mod juicefs;
 mod packs;
+mod zones;
 
 pub use gc::{Collected, RegionGarbage};
 
@@ -71,8 +72,8 @@ impl Deployment {
     #[boxed]
     pub async fn fsck(&self, options: &FsckOptions) -> Result<Checked, Error> {
         let observer = self.observer(options.volume.as_deref())?;
-        let (run, metadata) = recount(&self.context, &observer).await?;
-        let after_repair = if options.repair { repair(&self.context, &observer, (run, &metadata), false).await? } else { None };
+        let zones = self.for_volume(options.volume.as_deref())?.zones().await?;
+        let (metadata, after_repair) = zones::recount_all(&zones, options.repair.then_some(Repairs::All)).await?;
         let mut checked =
             Checked { volume: observer.volume().to_owned(), metadata, after_repair, regions: vec![], errors: vec![] };
         if !options.metadata_only && !checked.latest().index_is_broken {
@@ -142,14 +143,21 @@ async fn recount(context: &Context, observer: &Observer) -> Result<(Uuid, Recoun
     }
 }
 
+/// Which faults a repair corrects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repairs {
+    All,
+    Leaks,
+}
+
 /// Repairs and recounts, until nothing is left that a repair corrects. Returns the last recount; `None` if there was nothing to correct.
 async fn repair(
     context: &Context,
     observer: &Observer,
     (mut run, first): (Uuid, &Recount),
-    leaks_only: bool,
+    repairs: Repairs,
 ) -> Result<Option<Recount>, Error> {
-    let mut latest: Option<Recount> = None;
+    let (mut latest, leaks_only) = (None::<Recount>, repairs == Repairs::Leaks);
     for _ in 0..REPAIRS_MAX {
         let faults = &latest.as_ref().unwrap_or(first).faults;
         if !faults.iter().any(|fault| fault.repairable && (!leaks_only || fault.kind == FaultKind::Leak)) {

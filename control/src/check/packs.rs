@@ -43,27 +43,44 @@ impl Deployment {
     /// Adds up the packs of a volume; `None` means the first volume.
     #[boxed]
     pub async fn packs(&self, volume: Option<&str>) -> Result<PackTotals, Error> {
-        Ok(survey(&self.for_volume(volume)?).await?.totals)
+        let mut totals = PackTotals::default();
+        for zone in self.for_volume(volume)?.zones().await? {
+            add(&mut totals, survey(&zone).await?.totals);
+        }
+        Ok(totals)
     }
 
     /// Returns the totals when the replaced packs are dropped. It needs the key of an encrypted volume only if a pack has dead bytes.
     #[boxed]
     pub(super) async fn repack(&self, volume: Option<&str>) -> Result<PackTotals, Error> {
-        let part = self.for_volume(volume)?;
-        let found = settled(&part).await?;
+        let (part, mut totals) = (self.for_volume(volume)?, PackTotals::default());
+        for zone in part.zones().await? {
+            add(&mut totals, part.repack_zone(&zone).await?);
+        }
+        Ok(totals)
+    }
+
+    async fn repack_zone(&self, zone: &Deployment) -> Result<PackTotals, Error> {
+        let found = settled(zone).await?;
         if found.sparse == 0 {
             return Ok(found.totals);
         }
-        let config = connect::config(&part, part.volume(None)?, &ClientOptions::default()).await?;
+        let config = connect::config(self, self.volume(None)?, &ClientOptions::default()).await?;
         let client = connect::connect(&self.context, ClientConfig { background_jobs: false, ..config })
             .await
             .map_err(|error| Error { what: format!("nothing was repacked: {}", error.what), ..error })?;
-        let outcome = repack_all(&part, &client, found).await;
+        let outcome = repack_all(zone, &client, found).await;
         if let Err(error) = client.shutdown().await {
             tracing::warn!("the session that has repacked was not closed: {error}");
         }
         outcome
     }
+}
+
+fn add(sum: &mut PackTotals, more: PackTotals) {
+    sum.packs += more.packs;
+    sum.bytes += more.bytes;
+    sum.dead_bytes += more.dead_bytes;
 }
 
 /// Only the failures of the last pass count, because each pass tries the packs that are left.
@@ -130,9 +147,7 @@ async fn survey(part: &Deployment) -> Result<Survey, Error> {
     let (mut found, mut after) = (Survey::default(), None);
     loop {
         let PackPage { totals, sparse, next, .. } = page(part, after).await?;
-        found.totals.packs += totals.packs;
-        found.totals.bytes += totals.bytes;
-        found.totals.dead_bytes += totals.dead_bytes;
+        add(&mut found.totals, totals);
         found.sparse += sparse.len() as u64;
         found.last_sparse = sparse.last().map(|last| last.pack.id).or(found.last_sparse);
         // A page counts the dead bytes of a pack that is being repacked, but does not list it.

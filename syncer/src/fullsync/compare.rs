@@ -100,7 +100,7 @@ impl Comparer {
         self.last.as_deref()
     }
 
-    /// The number of objects seen.
+    /// The number of objects seen, without those of other zones.
     pub fn listed(&self) -> u64 {
         self.listed
     }
@@ -120,9 +120,15 @@ impl Comparer {
     pub fn page(&mut self, kv: &dyn KvRead, page: &[Listed], end: bool) -> Result<Vec<Finding>, CompareError> {
         self.check_page(page)?;
         let mut findings = Vec::new();
+        let header = farshore_meta::header(kv)?;
         for (name, size) in page {
+            let block = BlockKey::parse(name);
+            // All zones share the bucket. Each object counts in one of them, and one that is no block counts in zone 0.
+            if !block.as_ref().map_or(header.zone().is_first(), |block| header.owns_slice(block.slice)) {
+                continue;
+            }
             self.listed += 1;
-            match BlockKey::parse(name) {
+            match block {
                 Ok(block) => self.object(kv, block, *size, &mut findings)?,
                 Err(_) if name == BucketIdentity::OBJECT => {}
                 Err(_) => findings.push(Finding::Foreign { name: name.clone(), size: *size }),
