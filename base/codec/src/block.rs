@@ -45,6 +45,12 @@ impl Encoding {
     pub fn new(compression: Compression) -> Encoding {
         Encoding { compression, salt: rand::random() }
     }
+
+    /// For a block that is stored again under another name. The salt derives from its present object, so each run makes the same bytes.
+    pub fn again(compression: Compression, stored: &[u8]) -> Encoding {
+        let hash = blake3::hash(stored);
+        Encoding { compression, salt: std::array::from_fn(|at| hash.as_bytes()[at]) }
+    }
 }
 
 impl Codec {

@@ -137,7 +137,7 @@ impl<R: Read> ExportReader<R> {
 }
 
 /// Writes the export of a state. The work grows with the state, so `kv` should be a snapshot that no writer waits for. It includes the
-/// inodes of unfinished clones, to which no path leads.
+/// inodes of unfinished clones, to which no path leads. Of a junction it has only the name, and of a top all but that.
 pub fn export(kv: &dyn KvRead, out: &mut dyn Write) -> Result<(), DumpError> {
     let at = header(kv)?;
     let head = ExportHead {
@@ -152,7 +152,11 @@ pub fn export(kv: &dyn KvRead, out: &mut dyn Write) -> Result<(), DumpError> {
     let mut writer = ExportWriter::begin(out, &head)?;
     let snapshots = reserved::SNAPSHOTS.directory(&kv)?;
     let is_left_out = |ino: Ino, inode: &Inode| {
-        inode.flags.has_any(InodeFlags::SNAPSHOT.with(InodeFlags::TRASH_DIRECTORY)) || inode.nlink == 0 || Some(ino) == snapshots
+        inode.flags.has_any(InodeFlags::SNAPSHOT.with(InodeFlags::TRASH_DIRECTORY))
+            || inode.nlink == 0
+            || Some(ino) == snapshots
+            || !at.owns(ino.0)
+            || (ino == Ino::ROOT && !at.zone().is_first())
     };
     let (inodes, entries, walk) = (Key::tag(key::INODE_TAG), Key::tag(key::ENTRY_TAG), Walk::new(kv));
     for row in SharedRead::rows(&kv, &inodes, &inodes.end())? {

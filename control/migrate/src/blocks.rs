@@ -2,12 +2,15 @@
 
 use crate::error::{Result, malformed, of_bucket, of_work};
 use crate::plan::SliceRow;
+use crate::renumber::Renumbering;
 use crate::spool::{Reader, Writer, read_page};
+use bytes::Bytes;
+use farshore_codec::{Codec, Encoding};
 use farshore_control::progress::Task;
 use farshore_control::{Context, Error};
 use farshore_objects::foreign::{JuiceShards, JuiceVolume};
 use farshore_objects::{Bucket, BucketError};
-use farshore_types::{BlockKey, SliceId, blocks_of};
+use farshore_types::{BlockKey, Compression, SliceId, blocks_of};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::{HashMap, VecDeque};
 use std::fs::File;
@@ -146,6 +149,30 @@ pub(crate) struct OwnBlocks<'a> {
     pub fix: String,
 }
 
+/// Where a load copies blocks to.
+pub(crate) struct Destination<'a> {
+    pub bucket: &'a dyn Bucket,
+    pub volume: &'a str,
+    pub ids: Option<Renumbering>,
+    pub codec: &'a Codec,
+    pub compression: Compression,
+}
+
+impl Destination<'_> {
+    /// A block's name and bytes in the new volume. The key of an encrypted block depends on its name.
+    fn convert(&self, old: BlockKey, crc32c: u32, stored: Bytes) -> Result<(BlockKey, Bytes)> {
+        let new = BlockKey { slice: self.ids.as_ref().map_or(old.slice, |ids| ids.slice(old.slice)), ..old };
+        if new == old || !self.codec.is_encrypted() {
+            return Ok((new, stored));
+        }
+        let failed = |error| {
+            Error::failed(format!("the block {old} cannot be encrypted again: {error}"), "name the key of the dumped volume")
+        };
+        let data = self.codec.decode(old, crc32c, &stored).map_err(failed)?;
+        Ok((new, self.codec.encode(new, &data, Encoding::again(self.compression, &stored)).map_err(failed)?))
+    }
+}
+
 fn expected(slice: &SliceRow, block: BlockKey) -> Result<Evidence> {
     let crc32c = slice.checksums.get(block.index as usize).ok_or_else(|| malformed("a block has no checksum"))?;
     Ok((*crc32c, slice.stored_lengths.get(block.index as usize).copied().unwrap_or(block.size)))
@@ -178,17 +205,19 @@ impl OwnBlocks<'_> {
         .await
     }
 
-    /// Copies a block as it is stored (law 16).
-    pub async fn copy(&self, slice: Arc<SliceRow>, block: BlockKey, (to, volume): (&dyn Bucket, &str)) -> Result<Evidence> {
+    /// Copies a block as it is stored (law 16), unless [`Destination::convert`] must change it.
+    pub async fn copy(&self, slice: Arc<SliceRow>, block: BlockKey, to: &Destination<'_>) -> Result<Evidence> {
         let (name, evidence) = (&format!("{}/{block}", self.volume), expected(&slice, block)?);
         let read = self.first(&slice, name, |bucket| async move {
             Ok(Some(bucket.get(name).await?.0).filter(|data| (crc32c::crc32c(data), data.len() as u32) == evidence))
         });
         let copy = async {
-            let (data, name) = (read.await?, format!("{volume}/{block}"));
-            retried(self.context, || to.put_new(&name, data.clone(), evidence.0)).await.map_err(of_bucket)
+            let (block, data) = to.convert(block, evidence.0, read.await?)?;
+            let (name, crc32c) = (format!("{}/{block}", to.volume), crc32c::crc32c(&data));
+            retried(self.context, || to.bucket.put_new(&name, data.clone(), crc32c)).await.map_err(of_bucket)?;
+            Ok((crc32c, data.len() as u32))
         };
-        self.memory.with(block, copy).await.map(|_| evidence)
+        self.memory.with(block, copy).await
     }
 }
 

@@ -1,5 +1,7 @@
 //! `farshore dump`: fetches the leader's export into `FILE.partial`, and makes the file from that. The file appears whole or not at all.
 
+mod zones;
+
 use crate::blocks::{self, Memory, OwnBlocks, retried};
 use crate::error::{Result, blocking, of_bucket, of_export};
 use crate::input::read_export;
@@ -13,8 +15,10 @@ use farshore_control::{Context, Deployment, Error, io_error};
 use farshore_meta::{ExportHead, ExportReader};
 use farshore_objects::foreign::Link;
 use farshore_types::load::Record;
+use farshore_types::zone::Cut;
 use farshore_types::{Uuid, counted, rfc3339};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::base64::Base64;
 use serde::Serialize;
 use std::fmt;
 use std::fs::{self, File};
@@ -70,7 +74,8 @@ impl fmt::Display for Dumped {
 }
 
 /// Writes the tree, the trash and the quotas of a volume as they are at one index, while its clients go on. After a break, a call with the
-/// same options fetches the rest, if the leader still has it.
+/// same options fetches the rest, if the leader still has it. A volume with several zones is dumped at one cut,
+/// and begins again after a break.
 pub async fn dump(deployment: &Deployment, options: &DumpOptions) -> Result<Dumped> {
     let (mut primary, file) = (Primary::of(deployment, &options.volume)?, &options.file);
     if file.metadata().is_ok_and(|found| !found.is_file()) || file.file_name().is_none() {
@@ -83,10 +88,15 @@ pub async fn dump(deployment: &Deployment, options: &DumpOptions) -> Result<Dump
     };
     deployment.wait_for_journals(Some(&options.volume), "the dump").await?;
     let partial = file.with_added_extension("partial");
-    let export = fetch(&mut primary, &partial).await?;
-    note_lacking_blocks(&primary).await;
+    let mut zones = vec![primary];
+    let export = if zones[0].deployment.zones().await?.len() > 1 {
+        zones::fetch(&mut zones, &partial).await?
+    } else {
+        fetch(&mut zones[0], &partial).await?
+    };
+    note_lacking_blocks(&zones).await;
     let written = match storage {
-        Some(storage) => write_juicefs(&primary.deployment, export, file, storage).await,
+        Some(storage) => write_juicefs(&zones[0].deployment, export, file, storage).await,
         None => {
             let (file, context) = (file.clone(), deployment.context.clone());
             blocking(move || write_own(export, &file, &context)).await
@@ -104,13 +114,17 @@ pub async fn dump(deployment: &Deployment, options: &DumpOptions) -> Result<Dump
 }
 
 /// A dump does not have the sources from which clients read a merged slice that no bucket has (law 32).
-async fn note_lacking_blocks(primary: &Primary) {
-    let Some(AdminAnswer::Lag(view)) = primary.call_last_leader(&AdminCall::Lag).await else { return };
-    let own = view.regions.iter().filter(|line| line.region == view.primary);
-    let lacking: u64 = own.flat_map(|line| [line.blocks_behind, line.damaged_blocks]).flatten().sum();
+async fn note_lacking_blocks(zones: &[Primary]) {
+    let (mut lacking, mut region) = (0, String::new());
+    for zone in zones {
+        let Some(AdminAnswer::Lag(view)) = zone.call_last_leader(&AdminCall::Lag).await else { continue };
+        let own = view.regions.iter().filter(|line| line.region == view.primary);
+        lacking += own.flat_map(|line| [line.blocks_behind, line.damaged_blocks]).flatten().sum::<u64>();
+        region = view.primary;
+    }
     if lacking > 0 {
-        let (region, blocks) = (&view.primary, counted(lacking, "block"));
-        primary.deployment.context.note(&format!(
+        let blocks = counted(lacking, "block");
+        zones[0].deployment.context.note(&format!(
             "the bucket of {region} lacks {blocks}, which a load of this dump may need; \
              unless they are being copied, run `farshore heal` and dump again"
         ));
@@ -129,44 +143,73 @@ async fn storage(primary: &mut Primary, options: &DumpOptions) -> Result<Storage
     Storage::of(&record, region, link.map(|link| link.juicefs))
 }
 
+fn open_partial(path: &Path) -> Result<File> {
+    let file = File::options()
+        .read(true)
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(path)
+        .map_err(|error| io_error("write", path, &error))?;
+    file.try_lock().map_err(|_| Error::refused(format!("another dump is writing {}", path.display()), "wait for its end"))?;
+    Ok(file)
+}
+
+/// Empties a partial file for a new dump, and returns that dump's id.
+fn begin_run(mut file: &File) -> io::Result<Uuid> {
+    let run = Uuid(rand::random());
+    file.set_len(0).and_then(|()| file.write_all(&run.0)).map(|()| run)
+}
+
 /// Returns the whole export, positioned at its beginning.
 async fn fetch(primary: &mut Primary, path: &Path) -> Result<File> {
-    let failed = |error| io_error("write", path, &error);
-    let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path).map_err(failed)?;
-    file.try_lock().map_err(|_| Error::refused(format!("another dump is writing {}", path.display()), "wait for its end"))?;
-    let (mut run, context) = (Uuid::default(), primary.deployment.context.clone());
+    let (mut file, mut run) = (open_partial(path)?, Uuid::default());
     let mut goes_on = file.read_exact(&mut run.0).is_ok();
     for _ in 0..ATTEMPTS_MAX {
         if !std::mem::take(&mut goes_on) {
-            run = Uuid(rand::random());
-            file.set_len(0).and_then(|()| file.write_all(&run.0)).map_err(failed)?;
+            run = begin_run(&file).map_err(|error| io_error("write", path, &error))?;
         }
-        let mut offset = file.metadata().map_err(failed)?.len() - RUN_BYTES;
-        let (task, began_at) = (context.task("fetching the dump", Unit::Bytes, None), offset);
-        loop {
-            let (bytes, length) = match primary.call(&AdminCall::Dump { run, offset }).await? {
-                AdminAnswer::Dump { bytes: Some(bytes), length } => (bytes.0, length),
-                AdminAnswer::Dump { bytes: None, .. } => break,
-                other => return Err(out_of_place(&other)),
-            };
-            if offset == began_at && offset > 0 && !bytes.is_empty() {
-                context.note("this continues a dump that was broken off");
-            }
-            file.write_all(&bytes).map_err(failed)?;
-            offset += bytes.len() as u64;
-            length.into_iter().for_each(|length| task.set_total(length));
-            task.set_position(offset);
-            match (bytes.is_empty(), length) {
-                (true, Some(_)) => return file.seek(SeekFrom::Start(RUN_BYTES)).map(|_| file).map_err(failed),
-                (true, None) => tokio::time::sleep(POLL_EVERY).await,
-                (false, _) => {}
-            }
+        if fetch_rest(primary, (run, None), &file, path).await? {
+            return Ok(file);
         }
     }
-    Err(Error::unavailable(
-        "the primary's leader has changed during each attempt",
-        "see `farshore status`, and repeat the command",
-    ))
+    Err(always_broken_off())
+}
+
+fn always_broken_off() -> Error {
+    Error::unavailable("the primary's leader has changed during each attempt", "see `farshore status`, and repeat the command")
+}
+
+/// Appends what a partial file lacks, and positions it at the export's beginning. Returns `false` if the leader does not have the dump.
+async fn fetch_rest(primary: &mut Primary, (run, cut): (Uuid, Option<Cut>), mut file: &File, path: &Path) -> Result<bool> {
+    let (failed, context) = (|error| io_error("write", path, &error), primary.deployment.context.clone());
+    let mut offset = file.metadata().map_err(failed)?.len() - RUN_BYTES;
+    let (task, began_at) = (context.task("fetching the dump", Unit::Bytes, None), offset);
+    loop {
+        let page = match cut {
+            None => match primary.call(&AdminCall::Dump { run, offset }).await? {
+                AdminAnswer::Dump { bytes, length } => (bytes, length),
+                other => return Err(out_of_place(&other)),
+            },
+            Some(cut) => match primary.call_extended(&ExtendedCall::DumpAt { run, cut, offset }).await? {
+                ExtendedAnswer::DumpAt { bytes, length } => (bytes, length),
+                other => return Err(out_of_place(&other)),
+            },
+        };
+        let (Some(Base64(bytes)), length) = page else { return Ok(false) };
+        if offset == began_at && offset > 0 && !bytes.is_empty() {
+            context.note("this continues a dump that was broken off");
+        }
+        file.write_all(&bytes).map_err(failed)?;
+        offset += bytes.len() as u64;
+        length.into_iter().for_each(|length| task.set_total(length));
+        task.set_position(offset);
+        match (bytes.is_empty(), length) {
+            (true, Some(_)) => return file.seek(SeekFrom::Start(RUN_BYTES)).map(|_| true).map_err(failed),
+            (true, None) => tokio::time::sleep(POLL_EVERY).await,
+            (false, _) => {}
+        }
+    }
 }
 
 /// A dump that has no name yet, with its head and its number of inodes.

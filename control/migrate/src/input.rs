@@ -7,6 +7,7 @@ use farshore_control::progress::{Task, Unit};
 use farshore_control::{Context, Error, io_error};
 use farshore_meta::{EXPORT_MAGIC, ExportHead, ExportReader};
 use farshore_types::load::Record;
+use farshore_types::zone::ZoneId;
 use farshore_types::{NewNode, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
@@ -24,6 +25,11 @@ pub(crate) enum Head {
 }
 
 impl Head {
+    /// Whether slices may have the ids of further zones.
+    pub fn has_zones(&self) -> bool {
+        matches!(self, Head::Farshore(head) if head.next_slice > ZoneId::FIRST.counters().end)
+    }
+
     pub fn block_size(&self) -> u32 {
         match self {
             Head::JuiceFs(setting) => setting.block_size(),

@@ -19,6 +19,7 @@ mod node;
 mod origin;
 mod plan;
 mod primary;
+mod renumber;
 mod send;
 mod sort;
 mod spool;

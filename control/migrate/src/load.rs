@@ -1,12 +1,13 @@
 //! `farshore load`: plans, checks the blocks, makes the volume, and fills it. Each phase goes on where an earlier run has left it.
 
 use crate::adopt::adopter;
-use crate::blocks::{self, JuiceBlocks, Memory, OwnBlocks, retried};
+use crate::blocks::{self, Destination, JuiceBlocks, Memory, OwnBlocks, retried};
 use crate::error::{Result, blocking, of_bucket, of_work};
 use crate::input::{Head, fingerprint};
 use crate::juicefs::Setting;
 use crate::plan::{Plan, SLICES, SliceRow};
 use crate::primary::{Primary, out_of_place};
+use crate::renumber::Renumbering;
 use crate::send::send;
 use crate::spool::Reader;
 use crate::target::Target;
@@ -193,7 +194,7 @@ impl Load<'_> {
 
     async fn run(&self, begun: Option<(Primary, LoadState)>) -> Result<Primary> {
         let (Deployment { dir, context, .. }, name) = (self.deployment, &self.options.volume.name);
-        let (slices, table) = (self.work.join(SLICES), self.work.join(format!("found-for-{}", self.region().name)));
+        let (slices, mut table) = (self.work.join(SLICES), self.work.join(format!("found-for-{}", self.region().name)));
         let (bucket, block_size) = (open_bucket(dir, self.topology(), self.region()).await?, self.plan.head.block_size());
         let (mut primary, state) = match &self.plan.head {
             Head::JuiceFs(setting) => {
@@ -232,9 +233,12 @@ impl Load<'_> {
                 .await?;
                 // Only a volume that is being loaded may get objects under ids that it has not issued (law 17).
                 let (mut primary, state) = self.begin(begun).await?;
-                let copied = self.work.join(format!("copied-to-{}", primary.record().await?.uuid));
-                let copy = |slice, block| own.copy(slice, block, (&*bucket, name));
-                blocks::pass((&slices, &copied), block_size, self.task("copying the blocks"), copy).await?;
+                table = self.work.join(format!("copied-to-{}", primary.record().await?.uuid));
+                let ids = Renumbering::of_slices(&self.plan.head, &slices).map_err(of_work)?;
+                let (codec, compression) = (&self.target.codec, head.volume.compression);
+                let to = Destination { bucket: &*bucket, volume: name, ids, codec, compression };
+                let copy = |slice, block| own.copy(slice, block, &to);
+                blocks::pass((&slices, &table), block_size, self.task("copying the blocks"), copy).await?;
                 (primary, state)
             }
         };

@@ -3,6 +3,7 @@
 use crate::error::{Result, malformed, of_work};
 use crate::input::{self, Head};
 use crate::node::Node;
+use crate::renumber::Renumbering;
 use crate::sort::Sorter;
 use crate::spool::{Reader, Writer};
 use farshore_control::{Context, Error};
@@ -58,13 +59,17 @@ impl SliceRow {
     }
 }
 
-fn counter_of(id: u64) -> u64 {
+pub(crate) fn counter_of(id: u64) -> u64 {
     id % (1 << COUNTER_BITS)
 }
 
 /// Whether a cluster could have issued this id.
 fn is_issued(id: u64) -> bool {
-    id >> COUNTER_BITS < u64::from(RESERVED_SLOT.0) && (1..COUNTER_MAX).contains(&counter_of(id))
+    is_below(id, COUNTER_MAX)
+}
+
+fn is_below(id: u64, next: u64) -> bool {
+    id >> COUNTER_BITS < u64::from(RESERVED_SLOT.0) && (1..next).contains(&counter_of(id))
 }
 
 impl Plan {
@@ -112,6 +117,8 @@ impl Plan {
         check_names(names)?;
         write_directories(directories, &work.join(NODES[0])).map_err(of_work)?;
         plan.bytes = write_slices(slices, &work.join(SLICES))?;
+        plan.next_slice =
+            Renumbering::of_slices(&plan.head, &work.join(SLICES)).map_err(of_work)?.map_or(plan.next_slice, |ids| ids.next);
         if plan.next_ino.max(plan.next_slice) > COUNTER_MAX {
             return Err(Error::refused(format!("the dump's counters of ids exceed {COUNTER_MAX}"), "copy its files instead"));
         }
@@ -145,7 +152,7 @@ impl Plan {
                     let (blocks, lengths) =
                         (view.slice.size.div_ceil(head.volume.block_size.max(1)) as usize, &view.stored_lengths);
                     let has_lengths = if lengths.is_empty() { !head.volume.encrypted } else { lengths.len() == blocks };
-                    let has_id = id.foreign().is_some() || (is_issued(id.0) && counter_of(id.0) < head.next_slice);
+                    let has_id = id.foreign().is_some() || is_below(id.0, head.next_slice);
                     if !has_id || !has_lengths || view.slice.checksums.len() != blocks {
                         return Err(malformed(format!("{} has a slice that its volume cannot have", node.described())));
                     }

@@ -6,7 +6,7 @@ use farshore_control::deployment::running::patiently;
 use farshore_control::observe::{self, member_addresses};
 use farshore_types::VolumeRecord;
 use farshore_types::load::LoadState;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
 use std::time::Duration;
 
@@ -52,6 +52,24 @@ impl Primary {
         Ok(answer)
     }
 
+    /// As [`Primary::call`].
+    pub async fn call_extended(&mut self, call: &ExtendedCall) -> Result<ExtendedAnswer> {
+        if let Some(leader) = &self.leader
+            && let Ok(answer) = self.client.call_extended(leader, call).await
+        {
+            return Ok(answer);
+        }
+        // This finds the leader for the next call.
+        self.forget_leader();
+        self.record().await?;
+        let (Deployment { topology, context, .. }, client) = (&self.deployment, &self.client);
+        let nodes = observe::all_addresses(topology);
+        let ask = || async {
+            client.call_leader_extended(&member_addresses(observe::primary(client, topology, &nodes).await?), call).await
+        };
+        patiently(context, ask).await
+    }
+
     /// Makes a call that answers how far the load is.
     pub async fn load(&mut self, call: &AdminCall) -> Result<Option<LoadState>> {
         match self.call(call).await? {
@@ -68,6 +86,6 @@ impl Primary {
     }
 }
 
-pub(crate) fn out_of_place(answer: &AdminAnswer) -> farshore_control::Error {
+pub(crate) fn out_of_place(answer: &impl std::fmt::Debug) -> farshore_control::Error {
     unexpected("the primary", answer).into()
 }

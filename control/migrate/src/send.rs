@@ -4,8 +4,9 @@ use crate::blocks::Table;
 use crate::error::{Result, blocking, of_work};
 use crate::input::Head;
 use crate::node::Node;
-use crate::plan::{NODES, Plan};
+use crate::plan::{NODES, Plan, SLICES};
 use crate::primary::Primary;
+use crate::renumber::Renumbering;
 use crate::spool::{Reader, append};
 use farshore_control::Error;
 use farshore_control::progress::{Task, Unit};
@@ -61,14 +62,16 @@ impl Step {
     }
 }
 
-/// Passes the records from the position `from` on to `take`, until that returns false. `table` has the checksums of JuiceFS's slices.
+/// Passes the records from the position `from` on to `take`, until that returns false. `table` has the checksums of JuiceFS's slices,
+/// and of renumbered ones.
 pub(crate) fn make_steps(
     plan: &Plan,
     (work, table): (&Path, &Path),
     from: u64,
     mut take: impl FnMut(Step) -> bool,
 ) -> std::io::Result<()> {
-    let mut table = matches!(plan.head, Head::JuiceFs(_)).then(|| Table::open(table)).transpose()?;
+    let ids = Renumbering::of_slices(&plan.head, &work.join(SLICES))?;
+    let mut table = (matches!(plan.head, Head::JuiceFs(_)) || ids.is_some()).then(|| Table::open(table)).transpose()?;
     let (mut step, mut position) = (Step::default(), 0);
     let mut add = |record: Record| {
         position += 1;
@@ -80,9 +83,10 @@ pub(crate) fn make_steps(
         for (_, view) in node.extents.iter_mut().filter(|(_, view)| view.slice.id != SliceId::HOLE) {
             let Some(found) = table.as_mut().map(|table| table.get(view.slice.id)).transpose()? else { break };
             view.slice.checksums.clone_from(&found.checksums);
-            if view.slice.id.is_foreign_encoded() {
+            if view.slice.id.is_foreign_encoded() || !view.stored_lengths.is_empty() {
                 view.stored_lengths.clone_from(&found.stored_lengths);
             }
+            view.slice.id = ids.as_ref().map_or(view.slice.id, |ids| ids.slice(view.slice.id));
         }
         if !node.into_records().all(&mut add) {
             return Ok(());

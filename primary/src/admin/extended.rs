@@ -34,6 +34,12 @@ impl Admin {
             ExtendedCall::OwnGarbage { region, through, after, foreign } => {
                 self.garbage(region, through, after, foreign).map(ExtendedAnswer::OwnGarbage)
             }
+            ExtendedCall::DumpAt { run, cut, offset } => self.dump_at(run, cut, offset),
+            ExtendedCall::Zone => self.zone_view(),
+            ExtendedCall::ZonesAdd { count } => self.add_zones(count).await,
+            ExtendedCall::Parts { after } => self.parts(after),
+            ExtendedCall::Paths { inos } => self.paths(inos),
+            ExtendedCall::Resolve { path } => self.resolve(path),
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
     }

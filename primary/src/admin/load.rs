@@ -6,10 +6,12 @@
 use super::{Admin, Failure, accepted};
 use crate::consensus::raft::types::Response;
 use crate::host::SharedHost;
-use farshore_meta::kv::Store;
+use farshore_meta::kv::{KvRead, Store};
+use farshore_meta::{DumpError, Earlier};
 use farshore_types::load::LoadStep;
+use farshore_types::zone::Cut;
 use farshore_types::{Control, ErrorKind, Locked, SharedBody, Uuid};
-use farshore_wire::admin::AdminAnswer;
+use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 use farshore_wire::base64::Base64;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -28,7 +30,21 @@ const PAGE_BYTES: u64 = 2 << 20;
 struct Dump {
     file: File,
     /// Set when the thread has ended.
-    outcome: OnceLock<Result<(), String>>,
+    outcome: OnceLock<Result<Export, String>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Export {
+    Written,
+    /// The zone cannot show its state at the cut.
+    NoSuchCut,
+}
+
+/// Some bytes of a dump, unless it is unknown, and its length once it is written.
+#[derive(Default)]
+struct Page {
+    bytes: Option<Base64>,
+    length: Option<u64>,
 }
 
 /// The dumps of this node, each with the boot time at which it was last asked for.
@@ -60,30 +76,46 @@ impl Admin {
         self.load_state()
     }
 
-    /// Returns the bytes of the dump `run` from `offset` on, as far as they are written. Offset 0 begins it. The call for its end deletes it.
     pub(super) fn dump(&self, run: Uuid, offset: u64) -> Result<AdminAnswer, Failure> {
+        self.dump_page(run, None, offset).map(|Page { bytes, length }| AdminAnswer::Dump { bytes, length })
+    }
+
+    pub(super) fn dump_at(&self, run: Uuid, cut: Cut, offset: u64) -> Result<ExtendedAnswer, Failure> {
+        self.dump_page(run, Some(cut), offset).map(|Page { bytes, length }| ExtendedAnswer::DumpAt { bytes, length })
+    }
+
+    /// Returns the bytes of the dump `run` from `offset` on, as far as they are written. Offset 0 begins it. The call for its end deletes it.
+    fn dump_page(&self, run: Uuid, cut: Option<Cut>, offset: u64) -> Result<Page, Failure> {
         let known = self.dumps.locked().0.get_mut(&run).map(|(dump, asked)| {
             *asked = self.host.boot_us();
             dump.clone()
         });
         let dump = match known {
             Some(dump) => dump,
-            None if offset == 0 => self.begin_dump(run)?,
-            None => return Ok(AdminAnswer::Dump { bytes: None, length: None }),
+            None if offset == 0 => self.begin_dump(run, cut)?,
+            None => return Ok(Page::default()),
         };
         let outcome = dump.outcome.get().cloned();
         let written = dump.file.metadata().map_err(failed)?.len();
         if outcome.as_ref().is_some_and(|outcome| outcome.is_err() || offset >= written) {
             self.dumps.locked().0.remove(&run);
         }
-        let length = outcome.transpose().map_err(failed)?.map(|()| written);
+        if outcome == Some(Ok(Export::NoSuchCut)) {
+            return Ok(Page::default());
+        }
+        let length = outcome.transpose().map_err(failed)?.map(|_| written);
         let mut bytes = vec![0; written.saturating_sub(offset).min(PAGE_BYTES) as usize];
         dump.file.read_exact_at(&mut bytes, offset).map_err(failed)?;
-        Ok(AdminAnswer::Dump { bytes: Some(Base64(bytes)), length })
+        Ok(Page { bytes: Some(Base64(bytes)), length })
     }
 
-    fn begin_dump(&self, run: Uuid) -> Result<Arc<Dump>, Failure> {
+    fn begin_dump(&self, run: Uuid, cut: Option<Cut>) -> Result<Arc<Dump>, Failure> {
         self.volume()?;
+        if cut.is_none() && self.state.header()?.zones.is_some() {
+            return Err(Failure::Message(
+                "the volume has several zones; dump it with a program of the nodes' release".to_owned(),
+            ));
+        }
         if self.state.read(farshore_meta::is_loading)? {
             return Err(Failure::Message(crate::serve::ingress::STILL_LOADING.to_owned()));
         }
@@ -99,7 +131,7 @@ impl Admin {
         let (state, written) = (self.state.clone(), dump.clone());
         self.host.run(Box::new(move || {
             let kv = state.store().read_through().map_err(Into::into);
-            let outcome = kv.and_then(|kv| farshore_meta::export(&*kv, &mut BufWriter::new(&written.file)));
+            let outcome = kv.and_then(|kv| export(&*kv, cut, &written.file));
             written.outcome.get_or_init(|| outcome.map_err(|error| error.to_string()));
         }));
         self.host.spawn(expire(self.host.clone(), Arc::downgrade(&self.dumps), run));
@@ -112,6 +144,18 @@ impl Admin {
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         std::fs::remove_file(&path).map(|()| file)
     }
+}
+
+/// Writes the present state, or the zone's state at a cut (law 42).
+fn export(kv: &dyn KvRead, cut: Option<Cut>, file: &File) -> Result<Export, DumpError> {
+    let write = |kv: &dyn KvRead| farshore_meta::export(kv, &mut BufWriter::new(file)).map(|()| Export::Written);
+    let Some(cut) = cut else { return write(kv) };
+    let Some(index) = crate::zones::index_at(kv, cut)? else { return Ok(Export::NoSuchCut) };
+    let Some(earlier) = Earlier::at(kv, index)? else { return Ok(Export::NoSuchCut) };
+    // A failover may have lost the cut, and a new zone has no volume at its first one.
+    let header = farshore_meta::header(&earlier)?;
+    let is_at_cut = header.lineage.rank().failovers == cut.rank.failovers && header.is_at_boundary() && header.zone_count() > 0;
+    if is_at_cut { write(&earlier) } else { Ok(Export::NoSuchCut) }
 }
 
 /// Deletes a dump whose caller has left.

@@ -21,6 +21,7 @@ use crate::xattrs::XattrRow;
 use farshore_types::load::{InodeRecord, LoadPlan, LoadState, LoadStep, MAX_STEP_BYTES, MAX_STEP_RECORDS, Record};
 use farshore_types::quota::QuotaChange;
 use farshore_types::xattr::{IMPORT_XATTR, MAX_XATTR_VALUE, Namespace};
+use farshore_types::zone::{ZoneChange, ZoneId};
 use farshore_types::{
     Acl, CHUNK_SIZE, COUNTER_BITS, Control, ErrorKind, ExtentOrder, ExtentView, Features, Ino, InodeFlags, LogIndex, LogTime,
     MAX_FILE_SIZE, NewSlice, RESERVED_SLOT, SET_TIME_SINCE, SliceId, Timestamp, Uuid, Xattr, file_offset,
@@ -56,7 +57,8 @@ impl Apply<'_> {
             control,
             C::ExpireTrash { .. } | C::EmptyTrash | C::EvictTrash(_) | C::Repair(_) | C::Quota(_) | C::Snapshot(_)
         );
-        if (opens || changes) && self.txn.row::<LoadState>(key::LOAD)?.is_some_and(|state| !state.is_finished()) {
+        let adds_zone = matches!(control, C::Zone(ZoneChange::Add(_)));
+        if (opens || changes || adds_zone) && self.txn.row::<LoadState>(key::LOAD)?.is_some_and(|state| !state.is_finished()) {
             return Err(ErrorKind::Busy.into());
         }
         Ok(())
@@ -77,6 +79,11 @@ impl Apply<'_> {
         let has_origin = volume.region_by_id(plan.origin.region).is_some_and(|it| it.incarnation == plan.origin.incarnation);
         // Half of each counter is left for the volume's own life.
         require(has_origin && plan.records > 0 && plan.next_ino.max(plan.next_slice) <= 1 << (COUNTER_BITS - 1))?;
+        // A load fills zone 0.
+        require(
+            self.header.zones.is_none()
+                || (self.header.zone().is_first() && plan.next_ino.max(plan.next_slice) <= ZoneId::FIRST.counters().end),
+        )?;
         let (new, header) = (Header::default(), &self.header);
         if (header.next_ino, header.next_slice, header.sessions) != (new.next_ino, new.next_slice, 0) {
             return Err(ErrorKind::NotEmpty.into());

@@ -1,11 +1,14 @@
 //! The calls that came after [`super::AdminCall`], which can gain no variant (docs/operating/UPGRADING.md). They travel in the same way. A node of an
 //! earlier release refuses them as unknown, and a call that fails gets the answer that an `AdminCall` would get.
 
+use crate::base64::Base64;
 use crate::garbage::{GarbageCursor, GarbagePage};
 use crate::handover::{LackingBlock, LackingCursor};
+use crate::zone::{PartPage, ZoneView};
 use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
-use farshore_types::{BlockKey, Ino, LogIndex, SliceId, Withheld};
+use farshore_types::zone::Cut;
+use farshore_types::{BlockKey, Ino, LogIndex, SliceId, Uuid, Withheld};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -32,6 +35,18 @@ pub enum ExtendedCall {
     Packs { after: Option<SliceId> },
     /// As [`super::AdminCall::Garbage`], without the blocks of the slices whose ids are `foreign`.
     OwnGarbage { region: Option<String>, through: Option<LogIndex>, after: Option<GarbageCursor>, foreign: Range<u64> },
+    /// Describes the zone that is called.
+    Zone,
+    /// Lets the primary's zone 0 add zones until the volume has so many. Their groups must run in every cluster.
+    ZonesAdd { count: u16 },
+    /// Returns a page of the called zone's junctions, tops and spreading directories.
+    Parts { after: Option<Ino> },
+    /// Returns the paths that these inodes have within the called zone.
+    Paths { inos: Vec<Ino> },
+    /// Follows a path within the called zone, up to its end or to the first junction.
+    Resolve { path: Vec<u8> },
+    /// As [`super::AdminCall::Dump`], for the called zone at a cut. The answer also has no bytes if the zone has forgotten that cut.
+    DumpAt { run: Uuid, cut: Cut, offset: u64 },
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -68,4 +83,18 @@ pub enum ExtendedAnswer {
     },
     Packs(PackPage),
     OwnGarbage(GarbagePage),
+    Zone(Box<ZoneView>),
+    Parts(PartPage),
+    Paths {
+        paths: Vec<(Ino, Vec<u8>)>,
+    },
+    /// `ino` is a junction if it belongs to another zone, and `rest` is then the path below it.
+    Resolved {
+        ino: Ino,
+        rest: Vec<u8>,
+    },
+    DumpAt {
+        bytes: Option<Base64>,
+        length: Option<u64>,
+    },
 }
