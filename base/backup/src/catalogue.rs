@@ -1,10 +1,15 @@
 //! The catalogue of a volume's backup in one bucket, built from the names of its objects alone.
 
+mod zones;
+
+pub use zones::{ZoneMark, further_zones, zone_root};
+
 use crate::listing::Listing;
 use crate::misdated::are_right;
-use crate::spans::{Span, Spans, joined};
+use crate::spans::{Span, Spans};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::is_far_ahead;
+use farshore_types::zone::MAX_ZONES;
 use std::collections::BTreeSet;
 
 const COMPLETE: &str = "complete";
@@ -56,6 +61,9 @@ pub struct Catalogue {
     /// The checkpoints and segments whose times a wrong clock has made. No moment is restored from them, except the last of all.
     misdated: (BTreeSet<Checkpoint>, BTreeSet<Segment>),
     spans: Spans,
+    marks: BTreeSet<ZoneMark>,
+    /// In zone 0, after [`Catalogue::with_zones`]: the catalogues of the other zones, from zone 1 on.
+    further: Vec<Catalogue>,
     pub bytes: u64,
 }
 
@@ -120,13 +128,18 @@ impl Catalogue {
             }
             ["state", _, _, COMPLETE] => self.checkpoints.insert(checkpoint()?),
             ["state", _, _, part] => self.parts.insert((checkpoint()?, part.parse().ok()?)),
+            ["cut", _, _] => self.marks.insert(ZoneMark::Cut { failovers, index: number(2)?, cut: number(3)? }),
+            ["count", _, count] => {
+                let count = count.parse().ok().filter(|count| (2..=MAX_ZONES).contains(count))?;
+                self.marks.insert(ZoneMark::Count { failovers, index: number(2)?, count })
+            }
             _ => return None,
         };
         Some(())
     }
 
     /// Whether the object of this name was written before one in this catalogue that is useless without it: it is a part of one of the
-    /// checkpoints, or a segment that another object follows.
+    /// checkpoints, or a segment that another object follows. Each [`ZoneMark`] counts too.
     pub fn builds_on(&self, volume: &str, name: &str) -> bool {
         let mut other = Catalogue::default();
         name.strip_prefix(&format!("{volume}/backup/")).and_then(|name| other.add(name));
@@ -134,7 +147,9 @@ impl Catalogue {
             self.segments.range(segment..).next().is_some_and(|next| next.failovers == segment.failovers)
                 || self.checkpoints.iter().any(|next| next.failovers == segment.failovers && next.index >= segment.first)
         };
-        other.parts.iter().any(|(of, _)| self.checkpoints.contains(of)) || other.segments.iter().any(is_followed)
+        other.parts.iter().any(|(of, _)| self.checkpoints.contains(of))
+            || other.segments.iter().any(is_followed)
+            || !other.marks.is_empty()
     }
 
     /// The segments that continue a checkpoint, up to the first gap. They may overlap, since two leaders may have written them.
@@ -176,7 +191,7 @@ impl Catalogue {
     /// The time spans in which every moment can be restored from this bucket alone, oldest first.
     pub fn confirmed(&self) -> Vec<Window> {
         let (logged, mut confirmed) = (self.windows(), vec![]);
-        for times in joined(self.spans.stored.iter().copied(), 0).into_iter().filter_map(|span| self.times(span)) {
+        for times in self.confirmed_in_all_zones().into_iter().filter_map(|span| self.times(span)) {
             let both = logged.iter().filter(|window| window.failovers == times.failovers).map(|window| Window {
                 from_us: window.from_us.max(times.from_us),
                 until_us: window.until_us.min(times.until_us),
@@ -228,7 +243,13 @@ impl Catalogue {
     /// For restores of moments from `from_us` on, returns the lowest checkpoint index that they use, and the objects that they do not need,
     /// in a safe order for deletion. `None` without a checkpoint.
     pub fn surplus(&self, volume: &str, from_us: u64) -> Option<(u64, Vec<String>)> {
-        let (oldest, newest) = (self.before(from_us).or(self.checkpoints.first().copied())?, self.checkpoints.last()?);
+        let oldest = self.before(from_us).or(self.checkpoints.first().copied())?;
+        // The moments just after a checkpoint belong to the cut before it.
+        self.surplus_before(volume, self.checkpoint_for(oldest.failovers, oldest.index).unwrap_or(oldest))
+    }
+
+    fn surplus_before(&self, volume: &str, oldest: Checkpoint) -> Option<(u64, Vec<String>)> {
+        let newest = self.checkpoints.last()?;
         let is_surplus =
             |checkpoint: &Checkpoint| *checkpoint < oldest || (checkpoint < newest && !self.checkpoints.contains(checkpoint));
         let marks = self.checkpoints.range(..oldest).map(|checkpoint| checkpoint.name(volume, None));
@@ -236,7 +257,8 @@ impl Catalogue {
         let segments =
             self.segments.iter().filter(|segment| (segment.failovers, segment.last) <= (oldest.failovers, oldest.index));
         let lowest = self.checkpoints.range(oldest..).map(|checkpoint| checkpoint.index).min()?;
-        Some((lowest, marks.chain(parts).chain(segments.map(|segment| segment.name(volume))).collect()))
+        let of_zones = self.marks.iter().filter(|mark| mark.ends_before(oldest)).map(|mark| mark.name(volume));
+        Some((lowest, marks.chain(parts).chain(segments.map(|segment| segment.name(volume))).chain(of_zones).collect()))
     }
 }
 

@@ -4,6 +4,9 @@
 //! VOLUME/backup/FAILOVERS/state/INDEX-TIME/PART      a checkpoint in parts; the part `complete` comes last and has their number
 //! VOLUME/backup/FAILOVERS/log/FIRST-LAST-TIME        the entries from FIRST to LAST, both inclusive
 //! VOLUME/backup/confirmed/FAILOVERS-FIRST-LAST       the bucket has every block of the states from FIRST to LAST
+//! VOLUME/backup/FAILOVERS/count/INDEX-COUNT          from INDEX on, the volume has COUNT zones
+//! VOLUME/backup/FAILOVERS/cut/INDEX-CUT              with several zones: the state at INDEX is this zone at the cut CUT
+//! VOLUME/zones/ZONE/backup/...                       the same for each further zone, with its own indices
 //! ```
 //!
 //! A failover begins another history, in which the same indices name other entries. TIME is in microseconds since 1970: no entry in the
@@ -17,7 +20,7 @@ mod schedule;
 mod segment;
 mod spans;
 
-pub use catalogue::{Catalogue, Checkpoint, Segment, Window};
+pub use catalogue::{Catalogue, Checkpoint, Segment, Window, ZoneMark, further_zones, zone_root};
 pub use keyring::{StoredKeyring, keyring_object};
 pub use listing::Listing;
 pub use schedule::is_checkpoint_due;

@@ -5,12 +5,12 @@
 
 use super::journal::Journal;
 use super::shared::Copies;
+use super::state::State;
 use crate::buckets::Buckets;
 use crate::progress::Task;
 use crate::{Context, Error, volume_error};
 use farshore_client::copies::Attributes;
 use farshore_client::{FileHandle, Fragment, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
-use farshore_meta::kv::{KvRead, Lmdb, StorageError, Store};
 use farshore_types::name::quoted;
 use farshore_types::{
     Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply, SliceId, Sources, TimeChange,
@@ -57,7 +57,7 @@ pub struct Counts {
 }
 
 pub struct TreeCopy<'a> {
-    pub store: &'a Lmdb,
+    pub store: &'a State,
     pub buckets: &'a Buckets<'a>,
     pub journal: &'a Journal,
     /// Whether an earlier run has copied a part of the tree.
@@ -76,19 +76,6 @@ struct Directory {
     copy: Ino,
 }
 
-/// Runs a query on the restored state. `path` is for error messages.
-pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, Error> {
-    let broken = |error: String| Error::failed(format!("{} in the backup: {error}", quoted(path)), "");
-    let answer = store.read().and_then(|kv| farshore_meta::query(&*kv, query)).map_err(|error| broken(error.to_string()))?;
-    answer.map_err(|kind| broken(kind.to_string()))
-}
-
-/// Reads from the restored state. A transaction belongs to its thread, so none outlives the call.
-pub fn read<T>(store: &Lmdb, look: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Result<T, Error> {
-    let found = store.read().and_then(|kv| look(&*kv));
-    found.map_err(|error| Error::failed(format!("the backup's state cannot be read: {error}"), ""))
-}
-
 /// Whether the copy gets flags. Those of a snapshot's inode are not its source's.
 fn is_protected(attr: &Attr) -> bool {
     !attr.flags.protections().is_empty() && !attr.flags.has_any(InodeFlags::SNAPSHOT)
@@ -99,18 +86,18 @@ fn is_reserved(attr: &Attr) -> bool {
 }
 
 impl TreeCopy<'_> {
-    /// Makes the volume's root a copy of the directory `top`, which is at `path`.
-    pub async fn run(&self, path: &[u8], top: Attr) -> Result<(), Error> {
-        let of_top = is_protected(&top).then_some((Ino::ROOT, top.flags));
-        let mut pending = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy: Ino::ROOT }];
+    /// Makes the directory `copy` a copy of the directory `top`, which is at `path`.
+    pub async fn run(&self, path: &[u8], top: Attr, copy: Ino) -> Result<(), Error> {
+        let of_top = is_protected(&top).then_some((copy, top.flags));
+        let mut pending = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy }];
         let mut linked = BTreeMap::new();
         let (mut protected, refused) = (vec![], |error: FsError| volume_error(&quoted(path), &error));
-        self.unprotect(&self.to.getattr(Ino::ROOT).await.map_err(refused)?).await.map_err(refused)?;
+        self.unprotect(&self.to.getattr(copy).await.map_err(refused)?).await.map_err(refused)?;
         while let Some(directory) = pending.pop() {
             let mut after = None;
             loop {
                 let query = Query::ReadDir { ino: directory.attr.ino, after, limit: ENTRIES_AT_ONCE };
-                let QueryReply::Entries { entries, more } = ask(self.store, &directory.path, &query)? else { break };
+                let QueryReply::Entries { entries, more } = self.store.ask(&directory.path, &query)? else { break };
                 pending.extend(self.page(&directory, &entries, &mut linked).await?);
                 for entry in entries.iter().filter(|entry| is_protected(&entry.attr)) {
                     protected.push((self.to.lookup(directory.copy, &entry.name).await.map_err(refused)?.ino, entry.attr.flags));
@@ -200,7 +187,7 @@ impl TreeCopy<'_> {
     pub async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, Error> {
         let refused = |error: FsError| volume_error(&quoted(path), &error);
         let target = match attr.kind {
-            NodeKind::Symlink => match ask(self.store, path, &Query::ReadLink { ino: attr.ino })? {
+            NodeKind::Symlink => match self.store.ask(path, &Query::ReadLink { ino: attr.ino })? {
                 QueryReply::Target(target) => target,
                 other => unreachable!("a link's target is answered by {other:?}"),
             },
@@ -254,7 +241,7 @@ impl TreeCopy<'_> {
         for chunk in 0..attr.size.div_ceil(CHUNK_SIZE) {
             let (start, query) = (chunk * CHUNK_SIZE, Query::Slices { ino: attr.ino, chunk: chunk as u32 });
             let length = (attr.size - start).min(CHUNK_SIZE);
-            let QueryReply::Slices(extents) = ask(self.store, path, &query)? else { continue };
+            let QueryReply::Slices(extents) = self.store.ask(path, &query)? else { continue };
             let Some(fragments) = chunk_fragments(&extents, length as u32, block_size) else {
                 missing += length;
                 continue;
@@ -309,7 +296,7 @@ impl TreeCopy<'_> {
     /// The older slices from which a merge or a repack has copied a slice that no bucket has (law 32).
     fn sources(&self, ino: Ino, slice: SliceId, named_by: Option<&Sources>, path: &[u8]) -> Result<Option<Sources>, Error> {
         let added = named_by.and_then(|it| it.slices.iter().find(|source| source.slice.id == slice)).map(|source| source.added);
-        match ask(self.store, path, &Query::Sources { ino, slice, added })? {
+        match self.store.ask(path, &Query::Sources { ino, slice, added })? {
             QueryReply::Sources(sources) => Ok(sources),
             other => unreachable!("sources are answered by {other:?}"),
         }
@@ -324,7 +311,7 @@ impl TreeCopy<'_> {
 
     /// A copy loses all other extended attributes. It may have inherited an ACL from a directory that an earlier run has finished.
     fn attributes(&self, attr: &Attr, path: &[u8]) -> Result<Attributes, Error> {
-        let QueryReply::Xattrs { xattrs, .. } = ask(self.store, path, &Query::Xattrs { ino: attr.ino })? else {
+        let QueryReply::Xattrs { xattrs, .. } = self.store.ask(path, &Query::Xattrs { ino: attr.ino })? else {
             unreachable!("extended attributes are answered by their own reply")
         };
         let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));

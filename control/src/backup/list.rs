@@ -67,8 +67,9 @@ async fn open_backup<'a>(deployment: &Deployment, volume: &str, region: &'a Regi
         .await
         .map_err(silent)?;
     first.map_err(|error| bucket_error(region, &error))?;
-    let catalogue = Catalogue::read_at(&*bucket, volume, Some(farshore_wire::wall_us())).await;
-    let catalogue = catalogue.map_err(|error| bucket_error(region, &error))?;
+    let read =
+        async { Catalogue::read_at(&*bucket, volume, Some(farshore_wire::wall_us())).await?.with_zones(&*bucket, volume).await };
+    let catalogue = read.await.map_err(|error| bucket_error(region, &error))?;
     Ok(RegionBackup { region, bucket, catalogue })
 }
 

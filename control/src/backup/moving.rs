@@ -5,9 +5,10 @@ use crate::progress::Unit;
 use crate::text::bytes;
 use crate::wait::Expired;
 use crate::{Context, Deployment, Error};
-use farshore_backup::{Catalogue, Listing, Spans};
+use farshore_backup::{Catalogue, Listing, Spans, further_zones, zone_root};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{RegionSpec, Topology};
+use farshore_types::zone::ZoneId;
 use futures::future::try_join_all;
 use std::time::Duration;
 
@@ -43,7 +44,20 @@ pub async fn move_backup(deployment: &Deployment, before: &Topology, name: &str)
     if read_identity(&*old, former, volume).await.map_err(|error| failed(error.to_string()))?.is_none() {
         return Err(failed("that bucket has lost its content".to_owned()));
     }
-    copy_backup(&deployment.context, (&*old, &*new), volume, name, &PASSES).await?.map_err(|error| failed(error.to_string()))
+    for root in roots(&*old, volume).await.map_err(|error| failed(error.to_string()))? {
+        // The blocks of all zones lie below the root of zone 0.
+        let passes = if root == *volume { &PASSES[..] } else { &PASSES[1..] };
+        copy_backup(&deployment.context, (&*old, &*new), &root, name, passes)
+            .await?
+            .map_err(|error| failed(error.to_string()))?;
+    }
+    Ok(())
+}
+
+/// The roots of the zones' backups in a bucket, from zone 0 on.
+async fn roots(bucket: &dyn Bucket, volume: &str) -> Result<Vec<String>, BucketError> {
+    let zones = [ZoneId::FIRST].into_iter().chain(further_zones(bucket, volume).await?);
+    Ok(zones.map(|zone| zone_root(volume, zone)).collect())
 }
 
 /// Copies what `to` lacks of the backup of a region, until the context's timeout. Without a timeout it takes as long as it needs.
@@ -137,8 +151,11 @@ async fn copy(context: &Context, from: &dyn Bucket, to: &dyn Bucket, name: Strin
 /// Withdraws the confirmed moments in a region's declared bucket, if it has any. Its metadata stays.
 pub async fn withdraw_moments(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
     let (volume, bucket) = (&deployment.volume(None)?.name, open_bucket(&deployment.dir, &deployment.topology, region).await?);
-    let spans = Spans::of(&*bucket, volume).await.map_err(|error| bucket_error(region, &error))?;
-    spans.replace(&*bucket, volume, &[]).await.map_err(|error| bucket_error(region, &error))
+    let failed = |error| bucket_error(region, &error);
+    for root in roots(&*bucket, volume).await.map_err(failed)? {
+        Spans::of(&*bucket, &root).await.map_err(failed)?.replace(&*bucket, &root, &[]).await.map_err(failed)?;
+    }
+    Ok(())
 }
 
 /// Withdraws the moments in the buckets that had a backup in `before` and get none any more, because their blocks are no longer kept.
@@ -163,6 +180,17 @@ mod tests {
     use super::*;
     use crate::ErrorKind;
     use farshore_objects::MemoryBucket;
+
+    #[tokio::test]
+    async fn each_zone_of_a_bucket_is_found_once() {
+        let bucket = MemoryBucket::new("old");
+        for name in
+            ["v/zones/0001/backup/a", "v/zones/0001/backup/b", "v/zones/0010/backup/a", "v/zones/map", "w/zones/0002/backup/a"]
+        {
+            bucket.put_replace(name, "data".into()).await.unwrap();
+        }
+        assert_eq!(roots(&bucket, "v").await.unwrap(), ["v", "v/zones/0001", "v/zones/0010"]);
+    }
 
     #[tokio::test]
     async fn a_copy_ends_with_the_timeout_and_a_repeated_one_goes_on() {

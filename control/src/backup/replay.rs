@@ -1,5 +1,8 @@
 //! Rebuilds the metadata of a past moment on this machine: loads the last checkpoint before that moment, and replays the log.
 
+mod zones;
+
+use super::state::State;
 use crate::{Deployment, Error};
 use bytes::Bytes;
 use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, keyring_object};
@@ -8,6 +11,7 @@ use farshore_codec::Codec;
 use farshore_meta::kv::{KvWrite, Lmdb, Store};
 use farshore_meta::{Header, Stamped};
 use farshore_objects::{Bucket, BucketError};
+use farshore_types::zone::Cut;
 use farshore_types::{MACHINE_VERSION, rfc3339};
 use std::io::{BufReader, Seek, Write};
 
@@ -15,7 +19,8 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The metadata of a moment, in temporary files.
 pub struct Moment {
-    pub store: Lmdb,
+    pub store: State,
+    /// That of zone 0, like the checkpoint.
     pub header: Header,
     /// Whether the backup continues past the moment, which proves that no earlier entry is missing.
     pub is_exact: bool,
@@ -34,17 +39,30 @@ pub enum Until {
     Entry { checkpoint_us: u64, index: u64 },
 }
 
+/// Where the replay of one zone ends.
+#[derive(Clone, Copy)]
+enum End {
+    /// In zone 0.
+    Asked(Until),
+    /// In a further zone: when it has entered this cut or a later one.
+    Cut(Cut),
+}
+
 impl Until {
     /// The replay begins with the last checkpoint that is not later than this.
     pub fn time_us(self) -> u64 {
         let (Until::Time(time_us) | Until::Entry { checkpoint_us: time_us, .. }) = self;
         time_us
     }
+}
 
-    fn excludes(self, entry_index: u64, entry_us: u64) -> bool {
+impl End {
+    /// Whether the entry that follows the state with this header lies beyond the end.
+    fn excludes(self, header: &Header, entry_us: u64) -> bool {
         match self {
-            Until::Time(time_us) => entry_us > time_us,
-            Until::Entry { index, .. } => entry_index > index,
+            End::Asked(Until::Time(time_us)) => entry_us > time_us,
+            End::Asked(Until::Entry { index, .. }) => header.index.0 >= index,
+            End::Cut(cut) => header.zones.is_some_and(|own| own.entered.cut >= cut),
         }
     }
 }
@@ -61,6 +79,10 @@ async fn codec(deployment: &Deployment, bucket: &dyn Bucket, volume: &str) -> Re
     Ok(Codec::Encrypted(deployment.unlock(volume, &keyring.map_err(|error| failed(error.to_string()))?)?.into()))
 }
 
+fn failed(what: String) -> Error {
+    Error::failed(what, "`farshore backup` shows which times each bucket has")
+}
+
 pub async fn moment(
     deployment: &Deployment,
     bucket: &dyn Bucket,
@@ -68,8 +90,19 @@ pub async fn moment(
     volume: &str,
     until: Until,
 ) -> Result<Moment, Error> {
+    let first = first_zone(deployment, bucket, catalogue, volume, until).await?;
+    let whole = zones::complete(bucket, catalogue, volume, first).await;
+    whole.map_err(|error| failed(format!("cannot restore from {}: {error}", bucket.url())))
+}
+
+async fn first_zone(
+    deployment: &Deployment,
+    bucket: &dyn Bucket,
+    catalogue: &Catalogue,
+    volume: &str,
+    until: Until,
+) -> Result<Moment, Error> {
     let at_us = until.time_us();
-    let failed = |what: String| Error::failed(what, "`farshore backup` shows which times each bucket has");
     let none = || {
         failed(format!(
             "{} has no backup of {volume} from {} or before",
@@ -86,7 +119,8 @@ pub async fn moment(
         return Err(failed(format!("a clock was wrong after {known}, so it is not known which changes came before this moment")));
     }
     let segments = if meets_wrong_clock { dated } else { all };
-    let moment = replay((bucket, codec(deployment, bucket, volume).await?), &segments, volume, checkpoint, until).await;
+    let moment =
+        replay((bucket, codec(deployment, bucket, volume).await?), &segments, volume, checkpoint, End::Asked(until)).await;
     let moment = moment.map_err(|error| failed(format!("cannot restore from {}: {error}", bucket.url())))?;
     let next = catalogue.checkpoints.range(checkpoint..).nth(1).filter(|next| next.failovers == checkpoint.failovers);
     match next {
@@ -106,10 +140,13 @@ async fn replay(
     segments: &[Segment],
     volume: &str,
     checkpoint: Checkpoint,
-    until: Until,
+    end: End,
 ) -> Result<Moment, Failure> {
     let directory = tempfile::Builder::new().prefix("farshore-restore-").tempdir()?;
-    let store = Lmdb::open(directory.path())?;
+    let store = match end {
+        End::Asked(_) => Lmdb::open(directory.path())?,
+        End::Cut(_) => Lmdb::open_within(directory.path(), zones::STORE_BYTES_MAX)?,
+    };
     let mut dump = tempfile::tempfile_in(directory.path())?;
     // The open files need no names, and without them a killed restore leaves nothing behind.
     drop(directory);
@@ -124,14 +161,14 @@ async fn replay(
         let name = segment.name(volume);
         let entries = Entries::decode(get(bucket, &codec, &name).await?).ok_or_else(|| format!("{name} is damaged"))?;
         let mut kv = store.write()?;
-        is_exact = apply(&mut *kv, &entries, until).map_err(|error| format!("{name}: {error}"))?;
+        is_exact = apply(&mut *kv, &entries, end).map_err(|error| format!("{name}: {error}"))?;
         kv.commit()?;
         if is_exact {
             break;
         }
     }
     let header = farshore_meta::header(&*store.read()?)?;
-    Ok(Moment { store, header, is_exact, checkpoint, codec })
+    Ok(Moment { store: State(vec![store]), header, is_exact, checkpoint, codec })
 }
 
 async fn get(bucket: &dyn Bucket, codec: &Codec, name: &str) -> Result<Bytes, Failure> {
@@ -145,8 +182,8 @@ async fn get(bucket: &dyn Bucket, codec: &Codec, name: &str) -> Result<Bytes, Fa
     }
 }
 
-/// Applies the entries that the state lacks. Returns whether an entry beyond `until` has stopped the replay.
-fn apply(kv: &mut dyn KvWrite, entries: &Entries, until: Until) -> Result<bool, Failure> {
+/// Applies the entries that the state lacks. Returns whether an entry beyond `end` has stopped the replay.
+fn apply(kv: &mut dyn KvWrite, entries: &Entries, end: End) -> Result<bool, Failure> {
     for ((index, before), canonical) in entries.indexed() {
         let header = farshore_meta::header(kv)?;
         if index <= header.index {
@@ -156,7 +193,7 @@ fn apply(kv: &mut dyn KvWrite, entries: &Entries, until: Until) -> Result<bool, 
             return Err(format!("entry {index} is of another history").into());
         }
         let entry = farshore_meta::decode_entry(canonical)?;
-        if until.excludes(index.0, entry.time.0) {
+        if end.excludes(&header, entry.time.0) {
             return Ok(true);
         }
         farshore_meta::admissible(&header, &entry)?;

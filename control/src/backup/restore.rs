@@ -1,7 +1,7 @@
 //! Restores a moment of a backup as a new volume.
 
 use super::beside::{self, Launcher};
-use super::copy::{Counts, TreeCopy, read};
+use super::copy::{Counts, TreeCopy};
 use super::journal::{Journal, Plan, Request};
 use super::list::{RegionBackup, find};
 use super::past::Past;
@@ -16,7 +16,8 @@ use farshore_backup::{Catalogue, Window};
 use farshore_client::Durable;
 use farshore_macros::boxed;
 use farshore_meta::JournalRecord;
-use farshore_meta::kv::{StorageError, Store};
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, BlockKey, Ino, NodeKind, SliceId, VolumeRecord, blocks_of, rfc3339};
 use futures::future::join_all;
 use std::path::PathBuf;
@@ -161,18 +162,14 @@ impl<'a> Chosen<'a> {
 }
 
 fn record_of(moment: &Moment) -> Result<VolumeRecord, Error> {
-    let record = moment.store.read().and_then(|kv| farshore_meta::volume(&*kv)).map_err(unreadable)?;
+    let record = moment.store.read(ZoneId::FIRST, farshore_meta::volume)?;
     record.ok_or_else(|| Error::failed("the backup has no record of its volume", ""))
 }
 
 /// What clients with write-back kept back at a moment.
 fn withheld(moment: &Moment) -> Result<Vec<String>, Error> {
-    let all = moment.store.read().and_then(|kv| farshore_meta::journals(&*kv)).map_err(unreadable)?;
-    Ok(all.iter().filter_map(JournalRecord::withheld).map(|client| journals::withheld(&client)).collect())
-}
-
-fn unreadable(error: StorageError) -> Error {
-    Error::failed(format!("the backup's state cannot be read: {error}"), "")
+    let all = moment.store.zones().map(|zone| moment.store.read(zone, farshore_meta::journals)).collect::<Result<Vec<_>, _>>()?;
+    Ok(all.iter().flatten().filter_map(JournalRecord::withheld).map(|client| journals::withheld(&client)).collect())
 }
 
 fn begin_anew(what: String, journal: &Journal) -> Error {
@@ -198,7 +195,14 @@ fn until(context: &Context, options: &RestoreOptions, request: &Request, journal
 fn furthest<'a, 'w>(found: &'a [RegionBackup<'w>], at_us: u64) -> &'a RegionBackup<'w> {
     let reach = |RegionBackup { catalogue, .. }: &&RegionBackup| {
         let until = catalogue.windows().iter().filter(|window| window.from_us <= at_us).map(|window| window.until_us).max();
-        (catalogue.before(at_us).map(|checkpoint| checkpoint.failovers), until)
+        let start = catalogue.before(at_us);
+        // The log of zone 0 is of use only as far as the other zones have theirs.
+        let cut = start.filter(|_| catalogue.zone(ZoneId(1)).is_some()).map(|start| {
+            let mut spans = catalogue.logged_in_all_zones().into_iter();
+            let last = spans.rfind(|span| at_us == u64::MAX || (span.failovers, span.first) <= (start.failovers, start.index));
+            last.map(|span| (span.failovers, span.last))
+        });
+        (start.map(|checkpoint| checkpoint.failovers), cut, until)
     };
     found.iter().max_by_key(reach).expect("there is at least one")
 }
@@ -211,32 +215,31 @@ fn last_confirmed<'a, 'w>(found: &'a [RegionBackup<'w>]) -> Option<(&'a RegionBa
 
 /// Whether the buckets have those blocks of a backup's last moment that were added after its last confirmed one.
 async fn has_blocks(moment: &Moment, catalogue: &Catalogue, buckets: &Buckets<'_>) -> Result<bool, Error> {
-    let confirmed = catalogue.confirmed_until(moment.checkpoint.failovers).unwrap_or_default();
-    let mut after = None;
-    loop {
-        let blocks = next_blocks(moment, confirmed, buckets.record, &mut after).map_err(unreadable)?;
-        if blocks.is_empty() {
-            return Ok(true);
-        }
-        for batch in blocks.chunks(LOOKUPS_AT_ONCE) {
-            let lookups: Vec<_> = batch.iter().map(|block| buckets.has(*block)).collect();
-            if join_all(lookups).await.contains(&false) {
-                return Ok(false);
+    for zone in moment.store.zones() {
+        let confirmed = catalogue.zone(zone).and_then(|own| own.confirmed_until(moment.checkpoint.failovers)).unwrap_or_default();
+        let mut after = None;
+        while let blocks @ [_, ..] = &moment.store.read(zone, |kv| next_blocks(kv, confirmed, buckets.record, &mut after))?[..] {
+            for batch in blocks.chunks(LOOKUPS_AT_ONCE) {
+                let lookups: Vec<_> = batch.iter().map(|block| buckets.has(*block)).collect();
+                if join_all(lookups).await.contains(&false) {
+                    return Ok(false);
+                }
             }
         }
     }
+    Ok(true)
 }
 
 /// The blocks of the next slices that were added after the index `confirmed`. Moves `after` to the last of these slices. A transaction
 /// belongs to its thread, so none stays open while the buckets are asked.
 fn next_blocks(
-    moment: &Moment,
+    kv: &dyn KvRead,
     confirmed: u64,
     record: &VolumeRecord,
     after: &mut Option<SliceId>,
 ) -> Result<Vec<BlockKey>, StorageError> {
-    let (kv, mut blocks) = (moment.store.read()?, vec![]);
-    for slice in farshore_meta::live_slices(&*kv, after.unwrap_or(SliceId(0)), None)? {
+    let mut blocks = vec![];
+    for slice in farshore_meta::live_slices(kv, after.unwrap_or(SliceId(0)), None)? {
         let (id, slice) = slice?;
         if Some(id) > *after && slice.added.0 > confirmed {
             blocks.extend(blocks_of(id, slice.size, record.block_size));
@@ -263,7 +266,7 @@ fn begin(context: &Context, journal: &mut Journal, request: Request, moment: &Mo
 
 /// The directory at a path of the moment.
 fn directory(moment: &Moment, path: &str) -> Result<Attr, Error> {
-    let found = read(&moment.store, |kv| farshore_meta::resolve(kv, path.as_bytes()))?.ok();
+    let found = moment.store.resolve(path.as_bytes())?;
     let refused = || Error::invalid(format!("--path: {path} was no directory then"), "name the directory that has it");
     found.filter(|attr| attr.kind == NodeKind::Directory).ok_or_else(refused)
 }
@@ -332,7 +335,7 @@ async fn fill(tree: &mut TreeCopy<'_>, top: Top<'_>, target: &Deployment, root: 
     } else if is_resumed && top.is_whole {
         rules::lift_quotas(tree, target).await?;
     }
-    tree.run(top.path.as_bytes(), top.attr).await?;
+    tree.run(top.path.as_bytes(), top.attr, Ino::ROOT).await?;
     if top.is_whole {
         rules::set_quotas(tree, target).await?;
         rules::set_schedules(tree, target).await?;

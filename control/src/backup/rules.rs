@@ -2,13 +2,16 @@
 //!
 //! Quotas come after the files, because a limit may be below the usage. Schedules come last, because each takes a snapshot at once.
 
-use super::copy::{TreeCopy, read};
+use super::copy::TreeCopy;
+use super::past::unique_name;
 use crate::deployment::running::call_primary;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::Walk;
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::quota::{Limits, QuotaChange, QuotaTarget};
+use farshore_types::snapshot::SnapshotRule;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, InodeFlags};
 use farshore_wire::admin::AdminCall;
 use std::collections::BTreeSet;
@@ -37,7 +40,9 @@ pub async fn set_trash_days(tree: &TreeCopy<'_>, target: &Deployment) -> Result<
 /// Switches packing on if the backup has it on, unless the topology declares its own. A refusal does not stop the restore.
 #[boxed]
 pub async fn set_packing(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
-    if !read(tree.store, farshore_meta::settings)?.packing || target.topology.packing(&target.volume(None)?.name).is_some() {
+    if !tree.store.read(ZoneId::FIRST, farshore_meta::settings)?.packing
+        || target.topology.packing(&target.volume(None)?.name).is_some()
+    {
         return Ok(());
     }
     let switch = async {
@@ -79,12 +84,16 @@ pub async fn set_quotas(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), 
 }
 
 pub async fn set_schedules(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
-    for schedule in read(tree.store, farshore_meta::snapshot_catalog)?.schedules {
-        let (name, path) = (schedule.rule.name.clone(), schedule.rule.path.clone());
-        if find(tree, path.as_bytes()).await?.is_some() {
-            target.schedule_snapshots(None, schedule.rule).await?;
-        } else {
-            tree.context.note(&format!("the schedule {name} is left out, because {path} is no directory"));
+    let mut names = BTreeSet::new();
+    for zone in tree.store.zones() {
+        for schedule in tree.store.read(zone, farshore_meta::snapshot_catalog)?.schedules {
+            let name = unique_name(&mut names, &schedule.rule.name, zone);
+            let path = tree.store.path_in_volume(zone, &schedule.rule.path)?;
+            if find(tree, path.as_bytes()).await?.is_some() {
+                target.schedule_snapshots(None, SnapshotRule { name, path, ..schedule.rule }).await?;
+            } else {
+                tree.context.note(&format!("the schedule {name} is left out, because {path} is no directory"));
+            }
         }
     }
     Ok(())
@@ -99,14 +108,17 @@ struct Quotas {
 }
 
 async fn quotas(tree: &TreeCopy<'_>) -> Result<Quotas, Error> {
-    let records = read(tree.store, farshore_meta::quotas)?.quotas;
+    let mut records = Vec::new();
+    for zone in tree.store.zones() {
+        records.extend(tree.store.read(zone, farshore_meta::quotas)?.quotas);
+    }
     let mut directories = BTreeSet::new();
     for record in &records {
         if let QuotaTarget::Directory(ino) = record.target {
             directories.insert(ino);
         }
     }
-    let mut paths = read(tree.store, |kv| farshore_meta::paths_of(kv, &directories, usize::MAX))?;
+    let mut paths = tree.store.paths(&directories)?;
     let (mut found, mut left_out) = (Vec::new(), Vec::new());
     for record in records {
         let QuotaTarget::Directory(ino) = record.target else {

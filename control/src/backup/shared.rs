@@ -3,7 +3,7 @@
 //! A clone, and a file's copy in each snapshot, has the extents of its source. The first of them is copied, and the others become clones of
 //! that copy. Otherwise a volume with a hundred snapshots would come back at a hundred times its size.
 
-use super::copy::{TreeCopy, ask};
+use super::copy::TreeCopy;
 use crate::Error;
 use farshore_client::FsError;
 use farshore_types::{Attr, CHUNK_SIZE, Cloner, Ino, Locked, Query, QueryReply, SliceId};
@@ -53,7 +53,7 @@ impl TreeCopy<'_> {
         hasher.update(&attr.size.to_be_bytes());
         for chunk in 0..attr.size.div_ceil(CHUNK_SIZE) {
             let query = Query::Slices { ino: attr.ino, chunk: chunk as u32 };
-            let QueryReply::Slices(extents) = ask(self.store, path, &query)? else { return Ok(None) };
+            let QueryReply::Slices(extents) = self.store.ask(path, &query)? else { return Ok(None) };
             for extent in &extents {
                 has_blocks |= extent.slice.id != SliceId::HOLE;
                 hasher.update(&chunk.to_be_bytes()).update(&extent.slice.id.0.to_be_bytes());

@@ -5,6 +5,7 @@
 //! A block that cannot be had leaves a gap between two spans, which is tried again later.
 
 use super::upload::{Failure, LOG_EVERY, Marks, POLL_EVERY};
+use super::zones::root;
 use bytes::Bytes;
 use farshore_backup::{Span, Spans, joined};
 use farshore_control::Deployment;
@@ -71,7 +72,7 @@ struct Round {
 
 impl Confirmer<'_> {
     fn volume(&self) -> &str {
-        &self.node.config.volume
+        self.node.config.volume_name()
     }
 
     fn object(&self, block: BlockKey) -> String {
@@ -160,7 +161,7 @@ impl Confirmer<'_> {
         if read_identity(self.bucket, self.region, self.volume()).await? != present {
             return Err("the bucket has lost its identity; see runbooks/bucket-replaced.md".into());
         }
-        let before = Spans::of(self.bucket, self.volume()).await?;
+        let before = Spans::of(self.bucket, &root(self.node)).await?;
         let mut spans = joined(before.stored.iter().copied(), 0);
         let own: Vec<Span> = spans.iter().copied().filter(|span| span.failovers == self.failovers).collect();
         let first = self.first()?;
@@ -183,7 +184,7 @@ impl Confirmer<'_> {
         // Earlier states may have lost their blocks, for example while the backup was switched off.
         let kept_from = self.node.state.read(farshore_meta::blocks_kept_from)?.unwrap_or_default();
         let spans = joined(spans, kept_from.0);
-        before.replace(self.bucket, self.volume(), &spans).await?;
+        before.replace(self.bucket, &root(self.node), &spans).await?;
         Ok(spans.iter().rfind(|span| span.failovers == self.failovers).map(|span| span.last))
     }
 

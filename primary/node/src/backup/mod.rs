@@ -3,3 +3,4 @@
 mod confirm;
 mod older_copy;
 pub mod upload;
+mod zones;

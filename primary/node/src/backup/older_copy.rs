@@ -14,7 +14,7 @@ use farshore_types::Rank;
 pub async fn check(node: &Node, bucket: &dyn Bucket, catalogue: &Catalogue, failovers: u32) -> Result<(), Failure> {
     let mut checkpoints = catalogue.checkpoints.iter().rev().filter(|checkpoint| checkpoint.failovers == failovers);
     if let Some(segment) = checkpoints.find_map(|checkpoint| catalogue.after(*checkpoint).pop()) {
-        let (bytes, _) = bucket.get(&segment.name(&node.config.volume)).await?;
+        let (bytes, _) = bucket.get(&segment.name(&super::zones::root(node))).await?;
         // A damaged segment proves nothing.
         let mark = match farshore_codec::backup_label(&bytes) {
             Some(label) => farshore_wire::decode(label).ok().map(|(rank, index, chain)| Mark { rank, index, chain }),

@@ -2,6 +2,7 @@
 //! buckets' listings and in the state machine, so the next leader continues where the last one stopped.
 
 use super::confirm::Confirmer;
+use super::zones::{Marker, applied_topology, root};
 use bytes::Bytes;
 use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, Spans, StoredKeyring, is_checkpoint_due, keyring_object};
 use farshore_codec::seal_backup;
@@ -40,12 +41,13 @@ pub async fn run(deployment: Deployment, node: Arc<Node>) {
         let Some(failovers) = leads(&node) else { continue };
         let Some(spec) = &spec else {
             // The next round tries again.
-            let _ = keep_blocks(&node, |before| before.filter(|_| has_missed_backup(&node))).await;
+            let _ = release_blocks(&deployment, &node).await;
             continue;
         };
         let backup = Backup {
             deployment: &deployment,
             node: &node,
+            root: root(&node),
             spec,
             failovers,
             lowest: Mutex::new(vec![None; spec.to.len()]),
@@ -66,14 +68,26 @@ pub async fn run(deployment: Deployment, node: Arc<Node>) {
 /// The number of failovers, if this node leads the primary.
 fn leads(node: &Node) -> Option<u32> {
     let leads = node.consensus.is_leader() && node.state.role().ok()? == Role::Primary;
-    leads.then(|| Some(node.state.header().ok()?.lineage.rank().failovers))?
+    let header = leads.then(|| node.state.header().ok())??;
+    // A further zone learns the count last, after the keyring.
+    let is_added = node.config.zone().is_first() || header.zones.is_some_and(|own| own.count > 0);
+    is_added.then(|| header.lineage.rank().failovers)
+}
+
+/// Lets go of the blocks that a backup has kept, once it is switched off.
+async fn release_blocks(deployment: &Deployment, node: &Node) -> Result<(), Failure> {
+    let keeps_blocks = node.state.read(farshore_meta::blocks_kept_from)?.is_some();
+    if keeps_blocks && !has_missed_backup(node, applied_topology(deployment, node).await?) {
+        keep_blocks(node, |_| None).await?;
+    }
+    Ok(())
 }
 
 /// Whether the last applied topology declares a backup that this node's own file lacks. Reports that to `status`.
-fn has_missed_backup(node: &Node) -> bool {
-    let applied = node.state.read(farshore_meta::applied_topology).ok().flatten();
+fn has_missed_backup(node: &Node, applied: Option<String>) -> bool {
     let applied = applied.and_then(|text| Topology::parse(&text, "applied").ok());
-    let has_missed = applied.is_some_and(|applied| applied.volume(&node.config.volume).is_some_and(|own| own.backup.is_some()));
+    let has_missed =
+        applied.is_some_and(|applied| applied.volume(node.config.volume_name()).is_some_and(|own| own.backup.is_some()));
     let problem = format!("no backup is written, because the topology of {} has none; run `farshore apply`", node.config.name);
     *node.observations.backup_troubles() = has_missed.then_some((String::new(), problem)).into_iter().collect();
     has_missed
@@ -111,6 +125,7 @@ fn cut_at_jump(entries: &mut Entries) -> Result<(u64, bool), Failure> {
 struct Backup<'a> {
     deployment: &'a Deployment,
     node: &'a Arc<Node>,
+    root: String,
     spec: &'a BackupSpec,
     failovers: u32,
     /// The index of each bucket's oldest checkpoint, once it is known.
@@ -133,6 +148,8 @@ pub(super) struct Marks {
 /// The backup in one bucket, as a listing has shown it.
 struct Listed {
     catalogue: Catalogue,
+    /// In a further zone: the catalogue of zone 0, which decides how long a moment stays.
+    first: Option<Catalogue>,
     /// Set if a shard of the bucket was away, as on a disk that is not mounted. The checkpoints whose marks lie there then look
     /// unfinished, so nothing may be pruned.
     shard_error: Option<BucketError>,
@@ -140,7 +157,7 @@ struct Listed {
 
 impl Backup<'_> {
     fn volume(&self) -> &str {
-        &self.node.config.volume
+        self.node.config.volume_name()
     }
 
     fn lowest(&self) -> MutexGuard<'_, Vec<Option<u64>>> {
@@ -172,8 +189,8 @@ impl Backup<'_> {
         super::older_copy::check(self.node, &*bucket, catalogue, self.failovers).await?;
         // Pruning frees space in a full bucket. The probe fails before a checkpoint is taken for a bucket that refuses writes.
         self.prune(&*bucket, &listed, target).await?;
-        bucket.put_replace(&format!("{}/backup/probe", self.volume()), "probe".into()).await?;
-        Spans::begin(&*bucket, self.volume()).await?;
+        bucket.put_replace(&format!("{}/backup/probe", self.root), "probe".into()).await?;
+        Spans::begin(&*bucket, &self.root).await?;
         // A backup that was switched off for a while has lost blocks, and is not continued.
         let end = catalogue.end(self.failovers).filter(|end| (kept_from.0..=now.0).contains(end));
         let newest = catalogue.checkpoints.last().copied().filter(|_| end.is_some());
@@ -185,7 +202,9 @@ impl Backup<'_> {
         let confirmer = Confirmer { deployment, node, region, bucket: &*bucket, every, failovers, oldest };
         let mut keyring = None;
         self.put_keyring(&*bucket, &mut keyring).await?;
-        let log = self.upload_log(&*bucket, &region.name, marks, keyring);
+        let mut marker = Marker::new(node, &*bucket, failovers);
+        marker.mark_zones().await?;
+        let log = self.upload_log(&*bucket, &region.name, marks, keyring, marker);
         Ok(try_join3(log, self.upload_checkpoints(&*bucket, target, newest, marks), confirmer.run(marks)).await?.0)
     }
 
@@ -195,16 +214,18 @@ impl Backup<'_> {
         region: &str,
         marks: &Marks,
         mut keyring: Option<Keyring>,
+        mut marker: Marker<'_>,
     ) -> Result<Infallible, Failure> {
         let mut cursor = LogIndex(marks.uploaded.load(Relaxed));
         loop {
             self.put_keyring(bucket, &mut keyring).await?;
-            let (began_us, applied) = (wall_us(), self.node.state.header()?.index);
-            while cursor < applied {
-                let Some(mut entries) = self.read(cursor, applied).await else {
+            let (began_us, header) = (wall_us(), self.node.state.header()?);
+            while cursor < header.index {
+                let Some(mut entries) = self.read(cursor, header.index).await else {
                     tracing::warn!(region, "the log after {cursor} is gone, so the backup has a gap and needs a checkpoint");
                     cursor = self.node.state.header()?.index;
                     marks.needed.store(cursor.0, Relaxed);
+                    marker.mark_zones().await?;
                     break;
                 };
                 let (time_us, has_jumped) = cut_at_jump(&mut entries)?;
@@ -214,14 +235,16 @@ impl Backup<'_> {
                     last: cursor.0 + entries.canonical.len() as u64,
                     time_us,
                 };
+                marker.mark_zones().await?;
                 let label = super::older_copy::label(&entries, self.failovers);
-                self.put_sealed(bucket, &segment.name(self.volume()), &label, entries.encode()).await?;
+                self.put_sealed(bucket, &segment.name(&self.root), &label, entries.encode()).await?;
                 cursor = LogIndex(segment.last);
                 if has_jumped {
                     // No restore passes the entries of a wrong clock.
                     marks.needed.fetch_max(cursor.0, Relaxed);
                 }
             }
+            marker.mark_cut(&header).await?;
             marks.uploaded.store(cursor.0, Relaxed);
             if marks.needed.load(Relaxed) == 0 {
                 self.node.observations.backup_troubles().remove(region);
@@ -250,7 +273,9 @@ impl Backup<'_> {
 
     /// Stores the keyring of an encrypted volume unless it is the `stored` one, because a restore may have no cluster to ask.
     async fn put_keyring(&self, bucket: &dyn Bucket, stored: &mut Option<Keyring>) -> Result<(), Failure> {
-        if let Some(keyring) = self.keyring()?.filter(|keyring| stored.as_ref() != Some(keyring)) {
+        if let Some(keyring) =
+            self.keyring()?.filter(|keyring| self.node.config.zone().is_first() && stored.as_ref() != Some(keyring))
+        {
             let (name, header) = (keyring_object(self.volume()), self.node.state.header()?);
             let found = match bucket.get(&name).await {
                 Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => None,
@@ -335,10 +360,10 @@ impl Backup<'_> {
                 while marks.uploaded.load(Relaxed) < checkpoint.index {
                     sleep(POLL_EVERY).await;
                 }
-                self.put(bucket, &checkpoint.name(self.volume(), None), part.to_string().into()).await?;
+                self.put(bucket, &checkpoint.name(&self.root, None), part.to_string().into()).await?;
                 break;
             }
-            self.put_sealed(bucket, &checkpoint.name(self.volume(), Some(part)), &[], data.into()).await?;
+            self.put_sealed(bucket, &checkpoint.name(&self.root, Some(part)), &[], data.into()).await?;
         }
         Ok(Some(checkpoint))
     }
@@ -346,8 +371,13 @@ impl Backup<'_> {
     async fn list(&self, bucket: &dyn Bucket) -> Result<Listed, BucketError> {
         let identity = BucketIdentity::object_of(self.volume());
         let before = bucket.head(&identity).await;
-        let catalogue = Catalogue::of(bucket, self.volume()).await?;
-        Ok(Listed { catalogue, shard_error: before.and(bucket.head(&identity).await).err() })
+        let first = Catalogue::of(bucket, self.volume()).await?;
+        let (catalogue, first) = if self.node.config.zone().is_first() {
+            (first.with_zones(bucket, self.volume()).await?, None)
+        } else {
+            (Catalogue::of(bucket, &self.root).await?, Some(first))
+        };
+        Ok(Listed { catalogue, first, shard_error: before.and(bucket.head(&identity).await).err() })
     }
 
     /// Deletes the objects that no moment within `keep` needs, but keeps the last confirmed moment. Then releases the blocks that no
@@ -357,9 +387,14 @@ impl Backup<'_> {
             return Err(format!("{error}; `farshore doctor` examines the bucket").into());
         }
         let catalogue = &listed.catalogue;
-        let from_us = self.node.observations.clock().expired_before(self.spec.keep, wall_us());
-        let from_us = catalogue.confirmed().last().map_or(from_us, |last| from_us.min(last.until_us));
-        let Some((lowest, surplus)) = catalogue.surplus(self.volume(), from_us) else { return Ok(()) };
+        let surplus = if let Some(first) = &listed.first {
+            catalogue.surplus_beside(&self.root, first)
+        } else {
+            let from_us = self.node.observations.clock().expired_before(self.spec.keep, wall_us());
+            let from_us = catalogue.confirmed().last().map_or(from_us, |last| from_us.min(last.until_us));
+            catalogue.surplus(&self.root, from_us)
+        };
+        let Some((lowest, surplus)) = surplus else { return Ok(()) };
         for name in surplus {
             bucket.delete(&name).await?;
         }

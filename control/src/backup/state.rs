@@ -1,0 +1,119 @@
+//! Reads the states of all zones at a moment as one tree, in which each top stands in the place of its junction.
+
+use crate::Error;
+use crate::zones::paths::{in_reserved, joined, split_top};
+use farshore_meta::MAX_PATH_DEPTH;
+use farshore_meta::kv::{KvRead, Lmdb, StorageError, Store};
+use farshore_types::name::{names_of, quoted};
+use farshore_types::zone::ZoneId;
+use farshore_types::{Attr, ErrorKind, Ino, Query, QueryReply};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The store of each zone, from zone 0 on.
+pub struct State(pub Vec<Lmdb>);
+
+fn unreadable(why: impl std::fmt::Display) -> Error {
+    Error::failed(format!("the backup's state cannot be read: {why}"), "")
+}
+
+impl State {
+    pub fn zones(&self) -> impl Iterator<Item = ZoneId> + use<> {
+        (0..self.0.len() as u16).map(ZoneId)
+    }
+
+    fn zone_of(&self, ino: Ino) -> ZoneId {
+        if self.0.len() == 1 { ZoneId::FIRST } else { ZoneId::of_id(ino.0) }
+    }
+
+    /// Reads one zone. A transaction belongs to its thread, so none outlives the call.
+    pub fn read<T>(&self, zone: ZoneId, look: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Result<T, Error> {
+        let store = self.0.get(usize::from(zone.0)).ok_or_else(|| unreadable(format!("it has no zone {zone}")))?;
+        store.read().and_then(|kv| look(&*kv)).map_err(unreadable)
+    }
+
+    /// Runs a query that must succeed. `path` is for error messages.
+    pub fn ask(&self, path: &[u8], query: &Query) -> Result<QueryReply, Error> {
+        self.query(query)?.map_err(|kind| Error::failed(format!("{} in the backup: {kind}", quoted(path)), ""))
+    }
+
+    pub fn query(&self, query: &Query) -> Result<Result<QueryReply, ErrorKind>, Error> {
+        self.query_in(self.zone_of(query.subject().unwrap_or(Ino::ROOT)), query)
+    }
+
+    fn query_in(&self, zone: ZoneId, query: &Query) -> Result<Result<QueryReply, ErrorKind>, Error> {
+        let mut answer = self.read(zone, |kv| farshore_meta::query(kv, query))?;
+        match (query, &mut answer) {
+            (Query::Lookup { name, .. }, Ok(QueryReply::Attr(attr))) => self.cross(zone, name, attr)?,
+            (_, Ok(QueryReply::Entries { entries, .. })) => {
+                entries.iter_mut().try_for_each(|entry| self.cross(zone, &entry.name, &mut entry.attr))?;
+            }
+            _ => {}
+        }
+        Ok(answer)
+    }
+
+    /// If an entry of `zone` is a junction, replaces its attributes by those of its top.
+    fn cross(&self, zone: ZoneId, name: &[u8], attr: &mut Attr) -> Result<(), Error> {
+        if self.zone_of(attr.ino) != zone {
+            *attr = self.attr(attr.ino, name)?;
+        }
+        Ok(())
+    }
+
+    /// `path` is for error messages.
+    pub fn attr(&self, ino: Ino, path: &[u8]) -> Result<Attr, Error> {
+        match self.ask(path, &Query::GetAttr { ino })? {
+            QueryReply::Attr(attr) => Ok(attr),
+            other => unreachable!("attributes are answered by {other:?}"),
+        }
+    }
+
+    /// The inode at a path of the volume. It follows no symbolic link.
+    pub fn resolve(&self, path: &[u8]) -> Result<Option<Attr>, Error> {
+        let reserved = in_reserved(path).filter(|(zone, _)| usize::from(zone.0) < self.0.len());
+        let (mut zone, path) = reserved.unwrap_or((ZoneId::FIRST, path.to_vec()));
+        let mut found = self.attr(Ino::ROOT, b"/")?;
+        for name in names_of(&path) {
+            let lookup = Query::Lookup { parent: found.ino, name: name.to_vec() };
+            let Ok(QueryReply::Attr(next)) = self.query_in(zone, &lookup)? else { return Ok(None) };
+            (zone, found) = (self.zone_of(next.ino), next);
+        }
+        Ok(Some(found))
+    }
+
+    /// A path in the volume for each of these inodes that has one.
+    pub fn paths(&self, inos: &BTreeSet<Ino>) -> Result<BTreeMap<Ino, Vec<u8>>, Error> {
+        let (mut all, mut junctions) = (BTreeMap::new(), BTreeMap::new());
+        for zone in self.zones() {
+            let own = inos.iter().copied().filter(|ino| self.zone_of(*ino) == zone).collect();
+            for (ino, path) in self.read(zone, |kv| farshore_meta::paths_of(kv, &own, usize::MAX))? {
+                all.extend(self.climb(zone, path, &mut junctions)?.map(|path| (ino, path)));
+            }
+        }
+        Ok(all)
+    }
+
+    /// The volume's path for one within a zone. It stays as it is if its part has no junction any more.
+    pub fn path_in_volume(&self, zone: ZoneId, path: &str) -> Result<String, Error> {
+        let found = self.climb(zone, path.into(), &mut BTreeMap::new())?;
+        Ok(found.map_or(path.to_owned(), |found| String::from_utf8_lossy(&found).into_owned()))
+    }
+
+    /// Puts the paths of the junctions above it in front of a zone's path. `junctions` remembers them.
+    fn climb(
+        &self,
+        mut zone: ZoneId,
+        mut path: Vec<u8>,
+        junctions: &mut BTreeMap<Ino, Vec<u8>>,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        for _ in 0..MAX_PATH_DEPTH {
+            let Some((above, top, rest)) = split_top(zone, &path).filter(|_| self.0.len() > 1) else { return Ok(Some(path)) };
+            if !junctions.contains_key(&top) {
+                junctions.extend(self.read(above, |kv| farshore_meta::paths_of(kv, &[top].into(), usize::MAX))?);
+            }
+            let Some(junction) = junctions.get(&top) else { break };
+            (zone, path) = (above, joined(junction, rest));
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,73 @@
+//! Ties the backup of one zone to those of the others, by marks in its bucket (law 42). A volume with one zone gets none.
+
+use super::upload::Failure;
+use farshore_backup::{ZoneMark, zone_root};
+use farshore_control::Deployment;
+use farshore_control::deployment::running::call_primary;
+use farshore_meta::Header;
+use farshore_objects::Bucket;
+use farshore_primary::Node;
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+
+/// The content of a mark's object (law 26).
+const FORMAT: &str = "format-1";
+
+/// What stands for the volume in the names of this node's backup.
+pub fn root(node: &Node) -> String {
+    zone_root(node.config.volume_name(), node.config.zone())
+}
+
+/// The topology that was applied last. Only zone 0 has it.
+pub async fn applied_topology(deployment: &Deployment, node: &Node) -> Result<Option<String>, Failure> {
+    if node.config.zone().is_first() {
+        return Ok(node.state.read(farshore_meta::applied_topology)?);
+    }
+    let first = deployment.for_zone(ZoneId::FIRST).map_err(|error| error.what)?;
+    match call_primary(&first, &AdminCall::Topology).await.map_err(|error| error.what)? {
+        AdminAnswer::Topology { text } => Ok(text),
+        other => Err(unexpected("zone 0", &other).into()),
+    }
+}
+
+/// Writes each mark of one history into one bucket once.
+pub struct Marker<'a> {
+    node: &'a Node,
+    bucket: &'a dyn Bucket,
+    failovers: u32,
+    /// The number of further zones that are marked.
+    added: usize,
+    last_cut: Option<ZoneMark>,
+}
+
+impl<'a> Marker<'a> {
+    pub fn new(node: &'a Node, bucket: &'a dyn Bucket, failovers: u32) -> Marker<'a> {
+        Marker { node, bucket, failovers, added: 0, last_cut: None }
+    }
+
+    /// Marks the zones that were added so far. Without that, later states would look complete in the backup of zone 0 alone.
+    pub async fn mark_zones(&mut self) -> Result<(), Failure> {
+        let births = self.node.state.read(farshore_meta::zone_births)?;
+        for (count, birth) in (2..).zip(births).skip(self.added) {
+            self.put(ZoneMark::Count { failovers: self.failovers, index: birth.index.0, count }).await?;
+            self.added += 1;
+        }
+        Ok(())
+    }
+
+    /// Marks the last cut of a state.
+    pub async fn mark_cut(&mut self, header: &Header) -> Result<(), Failure> {
+        let entered = header.zones.map(|own| own.entered).filter(|entered| entered.cut.rank.failovers == self.failovers);
+        let mark = entered.map(|it| ZoneMark::Cut { failovers: self.failovers, index: it.index.0, cut: it.cut.index.0 });
+        if let Some(mark) = mark.filter(|mark| self.last_cut != Some(*mark)) {
+            self.put(mark).await?;
+            self.last_cut = Some(mark);
+        }
+        Ok(())
+    }
+
+    async fn put(&self, mark: ZoneMark) -> Result<(), Failure> {
+        Ok(self.bucket.put_replace(&mark.name(&root(self.node)), FORMAT.into()).await?)
+    }
+}
