@@ -1,0 +1,288 @@
+//! Translates between the volume's paths and those within a zone.
+//!
+//! A zone knows a part only from its top down, and begins its paths with the top's hidden name, as in `/@0-274877906946/src`. The zone of
+//! the junction knows the rest. A volume with one zone has no such paths, so nothing is translated there.
+
+use crate::deployment::running::{call_primary_extended, primary};
+use crate::observe::{CALL_DEADLINE, member_addresses};
+use crate::{Deployment, Error, ErrorKind};
+use farshore_macros::boxed;
+use farshore_types::Ino;
+use farshore_types::name::{names_of, text};
+use farshore_types::trash::is_reserved_name;
+use farshore_types::zone::{ZoneId, parse_top_name, top_name};
+use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use futures::future::BoxFuture;
+use std::collections::BTreeMap;
+use tokio::sync::OnceCell;
+
+/// Most junctions on one path. Names of different moments can form a loop, and such a path stays as it is.
+const JUNCTIONS_MAX: usize = 2048;
+/// Most junctions that one call asks for.
+const ASKED_MAX: usize = 1024;
+/// Most answers that are remembered. At the bound all are forgotten.
+const REMEMBERED_MAX: usize = 1 << 20;
+
+/// Calls the leader of any zone in one cluster.
+pub trait AskZone: Send + Sync {
+    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>>;
+}
+
+/// A cluster of a deployment. Each call makes one attempt, because a view must not wait for a cluster that is lost.
+pub struct Cluster {
+    deployment: Deployment,
+    /// `None` means the primary.
+    region: Option<String>,
+    zones: OnceCell<Vec<Deployment>>,
+}
+
+impl Cluster {
+    pub(crate) fn new(deployment: &Deployment, region: Option<&str>) -> Cluster {
+        Cluster { deployment: deployment.clone(), region: region.map(str::to_owned), zones: OnceCell::new() }
+    }
+
+    pub(crate) async fn zones(&self) -> Result<&[Deployment], Error> {
+        Ok(self.zones.get_or_try_init(|| self.deployment.zones()).await?)
+    }
+}
+
+impl AskZone for Cluster {
+    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
+        Box::pin(async move {
+            let asked = numbered(self.zones().await?, zone)?;
+            let client = asked.admin(CALL_DEADLINE)?;
+            let region = match &self.region {
+                Some(name) => asked.region(name)?,
+                None => primary(&client, &asked.topology).await?,
+            };
+            Ok(client.call_leader_extended(&member_addresses(region), &call).await?)
+        })
+    }
+}
+
+/// The primary of a volume with these zones. Each call waits for it, as the other calls of a change do.
+pub(crate) struct Primary<'z>(pub &'z [Deployment]);
+
+impl AskZone for Primary<'_> {
+    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
+        Box::pin(async move {
+            // With one zone, any directory of the root may have a name like that of a top.
+            if self.0.len() == 1 && matches!(call, ExtendedCall::Paths { .. }) {
+                return Ok(ExtendedAnswer::Paths { paths: vec![] });
+            }
+            let answer = call_primary_extended(numbered(self.0, zone)?, &call).await?;
+            answer.ok_or_else(|| Error::failed(format!("the leader of zone {zone} does not know zones"), "upgrade its node"))
+        })
+    }
+}
+
+impl Deployment {
+    /// The zone in which a path of the volume ends, and the path within it. A path that does not exist belongs to the zone in which it
+    /// breaks off. Asks the primary.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn locate_path(&self, path: &[u8]) -> Result<(Deployment, Vec<u8>), Error> {
+        let zones = self.zones().await?;
+        let (zone, within) = locate(&zones, path).await?;
+        Ok((zone.clone(), within))
+    }
+}
+
+/// As [`Deployment::locate_path`], for a caller that has the volume's zones.
+pub(crate) async fn locate<'z>(zones: &'z [Deployment], path: &[u8]) -> Result<(&'z Deployment, Vec<u8>), Error> {
+    let (zone, within) = locate_with(&Primary(zones), zones.len(), path).await?;
+    Ok((numbered(zones, zone)?, within))
+}
+
+/// As [`locate`], at any cluster of a volume with `count` zones.
+pub(crate) async fn locate_with(cluster: &dyn AskZone, count: usize, path: &[u8]) -> Result<(ZoneId, Vec<u8>), Error> {
+    let exists = |(zone, _): &(ZoneId, Vec<u8>)| usize::from(zone.0) < count;
+    let (mut zone, mut within) = in_reserved(path).filter(exists).unwrap_or((ZoneId::FIRST, path.to_vec()));
+    // Each junction uses up a name of the path.
+    let junctions = if count > 1 { names_of(path).count() } else { 0 };
+    for _ in 0..junctions {
+        match cluster.ask_zone(zone, ExtendedCall::Resolve { path: within.clone() }).await {
+            Ok(ExtendedAnswer::Resolved { ino, rest }) if ino != Ino::ROOT && ZoneId::of_id(ino.0) != zone => {
+                (zone, within) = (ZoneId::of_id(ino.0), joined(&top_name(zone, ino), &rest));
+            }
+            Err(error) if error.kind != ErrorKind::Refused => return Err(error),
+            _ => break,
+        }
+    }
+    Ok((zone, within))
+}
+
+/// The paths within a zone of those of its inodes that have one.
+pub(crate) async fn paths_in(cluster: &dyn AskZone, zone: ZoneId, inos: &[Ino]) -> Result<BTreeMap<Ino, Vec<u8>>, Error> {
+    let mut named = BTreeMap::new();
+    for some in inos.chunks(ASKED_MAX) {
+        match cluster.ask_zone(zone, ExtendedCall::Paths { inos: some.to_vec() }).await? {
+            ExtendedAnswer::Paths { paths } => named.extend(paths),
+            _ => return Err(wrong_answer(zone)),
+        }
+    }
+    Ok(named)
+}
+
+pub(super) fn wrong_answer(zone: ZoneId) -> Error {
+    Error::failed(format!("the leader of zone {zone} has given the answer to another call"), "`farshore status` shows all nodes")
+}
+
+fn numbered(zones: &[Deployment], zone: ZoneId) -> Result<&Deployment, Error> {
+    zones
+        .get(usize::from(zone.0))
+        .ok_or_else(|| Error::unavailable(format!("zone {zone} was added meanwhile"), "repeat the command"))
+}
+
+/// Turns the paths that zones report into the volume's. It asks for each junction once, so it does not notice later renames. A path whose
+/// junction cannot be found keeps its top's hidden name.
+pub struct PathNames<C = Cluster> {
+    cluster: C,
+    /// Each junction's path within its own zone.
+    supplied: BTreeMap<Ino, Vec<u8>>,
+    answers: BTreeMap<Ino, Option<Vec<u8>>>,
+    /// The zones that have failed to answer. They are not asked again.
+    silent: BTreeMap<ZoneId, Error>,
+}
+
+impl PathNames {
+    /// For the deployment's only volume. Asks nobody yet.
+    pub fn new(deployment: &Deployment) -> PathNames {
+        PathNames::asking(Cluster::new(deployment, None))
+    }
+
+    /// Asks this region's cluster instead of the primary.
+    pub fn in_region(mut self, region: &str) -> PathNames {
+        self.cluster.region = Some(region.to_owned());
+        self
+    }
+}
+
+impl<C: AskZone> PathNames<C> {
+    pub fn asking(cluster: C) -> PathNames<C> {
+        PathNames { cluster, supplied: BTreeMap::new(), answers: BTreeMap::new(), silent: BTreeMap::new() }
+    }
+
+    /// Gives a junction this path within the junction's zone, whatever the cluster says.
+    pub fn supply(&mut self, junction: Ino, path: Vec<u8>) {
+        self.supplied.insert(junction, path);
+    }
+
+    /// Whether every zone that was asked has answered.
+    pub fn is_complete(&self) -> bool {
+        self.silent.is_empty()
+    }
+
+    /// Fails if a zone has not answered, for a caller that selects by the paths.
+    pub fn check(&self) -> Result<(), Error> {
+        self.silent.values().next().cloned().map_or(Ok(()), Err)
+    }
+
+    /// The volume's path for one that `zone` has reported.
+    #[boxed]
+    pub async fn of(&mut self, zone: ZoneId, path: &[u8]) -> Vec<u8> {
+        let (mut at, mut found) = (zone, path.to_vec());
+        for _ in 0..JUNCTIONS_MAX {
+            let Some((above, top, rest)) = split_top(at, &found) else { return out_of_reserved(at, found) };
+            self.learn(above, &[top]).await;
+            let Some(junction) = self.supplied.get(&top).or_else(|| self.answers.get(&top)?.as_ref()) else { return found };
+            (at, found) = (above, joined(junction, rest));
+        }
+        path.to_vec()
+    }
+
+    /// As [`PathNames::of`], for a path that [`text`] has written.
+    pub async fn of_text(&mut self, zone: ZoneId, path: &str) -> String {
+        text(&self.of(zone, path.as_bytes()).await)
+    }
+
+    /// Asks a zone for many of its junctions at once, which saves [`PathNames::of`] a call for each.
+    #[boxed]
+    pub async fn learn(&mut self, zone: ZoneId, junctions: &[Ino]) {
+        if self.answers.len() >= REMEMBERED_MAX {
+            self.answers.clear();
+        }
+        let mut unknown = junctions.to_vec();
+        unknown.retain(|ino| !self.supplied.contains_key(ino) && !self.answers.contains_key(ino));
+        if self.silent.contains_key(&zone) {
+            return;
+        }
+        match paths_in(&self.cluster, zone, &unknown).await {
+            Ok(paths) => self.answers.extend(unknown.into_iter().map(|ino| (ino, paths.get(&ino).cloned()))),
+            Err(error) => drop(self.silent.insert(zone, error)),
+        }
+    }
+}
+
+/// If a path of `zone` lies in a part: the zone of the junction, the top, and the path below it.
+pub(crate) fn split_top(zone: ZoneId, path: &[u8]) -> Option<(ZoneId, Ino, &[u8])> {
+    let (first, rest) = split_first(path)?;
+    let (above, top) = parse_top_name(first)?;
+    (above != zone && ZoneId::of_id(top.0) == zone && top_name(above, top) == first).then_some((above, top, rest))
+}
+
+/// Whether [`PathNames::of`] has not found a junction of this path.
+pub(crate) fn is_unnamed(path: &[u8]) -> bool {
+    split_first(path).is_some_and(|(first, _)| parse_top_name(first).is_some())
+}
+
+/// The first name of an absolute path, and all that follows it.
+fn split_first(path: &[u8]) -> Option<(&[u8], &[u8])> {
+    let path = path.strip_prefix(b"/")?;
+    Some(path.split_at(path.iter().position(|byte| *byte == b'/').unwrap_or(path.len())))
+}
+
+/// The names of both paths, each after one slash.
+pub(crate) fn joined(above: &[u8], below: &[u8]) -> Vec<u8> {
+    names_of(above).chain(names_of(below)).flat_map(|name| [b"/", name]).flatten().copied().collect()
+}
+
+/// The further zone whose trash or snapshots have this name in those of zone 0.
+pub(crate) fn zone_named(name: &[u8]) -> Option<ZoneId> {
+    let zone = ZoneId(str::from_utf8(name).ok()?.strip_prefix("zone-")?.parse().ok()?);
+    (!zone.is_first() && format!("zone-{zone}").as_bytes() == name).then_some(zone)
+}
+
+/// Where the volume shows a zone's trash or snapshots, if its root calls them `directory`.
+pub(crate) fn reserved_path(directory: &str, zone: ZoneId) -> String {
+    if zone.is_first() { format!("/{directory}") } else { format!("/{directory}/zone-{zone}") }
+}
+
+/// Turns `/.trash/x` of zone 2 into `/.trash/zone-2/x`.
+fn out_of_reserved(zone: ZoneId, path: Vec<u8>) -> Vec<u8> {
+    match split_first(&path) {
+        Some((first, rest)) if is_reserved_name(first) => [reserved_path(&text(first), zone).as_bytes(), rest].concat(),
+        _ => path,
+    }
+}
+
+/// The inverse of [`out_of_reserved`].
+pub(crate) fn in_reserved(path: &[u8]) -> Option<(ZoneId, Vec<u8>)> {
+    let (first, rest) = split_first(path).filter(|(first, _)| is_reserved_name(first))?;
+    let (second, rest) = split_first(rest)?;
+    Some((zone_named(second)?, joined(first, rest)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_exact_name_of_an_own_top_begins_a_part() {
+        let (zone, top) = (ZoneId(2), Ino(ZoneId(2).root().0 + 1));
+        assert_eq!(split_top(zone, format!("/@1-{top}/a/b").as_bytes()), Some((ZoneId(1), top, &b"/a/b"[..])));
+        for other in [format!("/@2-{top}"), format!("/@01-{top}"), format!("/a/@1-{top}"), "/@1-7".into(), "inode 7".into()] {
+            assert_eq!(split_top(zone, other.as_bytes()), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn the_trash_of_a_further_zone_lies_in_that_of_the_first() {
+        assert_eq!(out_of_reserved(ZoneId(2), b"/.trash/x".into()), b"/.trash/zone-2/x");
+        assert_eq!(out_of_reserved(ZoneId::FIRST, b"/.trash/x".into()), b"/.trash/x");
+        assert_eq!(in_reserved(b"/.trash/zone-2/x"), Some((ZoneId(2), b"/.trash/x".into())));
+        for other in ["/.trash/zone-0", "/.trash/zone-02", "/a/zone-2", "/.trash"] {
+            assert_eq!(in_reserved(other.as_bytes()), None, "{other}");
+        }
+    }
+}

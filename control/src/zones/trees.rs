@@ -1,0 +1,162 @@
+//! Finds the zones over which a tree of the volume extends, for the operations that walk it and for those that must stay in one zone.
+
+use super::paths::{AskZone, Cluster, Primary, joined, locate, locate_with, paths_in, reserved_path, split_top, wrong_answer};
+use crate::{Deployment, Error};
+use farshore_macros::boxed;
+use farshore_types::Ino;
+use farshore_types::name::{is_at_or_below, quoted, text};
+use farshore_types::trash::is_reserved_name;
+use farshore_types::zone::{ZoneId, top_name};
+use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::zone::PartPage;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+/// A file or a directory, with all below it down to the next junctions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subtree {
+    pub zone: ZoneId,
+    /// Its path within the zone.
+    pub within: Vec<u8>,
+    /// Its path in the volume.
+    pub path: Vec<u8>,
+    /// Whether it may not exist. The caller has not named it, so it counts as empty then.
+    pub is_optional: bool,
+}
+
+impl Subtree {
+    /// What a zone's root has under a reserved name, such as `.trash`.
+    pub fn reserved(zone: ZoneId, name: &str) -> Subtree {
+        Subtree { zone, within: format!("/{name}").into(), path: reserved_path(name, zone).into(), is_optional: true }
+    }
+
+    /// The volume's path for one that the zone reports in this subtree.
+    pub fn path_of(&self, within: &[u8]) -> Vec<u8> {
+        let below = within.strip_prefix(self.within.as_slice()).filter(|_| self.within != self.path);
+        below.map_or_else(|| within.to_vec(), |below| joined(&self.path, below))
+    }
+}
+
+impl Deployment {
+    /// The volume's zones, and the subtrees that make up the tree at a path, as a region's cluster has it. The first one is at that path.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn subtrees(&self, region: &str, path: &[u8]) -> Result<(Vec<Deployment>, Vec<Subtree>), Error> {
+        let cluster = Cluster::new(self, Some(region));
+        let zones = cluster.zones().await?.to_vec();
+        let found = subtrees_with(&cluster, zones.len(), path).await?;
+        Ok((zones, found))
+    }
+}
+
+/// As [`Deployment::subtrees`], at any cluster of a volume with `count` zones.
+pub(crate) async fn subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u8]) -> Result<Vec<Subtree>, Error> {
+    let (zone, within) = locate_with(cluster, count, path).await?;
+    let mut found = vec![Subtree { zone, within, path: path.to_vec(), is_optional: false }];
+    if count == 1 {
+        return Ok(found);
+    }
+    if let Some(name) = joined(b"", path).get(1..).filter(|name| is_reserved_name(name)) {
+        found[0].is_optional = true;
+        found.extend((1..count as u16).map(|zone| Subtree::reserved(ZoneId(zone), &text(name))));
+    }
+    // Each junction is used once, so this ends even if renames meanwhile make them seem to form a loop.
+    let (mut unused, mut done) = (BTreeMap::new(), 0);
+    while let Some(above) = found.get(done).cloned() {
+        let junctions = match unused.entry(above.zone) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(Junctions::read(cluster, above.zone).await?),
+        };
+        found.extend(junctions.take_below(&above).into_iter().map(|(top, path)| Subtree {
+            zone: ZoneId::of_id(top.0),
+            within: joined(b"", &top_name(above.zone, top)),
+            path,
+            is_optional: true,
+        }));
+        done += 1;
+    }
+    Ok(found)
+}
+
+/// As [`locate`], for something that cannot span zones. `what` names it, as in "a quota".
+#[boxed]
+pub(crate) async fn locate_in_one_zone<'z>(
+    zones: &'z [Deployment],
+    path: &[u8],
+    what: &str,
+) -> Result<(&'z Deployment, Vec<u8>), Error> {
+    let (zone, within) = locate(zones, path).await?;
+    if zones.len() == 1 {
+        return Ok((zone, within));
+    }
+    let tree = Subtree { zone: zone.zone(), within, path: path.to_vec(), is_optional: false };
+    let mut junctions = Junctions::read(&Primary(zones), tree.zone).await?;
+    let Some((ino, below)) = junctions.take_below(&tree).into_iter().next() else { return Ok((zone, tree.within)) };
+    let why = format!("{} in zone {}", quoted(&below), ZoneId::of_id(ino.0));
+    Err(Error::refused(format!("{what} cannot span zones: {} lies in zone {}, and {why}", quoted(path), tree.zone), IN_ONE_ZONE))
+}
+
+/// The fix for what would span zones.
+pub(crate) const IN_ONE_ZONE: &str =
+    "name a directory whose whole tree lies in one zone; `farshore zone list` shows where zones begin";
+
+/// The junctions of one zone, by their paths within it.
+struct Junctions(BTreeMap<Vec<u8>, Ino>);
+
+impl Junctions {
+    async fn read(cluster: &dyn AskZone, zone: ZoneId) -> Result<Junctions, Error> {
+        let wanted = parts(cluster, zone).await?.junctions;
+        let named = paths_in(cluster, zone, &wanted).await?;
+        // A directory without a path was usually removed between the two calls.
+        if named.len() < wanted.len()
+            && let Some(ino) =
+                parts(cluster, zone).await?.junctions.iter().find(|ino| !named.contains_key(ino) && wanted.contains(ino))
+        {
+            let what =
+                format!("zone {zone} does not find the path of the directory with the inode {ino}, which leads to another zone");
+            return Err(Error::failed(what, "run `farshore fsck`"));
+        }
+        Ok(Junctions(named.into_iter().map(|(ino, path)| (path, ino)).collect()))
+    }
+
+    /// Removes those in a subtree, and returns them with their paths in the volume.
+    fn take_below(&mut self, tree: &Subtree) -> Vec<(Ino, Vec<u8>)> {
+        let top = joined(b"", &tree.within);
+        // The root's own tree does not include the zone's parts.
+        let is_hidden = |path: &[u8]| top.is_empty() && split_top(tree.zone, path).is_some();
+        let near = self.0.range(top.clone()..).map(|(path, _)| path).take_while(|path| path.starts_with(&top));
+        let below = Vec::from_iter(near.filter(|path| is_at_or_below(path, &top) && !is_hidden(path)).cloned());
+        below.into_iter().filter_map(|path| Some((self.0.remove(&path)?, tree.path_of(&path)))).collect()
+    }
+}
+
+/// All of a zone's junctions, tops and spreading directories.
+pub(crate) async fn parts(cluster: &dyn AskZone, zone: ZoneId) -> Result<PartPage, Error> {
+    let (mut all, mut next) = (PartPage::default(), Some(None));
+    while let Some(after) = next {
+        let ExtendedAnswer::Parts(page) = cluster.ask_zone(zone, ExtendedCall::Parts { after }).await? else {
+            return Err(wrong_answer(zone));
+        };
+        all.junctions.extend(page.junctions);
+        all.tops.extend(page.tops);
+        all.spreading.extend(page.spreading);
+        next = page.next.map(Some);
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subtree_has_only_the_junctions_below_it() {
+        let mut junctions = Junctions(["/a/x", "/a-b/y", "/@1-7/z"].map(Vec::from).into_iter().zip([2, 3, 4].map(Ino)).collect());
+        let mut take = |within: &str, path: &str| {
+            junctions.take_below(&Subtree { zone: ZoneId::FIRST, within: within.into(), path: path.into(), is_optional: false })
+        };
+        assert_eq!(take("/a/", "/a/"), [(Ino(2), b"/a/x".into())]);
+        assert_eq!(take("/", "/"), [(Ino(3), b"/a-b/y".into())]);
+        assert_eq!(take("/@1-7", "/a/x/back"), [(Ino(4), b"/a/x/back/z".into())]);
+    }
+}
