@@ -2,29 +2,31 @@
 //!
 //! These commands ask the ledgers, not the buckets. `farshore heal` compares the two.
 
+mod walk;
+
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN};
+use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE};
 use crate::moment;
 use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
 use crate::place::Place;
-use farshore_control::observe::Observer;
-use farshore_control::silence::{self, Silence};
+use farshore_control::observe::{Observer, has_only_time};
+use farshore_control::silence::Silence;
 use farshore_control::wait::Wait;
+use farshore_control::zones::trees::Subtree;
+use farshore_control::{Deployment, ErrorKind};
 use farshore_types::name::{names_of, printable, text};
 use farshore_types::topology::RegionSpec;
 use farshore_types::trash::{SNAPSHOTS_NAMES, TRASH_NAMES};
-use farshore_types::{BlockKey, Presence, Role, counted};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
-use farshore_wire::inventory::{FilePage, WalkCursor};
+use farshore_types::zone::ZoneId;
+use farshore_types::{Presence, Role, counted};
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::view::{LagView, RegionLag};
-use futures::future::join_all;
 use serde::Serialize;
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
+use walk::{Cursor, Page, Walk};
 
 /// The pause between two polls of `wait`. The clusters offer no blocking call.
 const POLL_EVERY: Duration = Duration::from_millis(200);
@@ -88,87 +90,6 @@ pub struct LocateArgs {
     world: DeploymentArgs,
 }
 
-/// Reads the files below a path from one cluster, and asks the ledgers about their blocks.
-struct Walk<'a> {
-    observer: &'a Observer,
-    source: &'a RegionSpec,
-    path: &'a [u8],
-    /// Regions that have failed to answer. [`Walk::presences`] does not ask them again.
-    silent: RefCell<BTreeSet<String>>,
-    /// See [`LagView::is_encoded`].
-    is_encoded: bool,
-}
-
-impl<'a> Walk<'a> {
-    /// Reads from the primary. If the primary does not answer, reads from a mirror and prints a note.
-    async fn begin(observer: &'a Observer, path: &'a [u8]) -> Result<Walk<'a>, CliError> {
-        let view = observer.poll_lag().await;
-        let Some(source) = observer.topology().region(&view.observer) else { return Err(silence::cause(observer).await.into()) };
-        let silent = BTreeSet::from_iter(view.stale.then(|| view.primary.clone()).filter(|primary| *primary != source.name));
-        if view.stale {
-            note(&format!("the primary is not heard: these are the files that {} knows", source.name));
-        }
-        Ok(Walk { observer, source, path, silent: silent.into(), is_encoded: view.is_encoded })
-    }
-
-    async fn page(&self, after: Option<WalkCursor>) -> Result<FilePage, AdminError> {
-        match self.observer.ask(self.source, &AdminCall::Files { path: self.path.to_vec(), after }).await? {
-            AdminAnswer::Files(page) => Ok(page),
-            other => Err(unexpected(&self.source.name, &other)),
-        }
-    }
-
-    /// The presence of each block of the page in one region, in order.
-    async fn presence(&self, region: &RegionSpec, page: &FilePage) -> Result<Vec<Presence>, AdminError> {
-        let blocks: Vec<BlockKey> = page.files.iter().flat_map(|file| file.blocks.iter().copied()).collect();
-        let (count, call) = (blocks.len(), AdminCall::Presence { region: region.name.clone(), index: page.index, blocks });
-        match self.observer.ask(if region.nodes.is_empty() { self.source } else { region }, &call).await? {
-            AdminAnswer::Presence { blocks } if blocks.len() == count => Ok(blocks),
-            other => Err(unexpected(&region.name, &other)),
-        }
-    }
-
-    /// The presence of the page's blocks in several regions; `None` for a region that does not answer.
-    async fn presences(&self, regions: &[&RegionSpec], page: &FilePage) -> Vec<Option<Vec<Presence>>> {
-        let ask = async |region: &&RegionSpec| {
-            let is_silent = self.silent.borrow().contains(&region.name);
-            let answer = if is_silent { return None } else { self.presence(region, page).await };
-            let silence = |error: &AdminError| {
-                note(&format!("it is not known what {} has: {error}", region.name));
-                self.silent.borrow_mut().insert(region.name.clone());
-            };
-            answer.inspect_err(silence).ok()
-        };
-        join_all(regions.iter().map(ask)).await
-    }
-
-    /// Passes on the path of each file with a block that none of these regions has.
-    async fn files_lacking(&self, regions: &[&RegionSpec], mut found: impl FnMut(&[u8])) -> Result<(), AdminError> {
-        let (mut cursor, mut last) = (Some(None), None);
-        while let Some(after) = cursor {
-            let page = self.page(after).await?;
-            let presences: Vec<_> = self.presences(regions, &page).await.into_iter().flatten().collect();
-            let mut blocks = 0..;
-            for file in page.files {
-                // A block that was dropped in the meantime has a successor, of which nothing is known.
-                let alone = blocks
-                    .by_ref()
-                    .take(file.blocks.len())
-                    .filter(|at| presences.iter().all(|all| all[*at] != Presence::Present));
-                if alone.count() > 0 && last.replace(file.path.clone()).as_ref() != Some(&file.path) {
-                    found(&file.path);
-                }
-            }
-            cursor = page.next.map(Some);
-        }
-        Ok(())
-    }
-
-    fn exit_code(&self) -> u8 {
-        if self.silent.borrow().is_empty() { EXIT_DONE } else { EXIT_UNKNOWN }
-    }
-}
-
 fn word(presence: Presence) -> &'static str {
     match presence {
         Presence::Present => "present",
@@ -205,11 +126,12 @@ const COUNTED: [Presence; 4] = [Presence::Present, Presence::Owed, Presence::Dam
 
 pub async fn info(args: InfoArgs) -> Done {
     let (remote, world) = crate::mounting::path::resolve(&args.path, args.world.clone()).await?;
-    let (observer, inside) = (world.location().running()?.observer(Some(&remote.volume))?, remote.inside());
-    let (walk, regions) = (Walk::begin(&observer, &inside).await?, Vec::from_iter(observer.topology().regions()));
+    let world = world.location().running()?.for_volume(Some(&remote.volume))?;
+    let (observer, inside) = (world.observer(None)?, remote.inside());
+    let (walk, regions) = (Walk::begin(&world, &observer, &inside).await?, Vec::from_iter(observer.topology().regions()));
     let zeros = |region: &&RegionSpec| (region.name.clone(), Some(COUNTED.map(|it| (word(it), 0)).into()));
     let mut info = Info { path: text(&remote.whole()), regions: regions.iter().map(zeros).collect(), ..Info::default() };
-    let (mut cursor, mut last) = (Some(None), None);
+    let (mut cursor, mut last) = (Some(Cursor::default()), None);
     while let Some(after) = cursor {
         let page = walk.page(after).await?;
         let presences = walk.presences(&regions, &page).await;
@@ -241,7 +163,7 @@ pub async fn info(args: InfoArgs) -> Done {
             }));
             info.block_count += 1;
         }
-        cursor = page.next.map(Some);
+        cursor = page.next;
     }
     if args.json {
         print_json(&info);
@@ -294,30 +216,32 @@ pub async fn locate(mut args: LocateArgs) -> Done {
     let world = whole.for_volume(args.volume.as_deref())?;
     let (only, observer) = (world.region(&args.only_in)?, world.observer(args.volume.as_deref())?);
     let others: Vec<_> = world.topology.regions().iter().filter(|region| region.name != only.name).collect();
-    let mut walk = Walk::begin(&observer, args.path.as_deref().map_or(b"/", OsStrExt::as_bytes)).await?;
+    let path = args.path.as_deref().map_or(&b"/"[..], OsStrExt::as_bytes);
+    let mut walk = Walk::begin(&world, &observer, path).await?;
     // A walk of the root leaves out the directories with reserved names, but not entries that have those names. Nodes of earlier releases
     // walk in the same way, so this command asks for each of those directories itself.
-    let is_root = walk.path.iter().all(|byte| *byte == b'/');
-    let mut reserved: BTreeSet<&[u8]> =
-        TRASH_NAMES.iter().chain(&SNAPSHOTS_NAMES).filter(|_| is_root).map(|it| it.as_bytes()).collect();
+    let is_root = path.iter().all(|byte| *byte == b'/');
+    let all = BTreeSet::from_iter(TRASH_NAMES.into_iter().chain(SNAPSHOTS_NAMES).filter(|_| is_root));
+    let mut reserved = all.clone();
     let show = |path: &[u8]| {
         print_bytes(&if args.null { [path, b"\0"].concat() } else { (printable(&text(path)) + "\n").into_bytes() });
     };
     walk.files_lacking(&others, |path| {
-        reserved.retain(|name| names_of(path).next() != Some(*name));
+        reserved.retain(|name| names_of(path).next() != Some(name.as_bytes()));
         show(path);
     })
     .await?;
-    let reserved = Vec::from_iter(reserved.into_iter().map(|name| [b"/", name].concat()));
-    for path in &reserved {
-        walk.path = path;
-        walk.files_lacking(&others, show).await.or_else(|error| if error.is_missing_path() { Ok(()) } else { Err(error) })?;
+    let names = |zone: ZoneId| if zone.is_first() { &reserved } else { &all };
+    walk.subtrees = walk.zones().flat_map(|zone| names(zone).iter().map(move |name| Subtree::reserved(zone, name))).collect();
+    if !walk.subtrees.is_empty() {
+        walk.files_lacking(&others, show).await?;
     }
     Ok(walk.exit_code())
 }
 
 /// The state of one `wait` command.
 struct Waiter<'a> {
+    world: &'a Deployment,
     observer: &'a Observer,
     region: &'a RegionSpec,
     wait: Wait,
@@ -332,7 +256,7 @@ pub async fn wait(mut args: WaitArgs) -> Done {
         return Err(CliError::usage(format!("{} has only a bucket, and gets no metadata", region.name), "add --data"));
     }
     let within = args.timeout.unwrap_or(Duration::MAX);
-    let waiter = Waiter { observer: &observer, region, wait: world.context.wait(&region.name, within) };
+    let waiter = Waiter { world: &world, observer: &observer, region, wait: world.context.wait(&region.name, within) };
     let arrived = waiter.run(args.path.as_deref().map(OsStrExt::as_bytes), args.data);
     let Ok(index) = tokio::time::timeout(within, waiter.wait.noting(arrived)).await else {
         let what = waiter.wait.expired().to_string();
@@ -378,31 +302,47 @@ impl Waiter<'_> {
         Ok((view, line))
     }
 
-    /// Waits for the region, and returns the index of the last entry that was awaited.
-    async fn run(&self, path: Option<&[u8]>, data: bool) -> Result<u64, CliError> {
-        let (first, source, mut index) = loop {
+    /// Waits until the primary answers, and returns its view, its region and its last entry.
+    async fn committed(&self) -> Result<(LagView, &RegionSpec, u64), CliError> {
+        loop {
             let view = self.observer.poll_lag().await;
             let committed = line(&view, &view.primary).and_then(|line| line.committed).filter(|_| !view.stale);
             match committed.zip(self.observer.topology().region(&view.primary)) {
-                Some((committed, source)) => break (view, source, committed),
+                Some((committed, source)) => return Ok((view, source, committed)),
                 None => match Silence::of(self.observer).await {
                     Some(silence) if silence.is_final() => return Err(silence.error().into()),
                     Some(silence) => self.pause(silence.error().what).await,
                     None => self.pause("the primary does not answer".to_owned()).await,
                 },
             }
-        };
+        }
+    }
+
+    /// Waits for the region, and returns the index of the last entry that was awaited.
+    async fn run(&self, path: Option<&[u8]>, data: bool) -> Result<u64, CliError> {
+        let (first, source, mut index) = self.committed().await?;
         self.wait.set_reason("it has not answered yet");
         if let Some(path) = path {
-            let walk = Walk { observer: self.observer, source, path, silent: RefCell::default(), is_encoded: false };
+            let walk = loop {
+                match Walk::at(self.world, source, path).await {
+                    Err(error) if error.kind == ErrorKind::Unavailable => {
+                        self.poll_lag(first.failovers).await?;
+                        self.pause(error.what).await;
+                    }
+                    walk => break walk?,
+                }
+            };
             index = index.max(self.files(&walk, data, first.failovers).await?);
         }
-        let (name, whole) = (&self.region.name, data && path.is_none());
+        let (name, whole, mut goals) = (&self.region.name, data && path.is_none(), vec![]);
         loop {
             let (view, line) = self.poll_lag(first.failovers).await?;
             let reached = match () {
                 () if whole && line.written_off_blocks > Some(0) => {
                     return Err(hopeless(&format!("blocks are written off for {name}")));
+                }
+                () if whole && has_only_time(&line) && line.damaged_blocks == Some(0) => {
+                    self.observer.has_copied(self.region, &mut goals).await.unwrap_or(false).then_some(index)
                 }
                 () if whole => line.recoverable.filter(|_| line.damaged_blocks == Some(0)),
                 () if *name != view.primary && line.has_own_history() => None,
@@ -419,7 +359,7 @@ impl Waiter<'_> {
 
     /// Checks that the path exists, and with `data` waits for its blocks. Returns the log index at which the last page was read.
     async fn files(&self, walk: &Walk<'_>, data: bool, failovers: u32) -> Result<u64, CliError> {
-        let (mut after, mut read) = (None, None);
+        let (mut after, mut read) = (Cursor::default(), None);
         loop {
             let page = match if let Some(page) = read.take() { Ok(page) } else { walk.page(after.clone()).await } {
                 Ok(page) => page,
@@ -433,7 +373,9 @@ impl Waiter<'_> {
             match if data { walk.presence(self.region, &page).await } else { Ok(vec![]) } {
                 Ok(all) if all.contains(&Presence::WrittenOff) => return Err(hopeless("some of its blocks are written off")),
                 Ok(all) if all.iter().all(|it| *it == Presence::Present) => match page.next.filter(|_| data) {
-                    Some(next) => after = Some(next),
+                    Some(next) => after = next,
+                    // Only the index of zone 0 is the volume's. It covers what any zone has shown before (law 42).
+                    None if walk.zones().len() > 1 => return Ok(self.committed().await?.2),
                     None => return Ok(page.index.0),
                 },
                 Ok(all) => {
@@ -457,7 +399,7 @@ fn line<'a>(view: &'a LagView, region: &str) -> Option<&'a RegionLag> {
 }
 
 /// Counts the page's blocks that are not present. Files may share one, as in a pack.
-fn lacking_blocks(page: &FilePage, presence: &[Presence]) -> usize {
+fn lacking_blocks(page: &Page, presence: &[Presence]) -> usize {
     let blocks = page.files.iter().flat_map(|file| &file.blocks).zip(presence);
     blocks.filter_map(|(block, it)| (*it != Presence::Present).then_some(block)).collect::<BTreeSet<_>>().len()
 }
@@ -469,7 +411,7 @@ fn hopeless(why: &str) -> CliError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::SliceId;
+    use farshore_types::{BlockKey, SliceId};
     use farshore_wire::inventory::FileBlocks;
 
     #[test]
@@ -478,7 +420,7 @@ mod tests {
             let blocks = vec![BlockKey { slice: SliceId(slice), index: 0, size: 9 }];
             FileBlocks { path: Vec::new(), size: 1, blocks, is_imported: false }
         };
-        let page = FilePage { files: [1, 2, 1, 3].map(file).into(), ..FilePage::default() };
+        let page = Page { files: [1, 2, 1, 3].map(file).into(), ..Page::default() };
         assert_eq!(lacking_blocks(&page, &[Presence::Owed, Presence::Present, Presence::Owed, Presence::Owed]), 2);
     }
 }
