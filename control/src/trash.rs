@@ -2,9 +2,11 @@
 
 mod earlier;
 mod plan;
+pub(crate) mod reader;
 mod restore;
 
 use crate::deployment::running::{call_primary, call_primary_extended};
+use crate::zones::paths::reserved_path;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::text;
@@ -13,8 +15,9 @@ use farshore_types::{NodeKind, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::unexpected;
 use plan::Selection;
+use reader::TrashReader;
 use serde::Serialize;
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long emptying may usually take.
@@ -93,19 +96,24 @@ impl Deployment {
         };
         let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
         let mut list = TrashList { trash_days: deployment.trash_days().await?, ..TrashList::default() };
-        let (mut newest, mut next) = (VecDeque::new(), Some(selection.first()));
-        while let Some(from) = next {
-            let page = deployment.trash_page(from).await?;
-            for entry in page.entries.iter().filter(|entry| selection.has(entry) && matches(entry)) {
-                (list.count, list.bytes) = (list.count + 1, list.bytes.saturating_add(entry.size));
-                newest.push_back(describe(&page.top, entry));
-                if newest.len() > limit {
-                    newest.pop_front();
+        let zones = deployment.zones().await?;
+        let (mut reader, mut newest, mut top) = (TrashReader::new(&zones, selection.first()), BTreeMap::new(), None);
+        for zone in &zones {
+            let mut next = Some(selection.first());
+            while let Some(from) = next {
+                let page = reader.page(zone, from).await?;
+                let top = reserved_path(top.get_or_insert(page.top), zone.zone());
+                for entry in page.entries.iter().filter(|entry| selection.has(entry) && matches(entry)) {
+                    (list.count, list.bytes) = (list.count + 1, list.bytes.saturating_add(entry.size));
+                    newest.insert((entry.removed, entry.ino), describe(&top, entry));
+                    if newest.len() > limit {
+                        newest.pop_first();
+                    }
                 }
+                next = page.next;
             }
-            next = page.next;
         }
-        Ok(TrashList { entries: newest.into(), ..list })
+        Ok(TrashList { entries: newest.into_values().collect(), ..list })
     }
 
     /// Removes for good what is in the trash now, and waits until that is done. The cluster goes on if the caller does not wait.
@@ -120,12 +128,19 @@ impl Deployment {
     #[boxed]
     pub async fn empty_trash_at_once(&self, volume: Option<&str>) -> Result<(), Error> {
         let deployment = self.for_volume(volume)?;
+        let zones = deployment.zones().await?;
         call_primary(&deployment, &AdminCall::TrashEmpty).await?;
+        // The further zones begin in the same cut as zone 0.
+        if zones.len() > 1 {
+            deployment.closed_cut().await?;
+        }
         let wait = self.context.wait("the trash to be emptied", self.context.limit(EMPTY_WITHIN));
         // A page from behind the last entry costs the leader nothing.
         let end = TrashCursor { time: farshore_types::LogTime(u64::MAX), ..TrashCursor::default() };
-        while deployment.trash_page(end).await?.is_emptying {
-            wait.pause("the cluster is still removing its entries", POLL_EVERY).await?;
+        for zone in &zones {
+            while zone.trash_page(end).await?.is_emptying {
+                wait.pause("the cluster is still removing its entries", POLL_EVERY).await?;
+            }
         }
         Ok(())
     }
@@ -134,15 +149,17 @@ impl Deployment {
     /// the number of those entries, and the sum of their lengths.
     #[boxed]
     pub async fn empty_own_trash(&self, volume: Option<&str>) -> Result<(u64, u64), Error> {
-        let deployment = self.for_volume(volume)?;
-        let (mut total, mut next) = ((0, 0_u64), Some(TrashCursor::default()));
-        while let Some(from) = next {
-            let answer = call_primary_extended(&deployment, &ExtendedCall::TrashEvict { from }).await?;
-            let Some(ExtendedAnswer::Evicted { count, bytes, next: rest }) = answer else {
-                let what = "the primary's release lets only operators empty the trash";
-                return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
-            };
-            (total, next) = ((total.0 + count, total.1.saturating_add(bytes)), rest);
+        let mut total = (0, 0_u64);
+        for zone in self.for_volume(volume)?.zones().await? {
+            let mut next = Some(TrashCursor::default());
+            while let Some(from) = next {
+                let answer = call_primary_extended(&zone, &ExtendedCall::TrashEvict { from }).await?;
+                let Some(ExtendedAnswer::Evicted { count, bytes, next: rest }) = answer else {
+                    let what = "the primary's release lets only operators empty the trash";
+                    return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
+                };
+                (total, next) = ((total.0 + count, total.1.saturating_add(bytes)), rest);
+            }
         }
         Ok(total)
     }
@@ -181,7 +198,7 @@ fn describe(top: &str, entry: &TrashEntry) -> Trashed {
     Trashed {
         path: entry.path.as_deref().map(text),
         exact_path: entry.path.clone(),
-        in_trash: format!("/{top}/{}/{}/{listed}", hour_name(entry.removed), entry.uid),
+        in_trash: format!("{top}/{}/{}/{listed}", hour_name(entry.removed), entry.uid),
         is_directory: entry.kind == NodeKind::Directory,
         bytes: entry.size,
         uid: entry.uid,

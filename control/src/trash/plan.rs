@@ -27,6 +27,8 @@ pub(super) struct Removal {
     pub is_earlier: bool,
     /// The index of the entry that removed it, if its inode has not changed since.
     pub index: Option<LogIndex>,
+    /// The zone in whose log that index counts.
+    pub zone: u16,
 }
 
 /// Nothing was removed far later than what follows it in the log. Takes the later time for such an entry, which a wrong clock has dated (law 6).
@@ -91,7 +93,8 @@ impl Selection {
     /// `candidates` are the entries that [`Selection::may_need`] accepts.
     pub fn plan(&self, mut candidates: Vec<Removal>) -> Plan {
         let stays = |removal: &Removal| removal.is_earlier && removal.entry.path.as_ref() != Some(&self.path);
-        correct_times(&mut candidates);
+        candidates.sort_by_key(|removal| removal.zone);
+        candidates.chunk_by_mut(|one, next| one.zone == next.zone).for_each(correct_times);
         candidates.sort_by_cached_key(|it| (depth(&it.entry), stays(it), Reverse((it.entry.removed, it.index, it.entry.ino))));
         let entries = || candidates.iter().map(|removal| &removal.entry);
         let directories = entries().filter(|entry| entry.kind == NodeKind::Directory);
@@ -157,8 +160,9 @@ mod tests {
         });
         let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() }).unwrap();
         let needed = entries.filter(|entry| selection.may_need(entry));
-        let plan = selection
-            .plan(needed.map(|entry| Removal { is_earlier: entry.ino.0 == 10, is_link: false, index: None, entry }).collect());
+        let plan = selection.plan(
+            needed.map(|entry| Removal { zone: 0, is_earlier: entry.ino.0 == 10, is_link: false, index: None, entry }).collect(),
+        );
         (plan.levels.iter().map(|level| level.iter().map(|entry| entry.ino.0).collect()).collect(), plan.older)
     }
 
@@ -176,7 +180,7 @@ mod tests {
                 let (name, path, removed) = (b"f".to_vec(), Some(b"/f".to_vec()), LogTime(removed));
                 let (ino, kind, parent) = (Ino(ino), NodeKind::File, Ino::ROOT);
                 let entry = TrashEntry { ino, kind, size: 0, uid: 0, removed, bin: Ino(9), parent, name, path };
-                Removal { entry, is_link: false, is_earlier: false, index: Some(LogIndex(100 - ino.0)) }
+                Removal { zone: 0, entry, is_link: false, is_earlier: false, index: Some(LogIndex(100 - ino.0)) }
             };
             let selection = Selection::of(&TrashFilter { path: "/f".into(), ..TrashFilter::default() }).unwrap();
             let plan = selection.plan([11, 10].into_iter().zip(times).map(removal).collect());

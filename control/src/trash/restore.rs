@@ -5,8 +5,8 @@
 
 use super::earlier::{Cuts, Times};
 use super::plan::{Removal, Selection};
+use super::reader::TrashReader;
 use super::{TrashFilter, TrashRestored};
-use crate::deployment::running::call_primary_extended;
 use crate::progress::Unit;
 use crate::{Deployment, Error, connect, volume_error};
 use farshore_client::{FsError, Volume};
@@ -14,7 +14,6 @@ use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::trash::{RemovedLink, TrashEntry, name_in_trash};
 use farshore_types::{ErrorKind, Ino, LogIndex, NodeKind, RenameMode};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use futures::future::join_all;
 use std::collections::{BTreeSet, HashMap};
 
@@ -24,6 +23,8 @@ const RESTORED_MAX: usize = 4 << 20;
 const AT_ONCE: usize = 256;
 /// Most failures that a restore names.
 const FAILURES_SHOWN: usize = 100;
+/// Stands for a version that cannot be compared with the others.
+const INCOMPARABLE: LogIndex = LogIndex(u64::MAX);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -95,12 +96,13 @@ impl Deployment {
         if done.restored + done.failed + done.earlier == 0 { Err(nothing()) } else { Ok(done) }
     }
 
-    /// The former paths of the directories that were removed at or below a path.
+    /// The former paths of this zone's directories that were removed at or below a path.
     pub(crate) async fn removed_directories(&self, path: &str) -> Result<HashMap<Ino, Vec<u8>>, Error> {
         let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() })?;
-        let (mut found, mut next) = (HashMap::new(), Some(selection.first()));
+        let (zones, mut found) = (self.zones().await?, HashMap::new());
+        let (mut reader, mut next) = (TrashReader::new(&zones, selection.first()), Some(selection.first()));
         while let Some(from) = next {
-            let page = self.trash_page(from).await?;
+            let page = reader.page(self, from).await?;
             let directories = page.entries.into_iter().filter(|entry| entry.kind == NodeKind::Directory && selection.has(entry));
             found.extend(directories.filter_map(|entry| Some((entry.ino, entry.path?))));
             next = page.next;
@@ -110,22 +112,10 @@ impl Deployment {
 
     /// A directory is removed after its content, and a last name after the others, so nothing that is needed is older than the selection.
     async fn candidates(&self, selection: &Selection) -> Result<Candidates, Error> {
-        let (mut found, mut next) = (Candidates::default(), Some(selection.first()));
-        while let Some(from) = next {
-            let answer = call_primary_extended(self, &ExtendedCall::RemovedLinks { from }).await?;
-            let Some(ExtendedAnswer::RemovedLinks { links, next: rest }) = answer else { break };
-            found.links.extend(links.into_iter().filter(|link| selection.may_need(&link.entry)));
-            found.check_size()?;
-            next = rest;
-        }
-        let linked: BTreeSet<Ino> = found.links.iter().map(|link| link.entry.ino).collect();
-        next = Some(selection.first());
-        while let Some(from) = next {
-            let page = self.trash_page(from).await?;
-            found.linked.extend(page.entries.iter().filter(|entry| linked.contains(&entry.ino)).map(|it| (it.ino, it.clone())));
-            found.entries.extend(page.entries.into_iter().filter(|entry| selection.may_need(entry)));
-            found.check_size()?;
-            next = page.next;
+        let (zones, mut found) = (self.zones().await?, Candidates::default());
+        let mut reader = TrashReader::new(&zones, selection.first());
+        for zone in &zones {
+            found.add_zone(&mut reader, zone, selection).await?;
         }
         Ok(found)
     }
@@ -146,13 +136,13 @@ impl Deployment {
         let earlier: BTreeSet<Ino> = entries.iter().filter(is_earlier).map(|entry| entry.ino).collect();
         let inodes = entries.into_iter().map(|entry| {
             let is_earlier = !takes_earlier && earlier.contains(&entry.ino);
-            let index = times.get(&entry.ino).and_then(|times| times.index_of(&entry));
-            Removal { entry, is_link: false, is_earlier, index }
+            let index = times.get(&entry.ino).and_then(|times| times.index_of(&entry)).filter(|index| *index != INCOMPARABLE);
+            Removal { zone: volume.zone_of(entry.ino), entry, is_link: false, is_earlier, index }
         });
         let links = links.into_iter().map(|RemovedLink { entry, changed }| {
             // The version at a link's removal is not known. In doubt, the link stays.
             let is_earlier = !cuts.has(entry.parent) || cuts.is_earlier(&entry, changed, LogIndex(0));
-            Removal { entry, is_link: true, is_earlier, index: None }
+            Removal { zone: volume.zone_of(entry.ino), entry, is_link: true, is_earlier, index: None }
         });
         let plan = selection.plan(inodes.chain(links).collect());
 
@@ -223,6 +213,26 @@ impl Deployment {
 }
 
 impl Candidates {
+    async fn add_zone(&mut self, reader: &mut TrashReader, zone: &Deployment, selection: &Selection) -> Result<(), Error> {
+        let mut next = Some(selection.first());
+        while let Some(from) = next {
+            let (links, rest) = reader.links(zone, from).await?;
+            self.links.extend(links.into_iter().filter(|link| selection.may_need(&link.entry)));
+            self.check_size()?;
+            next = rest;
+        }
+        let linked: BTreeSet<Ino> = self.links.iter().map(|link| link.entry.ino).collect();
+        next = Some(selection.first());
+        while let Some(from) = next {
+            let page = reader.page(zone, from).await?;
+            self.linked.extend(page.entries.iter().filter(|entry| linked.contains(&entry.ino)).map(|it| (it.ino, it.clone())));
+            self.entries.extend(page.entries.into_iter().filter(|entry| selection.may_need(entry)));
+            self.check_size()?;
+            next = page.next;
+        }
+        Ok(())
+    }
+
     fn check_size(&self) -> Result<(), Error> {
         if self.entries.len() + self.links.len() > RESTORED_MAX {
             let what = format!("one restore takes at most {RESTORED_MAX} entries");
@@ -291,6 +301,10 @@ async fn times_of(volume: &Volume, entries: &[TrashEntry], links: &[RemovedLink]
                 Err(error) => return Err(error),
             }
         }
+    }
+    // The version of a top counts in another log than those of its siblings, so it must not seem older than any of them.
+    for top in entries.iter().filter(|entry| volume.zone_of(entry.ino) != volume.zone_of(entry.parent)) {
+        times.entry(top.ino).and_modify(|times| times.version = INCOMPARABLE);
     }
     Ok(times)
 }
