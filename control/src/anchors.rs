@@ -24,6 +24,7 @@ pub(crate) struct Anchor {
 }
 
 impl Deployment {
+    /// The tokens of the volume, and the quotas of this zone.
     pub(crate) async fn anchors(&self) -> Result<Vec<Anchor>, crate::Error> {
         match (call_primary(self, &AdminCall::Tokens).await?, call_primary(self, &AdminCall::Quotas).await?) {
             (AdminAnswer::Tokens { tokens, .. }, AdminAnswer::Quotas(list)) => {

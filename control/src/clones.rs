@@ -44,6 +44,10 @@ pub async fn clone_tree(
 }
 
 fn explained(from: &str, to: &str, error: &FsError) -> Error {
+    if error.crosses_zones() {
+        let fix = "clone a tree that lies in one zone to a place in that zone (see `farshore zone list`), or copy it with `farshore cp`";
+        return Error::refused(format!("{from} was not cloned to {to}: a clone cannot span zones"), fix);
+    }
     let known = [
         (ErrorKind::Exists, "the destination exists", "name a path that does not exist yet"),
         (ErrorKind::Unsupported, "clones need a volume of version 2", "raise it with `farshore upgrade`"),

@@ -1,11 +1,13 @@
 //! Sets, lists and deletes quotas, and adds up trees (decision 0124).
 
 use crate::deployment::running::call_primary;
+use crate::zones::paths::{PathNames, Primary};
+use crate::zones::trees::{IN_ONE_ZONE, locate_in_one_zone};
 use crate::{Deployment, Error, connect};
 use farshore_client::paths::resolve;
 use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
-use farshore_types::name::quoted;
+use farshore_types::name::{quoted, text};
 use farshore_types::quota::{Amount, QuotaChange, QuotaTarget, SPACE_UNIT};
 use farshore_types::{Attr, Ino, NodeKind, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -51,7 +53,20 @@ impl Deployment {
     /// All quotas of a volume. `None` means the only volume.
     #[boxed]
     pub async fn quotas(&self, volume: Option<&str>) -> Result<QuotaList, Error> {
-        self.for_volume(volume)?.quota_list().await
+        let zones = self.for_volume(volume)?.zones().await?;
+        let (mut all, mut names) = (QuotaList::default(), PathNames::asking(Primary(&zones)));
+        for zone in &zones {
+            let mut list = zone.quota_list().await?;
+            for path in list.quotas.iter_mut().filter_map(|quota| quota.path.as_mut()) {
+                *path = names.of_text(zone.zone(), path).await;
+            }
+            all.quotas.extend(list.quotas);
+            all.is_counting |= list.is_counting;
+            all.reserved_bytes = all.reserved_bytes.max(list.reserved_bytes);
+            all.reserved_inodes = all.reserved_inodes.max(list.reserved_inodes);
+            all.recalled_journals += list.recalled_journals;
+        }
+        names.check().map(|()| all)
     }
 
     #[boxed]
@@ -62,9 +77,8 @@ impl Deployment {
     #[doc(hidden)]
     #[boxed]
     pub async fn quota_of(&self, volume: Option<&str>, subject: &ExactSubject) -> Result<QuotaView, Error> {
-        let deployment = self.for_volume(volume)?;
-        let target = deployment.quota_target(subject).await?;
-        pick(deployment.quota_list().await?, target)
+        let (deployment, target) = self.for_volume(volume)?.quota_target(subject).await?;
+        deployment.pick_quota(deployment.quota_list().await?, target).await
     }
 
     /// Creates or changes a quota. `None` leaves a limit as it is, and 0 lifts it. Returns when the quota is exact: usage is counted, and
@@ -88,12 +102,12 @@ impl Deployment {
         (bytes, inodes): (Option<u64>, Option<u64>),
     ) -> Result<QuotaView, Error> {
         check_limits((bytes, inodes))?;
-        let deployment = self.for_volume(volume)?;
-        let target = deployment.quota_target(subject).await?;
+        let whole = self.for_volume(volume)?;
+        let (deployment, target) = whole.new_quota_target(subject).await?;
         let set = AdminCall::Quota { change: QuotaChange::Set { target, bytes, inodes } };
         call_primary(&deployment, &set).await?;
         if let ExactSubject::Path(path) = subject {
-            deployment.keep_anchor(path).await;
+            whole.keep_anchor(path).await;
         }
         let wait = self.context.wait("the quota to be exact", self.context.limit(COUNT_WITHIN));
         loop {
@@ -108,7 +122,7 @@ impl Deployment {
             } else if list.is_counting {
                 wait.pause("the cluster is counting usage", POLL_EVERY).await?;
             } else {
-                return pick(list, target);
+                return deployment.pick_quota(list, target).await;
             }
         }
     }
@@ -122,14 +136,14 @@ impl Deployment {
         limits: (Option<u64>, Option<u64>),
     ) -> Result<Option<QuotaView>, Error> {
         check_limits(limits)?;
-        let deployment = self.for_volume(volume)?;
-        let target = deployment.quota_target(&subject.exact()).await?;
-        Ok(pick(deployment.quota_list().await?, target).ok())
+        let (deployment, target) = self.for_volume(volume)?.new_quota_target(&subject.exact()).await?;
+        Ok(deployment.pick_quota(deployment.quota_list().await?, target).await.ok())
     }
 
-    /// Fails unless the deployment's only volume has this directory.
-    pub(crate) async fn check_directory(&self, path: &str) -> Result<(), Error> {
-        self.quota_target(&ExactSubject::Path(path.into())).await.map(drop).map_err(|error| match error.kind {
+    /// The inode of a directory of the deployment's only volume.
+    pub(crate) async fn directory_at(&self, path: &str) -> Result<Ino, Error> {
+        let inode = |(_, target)| if let QuotaTarget::Directory(ino) = target { ino } else { Ino::ROOT };
+        self.quota_target(&ExactSubject::Path(path.into())).await.map(inode).map_err(|error| match error.kind {
             crate::ErrorKind::Refused => Error::refused(format!("the volume has no directory {path:?}"), "name one that exists"),
             _ => error,
         })
@@ -144,13 +158,13 @@ impl Deployment {
     #[doc(hidden)]
     #[boxed]
     pub async fn delete_quota_of(&self, volume: Option<&str>, subject: &ExactSubject) -> Result<QuotaView, Error> {
-        let deployment = self.for_volume(volume)?;
-        let target = deployment.quota_target(subject).await?;
-        let quota = pick(deployment.quota_list().await?, target)?;
+        let (deployment, target) = self.for_volume(volume)?.quota_target(subject).await?;
+        let quota = deployment.pick_quota(deployment.quota_list().await?, target).await?;
         call_primary(&deployment, &AdminCall::Quota { change: QuotaChange::Delete { target } }).await?;
         Ok(quota)
     }
 
+    /// The quotas of this zone, with their paths within it.
     async fn quota_list(&self) -> Result<QuotaList, Error> {
         match call_primary(self, &AdminCall::Quotas).await? {
             AdminAnswer::Quotas(list) => Ok(list),
@@ -158,16 +172,44 @@ impl Deployment {
         }
     }
 
-    async fn quota_target(&self, subject: &ExactSubject) -> Result<QuotaTarget, Error> {
+    /// One of this zone's quotas, with its path in the volume.
+    async fn pick_quota(&self, list: QuotaList, target: QuotaTarget) -> Result<QuotaView, Error> {
+        let mut quota = pick(list, target)?;
+        if let Some(path) = &mut quota.path {
+            *path = PathNames::new(self).of_text(self.zone(), path).await;
+        }
+        Ok(quota)
+    }
+
+    /// As [`Deployment::quota_target`], but refuses a quota that would span zones.
+    async fn new_quota_target(&self, subject: &ExactSubject) -> Result<(Deployment, QuotaTarget), Error> {
+        let (found, zones) = (self.quota_target(subject).await?, self.zones().await?);
+        match (subject, found.1) {
+            _ if zones.len() == 1 => Ok(found),
+            (ExactSubject::Path(path), QuotaTarget::Directory(_)) => {
+                locate_in_one_zone(&zones, path, "a quota").await.map(|_| found)
+            }
+            (_, target) => {
+                let what = format!("a quota cannot span zones: one of {target} would count in all {}", zones.len());
+                Err(Error::refused(what, IN_ONE_ZONE))
+            }
+        }
+    }
+
+    /// The zone that keeps the subject's quota, and the subject's name there.
+    #[boxed]
+    async fn quota_target(&self, subject: &ExactSubject) -> Result<(Deployment, QuotaTarget), Error> {
         let path = match subject {
-            ExactSubject::User(uid) => return Ok(QuotaTarget::User(*uid)),
-            ExactSubject::Group(gid) => return Ok(QuotaTarget::Group(*gid)),
+            ExactSubject::User(uid) => return Ok((self.clone(), QuotaTarget::User(*uid))),
+            ExactSubject::Group(gid) => return Ok((self.clone(), QuotaTarget::Group(*gid))),
             ExactSubject::Path(path) => path,
         };
-        let Ok(path) = String::from_utf8(path.clone()) else { return self.quota_target_by_client(path).await };
-        match call_primary(self, &AdminCall::QuotaTarget { path }).await? {
-            AdminAnswer::QuotaTarget { target } => Ok(target),
-            other => Err(unexpected("the primary", &other).into()),
+        let (zone, within) = self.locate_path(path).await?;
+        let Ok(within) = String::from_utf8(within) else { return Ok((zone, self.quota_target_by_client(path).await?)) };
+        match call_primary(&zone, &AdminCall::QuotaTarget { path: within.clone() }).await {
+            Ok(AdminAnswer::QuotaTarget { target }) => Ok((zone, target)),
+            Ok(other) => Err(unexpected("the primary", &other).into()),
+            Err(error) => Err(Error { what: error.what.replace(&within, &text(path)), ..error }),
         }
     }
 

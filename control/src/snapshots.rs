@@ -2,19 +2,22 @@
 //!
 //! A restore is a clone by an ordinary client. So it respects leases and quotas, appears whole, and is listed in a loss manifest.
 
+mod catalogs;
 mod in_place;
+mod restore;
 
-use crate::clones::clone_tree;
 use crate::deployment::running::{call_primary, call_primary_extended};
+use crate::zones::paths::{PathNames, Primary};
+use crate::zones::trees::locate_in_one_zone;
 use crate::{Deployment, Error, connect, journals, volume_error};
-use farshore_client::Volume;
-use farshore_client::paths::Walk;
+use catalogs::Catalogs;
 use farshore_macros::boxed;
+use farshore_types::name::text;
 use farshore_types::snapshot::{
     MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
     SnapshotState, TreeSnapshot, is_valid_name, timed_name,
 };
-use farshore_types::{Cloner, ErrorKind, Ino, LogIndex, LogTime, MAX_NAME, rfc3339};
+use farshore_types::{ErrorKind, LogIndex, LogTime, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::unexpected;
 use serde::Serialize;
@@ -95,11 +98,24 @@ impl Deployment {
     /// The snapshots and schedules of a volume. `None` means the only volume.
     #[boxed]
     pub async fn snapshots(&self, volume: Option<&str>) -> Result<SnapshotList, Error> {
-        let deployment = self.for_volume(volume)?;
-        let SnapshotCatalog { directory, snapshots, schedules } = catalog(&deployment).await?;
-        let mut lacks = lacks(&deployment).await?;
-        let snapshots = snapshots.into_iter().map(|snapshot| describe(&directory, snapshot, &mut lacks)).collect();
-        Ok(SnapshotList { snapshots, schedules: schedules.into_iter().map(describe_schedule).collect() })
+        let zones = self.for_volume(volume)?.zones().await?;
+        let (catalogs, mut list) = (Catalogs::read(&zones).await?, SnapshotList { snapshots: vec![], schedules: vec![] });
+        let mut names = PathNames::asking(Primary(&zones));
+        for (zone, catalog) in &catalogs.0 {
+            let (directory, mut lacks) = (catalogs.directory_of(zone), lacks(zone).await?);
+            for mut snapshot in catalog.snapshots.clone() {
+                snapshot.path = names.of_text(zone.zone(), &snapshot.path).await;
+                list.snapshots.push(describe(&directory, snapshot, &mut lacks));
+            }
+            for mut schedule in catalog.schedules.clone() {
+                schedule.rule.path = names.of_text(zone.zone(), &schedule.rule.path).await;
+                list.schedules.push(describe_schedule(schedule));
+            }
+        }
+        if zones.len() > 1 {
+            list.snapshots.sort_by(|one, other| one.taken.cmp(&other.taken));
+        }
+        names.check().map(|()| list)
     }
 
     /// Takes a snapshot of a directory after [`Deployment::wait_for_journals`], and waits until it is complete. The cluster goes on if
@@ -109,21 +125,28 @@ impl Deployment {
         let name = name.map_or_else(|| timed_name("manual", now()), str::to_owned);
         check_name(&name)?;
         names_of("--path", path)?;
-        let (deployment, nonce) = (self.for_volume(volume)?, rand::random::<u32>());
-        deployment.wait_for_journals(None, "the snapshot").await?;
+        let (zones, nonce) = (self.for_volume(volume)?.zones().await?, rand::random::<u32>());
+        let (deployment, within) = locate_in_one_zone(&zones, path.as_bytes(), "a snapshot").await?;
+        let catalogs = Catalogs::read(&zones).await?;
+        // A single zone refuses a name that is taken by itself.
+        if zones.len() > 1 {
+            catalogs.check_free(&name)?;
+        }
+        zones[0].wait_for_journals(None, "the snapshot").await?;
         let wait = self.context.wait("the snapshot to be complete", self.context.limit(JOB_WITHIN));
-        while catalog(&deployment).await?.snapshots.iter().any(|other| other.state == SnapshotState::Taking) {
+        while catalog(deployment).await?.snapshots.iter().any(|other| other.state == SnapshotState::Taking) {
             wait.pause("another snapshot is being taken", POLL_EVERY).await?;
         }
-        change(&deployment, SnapshotChange::Create { name: name.clone(), path: path.to_owned(), nonce }).await?;
+        change(deployment, SnapshotChange::Create { name: name.clone(), path: text(&within), nonce }).await?;
         loop {
-            let SnapshotCatalog { directory, snapshots, .. } = catalog(&deployment).await?;
+            let snapshots = catalog(deployment).await?.snapshots;
             let is_own = |it: &TreeSnapshot| it.name == name && it.nonce == nonce && it.state != SnapshotState::Deleting;
             let Some(own) = snapshots.into_iter().find(is_own) else {
                 return Err(Error::failed(format!("the snapshot {name} was deleted, or undone by a failover"), "take it again"));
             };
             if own.state == SnapshotState::Ready {
-                return Ok(describe(&directory, own, &mut lacks(&deployment).await?));
+                let own = if within == path.as_bytes() { own } else { TreeSnapshot { path: path.to_owned(), ..own } };
+                return Ok(describe(&catalogs.directory_of(deployment), own, &mut lacks(deployment).await?));
             }
             wait.pause(format!("{} inodes are copied", own.inodes), POLL_EVERY).await?;
         }
@@ -132,12 +155,12 @@ impl Deployment {
     /// Deletes a snapshot, also an unfinished one, and waits until its tree is gone.
     #[boxed]
     pub async fn delete_snapshot(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
-        let deployment = self.for_volume(volume)?;
-        let known = catalog(&deployment).await?.snapshots;
-        let index: LogIndex = known.iter().rfind(|known| known.name == name).ok_or_else(|| unknown("snapshot", name))?.index;
-        change(&deployment, SnapshotChange::Delete { index }).await?;
+        let zones = self.for_volume(volume)?.zones().await?;
+        let found = Catalogs::read(&zones).await?.snapshot(name);
+        let (deployment, TreeSnapshot { index, .. }) = found.ok_or_else(|| unknown("snapshot", name))?;
+        change(deployment, SnapshotChange::Delete { index }).await?;
         let wait = self.context.wait("the snapshot to be deleted", self.context.limit(JOB_WITHIN));
-        while catalog(&deployment).await?.snapshots.iter().any(|known| known.index == index) {
+        while catalog(deployment).await?.snapshots.iter().any(|known| known.index == index) {
             wait.pause("the cluster is still removing its tree", POLL_EVERY).await?;
         }
         Ok(())
@@ -155,17 +178,24 @@ impl Deployment {
             let fix = format!("write 1 to {}", MAX_SNAPSHOTS - 1);
             return Err(Error::invalid(format!("--keep: {} is out of range", rule.keep), fix));
         }
-        change(&self.for_volume(volume)?, SnapshotChange::Schedule(rule)).await
+        let zones = self.for_volume(volume)?.zones().await?;
+        let (zone, within) = locate_in_one_zone(&zones, rule.path.as_bytes(), "a schedule of snapshots").await?;
+        // Its former zone would never delete the snapshots that it has taken there.
+        if zones.len() > 1
+            && let Some(other) = Catalogs::read(&zones).await?.schedule(&rule.name).filter(|other| other.zone() != zone.zone())
+        {
+            let what = format!("the schedule {} cannot move from zone {} to zone {}", rule.name, other.zone(), zone.zone());
+            return Err(Error::refused(what, "choose another name, or end it first with `farshore snapshot unschedule`"));
+        }
+        change(zone, SnapshotChange::Schedule(SnapshotRule { path: text(&within), ..rule })).await
     }
 
     /// Removes a schedule. Its snapshots stay.
     #[boxed]
     pub async fn unschedule_snapshots(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
-        let deployment = self.for_volume(volume)?;
-        if !catalog(&deployment).await?.schedules.iter().any(|known| known.rule.name == name) {
-            return Err(unknown("schedule", name));
-        }
-        change(&deployment, SnapshotChange::Unschedule { name: name.to_owned() }).await
+        let zones = self.for_volume(volume)?.zones().await?;
+        let deployment = Catalogs::read(&zones).await?.schedule(name).ok_or_else(|| unknown("schedule", name))?;
+        change(deployment, SnapshotChange::Unschedule { name: name.to_owned() }).await
     }
 
     /// Makes a writable copy of a snapshot's file or directory, with its owners, modes and times. It removes nothing.
@@ -189,11 +219,12 @@ impl Deployment {
     pub async fn check_new_snapshot(&self, volume: Option<&str>, name: Option<&str>, path: &str) -> Result<(), Error> {
         name.map_or(Ok(()), check_name)?;
         names_of("--path", path)?;
-        let deployment = self.for_volume(volume)?;
-        if let Some(taken) = catalog(&deployment).await?.snapshots.iter().find(|known| Some(known.name.as_str()) == name) {
-            return Err(Error::refused(format!("there is a snapshot named {} already", taken.name), "choose another name"));
+        let zones = self.for_volume(volume)?.zones().await?;
+        if let Some(name) = name {
+            Catalogs::read(&zones).await?.check_free(name)?;
         }
-        deployment.check_directory(path).await
+        locate_in_one_zone(&zones, path.as_bytes(), "a snapshot").await?;
+        zones[0].directory_at(path).await.map(drop)
     }
 
     async fn restore_or_preview(
@@ -202,86 +233,20 @@ impl Deployment {
         restore: &SnapshotRestore,
         is_preview: bool,
     ) -> Result<SnapshotRestored, Error> {
-        let deployment = self.for_volume(volume)?;
-        let known = catalog(&deployment).await?.snapshots;
-        let snapshot = known.into_iter().find(|known| known.name == restore.name && known.state == SnapshotState::Ready);
-        let snapshot = snapshot.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
-        let lacks = lacks(&deployment).await?.remove(&snapshot.index).unwrap_or_default();
+        let zones = self.for_volume(volume)?.zones().await?;
+        let found = Catalogs::read(&zones).await?.snapshot(&restore.name).filter(|(_, it)| it.state == SnapshotState::Ready);
+        let (deployment, snapshot) = found.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
+        let mut names = PathNames::asking(Primary(&zones));
+        let covered = names.of_text(deployment.zone(), &snapshot.path).await;
+        names.check()?;
+        let lacks = lacks(deployment).await?.remove(&snapshot.index).unwrap_or_default();
         journals::lacking("the snapshot", &lacks).inspect(|note| self.context.note(note));
         let spec = deployment.volume(volume)?;
-        let client = connect::for_metadata(&deployment, spec).await?;
-        let restored = copy_back(&deployment, &client, &snapshot, restore, is_preview).await;
+        let client = connect::for_metadata(&zones[0], spec).await?;
+        let restored = restore::copy_back(deployment, &client, (&snapshot, &covered), restore, is_preview).await;
         let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
         restored.and_then(|restored| closed.map(|()| restored))
     }
-}
-
-async fn copy_back(
-    deployment: &Deployment,
-    client: &Volume,
-    snapshot: &TreeSnapshot,
-    restore: &SnapshotRestore,
-    is_preview: bool,
-) -> Result<SnapshotRestored, Error> {
-    let from = restore.path.as_deref().unwrap_or(&snapshot.path);
-    let to = restore.to.as_deref().unwrap_or(from);
-    let (inside, mut way) = (names_of("--path", from)?, names_of("--to", to)?);
-    if !inside.starts_with(&names_of("--path", &snapshot.path)?) {
-        return Err(Error::invalid(format!("--path: the snapshot covers only {}", snapshot.path), "name a path at or below it"));
-    }
-    let Some(name) = way.pop() else {
-        return Err(Error::invalid("the volume's root cannot be replaced", "name a part with --path, or a new place with --to"));
-    };
-    let shown = format!("{from} in the snapshot {}", snapshot.name);
-    let source = walk(client, snapshot.top, &inside, &shown).await?;
-    let parent = walk(client, Ino::ROOT, &way, &format!("the directory of {to}")).await?;
-    let is_taken = match client.lookup(parent, name.as_bytes()).await {
-        Ok(_) => true,
-        Err(error) if error.is(ErrorKind::NotFound) => false,
-        Err(error) => return Err(volume_error(to, &error)),
-    };
-    if is_taken && !restore.replace {
-        return Err(Error::refused(format!("{to} exists"), "name another place with --to, or move it aside with --replace"));
-    }
-    // The copy is made under the name that the present tree gets, and an exchange puts both into their places.
-    let suffix = timed_name(".replaced", now());
-    let made =
-        if is_taken { name[..name.floor_char_boundary(MAX_NAME - suffix.len())].to_owned() + &suffix } else { name.to_owned() };
-    let made_path: String =
-        way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
-    if is_preview {
-        return Ok(SnapshotRestored { path: to.to_owned(), replaced: is_taken.then_some(made_path), inodes: 0, bytes: 0 });
-    }
-    let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
-    let cloned = clone_tree(client, (source, shown), (parent, made.as_bytes(), made_path.clone()), cloner, |_| {}).await?;
-    let known = catalog(deployment).await?.snapshots;
-    if !known.iter().any(|known| known.index == snapshot.index && known.state == SnapshotState::Ready) {
-        let what = format!("the snapshot {} was deleted meanwhile, so {made_path} may lack files", snapshot.name);
-        return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
-    }
-    let anchors = deployment.anchors().await?;
-    let path: String = way.iter().chain([&name]).flat_map(|name| ["/", *name]).collect();
-    if is_taken {
-        let exchanged = async {
-            let strangers = in_place::strangers(client, &anchors, source, &path).await?;
-            in_place::exchange(client, (&anchors, &strangers), parent, name, &made).await
-        };
-        let exchanged = exchanged.await;
-        exchanged.map_err(|error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error))?;
-    }
-    let aside = if is_taken { Some((made_path.as_str(), walk(client, parent, &[&made], &made_path).await?)) } else { None };
-    in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?), aside).await?;
-    if client.may_have_lost_blocks() {
-        deployment.note_absent(client.record(), &path).await;
-    }
-    let replaced = is_taken.then_some(made_path);
-    Ok(SnapshotRestored { path: to.to_owned(), replaced, inodes: cloned.inodes, bytes: cloned.bytes })
-}
-
-/// Follows no symbolic link, because a client may have made it.
-async fn walk(client: &Volume, top: Ino, names: &[&str], shown: &str) -> Result<Ino, Error> {
-    let trail = client.walk(top, names.join("/").as_bytes(), Walk::default()).await;
-    Ok(trail.end().map_err(|error| volume_error(shown, &error))?.map_or(top, |attr| attr.ino))
 }
 
 fn names_of<'a>(flag: &str, path: &'a str) -> Result<Vec<&'a str>, Error> {
@@ -334,7 +299,7 @@ fn describe(directory: &str, snapshot: TreeSnapshot, lacks: &mut BTreeMap<LogInd
         SnapshotState::Ready => "ready",
         SnapshotState::Deleting => "deleting",
     };
-    let (location, lacks) = (format!("/{directory}/{name}"), lacks.remove(&index).unwrap_or_default());
+    let (location, lacks) = (format!("{directory}/{name}"), lacks.remove(&index).unwrap_or_default());
     SnapshotInfo { name, path, location, index: index.0, taken: rfc3339(time.0), state, schedule, inodes, bytes, lacks }
 }
 

@@ -3,6 +3,7 @@
 use crate::deployment::running::call_primary;
 use crate::deployment::{secrets, tls};
 use crate::observe::{CALL_DEADLINE, all_addresses, member_addresses};
+use crate::zones::trees::locate_in_one_zone;
 use crate::{Deployment, Error, io_error};
 use farshore_macros::boxed;
 use farshore_objects::Credentials;
@@ -139,7 +140,7 @@ impl Deployment {
         }
         let id = TokenId(rand::random());
         let secret = token::secret(id, rand::random());
-        let token = describe(options, id, &secret)?;
+        let token = rooted(part, describe(options, id, &secret)?).await?;
         let file = part.token_template(options)?.with_secret(secret);
         call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
         if let Err(error) = tls::write(&options.out, &file.text()) {
@@ -164,7 +165,9 @@ impl Deployment {
     pub async fn preview_token(&self, options: &TokenOptions) -> Result<TokenInfo, Error> {
         let token = describe(options, TokenId([0; 8]), "")?;
         self.token_template(options)?;
-        self.for_volume(Some(&options.volume))?.check_directory(&options.subdir).await?;
+        let part = &self.for_volume(Some(&options.volume))?;
+        part.directory_at(&options.subdir).await?;
+        let token = rooted(part, token).await?;
         Ok(TokenInfo { id: String::new(), ..TokenInfo::of(token) })
     }
 
@@ -172,7 +175,8 @@ impl Deployment {
     #[doc(hidden)]
     #[boxed]
     pub async fn add_token(&self, options: &TokenOptions, id: TokenId, secret: &str) -> Result<TokenChange, Error> {
-        let (part, token) = (&self.for_volume(Some(&options.volume))?, describe(options, id, secret)?);
+        let part = &self.for_volume(Some(&options.volume))?;
+        let token = rooted(part, describe(options, id, secret)?).await?;
         call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
         Ok(added(part, token).await)
     }
@@ -218,6 +222,18 @@ impl Deployment {
         let unconfirmed = mirrors_behind(part, token.id, false).await;
         Ok(TokenChange { token: TokenInfo::of(token), unconfirmed })
     }
+}
+
+/// Zone 0 takes all tokens, but cannot look into another zone. So a directory that lies in a part is found and checked here.
+async fn rooted(deployment: &Deployment, mut token: Token) -> Result<Token, Error> {
+    if token.subdir.bytes().all(|byte| byte == b'/') {
+        return Ok(token);
+    }
+    let (zones, path) = (deployment.zones().await?, token.subdir.as_bytes());
+    if locate_in_one_zone(&zones, path, "--subdir: a token's directory").await?.1 != path {
+        token.grant.root = deployment.directory_at(&token.subdir).await?;
+    }
+    Ok(token)
 }
 
 async fn added(deployment: &Deployment, token: Token) -> TokenChange {
@@ -317,15 +333,20 @@ async fn tokens(deployment: &Deployment, region: Option<&str>) -> Result<(Vec<To
 
 /// Waits briefly until every cluster has the token (`has`) or has dropped it. Returns the regions that have not confirmed that.
 async fn mirrors_behind(deployment: &Deployment, id: TokenId, has: bool) -> Vec<String> {
-    let asked: Vec<_> = deployment.topology.clusters().map(|region| if_behind(deployment, &region.name, id, has)).collect();
+    let Ok(zones) = deployment.zones().await else {
+        return deployment.topology.clusters().map(|region| region.name.clone()).collect();
+    };
+    let asked: Vec<_> = deployment.topology.clusters().map(|region| if_behind(&zones, &region.name, id, has)).collect();
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Returns the region's name unless its cluster confirms the change in time.
-async fn if_behind(deployment: &Deployment, region: &str, id: TokenId, has: bool) -> Option<String> {
+/// Returns the region's name unless all zones of its cluster confirm the change in time.
+async fn if_behind(zones: &[Deployment], region: &str, id: TokenId, has: bool) -> Option<String> {
     let agreed = async {
-        while !tokens(deployment, Some(region)).await.is_ok_and(|(known, _)| known.iter().any(|token| token.id == id) == has) {
-            tokio::time::sleep(MIRROR_POLL).await;
+        for zone in zones {
+            while !tokens(zone, Some(region)).await.is_ok_and(|(known, _)| known.iter().any(|token| token.id == id) == has) {
+                tokio::time::sleep(MIRROR_POLL).await;
+            }
         }
     };
     tokio::time::timeout(MIRROR_WAIT, agreed).await.is_err().then(|| region.to_owned())

@@ -1,0 +1,195 @@
+//! The operator's features. Each works inside any one zone, and is refused where it would span zones.
+//!
+//! `/z1` lies in zone 1, `/z1/d/deep` in zone 2, and `/z1/d/deep/back` in zone 0 again.
+
+use super::{SMALL, pin, start_from, zone_of};
+use crate::locks::{fails, run as sh};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{Mount, MountSpec, Shell, World, fuse, topology, wait_for};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+const FILES: [&str; 3] = ["/z1/d/deep/back/f", "/z1/d/deep/f", "/z1/f"];
+
+struct Site {
+    shell: Shell,
+    mount: Mount,
+    world: World,
+}
+
+impl Site {
+    fn start() -> Site {
+        fuse::require_fuse();
+        let world = start_from(3, || topology::with_trash(SMALL) + "audit = { keep = \"1d\" }\n");
+        [("/z1/d", 1), ("/z1/d/deep", 2), ("/z1/d/deep/back", 0)].into_iter().for_each(|(path, zone)| pin(&world, path, zone));
+        let flags = &["--no-bgjob", "--attr-cache=0", "--entry-cache=0", "--dir-entry-cache=0"];
+        let mount = world.mount(MountSpec { name: "whole", region: None, flags, within: Some(15 * SOON) });
+        let mut site = Site { shell: Shell::start(mount.path()), mount, world };
+        FILES.iter().for_each(|path| drop(site.sh(&format!("echo old > .{path}"))));
+        site
+    }
+
+    #[track_caller]
+    fn sh(&mut self, command: &str) -> String {
+        sh(&mut self.shell, command)
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        self.world.operate(PRIMARY, line).done().text()
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.run(&format!("{line} --json"))).unwrap()
+    }
+
+    #[track_caller]
+    fn refused(&self, line: &str, why: &str) {
+        let output = self.world.operate(PRIMARY, line);
+        assert!(!output.status.success() && output.stderr.contains(why), "{line}: {}{}", output.text(), output.stderr);
+    }
+}
+
+/// The different values of a key in a list of objects, in order.
+fn column<'a>(list: &'a Value, key: &str) -> Vec<&'a str> {
+    BTreeSet::from_iter(list.as_array().unwrap().iter().map(|row| row[key].as_str().unwrap())).into_iter().collect()
+}
+
+#[test]
+fn a_tree_in_three_zones_is_walked_audited_and_restored_from_the_trash_as_one() {
+    let mut site = Site::start();
+    walks_cover_all_zones(&mut site);
+    site.sh("ln z1/d/deep/f z1/d/deep/link; chmod 750 z1/d/deep");
+    let describe = "find z1 -printf '%p %i %m %n\\n' | sort; cat z1/d/deep/back/f";
+    let before = site.sh(describe);
+    site.sh("rm -r z1");
+    let listed = site.json("trash list demo:/z1/d/deep/back");
+    assert_eq!(column(&listed["entries"], "path"), ["/z1/d/deep/back", FILES[0]]);
+    let listed = site.json("trash list demo:/z1/f");
+    let place = column(&listed["entries"], "in_trash")[0];
+    assert!(place.starts_with("/.trash/zone-1/") && site.sh(&format!("cat .{place}")) == "old", "{place}");
+    assert_eq!(column(&site.json("trash list demo --limit 1")["entries"], "path"), ["/z1"]);
+    wait_for("the audit records of the removed tree", SOON, || {
+        let said = site.run("audit demo --path /z1/d");
+        assert!(!said.contains("/z1/f") && !said.contains("/@"), "{said}");
+        ["rmdir /z1/d/deep\n", "unlink /z1/d/deep/f", "create /z1/d/deep/back/f"].iter().all(|it| said.contains(it)).then_some(())
+    });
+
+    // A top whose name is taken stays in the trash, and one file brings the directories above it along.
+    site.sh("touch z1");
+    site.refused("trash restore demo:/z1/d", "the name is taken");
+    site.sh("mv z1 other");
+    assert_eq!(site.json(&format!("trash restore demo:{}", FILES[0]))["restored"], 5);
+    site.run("trash restore demo:/z1");
+    assert_eq!(site.sh(describe), before);
+
+    site.sh("rm -r z1");
+    assert_eq!(site.json("trash empty demo --yes")["count"], 8);
+    assert_eq!(site.json("trash list demo")["count"], 0);
+    site.refused("audit demo --path /z1", "gone for good");
+    site.run("fsck demo");
+}
+
+fn walks_cover_all_zones(site: &mut Site) {
+    site.sh("echo gone > z2/gone; rm z2/gone");
+    assert_eq!(column(&site.json("info demo:/ --blocks")["blocks"], "file"), FILES);
+    assert_eq!(column(&site.json("info demo:/z1/d --blocks")["blocks"], "file"), FILES[..2]);
+    site.refused("info demo:/z1/d/deep/none", "/z1/d/deep/none");
+    let alone = site.run("locate demo --only-in us-east");
+    let alone = Vec::from_iter(BTreeSet::from_iter(alone.lines()));
+    assert!(alone[0].starts_with("/.trash/zone-2/") && alone[1..] == FILES, "{alone:?}");
+    let wait = "wait demo:/z1/d --region eu-west --data --timeout";
+    assert_eq!(site.world.operate(PRIMARY, &format!("{wait} 1s")).status.code(), Some(3), "nobody copies blocks yet");
+    site.world.worker(MIRROR);
+    site.run(&format!("{wait} 1m"));
+    assert_eq!(site.json("info demo:/z1/d")["regions"][MIRROR]["present"], 2);
+}
+
+#[test]
+fn quotas_tokens_snapshots_and_clones_work_inside_each_zone_and_are_refused_across_zones() {
+    let mut site = Site::start();
+    site.sh("mkdir z1/own z2/sub; echo old > z2/sub/f; ln z2/sub/f z2/link; chmod 751 z2");
+    for line in [
+        "quota set demo:/z1 --inodes 9",
+        "quota set demo:/ --inodes 9",
+        "quota set demo --uid 7 --inodes 9",
+        "token create demo --read-write --subdir /z1/d --out none.token",
+        "snapshot create demo",
+        "snapshot schedule demo:/z1 daily --every 1d --keep 1",
+        "clone demo:/z1/d demo:/z1/copy",
+        "clone demo:/z1/f demo:/z2/copy",
+    ] {
+        site.refused(line, "cannot span zones");
+    }
+    site.run("clone demo:/z2/sub demo:/z1/d/deep/copy");
+    assert_eq!(site.sh("cat z1/d/deep/copy/f"), "old");
+    quotas_hold_in_each_zone(&mut site);
+    tokens_reach_only_their_directories(&mut site);
+    snapshots_come_back_in_their_zone(&mut site);
+    site.run("fsck demo");
+}
+
+fn quotas_hold_in_each_zone(site: &mut Site) {
+    let limited = ["/z1/d/deep/back", "/z1/own", "/z2"];
+    for (path, inodes) in limited.into_iter().zip([1, 1, 20]) {
+        assert_eq!(site.json(&format!("quota set demo:{path} --inodes {inodes}"))["path"], path);
+    }
+    assert_eq!(column(&site.json("quota list demo")["quotas"], "path"), limited);
+    site.sh("touch z1/own/one");
+    assert!(fails(&mut site.shell, "touch z1/own/two") && fails(&mut site.shell, "touch z1/d/deep/back/two"));
+    // Each zone counts its own usage now, which is not that of a tree with a junction.
+    for path in ["/", "/z1", "/z2"] {
+        assert_eq!(
+            site.json(&format!("summary demo:{path}"))["inodes"].to_string(),
+            site.sh(&format!("find .{path} -mindepth 1 | wc -l"))
+        );
+    }
+    site.run("quota delete demo:/z1/own");
+    site.sh("touch z1/own/two");
+}
+
+fn tokens_reach_only_their_directories(site: &mut Site) {
+    site.run("token create demo --read-write --subdir /z2 --out z2.token");
+    site.run("token create demo --read-only --subdir /z1/d/deep/back --out back.token");
+    assert_eq!(site.run("ls demo:/ --token back.token"), "f\n");
+    let own = site.json("token create demo --read-write --subdir /z1/own --out own.token");
+    site.run("rm demo:/one --token own.token");
+    site.sh("rm z1/f");
+    assert_eq!(site.json("trash empty demo --yes --token own.token")["count"], 1);
+    assert_eq!(column(&site.json("trash list demo")["entries"], "path"), ["/z1/f"]);
+    site.run(&format!("token revoke demo {}", own["id"].as_str().unwrap()));
+    site.refused("ls demo:/ --token own.token", "revoked");
+}
+
+fn snapshots_come_back_in_their_zone(site: &mut Site) {
+    assert_eq!(site.json("snapshot create demo:/z2 one")["location"], "/.snapshots/zone-2/one");
+    assert_eq!(site.sh("cat .snapshots/zone-2/one/*/sub/f"), "old");
+    site.refused("snapshot create demo:/z1/own one", "already");
+    site.refused("snapshot create demo:/z1/own zone-2", "choose another name");
+    site.run("snapshot schedule demo:/z1/own daily --every 1d --keep 1");
+    site.refused("snapshot schedule demo:/z2 daily --every 1d --keep 1", "cannot move");
+    wait_for("the schedule's snapshot", SOON, || {
+        (column(&site.json("snapshot list demo")["snapshots"], "path") == ["/z1/own", "/z2"]).then_some(())
+    });
+    site.run("snapshot unschedule demo daily");
+
+    let describe = |path: &str| format!("find {path} -printf '%P %m %n\\n' | sort; cat {path}/link");
+    let before = site.sh(&describe("z2"));
+    site.sh("echo new > z2/link; touch z2/later; chmod 755 z2");
+    site.refused("snapshot restore demo one --path /z2/link --to /link", "cannot span zones");
+    site.run("snapshot restore demo one --path /z2/link --to /z2/earlier");
+    let done = site.json("snapshot restore demo one --replace");
+    let aside = done["replaced"].as_str().unwrap();
+    assert_eq!(site.sh(&format!("cat .{aside}/link .{aside}/earlier; rm -r .{aside}")), "new\nold");
+    assert_eq!(site.sh(&describe("z2")), before);
+    assert_eq!(site.run("cat demo:/link --token z2.token"), "old\n");
+    assert_eq!(site.json("quota get demo:/z2")["used_inodes"], 3);
+
+    site.sh("rm -r z2");
+    site.refused("snapshot restore demo one", "--to");
+    site.run("snapshot restore demo one --to /again");
+    assert_eq!((site.sh(&describe("again")), zone_of(site.mount.join("again"))), (before, 2));
+    site.run("snapshot delete demo one");
+    assert_eq!(column(&site.json("snapshot list demo")["snapshots"], "path"), ["/z1/own"]);
+}
