@@ -4,7 +4,8 @@ use super::Event;
 use super::features::Feature::*;
 use super::journal::Journal;
 use super::past::assert_same;
-use super::run::{Run, Stage, TENANTS, read_tenants};
+use super::run::{Run, Stage, TENANTS, place_tenants, snapshot_of, snapshots_of};
+use super::site::Site;
 use super::tree;
 use crate::encryption::make_key;
 use crate::import::Source;
@@ -28,6 +29,7 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("rolling restart", restart_nodes).needs(&[Close, ThreeNodes]),
     Event::under_load("second volume behind", let_second_volume_lag).needs(&[SecondVolume]),
     Event::under_load("import", import_object),
+    Event::under_load("added zone", add_zone).needs(&[Close, Zones]),
     Event::whole("takeover", take_mounts_over),
     Event::whole("snapshot", take_snapshot).weight(2),
     Event::whole("restore in place", restore_in_place).weight(2),
@@ -115,10 +117,17 @@ fn clean_up(stage: &mut Stage) {
 
 fn change_schedule(stage: &mut Stage) {
     stage.past.has_schedule ^= true;
-    stage.site.run(match stage.past.has_schedule {
-        true => "snapshot schedule demo often --every 60s --keep 2 --path /tenants",
-        false => "snapshot unschedule demo often",
-    });
+    for (name, path) in snapshots_of(stage.site, "often") {
+        stage.site.run(&match stage.past.has_schedule {
+            true => format!("snapshot schedule demo {name} --every 60s --keep 2 --path {path}"),
+            false => format!("snapshot unschedule demo {name}"),
+        });
+    }
+}
+
+/// The new zone stays empty, but every later cut and handover needs it.
+fn add_zone(stage: &mut Stage) {
+    stage.site.run("zone add demo");
 }
 
 fn change_guest(stage: &mut Stage) {
@@ -186,12 +195,12 @@ fn take_mounts_over(run: &mut Run) {
 /// A snapshot has all that was acknowledged before it began.
 fn take_snapshot(run: &mut Run) {
     let name = run.site.fresh("snapshot");
-    let before = run.under_load(|stage| {
+    let (before, taken) = run.under_load(|stage| {
         let before = stage.acknowledged();
-        stage.site.run(&format!("snapshot create demo {name} --path /tenants"));
-        before
+        let take = |(name, path)| stage.site.json(&format!("snapshot create demo {name} --path {path}"));
+        (before, Vec::from_iter(snapshots_of(stage.site, &name).into_iter().map(take)))
     });
-    let trees = read_tenants(&run.site.inspect().join(format!(".snapshots/{name}/tenants")));
+    let trees = read_snapshots(&run.site, &taken);
     for ((tenant, found), before) in run.tenants.iter().zip(&trees).zip(before) {
         if !tenant.journal.explain(found).iter().any(|it| it.kept >= before) {
             let (door, how) = (tenant.client.as_ref().unwrap().door, tenant.journal.describe(found));
@@ -200,8 +209,21 @@ fn take_snapshot(run: &mut Run) {
     }
     run.past.snapshots.push((name, trees));
     if run.past.snapshots.len() > 2 {
-        run.site.run(&format!("snapshot delete demo {}", run.past.snapshots.remove(0).0));
+        for name in snapshots_of(&run.site, &run.past.snapshots.remove(0).0).keys() {
+            run.site.run(&format!("snapshot delete demo {name}"));
+        }
     }
+}
+
+/// The tenants' trees in new snapshots. Each has one directory at its top: `tenants`, or that at which its path has entered its zone.
+fn read_snapshots(site: &Site, taken: &[serde_json::Value]) -> Vec<tree::Tree> {
+    let inspector = site.inspect();
+    let read = |(tenant, taken): (&&str, &serde_json::Value)| {
+        let top =
+            fs::read_dir(inspector.join(&taken["location"].as_str().unwrap()[1..])).unwrap().next().unwrap().unwrap().path();
+        tree::read(&if top.join(tenant).is_dir() { top.join(tenant) } else { top }).unwrap()
+    };
+    TENANTS.iter().zip(taken.iter().cycle()).map(read).collect()
 }
 
 /// Lets the tenants make some changes, and waits until the volume has them.
@@ -215,6 +237,7 @@ fn restore_in_place(run: &mut Run) {
     work_and_rest(run);
     let (site, which) = (&run.site, run.random.below(TENANTS.len() as u64) as usize);
     let ((name, trees), tenant) = (run.random.pick(&run.past.snapshots), &mut run.tenants[which]);
+    let (name, _) = snapshot_of(site, name, tenant.name);
     let done = site.json(&format!("snapshot restore demo {name} --path /{} --replace", tenant.home()));
     site.run(&format!("rm -r demo:{}", done["replaced"].as_str().unwrap()));
     tenant.journal = Journal::after(trees[which].clone());
@@ -258,9 +281,20 @@ fn restore_from_trash(run: &mut Run) {
 fn clone_tenants(run: &mut Run) {
     work_and_rest(run);
     let name = run.site.fresh("clone");
-    run.site.run(&format!("clone --preserve demo:/tenants demo:/{name}"));
+    let has_zones = run.site.has(Zones);
+    if has_zones {
+        run.site.run(&format!("zone pin demo:/{name} --to 0"));
+        place_tenants(&run.site, &name);
+        for tenant in TENANTS {
+            run.site.run(&format!("clone --preserve demo:/tenants/{tenant} demo:/{name}/{tenant}/copy"));
+        }
+    } else {
+        run.site.run(&format!("clone --preserve demo:/tenants demo:/{name}"));
+    }
     let before = run.trees();
     run.under_load(|stage| stage.let_pass(500, 1500));
-    assert_same(&run.site, "a clone", &before, &read_tenants(&run.site.inspect().join(&name)));
+    let inspector = run.site.inspect();
+    let read = |tenant| tree::read(&inspector.join(&name).join(tenant).join(if has_zones { "copy" } else { "" })).unwrap();
+    assert_same(&run.site, "a clone", &before, &TENANTS.map(read));
     run.site.run(&format!("rm -r demo:/{name}"));
 }

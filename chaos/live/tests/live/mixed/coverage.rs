@@ -64,6 +64,8 @@ pub const DRAWN: &[&str] = &[
     "trash restore",
     "worker drain",
     "worker list",
+    "zone add",
+    "zone pin",
 ];
 
 /// The verbs that the harness and the doors start themselves.
@@ -99,6 +101,7 @@ const EXCUSED: &[(&str, &[&str])] = &[
             "volume list",
             "wait",
             "warmup",
+            "zone list",
         ],
     ),
     ("It is a client like those that are drawn.", &["bench", "cache", "history", "mdtest", "csi", "umount"]),

@@ -173,7 +173,10 @@ fn lose_block(run: &mut Run) {
     let (site, directory) = (&run.site, run.site.fresh("damaged"));
     site.run("replication pause demo");
     let before = site.world.blocks(site.primary());
-    shell(site.inspect().path(), &format!("mkdir {directory}; cd {directory}; echo text > first; cp first second")).unwrap();
+    if site.has(Zones) {
+        site.run(&format!("zone pin demo:/{directory} --to 2"));
+    }
+    shell(site.inspect().path(), &format!("mkdir -p {directory}; cd {directory}; echo text > first; cp first second")).unwrap();
     let info = site.json(&format!("info demo:/{directory}/first --blocks"));
     let block = info["blocks"][0]["block"].as_str().unwrap();
     let mut new = site.world.blocks(site.primary()).into_iter().filter(|(name, _)| !before.contains_key(name));

@@ -27,6 +27,8 @@ pub enum Feature {
     Packing,
     /// Mounts go on reading during events. So the promises stay in force under which they have read their neighbours' trees.
     Promises,
+    /// The volume has three zones, and each tenant's directory lies in another one.
+    Zones,
 }
 
 /// The features that are drawn one by one, each with its chance in tenths.
@@ -50,7 +52,7 @@ pub fn all() -> Features {
     CHANCES
         .into_iter()
         .map(|(feature, _)| feature)
-        .chain([Feature::Close, Feature::DeclaredWorkers, Feature::Packing, Feature::Promises])
+        .chain([Feature::Close, Feature::DeclaredWorkers, Feature::Packing, Feature::Promises, Feature::Zones])
         .collect()
 }
 
@@ -60,6 +62,7 @@ pub fn draw(seed: u64, random: &mut Random) -> Features {
     drawn.extend(seed.is_multiple_of(2).then_some(Feature::DeclaredWorkers));
     drawn.extend((!seed.is_multiple_of(3)).then_some(Feature::Packing));
     drawn.extend((seed % 4 != 1 && !drawn.contains(&Feature::Audit)).then_some(Feature::Promises));
+    drawn.extend((farshore_live::from_env("FARSHORE_MIXED_ZONES", u64::from(seed % 5 >= 3)) != 0).then_some(Feature::Zones));
     drawn
 }
 
@@ -74,6 +77,7 @@ pub fn topology(features: &Features, outside: &Path) -> String {
     text = text.replace("\nbucket = ", &format!("\n{}bucket = ", when(Feature::DeclaredWorkers, "worker = true")));
     text += if has(Feature::Trash) { "" } else { "trash_days = 0\n" };
     text += if has(Feature::Compression) { "compression = \"zstd\"\n" } else { "compression = \"none\"\n" };
+    text += &when(Feature::Zones, "zones = 3");
     text += &when(Feature::Packing, "packing = true");
     text += &when(Feature::Encryption, &format!("encryption = {{ key = {{ file = {key:?} }} }}"));
     text += &when(Feature::Backups, r#"backup = { every = "20s", keep = "1d", to = ["us-east", "eu-west"] }"#);

@@ -2,7 +2,7 @@
 
 use super::client::shell;
 use super::features::Feature;
-use super::run::{TENANTS, read_tenants};
+use super::run::{TENANTS, read_tenants, snapshots_of};
 use super::site::Site;
 use super::tree::{self, Tree};
 use crate::keeping::{Beside, now};
@@ -121,7 +121,13 @@ impl Past {
         let drawn = random.draw() as usize;
         let Some((name, trees)) = self.snapshots.get(drawn % self.snapshots.len().max(1)) else { return };
         let to = site.fresh("restored");
-        if site.expect(&format!("snapshot restore demo {name} --to /{to}")) {
+        if site.has(Feature::Zones) {
+            site.run(&format!("zone pin demo:/{to} --to 0"));
+        }
+        let restore = |(name, path): (String, String)| {
+            site.expect(&format!("snapshot restore demo {name} --to {}", path.replace("tenants", &to)))
+        };
+        if snapshots_of(site, name).into_iter().all(restore) {
             assert_same(site, &format!("the restored snapshot {name}"), trees, &read_tenants(&site.inspect().join(&to)));
             site.run(&format!("rm -r demo:/{to}"));
         }

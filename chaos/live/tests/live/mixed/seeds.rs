@@ -34,7 +34,7 @@ fn a_fixed_one_with_distant_regions_has_no_finding() {
 }
 
 /// `FARSHORE_SEED` is the first seed, and `FARSHORE_MIXED_SECONDS` the time in which further ones begin. `FARSHORE_EVENTS='region|clock'`
-/// draws only the events whose names have one of these parts.
+/// draws only the events whose names have one of these parts. `FARSHORE_MIXED_ZONES=1` gives every seed zones, and 0 none.
 #[test]
 #[ignore = "its seeds come from the date; `./verify --all mixed` runs it for an hour"]
 fn new_ones_have_no_finding() {
