@@ -41,6 +41,9 @@ impl fmt::Display for Reason<'_> {
     }
 }
 
+/// Ends the context of an operation that would span zones. The kinds of errors can gain no variant, and [`FsError`] no field.
+const ACROSS_ZONES: &str = " across the border of a zone";
+
 impl FsError {
     pub fn new(kind: FsErrorKind, context: impl Into<String>) -> FsError {
         FsError { kind, context: context.into() }
@@ -48,6 +51,15 @@ impl FsError {
 
     pub fn refused(kind: ErrorKind, context: impl Into<String>) -> FsError {
         FsError::new(FsErrorKind::Refused(kind), context)
+    }
+
+    pub(crate) fn across_zones(context: String) -> FsError {
+        FsError::refused(ErrorKind::Unsupported, context + ACROSS_ZONES)
+    }
+
+    /// Whether a rename, a link or a clone was refused because it would span zones (`EXDEV`). A copy does work.
+    pub fn crosses_zones(&self) -> bool {
+        self.is(ErrorKind::Unsupported) && self.context.ends_with(ACROSS_ZONES)
     }
 
     pub(crate) fn io(context: impl Into<String>) -> FsError {
@@ -96,6 +108,7 @@ impl FsError {
     /// The errno value for the kernel.
     pub fn errno(&self) -> i32 {
         match self.kind {
+            _ if self.crosses_zones() => libc::EXDEV,
             FsErrorKind::Refused(kind) => errno_of(kind),
             FsErrorKind::Unknown | FsErrorKind::Unreadable => libc::EIO,
             FsErrorKind::BadHandle => libc::EBADF,
@@ -146,7 +159,7 @@ pub(crate) fn errno_name(errno: i32) -> &'static str {
     }
     names!(
         EACCES EAGAIN EBADF EBUSY EEXIST EFBIG EINTR EINVAL EIO EISDIR ELOOP EMLINK ENAMETOOLONG ENFILE ENOENT ENOLCK ENOMEM ENOSPC ENOSYS ENOTDIR
-        ENOTEMPTY ENOTTY EOPNOTSUPP EPERM EROFS ESHUTDOWN ESTALE E2BIG ENODATA ERANGE
+        ENOTEMPTY ENOTTY EOPNOTSUPP EPERM EROFS ESHUTDOWN ESTALE E2BIG ENODATA ERANGE EXDEV
     )
 }
 

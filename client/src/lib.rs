@@ -100,9 +100,9 @@ pub use farshore_codec::{KeyError, KeyFile};
 pub use fs::FileSystem;
 pub use invalidation::{Invalidation, InvalidationStream};
 pub use layout::{BlockRef, Fragment, chunk_fragments};
-#[doc(hidden)]
-pub use session::promises;
 pub use session::{Session, streams};
+#[doc(hidden)]
+pub use session::{histories, promises};
 pub use stats::MountStats;
 pub use timer::Timed;
 #[doc(hidden)]

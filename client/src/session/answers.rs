@@ -1,6 +1,7 @@
 //! Handles the frames that arrive on a session's stream: answers to requests, invalidations and refusals.
 
 use super::driver::{Driver, End};
+use super::zones::OUTDATED;
 use super::{Done, OpError};
 use crate::invalidation::Invalidation;
 use farshore_types::{ErrorKind, Grant, Ino, Locked, LogIndex, Outcome, QueryReply, Reply};
@@ -10,6 +11,9 @@ use std::sync::atomic::Ordering;
 
 impl Driver {
     pub(super) fn received(&mut self, message: v1::ServerFrame) -> Option<End> {
+        if self.is_outdated() {
+            return Some(End::Broken(OUTDATED.to_owned()));
+        }
         match message.frame? {
             Recv::Replies(replies) => replies.replies.into_iter().find_map(|reply| self.replied(reply)),
             Recv::Answers(answers) => answers.answers.into_iter().find_map(|answer| self.answered(answer)),
@@ -24,13 +28,16 @@ impl Driver {
             }),
             Recv::Nodes(nodes) => {
                 self.finder.learn(&nodes.addresses);
-                self.shared.learn_machine(nodes.machine);
-                self.begin_promises(nodes.machine);
                 self.shared.learn_losses(nodes.lacks_blocks, false);
-                self.shared.packing.store(nodes.packing, Ordering::Release);
+                if !self.is_first() {
+                    return None;
+                }
+                self.shared.common.learn_machine(nodes.machine);
+                self.begin_promises(nodes.machine);
+                self.shared.common.packing.store(nodes.packing, Ordering::Release);
                 self.tell_streams(|streams| streams.upgraded(nodes.machine));
                 self.config.stores.on_volume_record(self.rank, &nodes.volume, &mut self.config.reports);
-                None
+                self.announce_zones(nodes.zones)
             }
             Recv::Repack(repack) => {
                 *self.shared.leased_pack.locked() = decode(&repack.pack).ok();
@@ -68,7 +75,7 @@ impl Driver {
     pub(super) fn deliver(&mut self, reply: &v1::Reply, outcome: Outcome) {
         self.observe_index(reply.log_index);
         if let Ok(Reply::Attr(attr)) = &outcome {
-            self.shared.clock.observe(attr.ctime);
+            self.shared.common.clock.observe(attr.ctime);
         }
         self.resends = 0;
         let Some(waiter) = self.window.answer(reply.sequence) else { return };
@@ -95,7 +102,7 @@ impl Driver {
         }
         self.observe_index(answer.log_index);
         if let Ok(QueryReply::Attr(attr)) = &result {
-            self.shared.clock.observe(attr.ctime);
+            self.shared.common.clock.observe(attr.ctime);
         }
         if let Some(waiter) = self.asked.remove(&answer.id)
             && self.may_answer(waiter.class, LogIndex(answer.log_index))

@@ -20,9 +20,13 @@ impl Driver {
     /// close last.
     pub(super) fn opened(&mut self, sequence: u64, ino: Ino) -> Option<u64> {
         let crossed = self.closes.iter().any(|(last, closed)| *last >= sequence && *closed == ino);
-        let history = (!crossed).then(|| self.shared.count_open(ino, true));
+        let history = (!crossed).then(|| self.shared.common.count_open(ino, true));
         self.shared.tell_region(ino);
-        history
+        // Zone 0's driver may have left this answer's history just now.
+        if let Some(newer) = history.filter(|history| *history != self.ties.history) {
+            self.shared.end_open(ino, newer);
+        }
+        history.and(Some(self.ties.history))
     }
 
     pub(super) fn send_closes(&mut self) {
@@ -30,7 +34,7 @@ impl Driver {
         let closing = std::mem::take(&mut *self.shared.closing());
         // Skips inodes that are open again. If one is opened after this check, the driver sends its `Open` or its report after the close.
         let closed: Vec<Ino> = {
-            let mut opens = self.shared.opens();
+            let mut opens = self.shared.common.opens();
             closing.into_iter().filter(|ino| !opens.tell(*ino)).collect()
         };
         let close = |ino| QueryRequest {

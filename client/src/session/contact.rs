@@ -36,6 +36,11 @@ impl Contact {
         self.received(now_us);
     }
 
+    /// Records that the zone no longer exists, so that its silence means nothing.
+    pub fn end(&self) {
+        self.lease_us.store(u64::MAX, Ordering::Release);
+    }
+
     pub fn received(&self, now_us: u64) {
         self.received_us.store(now_us, Ordering::Release);
     }

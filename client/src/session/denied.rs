@@ -17,8 +17,9 @@ const DENIED_PAUSE: Duration = Duration::from_secs(1);
 impl Driver {
     /// Adopts the access rights that a welcome grants.
     pub(super) fn granted(&mut self, grant: Grant) {
-        (self.grant, self.is_denied) = (grant, false);
-        *self.shared.grant.locked() = grant;
+        self.is_denied = false;
+        self.shared.common.root.store(grant.root.0, Ordering::Release);
+        *self.shared.common.grant.locked() = grant;
     }
 
     /// Takes a node's answer to a hello. Returns whether the last answer of each node was that it has no such volume. `strangers` are
@@ -51,15 +52,22 @@ impl Driver {
         if !std::mem::replace(&mut self.is_denied, true) {
             tracing::error!(volume = self.config.volume, "access is denied: {why}");
             self.lose_session(why);
+            self.announce_denial();
         }
-        self.window.abandon().into_iter().for_each(|abandoned| drop(abandoned.waiter.answer.send(Err(OpError::Denied))));
-        std::mem::take(&mut self.asked).into_values().for_each(|waiter| drop(waiter.answer.send(Err(OpError::Denied))));
-        let mut pause = std::pin::pin!(tokio::time::sleep(DENIED_PAUSE));
+        self.refuse_all(OpError::Denied, tokio::time::sleep(DENIED_PAUSE)).await;
+    }
+
+    /// Fails all calls until `pause` ends. The session must not be open in this zone, because its sequences begin anew.
+    pub(super) async fn refuse_all(&mut self, error: OpError, pause: impl Future<Output = ()>) {
+        self.ties.taken.drain(..).for_each(|request| drop(request.waiter.answer.send(Err(error))));
+        self.window.abandon().into_iter().for_each(|abandoned| drop(abandoned.waiter.answer.send(Err(error))));
+        std::mem::take(&mut self.asked).into_values().for_each(|waiter| drop(waiter.answer.send(Err(error))));
+        let mut pause = std::pin::pin!(pause);
         loop {
             tokio::select! {
                 () = &mut pause => return,
-                Some(request) = self.ops.recv() => drop(request.waiter.answer.send(Err(OpError::Denied))),
-                Some(request) = self.queries.recv() => drop(request.answer.send(Err(OpError::Denied))),
+                Some(request) = self.ops.recv() => drop(request.waiter.answer.send(Err(error))),
+                Some(request) = self.queries.recv() => drop(request.answer.send(Err(error))),
             }
         }
     }

@@ -117,6 +117,7 @@ impl Driver {
         let Rank { failovers, epoch } = self.rank;
         let next = EpochId { cluster: ClusterId(epoch.cluster.0.saturating_add(1)), ..epoch };
         let min_rank = match &self.config.mirror {
+            _ if !self.is_first() => return std::future::pending().boxed(),
             None if only_newer => Rank { failovers, epoch: next },
             None => self.rank,
             // A primary that a failover has replaced may never answer again to say that it is fenced.

@@ -12,19 +12,19 @@
 //! Otherwise the two could deadlock.
 
 use super::discovery::PrimaryLeader;
-use super::link::{self, Finder, Link, LinkError, frame};
+use super::link::{self, Finder, Link, frame};
 use super::mirror::{Mirror, retirement};
 use super::region::RegionConfig;
 use super::streams::{QueryClass, Streams, WritingHello};
 use super::takeover::{Step, Vacancy};
 use super::window::Window;
+use super::zones::Ties;
 use super::{Observer, OpRequest, OpWaiter, QueryAnswer, QueryOptions, QueryRequest, Shared};
 use crate::backoff;
 use crate::buckets::health::Reports;
 use crate::buckets::stores::Stores;
 use farshore_types::{BlockKey, EpochId, Grant, Ino, Query, Rank, SessionId, SessionInfo};
 use farshore_wire::boot_us;
-use farshore_wire::encode;
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use futures::future::{BoxFuture, OptionFuture};
@@ -51,7 +51,7 @@ const SHORT_LIVED_MAX: u32 = 2;
 /// How long the driver collects closes, to send them together.
 const CLOSES_WAIT: Duration = Duration::from_millis(100);
 /// Interval between checks whether this client or its node was silent for too long. The timers of a suspended machine stand still.
-const SILENCE_CHECK_EVERY: Duration = Duration::from_millis(250);
+pub(super) const SILENCE_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// What a session sends in its hello, and the nodes to try.
 #[derive(Clone, Debug)]
@@ -141,10 +141,11 @@ pub(crate) struct Driver {
     /// When to resend all requests without an answer.
     pub(super) resend_at: Option<Instant>,
     pub(super) resends: u32,
+    pub(super) ties: Ties,
 }
 
 impl Driver {
-    pub fn new(
+    pub(super) fn new(
         config: SessionConfig,
         observer: Arc<dyn Observer>,
         shared: Arc<Shared>,
@@ -157,6 +158,7 @@ impl Driver {
         let session = shared.region.as_ref().map_or_else(link::new_session_id, |region| region.first_session);
         Driver {
             rank: config.rank,
+            ties: Ties::new(&shared.common),
             tried: watch::Sender::new(String::new()),
             config,
             observer,
@@ -244,99 +246,10 @@ impl Driver {
         }
     }
 
-    /// Returns `None` if the cluster that a reader has chosen is fenced.
-    async fn connect(&mut self) -> Option<Link> {
-        let mut strangers = BTreeSet::new();
-        loop {
-            self.expire_caches(boot_us());
-            let node = self.finder.node();
-            self.tried.send_replace(node.clone());
-            self.prepare_hello();
-            let opened = self.open(&node).await;
-            self.tried.send_replace(String::new());
-            if self.is_destroyed(&mut strangers, &node, &opened) {
-                self.denied("no node has the volume any more, so it was destroyed: unmount it").await;
-            }
-            match opened {
-                Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Fenced && self.config.mirror.is_some() => {
-                    return None;
-                }
-                Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Denied => {
-                    self.denied(&why.text).await;
-                    self.finder.failed(None);
-                }
-                Ok(link) if link.welcome.mirror && self.config.mirror.is_none() => {
-                    tracing::debug!(volume = self.config.volume, node, "the node leads a mirror, not the primary");
-                    tokio::time::sleep(self.finder.failed(None)).await;
-                }
-                Ok(link) if !self.accepts(&link) => {}
-                Ok(link) => {
-                    self.finder.served();
-                    self.finder.learn(&link.welcome.nodes);
-                    return Some(link);
-                }
-                Err(error) => {
-                    let wait = self.refused(&node, &error);
-                    tokio::time::sleep(wait).await;
-                }
-            }
-        }
-    }
-
-    /// Opens a stream to `node`. The lease may run out meanwhile.
-    async fn open(&mut self, node: &str) -> Result<Link, LinkError> {
-        let identity = self.config.identity.clone();
-        let mut open = std::pin::pin!(link::open(&identity, node, self.finder.connect_timeout(), self.hello()));
-        loop {
-            match tokio::time::timeout(SILENCE_CHECK_EVERY, &mut open).await {
-                Ok(opened) => return opened,
-                Err(_) => self.expire_caches(boot_us()),
-            }
-        }
-    }
-
-    fn refused(&mut self, node: &str, error: &LinkError) -> Duration {
-        tracing::debug!(volume = self.config.volume, "no session: {}", error.text(node));
-        self.tell_of_expiry();
-        if let LinkError::Refused(refused) = error {
-            match refused.kind() {
-                v1::refused::Kind::SessionLost if self.opened => {
-                    self.lose_session(&refused.text);
-                    return Duration::ZERO;
-                }
-                v1::refused::Kind::Stale if self.epoch != EpochId::default() => {
-                    self.leave_history(&refused.text);
-                    return Duration::ZERO;
-                }
-                _ => {}
-            }
-        }
-        if !self.opened {
-            // This hello may have opened a session, so the next one needs a new id.
-            self.session = link::new_session_id();
-        }
-        self.finder.not_opened(error)
-    }
-
-    fn hello(&self) -> v1::Hello {
-        let info = SessionInfo { bucket: self.shared.bucket(), ..self.config.info.clone() };
-        let mut hello = link::hello(&self.config.volume, self.config.group, self.session, self.config.kind, encode(&info));
-        hello.rank = encode(&self.rank);
-        hello.epoch_number = self.epoch.number;
-        hello.epoch_cluster = u32::from(self.epoch.cluster.0);
-        hello.highest_index = self.shared.highest_index.load(Ordering::Acquire);
-        (hello.chain_index, hello.chain) = self.welcomed_at.clone();
-        // A writer's session is shared state and must still exist. A reader's session exists only in the memory of one leader.
-        hello.resumes = self.opened && self.config.kind == v1::hello::Kind::Writer;
-        hello.reads_at = self.declared.and_then(|declared| declared.reads_at).map(|cluster| u32::from(cluster.0));
-        hello.open = self.shared.opens().tell_all().map(|ino| self.grant.translate(ino).0).collect();
-        hello
-    }
-
     /// Number of the region whose bucket this client asks first. A reader registers no bucket, and usually asks that of its own
     /// region first.
     fn first_region(&self) -> u32 {
-        self.shared.bucket().map_or_else(|| self.config.reports.region(), |bucket| u32::from(bucket.region.0))
+        self.shared.common.bucket().map_or_else(|| self.config.reports.region(), |bucket| u32::from(bucket.region.0))
     }
 
     async fn serve(&mut self, mut link: Link) -> End {
@@ -355,7 +268,7 @@ impl Driver {
             if shared.contact.sent_nothing_for_a_lease(now_us) {
                 return End::Broken("this client was silent for longer than a lease".to_owned());
             }
-            if let Some(end) = self.follow_region() {
+            if let Some(end) = self.follow_region().or_else(|| self.follow_zones()) {
                 return end;
             }
             let takes_ops = match self.next_step() {
@@ -369,8 +282,7 @@ impl Driver {
             };
             let promises_at = self.send_for_promises();
             let has_space = self.outbox.len() < OUTBOX_MAX;
-            let op_limit = if has_space && takes_ops { self.window.free_slots().min(BATCH_MAX) } else { 0 };
-            let query_limit = if has_space { QUERIES_MAX.saturating_sub(self.asked.len()).min(BATCH_MAX) } else { 0 };
+            let (op_limit, query_limit) = if has_space { self.room(takes_ops) } else { (0, 0) };
             tokio::select! {
                 received = link.inbound.next() => match (received, boot_us()) {
                     // The message may have waited as long as this client has slept. Its replies to operations still count.
@@ -417,16 +329,26 @@ impl Driver {
                 Some(()) = OptionFuture::from(self.resend_at.map(sleep_until)) => self.resend_all(),
                 () = shared.closed.notified(), if self.close_at.is_none() => self.close_at = Some(Instant::now() + CLOSES_WAIT),
                 Some(()) = OptionFuture::from(self.close_at.map(sleep_until)), if has_space => self.send_closes(),
-                _ = check.tick() => discovery = self.is_node_silent().then(|| discovery.take().unwrap_or_else(|| self.discover(true))),
+                _ = check.tick() => discovery = self.needs_discovery().then(|| discovery.take().unwrap_or_else(|| self.discover(true))),
                 Some(found) = OptionFuture::from(discovery.as_mut()) => return End::Outranked(found),
                 () = shared.orders.changed.notified() => {}
                 () = shared.promises.news.notified() => {}
                 Some(()) = OptionFuture::from(promises_at.map(sleep_until)) => {}
                 () = shared.region_changed() => {}
+                _ = self.ties.lead.changed() => {}
                 () = &mut closed => break,
             }
         }
         self.leave(link).await
+    }
+
+    /// How many operations and how many queries the driver may take from the queues now.
+    fn room(&self, takes_ops: bool) -> (usize, usize) {
+        if self.ties.is_held || self.is_outdated() {
+            return (0, 0);
+        }
+        let ops = if takes_ops { self.window.free_slots() } else { 0 };
+        (ops.min(BATCH_MAX), QUERIES_MAX.saturating_sub(self.asked.len()).min(BATCH_MAX))
     }
 
     async fn leave(&mut self, link: Link) -> End {
@@ -435,7 +357,7 @@ impl Driver {
             return End::Closed;
         }
         // A command ends at its first failed upload, and the cluster must still hear of a conflict. A full stream drops the report.
-        let renewal = self.config.reports.renewal();
+        let renewal = self.health_report();
         if !renewal.conflicts.is_empty() {
             let _ = link.out.try_send(frame(Send::Renew(renewal)));
         }
@@ -444,41 +366,9 @@ impl Driver {
     }
 
     /// Whether requests are outstanding while the node is silent.
-    fn is_node_silent(&self) -> bool {
+    pub(super) fn is_node_silent(&self) -> bool {
         (self.window.acknowledged() < self.window.last() || !self.asked.is_empty())
             && self.shared.contact.silent_for(boot_us()) >= SILENCE_CHECK_EVERY
-    }
-
-    /// Starts a connection: drops the caches, since invalidations may have been lost in between (law 29), and resends
-    /// requests without an answer (law 10).
-    fn welcome(&mut self, link: &Link) {
-        let Link { welcome, now_us, .. } = link;
-        self.granted(link.grant);
-        let rank = link::rank(welcome);
-        (self.epoch, self.rank) = (rank.epoch, self.rank.max(rank));
-        self.shared.failovers.store(rank.failovers, Ordering::Release);
-        self.observe_index(welcome.log_index);
-        self.welcomed_at = (welcome.log_index, welcome.chain.clone());
-        // A failover may have gone back to before the version was raised.
-        self.shared.machine.store(welcome.machine, Ordering::Release);
-        self.shared.learn_losses(welcome.lacks_blocks, true);
-        self.shared.packing.store(welcome.packing, Ordering::Release);
-        self.config.stores.on_volume_record(rank, &welcome.volume, &mut self.config.reports);
-        let first = !self.opened;
-        self.opened = true;
-        self.shared.connections.fetch_add(1, Ordering::AcqRel);
-        if !first {
-            self.observer.reset();
-        }
-        self.expired = false;
-        self.shared.contact.begin(link.lease(), boot_us());
-        self.shared.clock.begin(*now_us, boot_us());
-        self.gets_promises = welcome.gives_promises;
-        self.begin_promises(welcome.machine);
-        // The hello has said what is open, which may include a file that was closed, and opened again under a promise.
-        self.asked.retain(|_, waiter| !matches!(waiter.query, Query::Close { ino } if self.shared.opens().tell(ino)));
-        self.resends = 0;
-        self.resend_all();
     }
 
     pub(super) fn observe_index(&self, index: u64) {

@@ -6,6 +6,7 @@ use super::driver::Driver;
 use super::link;
 use super::streams::Streams;
 use super::window::Abandoned;
+use super::zones::Appeal;
 use farshore_types::{EpochId, Op};
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::atomic::Ordering;
@@ -14,13 +15,21 @@ impl Driver {
     /// Prepares a new session, and drops all caches. Files stay open: the new session sends the list of open inodes. That session
     /// also repeats the operations that the cluster has certainly not applied. The others fail (law 10).
     pub(super) fn lose_session(&mut self, reason: &str) {
+        if !self.is_first() {
+            return self.appeal(Appeal::SessionLost(reason.to_owned()));
+        }
         tracing::warn!(volume = self.config.volume, reason, "the session ended; a new one is opened");
-        let abandoned = self.window.abandon();
         self.next_generation();
-        let history = self.shared.history.load(Ordering::Acquire);
+        self.carry_over();
+    }
+
+    /// Keeps those operations of an ended session that the next one may send, and fails the others.
+    pub(super) fn carry_over(&mut self) {
+        let abandoned = self.window.abandon();
+        let history = self.shared.common.history.load(Ordering::Acquire);
         // An operation that was begun under a lock must not take effect after the lock has ended (law 33).
         let is_fenced = self.observer.is_fenced();
-        while is_fenced && let Ok(request) = self.ops.try_recv() {
+        while is_fenced && let Some(request) = self.ties.taken.pop().or_else(|| self.ops.try_recv().ok()) {
             let _ = request.waiter.answer.send(Err(OpError::SessionLost));
         }
         for Abandoned { op, waiter, unapplied } in abandoned {
@@ -35,24 +44,36 @@ impl Driver {
 
     /// Forgets all that belongs to the ended session, except its operations.
     pub(super) fn next_generation(&mut self) {
+        self.forget_session();
+        self.session = link::new_session_id();
+        self.shared.common.generation.fetch_add(1, Ordering::AcqRel);
+        self.observer.session_lost();
+        self.announce_generation();
+    }
+
+    pub(super) fn forget_session(&mut self) {
         self.closes.clear();
         self.shared.closing().clear();
-        self.session = link::new_session_id();
         self.opened = false;
-        self.shared.generation.fetch_add(1, Ordering::AcqRel);
-        self.observer.session_lost();
+    }
+
+    pub(super) fn forget_history(&mut self) {
+        self.epoch = EpochId::default();
+        self.shared.highest_index.store(0, Ordering::Release);
     }
 
     /// Prepares a new session with a cluster whose history lacks something that this client has seen. The inode numbers that
     /// the client knows may name other files there, so all handles become stale (law 9).
     pub(super) fn leave_history(&mut self, reason: &str) {
+        if !self.is_first() {
+            return self.appeal(Appeal::Stale(reason.to_owned()));
+        }
         self.tell_streams(Streams::history_left);
-        self.epoch = EpochId::default();
-        self.shared.highest_index.store(0, Ordering::Release);
+        self.forget_history();
         {
-            let mut opens = self.shared.opens();
+            let mut opens = self.shared.common.opens();
             opens.clear();
-            self.shared.history.fetch_add(1, Ordering::AcqRel);
+            self.shared.common.history.fetch_add(1, Ordering::AcqRel);
         }
         self.observer.history_left();
         self.lose_session(reason);
@@ -76,7 +97,9 @@ impl Driver {
             }
             _ => self.shared.contact.received(now_us),
         }
-        self.shared.clock.on_frame(message.now_us, now_us);
+        if self.is_first() {
+            self.shared.common.clock.on_frame(message.now_us, now_us);
+        }
     }
 
     /// Removes the frames that did not leave before the connection ended.

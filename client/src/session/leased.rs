@@ -4,13 +4,18 @@
 
 use super::{OpAnswer, OpError, OpRequest, OpWaiter, Session, within};
 use crate::backoff;
-use farshore_types::{AnyOp, ErrorKind, LogTime};
-use std::time::Duration;
+use farshore_types::{AnyOp, ErrorKind, Ino, LogTime, Op};
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// First and longest delay between two attempts.
 const AGAIN_FIRST: Duration = Duration::from_millis(2);
 const AGAIN_MAX: Duration = Duration::from_millis(200);
+/// First and longest delay between the recall of another client's lease and the next attempt.
+const RECALL_FIRST: Duration = Duration::from_millis(2);
+const RECALL_MAX: Duration = Duration::from_millis(200);
+/// How long another client may keep a recalled lease, from when the recall is done.
+const RECALL_GRACE: Duration = Duration::from_secs(1);
 
 impl Session {
     /// Executes an operation. Also returns whether it was repeated, in which case later operations may have overtaken it.
@@ -41,11 +46,38 @@ impl Session {
         (Box::pin(within(self.call_timeout, again)).await, true)
     }
 
+    /// Repeats a change of these names while other clients have leases on their directories, and recalls those leases.
+    pub(crate) async fn recalling<F: Future<Output = OpAnswer>>(
+        &self,
+        names: &[(Ino, &[u8])],
+        attempt: impl Fn() -> F,
+    ) -> OpAnswer {
+        let began = Instant::now();
+        let mut recalled: Option<Instant> = None;
+        for failures in 0.. {
+            let answer = attempt().await;
+            if !is_leased(&answer) || began.elapsed() >= self.call_timeout {
+                return answer;
+            }
+            // The holder has [`RECALL_GRACE`], counted from the answer to the first recall.
+            let take = recalled.is_some_and(|since| since.elapsed() >= RECALL_GRACE);
+            for (dir, name) in names {
+                match self.call(Op::Recall { dir: *dir, name: name.to_vec(), take }).await {
+                    Ok(_) | Err(OpError::Refused(_)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            recalled.get_or_insert_with(Instant::now);
+            tokio::time::sleep(backoff::delay(RECALL_FIRST, RECALL_MAX, failures)).await;
+        }
+        unreachable!("the loop ends at the call timeout at the latest")
+    }
+
     async fn call_once(&self, op: AnyOp, (open, at): (bool, Option<LogTime>), of_session: Option<u64>) -> OpAnswer {
         self.check_version(op.since())?;
         let (answer, receiver) = oneshot::channel();
         let waiter = OpWaiter { answer, open, at, of_session, of_history: self.history() };
-        self.ask(&self.ops, OpRequest { op, waiter }, receiver).await
+        self.ask(&self.stream_for(&op).ops, OpRequest { op, waiter }, receiver).await
     }
 }
 

@@ -9,7 +9,7 @@
 //! their deadline. `requests` sends them, `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and
 //! connects, `discovery` searches for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
 //! `region` adds a second stream, on which a client in a mirror's region reads. `leased` repeats what a journal's lease has stopped.
-//! `promised` answers queries from memory, by the rules in `promises`.
+//! `promised` answers queries from memory, by the rules in `promises`. `zones` gives each further zone a driver of its own.
 
 mod answers;
 mod clock;
@@ -19,6 +19,7 @@ mod denied;
 mod discovery;
 mod driver;
 mod ended;
+mod handshake;
 mod leased;
 pub(crate) mod link;
 mod mirror;
@@ -28,10 +29,12 @@ mod promised;
 pub mod promises;
 mod region;
 mod requests;
+mod shared;
 pub mod streams;
 #[cfg_attr(not(feature = "fuse"), allow(dead_code, reason = "only a mount is taken over"))]
 mod takeover;
 mod window;
+mod zones;
 
 pub(crate) use crate::error::OpError;
 pub(crate) use contact::while_awake;
@@ -41,28 +44,29 @@ pub(crate) use pipelined::{PendingAnswer, TOGETHER_MAX};
 pub(crate) use region::RegionConfig;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{PausedSession, SessionState, Vacancy};
+pub use zones::histories;
+pub(crate) use zones::{ZoneContact, shown_name};
 
 use crate::config::ClientConfig;
 use crate::error::ConnectError;
 use crate::session::streams::QueryClass;
-use clock::ClusterClock;
-use contact::Contact;
 use farshore_macros::{SendSync, boxed};
 use farshore_types::pack::SparsePack;
+use farshore_types::zone::ZoneId;
 use farshore_types::{
-    Access, AnyOp, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Grant, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply,
-    Reply, VolumeRecord,
+    Access, AnyOp, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply, Reply,
+    VolumeRecord,
 };
 use farshore_wire::boot_us;
 use farshore_wire::v1;
 use farshore_wire::v1::query_request::Caching;
 use futures::FutureExt;
-use std::collections::BTreeSet;
+use shared::{Common, Shared};
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 
 /// Length limit of the queue of operations, and of that of queries. When it is full, callers wait.
 const QUEUE_MAX: usize = 1024;
@@ -147,121 +151,29 @@ pub(crate) struct QueryRequest {
     pub answer: oneshot::Sender<QueryAnswer>,
 }
 
-/// The state that the driver and [`Session`] share.
-#[derive(Debug)]
-pub(crate) struct Shared {
-    /// Number of the current session, counted from 1. Leases and issued ids belong to one session.
-    generation: AtomicU64,
-    /// Number of the history that this client has seen, counted from 1. Inode numbers and file handles belong to one history
-    /// (law 9).
-    history: AtomicU64,
-    /// How many failovers the volume had at the last welcome.
-    failovers: AtomicU32,
-    opens: Mutex<opens::Opens>,
-    promises: promised::Promises,
-    /// Inodes that were closed, but whose close was not sent yet.
-    closing: Mutex<BTreeSet<Ino>>,
-    /// Signals that `closing` has inodes.
-    closed: Notify,
-    contact: Contact,
-    clock: ClusterClock,
-    /// How often the session has connected.
-    connections: AtomicU64,
-    /// The highest index seen in any answer (law 9).
-    highest_index: AtomicU64,
-    /// The highest version of the volume's state machine that this client knows of.
-    machine: AtomicU32,
-    /// Whether the cluster has said last that blocks may be lost, and how often it has begun to say so (law 35).
-    lacks_blocks: AtomicBool,
-    warnings: AtomicU64,
-    /// Whether the cluster has said last that small files go into packs.
-    packing: AtomicBool,
-    /// The pack that the leader has leased to this client, until the client begins to repack it.
-    leased_pack: Mutex<Option<SparsePack>>,
-    /// The bucket that a new session registers (law 12); `None` for a reader.
-    bucket: Mutex<Option<BucketId>>,
-    /// The rights of the last welcome.
-    grant: Mutex<Grant>,
-    orders: takeover::Orders,
-    /// `None` for a session that always has one stream.
-    region: Option<Arc<region::Region>>,
-}
-
-impl Shared {
-    fn closing(&self) -> MutexGuard<'_, BTreeSet<Ino>> {
-        self.closing.locked()
-    }
-
-    fn close_soon(&self, ino: Ino) {
-        self.closing().insert(ino);
-        self.tell_region(ino);
-        self.closed.notify_one();
-    }
-
-    fn bucket(&self) -> Option<BucketId> {
-        *self.bucket.locked()
-    }
-
-    fn learn_machine(&self, machine: u32) {
-        self.machine.fetch_max(machine, Ordering::AcqRel);
-    }
-
-    /// A new connection may be to another primary, whose losses are others.
-    fn learn_losses(&self, lacks_blocks: bool, is_new_connection: bool) {
-        let was_known = self.lacks_blocks.swap(lacks_blocks, Ordering::AcqRel) && !is_new_connection;
-        self.warnings.fetch_add(u64::from(lacks_blocks && !was_known), Ordering::AcqRel);
-    }
-}
-
-/// A session. All clones of an `Arc` of it share one stream.
+/// A session. All clones of an `Arc` of it share its streams.
 #[derive(Debug, SendSync)]
 pub struct Session {
-    ops: mpsc::Sender<OpRequest>,
-    queries: mpsc::Sender<QueryRequest>,
-    fallbacks: mpsc::Sender<BlockKey>,
-    closed: watch::Sender<bool>,
-    shared: Arc<Shared>,
+    /// The zone that gets the requests which name no inode.
+    zone: ZoneId,
+    router: Arc<zones::Router>,
+    common: Arc<Common>,
     call_timeout: Duration,
     /// The calls for whose answers callers have waited.
-    pub(crate) calls: crate::timer::Timer,
+    pub(crate) calls: Arc<crate::timer::Timer>,
 }
 
 impl Session {
-    /// Starts the driver. The first connection is made in the background; callers wait for it.
-    pub(crate) fn start(config: SessionConfig, observer: Arc<dyn Observer>, call_timeout: Duration) -> Session {
-        let (ops, ops_rx) = mpsc::channel(QUEUE_MAX);
-        let (queries, queries_rx) = mpsc::channel(QUEUE_MAX);
-        let (fallbacks, fallbacks_rx) = mpsc::channel(FALLBACKS_MAX);
-        let (closed, closed_rx) = watch::channel(false);
-        let (region, reader) = region::Region::new(&config).unzip();
-        let shared = Arc::new(Shared {
-            generation: AtomicU64::new(1),
-            history: AtomicU64::new(1),
-            failovers: AtomicU32::new(config.rank.failovers),
-            opens: Mutex::default(),
-            promises: Default::default(),
-            closing: Mutex::default(),
-            closed: Notify::new(),
-            contact: Contact::new(),
-            clock: ClusterClock::default(),
-            connections: AtomicU64::new(0),
-            highest_index: AtomicU64::new(0),
-            machine: AtomicU32::new(0),
-            lacks_blocks: AtomicBool::new(false),
-            warnings: AtomicU64::new(0),
-            packing: AtomicBool::new(false),
-            leased_pack: Mutex::default(),
-            bucket: config.info.bucket.into(),
-            grant: Mutex::new(Grant::ALL),
-            orders: Default::default(),
-            region,
-        });
-        if let Some(reader) = reader {
-            tokio::spawn(reader.run(shared.clone(), observer.clone(), closed_rx.clone()));
-        }
-        let driver = driver::Driver::new(config, observer, shared.clone(), ops_rx, queries_rx, fallbacks_rx, closed_rx);
-        tokio::spawn(driver.run());
-        Session { ops, queries, fallbacks, closed, shared, call_timeout, calls: Default::default() }
+    /// Starts the driver of zone 0. The first connection is made in the background; callers wait for it. `known` is an earlier welcome.
+    pub(crate) fn start(
+        config: SessionConfig,
+        known: &v1::Welcome,
+        observer: Arc<dyn Observer>,
+        call_timeout: Duration,
+    ) -> Session {
+        let common = Arc::new(Common::new(&config, known));
+        let router = Arc::new(zones::Router::start(config, observer, common.clone()));
+        Session { zone: ZoneId::FIRST, router, common, call_timeout, calls: Arc::default() }
     }
 
     /// Executes an operation exactly once, and waits for its answer.
@@ -301,7 +213,7 @@ impl Session {
     }
 
     async fn query_in(&self, query: Query, options: QueryOptions) -> QueryAnswer {
-        let is_open = self.shared.region.is_some() && query.subject().is_some_and(|ino| self.shared.opens().count(ino) > 0);
+        let is_open = self.first().region.is_some() && query.subject().is_some_and(|ino| self.common.opens().count(ino) > 0);
         let class = QueryClass::of(&query, is_open);
         self.send_query(query, class, options).await
     }
@@ -312,12 +224,23 @@ impl Session {
     }
 
     async fn send_query(&self, query: Query, class: QueryClass, options: QueryOptions) -> QueryAnswer {
+        let zone = self.zone_of_query(&query);
+        let answer = self.query_stream(self.router.stream(zone), query, class, options).await?;
+        match answer {
+            (QueryReply::Path(Some(path)), index) if self.sees_zones() => {
+                Ok((QueryReply::Path(Box::pin(self.complete_path(zone, path)).await?), index))
+            }
+            other => Ok(other),
+        }
+    }
+
+    async fn query_stream(&self, stream: &zones::Stream, query: Query, class: QueryClass, options: QueryOptions) -> QueryAnswer {
         self.check_version(query.since())?;
-        if let Some(region) = &self.shared.region {
+        if let Some(region) = &stream.shared.region {
             return self.query_source(region, query, class, options).await;
         }
         let (answer, receiver) = oneshot::channel();
-        self.ask(&self.queries, QueryRequest { query, class, options, answer }, receiver).await
+        self.ask(&stream.queries, QueryRequest { query, class, options, answer }, receiver).await
     }
 
     async fn ask<R, T>(
@@ -339,49 +262,44 @@ impl Session {
     /// Reports that a reader had to fetch a block from another region. Drops the report if too many wait, since it is
     /// only a hint.
     pub(crate) fn report_fallback(&self, block: BlockKey) {
-        let _ = self.fallbacks_queue().try_send(block);
+        let _ = self.stream_of(block.slice.0).fallbacks_queue().try_send(block);
     }
 
     /// The bucket to which this client uploads; `None` for a reader.
     pub(crate) fn bucket(&self) -> Option<BucketId> {
-        self.shared.bucket()
+        self.common.bucket()
     }
 
     /// Whether the token forbids overwriting file content, even with the same bytes.
     pub fn only_appends(&self) -> bool {
-        self.shared.grant.locked().access == Access::Append
+        self.common.grant.locked().access == Access::Append
     }
 
     /// Sets the bucket that later sessions register. The current session must register it with [`Op::UseBucket`].
     pub(crate) fn set_bucket(&self, bucket: BucketId) {
-        *self.shared.bucket.locked() = Some(bucket);
-    }
-
-    /// Records that the volume has reached this version of the state machine.
-    pub(crate) fn learn_machine(&self, machine: u32) {
-        self.shared.learn_machine(machine);
+        *self.common.bucket.locked() = Some(bucket);
     }
 
     /// Whether the volume has reached the version `since` of the state machine, which introduced an operation or a query.
     pub(crate) fn knows(&self, since: u32) -> bool {
-        self.shared.machine.load(Ordering::Acquire) >= since
+        self.common.machine.load(Ordering::Acquire) >= since
     }
 
     pub(crate) fn may_lack_blocks(&self) -> bool {
-        self.shared.lacks_blocks.load(Ordering::Acquire)
+        self.common.lacking_zones.load(Ordering::Acquire) > 0
     }
 
     pub(crate) fn packs(&self) -> bool {
-        self.shared.packing.load(Ordering::Acquire)
+        self.common.packing.load(Ordering::Acquire)
     }
 
     pub(crate) fn take_leased_pack(&self) -> Option<SparsePack> {
-        self.shared.leased_pack.locked().take()
+        self.router.opened(self.zone)?.shared.leased_pack.locked().take()
     }
 
     /// How often the cluster has begun to say that blocks may be lost.
     pub(crate) fn warnings(&self) -> u64 {
-        self.shared.warnings.load(Ordering::Acquire)
+        self.common.warnings.load(Ordering::Acquire)
     }
 
     /// Refuses a request that needs a version which the volume has not reached. An older node could not decode the request (law 4).
@@ -391,12 +309,12 @@ impl Session {
 
     /// Number of the current session, counted from 1.
     pub fn generation(&self) -> u64 {
-        self.shared.generation.load(Ordering::Acquire)
+        self.common.generation.load(Ordering::Acquire)
     }
 
     /// Number of the history that this client has seen, counted from 1. File handles of an older one are stale (law 9).
     pub(crate) fn history(&self) -> u64 {
-        self.shared.history.load(Ordering::Acquire)
+        self.common.history.load(Ordering::Acquire)
     }
 
     pub(crate) fn has_left_history(&self) -> bool {
@@ -405,55 +323,56 @@ impl Session {
 
     /// How many failovers the volume has had. After each, the same index may name another state.
     pub(crate) fn failovers(&self) -> u32 {
-        self.shared.failovers.load(Ordering::Acquire)
+        self.common.failovers.load(Ordering::Acquire)
     }
 
     /// How often the session has connected.
     pub fn connections(&self) -> u64 {
-        self.shared.connections.load(Ordering::Acquire)
+        self.stream().shared.connections.load(Ordering::Acquire)
     }
 
-    /// The highest index that any answer carried.
+    /// The highest index that any answer carried. On a volume with several zones, only the answers of zone 0 count.
     pub fn highest_index(&self) -> LogIndex {
-        LogIndex(self.shared.highest_index())
+        LogIndex(self.stream().shared.highest_index())
     }
 
     /// Sends the close of an inode soon, together with others, unless the inode is open again by then.
     pub(crate) fn close_soon(&self, ino: Ino) {
-        self.shared.close_soon(ino);
+        self.stream_of(ino.0).shared.close_soon(ino);
     }
 
     /// The time of a change that is made now, on the cluster's clock. Results increase strictly.
     pub(crate) fn now(&self) -> LogTime {
-        self.shared.clock.now(boot_us())
+        self.common.clock.now(boot_us())
     }
 
     /// Time since the last message from the cluster. The client has received all invalidations that the cluster sent before it.
     pub(crate) fn silent_for(&self) -> Duration {
-        self.shared.contact.silent_for(boot_us())
+        self.stream().shared.contact.silent_for(boot_us())
     }
 
-    /// Whether this client or the cluster was silent for longer than a session lease. The client answers nothing from its caches
+    /// Whether this client, zone 0 or this zone was silent for longer than a session lease. The client answers nothing from its caches
     /// then (law 11).
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.shared.contact.is_cut_off(boot_us())
+        let now_us = boot_us();
+        self.first().contact.is_cut_off(now_us) || self.stream().shared.contact.is_cut_off(now_us)
     }
 
     /// Asks the driver to end the session, and does not wait.
     pub(crate) fn close(&self) {
-        self.closed.send_replace(true);
+        self.router.closed.send_replace(true);
     }
 
     /// Whether the session was asked to end.
     pub(crate) fn is_closed(&self) -> bool {
-        *self.closed.borrow()
+        *self.router.closed.borrow()
     }
 
     /// Ends the session. Waits until the driver has stopped, at most the call timeout.
     #[boxed]
     pub async fn shutdown(&self) {
         self.close();
-        let _ = tokio::time::timeout(self.call_timeout, self.closed.closed()).await;
+        let _ = tokio::time::timeout(self.call_timeout, self.router.closed.closed()).await;
     }
 }
 

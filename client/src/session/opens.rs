@@ -1,6 +1,6 @@
 //! The inodes that a client holds open in its present history, and whether a cluster may have heard of each.
 
-use super::{Session, Shared};
+use super::{Common, Session, Shared};
 use farshore_types::{Ino, Locked};
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -37,7 +37,7 @@ impl Opens {
     }
 }
 
-impl Shared {
+impl Common {
     pub(super) fn opens(&self) -> MutexGuard<'_, Opens> {
         self.opens.locked()
     }
@@ -56,9 +56,11 @@ impl Shared {
         open.count -= 1;
         open.count == 0 && opens.0.remove(&ino).is_some_and(|open| open.needs_close)
     }
+}
 
+impl Shared {
     pub(super) fn end_open(&self, ino: Ino, history: u64) {
-        if self.count_close(ino, history) {
+        if self.common.count_close(ino, history) {
             self.close_soon(ino);
         }
     }
@@ -67,21 +69,21 @@ impl Shared {
 impl Session {
     /// Adds an open of `ino` to the list that every connection starts with. Returns the present history.
     pub(crate) fn count_open(&self, ino: Ino) -> u64 {
-        self.shared.count_open(ino, true)
+        self.common.count_open(ino, true)
     }
 
     /// The same for an open that a journal's lease answers, or [`Session::read`].
     pub(crate) fn count_untold_open(&self, ino: Ino) -> u64 {
-        self.shared.count_open(ino, false)
+        self.common.count_open(ino, false)
     }
 
     /// Removes an open from that list. Returns whether it was the inode's last one in the present history, and the cluster may know of it.
     pub(crate) fn count_close(&self, ino: Ino, history: u64) -> bool {
-        self.shared.count_close(ino, history)
+        self.common.count_close(ino, history)
     }
 
     /// Removes an open from that list. If it was the inode's last one, the driver soon sends the close.
     pub(crate) fn closed(&self, ino: Ino, history: u64) {
-        self.shared.end_open(ino, history);
+        self.stream_of(ino.0).shared.end_open(ino, history);
     }
 }

@@ -18,7 +18,7 @@ impl Session {
         generation: u64,
     ) -> Result<PendingAnswer, OpError> {
         let (request, answer) = self.request(op.into(), how, generation)?;
-        let send = self.ops.send(request);
+        let send = self.stream_for(&request.op).ops.send(request);
         within(self.call_timeout, async { send.await.map_err(|_| OpError::Closed) }).await?;
         Ok(answer)
     }
@@ -32,7 +32,7 @@ impl Session {
         assert!(ops.len() <= TOGETHER_MAX, "the queue must have room for all");
         let requests = ops.into_iter().map(|(op, at)| self.request(op, (false, at), generation));
         let (requests, answers): (Vec<OpRequest>, Vec<PendingAnswer>) = requests.collect::<Result<_, _>>()?;
-        let reserve = self.ops.reserve_many(requests.len());
+        let reserve = self.stream().ops.reserve_many(requests.len());
         let places = within(self.call_timeout, async { reserve.await.map_err(|_| OpError::Closed) }).await?;
         places.zip(requests).for_each(|(place, request)| place.send(request));
         Ok(answers)

@@ -57,14 +57,14 @@ impl Session {
     /// The answer to a query, if a promise gives it at once or after a renewal or a listing. It reflects every change that was acknowledged
     /// before the call. An open must have been counted.
     pub(crate) async fn promised(&self, query: &Query) -> Option<QueryAnswer> {
-        let (promises, deadline) = (&self.shared.promises, Instant::now() + PATIENCE);
+        let (promises, deadline) = (&self.first().promises, Instant::now() + PATIENCE);
         let mut may_list = true;
         loop {
             let answered = promises.answered.notified();
             match promises.with(|holder, now_us| holder.look(query, now_us)) {
                 Look::Found(result, index) => return Some(result.map(|reply| (reply, index)).map_err(OpError::Refused)),
                 // A region answers sooner than the primary.
-                Look::Soon if self.shared.reads_in_region() => return None,
+                Look::Soon if self.first().reads_in_region() => return None,
                 Look::Soon => tokio::time::timeout_at(deadline, answered).await.ok()?,
                 Look::Ask if std::mem::take(&mut may_list) => {
                     let (page, ticket) = promises.with(|holder, now_us| holder.list_ahead(query, now_us))?;
@@ -82,7 +82,7 @@ impl Session {
 
     /// Asks the cluster, and keeps what promises cover of the answer. `barrier` is as in [`QueryOptions`].
     pub(crate) async fn query_and_keep(&self, query: Query, barrier: bool) -> QueryAnswer {
-        let ticket = self.shared.promises.with(|holder, _| holder.ticket(&query));
+        let ticket = self.first().promises.with(|holder, _| holder.ticket(&query));
         self.query_in(query, QueryOptions { barrier, ticket, is_guess: false }).await
     }
 
@@ -92,24 +92,24 @@ impl Session {
             return answer;
         }
         if let Query::Open { ino } = query {
-            self.shared.opens().tell(ino);
+            self.common.opens().tell(ino);
         }
         self.query_and_keep(query, barrier).await
     }
 
     pub(crate) fn metadata_cache(&self) -> usize {
-        self.shared.promises.with(|holder, _| holder.capacity())
+        self.first().promises.with(|holder, _| holder.capacity())
     }
 
     pub(crate) fn set_metadata_cache(&self, files: usize) {
-        self.shared.promises.with(|holder, _| holder.set_capacity(files));
+        self.first().promises.with(|holder, _| holder.set_capacity(files));
     }
 }
 
 impl Shared {
     /// Whether a file that was opened under a promise is still open. If so, the region hears of it soon, and the primary must too.
     fn report_open(&self, ino: Ino) -> bool {
-        let is_open = self.opens().tell(ino);
+        let is_open = self.common.opens().tell(ino);
         if is_open {
             self.tell_region(ino);
         }

@@ -33,8 +33,12 @@ impl Driver {
 
     pub(super) fn send_new(&mut self, requests: impl Iterator<Item = OpRequest>) {
         let mut sequences = Vec::new();
-        let generation = self.shared.generation.load(Ordering::Acquire);
-        let history = self.shared.history.load(Ordering::Acquire);
+        let generation = self.shared.common.generation.load(Ordering::Acquire);
+        let history = self.shared.common.history.load(Ordering::Acquire);
+        // These requests may belong to the next session already.
+        if self.is_outdated() {
+            return self.ties.taken.extend(requests);
+        }
         let is_fenced = self.observer.is_fenced();
         for request in requests {
             let has_ended = request.waiter.of_session.is_some_and(|of| of != generation) || request.waiter.of_history != history;
@@ -74,7 +78,7 @@ impl Driver {
     /// Fails an operation that is newer than the volume, whose version a failover may have taken back (law 4). This history cannot have
     /// applied it, and a node would end the connection each time. Sequences have no gaps, so an operation without effect takes its place.
     fn refuse_if_too_new(&mut self, sequence: u64) {
-        let version = self.shared.machine.load(Ordering::Acquire).max(FIRST_VERSION);
+        let version = self.shared.common.machine.load(Ordering::Acquire).max(FIRST_VERSION);
         if let Some((op, waiter)) = self.window.get_mut(sequence)
             && op.since() > version
         {

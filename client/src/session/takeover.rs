@@ -7,23 +7,28 @@
 use super::driver::Driver;
 use super::window::Window;
 use super::{OpError, Session};
+use farshore_types::zone::ZoneId;
 use farshore_types::{EpochId, Grant, Locked, LogIndex, Rank, SessionId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use tokio::sync::{Notify, oneshot};
 
 /// A session without unanswered operations, and the history that it has seen (law 9).
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SessionState {
     id: [u8; 16],
     /// The last sequence that was used.
     sequence: u64,
     epoch: EpochId,
-    rank: Rank,
+    pub(super) rank: Rank,
     highest_index: u64,
     chain_index: u64,
     chain: Vec<u8>,
+    /// The same for each further zone that the session has a stream to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    zones: Vec<(ZoneId, SessionState)>,
 }
 
 /// Takes the session with which a driver goes on. If this is dropped, the driver ends.
@@ -56,6 +61,19 @@ impl Orders {
         self.changed.notify_one();
     }
 
+    /// The orders of a stream that is opened now, beside the one that has these.
+    pub fn for_new_stream(&self) -> Orders {
+        let order = match *self.order.locked() {
+            Order::Serve | Order::Vacate(_) => Order::Serve,
+            Order::Pause(_) | Order::Paused | Order::Detached => Order::Paused,
+        };
+        Orders { order: order.into(), changed: Notify::new() }
+    }
+
+    pub fn is_paused(&self) -> bool {
+        matches!(*self.order.locked(), Order::Paused | Order::Detached)
+    }
+
     pub fn is_detached(&self) -> bool {
         matches!(*self.order.locked(), Order::Detached)
     }
@@ -75,35 +93,55 @@ pub(crate) struct PausedSession<'a>(&'a Session);
 impl PausedSession<'_> {
     /// Disconnects for good, and leaves the session open in the cluster.
     pub async fn detach(self) {
-        self.0.shared.orders.give(Order::Detached);
+        self.0.router.with_all(|shared| shared.orders.give(Order::Detached));
         self.0.shutdown().await;
     }
 }
 
 impl Drop for PausedSession<'_> {
     fn drop(&mut self) {
-        self.0.shared.orders.give(Order::Serve);
+        self.0.router.with_all(|shared| shared.orders.give(Order::Serve));
     }
 }
 
 impl Session {
     /// The rights of the last welcome.
     pub(crate) fn grant(&self) -> Grant {
-        *self.shared.grant.locked()
+        *self.common.grant.locked()
     }
 
     /// Waits until the session is connected and all operations are answered, and pauses it then.
     pub(crate) async fn pause(&self) -> Result<(PausedSession<'_>, SessionState), OpError> {
-        let (paused, (sender, state)) = (PausedSession(self), oneshot::channel());
-        self.shared.orders.give(Order::Pause(sender));
-        Ok((paused, state.await.map_err(|_| OpError::Closed)?))
+        let (paused, mut states) = (PausedSession(self), Vec::new());
+        self.router.with_all(|shared| {
+            if shared.zone.0 < self.zone_count() {
+                let (sender, state) = oneshot::channel();
+                shared.orders.give(Order::Pause(sender));
+                states.push((shared.zone, state));
+            } else {
+                shared.orders.give(Order::Paused);
+            }
+        });
+        let mut zones = Vec::new();
+        for (zone, state) in states {
+            zones.push((zone, state.await.map_err(|_| OpError::Closed)?));
+        }
+        let (_, first) = zones.remove(0);
+        if zones.iter().any(|(_, state)| state.id != first.id) {
+            return Err(OpError::SessionLost);
+        }
+        Ok((paused, SessionState { zones, ..first }))
     }
 
     /// Ends the present session, and opens no other. The next generation has begun when this returns.
-    pub(crate) async fn vacate(&self) -> Result<Vacancy, OpError> {
+    pub(crate) async fn vacate(&self, next: &SessionState) -> Result<Vacancy, OpError> {
         let (sender, vacancy) = oneshot::channel();
-        self.shared.orders.give(Order::Vacate(sender));
-        vacancy.await.map_err(|_| OpError::Closed)
+        self.first().orders.give(Order::Vacate(sender));
+        let vacancy = vacancy.await.map_err(|_| OpError::Closed)?;
+        for (zone, _) in &next.zones {
+            self.router.stream(*zone);
+        }
+        Ok(vacancy)
     }
 }
 
@@ -111,7 +149,12 @@ impl Driver {
     pub(super) fn next_step(&self) -> Step {
         let mut order = self.shared.orders.order.locked();
         let (next, step) = match std::mem::take(&mut *order) {
-            Order::Pause(sender) if self.ops.is_empty() && self.window.acknowledged() == self.window.last() => {
+            Order::Pause(sender)
+                if !self.ties.is_held
+                    && self.ties.taken.is_empty()
+                    && self.ops.is_empty()
+                    && self.window.acknowledged() == self.window.last() =>
+            {
                 // If the caller has given up, its guard resumes the session.
                 let _ = sender.send(self.state());
                 (Order::Paused, Step::Hold)
@@ -133,23 +176,33 @@ impl Driver {
             highest_index: self.shared.highest_index(),
             chain_index: self.welcomed_at.0,
             chain: self.welcomed_at.1.to_vec(),
+            zones: Vec::new(),
         }
     }
 
     /// Forgets the ended session, and waits for that of the other process. Returns `None` if the takeover has failed.
     pub(super) async fn adopt(&mut self, vacated: oneshot::Sender<Vacancy>) -> Option<()> {
+        self.next_generation();
+        self.fail_unanswered();
+        let (vacancy, state) = oneshot::channel();
+        vacated.send(vacancy).ok()?;
+        let mut state: SessionState = state.await.ok()?;
+        self.announce_adoption(BTreeMap::from_iter(std::mem::take(&mut state.zones)));
+        self.resume(state);
+        Some(())
+    }
+
+    pub(super) fn fail_unanswered(&mut self) {
         for abandoned in self.window.abandon() {
             let _ = abandoned.waiter.answer.send(Err(OpError::SessionLost));
         }
-        self.next_generation();
-        let (vacancy, state) = oneshot::channel();
-        vacated.send(vacancy).ok()?;
-        let state: SessionState = state.await.ok()?;
+    }
+
+    pub(super) fn resume(&mut self, state: SessionState) {
         (self.session, self.opened, self.window) = (SessionId(state.id), true, Window::after(state.sequence));
         (self.epoch, self.rank) = (state.epoch, self.rank.max(state.rank));
         self.welcomed_at = (state.chain_index, state.chain.into());
         self.shared.highest_index.store(state.highest_index, Ordering::Release);
         self.tell_streams(|streams| streams.adopted(state.rank, LogIndex(state.highest_index)));
-        Some(())
     }
 }

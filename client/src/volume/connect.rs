@@ -17,10 +17,12 @@ use crate::buckets::stores::Stores;
 use crate::config::{ClientConfig, DEFAULT_CALL_TIMEOUT, Durable, MetadataChoice};
 use crate::counters::Counters;
 use crate::error::ConnectError;
+use crate::session::streams::Consistency;
 use crate::session::{self, Mirror, RegionConfig, Session, SessionConfig};
 use crate::worker::{Worker, WorkerOptions};
 use farshore_codec::{Codec, KeyError};
 use farshore_types::{ClusterId, Ino, Locked, RegionState, SessionInfo, VolumeRecord};
+use farshore_wire::v1::Welcome;
 use farshore_wire::v1::hello::Kind;
 use futures::future::OptionFuture;
 use std::collections::BTreeSet;
@@ -107,12 +109,11 @@ pub(super) async fn connect(
         nodes,
         rank,
         mirror,
-        region: own_region(&config, &record, welcome.machine),
+        region: own_region(&config, &record, &welcome),
         reports,
         stores: stores.clone(),
     };
-    let session = Arc::new(Session::start(of_session, caches.clone(), config.call_timeout));
-    session.learn_machine(welcome.machine);
+    let session = Arc::new(Session::start(of_session, &welcome, caches.clone(), config.call_timeout));
     let blocks = Blocks::new(stores.clone(), (disk.clone(), cache_group), codec, session.clone(), counters.clone());
     let staged = config.staging_dir.as_ref().filter(|_| !config.is_read_only()).map(|dir| staging::root(dir, record.uuid));
     let top = session::link::grant(&welcome).map_or(Ino::ROOT, |grant| grant.root);
@@ -157,6 +158,8 @@ pub(super) async fn connect(
         xattrs: Default::default(),
         quotas: Default::default(),
         removals: Default::default(),
+        grafts: Default::default(),
+        changing_tops: Default::default(),
         background,
     };
     let volume = Arc::new(volume);
@@ -205,16 +208,21 @@ fn chosen_cluster(config: &ClientConfig, record: &VolumeRecord, answered: Cluste
     Some(Mirror { cluster, others: config.other_nodes() })
 }
 
-/// The region in which a writer reads; `None` if it always reads at the primary. `version` is the volume's.
-fn own_region(config: &ClientConfig, record: &VolumeRecord, version: u32) -> Option<RegionConfig> {
+/// The region in which a writer reads; `None` if it always reads at the primary.
+fn own_region(config: &ClientConfig, record: &VolumeRecord, welcome: &Welcome) -> Option<RegionConfig> {
     let MetadataChoice::Region { region, consistency } = &config.metadata else { return None };
     let nodes = config.clusters.iter().find(|cluster| cluster.region == *region && !cluster.nodes.is_empty())?.nodes.clone();
+    if *consistency == Consistency::Region && !welcome.zones.is_empty() {
+        tracing::warn!(
+            "the consistency `region` has no effect on a volume with several zones: all metadata is read at the primary"
+        );
+    }
     Some(RegionConfig {
         name: region.clone(),
         cluster: record.region(region)?.cluster?,
         nodes,
         consistency: *consistency,
-        version,
+        version: welcome.machine,
     })
 }
 

@@ -173,7 +173,7 @@ impl Volume {
         };
         match attr {
             Ok(answer) => {
-                self.cache().answered(&answer, since, self.cache_time());
+                self.cache().answered(&answer, since, self.cache_time(ino));
                 Ok((history, answer.0))
             }
             Err(error) => {
@@ -207,7 +207,7 @@ impl Volume {
         let Some(history) = opened else { return self.open(attr.ino, flags).await };
         let inode = self.open.enter(attr.ino);
         inode.made_as.get_or_init(|| (parent, name.to_vec()));
-        self.cache().created(&attr, index, self.cache_time());
+        self.cache().created(&attr, index, self.cache_time(parent));
         Ok((FileHandle::new(inode, flags, history), attr))
     }
 
@@ -234,7 +234,7 @@ impl Volume {
         let inode = handle.inode();
         let (mut at, mut start) = (WriteOffset::At(offset), offset);
         if handle.flags().append {
-            start = self.cache().content_attributes(inode.ino, self.cache_time())?.size.max(inode.writer.dirty_end());
+            start = self.cache().content_attributes(inode.ino, self.cache_time(inode.ino))?.size.max(inode.writer.dirty_end());
             at = WriteOffset::End;
         }
         self.has_known_room(inode.ino, start + data.len() as u64).then_some(())?;
@@ -442,13 +442,13 @@ impl Volume {
 
     /// As [`Volume::attr_of`], without what write-back keeps.
     pub(super) async fn committed_attr_of(&self, inode: &OpenInode) -> Result<Attr, FsError> {
-        if let Some(attr) = self.cache().content_attributes(inode.ino, self.cache_time()) {
+        if let Some(attr) = self.cache().content_attributes(inode.ino, self.cache_time(inode.ino)) {
             return Ok(attr);
         }
         let since = self.cache().seq();
         let query = Query::GetAttr { ino: inode.ino };
         let answer = self.ask_attr_at(query, || format!("attributes of {}", inode.ino)).await?;
-        self.cache().answered(&answer, since, self.cache_time());
+        self.cache().answered(&answer, since, self.cache_time(inode.ino));
         Ok(answer.0)
     }
 

@@ -5,7 +5,7 @@
 //!
 //! `names`, `read` and `write` have the operations. They share `files` and `table`, which have the open files, and `cache`, which decides
 //! what the client may answer without the cluster. `consistency` says at which cluster the client reads, and `takeover` passes the session and
-//! the open files to another process.
+//! the open files to another process. `zones` shows the parts of all zones as one tree.
 
 mod cache;
 mod connect;
@@ -20,6 +20,7 @@ mod table;
 #[cfg(feature = "fuse")]
 mod takeover;
 pub(crate) mod write;
+mod zones;
 
 pub use cache::ATTRIBUTE_TTL;
 pub use consistency::Reading;
@@ -45,8 +46,8 @@ use crate::config::ClientConfig;
 use crate::counters::Counters;
 use crate::error::{ConnectError, FsError};
 use crate::invalidation::InvalidationStream;
-use crate::session::Session;
 use crate::session::streams::Source;
+use crate::session::{Session, ZoneContact};
 use crate::volume::read::blocks::{Blocks, Reported};
 use crate::volume::write::buffer::Uploads;
 use cache::{CacheTime, MetadataCache};
@@ -79,6 +80,9 @@ pub struct Volume {
     xattrs: names::xattrs::CachedXattrs,
     quotas: quotas::KnownQuotas,
     removals: names::removals::Removals,
+    grafts: zones::Grafts,
+    /// Each task that makes or removes a top holds this for reading.
+    changing_tops: Arc<tokio::sync::RwLock<()>>,
     background: connect::Background,
 }
 
@@ -160,8 +164,8 @@ impl Volume {
         &self.caches.metadata
     }
 
-    fn cache_time(&self) -> CacheTime {
-        cache_time(&self.session)
+    fn cache_time(&self, ino: Ino) -> CacheTime {
+        cache_time(&self.session, ino)
     }
 
     fn writable(&self, context: impl FnOnce() -> String) -> Result<(), FsError> {
@@ -177,12 +181,18 @@ impl Volume {
     }
 }
 
-/// The current time and the state of the session, for the metadata cache.
-fn cache_time(session: &Session) -> CacheTime {
-    let (silent_for, cut_off) = (session.silent_for(), session.is_cut_off());
-    let (region, index) = (session.region_contact(), session.highest_index());
-    let moment =
-        CacheTime { now: Instant::now(), silent_for, primary_silent_for: silent_for, is_far: region.is_some(), cut_off, index };
+/// The current time and the state of the stream to the inode's zone, for the metadata cache.
+fn cache_time(session: &Session, ino: Ino) -> CacheTime {
+    let (ZoneContact { zone, silent_for, cut_off, index }, region) = (session.contact_for(ino), session.region_contact());
+    let moment = CacheTime {
+        now: Instant::now(),
+        silent_for,
+        primary_silent_for: silent_for,
+        is_far: region.is_some(),
+        cut_off,
+        zone,
+        index,
+    };
     let Some(region) = region.filter(|region| region.source == Source::Region) else { return moment };
     // The session has counted the region's silence into the age of its state.
     let silent_for = if region.serves { Duration::ZERO } else { Duration::MAX };

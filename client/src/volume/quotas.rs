@@ -7,8 +7,9 @@ use super::Volume;
 use crate::error::FsError;
 use farshore_macros::boxed;
 use farshore_types::quota::{QUOTAS_SINCE, SPACE_UNIT, UsageView};
+use farshore_types::zone::ZoneId;
 use farshore_types::{ErrorKind, Ino, Locked, Query, QueryReply};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -22,9 +23,9 @@ const QUIET_FOR: Duration = Duration::from_secs(10);
 /// Most files whose answers are kept. At this bound all are forgotten.
 const FILES_MAX: usize = 4096;
 
-/// What the client knows about quotas.
+/// What the client knows about the quotas of each zone.
 #[derive(Default)]
-pub(super) struct KnownQuotas(Arc<Mutex<Known>>);
+pub(super) struct KnownQuotas(Arc<Mutex<BTreeMap<ZoneId, Known>>>);
 
 #[derive(Default)]
 struct Known {
@@ -43,7 +44,7 @@ impl Volume {
         }
         match self.ask(Query::Usage { ino }, || format!("usage of {ino}")).await? {
             QueryReply::Usage(view) => {
-                self.quotas.0.locked().has_quotas = view.has_quotas;
+                self.quotas.0.locked().entry(self.session.zone_of(ino.0)).or_default().has_quotas = view.has_quotas;
                 Ok(view)
             }
             other => Err(FsError::io(format!("usage of {ino}: unexpected answer {other:?}"))),
@@ -56,19 +57,20 @@ impl Volume {
         if end <= SPACE_UNIT {
             return true;
         }
-        let (mut known, now) = (self.quotas.0.locked(), Instant::now());
+        let (zone, mut zones) = (self.session.zone_of(ino.0), self.quotas.0.locked());
+        let (known, now) = (zones.entry(zone).or_default(), Instant::now());
         if known.has_quotas {
             let fits = known.files.get(&ino).is_some_and(|(length, until)| end <= *length && now < *until);
-            drop(known);
+            drop(zones);
             return fits || self.has_reserved(ino, end);
         }
         if known.quiet_until.is_none_or(|until| until <= now) && self.session.knows(QUOTAS_SINCE) {
             known.quiet_until = Some(now + QUIET_FOR);
             let (session, shared) = (self.session.clone(), self.quotas.0.clone());
             tokio::spawn(async move {
-                let answer = timeout(ANSWER_WITHIN, session.query(Query::Usage { ino: Ino::ROOT })).await;
+                let answer = timeout(ANSWER_WITHIN, session.query_zone(zone, Query::Usage { ino: Ino::ROOT })).await;
                 if let Ok(Ok(QueryReply::Usage(view))) = answer {
-                    shared.locked().has_quotas = view.has_quotas;
+                    shared.locked().entry(zone).or_default().has_quotas = view.has_quotas;
                 }
             });
         }
@@ -89,7 +91,8 @@ impl Volume {
         };
         // The future of every write would otherwise contain this large one.
         let answer = Box::pin(timeout(ANSWER_WITHIN, ask)).await;
-        let (mut known, now) = (self.quotas.0.locked(), Instant::now());
+        let (zone, mut zones) = (self.session.zone_of(ino.0), self.quotas.0.locked());
+        let (known, now) = (zones.entry(zone).or_default(), Instant::now());
         let Ok(answer) = answer else {
             (known.has_quotas, known.quiet_until) = (false, Some(now + QUIET_FOR));
             return Ok(());

@@ -85,6 +85,8 @@ impl Volume {
         }
         self.finish_journal().await.map_err(|error| format!("what it keeps back cannot be committed: {error}"))?;
         self.stall_monitor.settle().await;
+        // The next process would never release a top that this one holds.
+        drop(self.changing_tops.write().await);
         self.creations.release_all_leases().await.map_err(|error| format!("its leases cannot be released: {error}"))?;
         let (paused, session) = self.session.pause().await.map_err(|error| error.to_string())?;
         let numbers: HashMap<usize, u64> = handles.iter().map(|(number, handle)| (handle.id(), *number)).collect();
@@ -111,7 +113,8 @@ impl Volume {
     /// Ends this volume's own session, and opens the handles of another process, which it returns by their numbers. Nothing may be open
     /// here. If the adoption is dropped, the volume can only be shut down.
     pub(crate) async fn adopt(&self, state: VolumeState) -> Result<(Adoption, HashMap<u64, FileHandle>), FsError> {
-        let vacancy = self.session.vacate().await.map_err(|error| FsError::of_op(error, "end this process's own session"))?;
+        let vacancy =
+            self.session.vacate(&state.session).await.map_err(|error| FsError::of_op(error, "end this process's own session"))?;
         let open = |state: &HandleState| {
             let HandleState { number, ino, read, write, append, keep_set_id, is_stale } = *state;
             let history = if is_stale { NO_HISTORY } else { self.session.count_open(ino) };
@@ -127,7 +130,7 @@ impl Volume {
             let Some(inode) = self.open.get(ino) else { continue };
             if let Some(attr) = attr {
                 let version = attr.version;
-                self.cache().answered(&(attr, version), self.cache().seq(), self.cache_time());
+                self.cache().answered(&(attr, version), self.cache().seq(), self.cache_time(ino));
                 self.cache().discard(ino);
             }
             if has_lost_change {

@@ -9,6 +9,7 @@ mod writing;
 
 use super::link::new_session_id;
 use super::streams::{Consistency, QueryClass, Route, Source, Streams};
+use super::zones::Stream;
 use super::{OpError, QueryAnswer, QueryOptions, QueryRequest, Session, SessionConfig, Shared, within};
 use farshore_types::{BlockKey, ClusterId, ErrorKind, Ino, Locked, Outcome, Query, SessionId};
 use farshore_wire::{boot_us, v1};
@@ -62,12 +63,13 @@ pub(super) struct Region {
 
 impl Region {
     /// Returns the shared state and the reading stream's task, unless the session has only one stream.
-    pub fn new(config: &SessionConfig) -> Option<(Arc<Region>, reading::Reader)> {
+    pub fn new(config: &SessionConfig, zones: u16) -> Option<(Arc<Region>, reading::Reader)> {
         let own = config.region.as_ref()?;
         let (queries, queries_rx) = mpsc::channel(super::QUEUE_MAX);
         let (fallbacks, fallbacks_rx) = mpsc::channel(super::FALLBACKS_MAX);
         let first_session = new_session_id();
-        let streams = Streams::new(first_session, own.cluster, own.consistency, (config.rank, own.version));
+        let mut streams = Streams::new(first_session, own.cluster, own.consistency, (config.rank, own.version));
+        streams.zones_counted(zones);
         let region = Arc::new(Region {
             name: own.name.clone(),
             first_session,
@@ -152,6 +154,14 @@ impl Shared {
     }
 }
 
+impl Stream {
+    /// The queue of the cluster that copies blocks into this client's first bucket.
+    pub(super) fn fallbacks_queue(&self) -> &mpsc::Sender<BlockKey> {
+        let mirror = self.shared.region.as_ref().filter(|region| region.read(|streams| streams.reading_hello().is_some()));
+        mirror.map_or(&self.fallbacks, |region| &region.fallbacks)
+    }
+}
+
 impl Session {
     /// Asks the stream that is the source, again after each change of the source.
     pub(super) async fn query_source(
@@ -171,14 +181,14 @@ impl Session {
             }
             let answer = self.query_routed(region, &query, QueryClass::Referred, options).await;
             if let Query::Open { ino } = query {
-                self.shared.tell_region(ino);
+                self.first().tell_region(ino);
             }
             answer
         };
         let until_closed = async {
             tokio::select! {
                 answer = asking => answer,
-                () = self.queries.closed() => Err(OpError::Closed),
+                () = self.router.first.queries.closed() => Err(OpError::Closed),
             }
         };
         let began = std::time::Instant::now();
@@ -190,7 +200,7 @@ impl Session {
     async fn query_routed(&self, region: &Region, query: &Query, class: QueryClass, options: QueryOptions) -> QueryAnswer {
         loop {
             let route = region.next_route(class, None).await;
-            let queue = if route.source == Source::Region { &region.queries } else { &self.queries };
+            let queue = if route.source == Source::Region { &region.queries } else { &self.router.first.queries };
             let (answer, receiver) = oneshot::channel();
             // A stream drops the query if its answer must not be used.
             let asking = async {
@@ -212,18 +222,12 @@ impl Session {
 
     /// Whether the query opens an inode that another handle of this client holds open.
     fn reopens(&self, query: &Query) -> bool {
-        matches!(query, Query::Open { ino } if self.shared.opens().count(*ino) > 1)
-    }
-
-    /// The queue of the cluster that copies blocks into this client's first bucket.
-    pub(super) fn fallbacks_queue(&self) -> &mpsc::Sender<BlockKey> {
-        let mirror = self.shared.region.as_ref().filter(|region| region.read(|streams| streams.reading_hello().is_some()));
-        mirror.map_or(&self.fallbacks, |region| &region.fallbacks)
+        matches!(query, Query::Open { ino } if self.common.opens().count(*ino) > 1)
     }
 
     /// `None` while the session has one stream.
     pub(crate) fn region_contact(&self) -> Option<RegionContact> {
-        self.shared.region.as_ref()?.read(|streams| {
+        self.first().region.as_ref()?.read(|streams| {
             let now_us = boot_us();
             let (serves, is_heard) = (streams.region_serves(now_us), streams.hears_region(now_us));
             streams.reading_hello().map(|_| RegionContact { source: streams.source(), serves, is_heard })
@@ -232,12 +236,12 @@ impl Session {
 
     /// The consistency and the present source; `None` if the session always reads at one cluster.
     pub(crate) fn reading(&self) -> Option<(Consistency, Source)> {
-        Some(self.shared.region.as_ref()?.read(|streams| (streams.consistency(), streams.source())))
+        Some(self.first().region.as_ref()?.read(|streams| (streams.consistency(), streams.source())))
     }
 
     /// Has no effect if the session always reads at one cluster.
     pub(crate) fn set_consistency(&self, consistency: Consistency) {
-        if let Some(region) = &self.shared.region {
+        if let Some(region) = &self.first().region {
             region.update(|streams, _| streams.set_consistency(consistency));
         }
     }

@@ -147,10 +147,10 @@ impl Reader {
 
     /// Names no epoch, since [`Streams`](crate::session::streams::Streams) compares the region's history with the primary's.
     fn hello(&self, wanted: ReadingHello, shared: &Shared) -> v1::Hello {
-        let info = SessionInfo { bucket: shared.bucket(), ..self.info.clone() };
+        let info = SessionInfo { bucket: shared.common.bucket(), ..self.info.clone() };
         let hello = link::hello(&self.volume, self.group, wanted.session, v1::hello::Kind::Reader, encode(&info));
-        let grant = *shared.grant.locked();
-        let open = shared.opens().tell_all().map(|ino| grant.translate(ino).0).collect();
+        let grant = *shared.common.grant.locked();
+        let open = shared.common.opens().tell_all().map(|ino| grant.translate(ino).0).collect();
         v1::Hello { reading: true, open, ..hello }
     }
 
@@ -208,7 +208,7 @@ impl<'a> Connection<'a> {
     fn new(region: &'a Region, shared: &'a Shared, observer: &'a dyn Observer, link: &Link) -> Self {
         let (grant, takes_barriers) = (link.grant, link.welcome.takes_barriers);
         // A client that has not reached the primary yet knows its rights only from the region.
-        *shared.grant.locked() = grant;
+        *shared.common.grant.locked() = grant;
         let (asked, outbox) = (BTreeMap::new(), VecDeque::new());
         Connection { region, shared, observer, grant, takes_barriers, asked, last_query: 0, awaited: None, outbox }
     }
@@ -250,7 +250,7 @@ impl<'a> Connection<'a> {
     fn report_opens(&mut self) {
         let unreported = self.region.unreported.locked().as_mut().map(std::mem::take).unwrap_or_default();
         let news: Vec<Query> = {
-            let mut opens = self.shared.opens();
+            let mut opens = self.shared.common.opens();
             let news_of = |ino| if opens.tell(ino) { Query::Open { ino } } else { Query::Close { ino } };
             unreported.into_iter().map(news_of).collect()
         };
@@ -287,7 +287,7 @@ impl<'a> Connection<'a> {
         let ((question, request), index) = (self.asked.remove(&answer.id)?, LogIndex(answer.log_index));
         if self.region.update(|streams, now_us| streams.region_answered(question, index, now_us)) {
             if let Ok(QueryReply::Attr(attr)) = &result {
-                self.shared.clock.observe(attr.ctime);
+                self.shared.common.clock.observe(attr.ctime);
             }
             if let Some(ticket) = request.options.ticket {
                 self.shared.promises.keep((&request.query, ticket), (&result, &answer), &self.grant, self.observer);

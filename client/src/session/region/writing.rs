@@ -5,6 +5,7 @@ use crate::session::Shared;
 use crate::session::driver::{BATCH_MAX, Driver, End};
 use crate::session::link::{self, Link};
 use crate::session::streams::{Detour, QueryClass, Streams, WritingWelcome};
+use crate::session::zones::count_of;
 use farshore_types::{Grant, Ino, LogIndex, Query};
 use farshore_wire::{encode, v1};
 use std::collections::BTreeSet;
@@ -38,7 +39,7 @@ impl Driver {
             self.epoch = hello.history.map_or(self.epoch, |history| history.epoch);
             self.rank = self.rank.max(hello.newest);
             self.observe_index(hello.seen.0);
-            self.listed = self.shared.opens().tell_all().collect();
+            self.listed = self.shared.common.opens().tell_all().collect();
         }
     }
 
@@ -48,6 +49,7 @@ impl Driver {
         let welcome = WritingWelcome { session: self.session, rank: link::rank(&link.welcome), version: link.welcome.machine };
         let (is_accepted, has_moved) = region.update(|streams, _| {
             let before = streams.source();
+            streams.zones_counted(count_of(&link.welcome.zones));
             (streams.writing_welcomed(hello, welcome), streams.source() != before)
         });
         let listed = std::mem::take(&mut self.listed);
@@ -62,7 +64,7 @@ impl Driver {
     /// Opens at the primary what the region has opened since the hello, so that the primary sends the invalidations of these files from now on.
     /// Nobody waits for the answers, and nothing is repeated, because the next hello lists all open inodes.
     fn open_unlisted(&mut self, listed: &BTreeSet<Ino>, grant: &Grant) {
-        let unlisted: Vec<Ino> = self.shared.opens().tell_all().filter(|ino| !listed.contains(ino)).collect();
+        let unlisted: Vec<Ino> = self.own_opens().into_iter().filter(|ino| !listed.contains(ino)).collect();
         for inos in unlisted.chunks(BATCH_MAX) {
             let open = |(id, ino): (u64, &Ino)| v1::QueryRequest {
                 id,
@@ -102,7 +104,7 @@ impl Driver {
 
     /// The next renewal. It tells operators if this client cannot read in its region.
     pub(in crate::session) fn renewal(&mut self) -> v1::Renew {
-        let mut renewal = v1::Renew { wants_answer: true, ..self.config.reports.renewal() };
+        let mut renewal = v1::Renew { wants_answer: true, ..self.health_report() };
         if let Some(region) = self.region()
             && let Some(detour) = region.read(|streams| streams.detour())
         {

@@ -87,6 +87,8 @@ pub struct Streams<T> {
     /// The primary's cluster and the volume's version, as last heard.
     primary: ClusterId,
     version: u32,
+    /// Mirrors serve no reading streams of a volume with several zones.
+    has_zones: bool,
     source: Source,
     /// When the client gave up the region. The region stays the source until the primary has welcomed a new connection.
     left_us: Option<u64>,
@@ -127,6 +129,7 @@ impl<T> Streams<T> {
             session,
             primary: rank.epoch.cluster,
             version,
+            has_zones: false,
             source: Source::Primary,
             left_us: None,
             late_us: None,
@@ -179,6 +182,14 @@ impl<T> Streams<T> {
         self.version = self.version.max(version);
     }
 
+    /// The volume has so many zones. If that changes the source, the caller must begin a new writing connection.
+    pub(super) fn zones_counted(&mut self, count: u16) {
+        self.has_zones = count > 1;
+        if self.has_zones {
+            self.turn_to_primary();
+        }
+    }
+
     /// The primary's history lacks something that the client has seen. The region may still have the lost history, so it answers nothing
     /// until the primary has welcomed the client.
     pub fn history_left(&mut self) {
@@ -201,7 +212,7 @@ impl<T> Streams<T> {
 
     /// Whether the client has a use for a reading stream. A session has one stream to a cluster, since a newer one ends the older.
     fn has_two(&self) -> bool {
-        self.primary != self.home && self.version >= STREAMS_SINCE
+        self.primary != self.home && self.version >= STREAMS_SINCE && !self.has_zones
     }
 }
 

@@ -23,7 +23,7 @@ impl<T> Streams<T> {
     /// Why the client reads at the primary although its region is a mirror.
     pub fn detour(&self) -> Option<Detour> {
         let why = if self.has_two() { Detour::LateRegion } else { Detour::OldVersion };
-        (self.source == Source::Primary && self.primary != self.home).then_some(why)
+        (self.source == Source::Primary && self.primary != self.home && !self.has_zones).then_some(why)
     }
 
     /// Where a query goes now; `None` if it must wait.

@@ -2,8 +2,9 @@
 //!
 //! Every query to the cluster records the current [`ChangeSeq`]. The answer is valid for everything that has not changed since.
 
+use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, LogIndex};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 /// Most invalidations that are remembered. They decide about answers for inodes that were not cached when the query was sent.
 pub(super) const INVALIDATIONS_MAX: usize = 1024;
@@ -24,8 +25,8 @@ pub(super) struct Changes {
     /// Number of this client's operations without an answer that change inodes which no answer names, such as the target of a
     /// rename. An operation whose outcome is unknown counts for ever, since it may take effect at any time.
     own_under_way: usize,
-    /// The highest index at which such an operation has ended.
-    own_ended: LogIndex,
+    /// The highest index at which such an operation has ended in each zone.
+    own_ended: BTreeMap<ZoneId, LogIndex>,
 }
 
 impl Changes {
@@ -68,15 +69,16 @@ impl Changes {
     }
 
     /// Records that an operation was done or refused, at this index at most.
-    pub fn end_own(&mut self, index: LogIndex) {
+    pub fn end_own(&mut self, zone: ZoneId, index: LogIndex) {
         self.own_under_way -= 1;
-        self.own_ended = self.own_ended.max(index);
+        let ended = self.own_ended.entry(zone).or_default();
+        *ended = index.max(*ended);
     }
 
     /// Whether the state at this index certainly includes all operations of this client. One log entry may have both an
     /// operation and the answered change, in any order, so the index must be higher than those of the operations.
-    pub fn includes_own_operations(&self, index: LogIndex) -> bool {
-        self.own_under_way == 0 && index > self.own_ended
+    pub fn includes_own_operations(&self, zone: ZoneId, index: LogIndex) -> bool {
+        self.own_under_way == 0 && index > self.own_ended.get(&zone).copied().unwrap_or_default()
     }
 }
 

@@ -33,7 +33,7 @@ impl MetadataCache {
         let mut state = self.state();
         let (attr, since, as_of, at) = state.found.0.remove(&ino)?;
         let age = moment.now.saturating_duration_since(at);
-        let is_current = state.changes.includes_own_operations(as_of) && state.is_unchanged_since(ino, since);
+        let is_current = state.changes.includes_own_operations(moment.zone, as_of) && state.is_unchanged_since(ino, since);
         (is_current && age < ATTRIBUTE_TTL).then_some((attr, age))
     }
 }

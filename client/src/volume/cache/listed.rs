@@ -131,7 +131,7 @@ impl MetadataCache {
     pub fn listed(&self, dir: Ino, name: &[u8], moment: CacheTime) -> Option<Attr> {
         let state = self.state();
         let (listing, attr) = state.listed.find(dir, name, moment.now).filter(|_| moment.has_recent_contact())?;
-        let is_current = state.changes.includes_own_operations(listing.as_of)
+        let is_current = state.changes.includes_own_operations(moment.zone, listing.as_of)
             && state.is_unchanged_since(attr.ino, listing.since)
             && state.own.is_unchanged_since(&ChangeTarget::Name(dir, name.to_vec()), listing.since);
         is_current.then(|| attr.clone())

@@ -123,7 +123,7 @@ impl MetadataCache {
         };
         let may_show = moment.has_recent_contact()
             && cached.is_valid_at(moment.now)
-            && state.changes.includes_own_operations(cached.as_of());
+            && state.changes.includes_own_operations(moment.zone, cached.as_of());
         cached.get().filter(|_| may_show).cloned()
     }
 
@@ -447,7 +447,7 @@ impl State {
         }
         match (is_answered_in_full(op), outcome) {
             (true, Outcome::Unknown) => self.changes.begin_own(),
-            (false, Outcome::Done(_) | Outcome::Refused) => self.changes.end_own(moment.index),
+            (false, Outcome::Done(_) | Outcome::Refused) => self.changes.end_own(moment.zone, moment.index),
             _ => {}
         }
         match (op, outcome) {

@@ -2,6 +2,7 @@
 
 use super::CONTACT_AGE_MAX;
 use farshore_types::LogIndex;
+use farshore_types::zone::ZoneId;
 use std::time::{Duration, Instant};
 
 /// The time of a call to the cache, and what the session had received by then.
@@ -17,7 +18,9 @@ pub(crate) struct CacheTime {
     pub is_far: bool,
     /// Whether this client or the cluster was silent for longer than a session lease. Nothing in the cache counts then (law 11).
     pub cut_off: bool,
-    /// The highest index in any answer.
+    /// The zone of the inode in question. Indexes of different zones cannot be compared.
+    pub zone: ZoneId,
+    /// The highest index in any answer of that zone.
     pub index: LogIndex,
 }
 

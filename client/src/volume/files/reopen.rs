@@ -9,7 +9,7 @@ impl Volume {
     /// has changed it, it has lost its last name, or the caches were dropped.
     pub(crate) fn reopenable(&self, held: &FileHandle) -> Option<Attr> {
         self.valid(held).ok()?;
-        self.cache().content_attributes(held.ino(), self.cache_time()).filter(|attr| attr.nlink > 0)
+        self.cache().content_attributes(held.ino(), self.cache_time(held.ino())).filter(|attr| attr.nlink > 0)
     }
 
     /// Another handle of the same file, for reading. The caller must not release `held` during this call.

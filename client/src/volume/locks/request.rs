@@ -234,7 +234,7 @@ impl LockRequest {
 
     /// Drops what is cached of the file, unless it has the version at which the lock was taken.
     fn revalidate(&self, attr: &Attr) {
-        let cached = self.open.cache.content_attributes(attr.ino, cache_time(&self.session));
+        let cached = self.open.cache.content_attributes(attr.ino, cache_time(&self.session, attr.ino));
         if cached.is_none_or(|cached| cached.version < attr.version) {
             self.open.cache.invalidated(&Invalidation::Inode(attr.ino));
         }

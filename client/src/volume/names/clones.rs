@@ -32,6 +32,7 @@ impl Volume {
         if !self.session.knows(begin.since()) {
             return Err(FsError::refused(ErrorKind::Unsupported, context));
         }
+        self.check_one_zone(&begin, || context.clone())?;
         // The name is taken only at the end, and nobody should wait so long to hear that it cannot be.
         match self.lookup(parent, name).await {
             Ok(_) => return Err(FsError::refused(ErrorKind::Exists, context)),
@@ -81,7 +82,7 @@ impl Volume {
     }
 
     async fn clone_step(&self, op: &Op, context: &str) -> Result<CloneProgress, FsError> {
-        match self.call(op, false).await.map_err(|error| FsError::of_op(error, context))?.reply {
+        match self.call(op, false).await.map_err(|error| self.error_of(op, error, context.to_owned()))?.reply {
             Reply::Cloning(progress) => Ok(progress),
             other => Err(unexpected(&other, context.to_owned())),
         }

@@ -3,7 +3,6 @@
 use super::attributes::SetAttr;
 use super::queries::attr_in;
 use super::removals::Remover;
-use crate::backoff;
 use crate::config::Durable;
 use crate::error::{FsError, FsErrorKind};
 use crate::session::{Done, OpError};
@@ -16,16 +15,9 @@ use futures::{Stream, TryStreamExt};
 use std::fmt;
 use std::ops::Deref;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// Entries of a directory in one request.
 pub(crate) const PAGE: u32 = 1000;
-/// First and longest delay between the recall of another client's lease and the next attempt.
-const RECALL_FIRST: Duration = Duration::from_millis(2);
-const RECALL_MAX: Duration = Duration::from_millis(200);
-/// How long another client may keep a recalled lease, from when the recall is done.
-const RECALL_GRACE: Duration = Duration::from_secs(1);
-
 /// Names that are listed at once for a program that looks up one after the other.
 const LIST_AHEAD: u32 = 256;
 
@@ -63,6 +55,12 @@ impl fmt::Display for Named<'_> {
 impl Volume {
     #[boxed]
     pub async fn lookup(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
+        let found = self.lookup_in_zone(parent, name).await;
+        if self.may_leave_zone(&found) { self.leave_zone(parent, name, found, false).await } else { found }
+    }
+
+    /// Looks a name up in the zone of its directory. The result may be a junction.
+    async fn lookup_in_zone(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
         let is_reserved = parent == Ino::ROOT && !self.is_confined() && farshore_types::trash::is_reserved_name(name);
         match self.leased_name(parent, name).await? {
@@ -71,7 +69,7 @@ impl Volume {
             Some(found) => return self.getattr(found.map_err(|kind| FsError::refused(kind, context()))?).await,
             None => {}
         }
-        if !is_reserved && self.cache().lacks_name(parent, name, self.cache_time()) {
+        if !is_reserved && self.cache().lacks_name(parent, name, self.cache_time(parent)) {
             return Err(FsError::refused(ErrorKind::NotFound, context()));
         }
         let query = Query::Lookup { parent, name: name.to_vec() };
@@ -84,7 +82,11 @@ impl Volume {
             None => {
                 let since = self.cache().seq();
                 let (attr, as_of) = attr_in(self.session.query_and_keep(query, false).await, context)?;
-                self.cache().found([&attr], (since, as_of), self.cache_time());
+                self.cache().found(
+                    Some(&attr).filter(|attr| self.is_beside(parent, attr)),
+                    (since, as_of),
+                    self.cache_time(parent),
+                );
                 attr
             }
         };
@@ -94,20 +96,25 @@ impl Volume {
 
     /// Finds a name among those that were listed a moment ago. If a program looks up one name after the other, lists the next ones.
     async fn find_listed(&self, parent: Ino, name: &[u8]) -> Option<Attr> {
-        let moment = self.cache_time();
+        let moment = self.cache_time(parent);
         if let Some(attr) = self.cache().listed(parent, name, moment) {
             return Some(attr);
         }
         let after = self.cache().list_after(parent, name, moment)?;
         // Ignores an error, because the caller then sends a lookup of its own.
         self.list(parent, Some(after), LIST_AHEAD).await.ok()?;
-        self.cache().listed(parent, name, self.cache_time())
+        self.cache().listed(parent, name, self.cache_time(parent))
     }
 
     /// As [`Volume::lookup`], but reflects every change that was acknowledged in any region before the call, and none that this client
     /// keeps back. It is for servers whose protocols promise that. It costs what an open costs.
     #[boxed]
     pub async fn lookup_current(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
+        let found = self.lookup_current_in_zone(parent, name).await;
+        if self.may_leave_zone(&found) { self.leave_zone(parent, name, found, true).await } else { found }
+    }
+
+    pub(in crate::volume) async fn lookup_current_in_zone(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
         let lookup = || Query::Lookup { parent, name: name.to_vec() };
         self.creations.wait_for_query(&lookup()).await;
@@ -125,18 +132,18 @@ impl Volume {
 
     #[boxed]
     pub async fn getattr(&self, ino: Ino) -> Result<Attr, FsError> {
-        if let Some(attr) = self.leased_attr(ino).await?.or_else(|| self.cache().attributes(ino, self.cache_time())) {
+        if let Some(attr) = self.leased_attr(ino).await?.or_else(|| self.cache().attributes(ino, self.cache_time(ino))) {
             return Ok(self.with_local(attr));
         }
         let since = self.cache().seq();
         let (attr, _) = attr_in(self.read_metadata(Query::GetAttr { ino }).await, || format!("attributes of {ino}"))?;
-        self.cache().directory_answered(&attr, since, self.cache_time());
+        self.cache().directory_answered(&attr, since, self.cache_time(ino));
         Ok(self.with_local(attr))
     }
 
     /// The attributes of an inode that was looked up or listed a moment ago, with their age. A second call returns `None`.
     pub fn just_found(&self, ino: Ino) -> Option<(Attr, Duration)> {
-        self.cache().take_found(ino, self.cache_time()).map(|(attr, age)| (self.with_local(attr), age))
+        self.cache().take_found(ino, self.cache_time(ino)).map(|(attr, age)| (self.with_local(attr), age))
     }
 
     /// Changes attributes. Commits written data first, since a later commit would replace the new times and mode.
@@ -160,7 +167,14 @@ impl Volume {
     /// Creates a name. The caller has already applied the umask to `mode`, unless the directory has a default ACL.
     #[boxed]
     pub async fn make(&self, parent: Ino, name: &[u8], node: NewNode, mode: u16, uid: u32, gid: u32) -> Result<Attr, FsError> {
-        self.make_node(parent, name, (node, mode, uid, gid), false).await.map(|created| created.attr)
+        let is_directory = node == NewNode::Directory;
+        if is_directory && self.session.sees_zones() && !self.is_read_only() && self.spreads_away(parent, name).await? {
+            return self.make_spread(parent, name, (mode, uid, gid)).await;
+        }
+        match self.make_node(parent, name, (node, mode, uid, gid), false).await {
+            Err(error) if is_directory && error.is(ErrorKind::Changed) => self.make_spread(parent, name, (mode, uid, gid)).await,
+            made => made.map(|created| created.attr),
+        }
     }
 
     /// As [`Volume::make`], but returns all that the answer says. `open` is as in [`Session::call_to`].
@@ -189,7 +203,7 @@ impl Volume {
         };
         let since = self.cache().begin(&op);
         let done = self.call(&op, open).await.map_err(|error| FsError::of_op(error, context()));
-        self.cache().end(&op, since, outcome(done.as_ref().map(|done| &done.reply)), self.cache_time());
+        self.cache().end(&op, since, outcome(done.as_ref().map(|done| &done.reply)), self.cache_time(parent));
         let Done { reply, index, opened } = done?;
         match reply {
             Reply::Attr(attr) => Ok(Created { attr, index, opened }),
@@ -239,6 +253,9 @@ impl Volume {
         self.writable(context)?;
         if let Op::Rmdir { parent, name } = &op {
             Box::pin(self.mark_before_removal(*parent, name, remover)).await;
+        }
+        if matches!(op, Op::Rename { .. }) && self.session.sees_zones() && self.rename_top(&op, context()).await? {
+            return Ok(None);
         }
         let reply = self.change(&op, context).await?;
         if self.has_trash() {
@@ -311,10 +328,14 @@ impl Volume {
         // The close of each file returns the error of its creation.
         let _ = self.creations.wait_in(ino).await;
         let leased = self.leased_entries(ino, after.as_deref(), limit).await?;
-        let (mut entries, more) = match leased {
+        let (mut entries, mut more) = match leased {
             Some(page) => page,
-            None => self.list(ino, after, limit).await?,
+            None => self.list(ino, after.clone(), limit).await?,
         };
+        if self.session.sees_zones() || entries.iter().any(|entry| !self.is_beside(ino, &entry.attr)) {
+            self.show_tops(ino, &mut entries).await?;
+            more = self.list_grafts(ino, (after, limit), &mut entries, more).await?;
+        }
         for entry in &mut entries {
             entry.attr = self.with_local(entry.attr.clone());
         }
@@ -330,8 +351,9 @@ impl Volume {
         let answer = self.session.read(Query::ReadDir { ino, after, limit }, false).await;
         match answer.map_err(|error| FsError::of_op(error, context()))? {
             (QueryReply::Entries { entries, more }, as_of) => {
-                self.cache().entries_answered(ino, &entries, (since, as_of), self.cache_time());
-                self.cache().found(entries.iter().map(|entry| &entry.attr), (since, as_of), self.cache_time());
+                self.cache().entries_answered(ino, &entries, (since, as_of), self.cache_time(ino));
+                let found = entries.iter().map(|entry| &entry.attr).filter(|attr| self.is_beside(ino, attr));
+                self.cache().found(found, (since, as_of), self.cache_time(ino));
                 Ok((entries, more))
             }
             (other, _) => Err(unexpected(&other, context())),
@@ -340,10 +362,21 @@ impl Volume {
 
     #[boxed]
     pub async fn statfs(&self) -> Result<StatFs, FsError> {
-        match self.ask(Query::StatFs, || "figures of the volume".to_owned()).await? {
-            QueryReply::StatFs { used_bytes, used_inodes, block_size } => Ok(StatFs { used_bytes, used_inodes, block_size }),
-            other => Err(unexpected(&other, "figures of the volume".to_owned())),
+        let context = || "figures of the volume".to_owned();
+        let mut sum = StatFs { used_bytes: 0, used_inodes: 0, block_size: self.record.block_size };
+        for answer in
+            futures::future::join_all(self.visible_zones().map(|zone| self.session.query_zone(zone, Query::StatFs))).await
+        {
+            match answer.map_err(|error| FsError::of_op(error, context()))? {
+                QueryReply::StatFs { used_bytes, used_inodes, .. } => {
+                    sum.used_bytes = sum.used_bytes.saturating_add(used_bytes);
+                    sum.used_inodes = sum.used_inodes.saturating_add(used_inodes);
+                }
+                other => return Err(unexpected(&other, context())),
+            }
         }
+        // The roots of further zones are hidden.
+        Ok(StatFs { used_inodes: sum.used_inodes.saturating_sub(self.visible_zones().skip(1).count() as u64), ..sum })
     }
 
     /// The parent of a directory, or a directory that names another inode.
@@ -354,6 +387,7 @@ impl Volume {
             return Ok(parent);
         }
         match self.read_metadata(Query::Parent { ino }).await.map_err(|error| FsError::of_op(error, context()))?.0 {
+            QueryReply::Parent(above) if self.zone_of(above) != self.zone_of(ino) => self.parent_of_top(ino, above).await,
             QueryReply::Parent(parent) => Ok(parent),
             other => Err(unexpected(&other, context())),
         }
@@ -371,16 +405,21 @@ impl Volume {
 
     /// Sends an operation on names, or on attributes of an inode that is not open.
     async fn change(&self, op: &Op, context: impl Fn() -> String) -> Result<Reply, FsError> {
+        self.check_one_zone(op, &context)?;
         let _direct = match self.way_of(op, &context).await? {
             Way::Kept(reply) => return Ok(reply),
             Way::Direct(direct) => direct,
         };
         let since = self.cache().begin(op);
         let done = match self.creations.wait_for_names(op).await {
-            Ok(()) => self.call(op, false).await.map(|done| done.reply).map_err(|error| FsError::of_op(error, context())),
+            Ok(()) if self.session.sees_zones() && matches!(op, Op::Rmdir { .. }) => self.remove_junction(op, context()).await,
+            Ok(()) => match self.call(op, false).await {
+                Err(OpError::Refused(ErrorKind::Changed)) if may_remove_junction(op) => self.remove_junction(op, context()).await,
+                done => done.map(|done| done.reply).map_err(|error| self.error_of(op, error, context())),
+            },
             Err(error) => Err(error),
         };
-        self.cache().end(op, since, outcome(done.as_ref()), self.cache_time());
+        self.cache().end(op, since, outcome(done.as_ref()), self.cache_time(subject_of(op)));
         if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rename { .. }) && done.is_ok() {
             self.stall_monitor.name_removed();
         }
@@ -392,30 +431,15 @@ impl Volume {
     ///
     /// [`Session::call_to`]: crate::session::Session::call_to
     pub(in crate::volume) async fn call(&self, op: &Op, open: bool) -> Result<Done, OpError> {
-        let began = Instant::now();
-        let mut recalled: Option<Instant> = None;
-        for failures in 0.. {
-            self.creations.send_all().await?;
+        let attempt = || async {
+            self.creations.send_before(subject_of(op)).await?;
             // This is asked only here, because each wait before it may have outlasted a failover (law 9).
             if matches!(op, Op::Link { ino, .. } if self.open.is_stranded_unnamed(*ino)) {
                 return Err(OpError::SessionLost);
             }
-            match self.session.call_to(op.clone(), open).await {
-                Err(OpError::Refused(ErrorKind::Leased)) if began.elapsed() < self.config.call_timeout => {}
-                done => return done,
-            }
-            // The holder has [`RECALL_GRACE`], counted from the answer to the first recall.
-            let take = recalled.is_some_and(|since| since.elapsed() >= RECALL_GRACE);
-            for (dir, name) in op.names() {
-                match self.session.call(Op::Recall { dir, name: name.to_vec(), take }).await {
-                    Ok(_) | Err(OpError::Refused(_)) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            recalled.get_or_insert_with(Instant::now);
-            tokio::time::sleep(backoff::delay(RECALL_FIRST, RECALL_MAX, failures)).await;
-        }
-        unreachable!("the loop ends at the call timeout at the latest")
+            self.session.call_to(op.clone(), open).await
+        };
+        self.session.recalling(&op.names(), attempt).await
     }
 
     pub(in crate::volume) async fn change_attr(&self, op: Op, context: impl Fn() -> String) -> Result<Attr, FsError> {
@@ -423,6 +447,19 @@ impl Volume {
             Reply::Attr(attr) => Ok(self.with_local(attr)),
             other => Err(unexpected(&other, context())),
         }
+    }
+}
+
+/// An inode in the zone of an operation on names or attributes.
+pub(in crate::volume) fn subject_of(op: &Op) -> Ino {
+    op.subjects().next().unwrap_or(Ino::ROOT)
+}
+
+/// Whether `Changed` says that the operation has met a junction. A conditional rename has its own reason for that answer.
+fn may_remove_junction(op: &Op) -> bool {
+    match op {
+        Op::Rename { mode, .. } => !matches!(mode, RenameMode::ReplaceVersion { .. }),
+        other => matches!(other, Op::Rmdir { .. }),
     }
 }
 

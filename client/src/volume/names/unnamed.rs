@@ -30,7 +30,7 @@ impl Volume {
             Done { reply: Reply::Attr(attr), index, opened: Some(history) } => {
                 let inode = self.open.enter(attr.ino);
                 inode.is_unnamed.store(true, Ordering::Release);
-                self.cache().created(&attr, index, self.cache_time());
+                self.cache().created(&attr, index, self.cache_time(parent));
                 Ok((FileHandle::new(inode, flags, history), attr))
             }
             // The session ended before the cluster had answered, and the file with it.

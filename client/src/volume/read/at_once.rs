@@ -63,7 +63,7 @@ impl Volume {
         if self.keeps_data(inode.ino) {
             return None;
         }
-        let moment = self.cache_time();
+        let moment = self.cache_time(inode.ino);
         let committed = self.cache().content_attributes(inode.ino, moment).filter(|attr| !inode.lacks_reference(attr))?.size;
         if is_dirty || end.min(dirty_end) > committed {
             return None;

@@ -178,7 +178,7 @@ impl Volume {
 
     /// The slices of a chunk, if they need no query.
     fn known_slices(&self, inode: &OpenInode, chunk: u32) -> Option<Arc<[ExtentView]>> {
-        self.imported_views(inode, chunk).or_else(|| self.cache().slices(inode.ino, chunk, self.cache_time()))
+        self.imported_views(inode, chunk).or_else(|| self.cache().slices(inode.ino, chunk, self.cache_time(inode.ino)))
     }
 
     pub(in crate::volume) async fn slices_of(&self, inode: &OpenInode, chunk: u32) -> Result<Arc<[ExtentView]>, FsError> {

@@ -10,13 +10,14 @@
 //! A creation can still fail, for example because the volume is full or the session has ended. The file's close and
 //! fsync then return the error.
 
-use crate::error::FsError;
+use crate::error::{FsError, FsErrorKind};
 use crate::session::{Done, OpError, Session, while_awake};
 use crate::volume::cache_time;
 use crate::volume::observer::CacheObserver;
 use crate::volume::table::OpenInode;
 use farshore_macros::SendSync;
 use farshore_types::xattr::XATTRS_SINCE;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, MAX_NAME, NewNode, NodeKind, Op, Query, Reply, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -90,10 +91,10 @@ pub(in crate::volume) struct Creations {
     session: Arc<Session>,
     caches: Arc<CacheObserver>,
     call_timeout: Duration,
-    /// Creations without an answer, by inode number.
+    /// Creations without an answer, by inode number. All lie in one zone, because only one stream keeps an order.
     pending: Mutex<BTreeMap<Ino, Arc<Creation>>>,
     /// Locked while a new file gets its inode number and is added to `pending`.
-    numbers: tokio::sync::Mutex<Numbers>,
+    numbers: tokio::sync::Mutex<BTreeMap<ZoneId, Numbers>>,
     /// Locked while creations are passed to the session, which keeps them in order.
     sending: tokio::sync::Mutex<()>,
     /// Locked while recalled leases are on their way into the session's queue.
@@ -158,6 +159,10 @@ impl Creations {
         Arc::new(Creations { session, caches, call_timeout, pending, numbers, sending, releasing, waits })
     }
 
+    fn zone_of(&self, ino: Ino) -> ZoneId {
+        self.session.zone_of(ino.0)
+    }
+
     fn pending(&self) -> MutexGuard<'_, BTreeMap<Ino, Arc<Creation>>> {
         self.pending.locked()
     }
@@ -167,7 +172,7 @@ impl Creations {
         if name.len() > MAX_NAME {
             return None;
         }
-        self.caches.metadata.may_create_locally(parent, name, gid, cache_time(&self.session))
+        self.caches.metadata.may_create_locally(parent, name, gid, cache_time(&self.session, parent))
     }
 
     /// Creates a file that the cluster does not know of yet, and opens its inode with `enter`. Returns `None` if the
@@ -181,16 +186,18 @@ impl Creations {
     ) -> Option<LocalFile> {
         self.may_create(parent, name, gid)?;
         let mut numbers = self.numbers.lock().await;
-        let of = (self.session.generation(), self.session.connections());
+        let session = self.session.in_zone(self.zone_of(parent));
+        let (numbers, of) = (numbers.entry(session.zone()).or_default(), (session.generation(), session.connections()));
         if numbers.left == 0 || numbers.of != of {
             // Checks again before it asks for numbers, since the wait for the lock may have been long.
             self.may_create(parent, name, gid)?;
-            *numbers = self.take_numbers(of).await?;
+            *numbers = self.take_numbers(&session, of).await?;
         }
         // The lease may have been recalled meanwhile. Checks it while `pending` is locked, so that a later recall finds
         // the new file there.
         let mut pending = self.pending();
-        let group = self.may_create(parent, name, gid).filter(|_| pending.len() < CREATIONS_MAX)?;
+        let is_in_order = pending.keys().next().is_none_or(|other| self.zone_of(*other) == session.zone());
+        let group = self.may_create(parent, name, gid).filter(|_| is_in_order && pending.len() < CREATIONS_MAX)?;
         let ino = Ino(numbers.next);
         let at = self.session.now();
         let btime = self.session.knows(XATTRS_SINCE).then(|| Timestamp::from_log_time(at));
@@ -214,9 +221,9 @@ impl Creations {
     }
 
     /// Gets a new range of inode numbers. It makes the earlier numbers void, so creations that use them are sent first.
-    async fn take_numbers(self: &Arc<Self>, of: (u64, u64)) -> Option<Numbers> {
+    async fn take_numbers(self: &Arc<Self>, session: &Session, of: (u64, u64)) -> Option<Numbers> {
         self.send(Bound::Unbounded).await.ok()?;
-        match self.session.call(Op::AllocInos { count: RANGE }).await {
+        match session.call(Op::AllocInos { count: RANGE }).await {
             Ok((Reply::Inos { first, count }, _)) => Some(Numbers { next: first.0, left: count, of }),
             Ok((other, _)) => {
                 tracing::warn!("unexpected answer to a request for inode numbers: {other:?}");
@@ -232,6 +239,19 @@ impl Creations {
     /// Passes all creations to the session. Later requests of the session come after them.
     pub async fn send_all(self: &Arc<Self>) -> Result<(), OpError> {
         if self.pending().is_empty() { Ok(()) } else { self.send(Bound::Unbounded).await }
+    }
+
+    /// Makes all creations come before a later change of this inode, in whatever zone they lie.
+    pub async fn send_before(self: &Arc<Self>, ino: Ino) -> Result<(), OpError> {
+        self.send_all().await?;
+        if self.session.zone_count() == 1 {
+            return Ok(());
+        }
+        match Box::pin(self.wait_where(|creation| self.zone_of(creation.parent) != self.zone_of(ino))).await {
+            Err(error) if error.kind == FsErrorKind::Unknown => Err(OpError::Unknown),
+            // The close of each file returns the error of its creation.
+            _ => Ok(()),
+        }
     }
 
     async fn send(self: &Arc<Self>, last: Bound<Ino>) -> Result<(), OpError> {
@@ -252,7 +272,7 @@ impl Creations {
     async fn await_answer(self: Arc<Self>, creation: Arc<Creation>, answer: oneshot::Receiver<Result<Done, OpError>>) {
         let done = match answer.await.unwrap_or(Err(OpError::Closed)) {
             Ok(Done { reply: Reply::Attr(attr), index, opened }) => {
-                self.caches.metadata.end_local_create(creation.parent, &attr, index, cache_time(&self.session));
+                self.caches.metadata.end_local_create(creation.parent, &attr, index, cache_time(&self.session, attr.ino));
                 self.opened(&creation, opened).await;
                 Ok(())
             }
@@ -369,12 +389,16 @@ impl Creations {
     async fn release_leases(self: &Arc<Self>) -> Result<(), OpError> {
         let _releasing = self.releasing.lock().await;
         let generation = self.session.generation();
-        let dirs = self.caches.metadata.take_recalled(cache_time(&self.session));
+        let mut dirs = self.caches.metadata.take_recalled(cache_time(&self.session, Ino::ROOT));
+        dirs.sort_by_cached_key(|dir| self.zone_of(*dir));
         let mut sent = 0;
         let done = async {
             self.send_all().await?;
-            for dirs in dirs.chunks(RELEASE_MAX) {
-                let answer = self.session.begin(Op::ReleaseLeases { dirs: dirs.to_vec() }, (false, None), generation).await?;
+            let of_zones = dirs.chunk_by(|one, other| self.zone_of(*one) == self.zone_of(*other));
+            let batches: Vec<&[Ino]> = of_zones.flat_map(|dirs| dirs.chunks(RELEASE_MAX)).collect();
+            for dirs in batches {
+                let session = self.session.in_zone(self.zone_of(dirs[0]));
+                let answer = session.begin(Op::ReleaseLeases { dirs: dirs.to_vec() }, (false, None), generation).await?;
                 tokio::spawn(answer);
                 sent += dirs.len();
             }

@@ -23,6 +23,7 @@ impl Volume {
     ///
     /// `None` means that nothing was shared, and that the caller must copy the bytes: the volume has version 1, a slice is shared too often,
     /// old clients could not open the copy, or the source is imported, cannot be committed, keeps changing, or may have lost blocks.
+    /// Files of different zones share nothing either.
     #[boxed]
     pub async fn share_range(
         &self,
@@ -38,6 +39,7 @@ impl Volume {
         }
         // An error of the source's earlier writes is kept for their writer.
         if !self.session.knows(share(source, target, Vec::new()).since())
+            || self.zone_of(source.ino()) != self.zone_of(target.ino())
             || !commit_in_background(source.inode(), &self.session).await
         {
             return Ok(None);

@@ -7,7 +7,15 @@ impl CacheTime {
     /// A moment right after a message from the only cluster.
     pub(super) fn after_contact(index: LogIndex) -> CacheTime {
         let (silent_for, primary_silent_for) = (Duration::ZERO, Duration::ZERO);
-        CacheTime { now: Instant::now(), silent_for, primary_silent_for, is_far: false, cut_off: false, index }
+        CacheTime {
+            now: Instant::now(),
+            silent_for,
+            primary_silent_for,
+            is_far: false,
+            cut_off: false,
+            zone: Default::default(),
+            index,
+        }
     }
 }
 

@@ -55,7 +55,7 @@ pub(crate) fn without_cluster(
         reports,
         stores: of_session,
     };
-    let session = Arc::new(Session::start(config, Arc::new(Nobody), Duration::from_secs(1)));
+    let session = Arc::new(Session::start(config, &Default::default(), Arc::new(Nobody), Duration::from_secs(1)));
     (Blocks::new(stores, (disk, None), Codec::Plain, session.clone(), counters), session)
 }
 

@@ -1,4 +1,4 @@
-//! Slice ids, taken from the cluster in ranges. An id belongs to the session that it was issued to (law 17), so a new
+//! Slice ids, taken from each zone in ranges. An id belongs to the session that it was issued to (law 17), so a new
 //! session begins with a new range.
 //!
 //! An id also belongs to the current first bucket, since the session registers where its blocks are (law 12). Before the first id
@@ -8,8 +8,10 @@
 //! session, whose number is limited. So whenever this client takes a new range, it closes all ids below those that are in use.
 
 use crate::session::{OpError, Session};
-use farshore_types::{BucketId, ErrorKind, Op, Reply, SliceId};
+use farshore_types::zone::ZoneId;
+use farshore_types::{BucketId, ErrorKind, Locked, Op, Reply, SliceId};
 use futures::future::{OptionFuture, join};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::Mutex;
@@ -36,9 +38,8 @@ struct Range {
     next: u64,
     /// Exclusive.
     end: u64,
-    generation: u64,
-    /// Whether the session has registered the current first bucket.
-    is_registered: bool,
+    /// The generation and the bucket serial to which the ids belong.
+    of: (u64, u64),
     /// Ids that may still be committed, in order, and some that are not in use any more.
     issued: Vec<(u64, Weak<()>)>,
 }
@@ -55,7 +56,9 @@ impl Range {
 #[derive(Debug)]
 pub(crate) struct SliceIds {
     session: Arc<Session>,
-    range: Mutex<Range>,
+    /// The generation of the session that has registered the current first bucket. Zone 0 tells the other zones.
+    registered: Mutex<Option<u64>>,
+    ranges: std::sync::Mutex<BTreeMap<ZoneId, Arc<Mutex<Range>>>>,
     range_length: AtomicU32,
     bucket_serial: AtomicU64,
 }
@@ -64,10 +67,11 @@ impl SliceIds {
     /// `bucket_serial`: how often the first bucket has changed before.
     pub fn new(session: Arc<Session>, bucket_serial: u64) -> SliceIds {
         // The first session has registered its bucket when it opened.
-        let range = Range { generation: session.generation(), is_registered: true, ..Range::default() };
+        let registered = Some(session.generation()).into();
         SliceIds {
             session,
-            range: range.into(),
+            registered,
+            ranges: Default::default(),
             range_length: AtomicU32::new(RANGE),
             bucket_serial: AtomicU64::new(bucket_serial),
         }
@@ -88,38 +92,37 @@ impl SliceIds {
 
     /// Begins to issue ids for another bucket. `switch` gets the number of this change, and makes the bucket the first one.
     pub async fn use_bucket(&self, bucket: BucketId, switch: impl FnOnce(u64)) {
-        let mut range = self.range.lock().await;
+        let mut registered = self.registered.lock().await;
         let bucket_serial = self.bucket_serial.load(Ordering::Acquire) + 1;
         switch(bucket_serial);
         self.session.set_bucket(bucket);
         self.bucket_serial.store(bucket_serial, Ordering::Release);
-        *range = Range::default();
+        *registered = None;
     }
 
     /// Registers the current first bucket with the session, even if no id is needed.
     pub async fn register(&self) -> Result<(), OpError> {
-        self.registered(&mut *self.range.lock().await).await.map(drop)
+        self.registered().await.map(drop)
     }
 
-    /// Registers the first bucket with the present session, whose generation it returns.
-    async fn registered(&self, range: &mut Range) -> Result<u64, OpError> {
+    /// Registers the first bucket with the present session. Returns that session's generation, and the bucket's serial.
+    async fn registered(&self) -> Result<(u64, u64), OpError> {
+        let mut registered = self.registered.lock().await;
         let generation = self.session.generation();
-        if range.generation != generation {
-            *range = Range { generation, ..Range::default() };
-        }
-        if let Some(bucket) = self.session.bucket().filter(|_| !range.is_registered) {
+        if let Some(bucket) = self.session.bucket().filter(|_| *registered != Some(generation)) {
             self.session.call(Op::UseBucket { bucket }).await?;
         }
-        range.is_registered = true;
-        Ok(generation)
+        *registered = Some(generation);
+        Ok((generation, self.bucket_serial.load(Ordering::Acquire)))
     }
 
     /// Returns an id that was never used before.
-    pub async fn next(&self) -> Result<Issued, OpError> {
-        let mut range = self.range.lock().await;
+    pub async fn next(&self, zone: ZoneId) -> Result<Issued, OpError> {
+        let range = self.ranges.locked().entry(zone).or_default().clone();
+        let mut range = range.lock().await;
         for _ in 0..ATTEMPTS_MAX {
-            let generation = match self.registered(&mut range).await {
-                Ok(generation) => generation,
+            let of @ (generation, bucket_serial) = match self.registered().await {
+                Ok(of) => of,
                 Err(OpError::SessionLost) => continue,
                 // The region leaves, or its bucket was replaced. The volume's next record names the new bucket.
                 Err(OpError::Refused(kind)) => {
@@ -128,22 +131,20 @@ impl SliceIds {
                 }
                 Err(error) => return Err(error),
             };
+            if range.of != of {
+                *range = Range { of, ..Range::default() };
+            }
             if range.next < range.end {
                 let (id, in_use) = (range.next, Arc::new(()));
                 range.next += 1;
                 range.issued.push((id, Arc::downgrade(&in_use)));
-                return Ok(Issued {
-                    id: SliceId(id),
-                    generation,
-                    bucket_serial: self.bucket_serial.load(Ordering::Acquire),
-                    _in_use: in_use,
-                });
+                return Ok(Issued { id: SliceId(id), generation, bucket_serial, _in_use: in_use });
             }
-            let below = SliceId(range.lowest_in_use());
-            let close = (range.end > 0).then(|| self.session.call(Op::CloseSlices { below }));
+            let (session, below) = (self.session.in_zone(zone), SliceId(range.lowest_in_use()));
+            let close = (range.end > 0).then(|| session.call(Op::CloseSlices { below }));
             let count = self.range_length.load(Ordering::Acquire);
             // If the close fails, these ids are closed with the next range.
-            let (range_issued, _) = join(self.session.call(Op::AllocSlices { count }), OptionFuture::from(close)).await;
+            let (range_issued, _) = join(session.call(Op::AllocSlices { count }), OptionFuture::from(close)).await;
             match range_issued {
                 Ok((Reply::Slices { first, count }, _)) => (range.next, range.end) = (first.0, first.0 + u64::from(count)),
                 Ok(_) => return Err(OpError::Refused(ErrorKind::Io)),
@@ -155,10 +156,13 @@ impl SliceIds {
         Err(OpError::SessionLost)
     }
 
-    /// Discards the current range, because the cluster refuses its ids.
+    /// Discards the current ranges, because the cluster refuses their ids.
     pub async fn discard(&self) {
-        let mut range = self.range.lock().await;
-        range.next = range.end;
+        let ranges: Vec<_> = self.ranges.locked().values().cloned().collect();
+        for range in ranges {
+            let mut range = range.lock().await;
+            range.next = range.end;
+        }
     }
 }
 
@@ -170,7 +174,7 @@ mod tests {
     fn only_ids_below_those_in_use_are_closed() {
         let in_use: Vec<Arc<()>> = (0..4).map(|_| Arc::new(())).collect();
         let issued = (10..).zip(&in_use).map(|(id, in_use)| (id, Arc::downgrade(in_use))).collect();
-        let mut range = Range { next: 14, end: 20, generation: 1, is_registered: true, issued };
+        let mut range = Range { next: 14, end: 20, of: (1, 0), issued };
         assert_eq!(range.lowest_in_use(), 10);
         let mut in_use = in_use;
         in_use.remove(0);

@@ -7,9 +7,11 @@
 use super::upload::SliceUpload;
 use bytes::Bytes;
 use farshore_types::pack::MAX_PACKED_FILES;
+use farshore_types::zone::ZoneId;
 use farshore_types::{ChunkRange, Locked, Slice};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -51,7 +53,8 @@ type Place = Arc<Mutex<Option<Gathering>>>;
 
 pub(super) struct Packer {
     lanes: Arc<Semaphore>,
-    newest: Mutex<Place>,
+    /// A pack has files of one zone.
+    newest: Mutex<BTreeMap<ZoneId, Place>>,
     pub is_bulk: AtomicBool,
 }
 
@@ -63,13 +66,14 @@ impl Default for Packer {
 
 impl Packer {
     /// Adds a file's bytes to a pack of at most one block. Returns the pack when it may be uploaded, and the file's part of it.
-    pub async fn join(&self, data: &[u8], block_size: u32) -> (Arc<Pack>, ChunkRange) {
-        let (sealed, position) = self.add(data, block_size);
+    pub async fn join(&self, zone: ZoneId, data: &[u8], block_size: u32) -> (Arc<Pack>, ChunkRange) {
+        let (sealed, position) = self.add(zone, data, block_size);
         (sealed.await, ChunkRange { position, length: data.len() as u32 })
     }
 
-    fn add(&self, data: &[u8], block_size: u32) -> (Sealed, u32) {
+    fn add(&self, zone: ZoneId, data: &[u8], block_size: u32) -> (Sealed, u32) {
         let mut newest = self.newest.locked();
+        let newest = newest.entry(zone).or_default();
         let has_room =
             |pack: &&mut Gathering| pack.files < MAX_PACKED_FILES && pack.data.len() + data.len() <= block_size as usize;
         if let Some(pack) = newest.locked().as_mut().filter(has_room) {
@@ -114,16 +118,17 @@ mod tests {
     #[tokio::test]
     async fn the_files_of_a_bulk_copy_gather_although_lanes_are_free() {
         let packer = Packer { is_bulk: true.into(), ..Packer::default() };
-        let joined = futures::future::join_all(["a", "b", "c"].map(|data| packer.join(data.as_bytes(), 4))).await;
+        let joined = futures::future::join_all(["a", "b", "c"].map(|data| packer.join(ZoneId::FIRST, data.as_bytes(), 4))).await;
         assert!(joined.iter().all(|(pack, _)| pack.block == "abc"));
     }
 
     #[tokio::test]
     async fn files_gather_only_while_the_lanes_are_taken_and_up_to_a_block() {
         let packer = Packer::default();
-        let alone = [(); LANES].map(|()| packer.join(b"a", 4).now_or_never().unwrap().0);
+        let alone = [(); LANES].map(|()| packer.join(ZoneId::FIRST, b"a", 4).now_or_never().unwrap().0);
         assert!(alone.iter().all(|pack| pack.block == "a"));
-        let joined = futures::future::join_all(["bc", "de", "f"].map(|data| packer.join(data.as_bytes(), 4))).await;
+        let joined =
+            futures::future::join_all(["bc", "de", "f"].map(|data| packer.join(ZoneId::FIRST, data.as_bytes(), 4))).await;
         let parts: Vec<(&[u8], u32)> = joined.iter().map(|(pack, part)| (&pack.block[..], part.position)).collect();
         assert_eq!(parts, [(&b"bcde"[..], 0), (b"bcde", 2), (b"f", 0)]);
     }

@@ -6,9 +6,11 @@ use super::upload::SliceUpload;
 use crate::error::FsError;
 use bytes::Bytes;
 use farshore_types::BlockKey;
+use farshore_types::zone::ZoneId;
 use std::sync::Arc;
 
 pub(crate) struct SliceStream {
+    zone: ZoneId,
     uploads: Arc<Uploads>,
     upload: Arc<SliceUpload>,
     lengths: Vec<u32>,
@@ -16,8 +18,8 @@ pub(crate) struct SliceStream {
 }
 
 impl SliceStream {
-    pub fn new(uploads: Arc<Uploads>) -> SliceStream {
-        SliceStream { uploads, upload: Arc::default(), lengths: vec![], checksums: vec![] }
+    pub fn new(zone: ZoneId, uploads: Arc<Uploads>) -> SliceStream {
+        SliceStream { zone, uploads, upload: Arc::default(), lengths: vec![], checksums: vec![] }
     }
 
     /// Uploads the next block, and waits until the bucket has it. All but the last have the volume's block size.
@@ -30,7 +32,7 @@ impl SliceStream {
         for block in blocks {
             let index = self.lengths.len() as u32;
             self.lengths.push(block.len() as u32);
-            self.uploads.start(&self.upload, index, block);
+            self.uploads.start(self.zone, &self.upload, index, block);
         }
         self.checksums = self.uploads.wait(&self.upload, self.lengths.len()).await?;
         Ok(())

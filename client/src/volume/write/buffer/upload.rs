@@ -25,6 +25,7 @@ use bytes::Bytes;
 use farshore_codec::{CodecError, Encoding};
 use farshore_macros::SendSync;
 use farshore_objects::BucketError;
+use farshore_types::zone::ZoneId;
 use farshore_types::{BlockKey, CODECS_SINCE, Compression, Locked, SliceId, join_checksums};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -268,20 +269,20 @@ impl Uploads {
     }
 
     /// Starts the upload of a frozen block, unless it runs or is done.
-    pub(super) fn start(self: &Arc<Self>, upload: &Arc<SliceUpload>, index: u32, data: Bytes) {
+    pub(super) fn start(self: &Arc<Self>, zone: ZoneId, upload: &Arc<SliceUpload>, index: u32, data: Bytes) {
         let mut blocks = upload.blocks();
         while blocks.len() <= index as usize {
             blocks.push(State::Missing);
         }
         if blocks[index as usize].needs_start() {
             // The task does not keep the slice: when nobody needs the upload any more, it ends.
-            let put = tokio::spawn(self.clone().put(Arc::downgrade(upload), index, data));
+            let put = tokio::spawn(self.clone().put(zone, Arc::downgrade(upload), index, data));
             let done = put.map(|done| done.unwrap_or_else(|error| Err(UploadError::Stopped(error.to_string()))));
             blocks[index as usize] = State::Running(done.boxed().shared());
         }
     }
 
-    async fn put(self: Arc<Self>, of: Weak<SliceUpload>, index: u32, data: Bytes) -> Result<BlockRef, UploadError> {
+    async fn put(self: Arc<Self>, zone: ZoneId, of: Weak<SliceUpload>, index: u32, data: Bytes) -> Result<BlockRef, UploadError> {
         let unwanted = || UploadError::Stopped("nobody needs it any more".to_owned());
         let (mut failures, mut waits, mut acked_max) = (0, None, 0);
         loop {
@@ -290,7 +291,7 @@ impl Uploads {
             self.limiter().pace(slot.transfer());
             for _ in 0..ATTEMPTS_IN_SLOT {
                 let upload = of.upgrade().ok_or_else(unwanted)?;
-                match self.put_once(&slot, &upload, index, &data, &mut acked_max).await {
+                match self.put_once(&slot, (zone, &upload), index, &data, &mut acked_max).await {
                     Err(UploadError::Void) => return Err(UploadError::Void),
                     Err(UploadError::Bucket(error)) if failure_kind(&error) != UploadFailureKind::Wrong => {
                         self.progress.failed(error.to_string(), failure_kind(&error));
@@ -322,12 +323,12 @@ impl Uploads {
     async fn put_once(
         &self,
         slot: &Slot,
-        upload: &SliceUpload,
+        (zone, upload): (ZoneId, &SliceUpload),
         index: u32,
         data: &Bytes,
         acked_max: &mut u64,
     ) -> Result<BlockRef, UploadError> {
-        let issued = upload.issued.get_or_try_init(|| self.ids.next()).await.map_err(UploadError::Ids)?;
+        let issued = upload.issued.get_or_try_init(|| self.ids.next(zone)).await.map_err(UploadError::Ids)?;
         let (first, bucket_serial) = self.stores.first_with_serial();
         if issued.bucket_serial != bucket_serial || !self.ids.is_current(issued) {
             return Err(UploadError::Void);
@@ -383,12 +384,13 @@ impl Uploads {
     /// Waits for the uploads of all `blocks` of a slice. Starts those that were never started, or that failed before.
     pub(super) async fn finish(
         self: &Arc<Self>,
+        zone: ZoneId,
         upload: &Arc<SliceUpload>,
         blocks: &[Bytes],
     ) -> Result<(SliceId, Vec<u32>), FsError> {
         assert!(!blocks.is_empty(), "a slice has at least one byte");
         for (index, data) in blocks.iter().enumerate() {
-            self.start(upload, index as u32, data.clone());
+            self.start(zone, upload, index as u32, data.clone());
         }
         let checksums = self.wait(upload, blocks.len()).await?;
         let id = upload.id().ok_or_else(|| FsError::io("upload: no slice id"))?;
@@ -470,10 +472,10 @@ impl Uploads {
 
     /// Uploads a slice that is in no write buffer. Returns its checksums, and its id, which must be kept until the commit is
     /// answered.
-    pub async fn store(self: &Arc<Self>, blocks: &[Bytes]) -> Result<(Issued, Vec<u32>), FsError> {
+    pub async fn store(self: &Arc<Self>, zone: ZoneId, blocks: &[Bytes]) -> Result<(Issued, Vec<u32>), FsError> {
         loop {
             let upload = Arc::new(SliceUpload::default());
-            match self.finish(&upload, blocks).await {
+            match self.finish(zone, &upload, blocks).await {
                 Err(_) if self.is_void(&upload) => {}
                 Err(error) => return Err(error),
                 Ok((_, checksums)) => return Ok((upload.issued().expect("the upload has an id, since it is done"), checksums)),

@@ -210,7 +210,7 @@ impl Writer {
                 self.uploads.pressure.work.notify_one();
             }
             if !self.uploads.keeps_back() {
-                self.uploads.start(&upload, block.index, block.data);
+                self.uploads.start(self.zone(), &upload, block.index, block.data);
             }
         }
     }

@@ -56,7 +56,7 @@ async fn as_many_uploads_run_at_once_as_the_line_is_worth() {
     });
     let uploads = uploads(bucket, SLOTS);
     let slices: Vec<_> = (0..u64::from(SLOTS)).map(slice).collect();
-    slices.iter().for_each(|slice| uploads.start(slice, 0, Bytes::from_static(b"data")));
+    slices.iter().for_each(|slice| uploads.start(ZoneId::FIRST, slice, 0, Bytes::from_static(b"data")));
     finished(&uploads, &slices).await;
 }
 
@@ -83,7 +83,7 @@ async fn a_block_that_a_bucket_did_not_take_is_tried_again_before_others_ask() {
     });
     let uploads = uploads(bucket, 1);
     let slices = [1, 2, 3].map(slice);
-    slices.iter().for_each(|slice| uploads.start(slice, 0, Bytes::from_static(b"data")));
+    slices.iter().for_each(|slice| uploads.start(ZoneId::FIRST, slice, 0, Bytes::from_static(b"data")));
     finished(&uploads, &slices).await;
     assert_eq!(*asked.lock().unwrap(), [1, 1, 2, 2, 3, 3]);
 }
@@ -105,7 +105,7 @@ async fn a_block_that_nobody_needs_any_more_is_not_sent() {
     });
     let uploads = uploads(bucket, 1);
     let [first, unwanted, last] = [1, 2, 3].map(slice);
-    [&first, &unwanted, &last].iter().for_each(|slice| uploads.start(slice, 0, Bytes::from_static(b"data")));
+    [&first, &unwanted, &last].iter().for_each(|slice| uploads.start(ZoneId::FIRST, slice, 0, Bytes::from_static(b"data")));
     while asked.lock().unwrap().is_empty() {
         tokio::task::yield_now().await;
     }
@@ -145,7 +145,7 @@ async fn a_refused_block_counts_as_failing_while_others_succeed() {
     });
     let uploads = uploads(bucket, 8);
     let slices = [1, 2].map(slice);
-    slices.iter().for_each(|slice| uploads.start(slice, 0, Bytes::from_static(b"data")));
+    slices.iter().for_each(|slice| uploads.start(ZoneId::FIRST, slice, 0, Bytes::from_static(b"data")));
     finished(&uploads, &slices[1..]).await;
     assert!(uploads.failing_for().is_some());
     refuses.store(false, Ordering::Relaxed);

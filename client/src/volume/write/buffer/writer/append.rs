@@ -65,7 +65,7 @@ impl Writer {
     ) -> Result<bool, FsError> {
         let Append { serial, chunk, position, clear_set_id, is_appended, .. } = append;
         let (session, size) = (&self.uploads.session, blocks.iter().map(|block| block.len() as u32).sum());
-        let (issued, checksums) = self.uploads.store(&blocks).await?;
+        let (issued, checksums) = self.uploads.store(self.zone(), &blocks).await?;
         if !self.uploads.is_current(&issued) {
             return Ok(false);
         }

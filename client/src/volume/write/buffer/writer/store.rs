@@ -6,6 +6,7 @@ use crate::volume::write::buffer::packer::Part;
 use crate::volume::write::buffer::upload::SliceUpload;
 use bytes::Bytes;
 use farshore_types::pack::PackedWrite;
+use farshore_types::zone::ZoneId;
 use farshore_types::{AnyOp, ExtendedOp, NewSlice, Op, Slice, SliceId};
 use std::sync::Arc;
 
@@ -17,6 +18,10 @@ pub(super) struct Stored {
 }
 
 impl Writer {
+    pub(super) fn zone(&self) -> ZoneId {
+        self.uploads.session.zone_of(self.ino.0)
+    }
+
     /// `None` if an id has become void. Only a batch's first attempt may join a pack.
     pub(super) async fn store(
         &self,
@@ -29,7 +34,8 @@ impl Writer {
         if let [only] = batch
             && std::mem::take(&mut only.may_pack)
             && inode.size() == 0
-            && let (pack, range) = joined.insert(self.uploads.packer.join(&only.blocks[0], self.uploads.block_size).await)
+            && let (pack, range) =
+                joined.insert(self.uploads.packer.join(self.zone(), &only.blocks[0], self.uploads.block_size).await)
             && pack.block.len() > range.length as usize
         {
             let Some((id, checksums)) = self.upload(&pack.upload, std::slice::from_ref(&pack.block)).await? else {
@@ -53,7 +59,7 @@ impl Writer {
         self.renew(batch, |upload| !self.uploads.is_usable(upload));
         for slice in batch.iter() {
             for (index, data) in slice.blocks.iter().enumerate() {
-                self.uploads.start(&slice.upload, index as u32, data.clone());
+                self.uploads.start(self.zone(), &slice.upload, index as u32, data.clone());
             }
         }
         let (ino, mut slices) = (self.ino, Vec::with_capacity(batch.len()));
@@ -71,7 +77,7 @@ impl Writer {
     }
 
     async fn upload(&self, upload: &Arc<SliceUpload>, blocks: &[Bytes]) -> Result<Option<(SliceId, Vec<u32>)>, FsError> {
-        match self.uploads.finish(upload, blocks).await {
+        match self.uploads.finish(self.zone(), upload, blocks).await {
             Err(_) if self.uploads.is_void(upload) => Ok(None),
             finished => finished.map(Some),
         }

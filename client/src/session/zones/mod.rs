@@ -1,0 +1,176 @@
+//! Sends each request to the zone of its inode (decision 0145).
+//!
+//! A session has one id, and a stream with a driver to each zone that it has used. Each stream has its own sequences and indexes. The driver of
+//! zone 0 *leads*: it finds the cluster, and begins every session and every history (`lead`). The others follow it (`follow`).
+
+mod follow;
+pub mod histories;
+mod lead;
+mod router;
+
+pub(super) use follow::{OUTDATED, Ties};
+pub(super) use lead::{Appeal, Lead};
+pub(super) use router::{Router, Stream};
+
+use super::streams::QueryClass;
+use super::{Common, OpError, QueryOptions, Session, Shared, within};
+use farshore_types::zone::{MAX_ZONES, ZONES_SINCE, ZoneId, parse_top_name};
+use farshore_types::{AnyOp, CloneAction, ExtendedOp, Ino, LogIndex, Op, Query, QueryReply};
+use farshore_wire::{boot_us, v1};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Most junctions on one path. An inode below more has no path in messages.
+const JUNCTIONS_MAX: usize = 2048;
+
+/// The number of a volume's zones, by the list of its further ones.
+pub(super) fn count_of(further: &[v1::ZoneNodes]) -> u16 {
+    (further.len() + 1).min(MAX_ZONES.into()) as u16
+}
+
+/// The name under which a further zone's trash or snapshots appear in those of zone 0.
+pub(crate) fn shown_name(zone: ZoneId) -> String {
+    format!("zone-{zone}")
+}
+
+/// What the caches may conclude from the stream to one zone.
+pub(crate) struct ZoneContact {
+    pub zone: ZoneId,
+    pub silent_for: Duration,
+    pub cut_off: bool,
+    pub index: LogIndex,
+}
+
+impl Common {
+    fn zone_count(&self) -> u16 {
+        self.zone_count.load(Ordering::Acquire)
+    }
+
+    fn zone_of(&self, id: u64) -> ZoneId {
+        match self.zone_count() {
+            1 => ZoneId::FIRST,
+            _ if id == Ino::ROOT.0 => ZoneId::of_id(self.root.load(Ordering::Acquire)),
+            _ => ZoneId::of_id(id),
+        }
+    }
+}
+
+impl Session {
+    pub(crate) fn zone_count(&self) -> u16 {
+        self.common.zone_count()
+    }
+
+    /// Whether the client's tree may span zones. That of a confined token never does.
+    pub(crate) fn sees_zones(&self) -> bool {
+        self.zone_count() > 1 && self.common.root.load(Ordering::Acquire) == Ino::ROOT.0
+    }
+
+    /// The zone of an inode or a slice.
+    pub(crate) fn zone_of(&self, id: u64) -> ZoneId {
+        self.common.zone_of(id)
+    }
+
+    /// The same session. It sends to `zone` the requests of journals and those that name no inode, and has that zone's indexes.
+    pub(crate) fn in_zone(&self, zone: ZoneId) -> Session {
+        let (router, common, calls) = (self.router.clone(), self.common.clone(), self.calls.clone());
+        Session { zone, router, common, call_timeout: self.call_timeout, calls }
+    }
+
+    pub(crate) fn zone(&self) -> ZoneId {
+        self.zone
+    }
+
+    /// The zones to which the session has a stream.
+    pub(crate) fn used_zones(&self) -> Vec<ZoneId> {
+        self.streams().map(|stream| stream.shared.zone).collect()
+    }
+
+    pub(crate) fn contact_for(&self, ino: Ino) -> ZoneContact {
+        let (shared, now_us) = (&self.stream_of(ino.0).shared, boot_us());
+        let cut_off = shared.contact.is_cut_off(now_us) || self.first().contact.is_cut_off(now_us);
+        ZoneContact {
+            zone: shared.zone,
+            silent_for: shared.contact.silent_for(now_us),
+            cut_off,
+            index: LogIndex(shared.highest_index()),
+        }
+    }
+
+    pub(super) fn first(&self) -> &Shared {
+        &self.router.first.shared
+    }
+
+    pub(super) fn streams(&self) -> impl Iterator<Item = &Stream> {
+        (0..self.zone_count()).filter_map(|zone| self.router.opened(ZoneId(zone)))
+    }
+
+    pub(super) fn stream(&self) -> &Stream {
+        self.router.stream(self.zone)
+    }
+
+    pub(super) fn stream_of(&self, id: u64) -> &Stream {
+        self.router.stream(self.zone_of(id))
+    }
+
+    pub(super) fn stream_for(&self, op: &AnyOp) -> &Stream {
+        let ino = match op {
+            AnyOp::Extended(ExtendedOp::WritePacked(write)) => Some(write.ino),
+            AnyOp::Extended(_) | AnyOp::Basic(Op::Journal { .. }) => None,
+            AnyOp::Basic(Op::Lock { ino, .. }) => Some(*ino),
+            AnyOp::Basic(Op::CloneTree(CloneAction::Step { clone } | CloneAction::Cancel { clone })) => Some(*clone),
+            AnyOp::Basic(op) => op.subjects().next(),
+        };
+        ino.map_or_else(|| self.stream(), |ino| self.stream_of(ino.0))
+    }
+
+    pub(super) fn zone_of_query(&self, query: &Query) -> ZoneId {
+        let ino = if let Query::Close { ino } = query { Some(*ino) } else { query.subject() };
+        ino.map_or(self.zone, |ino| self.zone_of(ino.0))
+    }
+
+    /// Asks this zone, whatever inode the query names: a junction has the number of its top, and each zone has a root of its own.
+    pub(crate) async fn query_zone(&self, zone: ZoneId, query: Query) -> Result<QueryReply, OpError> {
+        let class = QueryClass::of(&query, false);
+        Ok(self.query_stream(self.router.stream(zone), query, class, QueryOptions::default()).await?.0)
+    }
+
+    /// Turns a path that a zone has reported into the volume's.
+    pub(super) async fn complete_path(&self, mut zone: ZoneId, mut path: String) -> Result<Option<String>, OpError> {
+        for _ in 0..JUNCTIONS_MAX {
+            let names = path.trim_start_matches('/');
+            let (name, rest) = names.split_at(names.find('/').unwrap_or(names.len()));
+            let is_top =
+                |(above, top): &(ZoneId, Ino)| *above != zone && above.0 < self.zone_count() && self.zone_of(top.0) == zone;
+            let Some((above, top)) = parse_top_name(name.as_bytes()).filter(is_top) else {
+                return Ok(Some(if zone.is_first() { path } else { format!("/{name}/{}{rest}", shown_name(zone)) }));
+            };
+            match self.query_zone(above, Query::PathOf { ino: top }).await {
+                Ok(QueryReply::Path(Some(junction))) => (zone, path) = (above, junction + rest),
+                Ok(_) | Err(OpError::Refused(_)) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Asks for the number of zones, with a new connection.
+    pub(crate) async fn recount_zones(&self) -> Result<u16, OpError> {
+        let mut lead = self.common.lead.subscribe();
+        self.common.lead.send_modify(|lead| lead.raise(Appeal::Recount));
+        let welcomed = async { lead.wait_for(Lead::is_settled).await.map(drop).map_err(|_| OpError::Closed) };
+        within(self.call_timeout, welcomed).await.map(|()| self.zone_count())
+    }
+
+    /// Whether a directory that was found in `parent` is a junction. An answer can show one before the news of its zone has arrived.
+    pub(crate) async fn is_junction(&self, parent: Ino, directory: Ino) -> Result<bool, OpError> {
+        let history = self.history();
+        if ZoneId::of_id(directory.0).0 >= self.zone_count()
+            && self.knows(ZONES_SINCE)
+            && self.common.single_in.load(Ordering::Acquire) != history
+            && Box::pin(self.recount_zones()).await? == 1
+        {
+            self.common.single_in.store(history, Ordering::Release);
+        }
+        Ok(self.zone_of(parent.0) != self.zone_of(directory.0))
+    }
+}

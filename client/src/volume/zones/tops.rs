@@ -1,0 +1,277 @@
+//! Makes and removes directories that lie in another zone than their parents.
+//!
+//! Each takes three steps of one session: hold the top, change the junction, and release the top. A task of its own takes them, and waits for
+//! each answer without a limit. So the release says what has really happened, also if the caller has given up. If the session ends between
+//! the steps, the top's zone settles the hold.
+
+use super::ATTEMPTS_MAX;
+use crate::error::{FsError, OpError};
+use crate::invalidation::Invalidation;
+use crate::session::{Observer, Session, while_awake};
+use crate::volume::Volume;
+use crate::volume::cache::Outcome;
+use crate::volume::names::entries::{subject_of, unexpected};
+use farshore_macros::boxed;
+use farshore_types::name::quoted;
+use farshore_types::trash::UPLOADS_NAME;
+use farshore_types::xattr::DEFAULT_ACL;
+use farshore_types::zone::{Inherited, PartOp, ZoneId, spread};
+use farshore_types::{Attr, ErrorKind, ExtendedOp, Ino, InodeFlags, NewNode, Op, Query, RenameMode, Reply, SET_GID};
+use futures::FutureExt;
+use std::sync::Arc;
+
+const ANCHORED: &str = "a tree with a quota, a token or a schedule of snapshots stays in one zone";
+
+/// The mode, the owner and the group of a new directory.
+type Ownership = (u16, u32, u32);
+
+/// The first name `STEM-NUMBER` that is spread to this one of `count` zones.
+pub(in crate::volume) fn name_for(zone: ZoneId, count: u16, stem: &str) -> String {
+    let mut names = (0..u32::MAX).map(|number| format!("{stem}-{number}"));
+    names.find(|name| spread(name.as_bytes(), count) == zone).unwrap_or_else(|| stem.to_owned())
+}
+
+/// Sends steps in the session of one generation.
+struct Steps {
+    session: Arc<Session>,
+    generation: u64,
+}
+
+impl Steps {
+    /// After an error other than `Closed`, the step has had no effect or the session has ended.
+    async fn take(&self, zone: ZoneId, step: PartOp) -> Result<Reply, OpError> {
+        let (session, effect) = (self.session.in_zone(zone), step.effective());
+        let attempt = || async {
+            let answer = session.begin(ExtendedOp::Part(step.clone()), (false, None), self.generation).await?;
+            answer.await.unwrap_or(Err(OpError::Closed))
+        };
+        let names = match step {
+            // A recall needs a name, and any will do.
+            PartOp::Spread { directory, .. } => vec![(directory, &b"-"[..])],
+            _ => effect.as_deref().map(Op::names).unwrap_or_default(),
+        };
+        Ok(session.recalling(&names, attempt).await?.reply)
+    }
+
+    /// Attaches or detaches the junction in `parent`, and releases the top.
+    async fn decide(&self, (parent, top): (Ino, Ino), step: PartOp) -> Result<Reply, OpError> {
+        let attaches = matches!(step, PartOp::Attach { .. });
+        let outcome = self.take(self.session.zone_of(parent.0), step).await;
+        if matches!(outcome, Err(OpError::Closed)) {
+            return outcome;
+        }
+        let release = PartOp::Release { top, has_junction: outcome.is_ok() == attaches };
+        // Only a queue that stays full gives this error. It empties at the latest when the session ends.
+        while let Err(OpError::Unknown) = self.take(self.session.zone_of(top.0), release.clone()).await {}
+        outcome
+    }
+
+    async fn make(self, zone: ZoneId, hold: PartOp, parent: Ino, name: Vec<u8>) -> Result<Attr, OpError> {
+        let Reply::Attr(top) = self.take(zone, hold).await? else { return Err(OpError::Refused(ErrorKind::Io)) };
+        let attach = PartOp::Attach { parent, name, top: top.ino, uid: top.uid };
+        self.decide((parent, top.ino), attach).await.map(|_| top)
+    }
+
+    async fn remove(self, top: Ino, op: Op, parent: Ino, name: Vec<u8>) -> Result<Reply, OpError> {
+        self.take(self.session.zone_of(top.0), PartOp::Seal { top, parent, name }).await?;
+        self.decide((parent, top), PartOp::Detach { top, op }).await
+    }
+}
+
+impl Volume {
+    /// Makes a directory in a zone. All that is created below it lies there too. `mode` is as in [`Volume::make`].
+    #[boxed]
+    pub async fn make_directory_in(
+        &self,
+        zone: u16,
+        parent: Ino,
+        name: &[u8],
+        mode: u16,
+        uid: u32,
+        gid: u32,
+    ) -> Result<Attr, FsError> {
+        let context = format!("make {} in zone {zone}", quoted(name));
+        self.writable(|| context.clone())?;
+        if zone >= self.zone_count() && zone >= self.recount_zones().await? {
+            return Err(FsError::refused(
+                ErrorKind::InvalidArgument,
+                format!("{context}: the volume's last zone is {}", self.zone_count() - 1),
+            ));
+        }
+        match self.place(ZoneId(zone), parent, name, (mode, uid, gid)).await {
+            Err(error) if error.is(ErrorKind::Changed) => {
+                Box::pin(self.make_unspread(ZoneId(zone), parent, name, (mode, uid, gid))).await
+            }
+            Err(error) if error.is(ErrorKind::Unsupported) => {
+                Err(FsError::refused(ErrorKind::Unsupported, format!("{context}: {ANCHORED}")))
+            }
+            made => made,
+        }
+    }
+
+    /// Makes a directory in the zone of its spreading parent, under a name that belongs there, and renames it.
+    async fn make_unspread(&self, zone: ZoneId, parent: Ino, name: &[u8], ownership: Ownership) -> Result<Attr, FsError> {
+        let draft = name_for(zone, self.zone_count(), &format!(".farshore-new-{:x}", rand::random::<u64>())).into_bytes();
+        let made = self.place(zone, parent, &draft, ownership).await?;
+        if let Err(error) = self.rename(parent, &draft, parent, name, RenameMode::NoReplace).await {
+            let _ = self.rmdir(parent, &draft).await;
+            return Err(error);
+        }
+        self.getattr(made.ino).await
+    }
+
+    /// Says whether the new subdirectories of a directory are spread over all zones, by their names.
+    #[boxed]
+    pub async fn set_spread(&self, ino: Ino, on: bool) -> Result<Attr, FsError> {
+        let context = || format!("change how {ino} spreads its subdirectories");
+        self.writable(context)?;
+        let steps = self.steps();
+        let (zone, like) = (self.session.zone_of(ino.0), Op::SetFlags { ino, flags: Default::default() });
+        let step = async move { steps.take(zone, PartOp::Spread { directory: ino, on }).await };
+        match self.change_like(&like, step, context()).await? {
+            Reply::Attr(attr) => {
+                self.cache().committed(&attr, attr.version);
+                Ok(attr)
+            }
+            other => Err(unexpected(&other, context())),
+        }
+    }
+
+    /// Whether the parent's zone would turn a new directory away. Asking first spares it a commit.
+    #[boxed]
+    pub(in crate::volume) async fn spreads_away(&self, parent: Ino, name: &[u8]) -> Result<bool, FsError> {
+        let would_leave = name != UPLOADS_NAME && spread(name, self.zone_count()).0 != self.zone_of(parent);
+        Ok(would_leave && self.getattr(parent).await?.flags.has_any(InodeFlags::SPREADS))
+    }
+
+    /// Makes a directory that its spreading parent sends to another zone.
+    #[boxed]
+    pub(in crate::volume) async fn make_spread(&self, parent: Ino, name: &[u8], ownership: Ownership) -> Result<Attr, FsError> {
+        let mut zone = spread(name, self.zone_count());
+        if zone.0 == self.zone_of(parent) {
+            zone = spread(name, self.recount_zones().await?);
+        }
+        match self.place(zone, parent, name, ownership).await {
+            // The parent lies below a quota or the like, and keeps its subdirectories.
+            Err(error) if error.is(ErrorKind::Unsupported) => {
+                self.place(self.session.zone_of(parent.0), parent, name, ownership).await
+            }
+            made => made,
+        }
+    }
+
+    async fn place(&self, zone: ZoneId, parent: Ino, name: &[u8], (mode, uid, gid): Ownership) -> Result<Attr, FsError> {
+        let node = NewNode::Directory;
+        if zone.0 == self.zone_of(parent) {
+            return Ok(self.make_node(parent, name, (node, mode, uid, gid), false).await?.attr);
+        }
+        let context = || format!("make {} in {parent}", quoted(name));
+        if self.is_confined() {
+            return Err(FsError::refused(ErrorKind::Denied, format!("{}: {ANCHORED}", context())));
+        }
+        let history = self.session.history();
+        self.wait_for_kept().await?;
+        let above = self.ask_attr(Query::GetAttr { ino: parent }, context).await?;
+        let default_acl = self.xattr(&above, DEFAULT_ACL).await?;
+        let inherited = Inherited { gid: (above.mode & SET_GID != 0).then_some(above.gid), default_acl };
+        let make_top = PartOp::MakeTop { parent, inherited, mode, uid, gid };
+        let steps = self.steps_in(history, context())?.make(zone, make_top, parent, name.to_vec());
+        self.removals.created_in(parent);
+        self.change_like(&Op::Make { parent, name: name.to_vec(), node, mode, uid, gid }, steps, context()).await
+    }
+
+    /// Carries out an `Rmdir` or a `Rename` that may remove a junction.
+    #[boxed]
+    pub(in crate::volume) async fn remove_junction(&self, op: &Op, context: String) -> Result<Reply, FsError> {
+        let ((parent, name), history) = (op.names().pop().expect("both operations have names"), self.session.history());
+        for _ in 0..ATTEMPTS_MAX {
+            let found = self.lookup_current(parent, name).await;
+            let steps = self.steps_in(history, context.clone())?;
+            let done = match found {
+                Ok(top) if !self.is_beside(parent, &top) => {
+                    match self.run(steps.remove(top.ino, op.clone(), parent, name.to_vec())).await {
+                        Ok(Reply::Removed(Attr { nlink, ctime, .. })) => Ok(Reply::Removed(Attr { nlink, ctime, ..top })),
+                        // Another client has removed this top.
+                        Err(OpError::Refused(ErrorKind::NotFound)) if self.is_removed(top.ino).await => continue,
+                        done => done,
+                    }
+                }
+                Err(error) if error.is_general() => return Err(error),
+                _ => self.call(op, false).await.map(|done| done.reply),
+            };
+            if !matches!(done, Err(OpError::Refused(ErrorKind::Changed))) {
+                return done.map_err(|error| self.error_of(op, error, context));
+            }
+        }
+        Err(FsError::refused(ErrorKind::Changed, context))
+    }
+
+    async fn is_removed(&self, ino: Ino) -> bool {
+        let top = self.ask_attr(Query::GetAttr { ino }, String::new).await;
+        top.map_or_else(|error| error.is_gone(), |top| top.nlink == 0 || top.flags.has_any(InodeFlags::TRASHED))
+    }
+
+    /// Does the part of a rename that needs another zone. It refuses to move the junction of a protected top, and takes a directory out of
+    /// another zone's trash as a top. Returns whether the rename is done by that.
+    #[boxed]
+    pub(in crate::volume) async fn rename_top(&self, op: &Op, context: String) -> Result<bool, FsError> {
+        let &Op::Rename { parent, ref name, new_parent, ref new_name, mode } = op else { return Ok(false) };
+        let (history, moved) = (self.session.history(), self.lookup(parent, name).await?);
+        let is_protected = |parent, attr: &Attr| !self.is_beside(parent, attr) && attr.flags.has_any(InodeFlags::PROTECTIONS);
+        if is_protected(parent, &moved)
+            || (mode == RenameMode::Exchange && is_protected(new_parent, &self.lookup(new_parent, new_name).await?))
+        {
+            return Err(FsError::refused(ErrorKind::Protected, context));
+        }
+        let is_plain = matches!(mode, RenameMode::Replace | RenameMode::NoReplace);
+        if !is_plain || !moved.flags.has_any(InodeFlags::TRASHED) || self.is_beside(new_parent, &moved) {
+            return Ok(false);
+        }
+        let (zone, revive) = (self.session.zone_of(moved.ino.0), PartOp::Revive { top: moved.ino, parent: new_parent });
+        let steps = self.steps_in(history, context.clone())?.make(zone, revive, new_parent, new_name.clone());
+        match self.change_like(op, steps, context.clone()).await {
+            Err(error) if error.is(ErrorKind::Unsupported) => Err(FsError::across_zones(context)),
+            done => done.map(|top| self.caches.invalidated(vec![Invalidation::Inode(top.ino)])).map(|()| true),
+        }
+    }
+
+    async fn recount_zones(&self) -> Result<u16, FsError> {
+        self.session.recount_zones().await.map_err(|error| FsError::of_op(error, "count the volume's zones"))
+    }
+
+    fn steps(&self) -> Steps {
+        Steps { session: self.session.clone(), generation: self.session.generation() }
+    }
+
+    /// Fails if the caller's inode numbers are those of a history that the client has left meanwhile (law 9).
+    fn steps_in(&self, history: u64, context: String) -> Result<Steps, FsError> {
+        let steps = self.steps();
+        if self.session.history() == history { Ok(steps) } else { Err(FsError::of_op(OpError::SessionLost, context)) }
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        steps: impl Future<Output = Result<T, OpError>> + Send + 'static,
+    ) -> Result<T, OpError> {
+        let changing = self.changing_tops.clone().read_owned().await;
+        let ended = while_awake(self.config.call_timeout, tokio::spawn(steps.inspect(|_| drop(changing)))).await;
+        ended.ok_or(OpError::Unknown)?.unwrap_or(Err(OpError::Closed))
+    }
+
+    /// Runs steps that change the same directories as `like`, after all that this client has deferred.
+    async fn change_like<T: Send + 'static>(
+        &self,
+        like: &Op,
+        steps: impl Future<Output = Result<T, OpError>> + Send + 'static,
+        context: String,
+    ) -> Result<T, FsError> {
+        let _direct = self.write_through(like.subjects().collect()).await?;
+        // The close of each file returns the error of its creation.
+        let _ = self.creations.wait_all().await;
+        let since = self.cache().begin(like);
+        let done = self.run(steps).await;
+        // No answer describes those directories, so the cache forgets them as it does after a refusal.
+        self.cache().end(like, since, Outcome::Refused, self.cache_time(subject_of(like)));
+        done.map_err(|error| FsError::of_op(error, context))
+    }
+}
