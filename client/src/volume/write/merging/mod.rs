@@ -23,6 +23,7 @@ use crate::volume::names::entries::unexpected;
 use crate::volume::read::blocks::BlockError;
 use bytes::{Bytes, BytesMut};
 use farshore_macros::boxed;
+use farshore_types::zone::ZoneId;
 use farshore_types::{ChunkRange, CrowdedChunk, ErrorKind, ExtentView, Ino, Merge, Op, Query, QueryReply, Reply, SliceId};
 use futures::{StreamExt, TryStreamExt};
 use quota::Quota;
@@ -41,44 +42,50 @@ const SALVAGE_AGAIN_AFTER: Duration = Duration::from_secs(600);
 const PARALLEL_MAX: usize = 64;
 
 /// Merges until `stop` is true or the volume is gone.
+///
+/// A session depends on each zone that it has joined, so a client works only in those that it uses anyway. After a failover any zone may
+/// need a salvage, and the client then works in all.
 pub(in crate::volume) async fn run(volume: Weak<Volume>, mut stop: watch::Receiver<bool>) {
     let (mut uploader, mut attempts, mut attempts_since) = (Uploader::default(), Attempts::default(), Instant::now());
-    let mut salvaged: Option<Instant> = None;
+    let mut failovers = None;
     loop {
-        let Some(volume) = volume.upgrade() else { return };
+        let Some(of_round) = volume.upgrade() else { return };
+        let has_failed_over = *failovers.get_or_insert(of_round.failovers()) != of_round.failovers();
+        let (mut zones, used) = (Vec::from_iter(of_round.visible_zones()), of_round.session.used_zones());
+        zones.retain(|zone| has_failed_over || of_round.session.may_lack_blocks() || used.contains(zone));
+        drop(of_round);
         if attempts_since.elapsed() >= SALVAGE_AGAIN_AFTER {
             (attempts, attempts_since) = (Attempts::default(), Instant::now());
         }
-        let round = async {
-            if salvaged.is_none_or(|last| last.elapsed() >= POLL_EVERY) {
-                if let Err(error) = volume.salvage_all(&mut uploader, &mut attempts).await
-                    && attempts.is_first_failure()
-                {
-                    tracing::warn!("a salvage has failed, and is tried again; `farshore heal` tries it at once: {error}");
-                }
-                salvaged = Some(Instant::now());
-            }
-            match volume.next_merge().await? {
-                Some(chunk) => volume.merge(chunk, uploader.get(&volume).await?).await,
-                None => match volume.session.take_leased_pack() {
-                    Some(pack) => volume.repack_one(pack, uploader.get(&volume).await?).await,
-                    None => Ok(false),
-                },
-            }
-        };
-        let merged = tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => return,
-            merged = round => merged,
-        };
-        drop(volume);
-        match merged {
-            Ok(true) => continue,
-            Ok(false) => {}
-            Err(error) => tracing::debug!("extents were not merged: {error}"),
-        }
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            _ = tokio::time::sleep(POLL_EVERY) => {}
+            () = round(&volume, zones, &mut uploader, &mut attempts) => {}
+        }
+    }
+}
+
+/// Salvages in these zones, and then lets them take turns at merging. Returns when it is time to look at all of them again.
+async fn round(volume: &Weak<Volume>, mut zones: Vec<ZoneId>, uploader: &mut Uploader, attempts: &mut Attempts) {
+    for zone in &zones {
+        let Some(volume) = volume.upgrade() else { return };
+        if let Err(error) = volume.salvage_all(*zone, uploader, attempts).await
+            && attempts.is_first_failure()
+        {
+            tracing::warn!("a salvage has failed, and is tried again; `farshore heal` tries it at once: {error}");
+        }
+    }
+    let began = Instant::now();
+    while began.elapsed() < POLL_EVERY {
+        for zone in std::mem::take(&mut zones) {
+            let Some(volume) = volume.upgrade() else { return };
+            match volume.merge_or_repack(zone, uploader).await {
+                Ok(true) => zones.push(zone),
+                Ok(false) => {}
+                Err(error) => tracing::debug!("extents were not merged: {error}"),
+            }
+        }
+        if zones.is_empty() {
+            return tokio::time::sleep(POLL_EVERY).await;
         }
     }
 }
@@ -109,28 +116,46 @@ impl Volume {
     /// Salvages now what mounts would salvage in the background. Returns the number of bytes that it has saved.
     #[boxed]
     pub async fn salvage_slices(&self) -> Result<u64, FsError> {
-        self.salvage_all(&mut Uploader::default(), &mut Attempts::default()).await
+        let (mut uploader, mut saved) = (Uploader::default(), 0);
+        for zone in self.visible_zones() {
+            saved += self.salvage_all(zone, &mut uploader, &mut Attempts::default()).await?;
+        }
+        Ok(saved)
     }
 
     /// Merges now what mounts would merge in the background, until no chunk is left or a writer comes in between. It also ends while
     /// writers keep making new work, which is then left to the mounts. Returns the number of merges.
     #[boxed]
     pub async fn merge_chunks(&self) -> Result<u64, FsError> {
-        let (mut uploader, mut merges, mut quota) = (Uploader::default(), 0, None);
-        while let Some(chunk) = self.next_merge().await? {
-            let quota = quota.get_or_insert_with(|| Quota::new(self.session.highest_index()));
-            if !quota.admits(chunk.since) || !self.merge(chunk, uploader.get(self).await?).await? {
-                break;
+        let (mut uploader, mut merges) = (Uploader::default(), 0);
+        for zone in self.visible_zones() {
+            let mut quota = None;
+            while let Some(chunk) = self.next_merge(zone).await? {
+                let quota = quota.get_or_insert_with(|| Quota::new(self.session.in_zone(zone).highest_index()));
+                if !quota.admits(chunk.since) || !self.merge(chunk, uploader.get(self).await?).await? {
+                    break;
+                }
+                merges += 1;
             }
-            merges += 1;
         }
         Ok(merges)
     }
 
-    /// Asks the cluster for a chunk to merge.
-    async fn next_merge(&self) -> Result<Option<CrowdedChunk>, FsError> {
+    /// Does the next job of a zone. Returns whether one has succeeded.
+    async fn merge_or_repack(&self, zone: ZoneId, uploader: &mut Uploader) -> Result<bool, FsError> {
+        match self.next_merge(zone).await? {
+            Some(chunk) => self.merge(chunk, uploader.get(self).await?).await,
+            None => match self.session.in_zone(zone).take_leased_pack() {
+                Some(pack) => self.repack_one(pack, uploader.get(self).await?).await,
+                None => Ok(false),
+            },
+        }
+    }
+
+    /// Asks a zone for a chunk to merge.
+    async fn next_merge(&self, zone: ZoneId) -> Result<Option<CrowdedChunk>, FsError> {
         let context = || "merge extents".to_owned();
-        match self.ask(Query::NextMerge, context).await? {
+        match self.session.query_zone(zone, Query::NextMerge).await.map_err(|error| FsError::of_op(error, context()))? {
             QueryReply::Merge(chunk) => Ok(chunk),
             other => Err(unexpected(&other, context())),
         }
@@ -160,7 +185,7 @@ impl Volume {
         let ranges = ranges.map_err(|error| FsError::io(format!("{}: {error}", context())))?;
         let Some(last) = views.get(run.end.saturating_sub(1)) else { return Ok(false) };
         let (first, last) = (views[run.start].order, last.order);
-        let mut stream = SliceStream::new(uploads);
+        let mut stream = SliceStream::new(self.session.zone_of(ino.0), uploads);
         for block in blocks(&ranges, self.record.block_size) {
             match self.visible(&views[..run.end], &block).await {
                 Ok(data) => stream.push(data).await?,

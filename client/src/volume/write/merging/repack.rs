@@ -34,11 +34,12 @@ impl Volume {
     /// Commits the live bytes of a pack as a new one. Returns false if the pack has changed meanwhile.
     pub(super) async fn replace_pack(&self, from: SparsePack, live: Bytes, uploads: Arc<Uploads>) -> Result<bool, FsError> {
         let (context, generation) = (format!("repack slice {}", from.pack.id), self.session.generation());
-        let (size, mut stream) = (live.len() as u32, SliceStream::new(uploads.clone()));
+        let session = self.session.in_zone(self.session.zone_of(from.pack.id.0));
+        let (size, mut stream) = (live.len() as u32, SliceStream::new(session.zone(), uploads.clone()));
         stream.push(live).await?;
         let (issued, checksums) = stream.finish().expect("the slice has a block");
         let op = ExtendedOp::Repack(Repack { from, to: Slice { id: issued.id, size, checksums } });
-        let call = async { self.session.begin(op, (false, None), generation).await?.await.unwrap_or(Err(OpError::Closed)) };
+        let call = async { session.begin(op, (false, None), generation).await?.await.unwrap_or(Err(OpError::Closed)) };
         let Err(error) = while_awake(self.config.call_timeout, call).await.unwrap_or(Err(OpError::Unknown)) else {
             return Ok(true);
         };

@@ -12,6 +12,7 @@ use crate::volume::read::blocks::Access;
 use crate::volume::write::buffer::SliceStream;
 use bytes::BytesMut;
 use farshore_types::pack::SparsePack;
+use farshore_types::zone::ZoneId;
 use farshore_types::{
     ChunkRange, EndangeredSlice, Ino, Op, Query, QueryReply, Salvage, Slice, Span, join_checksums, visible_spans,
 };
@@ -45,8 +46,13 @@ impl Attempts {
 }
 
 impl Volume {
-    /// Salvages all endangered slices that were not tried in vain before. Returns the number of bytes that it has saved.
-    pub(super) async fn salvage_all(&self, uploader: &mut Uploader, attempts: &mut Attempts) -> Result<u64, FsError> {
+    /// Salvages a zone's endangered slices that were not tried in vain before. Returns the number of bytes that it has saved.
+    pub(super) async fn salvage_all(
+        &self,
+        zone: ZoneId,
+        uploader: &mut Uploader,
+        attempts: &mut Attempts,
+    ) -> Result<u64, FsError> {
         let context = || "look for slices to salvage".to_owned();
         let (mut from, mut saved) = (None, 0);
         // An older volume keeps no sources.
@@ -54,7 +60,12 @@ impl Volume {
             return Ok(0);
         }
         loop {
-            let (slices, next) = match self.ask(Query::Endangered { from }, context).await? {
+            let (slices, next) = match self
+                .session
+                .query_zone(zone, Query::Endangered { from })
+                .await
+                .map_err(|error| FsError::of_op(error, context()))?
+            {
                 QueryReply::Endangered { slices, next } => (slices, next),
                 other => return Err(unexpected(&other, context())),
             };
@@ -132,7 +143,7 @@ impl Volume {
             return Ok(0);
         }
         ranges.truncate(RANGES_MAX);
-        let mut stream = SliceStream::new(uploader.get(self).await?);
+        let mut stream = SliceStream::new(self.session.zone_of(ino.0), uploader.get(self).await?);
         for block in super::blocks(&ranges, self.record.block_size) {
             let mut data = BytesMut::new();
             block.iter().for_each(|range| data.extend_from_slice(&content[range.position as usize..range.end() as usize]));
