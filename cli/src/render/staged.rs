@@ -23,7 +23,7 @@ pub fn staged(reports: &[StagedView]) -> String {
     for report in reports {
         for path in &report.conflicts {
             let (id, path) = (short(report), shown(path));
-            if path.ends_with(&format!("/conflict-{id}")) {
+            if path.contains(&format!("/conflict-{id}")) {
                 text.push_str(&format!("{id}  conflict directory {path}: {NOT_REPLAYED}\n"));
             } else {
                 text.push_str(&format!("{id}  conflict copy {path}: the file was changed or removed meanwhile\n"));

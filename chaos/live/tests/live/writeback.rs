@@ -7,10 +7,10 @@ use farshore_live::{Mount, MountSpec, World, WorldOptions, fuse, process, wait_f
 use farshore_types::topology::bucket_process;
 use std::process::Command;
 
-const KEEPING: &[&str] = &["--writeback", "--no-bgjob"];
+pub const KEEPING: &[&str] = &["--writeback", "--no-bgjob"];
 
 /// Runs a script in a mount's root, and returns what it prints.
-fn shell(mount: &Mount, script: &str) -> String {
+pub fn shell(mount: &Mount, script: &str) -> String {
     let mut command = Command::new("sh");
     let output = process::run(command.args(["-ec", &format!("cd \"$0\"; {script}")]).arg(mount.path()), SOON);
     assert!(output.status.success(), "{script}: {}", output.stderr);

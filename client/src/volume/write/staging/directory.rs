@@ -7,6 +7,7 @@
 //! | `lock3` | the same file, once the directory has records of version 3; earlier programs take no directory without `lock` |
 //! | `keyring` | of an encrypted volume, as JSON, so that an export needs no cluster; the other files are then `sealed` |
 //! | `top` | if the token is for a subdirectory, the number of that directory in decimal |
+//! | `zone` | if it is a journal of another zone than 0, the number of that zone in decimal |
 //! | `INO.file` | a [`FileRecord`]; it is there before the file's slices |
 //! | `INO-SERIAL.slice` | a [`SliceRecord`] and the slice's bytes |
 //! | `*.damaged` | a slice that could not be read back |
@@ -16,6 +17,7 @@ use super::{Key, sealed};
 use bytes::Bytes;
 use farshore_codec::{KeyFile, VolumeKey};
 use farshore_disk::write_durably;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, Uuid};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -27,6 +29,7 @@ const LOCK: &str = "lock";
 const LOCK_OF_VERSION_3: &str = "lock3";
 const KEYRING: &str = "keyring";
 const TOP: &str = "top";
+const ZONE: &str = "zone";
 /// Only the client's user may read what programs wrote.
 const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
@@ -74,6 +77,24 @@ impl Directory {
         fs::rename(&aside, &path)?;
         path.ancestors().take(NEW_LEVELS).try_for_each(farshore_disk::sync_directory)?;
         Ok(Directory { path, id, key, _lock: lock })
+    }
+
+    /// Records the zone of a new journal, before the cluster hears of the journal.
+    pub fn in_zone(self, zone: ZoneId) -> io::Result<Directory> {
+        if !zone.is_first() {
+            self.require_version_3()?;
+            write_durably(&self.path.join(ZONE), zone.to_string().as_bytes(), FILE_MODE)?;
+        }
+        Ok(self)
+    }
+
+    pub fn zone(&self) -> io::Result<ZoneId> {
+        match fs::read_to_string(self.path.join(ZONE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ZoneId::FIRST),
+            text => {
+                text?.trim().parse().map(ZoneId).map_err(|_| io::Error::other("its file `zone` must have the number of a zone"))
+            }
+        }
     }
 
     /// Takes over the directories below `root` whose clients have ended. A client whose `top` is a subdirectory leaves those of other

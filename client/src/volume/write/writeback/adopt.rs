@@ -15,6 +15,7 @@ use crate::volume::write::buffer::Uploads;
 use crate::volume::write::staging::{Directory, Segments, journals_root};
 use crate::volume::{Recovered, Volume};
 use farshore_macros::{SendSync, boxed};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Change, Ino, JOURNALS_SINCE, JournalAction, KeptBack, Locked, Op, Reply, Uuid};
 use farshore_wire::boot_us;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -35,6 +36,7 @@ const CLOSED_MAX: usize = 32;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Closed {
     pub id: Uuid,
+    pub zone: ZoneId,
     pub claim: u64,
     pub failovers: u32,
 }
@@ -121,13 +123,14 @@ impl Journals {
     }
 
     /// Removes a journal and its leases from the cluster. Without `adopt` that is refused if the journal has another claim.
-    async fn close(&self, journal: Uuid, claim: u64, adopt: bool) -> Result<(), OpError> {
+    async fn close(&self, zone: ZoneId, journal: Uuid, claim: u64, adopt: bool) -> Result<(), OpError> {
+        let session = self.session_in(zone);
         loop {
             // A `Close` by a session that does not own the journal would do nothing.
             let generation = self.session.generation();
             let action = JournalAction::Open { claim, adopt, directory: String::new() };
-            self.session.call(Op::Journal { journal, action }).await?;
-            let (reply, _) = self.session.call(Op::Journal { journal, action: JournalAction::Close }).await?;
+            session.call(Op::Journal { journal, action }).await?;
+            let (reply, _) = session.call(Op::Journal { journal, action: JournalAction::Close }).await?;
             if reply == Reply::Done && generation == self.session.generation() {
                 return Ok(());
             }
@@ -140,7 +143,7 @@ impl Journals {
         let failovers = self.session.failovers();
         let doubtful: Vec<Closed> = self.closed.locked().iter().filter(|it| it.failovers != failovers).copied().collect();
         for journal in doubtful {
-            if !matches!(self.close(journal.id, journal.claim, false).await, Ok(()) | Err(OpError::Refused(_))) {
+            if !matches!(self.close(journal.zone, journal.id, journal.claim, false).await, Ok(()) | Err(OpError::Refused(_))) {
                 return;
             }
             self.closed.locked().iter_mut().filter(|it| **it == journal).for_each(|it| it.failovers = failovers);
@@ -149,14 +152,17 @@ impl Journals {
 
     /// Commits or saves the records of a journal, and adds the outcome to `all`. If this gives up waiting, the work goes on.
     async fn adopt(self: &Arc<Self>, directory: Directory, all: &mut Recovered) -> Result<(), FsError> {
-        let (place, block_size) = ((directory.id, directory.path.clone()), self.block_size);
+        let block_size = self.block_size;
         let context = format!("adopt the journal {}", directory.path.display());
         let read = blocking(move || {
+            let place = (directory.id, directory.path.clone(), directory.zone()?);
             let (segments, found) = Segments::read(directory, block_size)?;
             let damaged = segments.damaged()?;
-            Ok((!segments.has_only_damage()?).then_some((segments, found, damaged)))
+            Ok((!segments.has_only_damage()?).then_some((place, segments, found, damaged)))
         });
-        let Some((segments, found, mut damaged)) = read.await.map_err(|error| FsError::io(format!("{context}: {error}")))? else {
+        let Some((place, segments, found, mut damaged)) =
+            read.await.map_err(|error| FsError::io(format!("{context}: {error}")))?
+        else {
             return Ok(());
         };
         let (mut records, mut stored) = (Vec::new(), BTreeMap::new());
@@ -301,7 +307,10 @@ impl Volume {
     /// conflict directory.
     #[boxed]
     pub async fn dismiss_journal(&self, journal: Uuid) -> Result<(), FsError> {
-        let closed = self.journals.close(journal, rand::random(), true).await;
-        closed.map_err(|error| FsError::of_op(error, format!("dismiss the journal {journal}")))
+        for zone in self.visible_zones() {
+            let closed = self.journals.close(zone, journal, rand::random(), true).await;
+            closed.map_err(|error| FsError::of_op(error, format!("dismiss the journal {journal}")))?;
+        }
+        Ok(())
     }
 }

@@ -53,7 +53,7 @@ impl Journal {
             let descends = removed.is_some() && self.state().is_being_emptied(directory);
             while let Some(attr) = stack.pop() {
                 let is_directory = attr.kind == NodeKind::Directory;
-                if !self.state().may_guess(&attr) || (is_directory && !descends) {
+                if !self.covers(attr.ino) || !self.state().may_guess(&attr) || (is_directory && !descends) {
                     continue;
                 }
                 if is_directory {
@@ -74,7 +74,7 @@ impl Journal {
 
     async fn parent_of(&self, ino: Ino) -> Option<Ino> {
         let (reply, _) = self.journals.session.query_for_guess(Query::Parent { ino }).await.ok()?;
-        if let QueryReply::Parent(parent) = reply { Some(parent) } else { None }
+        if let QueryReply::Parent(parent) = reply { self.covers(parent).then_some(parent) } else { None }
     }
 
     /// One page of a directory, and whether more follow. Unlike [`Journal::page`], it recalls no lease of another client.

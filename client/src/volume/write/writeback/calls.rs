@@ -69,8 +69,13 @@ impl Volume {
 
     /// As [`Volume::commit_kept`], for an operation that only must not overtake the changes, and that no conflict concerns.
     pub(in crate::volume) async fn wait_for_kept(&self) -> Result<(), FsError> {
-        let Some(writeback) = self.writeback() else { return Ok(()) };
-        writeback.direct(Vec::new()).await.map(drop)
+        self.write_through(Vec::new()).await.map(drop)
+    }
+
+    /// Prepares a change of these inodes that is never kept back. The caller keeps the result until the change is answered.
+    pub(in crate::volume) async fn write_through(&self, inos: Vec<Ino>) -> Result<Option<Direct>, FsError> {
+        let Some(writeback) = self.writeback() else { return Ok(None) };
+        writeback.direct(inos).await.map(Some)
     }
 
     /// As [`Volume::commit_kept`], but gives up when commits stall.

@@ -151,7 +151,7 @@ impl Journal {
             self.journals.uploads.progress.moved();
         }
         if opened.is_ok() {
-            self.journals.remember(Closed { id: self.id, claim: self.claim, failovers });
+            self.journals.remember(Closed { id: self.id, zone: self.zone, claim: self.claim, failovers });
         }
         Ok(self.exclusively(false, move |_, segments| if has_disk { segments.discard() } else { Ok(()) }).await?)
     }
@@ -210,7 +210,7 @@ impl Journal {
     async fn send(&self, steps: Vec<Prepared>, generation: u64, answers: &mut Answers) -> Result<(), Stop> {
         let split = |Prepared { sequences, op, at, issued }| ((op, Some(at)), (*sequences.end(), issued));
         let (requests, sent): (Vec<_>, Vec<_>) = steps.into_iter().map(split).unzip();
-        for ((last, issued), answer) in sent.into_iter().zip(self.journals.session.begin_together(requests, generation).await?) {
+        for ((last, issued), answer) in sent.into_iter().zip(self.session().begin_together(requests, generation).await?) {
             answers.push_back(Box::pin(async move {
                 // The slice ids stay open until the answer.
                 let _issued = issued;

@@ -9,6 +9,7 @@ use crate::session::streams::Consistency;
 use crate::volume::write::staging::{Directory, Segments, Stored};
 use bytes::Bytes;
 use farshore_macros::SendSync;
+use farshore_types::zone::ZoneId;
 use farshore_types::{JournalAction, KEPT_TRUNCATIONS_SINCE, Locked, LogTime, MAX_STAGED_TEXT, Op, Reply, Uuid};
 use farshore_wire::boot_us;
 use std::collections::BTreeMap;
@@ -49,6 +50,7 @@ pub(super) struct Conflict {
 pub(super) struct Journal {
     pub id: Uuid,
     pub path: PathBuf,
+    pub zone: ZoneId,
     pub journals: Arc<Journals>,
     /// Tells this process from other owners of the journal.
     pub claim: u64,
@@ -88,7 +90,7 @@ impl Journal {
     /// `stored` has the place of the data of each write in `state`.
     pub fn new(
         journals: &Arc<Journals>,
-        (id, path): (Uuid, PathBuf),
+        (id, path, zone): (Uuid, PathBuf, ZoneId),
         segments: Segments,
         (state, stored): (WriteBackState, BTreeMap<u64, Stored>),
     ) -> Arc<Journal> {
@@ -97,6 +99,7 @@ impl Journal {
         Arc::new(Journal {
             id,
             path,
+            zone,
             journals: journals.clone(),
             claim: rand::random(),
             generation: journals.session.generation(),
@@ -119,12 +122,17 @@ impl Journal {
     }
 
     /// Makes a new journal below `root`: first its directory, so that whatever the cluster has of it can be found and ended.
-    pub async fn begin(journals: &Arc<Journals>, root: PathBuf, options: WriteBackOptions) -> Result<Arc<Journal>, FsError> {
+    pub async fn begin(
+        journals: &Arc<Journals>,
+        root: PathBuf,
+        zone: ZoneId,
+        options: WriteBackOptions,
+    ) -> Result<Arc<Journal>, FsError> {
         let (id, shown) = (Uuid(rand::random()), root.display().to_string());
         let (key, top) = (journals.uploads.disk_key()?, journals.session.grant().root);
-        let directory = blocking(move || Directory::create(&root, id, key, top)).await;
+        let directory = blocking(move || Directory::create(&root, id, key, top)?.in_zone(zone)).await;
         let directory = directory.map_err(|error| FsError::io(format!("make a directory in {shown}: {error}")))?;
-        let (place, mut state) = ((id, directory.path.clone()), WriteBackState::new(options, boot_us()));
+        let (place, mut state) = ((id, directory.path.clone(), zone), WriteBackState::new(options, boot_us()));
         if journals.session.knows(KEPT_TRUNCATIONS_SINCE) {
             state.keep_truncations();
         }
@@ -184,7 +192,7 @@ impl Journal {
 
     /// Ends the journal if its leases may be out of force (law 11).
     pub fn check_session(&self) {
-        let session = &self.journals.session;
+        let session = self.session();
         if (session.generation(), session.failovers()) != (self.generation, self.failovers) || session.is_cut_off() {
             self.change(WriteBackState::end);
         }
@@ -192,7 +200,7 @@ impl Journal {
 
     /// Whether reads must not wait for a lease to go back, because the primary is silent and the client has [`Consistency::Region`].
     pub fn reads_on(&self) -> bool {
-        let session = &self.journals.session;
+        let session = self.session();
         session.silent_for() >= READS_ON_AFTER
             && session.failovers() == self.failovers
             && matches!(session.reading(), Some((Consistency::Region, _)))
@@ -200,7 +208,7 @@ impl Journal {
 
     /// Sends a request about this journal in the session of this generation, and waits for its answer however long it takes.
     pub async fn call(&self, action: JournalAction, generation: u64) -> Result<Reply, OpError> {
-        let answer = self.journals.session.begin(Op::Journal { journal: self.id, action }, (false, None), generation).await?;
+        let answer = self.session().begin(Op::Journal { journal: self.id, action }, (false, None), generation).await?;
         Ok(answer.await.unwrap_or(Err(OpError::Closed))?.reply)
     }
 
@@ -242,6 +250,7 @@ impl Journal {
         let at = at.unwrap_or_else(|| self.journals.session.now());
         let state = self.state();
         let change = match state.plan(op, at) {
+            Plan::Keep(change) if self.may_move_junctions(&state, &change) => return Ok(Attempt::Planned(Plan::Direct)),
             Plan::Keep(change) => change,
             other => return Ok(Attempt::Planned(other)),
         };

@@ -6,7 +6,7 @@
 //!
 //! `calls` has the places at which the volume's operations meet the journal. `journal` is one journal, `uploads` and `drain` commit its
 //! records, `upkeep` has its other tasks, `ahead` guesses its next leases, and `rescue` makes its conflict directory. `adopt`
-//! finishes the journals that other processes have left.
+//! finishes the journals that other processes have left. `zones` moves the journal between zones.
 
 mod adopt;
 mod ahead;
@@ -19,6 +19,7 @@ mod through;
 mod unapplied;
 mod upkeep;
 mod uploads;
+mod zones;
 
 pub(in crate::volume) use adopt::{Journals, adopt_all, adopt_later};
 pub(in crate::volume) use calls::Way;
@@ -29,6 +30,7 @@ use crate::invalidation::Invalidation;
 use crate::session::{Session, while_awake};
 use bytes::Bytes;
 use farshore_macros::SendSync;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, Ino, KEPT_TRUNCATIONS_SINCE, Locked, LogTime, NodeKind, Op, Outcome};
 use farshore_wire::boot_us;
 use journal::{Attempt, Conflict, Journal};
@@ -72,6 +74,7 @@ pub(in crate::volume) struct WriteBack {
     /// Locked before a journal's state, if both are.
     barred: Mutex<Barred>,
     explanations: Explanations,
+    series: Mutex<zones::Series>,
 }
 
 /// An operation that goes directly to the cluster. Its inodes get no lease while this exists.
@@ -92,8 +95,8 @@ impl Drop for Direct {
 
 impl WriteBack {
     fn new(journals: Arc<Journals>, root: PathBuf, options: WriteBackOptions) -> WriteBack {
-        let (current, conflict, beginning, barred, explanations) = Default::default();
-        WriteBack { journals, root, options, current, conflict, beginning, barred, explanations }
+        let (current, conflict, beginning, barred, explanations, series) = Default::default();
+        WriteBack { journals, root, options, current, conflict, beginning, barred, explanations, series }
     }
 
     fn current(&self) -> Option<Arc<Journal>> {
@@ -108,10 +111,12 @@ impl WriteBack {
         (at, blocks): (Option<LogTime>, Vec<Bytes>),
         flushing: Option<Ino>,
     ) -> Result<Option<Outcome>, FsError> {
+        let Some(zone) = self.enter_zone(op).await else { return Ok(None) };
         let mut has_freed = false;
         for _ in 0..PLANS_MAX {
             let journal = self.current();
             let attempt = match &journal {
+                Some(journal) if journal.zone != zone => return Ok(None),
                 Some(journal) => {
                     journal.wait(self.journals.call_timeout, |state| state.may_plan(op, boot_us())).await?;
                     journal.append(op.clone(), at, blocks.clone()).await
@@ -121,7 +126,7 @@ impl WriteBack {
             let goes_on = match (attempt, journal) {
                 (Attempt::Kept(reply), _) => return Ok(Some(Ok(reply))),
                 (Attempt::Planned(Plan::Refuse(kind)), _) => return Ok(Some(Err(kind))),
-                (Attempt::Planned(Plan::Lease(ino)), _) => {
+                (Attempt::Planned(Plan::Lease(ino)), _) if self.journals.session.zone_of(ino.0) == zone => {
                     self.in_task(self.clone().lease(op.clone(), ino, flushing == Some(ino))).await
                 }
                 (Attempt::Planned(Plan::Numbers), Some(journal)) => {
@@ -158,7 +163,7 @@ impl WriteBack {
         if self.is_avoided(ino) {
             return false;
         }
-        let Some(journal) = self.begun().await else {
+        let Some(journal) = self.begun(self.journals.session.zone_of(ino.0)).await else {
             self.avoid(ino, AVOID_FOR);
             return false;
         };
@@ -187,7 +192,7 @@ impl WriteBack {
     fn ask(&self, journal: &Journal, ino: Ino, is_flushing: bool) -> bool {
         let may_ask = {
             let barred = self.barred.locked();
-            !barred.direct.contains_key(&ino) && journal.state().ask(ino, boot_us())
+            journal.covers(ino) && !barred.direct.contains_key(&ino) && journal.state().ask(ino, boot_us())
         };
         // A commit of an open file may be under way, unless the caller holds the file's flush lock.
         if may_ask && !is_flushing && self.journals.is_open(ino) {
@@ -201,13 +206,13 @@ impl WriteBack {
         self.barred.locked().avoided.get(&ino).is_some_and(|until| Instant::now() < *until)
     }
 
-    /// The present journal. Begins one if there is none.
-    async fn begun(&self) -> Option<Arc<Journal>> {
+    /// The present journal. Begins one in this zone if there is none.
+    async fn begun(&self, zone: ZoneId) -> Option<Arc<Journal>> {
         let _beginning = self.beginning.lock().await;
         if let Some(journal) = self.current() {
             return Some(journal);
         }
-        match Journal::begin(&self.journals, self.root.clone(), self.options).await {
+        match Journal::begin(&self.journals, self.root.clone(), zone, self.options).await {
             Ok(journal) => {
                 *self.current.locked() = Arc::downgrade(&journal);
                 if self.check_conflicts().is_ok() {

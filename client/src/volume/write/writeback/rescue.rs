@@ -12,9 +12,10 @@ use crate::invalidation::Invalidation;
 use crate::session::{Observer, OpError};
 use crate::volume::write::buffer::SliceStream;
 use crate::volume::write::staging::Segments;
+use crate::volume::zones::name_for;
 use bytes::Bytes;
 use farshore_types::{
-    CHUNK_SIZE, Change, ErrorKind, Ino, Locked, MAX_NAME, NewNode, NewSlice, Op, Query, QueryReply, Reply, StagedData,
+    CHUNK_SIZE, Change, ErrorKind, Ino, InodeFlags, Locked, MAX_NAME, NewNode, NewSlice, Op, Query, QueryReply, Reply, StagedData,
 };
 use farshore_wire::boot_us;
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,12 +118,22 @@ impl Journal {
         self.journals.caches.invalidated(vec![Invalidation::Reset]);
     }
 
+    /// A root that spreads its subdirectories gets a name that stays in its zone, so that one request makes the directory.
+    async fn conflict_name(&self) -> Result<String, Stop> {
+        let (session, name) = (&self.journals.session, format!("conflict-{}", &self.id.to_string()[..8]));
+        let spreads = |reply| matches!(reply, QueryReply::Attr(root) if root.flags.has_any(InodeFlags::SPREADS));
+        if session.zone_count() == 1 || !spreads(session.query(Query::GetAttr { ino: Ino::ROOT }).await?) {
+            return Ok(name);
+        }
+        Ok(name_for(session.zone_of(Ino::ROOT.0), session.zone_count(), &name))
+    }
+
     /// Returns the path of the conflict directory.
     async fn save(&self, records: &[Record]) -> Result<String, Stop> {
         let user = crate::user::process_owner();
         let (directories, files): (Vec<Saved>, Vec<Saved>) =
             saved_of(records, user).into_iter().partition(|saved| saved.node == NewNode::Directory);
-        let name = format!("conflict-{}", &self.id.to_string()[..8]);
+        let name = self.conflict_name().await?;
         let direct = self.journals.leave_root(self.id).await?;
         let top = self.make((Ino::ROOT, name.clone().into_bytes()), NewNode::Directory, PRIVATE_DIRECTORY, user).await?;
         drop(direct);
@@ -164,7 +175,7 @@ impl Journal {
         let ino = self.make(place, saved.node.clone(), saved.mode, saved.owner).await?;
         let mut unreadable = Vec::new();
         for record in &saved.writes {
-            match self.upload(record).await {
+            match self.upload(session.zone_of(ino.0), record).await {
                 Ok((slices, _issued)) => self.commit_saved(ino, slices).await?,
                 // The damaged segment stays on the disk.
                 Err(Stop::Conflict(_)) => unreadable.push(record.sequence),
@@ -184,7 +195,7 @@ impl Journal {
         // An earlier attempt may have written a longer list.
         session.call(Op::Truncate { ino, size: 0 }).await?;
         for (chunk, part) in (0..).zip(list.chunks(CHUNK_SIZE as usize)) {
-            let mut stream = SliceStream::new(self.journals.uploads.clone());
+            let mut stream = SliceStream::new(session.zone_of(ino.0), self.journals.uploads.clone());
             stream.push_all(part.chunks(block_size).map(|block| list.slice_ref(block)).collect()).await?;
             let (issued, checksums) = stream.finish().expect("the slice has a block");
             self.commit_saved(ino, vec![NewSlice { chunk, position: 0, id: issued.id, size: part.len() as u32, checksums }])

@@ -30,7 +30,7 @@ impl Journal {
         let needed = AnyOp::from(Op::Journal { journal: self.id, action: JournalAction::Lease { ino } });
         let ahead = guesses.iter().map(|ino| ExtendedOp::LeaseAhead { journal: self.id, ino: *ino }.into());
         let requests = std::iter::once(needed).chain(ahead).map(|op| (op, None)).collect();
-        let mut answers = self.journals.session.begin_together(requests, self.generation).await.unwrap_or_default().into_iter();
+        let mut answers = self.session().begin_together(requests, self.generation).await.unwrap_or_default().into_iter();
         let (own, journal) = (answers.next(), self.clone());
         if !guesses.is_empty() {
             tokio::spawn(async move {

@@ -7,6 +7,7 @@ use super::rules::{Record, Step};
 use crate::volume::write::buffer::{Issued, SliceStream};
 use crate::volume::write::staging::Stored;
 use bytes::Bytes;
+use farshore_types::zone::ZoneId;
 use farshore_types::{AnyOp, Change, ChunkRange, Locked, LogTime, NewSlice, Slice};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -56,7 +57,7 @@ impl Journal {
         {
             return Ok(Prepared { sequences, op: step.into_op(self.id, Some((pack, part))), at, issued: vec![issued] });
         }
-        let (uploaded, issued) = self.upload(&step.record).await?;
+        let (uploaded, issued) = self.upload(self.zone, &step.record).await?;
         if let Change::Write { slices, .. } = &mut step.record.change {
             // A write must never pass for a truncation.
             if uploaded.len() != slices.len() {
@@ -82,25 +83,25 @@ impl Journal {
             Ok(vec![data.into()])
         });
         let Ok(block) = read.await else { return Ok(None) };
-        let mut stream = SliceStream::new(self.journals.uploads.clone());
+        let mut stream = SliceStream::new(self.zone, self.journals.uploads.clone());
         stream.push_all(block).await?;
         Ok(stream.finish().map(|(issued, checksums)| (Slice { id: issued.id, size, checksums }, issued)))
     }
 
-    /// Uploads the data of a record. Returns its slices under their ids, which must be kept until the commit is answered.
-    pub async fn upload(&self, record: &Record) -> Result<(Vec<NewSlice>, Vec<Issued>), Stop> {
+    /// Uploads a record's data for a zone. Returns its slices under their ids, which must be kept until the commit is answered.
+    pub async fn upload(&self, zone: ZoneId, record: &Record) -> Result<(Vec<NewSlice>, Vec<Issued>), Stop> {
         let Some(stored) = self.stored.locked().get(&record.sequence).cloned() else { return Ok(Default::default()) };
         let mut uploads = Vec::new();
         for (slice, stored) in stored.slices(record) {
-            uploads.push(self.upload_slice(slice.clone(), stored));
+            uploads.push(self.upload_slice(zone, slice.clone(), stored));
         }
         Ok(futures::future::try_join_all(uploads).await?.into_iter().unzip())
     }
 
-    async fn upload_slice(&self, slice: NewSlice, stored: Stored) -> Result<(NewSlice, Issued), Stop> {
+    async fn upload_slice(&self, zone: ZoneId, slice: NewSlice, stored: Stored) -> Result<(NewSlice, Issued), Stop> {
         let (block_size, count) = (self.journals.block_size, slice.checksums.len());
         let at_once = (READ_BYTES_MAX / block_size).max(1);
-        let mut stream = SliceStream::new(self.journals.uploads.clone());
+        let mut stream = SliceStream::new(zone, self.journals.uploads.clone());
         // The slice keeps its share to the end. If each part queued anew, the oldest commit would wait for the data of all later steps.
         let bytes = (at_once * block_size).min(slice.size).min(UPLOAD_BYTES_MAX);
         let _memory = self.journals.upload_memory.acquire_many(bytes).await;

@@ -38,6 +38,8 @@ fn change(tree: &Tree, op: &Op, at: LogTime, number: Option<Ino>) -> Result<Chan
                 require((1..=MAX_SYMLINK).contains(&target.len()) && !target.contains(&0))?;
             }
             require_free(tree, parent, &name)?;
+            // The new directory may belong to another zone.
+            require(node != NewNode::Directory || !held(tree, parent)?.attr.flags.has_any(InodeFlags::SPREADS))?;
             Change::Make { parent, name, node, mode, uid, gid, ino: number.ok_or(Plan::Numbers)? }
         }
         Op::Unlink { parent, name } => {
