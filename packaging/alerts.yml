@@ -153,9 +153,9 @@ groups:
           runbook: runbooks/node-lost.md
       - alert: FarshoreQuorumThin
         expr: |
-          count by (volume, region) (count by (volume, region, node) (farshore_node_role_info{role!~"learner|no-member|down"}))
-          <= floor(count by (volume, region) (count by (volume, region, node) (farshore_node_role_info{role!~"learner|no-member"})) / 2) + 1
-          and on (volume, region) farshore_node_role_info{role="down"}
+          count by (volume, region, set) (count by (volume, region, set, node) (farshore_node_role_info{role!~"learner|no-member|down"}))
+          <= floor(count by (volume, region, set) (count by (volume, region, set, node) (farshore_node_role_info{role!~"learner|no-member"})) / 2) + 1
+          and on (volume, region, set) farshore_node_role_info{role="down"}
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -249,7 +249,7 @@ groups:
           summary: "The console's {{ $labels.what }} does not work."
           runbook: docs/operating/MONITORING.md
       - alert: FarshoreBackupIsOld
-        expr: time() - max by (volume, region) (farshore_backup_last_success_timestamp_seconds) > 900
+        expr: time() - max by (volume, zone, region) (farshore_backup_last_success_timestamp_seconds) > 900
         labels: { severity: ticket }
         annotations:
           summary: "The backup in the bucket of {{ $labels.region }} is a quarter of an hour behind."

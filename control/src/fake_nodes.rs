@@ -24,9 +24,10 @@ struct Node {
 #[tonic::async_trait]
 impl Admin for Node {
     async fn call(&self, request: Request<AdminRequest>) -> Result<Response<AdminReply>, Status> {
-        let answer = match serde_json::from_slice(&request.get_ref().call).unwrap() {
-            AdminCall::Health => AdminAnswer::Health(self.health.clone()),
-            call => {
+        let answer = match serde_json::from_slice(&request.get_ref().call) {
+            Err(_) => AdminAnswer::Failed { message: farshore_wire::admin_client::UNKNOWN_CALL.to_owned() },
+            Ok(AdminCall::Health) => AdminAnswer::Health(self.health.clone()),
+            Ok(call) => {
                 self.calls.lock().unwrap().push((self.health.region.clone(), call));
                 AdminAnswer::Done
             }

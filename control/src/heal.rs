@@ -3,6 +3,7 @@
 
 use crate::connect::{self, ClientOptions};
 use crate::deployment::secrets;
+use crate::observe::zones::sum::add_full_sync;
 use crate::observe::{Observer, halt};
 use crate::progress::{Task, Unit};
 use crate::replication::check_unpaused;
@@ -11,10 +12,11 @@ use crate::{Context, Deployment, Error};
 use farshore_client::{ClientConfig, Worker, WorkerError, WorkerOptions};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::view::{FullSyncView, RegionFigures, ReplicationView};
-use futures::future::join_all;
+use futures::future::{join_all, try_join, try_join_all};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -93,7 +95,7 @@ impl Heal {
         let mut syncs = vec![];
         for region in deployment.topology.regions() {
             if !skipped.contains(&region.name) {
-                syncs.push(FullSync::new(deployment, observer, region).within_timeout(dry_run));
+                syncs.push(sync_zones(deployment, observer, region, dry_run));
             }
         }
         let (mut regions, mut errors) = (vec![], vec![]);
@@ -172,20 +174,41 @@ async fn upkeep(context: &Context, config: ClientConfig) -> Result<(), Error> {
     Ok(())
 }
 
-/// The full sync of one region.
+/// Syncs a region in all zones at once, and adds up their reports.
+#[boxed]
+async fn sync_zones(
+    deployment: &Deployment,
+    observer: &Observer,
+    region: &RegionSpec,
+    dry_run: bool,
+) -> Result<FullSyncView, Error> {
+    let first = FullSync::new(deployment, observer, region, deployment.zone());
+    let further = async {
+        let zones = first.patiently(|| async { observer.further_zones(observer.keeper(region).await?.0).await }).await?;
+        let sync = |zone| async move { FullSync::new(deployment, observer, region, zone).within_timeout(dry_run).await };
+        try_join_all(zones.into_iter().map(sync)).await
+    };
+    let (mut all, further) = try_join(first.within_timeout(dry_run), further).await?;
+    further.into_iter().for_each(|report| add_full_sync(&mut all, report));
+    Ok(all)
+}
+
+/// The full sync of one region in one zone.
 struct FullSync<'a> {
     deployment: &'a Deployment,
     observer: &'a Observer,
     region: &'a RegionSpec,
+    zone: ZoneId,
     progress: Task,
 }
 
 impl<'a> FullSync<'a> {
-    fn new(deployment: &'a Deployment, observer: &'a Observer, region: &'a RegionSpec) -> FullSync<'a> {
-        FullSync { deployment, observer, region, progress: deployment.context.task(&region.name, Unit::Steps, None) }
+    fn new(deployment: &'a Deployment, observer: &'a Observer, region: &'a RegionSpec, zone: ZoneId) -> FullSync<'a> {
+        let title = if zone.is_first() { region.name.clone() } else { format!("{}, zone {zone}", region.name) };
+        FullSync { deployment, observer, region, zone, progress: deployment.context.task(title, Unit::Steps, None) }
     }
 
-    async fn within_timeout(self, dry_run: bool) -> Result<FullSyncView, Error> {
+    async fn within_timeout(&self, dry_run: bool) -> Result<FullSyncView, Error> {
         let context = &self.deployment.context;
         let wait = context.wait(format!("the full sync of {}", self.region.name), context.limit(Duration::MAX)).quiet();
         wait.attempt(self.run(dry_run)).await.unwrap_or_else(|_| {
@@ -205,7 +228,10 @@ impl<'a> FullSync<'a> {
             if now.running || now.runs > before.runs {
                 return Ok(());
             }
-            self.observer.ask_keeper(self.region, |region| AdminCall::FullSyncStart { dry_run, region }).await.map(|_| ())
+            self.observer
+                .ask_keeper_in(self.zone, self.region, |region| AdminCall::FullSyncStart { dry_run, region })
+                .await
+                .map(|_| ())
         })
         .await?;
         // A dry run is not counted in `runs`, so it is over when no full sync runs any more.
@@ -265,14 +291,18 @@ impl<'a> FullSync<'a> {
     }
 
     async fn view(&self) -> Result<FullSyncView, AdminError> {
-        match self.observer.ask_keeper(self.region, |region| AdminCall::FullSyncStatus { region }).await? {
+        match self.observer.ask_keeper_in(self.zone, self.region, |region| AdminCall::FullSyncStatus { region }).await? {
             AdminAnswer::FullSync(view) => Ok(view),
             other => Err(unexpected(&self.region.name, &other)),
         }
     }
 
     async fn replication(&self) -> Result<ReplicationView, AdminError> {
-        match self.observer.ask_keeper(self.region, |region| AdminCall::ReplicationStatus { limit: 0, region }).await? {
+        match self
+            .observer
+            .ask_keeper_in(self.zone, self.region, |region| AdminCall::ReplicationStatus { limit: 0, region })
+            .await?
+        {
             AdminAnswer::Replication(view) => Ok(view),
             other => Err(unexpected(&self.region.name, &other)),
         }

@@ -1,12 +1,17 @@
 //! Steers the copies of blocks into the regions' buckets: pauses, limits, retries and write-offs.
 
+use crate::observe::Observer;
 use crate::text::bytes;
 use crate::{Context, Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
+use farshore_types::topology::RegionSpec;
 use farshore_types::topology::units;
+use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::view::RegionFigures;
+use futures::future::join_all;
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -91,6 +96,37 @@ impl Steering {
         }
     }
 
+    /// Makes the change in each zone that it concerns, also if one of them fails. Returns the number of blocks, if they count any.
+    #[boxed]
+    async fn send(&self, observer: &Observer, region: &RegionSpec) -> Result<Option<u64>, AdminError> {
+        let (keeper, name) = observer.keeper(region).await?;
+        let (mut zones, mut steering) = (observer.zones(keeper).await?, self.clone());
+        if let Steering::WriteOff { path, .. } = &mut steering {
+            let (zone, within) = observer.locate(keeper, zones.len(), path).await?;
+            (zones, *path) = (vec![zone], within);
+        }
+        let (mut asked, mut blocks) = (vec![], None);
+        for &zone in &zones {
+            let call = steering.share(zone, zones.len() as u64).call(name.clone());
+            asked.push(observer.ask_keeper_in(zone, keeper, move |_| call.clone()));
+        }
+        for answer in join_all(asked).await {
+            if let AdminAnswer::Count { count } = answer? {
+                *blocks.get_or_insert(0) += count;
+            }
+        }
+        Ok(blocks)
+    }
+
+    /// The change for one of `count` zones. Each hands out its copies alone, so a limit is divided among them.
+    fn share(&self, zone: ZoneId, count: u64) -> Steering {
+        let mut share = self.clone();
+        if let Steering::Limit { bytes_per_second: Some(rate @ 1..), .. } = &mut share {
+            *rate = (*rate / count + u64::from(u64::from(zone.0) < *rate % count)).max(1);
+        }
+        share
+    }
+
     /// What has happened to a region or its blocks if the change has succeeded.
     fn participle(&self) -> String {
         match self {
@@ -143,8 +179,8 @@ impl Deployment {
         let part = self.for_volume(volume)?;
         let (regions, observer, mut outcomes) = (part.regions(target)?, self.observer(volume)?, vec![]);
         for region in regions {
-            let answer = observer.ask_keeper(region, |region| steering.call(region)).await;
-            let blocks = if let Ok(AdminAnswer::Count { count }) = answer { Some(count) } else { None };
+            let answer = steering.send(&observer, region).await;
+            let blocks = answer.as_ref().ok().copied().flatten();
             let error = answer.err().map(|error| error.to_string());
             outcomes.push(Steered {
                 region: region.name.clone(),

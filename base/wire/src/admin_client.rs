@@ -9,7 +9,9 @@ use crate::host_call::HostMessage;
 use crate::tls::Identity;
 use crate::{header, v1};
 use farshore_macros::boxed;
+use farshore_types::zone::ZoneId;
 use futures::stream::{FuturesUnordered, StreamExt};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a call follows `NotLeader` before it gives up.
@@ -84,13 +86,13 @@ pub struct AdminClient {
     volume: String,
     group: u64,
     deadline: Duration,
-    dialer: Dialer,
+    dialer: Arc<Dialer>,
 }
 
 impl AdminClient {
     /// `deadline` bounds each call to one node.
     pub fn new(identity: Identity, volume: impl Into<String>, deadline: Duration) -> AdminClient {
-        AdminClient { volume: volume.into(), group: 0, deadline, dialer: Dialer::of_operator(identity, deadline) }
+        AdminClient { volume: volume.into(), group: 0, deadline, dialer: Arc::new(Dialer::of_operator(identity, deadline)) }
     }
 
     pub fn identity(&self) -> &Identity {
@@ -102,6 +104,12 @@ impl AdminClient {
         AdminClient { group, ..self }
     }
 
+    /// A client for a zone of the same volume, which uses the same connections.
+    #[doc(hidden)]
+    pub fn for_zone(&self, zone: ZoneId) -> AdminClient {
+        AdminClient { volume: zone.group_name(ZoneId::of_group(&self.volume).0), dialer: self.dialer.clone(), ..*self }
+    }
+
     /// Makes one call to one node.
     #[boxed]
     pub async fn call(&self, address: &str, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
@@ -109,8 +117,9 @@ impl AdminClient {
         successful(address, &answer)
     }
 
+    #[doc(hidden)]
     #[boxed]
-    async fn call_extended(&self, address: &str, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
+    pub async fn call_extended(&self, address: &str, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
         let answer = self.exchange(address, body_of(call)).await?;
         serde_json::from_slice(&answer).or_else(|_| Err(unexpected(address, &successful(address, &answer)?)))
     }

@@ -223,7 +223,7 @@ async fn status(args: &Args, observer: &Observer, limit: u32) -> Done {
 async fn failing(args: &Args, observer: &Observer, limit: u32) -> Done {
     let (mut all, mut exit) = (BTreeMap::new(), EXIT_DONE);
     for region in args.targets(observer) {
-        match observer.ask_keeper(region, |region| AdminCall::ReplicationFailing { limit, region }).await {
+        match observer.ask_keepers(region, |region| AdminCall::ReplicationFailing { limit, region }).await {
             Ok(AdminAnswer::Blocks { blocks, more }) if args.json => {
                 drop(all.insert(&region.name, json!({ "blocks": blocks, "more": more })))
             }

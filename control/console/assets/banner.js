@@ -70,7 +70,8 @@ function actionsFor(region, { concern }, regions) {
 const runbookOfNotice = ({ name }, notices) => notices.find(it => it.startsWith(`${name} does not serve`))?.match(/runbooks\/\S+\.md/)?.[0];
 
 function factOfConcern(region, it, regions, notices) {
-  const advice = ADVICE[it.concern] ?? {}, kind = kindOf(region, it);
+  const inZone = it.text.match(/^has no leader in zone \d+/);
+  const advice = { ...ADVICE[it.concern], ...inZone && { says: inZone[0] } }, kind = kindOf(region, it);
   const [, text, named] = it.text.match(/^(.*?)(?:(?:: |; if it is lost, )see (\S+\.md))?$/s);
   // A text that begins with a verb has the region as its subject.
   const cause = advice.repeats ? sentence(text.slice(text.indexOf(": ") + 2))

@@ -25,7 +25,7 @@ use farshore_control::{Error, Location, io_failed};
 use farshore_types::Locked;
 use farshore_types::name::text;
 use farshore_types::topology::{RegionSpec, Topology};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::AdminCall;
 use farshore_wire::parts::STOPPED_SECONDS;
 use farshore_wire::tls::Identity;
 use farshore_wire::wall_us;
@@ -294,7 +294,7 @@ async fn region(State(console): Shared, Query(asked): Query<QueryParams>) -> Ans
         (&if region.nodes.is_empty() { console.observed_cluster()? } else { region.clone() }, &poller.observer);
     let _turn = console.asking.acquire().await;
     let failing = AdminCall::ReplicationFailing { limit: BLOCKS_MAX, region: Some(region.name.clone()) };
-    let (view, failing) = tokio::join!(observer.replication_of(region, keeper, 1), observer.ask(keeper, &failing));
+    let (view, failing) = tokio::join!(observer.replication_of(region, keeper, 1), observer.ask_zones(keeper, &failing));
     Ok(Json(json!({ "replication": view, "failing": failing.map_err(unavailable)? })))
 }
 
@@ -326,12 +326,12 @@ async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answe
     let names: Option<Vec<Vec<u8>>> = asked.path.split('/').map(|name| hex::decode(name).ok()).collect();
     let names = names.ok_or((StatusCode::BAD_REQUEST, "write each name of the path in hexadecimal digits".to_owned()))?;
     let _turn = console.asking.acquire().await;
-    let call = AdminCall::Tree { path: names.join(&b'/') };
-    let AdminAnswer::Tree(tree) =
-        console.poller().observer.ask(&console.observed_cluster()?, &call).await.map_err(unavailable)?
-    else {
-        return Err(unavailable("the node is of another version"));
-    };
+    let tree = console
+        .poller()
+        .observer
+        .tree(&console.observed_cluster()?, &names.join(&b'/'))
+        .await
+        .map_err(|error| unavailable(error.what))?;
     let entries = tree.entries.iter().map(|entry| {
         let (name, directory) = (text(&entry.name), entry.is_directory.then(|| hex::encode(&entry.name)));
         let is_text = str::from_utf8(&entry.name).is_ok();

@@ -4,9 +4,11 @@ use super::running::Running;
 use crate::deployment::Deployment;
 use crate::error::Error;
 use crate::handover::Clusters;
+use crate::observe::Observer;
 use crate::progress::{Task, Unit};
 use crate::text::{bytes, seconds};
 use crate::wait::Expired;
+use farshore_types::topology::RegionSpec;
 use farshore_types::{counted, counted_with};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::view::RegionFigures;
@@ -31,9 +33,9 @@ pub async fn wait(
     let (mut filled, wait) = (vec![], context.wait("the copies", context.limit(within)).quiet());
     for region in deployment.topology.regions() {
         let has_former = |running: &Running| running.volume.region(&region.name).is_some_and(|record| !record.former.is_empty());
-        let poll = async || observer.ask_keeper(region, |region| AdminCall::ReplicationStatus { limit: 0, region }).await;
+        let poll = async || observer.ask_keepers(region, |region| AdminCall::ReplicationStatus { limit: 0, region }).await;
         let is_new = match poll().await {
-            Ok(AdminAnswer::Replication(view)) => view.figures.recoverable.is_none(),
+            Ok(AdminAnswer::Replication(view)) => view.figures.recoverable.or(view.figures.recoverable_us).is_none(),
             Ok(_) => false,
             // A new mirror refuses the query until it has applied the entry with which it joined.
             Err(error) => !error.is_transient(),
@@ -46,9 +48,10 @@ pub async fn wait(
             let what = format!("{} has no copy of all data yet: {why}", region.name);
             Error::timed_out(what, "the copies go on; `farshore apply --wait` waits longer")
         };
+        let mut goals = vec![];
         loop {
             let why = match wait.attempt(poll()).await.map_err(unfinished)? {
-                Ok(AdminAnswer::Replication(view)) if view.figures.recoverable < now => {
+                Ok(AdminAnswer::Replication(view)) if !has_reached(&observer, region, &view.figures, now, &mut goals).await => {
                     clusters.check_pause(&region.name, &view.figures, wait.left())?;
                     how_far(&view.figures)
                 }
@@ -66,6 +69,18 @@ pub async fn wait(
         filled.push(region.name.clone());
     }
     Ok(filled)
+}
+
+/// Whether a region has the data up to an index of the volume, or up to the `goals` of its zones while they share no watermark.
+async fn has_reached(
+    observer: &Observer,
+    region: &RegionSpec,
+    figures: &RegionFigures,
+    index: Option<u64>,
+    goals: &mut Vec<u64>,
+) -> bool {
+    let has_only_time = region.nodes.is_empty() && figures.recoverable.is_none() && figures.recoverable_us.is_some();
+    if has_only_time { observer.has_copied(region, goals).await.unwrap_or(false) } else { figures.recoverable >= index }
 }
 
 /// Asks the primary to remove a region until it does. It waits for the other regions to have the blocks that only this one has.

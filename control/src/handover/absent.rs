@@ -8,7 +8,7 @@ use crate::text::{bytes, known};
 use farshore_macros::boxed;
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
-use farshore_types::{BlockKey, Ino, LogIndex, VolumeRecord, counted, name};
+use farshore_types::{BlockKey, Epoch, Ino, LogIndex, VolumeRecord, counted, name};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::handover::{HandoverCall, LackingBlock, LackingCursor};
@@ -32,15 +32,27 @@ pub struct Gaps {
     pub ranges: Vec<ByteRange>,
 }
 
-/// The files with blocks that were added up to the entry `through` (inclusive), and are neither in the region's bucket nor `elsewhere`.
+/// The files with blocks that were added `before` an epoch or else at any time, and are neither in the region's bucket nor `elsewhere`.
 /// Returns `None` instead of an error if the cluster cannot list them, because the command has done its main work by then.
 pub async fn list(
     clusters: &Clusters,
     region: &RegionSpec,
-    through: LogIndex,
+    before: Option<&Epoch>,
     elsewhere: Option<&Buckets<'_>>,
 ) -> Option<Vec<Gaps>> {
-    blocks(clusters, region, through, elsewhere).await.map(by_file)
+    let start = |epoch: Option<&Epoch>| epoch.map_or(LogIndex(u64::MAX), |epoch| epoch.start);
+    let mut all = blocks(clusters, region, start(before), elsewhere).await?;
+    for zone in or_remark(clusters, clusters.further_zones(region).await)? {
+        let lineage = or_remark(clusters, zone.standing(region).await.map_err(|error| error.what))?.lineage;
+        // A zone may have skipped the epoch.
+        let own = before.and_then(|before| lineage.0.iter().find(|epoch| epoch.rank() >= before.rank()));
+        all.extend(blocks(&zone, region, start(own), elsewhere).await?);
+    }
+    Some(by_file(all))
+}
+
+fn or_remark<T>(clusters: &Clusters, found: Result<T, impl std::fmt::Display>) -> Option<T> {
+    found.inspect_err(|error| clusters.remark(&format!("it is not known which files lack blocks: {error}"))).ok()
 }
 
 impl Deployment {
@@ -50,7 +62,7 @@ impl Deployment {
         let Ok(clusters) = Clusters::of(self, None) else { return };
         let Ok(observer) = self.observer(None) else { return };
         let Ok(primary) = observer.primary().await else { return };
-        let mut files = list(&clusters, primary, LogIndex(u64::MAX), Some(&Buckets::new(self, record))).await.unwrap_or_default();
+        let mut files = list(&clusters, primary, None, Some(&Buckets::new(self, record))).await.unwrap_or_default();
         files.retain(|file| file.path.as_ref().is_some_and(|file| name::is_at_or_below(file.as_bytes(), path.as_bytes())));
         if let Some(first) = files.first().and_then(|file| file.path.as_deref()) {
             clusters.remark(&format!(
@@ -61,15 +73,21 @@ impl Deployment {
     }
 }
 
-/// Like [`list`], but returns the blocks.
+/// Like [`list`], but returns the blocks that one zone has added up to its entry `through` (inclusive).
 pub async fn blocks(
     clusters: &Clusters,
     region: &RegionSpec,
     through: LogIndex,
     elsewhere: Option<&Buckets<'_>>,
 ) -> Option<Vec<LackingBlock>> {
-    let found = Box::pin(search(clusters, region, through, elsewhere)).await;
-    found.inspect_err(|error| clusters.remark(&format!("it is not known which files lack blocks: {error}"))).ok()
+    let mut found = or_remark(clusters, Box::pin(search(clusters, region, through, elsewhere)).await)?;
+    let mut names = clusters.observer.path_names(region);
+    for block in &mut found {
+        if let Some(path) = &mut block.path {
+            *path = names.of(clusters.deployment.zone(), path).await;
+        }
+    }
+    Some(found)
 }
 
 async fn search(

@@ -3,11 +3,12 @@
 use super::survey::{RegionStatus, Survey};
 use super::{bounded, remark};
 use crate::error::IS_IT_UP;
-use crate::observe::member_addresses;
+use crate::observe::{Observer, member_addresses};
 use crate::progress::{Task, Unit};
 use crate::replication::check_unpaused;
 use crate::{Deployment, Error};
 use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Lineage, Locked};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
@@ -18,8 +19,8 @@ use futures::future::{join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -36,9 +37,11 @@ pub struct Clusters {
     pub deployment: Deployment,
     pub volume: String,
     client: AdminClient,
+    /// Makes the calls that go to all zones.
+    pub(super) observer: Arc<Observer>,
     /// The address at which each region's leader has answered last.
     leaders: Mutex<BTreeMap<String, String>>,
-    has_named_pause: AtomicBool,
+    has_named_pause: Arc<AtomicBool>,
 }
 
 /// A mount of the volume. It follows a new primary by itself.
@@ -61,9 +64,29 @@ impl Clusters {
         if volume.is_none() && deployment.topology.volumes().len() > 1 {
             return Err(Error::invalid("the deployment has several volumes", "name one; a failover also takes --all"));
         }
-        let deployment = deployment.for_volume(volume)?;
+        let deployment = deployment.for_volume(volume)?.for_zone(ZoneId::FIRST)?;
         let (volume, client) = (deployment.volume(None)?.name.clone(), deployment.admin(CALL_DEADLINE)?);
-        Ok(Clusters { deployment, volume, client, leaders: Mutex::default(), has_named_pause: false.into() })
+        let observer = Arc::new(deployment.observer(None)?);
+        Ok(Clusters { deployment, volume, client, observer, leaders: Mutex::default(), has_named_pause: Arc::default() })
+    }
+
+    /// The groups of another zone in the same clusters.
+    pub(super) fn in_zone(&self, zone: ZoneId) -> Clusters {
+        let mut deployment = self.deployment.clone();
+        deployment.zone = zone;
+        Clusters {
+            deployment,
+            volume: self.volume.clone(),
+            client: self.client.for_zone(zone),
+            observer: self.observer.clone(),
+            leaders: Mutex::default(),
+            has_named_pause: self.has_named_pause.clone(),
+        }
+    }
+
+    /// The nodes of a region that run this zone.
+    fn nodes<'a>(&'a self, region: &'a RegionSpec) -> &'a RegionSpec {
+        self.observer.nodes_of(self.deployment.zone(), region)
     }
 
     pub fn remark(&self, line: &str) {
@@ -77,7 +100,7 @@ impl Clusters {
 
     /// Refuses to wait for a region that lacks blocks, if a pause keeps them away for longer than the time that is `left`.
     pub async fn check_unpaused(&self, region: &RegionSpec, left: Duration) -> Result<(), Error> {
-        match self.ask(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await {
+        match self.ask_zones(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await {
             Ok(AdminAnswer::Replication(view)) => self.check_pause(&region.name, &view.figures, left),
             _ => Ok(()),
         }
@@ -116,6 +139,7 @@ impl Clusters {
     /// Polls all nodes of a region for their standing, until the leader answers. Changes nothing, except that the nodes learn the lineage
     /// in `announce` if one is given.
     pub async fn poll_region(&self, region: &RegionSpec, announce: Option<&Lineage>, patience: Duration) -> RegionStatus {
+        let region = self.nodes(region);
         let call = &step(HandoverCall::Standing { heard: announce.cloned() });
         let ask = |address: String, pause: Duration| async move {
             sleep(pause).await;
@@ -140,6 +164,7 @@ impl Clusters {
                 Ok(AdminAnswer::Standing(standing)) => {
                     if standing.leader.is_some() {
                         self.leaders.locked().insert(region.name.clone(), address.clone());
+                        self.observer.note_leader(self.deployment.zone(), region, address.clone());
                     }
                     let both = status.standing.take().into_iter().chain([*standing]);
                     status.standing = both.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied));
@@ -213,7 +238,7 @@ impl Clusters {
             Some(address) => address,
             None => {
                 let detail = self.poll_region(region, None, USUAL).await.silence();
-                known().ok_or_else(|| AdminError::NoLeader { asked: member_addresses(region).join(", "), detail })?
+                known().ok_or_else(|| AdminError::NoLeader { asked: member_addresses(self.nodes(region)).join(", "), detail })?
             }
         };
         let answer = Box::pin(self.client.call(&address, call)).await;
@@ -230,13 +255,13 @@ impl Clusters {
         call: &ExtendedCall,
         within: Duration,
     ) -> Result<ExtendedAnswer, AdminError> {
-        let nodes = member_addresses(region);
+        let nodes = member_addresses(self.nodes(region));
         self.wait_for_cluster(region, within).retry(|| Box::pin(self.client.call_leader_extended(&nodes, call))).await
     }
 
-    fn wait_for_cluster(&self, region: &RegionSpec, within: Duration) -> crate::wait::Wait {
+    pub(super) fn wait_for_cluster(&self, region: &RegionSpec, within: Duration) -> crate::wait::Wait {
         let context = &self.deployment.context;
-        context.wait(format!("the cluster of {}", region.name), context.at_most(within))
+        context.wait(self.title(region), context.at_most(within))
     }
 
     /// Repeats a call while it may still succeed, also at the next leader. `--timeout` may shorten `within`.

@@ -20,7 +20,7 @@ impl Copier {
         if self.running.is_some() {
             return;
         }
-        let answer = clusters.ask(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await;
+        let answer = clusters.ask_zones(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await;
         let Ok(AdminAnswer::Replication(view)) = answer else { return };
         let has_work = view.figures.blocks_behind + view.figures.blocks_damaged > 0 || view.figures.recoverable.is_none();
         if view.figures.workers == 0 && has_work {

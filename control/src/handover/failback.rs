@@ -13,6 +13,7 @@ use crate::text::bytes;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Lineage, LogIndex, counted};
 use farshore_wire::handover::{HandoverCall, Standing};
 use serde::Serialize;
@@ -115,6 +116,16 @@ fn has_caught_up(now: &Standing, newest: &Lineage, goal: LogIndex) -> bool {
     now.copied_through.is_some_and(|index| newest.reach(index, &now.lineage) >= goal)
 }
 
+/// One zone of the region that comes back.
+struct Returning {
+    clusters: Clusters,
+    /// Its standing before it has rejoined.
+    before: Standing,
+    /// The primary's lineage and last entry in that zone at the same time.
+    newest: Lineage,
+    goal: LogIndex,
+}
+
 struct Run<'a> {
     options: &'a FailbackOptions,
     clusters: &'a Clusters,
@@ -185,16 +196,28 @@ impl Run<'_> {
     /// Makes the region a mirror whose bucket has every block up to the entry `goal`. `before` is its standing when the command began.
     async fn rejoin(&self, before: &Standing, goal: LogIndex, copier: &mut Copier, report: &mut Failback) -> Result<(), Error> {
         let (to, primary) = (&self.options.to, self.survey.primary());
+        let first = self.clusters.in_zone(ZoneId::FIRST);
+        let mut zones = vec![Returning { clusters: first, before: before.clone(), newest: self.survey.newest.clone(), goal }];
+        let source = self.clusters.region(&primary)?;
+        for clusters in self.clusters.further_zones(source).await? {
+            let (before, ahead) = (clusters.standing(self.to).await?, clusters.standing(source).await?);
+            zones.push(Returning { clusters, before, newest: ahead.lineage, goal: ahead.applied });
+        }
         let inspection = Inspection::begin(self.clusters, self.to).await?;
         self.clusters.ask_with_retry(self.to, &step(HandoverCall::Rejoin), NEEDED).await?;
         let Failback { common_index, entries_undone, .. } = *report;
         self.done(&format!("{to} follows {primary} from entry {common_index}; entries undone: {entries_undone}"));
-        self.catch_up(goal, copier).await?;
+        for zone in &zones {
+            self.catch_up(zone, copier).await?;
+        }
         self.clusters.deployment.context.next_step();
         report.blocks_repaired = inspection.repair(self.options.timeout, copier).await?;
-        let after = self.catch_up(goal, copier).await?;
-        let moved = after.copied_bytes_total.saturating_sub(before.copied_bytes_total);
-        let mut diverged = before.bytes_behind + after.owed_bytes_total.saturating_sub(before.owed_bytes_total);
+        let (mut moved, mut diverged) = (0, 0);
+        for zone in &zones {
+            let (before, after) = (&zone.before, self.catch_up(zone, copier).await?);
+            moved += after.copied_bytes_total.saturating_sub(before.copied_bytes_total);
+            diverged += before.bytes_behind + after.owed_bytes_total.saturating_sub(before.owed_bytes_total);
+        }
         if report.blocks_repaired > 0 {
             self.done(&format!("blocks that the bucket of {to} had lost, and has again: {}", report.blocks_repaired));
             // Damaged blocks are never counted as owed.
@@ -208,19 +231,29 @@ impl Run<'_> {
     /// Announces the newest epoch to the region, and waits until the region has recorded its tail.
     async fn fence(&self) -> Result<Standing, Error> {
         self.options.outputs.check()?;
-        let (to, newest) = (&self.options.to, &self.survey.newest);
+        let fenced = self.fence_zone(self.clusters, &self.survey.newest).await?;
+        let primary = self.clusters.region(&self.survey.primary())?;
+        self.clusters.wait_for_start(primary, &self.survey.newest).await?;
+        for zone in self.clusters.further_zones(self.to).await? {
+            self.fence_zone(&zone, &zone.standing(primary).await?.lineage).await?;
+        }
+        Ok(fenced)
+    }
+
+    async fn fence_zone(&self, zone: &Clusters, newest: &Lineage) -> Result<Standing, Error> {
+        let to = &self.options.to;
         let _progress = self.clusters.spinner(&format!("{to} records what it loses"));
-        let recorded = self.clusters.watch(self.to, Some(newest), self.options.timeout, |now| has_recorded(now, newest)).await;
+        let recorded = zone.watch(self.to, Some(newest), self.options.timeout, |now| has_recorded(now, newest)).await;
         let fix = "nothing is undone; see `farshore status`, and repeat the command";
         recorded.ok_or_else(|| Error::timed_out(format!("{to} has not recorded what it loses yet"), fix))
     }
 
-    /// Waits until the region has caught up with the entry `goal`, whatever is written meanwhile.
-    async fn catch_up(&self, goal: LogIndex, copier: &mut Copier) -> Result<Standing, Error> {
-        let (to, newest, began) = (&self.options.to, &self.survey.newest, Instant::now());
+    /// Waits until a zone of the region has caught up with its goal, whatever is written meanwhile.
+    async fn catch_up(&self, zone: &Returning, copier: &mut Copier) -> Result<Standing, Error> {
+        let (to, newest, goal, began) = (&self.options.to, &zone.newest, zone.goal, Instant::now());
         let progress = self.clusters.spinner(&format!("{to} catches up"));
         loop {
-            let status = self.clusters.poll_region(self.to, None, USUAL).await;
+            let status = zone.clusters.poll_region(self.to, None, USUAL).await;
             match status.leader() {
                 Some(now) if has_caught_up(now, newest, goal) => return Ok(now.clone()),
                 Some(now) => {

@@ -126,6 +126,8 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
         survey.newest = promote(clusters, target, Order { at, above: survey.newest.rank() }, order.force).await?;
     }
     context.next_step();
+    let unfinished = |error: Error| Error { what: format!("{to} is the primary of {volume}; but {}", error.what), ..error };
+    clusters.wait_for_start(target, &survey.newest).await.map_err(unfinished)?;
     let (epoch, took) = (survey.epoch(), began.elapsed().as_secs_f64());
     let when = if changed { format!("after {}", seconds(took)) } else { "already".to_owned() };
     let done = format!("{to} is the primary of {volume} {when}, in epoch {epoch}");

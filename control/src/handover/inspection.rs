@@ -5,12 +5,13 @@ use super::clusters::{Clusters, NEEDED, USUAL};
 use super::copier::Copier;
 use crate::Error;
 use crate::deployment::bootstrap::{bucket_error, open_bucket};
+use farshore_macros::boxed;
 use farshore_objects::BucketError;
 use farshore_types::BlockKey;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
-use farshore_wire::view::ReplicationView;
+use farshore_wire::view::{FullSyncView, ReplicationView};
 use futures::{StreamExt, TryStreamExt};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -22,10 +23,8 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 pub struct Inspection<'a> {
     clusters: &'a Clusters,
     region: &'a RegionSpec,
-    /// The full syncs that had begun before this inspection. They may have seen an earlier state of the bucket.
-    runs_before: u64,
-    /// Whether the last of them was still running, so that its findings are news.
-    was_running: bool,
+    /// The state of each zone's full syncs before this inspection. They may have seen an earlier state of the bucket.
+    before: Vec<FullSyncView>,
 }
 
 async fn view(clusters: &Clusters, region: &RegionSpec) -> Result<ReplicationView, Error> {
@@ -46,7 +45,7 @@ pub async fn sample(clusters: &Clusters, region: &RegionSpec) -> Option<String> 
 }
 
 async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usize, usize), Error> {
-    let blocks = match clusters.ask(region, &AdminCall::Sample).await? {
+    let blocks = match clusters.ask_zones(region, &AdminCall::Sample).await? {
         AdminAnswer::Sample { blocks } => blocks,
         other => return Err(unexpected(&region.name, &other).into()),
     };
@@ -64,14 +63,28 @@ async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usiz
 
 impl<'a> Inspection<'a> {
     pub async fn begin(clusters: &'a Clusters, region: &'a RegionSpec) -> Result<Inspection<'a>, Error> {
-        let sync = view(clusters, region).await?.full_sync;
-        Ok(Inspection { clusters, region, runs_before: sync.runs, was_running: sync.running })
+        let mut before = vec![view(clusters, region).await?.full_sync];
+        for zone in clusters.further_zones(region).await? {
+            before.push(view(&zone, region).await?.full_sync);
+        }
+        Ok(Inspection { clusters, region, before })
     }
 
     /// Waits for a full sync that began after [`Inspection::begin`], and for its repairs. Returns the most blocks that the bucket was
     /// seen to lack.
     pub async fn repair(&self, within: Duration, copier: &mut Copier) -> Result<u64, Error> {
-        let Inspection { clusters, region, runs_before, was_running } = *self;
+        let mut lost = self.repair_zone(self.clusters, within, copier).await?;
+        for zone in self.clusters.further_zones(self.region).await? {
+            lost += self.repair_zone(&zone, within, copier).await?;
+        }
+        Ok(lost)
+    }
+
+    #[boxed]
+    async fn repair_zone(&self, clusters: &Clusters, within: Duration, copier: &mut Copier) -> Result<u64, Error> {
+        let (region, before) = (self.region, self.before.get(usize::from(clusters.deployment.zone().0)));
+        // The findings of a full sync that was still running are news.
+        let (runs_before, was_running) = before.map_or((0, false), |sync| (sync.runs, sync.running));
         let (name, context) = (&region.name, &clusters.deployment.context);
         let wait = context.wait(format!("the bucket of {name} to be listed and repaired"), context.limit(within));
         let progress = clusters.spinner(&format!("listing the bucket of {name}"));
@@ -94,7 +107,7 @@ impl<'a> Inspection<'a> {
                 clusters.ask_with_retry(region, &AdminCall::FullSyncStart { dry_run: false, region: None }, NEEDED).await?;
             }
             if figures.paused {
-                return self.while_paused(damaged).await.map(|()| 0);
+                return self.while_paused(clusters, damaged).await.map(|()| 0);
             }
             if figures.workers == 0 {
                 copier.start(clusters, region);
@@ -107,15 +120,17 @@ impl<'a> Inspection<'a> {
     }
 
     /// A pause also stops listings, so a sample has to do.
-    async fn while_paused(&self, damaged: u64) -> Result<(), Error> {
-        let Inspection { clusters, region, .. } = *self;
+    async fn while_paused(&self, clusters: &Clusters, damaged: u64) -> Result<(), Error> {
+        let region = self.region;
         let known = (damaged > 0).then(|| format!("the bucket of {} has lost blocks: {damaged}", region.name));
         if let Some(lost) = known.or(sample(clusters, region).await) {
             let fix =
                 format!("run `farshore replication resume {} --target {}`, and repeat the command", clusters.volume, region.name);
             return Err(Error::refused(format!("{lost}; copying is paused"), fix));
         }
-        clusters.remark(&format!("copying to {} is paused, so its bucket is listed only when that ends", region.name));
+        if clusters.deployment.zone().is_first() {
+            clusters.remark(&format!("copying to {} is paused, so its bucket is listed only when that ends", region.name));
+        }
         Ok(())
     }
 }

@@ -4,7 +4,7 @@
 //! programs had completed when the wait began is committed. Later changes do not count, so writers cannot hold a switchover off.
 
 use super::clusters::{Clusters, NEEDED};
-use crate::deployment::running::{ask_primary, call_primary};
+use crate::deployment::running::call_primary;
 use crate::journals::{ROWS_MAX, RUNBOOK, summary, table};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -26,7 +26,7 @@ const BEFORE_PROMOTION: Duration = Duration::from_secs(1);
 
 /// The journals that a region's cluster knows; `None` if it does not answer.
 pub async fn list(clusters: &Clusters, region: &RegionSpec) -> Option<Vec<JournalView>> {
-    match clusters.ask_with_retry(region, &AdminCall::Lag, NEEDED).await {
+    match clusters.wait_for_cluster(region, NEEDED).retry(|| clusters.ask_zones(region, &AdminCall::Lag)).await {
         Ok(AdminAnswer::Lag(view)) => Some(view.journals),
         _ => None,
     }
@@ -92,10 +92,14 @@ impl Deployment {
     pub async fn wait_for_journals(&self, volume: Option<&str>, capture: &str) -> Result<(), Error> {
         let clusters = Clusters::of(&self.for_volume(volume)?, None)?;
         let AdminAnswer::Lag(view) = call_primary(&clusters.deployment, &AdminCall::Lag).await? else { return Ok(()) };
-        if view.journals.is_empty() {
+        let primary = clusters.region(&view.primary)?;
+        if view.journals.is_empty() && clusters.further_zones(primary).await?.is_empty() {
             return Ok(());
         }
-        let left = settle(&clusters, clusters.region(&view.primary)?, Instant::now() + BEFORE_CAPTURE).await;
+        let left = settle(&clusters, primary, Instant::now() + BEFORE_CAPTURE).await;
+        if left.is_none() && view.journals.is_empty() {
+            clusters.remark(&format!("{capture} may lack what clients keep back, because a zone does not answer"));
+        }
         let lacked = left.unwrap_or(view.journals);
         if !lacked.is_empty() {
             clusters.remark(&format!("{capture} lacks what clients keep back, at least {}; see {RUNBOOK}", summary(&lacked)));
@@ -106,9 +110,10 @@ impl Deployment {
     /// Names the lost clients that have kept changes back, which `capture` may therefore lack. Only an operator can learn of them.
     #[boxed]
     pub async fn note_lost_journals(&self, volume: Option<&str>, capture: &str) {
-        let Ok(part) = self.for_volume(volume) else { return };
-        let Ok(client) = part.admin(ASKED_WITHIN) else { return };
-        let asked = tokio::time::timeout(ASKED_WITHIN, ask_primary(&client, &part.topology, &AdminCall::Lag)).await;
+        let Ok(observer) = self.observer(volume) else { return };
+        let asked =
+            tokio::time::timeout(ASKED_WITHIN, async { observer.ask_zones(observer.primary().await?, &AdminCall::Lag).await })
+                .await;
         let Ok(Ok(AdminAnswer::Lag(view))) = asked else { return };
         let lost: Vec<&JournalView> = view.journals.iter().filter(|journal| journal.state.is_lost()).collect();
         if !lost.is_empty() {

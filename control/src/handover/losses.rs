@@ -61,19 +61,21 @@ impl Losses {
             let what = format!("the loss manifest cannot be read: {} does not answer as the primary", primary.name);
             return Err(Error::unavailable(what, "see `farshore status`, and repeat the command"));
         };
-        let manifest = match clusters.ask_with_retry(primary, &step(HandoverCall::LastSequences), NEEDED).await? {
-            AdminAnswer::LastSequences { sessions } => Manifest::merge(standing, &sessions, &parts),
-            other => return Err(unexpected(&primary.name, &other).into()),
-        };
-        drop(progress);
+        let manifest = merge(clusters, primary, standing, &parts).await?;
         let failover = survey.newest.0.iter().skip(1).rfind(|epoch| !epoch.planned && epoch.rank() > standing.dismissed);
-        let absent = match failover {
-            Some(failover) => absent::list(clusters, primary, failover.start, Some(buckets)).await,
-            None => Some(vec![]),
-        };
         let answered = parts.iter().map(|part| part.standing.cluster).collect();
         let is_open = failover.is_some() || manifest != Manifest::default();
-        Ok(Losses { survey: survey.clone(), is_open, manifest, answered, absent }.with_silent(&standing.roster))
+        let mut losses = Losses { survey: survey.clone(), is_open, manifest, answered, absent: Some(vec![]) };
+        // No zone loses anything unless zone 0 leaves a tail.
+        if is_open || parts.iter().any(|part| !part.records.is_empty()) {
+            losses.add_zones(clusters, &parts, standing, how.announces_lineage).await?;
+            losses.is_open |= losses.manifest != Manifest::default();
+        }
+        drop(progress);
+        if failover.is_some() {
+            losses.absent = absent::list(clusters, primary, failover, Some(buckets)).await;
+        }
+        Ok(losses.with_silent(&standing.roster))
     }
 
     /// Counts each silent cluster as unread, because it may have been promoted without the other clusters' knowledge.
@@ -176,7 +178,20 @@ async fn recorded(clusters: &Clusters, region: &RegionSpec, announce: Option<&Li
     clusters.watch(region, announce, NEEDED, is_ready).await.or(Some(first))
 }
 
-async fn part(clusters: &Clusters, region: &RegionSpec, standing: Standing) -> Result<Part, AdminError> {
+/// Merges the parts of one zone. `standing` is the primary's.
+pub(super) async fn merge(
+    clusters: &Clusters,
+    primary: &RegionSpec,
+    standing: &Standing,
+    parts: &[Part],
+) -> Result<Manifest, AdminError> {
+    match clusters.ask_with_retry(primary, &step(HandoverCall::LastSequences), NEEDED).await? {
+        AdminAnswer::LastSequences { sessions } => Ok(Manifest::merge(standing, &sessions, parts)),
+        other => Err(unexpected(&primary.name, &other)),
+    }
+}
+
+pub(super) async fn part(clusters: &Clusters, region: &RegionSpec, standing: Standing) -> Result<Part, AdminError> {
     let (mut part, mut page) = (Part { standing, records: vec![] }, Some(vec![]));
     while let Some(from) = page {
         match clusters.ask_with_retry(region, &step(HandoverCall::Losses { from, machine: MACHINE_VERSION }), NEEDED).await? {

@@ -29,6 +29,7 @@ mod preview;
 mod safety;
 mod survey;
 mod switchover;
+mod zones;
 
 pub use absent::Gaps;
 pub use all::{FailedVolume, Failovers};

@@ -11,6 +11,7 @@ use crate::text::{Table, bytes, known, seconds};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::LogIndex;
+use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::unexpected;
 use farshore_wire::handover::{At, HandoverCall, Standing};
@@ -75,27 +76,64 @@ impl Deployment {
         let target = survey.needed(&to.name)?;
         let mut report = FailoverPreview { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
         report.journals = kept::list(clusters, to).await;
-        if target.recoverable.is_some() {
-            match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await {
-                Ok(AdminAnswer::Preview(lost)) => {
-                    (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
-                    report.data.lost_at_least = lost.at_least;
-                    report.data.changes_undone = Some(lost.changes.iter().map(Change::from).collect());
-                }
-                Ok(other) => return Err(unexpected(&to.name, &other).into()),
-                Err(error) => clusters.remark(&format!("it is not known what --at data loses: {error}")),
-            }
-        }
         let buckets = Buckets::new(&clusters.deployment, &survey.record);
-        let lacking = absent::blocks(clusters, to, target.applied, Some(&buckets)).await;
-        if let Some(index) = target.recoverable {
-            // Damaged blocks, and those that are written off, do not hold `recoverable` back.
-            let older = lacking.as_ref().map(|all| all.iter().filter(|block| block.added <= index).cloned().collect());
-            report.data.absent = older.map(absent::by_file);
+        count(clusters, to, target, &buckets, &mut report).await?;
+        for zone in clusters.further_zones(to).await? {
+            // Without one of its zones, the target cannot be promoted.
+            let standing = zone.standing(to).await?;
+            let mut own = outline(&survey, target, force);
+            count(&zone, to, &standing, &buckets, &mut own).await?;
+            report.metadata.add(own.metadata, &standing);
+            report.data.add(own.data, &standing);
         }
-        report.metadata.absent = lacking.map(absent::by_file);
         report.advice = advice(&report, &survey, force);
         Ok(report)
+    }
+}
+
+/// Fills in what one zone of the target would lose and lack.
+#[boxed]
+async fn count(
+    clusters: &Clusters,
+    to: &RegionSpec,
+    target: &Standing,
+    buckets: &Buckets<'_>,
+    report: &mut FailoverPreview,
+) -> Result<(), Error> {
+    if target.recoverable.is_some() {
+        match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await {
+            Ok(AdminAnswer::Preview(mut lost)) => {
+                changes::translate(&mut clusters.observer.path_names(to), clusters.deployment.zone(), &mut lost.changes).await;
+                (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
+                report.data.lost_at_least = lost.at_least;
+                report.data.changes_undone = Some(lost.changes.iter().map(Change::from).collect());
+            }
+            Ok(other) => return Err(unexpected(&to.name, &other).into()),
+            Err(error) => clusters.remark(&format!("it is not known what --at data loses: {error}")),
+        }
+    }
+    let lacking = absent::blocks(clusters, to, target.applied, Some(buckets)).await;
+    if let Some(index) = target.recoverable {
+        // Damaged blocks, and those that are written off, do not hold `recoverable` back.
+        let older = lacking.as_ref().map(|all| all.iter().filter(|block| block.added <= index).cloned().collect());
+        report.data.absent = older.map(absent::by_file);
+    }
+    report.metadata.absent = lacking.map(absent::by_file);
+    Ok(())
+}
+
+impl Choice {
+    /// Adds the figures of a further zone of the target, which has this standing.
+    fn add(&mut self, own: Choice, standing: &Standing) {
+        let sum = |all: Option<u64>, own: Option<u64>| Some(all? + own?);
+        (self.operations_lost, self.bytes_lost) =
+            (sum(self.operations_lost, own.operations_lost), sum(self.bytes_lost, own.bytes_lost));
+        self.lost_at_least |= own.lost_at_least;
+        let heard = standing.leader.as_ref().and_then(|leader| leader.heard).filter(|_| !standing.role.is_primary());
+        self.unread_entries_at_least += heard.map_or(0, |heard| heard.0.saturating_sub(standing.applied.0));
+        self.absent = self.absent.take().zip(own.absent).map(|(all, own)| all.into_iter().chain(own).collect());
+        self.changes_undone =
+            self.changes_undone.take().zip(own.changes_undone).map(|(all, own)| all.into_iter().chain(own).collect());
     }
 }
 

@@ -1,7 +1,7 @@
 //! A switchover asks the primary to freeze, and watches the two clusters decide (law 21).
 
 use super::absent::{self, Gaps};
-use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
+use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts};
 use super::copier::Copier;
 use super::inspection::{self, Inspection};
 use super::kept;
@@ -10,10 +10,9 @@ use crate::text::seconds;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
-use farshore_types::{Freeze, Lineage, LogIndex, Role};
-use farshore_wire::admin::AdminCall;
+use farshore_types::{Freeze, Lineage, Role};
 use farshore_wire::admin_client::AdminError;
-use farshore_wire::handover::{HandoverCall, Standing};
+use farshore_wire::handover::Standing;
 use farshore_wire::journal::JournalView;
 use serde::Serialize;
 use std::fmt;
@@ -113,7 +112,7 @@ pub(super) async fn execute(clusters: &Clusters, options: &SwitchoverOptions, co
         ..Switchover::default()
     };
     let switchover = Run { clusters, to, options, end: Instant::now() + clusters.deployment.context.limit(options.timeout) };
-    let mut through = LogIndex(u64::MAX);
+    let mut epoch = None;
     let trusts_bucket = !options.allow_behind && next(&survey, &to.name)? == Next::Freeze;
     let lost = if trusts_bucket { inspection::sample(clusters, to).await } else { None };
     if next(&survey, &to.name)? == Next::Freeze {
@@ -134,11 +133,11 @@ pub(super) async fn execute(clusters: &Clusters, options: &SwitchoverOptions, co
         let newest = Box::pin(switchover.make(survey, copier, &mut report)).await?;
         report.epoch = newest.head_id().number;
         report.changed = report.from != report.to || report.attempts > 0;
-        through = newest.head().map_or(through, |epoch| epoch.start);
+        epoch = newest.head().copied();
     }
     report.ready = report.waits_for.is_none();
     if options.allow_behind && report.from != report.to {
-        report.skipped = absent::list(clusters, to, through, None).await;
+        report.skipped = absent::list(clusters, to, epoch.as_ref(), None).await;
     }
     Ok(report)
 }
@@ -215,9 +214,8 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn call(&self, survey: &Survey) -> Result<AdminCall, Error> {
-        let freeze = Freeze { to: survey.needed(&self.to.name)?.cluster, allow_behind: self.options.allow_behind };
-        Ok(step(HandoverCall::Freeze { epoch: survey.newest.head_id(), freeze, dry_run: self.options.dry_run }))
+    fn order(&self, survey: &Survey) -> Result<Freeze, Error> {
+        Ok(Freeze { to: survey.needed(&self.to.name)?.cluster, allow_behind: self.options.allow_behind })
     }
 
     /// The dry run: why the primary would not freeze now.
@@ -225,8 +223,12 @@ impl Run<'_> {
         match next(survey, &self.to.name)? {
             Next::Nothing => Ok(None),
             Next::WaitFor(decider) => Ok(Some(format!("a switchover to {decider} is being decided"))),
-            Next::Freeze => match self.clusters.ask(self.clusters.region(&survey.primary())?, &self.call(survey)?).await {
-                Ok(_) => Ok(None),
+            Next::Freeze => match self
+                .clusters
+                .freeze(self.clusters.region(&survey.primary())?, survey.newest.head_id(), self.order(survey)?, true)
+                .await
+            {
+                Ok(()) => Ok(None),
                 Err(AdminError::NotYet { message, .. }) => Ok(Some(message)),
                 Err(error) => Err(error.into()),
             },
@@ -238,7 +240,7 @@ impl Run<'_> {
         let to = &self.to.name;
         loop {
             let (decider, frozen) = match next(&survey, to)? {
-                Next::Nothing => return Ok(survey.newest),
+                Next::Nothing => return self.clusters.wait_for_start(self.to, &survey.newest).await.map(|()| survey.newest),
                 Next::WaitFor(decider) => (self.clusters.region(&decider)?, None),
                 Next::Freeze => {
                     report.attempts += 1;
@@ -257,10 +259,13 @@ impl Run<'_> {
             check_planned(&survey, &newest)?;
             let primary = survey.name(newest.head_id().cluster);
             if primary == *to {
+                self.clusters.wait_for_start(self.to, &newest).await?;
                 report.stall_seconds = frozen.map(|frozen| frozen.elapsed().as_secs_f64());
                 let follows = |old: &Standing| old.lineage.rank() >= newest.rank();
                 if self.clusters.watch(from, Some(&newest), USUAL, follows).await.is_none() {
                     self.clusters.remark(&format!("{} does not follow {to} yet; see `farshore status`", from.name));
+                } else if let Err(late) = self.clusters.watch_zones(from, USUAL, &format!("followed {to}"), &follows).await {
+                    self.clusters.remark(&late.what);
                 }
                 return Ok(newest);
             }
@@ -278,7 +283,7 @@ impl Run<'_> {
 
     /// Asks the primary until it freezes. Returns the time of the last request.
     async fn freeze(&self, survey: &Survey, copier: &mut Copier) -> Result<Instant, Error> {
-        let (from, to, call) = (self.clusters.region(&survey.primary())?, &self.to.name, self.call(survey)?);
+        let (from, to, order) = (self.clusters.region(&survey.primary())?, &self.to.name, self.order(survey)?);
         let progress = self.clusters.spinner(&format!("waiting for {to}"));
         let mut last_answer = Instant::now();
         loop {
@@ -286,8 +291,8 @@ impl Run<'_> {
                 copier.help(self.clusters, self.to).await;
             }
             let asked = Instant::now();
-            match self.clusters.ask(from, &call).await {
-                Ok(_) => return Ok(asked),
+            match self.clusters.freeze(from, survey.newest.head_id(), order, false).await {
+                Ok(()) => return Ok(asked),
                 Err(AdminError::NotYet { message, .. }) if asked >= self.end => {
                     return Err(self.too_far(format!("{to} is not near enough to take over from {}: {message}", from.name)));
                 }

@@ -12,16 +12,20 @@ mod summary;
 #[cfg(test)]
 mod tests;
 mod verdict;
+pub(crate) mod zones;
 
 pub use buckets::bucket_health;
 pub use lag::{HEARD_SECONDS_MAX, LagAnswer, merge_lag};
 pub use status::{Member, RegionProbe, merge_status};
 pub use summary::{VolumeSummary, VolumeVerdict};
+#[doc(hidden)]
+pub use verdict::has_only_time;
 pub use verdict::{is_broken, overall, region_verdicts, why_not_serving};
 
 use farshore_macros::boxed;
 use farshore_types::Locked;
 use farshore_types::topology::{RegionSpec, Topology};
+use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall, Health};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use farshore_wire::health::Outage;
@@ -29,7 +33,7 @@ use farshore_wire::tls::Identity;
 use farshore_wire::view::{LagView, NodeView, ReplicationView, SessionView, StatusView};
 use farshore_wire::wall_us;
 use futures::FutureExt;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -94,23 +98,32 @@ impl LastLagView {
 pub struct Observer {
     topology: Topology,
     volume: String,
+    /// The zone that gets single calls. The views of the observer of zone 0 cover all zones.
+    zone: ZoneId,
+    /// By region: when its cluster has last said that it has one zone.
+    single_at: Mutex<BTreeMap<String, Instant>>,
+    /// By region: the addresses that its zone 0 has last named for each further zone.
+    zone_addresses: Mutex<BTreeMap<String, Vec<Vec<String>>>>,
     client: AdminClient,
     last_views: Mutex<BTreeMap<String, LastLagView>>,
     /// By region: why the last question about the lag has failed, if it has.
     outages: Mutex<BTreeMap<String, Outage>>,
-    /// By region: the address at which its leader has last answered a question.
-    leaders: Mutex<BTreeMap<String, String>>,
-    /// By region: the members that its cluster has last reported. The topology may be outdated, since nodes come and go.
-    reported_members: Mutex<BTreeMap<String, Vec<Member>>>,
+    /// By region and zone: the address at which its leader has last answered a question.
+    leaders: Mutex<BTreeMap<(String, ZoneId), String>>,
+    /// By region and zone: the members that its cluster has last reported. The topology may be outdated, since nodes come and go.
+    reported_members: Mutex<BTreeMap<(String, ZoneId), Vec<Member>>>,
 }
 
 impl Observer {
     pub fn new(identity: Identity, topology: Topology, volume: impl Into<String>) -> Observer {
-        let volume = volume.into();
-        let client = AdminClient::new(identity, volume.clone(), CALL_DEADLINE);
+        let group = volume.into();
+        let (client, (volume, zone)) = (AdminClient::new(identity, group.clone(), CALL_DEADLINE), ZoneId::of_group(&group));
         Observer {
             topology,
-            volume,
+            volume: volume.to_owned(),
+            zone,
+            single_at: Mutex::default(),
+            zone_addresses: Mutex::default(),
             client,
             last_views: Mutex::default(),
             outages: Mutex::default(),
@@ -123,7 +136,10 @@ impl Observer {
     pub fn with_topology(&self, topology: Topology) -> Observer {
         let mut last_views = self.last_views.locked().clone();
         last_views.retain(|name, _| topology.clusters().any(|region| region.name == *name));
-        Observer { last_views: last_views.into(), ..Observer::new(self.client.identity().clone(), topology, self.volume.clone()) }
+        Observer {
+            last_views: last_views.into(),
+            ..Observer::new(self.client.identity().clone(), topology, self.zone.group_name(&self.volume))
+        }
     }
 
     pub fn topology(&self) -> &Topology {
@@ -149,10 +165,17 @@ impl Observer {
     /// Asks a cluster's leader for the lag. If that fails, the answers of its nodes explain why.
     #[boxed]
     pub async fn ask_lag(&self, region: &RegionSpec) -> Result<LagView, Outage> {
+        let (view, further) = self.ask_own_lag(region).await?;
+        self.add_lag(region, view, &further).await
+    }
+
+    /// The lag in the observer's own zone, and the further zones.
+    async fn ask_own_lag(&self, region: &RegionSpec) -> Result<(LagView, Vec<ZoneId>), Outage> {
         let addresses = self.addresses(region);
         let asked = async {
-            match self.ask(region, &AdminCall::Lag).await? {
-                AdminAnswer::Lag(view) => Ok(view),
+            let (answer, further) = join(self.ask(region, &AdminCall::Lag), self.further_zones(region)).await;
+            match answer? {
+                AdminAnswer::Lag(view) => Ok((view, further?)),
                 other => Err(unexpected(&region.name, &other)),
             }
         };
@@ -194,16 +217,46 @@ impl Observer {
     /// Sends a read-only call to the leader of a region's cluster. Searches for the leader only if the last known one does not answer.
     #[boxed]
     pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let known = self.leaders.locked().get(&region.name).cloned();
+        self.ask_in(self.zone, region, call).await
+    }
+
+    /// As [`Observer::ask`], in any zone.
+    #[boxed]
+    pub(crate) async fn ask_in(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+        let (client, group) = (self.client.for_zone(zone), (region.name.clone(), zone));
+        let known = self.leaders.locked().get(&group).cloned();
         if let Some(address) = known {
-            match self.client.call(&address, call).await {
-                Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. }) => self.leaders.locked().remove(&region.name),
+            match client.call(&address, call).await {
+                Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. }) => self.leaders.locked().remove(&group),
                 answer => return answer,
             };
         }
-        let (address, answer) = self.client.call_leader(&self.addresses(region), call).await?;
-        self.leaders.locked().insert(region.name.clone(), address);
+        let (address, answer) = client.call_leader(&self.addresses_in(zone, region), call).await?;
+        self.note_leader(zone, region, address);
         Ok(answer)
+    }
+
+    /// As [`Observer::ask_in`], for a call that nodes of an earlier release may not know.
+    #[boxed]
+    async fn ask_extended_in(
+        &self,
+        zone: ZoneId,
+        region: &RegionSpec,
+        call: &ExtendedCall,
+    ) -> Result<ExtendedAnswer, AdminError> {
+        let (client, group) = (self.client.for_zone(zone), (region.name.clone(), zone));
+        let known = self.leaders.locked().get(&group).cloned();
+        if let Some(address) = known {
+            match client.call_extended(&address, call).await {
+                Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. }) => self.leaders.locked().remove(&group),
+                answer => return answer,
+            };
+        }
+        client.call_leader_extended(&self.addresses_in(zone, region), call).await
+    }
+
+    pub(crate) fn note_leader(&self, zone: ZoneId, region: &RegionSpec, address: String) {
+        self.leaders.locked().insert((region.name.clone(), zone), address);
     }
 
     /// The region that is primary now, according to all clusters.
@@ -233,7 +286,7 @@ impl Observer {
     /// Asks every node and cluster now, also for the lag. `pid_of` returns a bucket server's process id by the process's name.
     pub async fn status(&self, pid_of: impl Fn(&str) -> Option<u32>) -> StatusView {
         let probes = self.topology.clusters().map(|region| self.probe(region));
-        let (probes, lag) = futures::future::join(join_all(probes), self.poll_lag()).await;
+        let (probes, lag) = join(join_all(probes), self.poll_lag()).await;
         merge_status(&self.topology, &probes, &lag, pid_of, wall_us())
     }
 
@@ -257,7 +310,7 @@ impl Observer {
     #[boxed]
     pub async fn replication_of(&self, region: &RegionSpec, keeper: &RegionSpec, limit: u32) -> RegionReplication {
         let call = AdminCall::ReplicationStatus { limit, region: region.nodes.is_empty().then(|| region.name.clone()) };
-        match self.ask(keeper, &call).await {
+        match self.ask_zones(keeper, &call).await {
             Ok(AdminAnswer::Replication(view)) => RegionReplication::Known(Box::new(view)),
             Ok(other) => unknown(&region.name, &unexpected(&region.name, &other)),
             Err(error) => unknown(&region.name, &error),
@@ -267,7 +320,7 @@ impl Observer {
     /// The sessions of each cluster, or the error of the call.
     pub async fn sessions(&self) -> Vec<(&RegionSpec, Result<Vec<SessionView>, AdminError>)> {
         let ask = |region| async move {
-            let sessions = self.ask(region, &AdminCall::Sessions).await.and_then(|answer| match answer {
+            let sessions = self.ask_zones(region, &AdminCall::Sessions).await.and_then(|answer| match answer {
                 AdminAnswer::Sessions { sessions } => Ok(sessions),
                 other => Err(unexpected(&region.name, &other)),
             });
@@ -283,9 +336,28 @@ impl Observer {
         region: &RegionSpec,
         call: impl Fn(Option<String>) -> AdminCall,
     ) -> Result<AdminAnswer, AdminError> {
-        let (keeper, call) =
-            if region.nodes.is_empty() { (self.primary().await?, call(Some(region.name.clone()))) } else { (region, call(None)) };
-        self.client.call_leader(&self.addresses(keeper), &call).await.map(|(_, answer)| answer)
+        self.ask_keeper_in(self.zone, region, call).await
+    }
+
+    /// As [`Observer::ask_keeper`], in any zone.
+    pub(crate) async fn ask_keeper_in(
+        &self,
+        zone: ZoneId,
+        region: &RegionSpec,
+        call: impl Fn(Option<String>) -> AdminCall,
+    ) -> Result<AdminAnswer, AdminError> {
+        let (keeper, name) = self.keeper(region).await?;
+        let (client, call) = (self.client.for_zone(zone), call(name));
+        client
+            .call_leader(&self.addresses_in(zone, keeper), &call)
+            .await
+            .map(|(_, answer)| answer)
+            .map_err(|error| zones::named(zone, error))
+    }
+
+    /// The cluster that keeps a region's ledger, and the region as a call to that cluster names it.
+    pub(crate) async fn keeper<'a>(&'a self, region: &'a RegionSpec) -> Result<(&'a RegionSpec, Option<String>), AdminError> {
+        Ok(if region.nodes.is_empty() { (self.primary().await?, Some(region.name.clone())) } else { (region, None) })
     }
 
     /// As [`Observer::ask_keeper`], for a call that nodes of an earlier release may not know.
@@ -294,14 +366,14 @@ impl Observer {
         region: &RegionSpec,
         call: &ExtendedCall,
     ) -> Result<ExtendedAnswer, AdminError> {
-        let keeper = if region.nodes.is_empty() { self.primary().await? } else { region };
+        let (keeper, _) = self.keeper(region).await?;
         self.client.call_leader_extended(&self.addresses(keeper), call).await
     }
 
     /// A node's health, and how far its clock is at least from this machine's.
-    async fn health(&self, address: &str) -> Result<(Health, Option<f64>), AdminError> {
+    async fn health(&self, zone: ZoneId, address: &str) -> Result<(Health, Option<f64>), AdminError> {
         let before = wall_us();
-        let health = self.client.health(address).await?;
+        let health = self.client.for_zone(zone).health(address).await?;
         let nearest = health.wall_us.clamp(before, wall_us().max(before));
         let offset = (health.wall_us > 0).then(|| (health.wall_us as f64 - nearest as f64) / 1e6);
         Ok((health, offset))
@@ -309,22 +381,28 @@ impl Observer {
 
     #[boxed]
     pub async fn probe(&self, region: &RegionSpec) -> RegionProbe {
-        let addresses = self.addresses(region);
+        let (mut probe, further) = join(self.probe_in(self.zone, region), self.further_zones(region)).await;
+        self.probe_zones(region, &mut probe, further.ok()).await;
+        probe
+    }
+
+    #[boxed]
+    async fn probe_in(&self, zone: ZoneId, region: &RegionSpec) -> RegionProbe {
+        let (addresses, group) = (self.addresses_in(zone, region), (region.name.clone(), zone));
         // Asks concurrently, because a node that hangs costs a whole timeout.
-        let health = join_all(addresses.iter().map(|address| async move { (address.clone(), self.health(address).await) }));
-        let (mut answers, status) = futures::future::join(health, self.ask(region, &AdminCall::Status)).await;
+        let health = join_all(addresses.iter().map(|address| async move { (address.clone(), self.health(zone, address).await) }));
+        let (mut answers, status) = join(health, self.ask_in(zone, region, &AdminCall::Status)).await;
         let status = if let Ok(AdminAnswer::Status(status)) = status { Some(status) } else { None };
         let of_node = |node: &NodeView| Member { name: node.name.clone(), address: node.address.clone() };
         let members = status.as_ref().map(|status| status.nodes.iter().map(of_node).collect::<Vec<_>>());
         // Also asks nodes that joined since the last probe.
         for Member { address, .. } in members.iter().flatten().filter(|member| !addresses.contains(&member.address)) {
-            answers.push((address.clone(), self.health(address).await));
+            answers.push((address.clone(), self.health(zone, address).await));
         }
-        let mut reported = self.reported_members.locked();
         if let Some(members) = members {
-            reported.insert(region.name.clone(), members);
+            self.reported_members.locked().insert(group.clone(), members);
         }
-        let members = reported.get(&region.name).cloned();
+        let members = self.reported_members.locked().get(&group).cloned();
         let mut probe = RegionProbe { region: region.name.clone(), status, members, ..RegionProbe::default() };
         for (address, answer) in answers {
             match answer {
@@ -340,10 +418,19 @@ impl Observer {
 
     /// Addresses of a region's nodes: first those that its cluster has last reported, then those in the topology.
     fn addresses(&self, region: &RegionSpec) -> Vec<String> {
-        let mut all: Vec<String> =
-            self.reported_members.locked().get(&region.name).into_iter().flatten().map(|member| member.address.clone()).collect();
-        let declared = region.members().map(|node| node.address()).filter(|address| !all.contains(address)).collect::<Vec<_>>();
-        all.extend(declared);
+        self.addresses_in(self.zone, region)
+    }
+
+    fn addresses_in(&self, zone: ZoneId, region: &RegionSpec) -> Vec<String> {
+        let reported = self.reported_members.locked().get(&(region.name.clone(), zone)).cloned().unwrap_or_default();
+        let named =
+            usize::from(zone.0).checked_sub(1).and_then(|at| self.zone_addresses.locked().get(&region.name)?.get(at).cloned());
+        let mut all = Vec::from_iter(reported.into_iter().map(|member| member.address));
+        for address in named.into_iter().flatten().chain(member_addresses(self.nodes_of(zone, region))) {
+            if !all.contains(&address) {
+                all.push(address);
+            }
+        }
         all
     }
 }

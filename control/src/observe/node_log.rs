@@ -14,7 +14,8 @@ impl Deployment {
     #[boxed]
     pub async fn node_log(&self, name: &str, lines: u32) -> Result<NodeLog, Error> {
         // A call is routed by its volume, so it names one that this node runs.
-        let volume = self.topology.volumes_in(&self.node(name)?.region.name).next();
+        let mut volumes = self.topology.volumes_in(&self.node(name)?.region.name);
+        let volume = volumes.find(|volume| !self.topology.zones_on(name, &volume.name).is_empty());
         self.observer(volume.map(|volume| volume.name.as_str()))?.node_log(name, lines).await
     }
 }
@@ -24,7 +25,8 @@ impl Observer {
     #[boxed]
     pub async fn node_log(&self, name: &str, lines: u32) -> Result<NodeLog, Error> {
         let address = self.address_of(name)?;
-        match self.client.call(&address, &AdminCall::NodeLog { lines }).await {
+        let zone = self.topology.zones_on(name, &self.volume).first().copied().unwrap_or(self.zone);
+        match self.client.for_zone(zone).call(&address, &AdminCall::NodeLog { lines }).await {
             Ok(AdminAnswer::NodeLog(log)) => Ok(log),
             Ok(other) => Err(unexpected(&address, &other).into()),
             Err(error) if error.is_transient() => {

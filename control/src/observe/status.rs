@@ -43,7 +43,7 @@ pub fn merge_status(
 ) -> StatusView {
     let regions = || topology.regions().iter();
     let probe_of = |region: &RegionSpec| probes.iter().find(|probe| probe.region == region.name);
-    let nodes: Vec<_> = regions().flat_map(|region| nodes_of(region, probe_of(region))).collect();
+    let nodes: Vec<_> = regions().flat_map(|region| nodes_of(&with_all_sets(topology, region), probe_of(region))).collect();
     let buckets = regions().map(|region| BucketView {
         region: region.name.clone(),
         url: region.bucket.url.to_string(),
@@ -107,6 +107,16 @@ fn wrong_clocks(nodes: &[NodeView]) -> impl Iterator<Item = String> {
         let (far, direction) = (crate::text::seconds(offset.abs()), if offset > 0.0 { "ahead of" } else { "behind" });
         Some(format!("the clock of {} is {far} {direction} this machine's; check the time services of both", node.name))
     })
+}
+
+/// The region with the nodes of all its zones.
+fn with_all_sets(topology: &Topology, region: &RegionSpec) -> RegionSpec {
+    let mut all = region.clone();
+    for (_, set) in topology.running_sets_of(region).into_iter().filter(|(_, set)| set.nodes != region.nodes) {
+        all.nodes.extend(set.nodes.clone());
+        all.standby.extend(set.standby.clone());
+    }
+    all
 }
 
 /// The topology's voters and standby nodes, then cluster members that the topology does not declare. A declared voter that neither

@@ -4,6 +4,7 @@
 //! A region is `ok` only if everything that counts is known and well. Unknown is not ok (law 28).
 
 use super::HEARD_SECONDS_MAX;
+use super::zones::is_of_zones;
 use crate::journals;
 use farshore_types::topology::{Objectives, Topology};
 use farshore_types::{Role, counted, rfc3339};
@@ -119,6 +120,7 @@ fn region_verdict(topology: &Topology, view: &LagView, line: &RegionLag) -> Regi
         found.push((Concern::Diverged, "is no prefix of its primary: it may not be promoted".to_owned()));
     }
     match line.age_seconds {
+        _ if line.outage.as_ref().is_some_and(is_of_zones) => unheard(line, is_primary, &mut found),
         // A mirror's recent figures of the primary do not show that the primary still serves.
         Some(age) if age <= HEARD_SECONDS_MAX && !(is_primary && line.outage.is_some()) => {
             problems(line, &mut found);
@@ -170,6 +172,10 @@ fn unheard(line: &RegionLag, is_primary: bool, found: &mut Concerns) {
             let text = format!("runs, but its nodes are not trusted ({cause}): see runbooks/certificate-expired.md");
             found.push((Concern::Untrusted, text));
             when
+        }
+        Some((OutageKind::NoLeader, cause)) if line.outage.as_ref().is_some_and(is_of_zones) => {
+            found.push((Concern::NoLeader, format!("has no leader {cause}: see runbooks/node-lost.md")));
+            "its figures are not known without all zones".to_owned()
         }
         Some((OutageKind::NoLeader, cause)) => {
             found.push((Concern::NoLeader, format!("has no leader, and serves nobody: {cause}: see runbooks/node-lost.md")));
@@ -236,7 +242,7 @@ fn promotion(view: &LagView, line: &RegionLag, is_in_doubt: bool) -> Promotion {
     let is_complete = line.recoverable.is_some() && line.recoverable == line.committed;
     match line.mirror_applied {
         _ if line.age_seconds.is_none_or(|age| age > HEARD_SECONDS_MAX) => Promotion::Unknown,
-        _ if line.role != Role::Mirror => Promotion::Impossible,
+        _ if line.role != Role::Mirror || line.outage.as_ref().is_some_and(is_of_zones) => Promotion::Impossible,
         None | Some(0) => Promotion::Impossible,
         Some(_) if is_complete && !(view.stale || line.at_least || is_in_doubt) => Promotion::Lossless,
         Some(_) if is_complete && !(view.stale || line.at_least) && is_only_unwatched(line) => Promotion::Unknown,
@@ -300,9 +306,14 @@ fn objectives(wanted: Option<Objectives>, line: &RegionLag, is_primary: bool, fo
             None => found.push((Concern::Unmeasured, format!("the lag of its {what} is unknown"))),
         }
     }
-    if line.recoverable.is_none() && line.pause.is_none() && !line.diverged && !is_primary {
+    if line.recoverable.is_none() && !has_only_time(line) && line.pause.is_none() && !line.diverged && !is_primary {
         found.push((Concern::History, "its history is being copied: nothing is recoverable there yet".to_owned()));
     }
+}
+
+/// Whether a region that has only a bucket has its history, and lacks an index because several zones copy to it.
+pub fn has_only_time(line: &RegionLag) -> bool {
+    line.role == RegionRole::Data && line.recoverable.is_none() && line.recoverable_us.is_some()
 }
 
 fn bucket(line: &RegionLag, found: &mut Concerns) {
@@ -361,6 +372,9 @@ fn outlook(view: &LagView, line: &RegionLag, doubt: Option<&str>) -> String {
     }
     if line.has_own_history() {
         return "has a history of its own, and does not follow the primary".to_owned();
+    }
+    if let Some(blocks) = line.blocks_behind.filter(|_| has_only_time(line)) {
+        return format!("has data alone; it lacks {}", counted(blocks, "block"));
     }
     let Some(recoverable) = line.recoverable.filter(|_| !line.diverged) else { return "nothing is recoverable here".to_owned() };
     let least = if view.stale || line.at_least || doubt.is_some() { "at least " } else { "" };

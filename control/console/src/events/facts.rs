@@ -10,7 +10,7 @@ use farshore_wire::health::Level;
 use farshore_wire::parts::stopped;
 use farshore_wire::roles::NodeRole;
 use farshore_wire::view::{LagView, ReplicationView, StatusView};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A concern begins and ends only after so long, so that a lag around its objective does not fill the list.
 const STEADY_US: u64 = 5_000_000;
@@ -55,8 +55,9 @@ fn of_nodes(status: &StatusView, facts: &mut Vec<Event>) {
             ));
         }
     }
-    // During an election two nodes may believe that they lead.
-    facts.dedup_by(|one, other| one.subject == other.subject);
+    // During an election two nodes may believe that they lead, and each further set of nodes has a leader too.
+    let mut subjects = BTreeSet::new();
+    facts.retain(|fact| subjects.insert(fact.subject.clone()));
 }
 
 fn of_ledger(view: &ReplicationView, facts: &mut Vec<Event>) {

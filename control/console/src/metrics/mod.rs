@@ -7,6 +7,7 @@ mod quotas;
 
 use crate::observe::Observer;
 use crate::poller::Snapshot;
+use farshore_control::observe::has_only_time;
 use farshore_types::Role;
 use farshore_types::topology::Topology;
 use farshore_wire::parts::Part;
@@ -70,7 +71,7 @@ pub fn render(observer: &Observer, snapshot: &Snapshot) -> String {
     );
     // The snapshot of a stopped poller is stale, so its figures are left out.
     if snapshot.age_seconds() <= FIGURE_SECONDS_MAX {
-        nodes(&mut text, &view.volume, &snapshot.status);
+        nodes(&mut text, observer.topology(), &view.volume, &snapshot.status);
         cache_groups::render(&mut text, &view.volume, &snapshot.status.cache_groups);
         ledgers::render(&mut text, &view, &snapshot.replication);
     }
@@ -98,7 +99,11 @@ fn lag(text: &mut Text, view: &LagView) {
     for line in shown() {
         // The data is never less behind than the metadata. A region has no recoverable lag until its history is copied.
         let (metadata, data) = (line.metadata_seconds_behind, line.data_seconds_behind);
-        for (kind, figure) in [("metadata", metadata), ("data", data), ("recoverable", line.recoverable.and(data))] {
+        for (kind, figure) in [
+            ("metadata", metadata),
+            ("data", data),
+            ("recoverable", data.filter(|_| line.recoverable.is_some() || has_only_time(line))),
+        ] {
             if let Some(figure) = figure {
                 let mut labels = labels(line);
                 labels.push(("kind", kind.to_owned()));
@@ -207,10 +212,12 @@ fn targets(text: &mut Text, topology: &Topology, primary: &str) {
     text.family("farshore_replication_rpo_target_seconds", "The declared recovery point objective.", &samples);
 }
 
-fn nodes(text: &mut Text, volume: &str, status: &StatusView) {
+fn nodes(text: &mut Text, topology: &Topology, volume: &str, status: &StatusView) {
     let (mut roles, mut offsets) = (vec![], vec![]);
     for node in &status.nodes {
-        roles.push((vec![("volume", volume), ("node", &node.name), ("region", &node.region), ("role", node.role.label())], 1.0));
+        let mut labels = vec![("volume", volume), ("node", &node.name), ("region", &node.region), ("role", node.role.label())];
+        labels.extend(topology.set_of_node(&node.name).map(|set| ("set", set)));
+        roles.push((labels, 1.0));
         offsets.extend(node.clock_offset_seconds.map(|offset| (vec![("peer", &node.name)], offset)));
     }
     text.family("farshore_node_role_info", "The role of each node.", &roles);

@@ -34,20 +34,20 @@ const BLOCK: usize = 64 << 10;
 const FAILOVER: &str = "failover demo --to eu-west --at metadata --confirm-dead us-east";
 
 /// Runs a command that must succeed, and returns its JSON.
-fn run(world: &World, region: &str, line: &str) -> Value {
+pub fn run(world: &World, region: &str, line: &str) -> Value {
     world.operate(region, &format!("{line} --json")).done().json()
 }
 
 /// Runs a command that must end with this code, and returns its message.
 #[track_caller]
-fn refused(world: &World, line: &str, code: i32) -> String {
+pub fn refused(world: &World, line: &str, code: i32) -> String {
     let output = world.operate(PRIMARY, line);
     assert_eq!(output.status.code(), Some(code), "{line}: {}{}", output.text(), output.stderr);
     output.stderr
 }
 
 /// Looks until the result meets a condition. A failure shows the last result.
-fn wait_until<T: Debug>(what: &str, look: impl Fn() -> T, is: impl Fn(&T) -> bool) -> T {
+pub fn wait_until<T: Debug>(what: &str, look: impl Fn() -> T, is: impl Fn(&T) -> bool) -> T {
     let began = Instant::now();
     wait_for(what, 2 * SOON, || {
         let seen = look();
@@ -79,19 +79,19 @@ fn wait_notice(world: &World, region: &str, words: &str) {
     wait_until(&format!("the notice {words:?}"), || notices(world, region), |notices| notices.contains(words));
 }
 
-fn complete_manifest(world: &World) -> Value {
+pub fn complete_manifest(world: &World) -> Value {
     wait_until("a complete manifest", || run(world, MIRROR, "manifest show demo"), |manifest| manifest["complete"] == true)
 }
 
 /// The paths that a list of files or operations names, relative to the root.
-fn paths(list: &Value) -> BTreeSet<&str> {
+pub fn paths(list: &Value) -> BTreeSet<&str> {
     let entries = list.as_array().unwrap_or_else(|| panic!("no list: {list}"));
     let named = entries.iter().flat_map(|entry| [&entry["path"], &entry["to"]]).filter_map(Value::as_str);
     named.map(|path| path.trim_start_matches('/')).collect()
 }
 
 /// A mount without a disk cache in the present primary's region.
-fn mount_near(world: &World, name: &str) -> Mount {
+pub fn mount_near(world: &World, name: &str) -> Mount {
     world.mount(MountSpec { name, region: None, flags: &["--cache-size", "0"], within: Some(15 * SOON) })
 }
 
@@ -101,7 +101,7 @@ fn mount_far(world: &World) -> Mount {
 }
 
 /// Waits until a mount takes changes. A call that is under way at a failover may fail.
-fn wait_writable(mount: &Mount) {
+pub fn wait_writable(mount: &Mount) {
     wait_until("the mount to write again", || write_durably(&mount.join("probe"), b""), Result::is_ok).unwrap();
 }
 

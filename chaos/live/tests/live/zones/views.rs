@@ -1,0 +1,86 @@
+//! An operator sees and steers all zones as one volume (law 28).
+
+use super::{SMALL, start_from};
+use crate::console::console_metrics;
+use crate::handovers::{mount_near, paths, refused, run, wait_until};
+use crate::lag::console;
+use farshore_live::load::write_durably;
+use farshore_live::topology::{self, DATA};
+use farshore_live::world::{MIRROR, PRIMARY};
+use farshore_live::{Mount, World, fuse};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+
+const FILES: [&str; 2] = ["z1/a", "z2/b"];
+
+fn owed_blocks_are_added_up_and_waited_for(world: &World, mount: &Mount) {
+    world.operate(PRIMARY, &format!("wait demo --region {DATA} --data --timeout 60s")).done();
+    run(world, PRIMARY, "replication pause demo");
+    FILES.iter().for_each(|name| write_durably(&mount.join(name), &[7; 1000]).unwrap());
+    for region in [MIRROR, DATA] {
+        let line = wait_until("both blocks to be owed", || world.lag_of(region), |line| line["bytes_behind"] == 2000);
+        assert_ne!(line["recoverable"], line["committed"]);
+        assert_eq!(paths(&world.replication_of(region)["owed"]), BTreeSet::from(FILES));
+        for place in ["demo", "demo:/z2"] {
+            assert!(refused(world, &format!("wait {place} --region {region} --data --timeout 60s"), 3).contains("paused"));
+        }
+    }
+    run(world, PRIMARY, "replication limit demo --bandwidth 1MiB/s");
+    assert_eq!(world.replication_of(MIRROR)["ledger"]["limit"]["bytes_per_second"], 1 << 20);
+    run(world, PRIMARY, "replication resume demo");
+    for region in [MIRROR, DATA] {
+        world.operate(PRIMARY, &format!("wait demo --region {region} --data --timeout 60s")).done();
+        assert_eq!(world.blocks(region).len(), FILES.len());
+    }
+}
+
+fn clients_and_files_are_shown_once(world: &World, mount: &Mount) {
+    let locked = File::open(mount.join("z2/b")).unwrap();
+    locked.lock().unwrap();
+    let sessions = run(world, PRIMARY, "session list demo");
+    let writers =
+        Vec::from_iter(sessions.as_array().unwrap().iter().filter(|it| it["kind"] == "writer" && it["pid"] == mount.pid()));
+    assert!(writers.len() == 1 && paths(&writers[0]["locks"]).contains("z2/b"), "{sessions}");
+    assert_eq!(world.replication_of(MIRROR)["workers"].as_array().unwrap().len(), 1);
+    let status = run(world, PRIMARY, "status demo");
+    // The root, its directories for the trash and the snapshots, and two directories with a file each.
+    assert_eq!(["used_bytes", "used_inodes"].map(|key| status["volumes"][0][key].clone()), [2000, 7]);
+    let tree = console(world, "/api/v1/tree");
+    assert_eq!(tree.matches(r#""bytes":1000"#).count(), 2, "{tree}");
+    assert!(console(world, "/api/v1/tree?path=7a32").contains(r#""name":"b""#));
+}
+
+fn a_zone_without_a_leader_is_named(world: &World) {
+    assert!(world.leads("use-x"));
+    world.operate(PRIMARY, "node logs use-x").done();
+    world.kill_node("use-x");
+    let status = world.operate(PRIMARY, "status demo");
+    assert!(status.status.code() == Some(1) && status.text().contains("has no leader in zone 2: use-x"), "{}", status.text());
+    assert_eq!(world.node("use-x").unwrap()["role"], "down");
+    refused(world, "lag demo", 1);
+    let is_told = |text: &String| text.contains(r#"concern="no_leader""#) && text.contains(r#"role="down",set="more""#);
+    wait_until("the metrics to tell", || console_metrics(world), is_told);
+    world.up();
+}
+
+#[test]
+fn law_28_figures_lists_and_verdicts_cover_all_zones() {
+    fuse::require_fuse();
+    let world = start_from(3, || {
+        let node = format!("{{ name = \"use-x\", listen = \"127.0.0.1:{}\" }}", topology::free_port());
+        format!("{}{}[region.us-east.sets.more]\nzones = [2]\nnodes = [{node}]\n", topology::made(SMALL), topology::data_region())
+    });
+    let mount = mount_near(&world, "near");
+    owed_blocks_are_added_up_and_waited_for(&world, &mount);
+    clients_and_files_are_shown_once(&world, &mount);
+
+    world.blocks(MIRROR).values().for_each(|block| fs::remove_file(block).unwrap());
+    let healed = run(&world, PRIMARY, "heal demo");
+    let report = healed["regions"].as_array().unwrap().iter().find(|report| report["region"] == MIRROR).unwrap();
+    assert!(report["repaired"] == 2 && report["unknown"] == 0 && world.blocks(MIRROR).len() == 2, "{healed}");
+
+    a_zone_without_a_leader_is_named(&world);
+    world.operate(PRIMARY, &format!("replication disable demo --target {DATA} --timeout 60s")).done();
+    world.operate(PRIMARY, "mirror remove demo --region eu-west --timeout 60s").done();
+    wait_until("the volume to be well", || world.operate(PRIMARY, "status demo --check"), |status| status.status.success());
+}

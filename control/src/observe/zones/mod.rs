@@ -1,0 +1,226 @@
+//! Asks all zones of a cluster, and gives one answer with the volume's paths.
+//!
+//! Each cluster says itself how many zones it has, so this needs neither the primary nor a current topology. If a zone does not answer,
+//! the cluster's figures are unknown, and the error names the zone (law 28).
+
+pub(crate) mod sum;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use super::{Observer, RegionProbe, outage};
+use crate::zones::paths::{AskZone, PathNames, locate_with};
+use crate::{Deployment, Error};
+use farshore_macros::boxed;
+use farshore_types::Locked;
+use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::health::{Outage, OutageKind};
+use farshore_wire::view::{LagView, ReplicationView};
+use futures::future::{BoxFuture, join, join_all};
+use std::time::{Duration, Instant};
+
+/// How long a cluster's word counts that it has one zone, if the topology says the same.
+const SINGLE_FOR: Duration = Duration::from_secs(5);
+/// How the cause of an outage begins that concerns only further zones.
+const IN_ZONE: &str = "in zone ";
+/// Most zones whose outages are explained.
+const EXPLAINED_MAX: usize = 3;
+
+/// The zones of one cluster.
+pub(crate) struct ClusterZones<'a>(&'a Observer, &'a RegionSpec);
+
+impl AskZone for ClusterZones<'_> {
+    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
+        Box::pin(async move { Ok(self.0.ask_extended_in(zone, self.1, &call).await.map_err(|error| named(zone, error))?) })
+    }
+}
+
+/// Adds the name of a further zone to its error.
+pub(crate) fn named(zone: ZoneId, error: AdminError) -> AdminError {
+    let (address, message) = (String::new(), format!("zone {zone}: {error}"));
+    match error {
+        _ if zone.is_first() || error.is_missing_path() => error,
+        _ if error.is_transient() => AdminError::NotYet { address, message },
+        _ => AdminError::Failed { address, message },
+    }
+}
+
+/// Whether zone 0 has answered, and another zone has not.
+pub(super) fn is_of_zones(outage: &Outage) -> bool {
+    outage.kind == OutageKind::NoLeader && outage.cause.starts_with(IN_ZONE)
+}
+
+impl Observer {
+    /// The zones that a cluster has besides zone 0. The observer of a further zone covers no others.
+    #[boxed]
+    pub(crate) async fn further_zones(&self, cluster: &RegionSpec) -> Result<Vec<ZoneId>, AdminError> {
+        if !self.zone.is_first() || self.single_at.locked().get(&cluster.name).is_some_and(|at| at.elapsed() < SINGLE_FOR) {
+            return Ok(vec![]);
+        }
+        let count = match self.ask_extended_in(ZoneId::FIRST, cluster, &ExtendedCall::Zone).await {
+            Ok(ExtendedAnswer::Zone(view)) => {
+                self.zone_addresses.locked().insert(cluster.name.clone(), view.nodes);
+                view.count
+            }
+            Ok(other) => return Err(unexpected(&cluster.name, &other)),
+            Err(error) if error.is_unknown_call() => 1,
+            Err(error) => return Err(error),
+        };
+        if count.max(self.topology.zones(&self.volume)) == 1 {
+            self.single_at.locked().insert(cluster.name.clone(), Instant::now());
+        }
+        Ok((1..count).map(ZoneId).collect())
+    }
+
+    /// Saves a short command the question for the zones, if this machine's record shows that the volume has one.
+    pub(crate) fn knowing(self, part: &Deployment) -> Observer {
+        if self.topology.zones(&self.volume) == 1 && part.recorded_zones() == Some(1) {
+            self.single_at.locked().extend(self.topology.clusters().map(|cluster| (cluster.name.clone(), Instant::now())));
+        }
+        self
+    }
+
+    /// The observer's own zone, and the further ones.
+    pub(crate) async fn zones(&self, cluster: &RegionSpec) -> Result<Vec<ZoneId>, AdminError> {
+        Ok([vec![self.zone], self.further_zones(cluster).await?].concat())
+    }
+
+    /// The nodes of a region that run a zone.
+    pub(crate) fn nodes_of<'a>(&'a self, zone: ZoneId, cluster: &'a RegionSpec) -> &'a RegionSpec {
+        self.topology.set_of_zone(cluster, zone).1
+    }
+
+    /// The zone in which a path ends in a cluster with so many zones, and the path within it.
+    pub(crate) async fn locate(&self, cluster: &RegionSpec, zones: usize, path: &[u8]) -> Result<(ZoneId, Vec<u8>), AdminError> {
+        let found = locate_with(&ClusterZones(self, cluster), zones, path).await;
+        found.map_err(|error| AdminError::NotYet { address: String::new(), message: error.what })
+    }
+
+    /// Translates paths by the junctions that this cluster has.
+    pub(crate) fn path_names<'a>(&'a self, cluster: &'a RegionSpec) -> PathNames<ClusterZones<'a>> {
+        PathNames::asking(ClusterZones(self, cluster))
+    }
+
+    /// As [`Observer::ask`], for all zones together.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn ask_zones(&self, cluster: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+        let (first, further) = join(self.ask(cluster, call), self.further_zones(cluster)).await;
+        self.add_zones(cluster, call, first?, &further?).await
+    }
+
+    /// As [`Observer::ask_keeper`], for a read-only call to all zones together.
+    #[doc(hidden)]
+    pub async fn ask_keepers(
+        &self,
+        region: &RegionSpec,
+        call: impl Fn(Option<String>) -> AdminCall,
+    ) -> Result<AdminAnswer, AdminError> {
+        let (keeper, name) = self.keeper(region).await?;
+        self.ask_zones(keeper, &call(name)).await
+    }
+
+    /// Adds the answers of these zones to that of zone 0.
+    #[boxed]
+    pub(crate) async fn add_zones(
+        &self,
+        cluster: &RegionSpec,
+        call: &AdminCall,
+        mut all: AdminAnswer,
+        further: &[ZoneId],
+    ) -> Result<AdminAnswer, AdminError> {
+        if further.is_empty() {
+            return Ok(all);
+        }
+        let answers = join_all(further.iter().map(|zone| self.ask_in(*zone, cluster, call))).await;
+        let mut names = self.path_names(cluster);
+        translate(&mut names, ZoneId::FIRST, &mut all).await;
+        for (&zone, answer) in further.iter().zip(answers) {
+            let mut answer = answer.map_err(|error| named(zone, error))?;
+            translate(&mut names, zone, &mut answer).await;
+            sum::add(&mut all, zone, answer).map_err(|other| unexpected(&cluster.name, &other))?;
+        }
+        sum::finish(&mut all, call, &cluster.name, farshore_wire::wall_us());
+        Ok(all)
+    }
+
+    /// Completes the answer of zone 0 about the lag, or explains which zones do not answer.
+    #[boxed]
+    pub(super) async fn add_lag(&self, cluster: &RegionSpec, first: LagView, further: &[ZoneId]) -> Result<LagView, Outage> {
+        let error = match self.add_zones(cluster, &AdminCall::Lag, AdminAnswer::Lag(first), further).await {
+            Ok(AdminAnswer::Lag(view)) => return Ok(view),
+            Ok(other) => unexpected(&cluster.name, &other),
+            Err(error) => error,
+        };
+        let error = &error;
+        let explain = |zone: ZoneId| async move {
+            let (nodes, addresses) = (self.nodes_of(zone, cluster), &self.addresses_in(zone, cluster));
+            let health = self.client.for_zone(zone).health_of_all(addresses).await;
+            let has_leader = health.iter().flatten().any(|node| node.is_leader && node.ready);
+            (!has_leader).then(|| format!("{IN_ZONE}{zone}: {}", outage::explain(nodes, addresses, &health, error).cause))
+        };
+        let mut causes = Vec::from_iter(join_all(further.iter().copied().map(explain)).await.into_iter().flatten());
+        if causes.len() > EXPLAINED_MAX {
+            let more = causes.split_off(EXPLAINED_MAX).len();
+            causes.push(format!("and in {more} more"));
+        }
+        Err(Outage {
+            kind: OutageKind::NoLeader,
+            cause: if causes.is_empty() { format!("in {error}") } else { causes.join("; ") },
+        })
+    }
+
+    /// Adds the usage of the further zones, the nodes that run only those, and the problems of their groups.
+    #[boxed]
+    pub(super) async fn probe_zones(&self, cluster: &RegionSpec, probe: &mut RegionProbe, further: Option<Vec<ZoneId>>) {
+        // While zone 0 is silent, the nodes of further sets may still answer.
+        let declared = (1..self.topology.zones(&self.volume)).map(ZoneId);
+        let further =
+            further.unwrap_or_else(|| declared.filter(|zone| self.topology.set_of_zone(cluster, *zone).0.is_some()).collect());
+        let probes = join_all(further.iter().map(|zone| self.probe_in(*zone, cluster))).await;
+        for (zone, own) in further.into_iter().zip(probes) {
+            sum::add_probe(probe, zone, self.nodes_of(zone, cluster), own);
+        }
+    }
+
+    /// Whether a region that has only a bucket has the data that each zone had at the first call, which fills `goals`. No index of the
+    /// volume says that while blocks are owed.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn has_copied(&self, region: &RegionSpec, goals: &mut Vec<u64>) -> Result<bool, AdminError> {
+        let (keeper, name) = self.keeper(region).await?;
+        let (call, mut ledgers) = (AdminCall::ReplicationStatus { limit: 0, region: name }, vec![]);
+        for zone in self.zones(keeper).await? {
+            match self.ask_in(zone, keeper, &call).await.map_err(|error| named(zone, error))? {
+                AdminAnswer::Replication(view) => ledgers.push(view.figures),
+                other => return Err(unexpected(&keeper.name, &other)),
+            }
+        }
+        if goals.is_empty() {
+            goals.extend(ledgers.iter().map(|figures| figures.applied));
+        }
+        Ok(ledgers.iter().zip(goals).all(|(figures, goal)| figures.recoverable >= Some(*goal)))
+    }
+}
+
+async fn translate(names: &mut PathNames<ClusterZones<'_>>, zone: ZoneId, answer: &mut AdminAnswer) {
+    for path in paths_in(answer) {
+        *path = names.of_text(zone, path).await;
+    }
+}
+
+fn paths_in(answer: &mut AdminAnswer) -> Vec<&mut String> {
+    match answer {
+        AdminAnswer::Replication(ReplicationView { owed: blocks, .. }) | AdminAnswer::Blocks { blocks, .. } => {
+            blocks.iter_mut().flat_map(|block| &mut block.path).collect()
+        }
+        AdminAnswer::Sessions { sessions } => {
+            sessions.iter_mut().flat_map(|it| &mut it.locks).flat_map(|lock| &mut lock.path).collect()
+        }
+        AdminAnswer::Lag(view) => view.quotas.iter_mut().flat_map(|quota| &mut quota.path).collect(),
+        _ => vec![],
+    }
+}

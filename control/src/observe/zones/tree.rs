@@ -1,0 +1,47 @@
+//! Lists a directory with the sizes of its trees. A zone counts only down to its junctions, so the parts below are added.
+
+use super::{ClusterZones, named};
+use crate::Error;
+use crate::observe::Observer;
+use crate::zones::trees::{Subtree, subtrees_with};
+use farshore_macros::boxed;
+use farshore_types::name::names_of;
+use farshore_types::topology::RegionSpec;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::inventory::TreeView;
+use futures::future::join_all;
+
+/// Most parts whose sizes are added. With more, the sizes are lower bounds.
+const COUNTED_MAX: usize = 32;
+
+impl Observer {
+    /// The first names of a directory, with the sizes of their trees.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn tree(&self, cluster: &RegionSpec, path: &[u8]) -> Result<TreeView, Error> {
+        let subtrees = subtrees_with(&ClusterZones(self, cluster), self.zones(cluster).await?.len(), path).await?;
+        let asked: Vec<_> = subtrees.iter().take(1 + COUNTED_MAX).map(|tree| self.listing(cluster, tree)).collect();
+        let mut listings = join_all(asked).await.into_iter();
+        let mut all = listings.next().expect("the directory itself is a subtree")?;
+        for tree in &subtrees[1..] {
+            let (listing, name) = (listings.next().and_then(Result::ok), names_of(&tree.path).nth(names_of(path).count()));
+            all.usage = None;
+            let Some(sum) = all.entries.iter_mut().find(|entry| Some(&entry.name[..]) == name) else { continue };
+            sum.at_least |= listing.as_ref().is_none_or(|listing| listing.more);
+            for entry in listing.into_iter().flat_map(|listing| listing.entries) {
+                (sum.bytes, sum.files) = (sum.bytes.saturating_add(entry.bytes), sum.files + entry.files);
+                sum.at_least |= entry.at_least;
+            }
+        }
+        Ok(all)
+    }
+
+    async fn listing(&self, cluster: &RegionSpec, tree: &Subtree) -> Result<TreeView, AdminError> {
+        match self.ask_in(tree.zone, cluster, &AdminCall::Tree { path: tree.within.clone() }).await {
+            Ok(AdminAnswer::Tree(view)) => Ok(view),
+            Ok(other) => Err(unexpected(&cluster.name, &other)),
+            Err(error) => Err(named(tree.zone, error)),
+        }
+    }
+}
