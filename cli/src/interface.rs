@@ -13,7 +13,7 @@ use toml::{Table, Value};
 /// A topology that has every key.
 const EVERY_KEY: &str = include_str!("../../interface/topology.toml");
 /// The tables whose keys are names that the operator chooses.
-const NAMED: [&str; 4] = ["region", "volume", "volume.*.mirrors", "volume.*.targets"];
+const NAMED: [&str; 5] = ["region", "region.*.sets", "volume", "volume.*.mirrors", "volume.*.targets"];
 
 /// Every command, with each spelling of the words that lead to it.
 fn commands(words: String, command: &Command) -> Vec<(String, &Command)> {

@@ -30,7 +30,7 @@ pub(super) fn listeners(topology: &Topology) -> Vec<Listener> {
         all.push(Listener { key: "console.listen".into(), process: CONSOLE_PROCESS.into(), address });
     }
     for region in &topology.regions {
-        for (key, node) in region.keyed_nodes() {
+        for (key, node) in topology.keyed_nodes(region) {
             all.push(Listener { key: format!("{key}.listen"), process: node.name.clone(), address: node.listen });
             if let Some(address) = node.metrics {
                 all.push(Listener { key: format!("{key}.metrics"), process: node.name.clone(), address });
@@ -186,7 +186,7 @@ impl Check<'_> {
         }
         taken.extend(self.topology.workers.iter().map(|region| (worker_process(region), format!("region.{region}.worker"))));
         for region in &self.topology.regions {
-            for (key, node) in region.keyed_nodes() {
+            for (key, node) in self.topology.keyed_nodes(region) {
                 let key = format!("{key}.name");
                 if let Some(holder) = taken.insert(node.name.clone(), key.clone()) {
                     let rule = format!("is {:?}, which `{holder}` has already", node.name);

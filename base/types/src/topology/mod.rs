@@ -16,11 +16,13 @@ mod remote;
 mod rewrite;
 mod secrets;
 mod section;
+mod sets;
 mod standby;
 #[cfg(test)]
 mod tests;
 pub mod units;
 mod volumes;
+mod zones;
 
 pub use error::{TopologyError, TopologyErrorKind};
 pub use fencing::{AutomaticFailover, WitnessSpec};
@@ -75,6 +77,10 @@ pub struct Topology {
     workers: Vec<String>,
     /// The volumes that have the key `packing`, with its value.
     packing: Vec<(String, bool)>,
+    /// The volumes that have several zones, with their number.
+    zones: Vec<(String, u16)>,
+    /// The sets of nodes of the regions that have several.
+    sets: Vec<sets::NodeSet>,
 }
 
 /// The files of PEM on each node's host, relative to the topology's directory.
@@ -266,7 +272,7 @@ impl VolumeSpec {
     }
 }
 
-/// A node and its region.
+/// A node and its region. If the region has several sets of nodes, `region` lists only those of the node's own set.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeInRegion<'a> {
     pub region: &'a RegionSpec,
@@ -294,6 +300,7 @@ impl Topology {
         let mut next = (highest.map_or(0, |highest| highest + 1)..).map(ClusterId);
         for region in self.regions.iter_mut().filter(|region| !region.nodes.is_empty()) {
             region.cluster = known(&region.name).or_else(|| next.next());
+            self.sets.iter_mut().filter(|set| set.region.name == region.name).for_each(|set| set.region.cluster = region.cluster);
         }
     }
 
@@ -337,7 +344,7 @@ impl Topology {
 
     /// The voters of all regions, in the order of the file.
     pub fn nodes(&self) -> impl Iterator<Item = NodeInRegion<'_>> {
-        self.regions.iter().flat_map(|region| region.nodes.iter().map(move |node| NodeInRegion { region, node }))
+        self.running_sets().flat_map(|region| region.nodes.iter().map(move |node| NodeInRegion { region, node }))
     }
 
     /// The voter or standby node of this name, and its region. The topology has no node numbers: each is drawn when the node's

@@ -23,9 +23,9 @@ const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"] };
 const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"] };
 const CLIENTS: Keys = Keys { known: &["session_lease"] };
 const ELECTION: Keys = Keys { known: &["min", "max"] };
-const REGION: Keys = Keys { known: &["nodes", "standby", "bucket", "worker", "workers_from"] };
+pub(super) const REGION: Keys = Keys { known: &["nodes", "standby", "sets", "bucket", "worker", "workers_from"] };
 const NODE: Keys = Keys { known: &["name", "listen", "advertise", "metrics"] };
-const VOLUME: Keys = Keys {
+pub(super) const VOLUME: Keys = Keys {
     known: &[
         "initial_primary",
         "mirrors",
@@ -35,6 +35,7 @@ const VOLUME: Keys = Keys {
         "trash_days",
         "compression",
         "packing",
+        "zones",
         "fencing",
         "witness",
         "automatic_failover",
@@ -102,6 +103,8 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
         volumes: volumes(&top, defaults)?,
         workers: workers(&top)?,
         packing: packing(&top)?,
+        zones: super::zones::counts(&top)?,
+        sets: super::sets::parse(&top)?,
     })
 }
 
@@ -232,7 +235,7 @@ fn regions(top: &Section) -> Result<Vec<RegionSpec>, TopologyError> {
 }
 
 /// A region whose cluster has no number yet.
-fn region(regions: &Section, name: &str) -> Result<RegionSpec, TopologyError> {
+pub(super) fn region(regions: &Section, name: &str) -> Result<RegionSpec, TopologyError> {
     let section = regions.section(name, &REGION)?.expect("the name came from the table");
     let bucket = bucket::spec(&section)?;
     let nodes = nodes(&section)?;
@@ -262,7 +265,7 @@ fn workers_from(region: &Section) -> Result<Vec<String>, TopologyError> {
 }
 
 /// The result is empty for a region that has only a bucket.
-fn nodes(region: &Section) -> Result<Vec<NodeSpec>, TopologyError> {
+pub(super) fn nodes(region: &Section) -> Result<Vec<NodeSpec>, TopologyError> {
     let items = region.array("nodes")?.unwrap_or_default();
     if items.len() > NODES_MAX {
         return Err(region.error(

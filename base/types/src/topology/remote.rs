@@ -5,22 +5,26 @@ use crate::{BucketUrl, BucketUrlError, RegionRecord, VolumeRecord};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+/// A node of which only the address is known.
+pub(super) fn node_at(address: String) -> NodeSpec {
+    NodeSpec {
+        name: address.clone(),
+        listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+        advertise: Some(address),
+        metrics: None,
+    }
+}
+
 impl Topology {
     /// The regions of a volume's record, whose buckets have their keys in the file `token`. Nodes are named by their addresses, and what only
     /// nodes and operators need has its default.
     pub fn of_volume(world: &str, volume: &VolumeRecord, token: &Path) -> Result<Topology, BucketUrlError> {
-        let node = |address: &String| NodeSpec {
-            name: address.clone(),
-            listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
-            advertise: Some(address.clone()),
-            metrics: None,
-        };
         let region = |record: &RegionRecord| {
             let (url, credentials) = (BucketUrl::parse(&record.address)?, Credentials::Token(token.to_owned()));
             Ok(RegionSpec {
                 name: record.name.clone(),
                 cluster: record.cluster,
-                nodes: record.nodes.iter().filter(|_| record.cluster.is_some()).map(node).collect(),
+                nodes: record.nodes.iter().filter(|_| record.cluster.is_some()).cloned().map(node_at).collect(),
                 standby: vec![],
                 bucket: BucketSpec { declared: url.clone(), url, embedded: None, credentials },
                 workers_from: vec![],
@@ -58,6 +62,8 @@ impl Topology {
             volumes: vec![spec],
             workers: vec![],
             packing: vec![],
+            zones: vec![],
+            sets: vec![],
         })
     }
 }

@@ -45,8 +45,11 @@ impl RegionSpec {
     }
 
     /// Each declared node with its key, such as `region.us-east.standby[0]`.
-    pub(super) fn keyed_nodes(&self) -> impl Iterator<Item = (String, &NodeSpec)> {
-        let key = move |list: &str, at: usize| format!("region.{}.{list}[{at}]", self.name);
+    pub(super) fn keyed_nodes<'a>(&'a self, set: Option<&'a str>) -> impl Iterator<Item = (String, &'a NodeSpec)> {
+        let key = move |list: &str, at: usize| match set {
+            Some(set) => format!("region.{}.sets.{set}.{list}[{at}]", self.name),
+            None => format!("region.{}.{list}[{at}]", self.name),
+        };
         let voters = self.nodes.iter().enumerate().map(move |(at, node)| (key("nodes", at), node));
         voters.chain(self.standby.iter().enumerate().map(move |(at, standby)| (key("standby", at), &standby.node)))
     }
@@ -55,12 +58,15 @@ impl RegionSpec {
 impl Topology {
     /// The nodes that run: the voters and the hot standby nodes of all regions.
     pub fn members(&self) -> impl Iterator<Item = NodeInRegion<'_>> {
-        self.regions.iter().flat_map(|region| region.members().map(move |node| NodeInRegion { region, node }))
+        self.running_sets().flat_map(|region| region.members().map(move |node| NodeInRegion { region, node }))
     }
 
     /// The voters and all standby nodes of all regions.
     pub fn declared_nodes(&self) -> impl Iterator<Item = NodeInRegion<'_>> {
-        self.regions.iter().flat_map(|region| region.declared_nodes().map(move |node| NodeInRegion { region, node }))
+        self.regions
+            .iter()
+            .flat_map(|region| self.sets_of(region))
+            .flat_map(|(_, region)| region.declared_nodes().map(move |node| NodeInRegion { region, node }))
     }
 }
 

@@ -30,6 +30,7 @@ impl Topology {
             only.regions = self.regions.iter().filter(|region| spec.uses(&region.name)).map(narrowed).collect();
             only.volumes = vec![spec.clone()];
             only.packing.retain(|(name, _)| name == volume);
+            only.zones.retain(|(name, _)| name == volume);
         }
         Some(only)
     }

@@ -65,8 +65,9 @@ fn topology_keys(page: &str, listed: &str) -> Vec<String> {
     let rows = rows(page, 4);
     let key_of = |row: &Row| row.name.replace("NAME", "*").replace("REGION", "*");
     let is_table = |key: &str| listed.lines().any(|other| other.strip_prefix(key).is_some_and(|it| it.starts_with(['.', '['])));
-    // A witness has the keys of a region's bucket.
-    let has_row = |key: &str| rows.iter().any(|row| key_of(row) == key.replace("volume.*.witness.", "region.*.bucket."));
+    // A witness has the keys of a region's bucket, and the nodes of a set have those of a region's.
+    let model_of = |key: &str| key.replace("volume.*.witness.", "region.*.bucket.").replace(".sets.*.", ".");
+    let has_row = |key: &str| rows.iter().any(|row| key_of(row) == key || key_of(row) == model_of(key));
     let missing = listed.lines().filter(|key| !is_table(key) && !has_row(key));
     let mut found: Vec<String> = missing.map(|key| format!("{TOPOLOGY}:1: lacks the key {key}: add its row")).collect();
     for row in &rows {
