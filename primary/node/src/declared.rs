@@ -2,6 +2,7 @@
 
 use crate::bucket_witness::BucketWitness;
 use crate::witness::WitnessConfig;
+use crate::zones::Placement;
 use crate::{BackgroundTask, MirrorConfig, RunConfig, layout};
 use farshore_control::deployment::record::Record;
 use farshore_control::deployment::{hosts, tls};
@@ -13,6 +14,7 @@ use farshore_primary::boot::IDENTITY;
 use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
 use farshore_types::topology::NodeInRegion;
+use farshore_types::zone::ZoneId;
 use farshore_wire::admin::Health;
 use farshore_wire::handover::At;
 use std::path::{Path, PathBuf};
@@ -31,7 +33,15 @@ const FORMER_WITHIN: Duration = Duration::from_secs(5);
 ///
 /// The node needs tokio's runtime with several threads. It records its metrics by the crate `metrics`; serving them is up to the program.
 pub async fn configure(deployment: &Deployment, name: &str) -> Result<RunConfig, Error> {
-    configure_volumes(deployment, name).await.map(|volumes| volumes.first)
+    let first = configure_volumes(deployment, name).await?.first;
+    let volume = first.node.volume_name();
+    if deployment.topology.zones(volume) > 1 {
+        return Err(Error::invalid(
+            format!("{volume} has several zones, and `run` runs one group"),
+            "use `configure_volumes` and `run_volumes`",
+        ));
+    }
+    Ok(first)
 }
 
 /// As [`configure`], for [`run_volumes`](crate::run_volumes) and all volumes of the node's region.
@@ -44,13 +54,15 @@ pub async fn configure_volumes(deployment: &Deployment, name: &str) -> Result<Vo
         hosts::number_clusters(&mut deployment, region).await?;
     }
     let host = HostService::of(&deployment)?.map(Arc::new);
-    let declared = Declared { deployment, node: name.to_owned(), examiner: None, host };
-    let (volumes, root) = (declared.volumes(), declared.root());
+    let declared = Declared { placement: Placement::of(&deployment), deployment, node: name.to_owned(), examiner: None, host };
+    let (volumes, root) = (declared.groups(), declared.root());
     // If the directory belongs to an undeclared volume, the first declared one is refused there with both names.
     let first = layout::owner(&root).filter(|owner| volumes.contains(owner)).or_else(|| volumes.first().cloned());
-    let of_volume = declared.deployment.for_volume(first.as_deref())?;
-    let directory = layout::directory(&root, &of_volume.volume(None)?.name, true);
-    let first = configure_volume(of_volume, name, directory, FORMER_WITHIN).await?;
+    let first = first.ok_or_else(|| {
+        Error::invalid(format!("no volume has a zone that the set of {name} lists"), "raise `zones` of a volume first")
+    })?;
+    let first =
+        configure_group(&declared.deployment, &first, name, layout::directory(&root, &first, true), FORMER_WITHIN).await?;
     Ok(Volumes { first, declared })
 }
 
@@ -76,6 +88,7 @@ pub(crate) struct Declared {
     examiner: Option<Examiner>,
     /// On a host that shares its topology with the others. Only nodes and the deployment's operator can change the file through it.
     pub host: Option<Arc<HostService>>,
+    pub placement: Arc<Placement>,
 }
 
 impl Declared {
@@ -83,59 +96,64 @@ impl Declared {
         self.deployment.dir.node(&self.node)
     }
 
-    /// The volumes of the node's region at its start.
-    pub fn volumes(&self) -> Vec<String> {
-        let topology = &self.deployment.topology;
-        let Some(own) = topology.node(&self.node) else { return vec![] };
-        topology.volumes_in(&own.region.name).map(|volume| volume.name.clone()).collect()
-    }
-
-    /// The deployment as the topology's file declares it now.
-    fn now(&self) -> Result<Deployment, Error> {
-        let origin = &self.deployment.topology.origin;
-        if !origin.is_file() {
-            return Ok(self.deployment.clone());
-        }
-        let dir = Some(self.deployment.dir.root().to_owned());
-        let location = Location { topology: Some(origin.clone()), dir, ..Location::default() };
-        Ok(location.declared()?.with_identity(self.deployment.identity()?))
+    /// The node's groups at its start.
+    pub fn groups(&self) -> Vec<String> {
+        self.deployment.topology.groups_of(&self.node)
     }
 
     /// A volume that has left this node's region is not protected here.
     pub fn is_protected(&self, volume: &str) -> Result<bool, Error> {
-        let topology = self.now()?.topology;
+        let topology = read_again(&self.deployment)?.topology;
         let own = topology.node(&self.node);
         Ok(topology.volume(volume).is_some_and(|it| it.delete_protection && own.is_none_or(|own| it.uses(&own.region.name))))
     }
 
     /// Configures a volume's group `at_start` of the process, or later for an operator, who should not wait for other nodes.
     pub async fn configure(&self, volume: &str, at_start: bool) -> Result<RunConfig, Error> {
-        let deployment = if at_start { self.deployment.clone() } else { self.now()? };
+        let deployment = if at_start { self.deployment.clone() } else { read_again(&self.deployment)? };
         let region = deployment.node(&self.node)?.region.name.clone();
-        if !deployment.topology.volume(volume).is_some_and(|volume| volume.uses(&region)) {
-            let what = format!("the topology of {} declares no volume {volume:?} in {region}", self.node);
+        if !deployment.topology.groups_of(&self.node).iter().any(|group| group == volume) {
+            let what = match ZoneId::of_group(volume) {
+                (_, ZoneId::FIRST) => format!("the topology of {} declares no volume {volume:?} in {region}", self.node),
+                (volume, zone) => format!("the topology of {} gives it no zone {zone} of {volume:?}", self.node),
+            };
             let fix = format!("copy the topology to {} on that node's host", deployment.topology.origin.display());
             return Err(Error::invalid(what, fix));
         }
         let root = self.root();
         let directory = layout::directory(&root, volume, layout::owner(&root).as_deref() == Some(volume));
         let patience = if at_start { FORMER_WITHIN } else { Duration::ZERO };
-        let config = configure_volume(deployment.for_volume(Some(volume))?, &self.node, directory, patience).await?;
+        let config = configure_group(&deployment, volume, &self.node, directory, patience).await?;
         Ok(RunConfig { examiner: self.examiner.clone().or_else(|| config.examiner.clone()), ..config })
     }
 }
 
-/// Configures the group of a deployment's only volume. `patience` is for [`former`].
-async fn configure_volume(
-    mut deployment: Deployment,
+/// The deployment as the topology's file declares it now.
+pub(crate) fn read_again(deployment: &Deployment) -> Result<Deployment, Error> {
+    let origin = &deployment.topology.origin;
+    if !origin.is_file() {
+        return Ok(deployment.clone());
+    }
+    let dir = Some(deployment.dir.root().to_owned());
+    let location = Location { topology: Some(origin.clone()), dir, ..Location::default() };
+    Ok(location.declared()?.with_identity(deployment.identity()?))
+}
+
+/// Configures one group of the node `name`. `patience` is for [`former`].
+async fn configure_group(
+    whole: &Deployment,
+    group: &str,
     name: &str,
     directory: PathBuf,
     patience: Duration,
 ) -> Result<RunConfig, Error> {
+    let (volume, zone) = ZoneId::of_group(group);
+    let mut deployment = whole.for_volume(Some(volume))?;
     if hosts::has_hosts(&deployment)? {
         let region = deployment.node(name)?.region.name.clone();
         hosts::number_clusters(&mut deployment, &region).await?;
     }
+    let deployment = deployment.for_zone(zone)?;
     let this_node = deployment.node(name)?;
     let id = former(&deployment, this_node, &directory, patience).await?;
     config_of(&deployment, this_node, id, directory)
@@ -200,7 +218,7 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
     let record = Record::load(&deployment.dir)?.filter(Record::has_hosts);
     let is_numbered = |name: &str| record.as_ref().is_none_or(|record| record.cluster_of(name).is_some());
     let others = deployment.topology.clusters().filter(|other| other.name != region.name && is_numbered(&other.name));
-    let witness = volume.witness.as_ref().map(|spec| WitnessConfig {
+    let witness = volume.witness.as_ref().filter(|_| deployment.zone().is_first()).map(|spec| WitnessConfig {
         object: Arc::new(BucketWitness::new(deployment.clone(), spec.bucket.clone(), node.listen.to_string())),
         automatic: spec.automatic_failover,
         at: if spec.fails_over_at_data { At::Data } else { At::Metadata },
@@ -209,7 +227,7 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
         MirrorConfig { others: others.filter_map(|other| Some((other.cluster?, member_addresses(other)))).collect(), witness };
     let config = NodeConfig {
         name: node.name.clone(),
-        volume: volume.name.clone(),
+        volume: deployment.group_name()?,
         region: region.name.clone(),
         cluster: region.cluster.expect("a region with a node has a cluster"),
         id,

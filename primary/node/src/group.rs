@@ -1,5 +1,6 @@
 //! One volume's Raft group in a node's process: opens its directory, starts its tasks, watches it, and stops it.
 
+use crate::zones::Placement;
 use crate::{RunConfig, RunError, layout, start};
 use farshore_mirror::GrpcUpstream;
 use farshore_primary::audit::AuditLog;
@@ -53,7 +54,12 @@ fn open(node: &NodeConfig, directory: &Path, footprint: Footprint) -> Result<OnD
 }
 
 impl Running {
-    pub async fn start(config: RunConfig, footprint: Footprint, shared: Arc<SharedCalls>) -> Result<Running, RunError> {
+    pub async fn start(
+        config: RunConfig,
+        footprint: Footprint,
+        shared: Arc<SharedCalls>,
+        placement: Option<Arc<Placement>>,
+    ) -> Result<Running, RunError> {
         let RunConfig { mut node, directory, mirror, examiner, tls, settings, audit, companion, .. } = config;
         let (of, at) = (node.clone(), directory.clone());
         let opened = tokio::task::spawn_blocking(move || open(&of, &at, footprint)).await;
@@ -81,6 +87,9 @@ impl Running {
         }
         if let Some(audit) = audit {
             node.set_audit_log(audit);
+        }
+        if let Some(placement) = placement {
+            placement.link(&node, tls.clone());
         }
         let companion = companion.map(|companion| tokio::spawn(companion(node.clone())));
         farshore_mirror::spawn(&node, Arc::new(GrpcUpstream::new(tls, &node)), mirror);

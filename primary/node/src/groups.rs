@@ -10,6 +10,7 @@ use farshore_control::enrollment::HostService;
 use farshore_primary::boot::Footprint;
 use farshore_primary::grpc::{GroupControl, HostOutcome, Routes, SharedCalls};
 use farshore_primary::{local, telemetry};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Locked, Uuid};
 use farshore_wire::accept::Caller;
 use futures::future::{BoxFuture, join_all};
@@ -71,7 +72,7 @@ impl Groups {
     /// Starts the first group, and the other declared ones in the background. Fails if the first is the only one and does not start.
     pub async fn start_all(self: &Arc<Self>, first: RunConfig) -> Result<(), RunError> {
         let name = first.node.volume.clone();
-        let mut further = self.declared.as_ref().map(Declared::volumes).unwrap_or_default();
+        let mut further = self.declared.as_ref().map(Declared::groups).unwrap_or_default();
         further.retain(|volume| *volume != name);
         if further.is_empty() {
             return self.launch(first).await;
@@ -135,7 +136,8 @@ impl Groups {
         let volume = config.node.volume.clone();
         telemetry::show_volume(&volume, true);
         let permit = self.opening.acquire().await;
-        let running = Arc::new(Running::start(config, footprint, self.shared.clone()).await?);
+        let placement = self.declared.as_ref().map(|declared| declared.placement.clone());
+        let running = Arc::new(Running::start(config, footprint, self.shared.clone(), placement).await?);
         drop(permit);
         if self.is_stopping.load(Ordering::SeqCst) {
             return running.stop(None).await;
@@ -196,7 +198,7 @@ impl Groups {
         if self
             .declared
             .as_ref()
-            .map_or(Ok(false), |declared| declared.is_protected(volume))
+            .map_or(Ok(false), |declared| declared.is_protected(ZoneId::of_group(volume).0))
             .map_err(|error| error.to_string())?
         {
             return Err(format!(
@@ -212,7 +214,22 @@ impl Groups {
         }
     }
 
+    /// Deletes the groups of all zones of a volume.
     async fn delete(self: Arc<Self>, volume: String, uuid: Option<Uuid>) -> Result<(), String> {
+        if !ZoneId::of_group(&volume).1.is_first() {
+            return Err("a zone cannot be removed: `farshore destroy` deletes its whole volume".to_owned());
+        }
+        let mut groups = layout::further_zones(&self.root, &volume)
+            .map_err(|error| format!("cannot list {}: {error}", self.root.display()))?;
+        groups.push(volume);
+        groups.iter().try_for_each(|group| self.check_removable(group, uuid))?;
+        for group in groups {
+            self.delete_group(group, uuid).await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_group(&self, volume: String, uuid: Option<Uuid>) -> Result<(), String> {
         let _turn = self.turn(&volume).await;
         self.check_removable(&volume, uuid)?;
         self.routes.forget(&volume);

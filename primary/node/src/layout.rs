@@ -3,12 +3,14 @@
 //! ```text
 //! node.json, log/, state/, ...   the node's first volume, which `node.json` names
 //! volumes/NAME/                  each further volume, with the same files
+//! volumes/NAME@ZONE/             each further zone of a volume, likewise
 //! node.removed                   what `node.json` is called while the files of its volume are deleted
 //! ```
 //!
 //! A removal begins with a durable rename, so no crash leaves a group with only a part of its files (law 24).
 
 use farshore_primary::boot::{IDENTITY, PARTS};
+use farshore_types::zone::ZoneId;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -35,10 +37,23 @@ pub fn directory(root: &Path, volume: &str, first: bool) -> PathBuf {
     Some(further(root, volume)).filter(|further| !first || further.exists()).unwrap_or_else(|| root.to_owned())
 }
 
+/// The groups of a volume's further zones that have files here.
+pub fn further_zones(root: &Path, volume: &str) -> io::Result<Vec<String>> {
+    let mut groups = Vec::from_iter(owner(root));
+    if root.join(FURTHER).exists() {
+        for entry in fs::read_dir(root.join(FURTHER))? {
+            groups.extend(entry?.file_name().into_string());
+        }
+    }
+    groups.retain(|group| group != volume && ZoneId::of_group(group).0 == volume);
+    Ok(groups)
+}
+
 /// Deletes the files of a volume whose group does not run, if there are any.
 pub fn remove(root: &Path, volume: &str) -> io::Result<()> {
     // The name comes from a caller, and becomes a part of a path.
-    if volume.is_empty() || !volume.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
+    let (name, _) = ZoneId::of_group(volume);
+    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
         return Err(io::Error::new(ErrorKind::InvalidInput, "a volume's name has only a-z, 0-9 and -"));
     }
     finish_removal(root)?;

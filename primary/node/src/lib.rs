@@ -10,6 +10,7 @@ mod declared;
 mod group;
 mod groups;
 mod layout;
+mod zones;
 
 pub use declared::{Volumes, configure, configure_volumes, find_node};
 pub use farshore_control::{Deployment, Directory, Error, ErrorKind, Location};

@@ -74,7 +74,8 @@ pub fn objection(principal: Result<Principal, String>, call: &AdminCall) -> Opti
 pub fn permit(principal: Result<Principal, String>, call: &ExtendedCall) -> Result<Grant, String> {
     let Principal { grant, .. } = principal?;
     let is_its_own = matches!(call, ExtendedCall::TrashEvict { .. }) && grant.is_confined() && grant.access == Access::ReadWrite;
-    if grant.is_operator || is_its_own { Ok(grant) } else { Err(for_operators()) }
+    // Every client gets the zones in its welcome anyway.
+    if grant.is_operator || is_its_own || matches!(call, ExtendedCall::Zone) { Ok(grant) } else { Err(for_operators()) }
 }
 
 fn for_operators() -> String {

@@ -1,7 +1,9 @@
 //! Decides which volumes a node's page of metrics shows. Every series about a volume is recorded with `volume` as its first label.
+//! That label has the name of the group, which the page splits into `volume` and, for a further zone, `zone`.
 
 use farshore_types::Locked;
-use std::collections::BTreeMap;
+use farshore_types::zone::ZoneId;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 /// The volumes that this process has run, each with whether it still has them.
@@ -21,22 +23,36 @@ pub fn page_of_volumes(recorded: String) -> String {
     page_of(&volumes, &recorded)
 }
 
-fn page_of(volumes: &BTreeMap<String, bool>, recorded: &str) -> String {
-    let labels = |wanted: bool| -> Vec<String> {
-        volumes.iter().filter(|(_, is_shown)| **is_shown == wanted).map(|(name, _)| format!("{{volume=\"{name}\"")).collect()
+fn page_of(groups: &BTreeMap<String, bool>, recorded: &str) -> String {
+    let shown = groups.iter().filter(|(_, is_shown)| **is_shown);
+    let volumes = BTreeSet::from_iter(shown.map(|(group, _)| ZoneId::of_group(group).0));
+    let relabel = |line: &str| {
+        let parts = line.split_once("{volume=\"").and_then(|(name, rest)| Some((name, rest.split_once('"')?)));
+        let Some((name, (group, rest))) = parts else { return line.to_owned() };
+        let (volume, zone) = ZoneId::of_group(group);
+        let rest = if zone.is_first() { rest.to_owned() } else { format!(",zone=\"{zone}\"{rest}") };
+        match (groups.get(group), rest.strip_prefix(',')) {
+            (Some(false), _) => String::new(),
+            (Some(true), Some(labels)) if volumes.len() == 1 => format!("{name}{{{labels}"),
+            (Some(true), None) if volumes.len() == 1 => format!("{name}{}", rest.trim_start_matches('}')),
+            _ => format!("{name}{{volume=\"{volume}\"{rest}"),
+        }
     };
-    let removed = labels(false);
-    let page: String = recorded.split_inclusive('\n').filter(|line| !removed.iter().any(|label| line.contains(label))).collect();
-    match labels(true).as_slice() {
-        [only] => page.replace(&format!("{only},"), "{").replace(&format!("{only}}}"), ""),
-        _ => page,
-    }
+    recorded.split_inclusive('\n').map(relabel).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::telemetry::{began_to_lead_in, changelog_sent_in};
+
+    #[test]
+    fn a_further_zone_has_the_labels_of_its_volume_and_its_number() {
+        let recorded = "x{volume=\"a\"} 1\nx{volume=\"a@2\"} 2\n";
+        let page = |has_b| page_of(&[("a".into(), true), ("a@2".into(), true), ("b".into(), has_b)].into(), recorded);
+        assert_eq!(page(false), "x 1\nx{zone=\"2\"} 2\n");
+        assert_eq!(page(true), "x{volume=\"a\"} 1\nx{volume=\"a\",zone=\"2\"} 2\n");
+    }
 
     #[test]
     fn series_name_their_volume_only_beside_another_and_those_of_a_removed_one_are_hidden() {

@@ -16,7 +16,7 @@ pub(super) async fn answer(
     let (answer, event) = control.answer_host(caller, request.host).await;
     if let Some(event) = event {
         let actor = audit::actor(caller, &[], None);
-        for Group { node, .. } in routes.serving() {
+        for Group { node, .. } in routes.serving().into_iter().filter(|group| group.node.config.zone().is_first()) {
             node.audit_log().inspect(|log| log.record(node.host.wall_us(), [(&actor, event.clone())]));
         }
     }

@@ -212,6 +212,7 @@ fn call_of(kind: Kind) -> PeerCall {
         Kind::Standing => PeerCall::Standing,
         Kind::Entries => PeerCall::Entries,
         Kind::Confirm => PeerCall::Confirm,
+        Kind::Zone => PeerCall::Zone,
     }
 }
 
@@ -410,20 +411,14 @@ impl NodeService {
     ) -> Result<Result<ExtendedAnswer, AdminAnswer>, Status> {
         let (Group { node, host, .. }, principal) = self.authenticate(caller, header.as_ref())?;
         let grant = access::permit(principal, &call).map_err(Status::permission_denied)?;
-        host.wake();
+        // Observers ask for the zones all the time.
+        if !matches!(call, ExtendedCall::Zone) {
+            host.wake();
+        }
         // In a task of its own, so that a caller who hangs up does not prevent the record.
         let task = tokio::spawn(async move {
-            let sets_packing = matches!(call, ExtendedCall::Packing { set: Some(_) });
-            let answer = node.admin.answer_extended(call, grant).await;
-            let event = match &answer {
-                Ok(ExtendedAnswer::Evicted { count: count @ 1.., .. }) => {
-                    Some(("trash empty", farshore_types::counted(*count, "entry")))
-                }
-                Ok(ExtendedAnswer::Packing { packing }) if sets_packing => {
-                    Some(("config", format!("packing {}", if *packing { "on" } else { "off" })))
-                }
-                _ => None,
-            };
+            let answer = node.admin.answer_extended(call.clone(), grant).await;
+            let event = answer.as_ref().ok().and_then(|answer| audit::of_extended_call(&call, answer));
             if let (Some(log), Some((action, detail))) = (node.audit_log(), event) {
                 let actor = audit::actor(caller, &header.unwrap_or_default().token, None);
                 log.record(

@@ -94,6 +94,7 @@ impl PeerTransport for GrpcTransport {
             PeerCall::Snapshot => return Box::pin(async { Err(PeerError("a snapshot is a stream".to_owned())) }),
             PeerCall::Standing => Kind::Standing,
             PeerCall::Entries => Kind::Entries,
+            PeerCall::Zone => Kind::Zone,
             PeerCall::Confirm => return Box::pin(self.ask_on_stream(target, address, body, ttl)),
         };
         Box::pin(async move {
