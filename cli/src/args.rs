@@ -78,6 +78,9 @@ pub enum Command {
     /// Add, remove and list mirrors
     #[command(subcommand, after_help = commands::regions::HELP)]
     Mirror(commands::regions::Mirror),
+    /// List and add the zones of a volume, and place directories in them
+    #[command(subcommand, after_help = commands::zone::HELP)]
+    Zone(commands::zone::Action),
     #[command(flatten)]
     Handover(commands::handover::Verb),
     /// Check buckets, disks, clocks and connections, here and on each node's machine
@@ -202,7 +205,7 @@ pub enum Command {
 
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 8] = [
-    ("Set up", "demo up down plan apply upgrade format load adopt dump destroy config mirror node console completions"),
+    ("Set up", "demo up down plan apply upgrade format load adopt dump destroy config mirror zone node console completions"),
     ("Use files", "mount umount consistency ls cat cp sync import clone rm trash snapshot stat summary warmup cache staged"),
     ("Serve files", "gateway webdav csi"),
     ("Watch", "volume status lag events info wait locate top stats profile"),

@@ -153,6 +153,7 @@ async fn run(command: Command) -> Done {
         Command::Debug(action) => commands::debug::run(action).await,
         Command::Replication(args) => commands::replication::run(args).await,
         Command::Mirror(action) => commands::regions::mirror(action).await,
+        Command::Zone(action) => commands::zone::run(action).await,
         Command::Handover(verb) => commands::handover::run(verb).await,
         Command::Doctor(args) => commands::doctor::run(args).await,
         Command::Heal(args) => commands::heal::run(args).await,

@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 49] = [
+const WAITING: [&str; 52] = [
     "adopt",
     "backup",
     "cat",
@@ -58,6 +58,9 @@ const WAITING: [&str; 49] = [
     "trash restore",
     "up",
     "upgrade",
+    "zone add",
+    "zone list",
+    "zone pin",
 ];
 
 /// Adds the flag to a verb, or to the verbs below it.

@@ -20,6 +20,7 @@ use crate::deployment::{filling, hosts, secrets};
 use crate::doctor::Preflight;
 use crate::packing::PackingChange;
 use crate::progress::Unit;
+use crate::zones::ZonesChange;
 use crate::{Deployment, Error};
 use execute::Executor;
 use farshore_macros::boxed;
@@ -54,6 +55,9 @@ pub struct Applied {
     /// The changes of packing, which came after those steps.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub packing: Vec<PackingChange>,
+    /// The zones that volumes have gained.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<ZonesChange>,
 }
 
 impl fmt::Display for Applied {
@@ -63,7 +67,9 @@ impl fmt::Display for Applied {
                 writeln!(f, "the clusters and the volume {volume} are bootstrapped")?;
                 writeln!(f, "next: farshore token create {volume} --read-write --out FILE")
             }
-            None if self.done.is_empty() && self.packing.is_empty() => writeln!(f, "the deployment is as declared"),
+            None if self.done.is_empty() && self.packing.is_empty() && self.zones.is_empty() => {
+                writeln!(f, "the deployment is as declared")
+            }
             None => Ok(()),
         }
     }
@@ -79,7 +85,7 @@ impl Deployment {
         }
         options.preflight.run(&deployment, &deployment.regions(None)?, &[]).await?;
         hosts::bootstrap(&deployment).await?;
-        Ok(Applied { bootstrapped: Some(deployment.volume(None)?.name.clone()), done: vec![], packing: vec![] })
+        Ok(Applied { bootstrapped: Some(deployment.volume(None)?.name.clone()), done: vec![], packing: vec![], zones: vec![] })
     }
 }
 
@@ -97,8 +103,14 @@ impl Change {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
     #[boxed]
     pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
+        Change::plan_with(deployment, options, None).await
+    }
+
+    /// The same for a command that adds zones, to whose plan the operator has agreed.
+    #[boxed]
+    pub async fn plan_with(deployment: Deployment, options: ApplyOptions, agreed: Option<&ZonesChange>) -> Result<Change, Error> {
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
-        let difference = Difference::of(deployment, &options.lost).await?;
+        let difference = Difference { agreed: agreed.cloned(), ..Difference::of(deployment, &options.lost).await? };
         difference.check(&options).await?;
         Ok(Change { difference, subject: None, options, lock })
     }
@@ -115,9 +127,16 @@ impl Change {
         for done in 0..steps.len() {
             self.take(done, &steps[done + 1..]).await?;
         }
-        let Difference { deployment, volumes, packing, .. } = &self.difference;
+        let Difference { deployment, volumes, packing, zones, .. } = &self.difference;
         for change in packing {
             deployment.set_packing(change).await?;
+            deployment.context.done(&format!("done: {change}"));
+        }
+        for change in zones {
+            let task = deployment.context.task(change.to_string(), Unit::Nothing, None);
+            change.make(deployment).await?;
+            drop(task);
+            deployment.context.next_step();
             deployment.context.done(&format!("done: {change}"));
         }
         for running in volumes {
@@ -140,7 +159,7 @@ impl Change {
         {
             self.difference.tidy(&[]).await?;
         }
-        Ok(Applied { bootstrapped: None, done: steps, packing: self.difference.packing })
+        Ok(Applied { bootstrapped: None, done: steps, packing: self.difference.packing, zones: self.difference.zones })
     }
 
     /// Records the declared topology, which new processes read. Draws all new ids before anything is started.
@@ -235,7 +254,9 @@ mod tests {
 
     #[test]
     fn the_json_names_the_volume_only_after_a_bootstrap() {
-        let json = |bootstrapped| serde_json::to_string(&Applied { bootstrapped, done: vec![], packing: vec![] }).unwrap();
+        let json = |bootstrapped| {
+            serde_json::to_string(&Applied { bootstrapped, done: vec![], packing: vec![], zones: vec![] }).unwrap()
+        };
         assert_eq!([json(None), json(Some("v".into()))], [r#"{"done":[]}"#, r#"{"founded":"v","done":[]}"#]);
     }
 }

@@ -62,6 +62,7 @@ mod volume_error;
 pub mod volumes;
 pub mod wait;
 pub mod workers;
+pub mod zones;
 
 #[doc(hidden)]
 pub use buckets::is_stored_whole;

@@ -27,15 +27,7 @@ pub struct PackingChange {
 impl PackingChange {
     /// Refuses a change that shuts out clients, for a caller that cannot ask the operator.
     pub(crate) fn check_nobody_is_shut_out(&self) -> Result<(), Error> {
-        if self.shut_out.is_empty() {
-            return Ok(());
-        }
-        let PackingChange { volume, shut_out, .. } = self;
-        let clients: Vec<String> = shut_out.iter().map(|session| format!("{}:{}", session.host, session.mount)).collect();
-        Err(Error::refused(
-            format!("these clients of {volume} cannot read packs: {}", clients.join(", ")),
-            format!("upgrade them first, or shut them out with `farshore upgrade {volume} --require shared-slices`"),
-        ))
+        crate::upgrade::check_nobody_is_shut_out(&self.volume, Features::SHARED_SLICES, "read packs", &self.shut_out)
     }
 }
 

@@ -3,13 +3,17 @@
 use crate::apply::Difference;
 use crate::deployment::hosts;
 use crate::deployment::record::Record;
+use crate::deployment::running::{Running, call_primary};
 pub use crate::deployment::steps::Step;
 use crate::packing::PackingChange;
 use crate::text::{bytes, seconds};
+use crate::zones::ZonesChange;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_types::topology::Topology;
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::view::{SessionView, VolumeView};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -106,6 +110,9 @@ pub struct Plan {
     /// The changes of packing, which come after those steps.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub packing: Vec<PackingChange>,
+    /// The zones that volumes gain, which comes last.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<ZonesChange>,
     /// Whether an earlier `apply` was interrupted.
     pub interrupted: bool,
     /// Clients that report a problem on their machine, so that other clients must do their copying.
@@ -152,8 +159,9 @@ impl Deployment {
         let regions = difference.volumes.iter().flat_map(|running| running.volume.present());
         Ok(Comparison::Plan(Plan {
             primary: running.primary.clone(),
-            steps: with_costs(&difference, options.rates, [(0, status.volume)].into()).await?,
+            steps: with_costs(&difference, options.rates).await?,
             packing: difference.packing.clone(),
+            zones: difference.zones.clone(),
             interrupted: running.record.is_changing(),
             clients: problems(&status.sessions),
             initial_primary: deployment.volume(None)?.initial_primary.clone(),
@@ -169,18 +177,28 @@ fn problems(sessions: &[SessionView]) -> Vec<String> {
     sessions.iter().filter_map(line).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// `sizes` has what is known of the volumes already, by their positions.
-async fn with_costs(
-    difference: &Difference,
-    rates: Rates,
-    mut sizes: BTreeMap<usize, Option<VolumeView>>,
-) -> Result<Vec<Planned>, Error> {
-    let mut planned = Vec::new();
+/// The volume, with what all its zones use.
+async fn size_of(declared: &Deployment, running: &Running) -> Result<Option<VolumeView>, Error> {
+    let Some(mut whole) = running.status().await?.volume else { return Ok(None) };
+    let part = declared.for_volume(Some(&running.volume.name))?;
+    for zone in 1..running.zones(&part).await? {
+        let AdminAnswer::Status(status) = call_primary(&part.for_zone(ZoneId(zone))?, &AdminCall::Status).await? else {
+            return Ok(None);
+        };
+        let Some(view) = status.volume else { return Ok(None) };
+        whole.used_bytes += view.used_bytes;
+        whole.used_inodes += view.used_inodes;
+    }
+    Ok(Some(whole))
+}
+
+async fn with_costs(difference: &Difference, rates: Rates) -> Result<Vec<Planned>, Error> {
+    let (mut planned, mut sizes) = (Vec::new(), BTreeMap::new());
     for (owner, step) in &difference.owned_steps {
         let (running, mut cost) = (owner.map(|at| &difference.volumes[at]), None);
         if let Some((at, running)) = owner.zip(running) {
             if let Entry::Vacant(size) = sizes.entry(at) {
-                size.insert(running.status().await?.volume);
+                size.insert(size_of(&difference.deployment, running).await?);
             }
             cost = sizes[&at].as_ref().and_then(|size| Cost::of(step, &difference.deployment.topology, size, rates));
         }
@@ -206,7 +224,7 @@ async fn absence(deployment: &mut Deployment) -> Result<Option<String>, Error> {
 
 impl Preview {
     pub(crate) async fn of(difference: &Difference) -> Result<Preview, Error> {
-        Ok(Preview { dry_run: true, steps: with_costs(difference, Rates::default(), BTreeMap::new()).await? })
+        Ok(Preview { dry_run: true, steps: with_costs(difference, Rates::default()).await? })
     }
 }
 
@@ -238,15 +256,17 @@ fn numbered(steps: &[Planned], rate: u64) -> String {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let next = match (self.steps.is_empty() && self.packing.is_empty(), self.interrupted) {
+        let next = match (self.steps.is_empty() && self.packing.is_empty() && self.zones.is_empty(), self.interrupted) {
             (true, false) => "the deployment is as declared",
             (true, true) => "the deployment is as declared; `farshore apply` ends the change that was interrupted",
             (false, _) => "`farshore apply` carries this out, without remounting anybody",
         };
         f.write_str(&numbered(&self.steps, self.rates.bytes_per_second))?;
-        for (number, change) in (self.steps.len() + 1..).zip(&self.packing) {
+        let packing = self.packing.iter().map(|change| (change.to_string(), change.check_nobody_is_shut_out()));
+        let zones = self.zones.iter().map(|change| (change.to_string(), change.check_nobody_is_shut_out()));
+        for (number, (change, checked)) in (self.steps.len() + 1..).zip(packing.chain(zones)) {
             writeln!(f, "{number}. {change}")?;
-            if let Err(refusal) = change.check_nobody_is_shut_out() {
+            if let Err(refusal) = checked {
                 writeln!(f, "   {}; {}", refusal.what, refusal.fix)?;
             }
         }
@@ -296,6 +316,7 @@ mod tests {
             primary: "eu-west".into(),
             steps,
             packing: vec![],
+            zones: vec![],
             interrupted: false,
             clients: vec!["h:/m: no keys".into()],
             initial_primary: "us-east".into(),

@@ -31,6 +31,9 @@ fn every_operation_can_be_spawned() {
         is_send((it.keys(None), it.rotate_key(None, &crate::keys::KeyFile::new("k"), false)));
         is_send(it.recover(&RecoverOptions::default()));
     };
+    let _ = |it: &Deployment, plan: &crate::zones::ZonesChange| {
+        is_send((it.list_zones(None), it.plan_zones(None, None), it.add_zones(plan)));
+    };
     let _ = |it: &Deployment, upgrade: &mut Upgrade, requirement: &mut Requirement, feature: Features| {
         is_send((it.plan_upgrade(None), it.upgrade(upgrade)));
         is_send((it.plan_requirement(None, feature, true), it.set_requirement(requirement)));

@@ -93,6 +93,23 @@ impl Deployment {
 
     /// Starts the processes of one region that do not run yet, and waits until they answer. On several hosts it only waits.
     pub(crate) async fn start_region(&self, region: &RegionSpec) -> Result<(), Error> {
+        self.start_set(region).await?;
+        self.start_further_sets(region).await
+    }
+
+    /// The same for those further sets of a region that the change under way gives their first zone.
+    pub(crate) async fn start_further_sets(&self, region: &RegionSpec) -> Result<(), Error> {
+        for (_, set) in self.topology.running_sets_of(region).into_iter().skip(1) {
+            let record = crate::deployment::running::recorded(self)?;
+            let has_run = record.running(&self.dir)?.members().any(|member| set.nodes.contains(member.node));
+            if !has_run || !record.is_founded(&region.name) {
+                self.start_set(set).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn start_set(&self, region: &RegionSpec) -> Result<(), Error> {
         if hosts::has_hosts(self)? {
             for node in &region.nodes {
                 hosts::await_node(self, NodeInRegion { region, node }).await?;
@@ -110,7 +127,7 @@ impl Deployment {
 
     /// Like [`Deployment::start_region`], but only for the server of an embedded bucket.
     pub(crate) async fn start_bucket(&self, region: &RegionSpec) -> Result<(), Error> {
-        self.start_region(&RegionSpec { nodes: vec![], ..region.clone() }).await
+        self.start_set(&RegionSpec { nodes: vec![], ..region.clone() }).await
     }
 
     /// Stops a process of this machine. On several hosts there need be no supervisor, and the operator stops it.

@@ -194,6 +194,23 @@ impl Deployment {
     }
 }
 
+/// Refuses a change that shuts out clients, for a caller that cannot ask the operator. `ability` completes "cannot".
+pub(crate) fn check_nobody_is_shut_out(
+    volume: &str,
+    feature: Features,
+    ability: &str,
+    shut_out: &[SessionView],
+) -> Result<(), Error> {
+    if shut_out.is_empty() {
+        return Ok(());
+    }
+    let clients: Vec<String> = shut_out.iter().map(|session| format!("{}:{}", session.host, session.mount)).collect();
+    Err(Error::refused(
+        format!("these clients of {volume} cannot {ability}: {}", clients.join(", ")),
+        format!("upgrade them first, or shut them out with `farshore upgrade {volume} --require {feature}`"),
+    ))
+}
+
 fn check_nodes(old: &[&NodeView], to: u32) -> Result<(), Error> {
     let describe = |node: &&NodeView| match node.machine {
         Some(known) => format!("{} knows only version {known}", node.name),

@@ -70,7 +70,7 @@ pub async fn run(args: Args) -> Done {
 }
 
 /// The process's umask. umask(2) would tell it only by changing it for all threads.
-fn umask() -> u16 {
+pub(super) fn umask() -> u16 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let text = status.lines().find_map(|line| line.strip_prefix("Umask:"));
     text.and_then(|text| u16::from_str_radix(text.trim(), 8).ok()).unwrap_or(USUAL_UMASK)

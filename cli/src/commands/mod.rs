@@ -59,6 +59,7 @@ pub mod volume;
 pub mod warmup;
 pub mod webdav;
 pub mod worker;
+pub mod zone;
 
 /// Which bytes `lag` and `info` count.
 pub const BYTES_HELP: &str = "Bytes are counted before compression and encryption. Buckets and links carry the stored bytes.";

@@ -25,6 +25,7 @@ use farshore_types::Uuid;
 use farshore_types::counted;
 use farshore_types::name::quoted;
 use farshore_types::topology::{CONSOLE_PROCESS, RegionSpec, Topology, worker_process};
+use farshore_wire::admin::AdminAnswer;
 use rand::Rng;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -260,7 +261,13 @@ pub fn processes(topology: &Topology, regions: &[&RegionSpec]) -> Vec<ProcessSpe
     for region in regions.iter().filter(|region| region.bucket.embedded.is_some()) {
         all.push(Process::Bucket(region.name.clone()));
     }
-    all.extend(regions.iter().flat_map(|region| region.members()).map(|node| Process::Node(node.name.clone())));
+    all.extend(
+        regions
+            .iter()
+            .flat_map(|region| topology.running_sets_of(region))
+            .flat_map(|(_, set)| set.members())
+            .map(|node| Process::Node(node.name.clone())),
+    );
     if topology.console.is_some() && regions.first().copied() == topology.regions().first() {
         all.push(Process::Console);
     }
@@ -348,8 +355,12 @@ async fn silence(world: &Deployment, spec: &ProcessSpec) -> Result<Option<String
         let created = world.created_volumes(Some(&member.region.name))?.into_iter().next();
         let first = world.topology.volumes_in(&member.region.name).next().map(|volume| volume.name.as_str());
         let part = created.map_or_else(|| world.for_volume(first), Ok)?;
-        return Ok(match part.admin(PROBE_DEADLINE)?.health(&member.node.address()).await {
-            Ok(health) => (health.name != spec.name).then(|| format!("{} answers at its address", health.name)),
+        let call = hosts::probe_of(&world.topology, &spec.name);
+        return Ok(match part.admin(PROBE_DEADLINE)?.call(&member.node.address(), &call).await {
+            Ok(AdminAnswer::Health(health)) => {
+                (health.name != spec.name).then(|| format!("{} answers at its address", health.name))
+            }
+            Ok(_) => None,
             Err(error) => Some(error.to_string()),
         });
     }

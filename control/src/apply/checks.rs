@@ -23,6 +23,7 @@ impl Difference {
             check_version(only, "before the deployment gets a second volume").await?;
         }
         for (at, (part, running)) in volumes.into_iter().enumerate() {
+            self.check_zones(part, running).await?;
             let steps = Vec::from_iter(self.steps_of(at).cloned());
             if !self.is_alone {
                 if steps.is_empty() {
@@ -50,6 +51,16 @@ impl Difference {
             options.preflight.run(&part, &part.regions(None)?, &fresh).await?;
         }
         check_new_addresses(&self.deployment, &self.running)
+    }
+
+    async fn check_zones(&self, part: &Deployment, running: &Running) -> Result<(), Error> {
+        let Some(mut change) = self.zones.iter().find(|change| change.volume == running.volume.name).cloned() else {
+            return Ok(());
+        };
+        change.shut_out.retain(|session| self.agreed.iter().flat_map(|it| &it.shut_out).all(|agreed| agreed.id != session.id));
+        change.check_nobody_is_shut_out()?;
+        running.check_not_frozen().await?;
+        change.check_nodes(part, running).await
     }
 
     /// Refuses if a step starts or stops a process of this machine, and the caller has no supervisor.

@@ -7,6 +7,7 @@ use super::recorded;
 use crate::deployment::running::Running;
 use crate::deployment::steps::Step;
 use crate::packing::PackingChange;
+use crate::zones::ZonesChange;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::Topology;
@@ -21,6 +22,10 @@ pub(crate) struct Difference {
     pub owned_steps: Vec<(Option<usize>, Step)>,
     /// They come after the steps. [`Step`] is open, and so cannot have them.
     pub packing: Vec<PackingChange>,
+    /// They come last, so that only the declared nodes get the new groups.
+    pub zones: Vec<ZonesChange>,
+    /// The change of zones that the command has asked for, with the clients that it may shut out.
+    pub agreed: Option<ZonesChange>,
     /// Whether the deployment has one volume, before the change and after it.
     pub is_alone: bool,
 }
@@ -57,7 +62,7 @@ impl Difference {
         lost.iter().try_for_each(|region| deployment.region(region).map(drop))?;
         let is_alone = declared.volumes().len() == 1;
         let (mut volumes, mut owned_steps, mut shared, mut new) = (vec![], vec![], vec![], vec![]);
-        let (mut restarts_for, mut restarts_console) = (Vec::<String>::new(), false);
+        let (mut restarts_for, mut restarts_console, mut zones) = (Vec::<String>::new(), false, vec![]);
         for spec in declared.volumes() {
             if running.volume(&spec.name).is_none() {
                 if record.ids(&spec.name).is_some() && !record.is_changing() {
@@ -73,6 +78,7 @@ impl Difference {
             let part = deployment.for_volume(Some(&spec.name))?;
             let state = Running::with(&part, record.clone()).await?;
             let lost: Vec<String> = lost.iter().filter(|region| part.topology.region(region).is_some()).cloned().collect();
+            zones.extend(ZonesChange::plan(&part, &state).await?);
             for step in state.steps(&part, &lost)? {
                 match step {
                     Step::RestartConsole => restarts_console = true,
@@ -96,7 +102,7 @@ impl Difference {
         shared.extend((restarts_console && !is_console).then_some(Step::RestartConsole));
         owned_steps.extend(shared.into_iter().map(|step| (None, step)));
         let packing = packing_changes(&deployment, &running).await?;
-        Ok(Difference { deployment, running, volumes, owned_steps, packing, is_alone })
+        Ok(Difference { deployment, running, volumes, owned_steps, packing, zones, agreed: None, is_alone })
     }
 
     /// All steps, in the order in which they are taken.
@@ -107,7 +113,10 @@ impl Difference {
     /// Describes the first change that a command has not asked for.
     pub fn other_change(&self, is_asked_for: impl Fn(&Step) -> bool) -> Option<String> {
         let step = self.steps().into_iter().find(|step| !is_asked_for(step));
-        step.map(|step| step.to_string()).or_else(|| self.packing.first().map(PackingChange::to_string))
+        let is_other =
+            |change: &&ZonesChange| !change.is_repetition() && self.agreed.as_ref().is_none_or(|it| it.volume != change.volume);
+        let other = step.map(|step| step.to_string()).or_else(|| self.packing.first().map(PackingChange::to_string));
+        other.or_else(|| self.zones.iter().find(is_other).map(ZonesChange::to_string))
     }
 
     pub fn first_volume(&self) -> &Running {

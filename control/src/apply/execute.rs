@@ -10,6 +10,7 @@ use crate::members::{change, restart};
 use crate::observe::addresses;
 use crate::progress::Task;
 use crate::supervisor::Process;
+use crate::zones;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
@@ -135,16 +136,20 @@ impl Executor<'_> {
         let (region, is_founded) = (self.region(name).clone(), self.running.record.is_founded(name));
         if self.is_alone || !is_founded {
             self.deployment.start_region(&region).await?;
+        } else {
+            self.deployment.start_further_sets(&region).await?;
         }
         if !self.is_alone {
-            call_each(&self.deployment, &members_of(&self.deployment.topology, name), &AdminCall::GroupStart).await?;
+            call_each(&self.deployment, &members_of(&region), &AdminCall::GroupStart).await?;
         } else if !self.running.record.is_marked(&region) {
             self.mark(&region, &bootstrap::identity_of(&self.running.volume, name)).await?;
         }
         let Running { record, volume, .. } = &mut *self.running;
         bootstrap::initialize(&self.deployment, &region, self.is_alone && is_founded).await?;
+        zones::groups::form(&self.deployment, name, 1..self.deployment.topology.zones(&volume.name), false).await?;
         bootstrap::follow(&self.deployment, name, volume).await?;
         bootstrap::ready(&self.deployment, &region).await?;
+        zones::groups::await_ready(&self.deployment, name, 1).await?;
         self.deployment.add_standby_nodes(&[&region]).await?;
         record.found(&[&region]);
         record.set_bootstrapped(&volume.name, name);
@@ -173,7 +178,7 @@ impl Executor<'_> {
         if self.is_alone || self.options.destroyed.iter().any(|destroyed| destroyed == name) {
             return Ok(());
         }
-        let nodes = members_of(&self.running.record.declared(&self.deployment.dir)?, name);
+        let nodes = groups::holders(&self.running.topology, &self.running.record.declared(&self.deployment.dir)?, name);
         call_each(&self.deployment, &nodes, &AdminCall::GroupRemove { uuid: Some(self.running.volume.uuid) }).await
     }
 

@@ -5,7 +5,7 @@ use crate::deployment::bootstrap;
 use crate::deployment::record::Record;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::topology::Topology;
+use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{ClusterId, VolumeRecord};
 use farshore_wire::admin::AdminCall;
 use std::time::Duration;
@@ -27,14 +27,21 @@ pub(super) fn number_new_clusters(record: &mut Record, declared: &Topology, volu
     }
 }
 
-/// The names and addresses of the members of a region's cluster.
-pub(crate) fn members_of(topology: &Topology, region: &str) -> Vec<(String, String)> {
-    topology.members().filter(|it| it.region.name == region).map(|it| (it.node.name.clone(), it.node.address())).collect()
+/// The names and addresses of the members of zone 0 in a region.
+pub(super) fn members_of(region: &RegionSpec) -> Vec<(String, String)> {
+    region.members().map(|node| (node.name.clone(), node.address())).collect()
+}
+
+/// The same for all nodes that a region has `now` and that may have groups of a volume which leaves it. A set may have served only that one.
+pub(crate) fn holders(before: &Topology, now: &Topology, region: &str) -> Vec<(String, String)> {
+    let is_idle = |name: &str| now.set_of_node(name).is_some() && now.groups_of(name).is_empty();
+    let all = now.members().chain(before.members().filter(|it| is_idle(&it.node.name)));
+    all.filter(|it| it.region.name == region).map(|it| (it.node.name.clone(), it.node.address())).collect()
 }
 
 /// Starts or removes the group of the only volume of `part` on these nodes.
 pub(crate) async fn call_each(part: &Deployment, nodes: &[(String, String)], call: &AdminCall) -> Result<(), Error> {
-    let (client, volume) = (part.admin(GROUP_DEADLINE)?, &part.volume(None)?.name);
+    let (client, volume) = (part.admin(GROUP_DEADLINE)?, part.group_name()?);
     let verb = if *call == AdminCall::GroupStart { "start" } else { "remove" };
     for (node, address) in nodes {
         let wait = part.context.wait_for_answer(format!("{node} to {verb} the volume {volume}"), SILENT_MAX);
@@ -54,8 +61,10 @@ pub(super) async fn add_volume(deployment: &Deployment, name: &str) -> Result<()
     for region in &regions {
         if !record.is_founded(&region.name) {
             part.start_region(region).await?;
+        } else {
+            part.start_further_sets(region).await?;
         }
-        call_each(&part, &members_of(&part.topology, &region.name), &AdminCall::GroupStart).await?;
+        call_each(&part, &members_of(region), &AdminCall::GroupStart).await?;
     }
     bootstrap::bootstrap(&part, &mut record, &regions).await?;
     record.found(&regions);

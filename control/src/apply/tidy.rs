@@ -22,8 +22,9 @@ impl Difference {
         for (region, cluster) in record.clusters().into_iter().filter(|(region, cluster)| self.has_left(region, *cluster)) {
             // Only an earlier topology has the nodes of a mirror that was half added.
             let known = [vec![self.running.clone()], record.topologies(dir)].concat();
-            let spec = known.iter().flat_map(|topology| topology.clusters()).find(|spec| spec.name == region);
-            let nodes: Vec<_> = spec.map(|spec| spec.members().collect()).unwrap_or_default();
+            let topology = known.iter().find(|topology| topology.clusters().any(|spec| spec.name == region));
+            let declared = topology.into_iter().flat_map(|topology| topology.declared_nodes());
+            let nodes: Vec<_> = declared.filter(|it| it.region.name == region).map(|it| it.node).collect();
             for node in nodes {
                 deployment.stop_process(&Process::Node(node.name.clone())).await?;
                 let (used, aside) = (dir.node(&node.name), dir.node(&format!("{}.retired-{cluster}", node.name)));

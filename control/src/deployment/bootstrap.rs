@@ -4,15 +4,18 @@
 
 use super::dir::Directory;
 use super::record::Record;
+use super::running::retry;
 use super::secrets;
 use crate::deployment::Deployment;
 use crate::observe::{self, member_addresses};
+use crate::zones;
 use crate::{Error, ErrorKind};
 use bytes::Bytes;
 use farshore_macros::boxed;
 use farshore_objects::foreign::JuiceShards;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
+use farshore_types::zone::ZoneId;
 use farshore_types::{BucketIdentity, BucketKind, ClusterId, Role, Uuid, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall, Health, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError};
@@ -20,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a step may take, for example until a new cluster has a leader.
-const STEP_MAX: Duration = Duration::from_secs(60);
+pub(super) const STEP_MAX: Duration = Duration::from_secs(60);
 const TRY_EVERY: Duration = Duration::from_millis(100);
 /// How long one node may take; formatting waits for a majority's disks.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
@@ -57,8 +60,10 @@ async fn bootstrap_volume(deployment: &Deployment, record: &mut Record, regions:
     let clusters: Vec<&RegionSpec> = regions.iter().copied().filter(|region| !region.nodes.is_empty()).collect();
     let before = record.clone();
     let is_founded = |name: &str| before.is_founded(name) && !before.is_new_in(&volume.name, name);
+    let count = deployment.applied_zones()?;
     for region in &clusters {
         initialize(deployment, region, is_founded(&region.name)).await?;
+        zones::groups::form(deployment, &region.name, 1..count, is_founded(&region.name)).await?;
     }
     let volume_record = record_of(topology, record, &volume.name)?;
     for region in regions {
@@ -70,7 +75,8 @@ async fn bootstrap_volume(deployment: &Deployment, record: &mut Record, regions:
         }
     }
     // Once any cluster has begun, the volume exists, and any of them may be its primary.
-    if begins(&volume.initial_primary) && !topology.clusters().any(|region| is_founded(&region.name)) {
+    let is_new = begins(&volume.initial_primary) && !topology.clusters().any(|region| is_founded(&region.name));
+    if is_new {
         format(deployment, volume, &volume_record).await?;
         if topology.packing(&volume.name) == Some(true) {
             begin_packing(deployment, volume).await?;
@@ -82,8 +88,12 @@ async fn bootstrap_volume(deployment: &Deployment, record: &mut Record, regions:
             follow(deployment, &mirror.region, &volume_record).await?;
         }
     }
+    if is_new && count > 1 {
+        zones::add::add(deployment, count).await?;
+    }
     for region in &clusters {
         ready(deployment, region).await?;
+        zones::groups::await_ready(deployment, &region.name, if is_new { count } else { 1 }).await?;
     }
     // A primary may need the answers of clusters that begin only after it.
     if topology.clusters().all(|region| begins(&region.name) || is_founded(&region.name)) {
@@ -118,10 +128,11 @@ pub fn identity_of(volume: &VolumeRecord, region: &str) -> BucketIdentity {
     }
 }
 
-/// The node that creates a volume's cluster, and so becomes its first leader. The volumes take turns, because a leader has the most work.
-fn founder<'a>(declared: &Topology, volume: &str, addresses: &'a [String]) -> &'a String {
+/// The node that creates a volume's cluster, and so becomes its first leader. Volumes and zones take turns, because a leader has the most work.
+fn founder<'a>(declared: &Topology, group: &str, addresses: &'a [String]) -> &'a String {
+    let (volume, zone) = ZoneId::of_group(group);
     let position = declared.volumes().iter().position(|spec| spec.name == volume).unwrap_or(0);
-    addresses.iter().cycle().nth(position).expect("a cluster has nodes")
+    addresses.iter().cycle().nth(position + usize::from(zone.0)).expect("a cluster has nodes")
 }
 
 /// Creates the cluster from the region's nodes, and waits for a leader. Refuses to create a cluster a second time: if all its
@@ -132,9 +143,9 @@ pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: b
     // It parses the whole topology, so it is called only for a cluster that is still to be made.
     let find_founder = || -> Result<String, Error> {
         let declared = Record::load(&deployment.dir)?.map(|record| record.declared(&deployment.dir)).transpose()?;
-        Ok(founder(declared.as_ref().unwrap_or(&deployment.topology), &deployment.volume(None)?.name, &addresses).clone())
+        Ok(founder(declared.as_ref().unwrap_or(&deployment.topology), &deployment.group_name()?, &addresses).clone())
     };
-    let what = format!("the cluster of {} to form", region.name);
+    let what = format!("the cluster of {} to form", deployment.place(region));
     retry(deployment, &what, || async {
         let health = client.health_of_all(&addresses).await;
         let standby = client.health_of_all(if founded { &members[addresses.len()..] } else { &[] }).await;
@@ -352,7 +363,7 @@ pub async fn follow(deployment: &Deployment, region: &str, record: &VolumeRecord
 pub async fn ready(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
     let client = &deployment.admin(CALL_DEADLINE)?;
     let addresses = member_addresses(region);
-    retry(deployment, &format!("{} to serve", region.name), || async {
+    retry(deployment, &format!("{} to serve", deployment.place(region)), || async {
         let health = leader_health(client, &addresses).await?;
         check_not_halted(&health)?;
         if health.ready {
@@ -392,19 +403,6 @@ async fn leader_health(client: &AdminClient, addresses: &[String]) -> Result<Hea
         (address, AdminAnswer::Health(health)) => Err(AdminError::NotLeader { address, leader: health.leader_address }),
         (address, other) => Err(farshore_wire::admin_client::unexpected(&address, &other)),
     }
-}
-
-/// Repeats a step while it may still succeed, usually for [`STEP_MAX`]. `what` completes "waiting for".
-async fn retry<T, F: Future<Output = Result<T, AdminError>>>(
-    deployment: &Deployment,
-    what: &str,
-    step: impl Fn() -> F,
-) -> Result<T, Error> {
-    let fix = "see `farshore status` and the logs in the deployment's directory, then repeat the command";
-    deployment.context.wait_for_answer(what, STEP_MAX).retry(step).await.map_err(|error| match error.is_transient() {
-        true => Error::timed_out(error.to_string(), fix),
-        false => Error::refused(format!("cannot get {what}: {error}"), fix),
-    })
 }
 
 #[cfg(test)]

@@ -162,6 +162,7 @@ impl<'a> Edit<'a> {
             self.region().remove("worker");
         }
         self.region().remove("standby");
+        self.region().remove("sets");
         if !workers_from.is_empty() || !self.region().contains_key("workers_from") {
             self.set_workers(self.region, workers_from.iter().collect());
         }

@@ -13,6 +13,7 @@ use farshore_client::connecting::any_volume;
 use farshore_macros::boxed;
 use farshore_types::Uuid;
 use farshore_types::topology::{NodeInRegion, Topology};
+use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use std::time::Duration;
@@ -177,11 +178,18 @@ pub async fn number_clusters(deployment: &mut Deployment, region: &str) -> Resul
     save(&record, &deployment.dir)
 }
 
+/// A call that a running node answers. One of a further set has no zone 0, and perhaps no group yet.
+pub fn probe_of(topology: &Topology, node: &str) -> AdminCall {
+    if topology.set_of_node(node).is_some() { AdminCall::Groups } else { AdminCall::Health }
+}
+
 /// Waits until a node answers. An operator has to start the node on its host.
 pub async fn await_node(deployment: &Deployment, member: NodeInRegion<'_>) -> Result<(), Error> {
-    let (client, name, address) = (deployment.admin(CALL_DEADLINE)?, &member.node.name, member.node.address());
+    let (client, name, address) =
+        (deployment.admin(CALL_DEADLINE)?.for_zone(ZoneId::FIRST), &member.node.name, member.node.address());
+    let call = probe_of(&deployment.topology, name);
     let answered =
-        deployment.context.wait_for_answer(format!("{name} to start"), START_MAX).retry(|| client.health(&address)).await;
+        deployment.context.wait_for_answer(format!("{name} to start"), START_MAX).retry(|| client.call(&address, &call)).await;
     let (start, otherwise) = if deployment.dir.is_enrolled() {
         ("farshore up".to_owned(), format!("; if that host is lost, run `farshore node remove {name}`"))
     } else {
@@ -201,8 +209,12 @@ pub fn settings(topology: &Topology) -> String {
 /// Fails unless these nodes run with the declared settings.
 pub async fn check_restarted(deployment: &Deployment, members: &[NodeInRegion<'_>]) -> Result<(), Error> {
     for part in deployment.created_volumes(None)? {
-        let own: Vec<_> = members.iter().copied().filter(|member| part.topology.region(&member.region.name).is_some()).collect();
-        check_settings(&part, &own).await?;
+        for zone in 0..part.applied_zones()? {
+            let group = part.for_zone(ZoneId(zone))?;
+            let nodes = crate::observe::all_addresses(&group.topology);
+            let own: Vec<_> = members.iter().copied().filter(|member| nodes.contains(&member.node.address())).collect();
+            check_settings(&group, &own).await?;
+        }
     }
     Ok(())
 }

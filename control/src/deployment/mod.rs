@@ -31,6 +31,7 @@ use crate::observe::Observer;
 use crate::supervisor::Supervisor;
 use crate::{Context, Error};
 use farshore_types::topology::{NodeInRegion, RegionSpec, Topology, VolumeSpec, nearest};
+use farshore_types::zone::ZoneId;
 use farshore_wire::admin_client::AdminClient;
 use farshore_wire::tls::Identity;
 use farshore_wire::token::TokenFile;
@@ -64,6 +65,8 @@ pub struct Deployment {
     pub(crate) encryption_key: Option<farshore_codec::KeyFile>,
     /// The keyring of the volume that is being made; `None`: a new one.
     pub(crate) keyring: Option<farshore_types::Keyring>,
+    /// The zone whose group gets the operator's calls.
+    pub(crate) zone: ZoneId,
 }
 
 impl Deployment {
@@ -78,6 +81,7 @@ impl Deployment {
             identity: Arc::default(),
             encryption_key: None,
             keyring: None,
+            zone: ZoneId::FIRST,
         }
     }
 
@@ -140,7 +144,7 @@ impl Deployment {
 
     /// A client for operators' calls, each of which may take as long as `deadline`.
     pub fn admin(&self, deadline: Duration) -> Result<AdminClient, Error> {
-        Ok(AdminClient::new(self.identity()?, self.volume(None)?.name.clone(), deadline))
+        Ok(AdminClient::new(self.identity()?, self.group_name()?, deadline))
     }
 
     /// The volume of this name; `None` means the only one.
@@ -179,8 +183,8 @@ impl Deployment {
 
     /// An observer that asks the nodes about the volume of this name; `None` means the only one.
     pub fn observer(&self, volume: Option<&str>) -> Result<Observer, Error> {
-        let (name, topology) = (self.volume(volume)?.name.clone(), self.for_volume(volume)?.topology);
-        Ok(Observer::new(self.identity()?, topology, name))
+        let part = self.for_volume(volume)?;
+        Ok(Observer::new(self.identity()?, part.topology.clone(), part.group_name()?).knowing(&part))
     }
 
     /// Refuses a region that is not declared.

@@ -4,13 +4,22 @@
 
 use super::steps::Step;
 use crate::error::Error;
-use farshore_types::topology::{NodeSpec, RegionSpec};
+use farshore_types::topology::{NodeSpec, RegionSpec, Topology};
 
 fn has<'a>(mut nodes: impl Iterator<Item = &'a NodeSpec>, node: &NodeSpec) -> bool {
     nodes.any(|other| other.name == node.name)
 }
 
-pub(super) fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec<Step>, Error> {
+/// The steps for each set of nodes that runs in a region.
+pub(super) fn steps_of_sets(running: &Topology, declared: &Topology, region: &RegionSpec) -> Result<Vec<Step>, Error> {
+    let (now, mut steps) = (running.region(&region.name).map(|now| running.running_sets_of(now)).unwrap_or_default(), vec![]);
+    for (name, set) in declared.running_sets_of(region) {
+        steps.extend(node_steps(now.iter().find(|(other, _)| *other == name).map(|(_, set)| *set), set)?);
+    }
+    Ok(steps)
+}
+
+fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec<Step>, Error> {
     // An `apply` that was interrupted has made this cluster.
     let Some(now) = running.filter(|region| !region.nodes.is_empty()) else { return Ok(vec![]) };
     check(now, declared)?;

@@ -278,7 +278,9 @@ impl Record {
             let console = (topology.console, topology.anonymous_api, topology.webhook.clone());
             (console, topology.raft, topology.log, topology.session_lease)
         };
-        let same = has_same_volumes(&running, topology) && settings(&running) == settings(topology);
+        let same = has_same_volumes(&running, topology)
+            && running.placement() == topology.placement()
+            && settings(&running) == settings(topology);
         if same && in_order(&running) == in_order(topology) {
             let has_same_worker = |region: &RegionSpec| running.has_worker(&region.name) == topology.has_worker(&region.name);
             return Ok(if running.regions().iter().all(has_same_worker) { Change::None } else { Change::Nodes });
@@ -314,11 +316,11 @@ impl Record {
     }
 }
 
-/// The regions by name, because their order in the file means nothing to a running deployment.
+/// The regions and their further sets by name, because their order in the file means nothing to a running deployment.
 fn in_order(topology: &Topology) -> Vec<&RegionSpec> {
-    let mut regions: Vec<&RegionSpec> = topology.regions().iter().collect();
-    regions.sort_by(|one, other| one.name.cmp(&other.name));
-    regions
+    let mut sets: Vec<_> = topology.regions().iter().flat_map(|region| topology.sets_of(region)).collect();
+    sets.sort_by_key(|(name, set)| (&set.name, *name));
+    sets.into_iter().map(|(_, set)| set).collect()
 }
 
 /// Leaving `trash_days` or `packing` out keeps its value, so that is no change.
@@ -333,6 +335,7 @@ fn has_same_volumes(old: &Topology, new: &Topology) -> bool {
     old.volumes().len() == new.volumes().len()
         && old.volumes().iter().zip(new.volumes()).all(like)
         && new.volumes().iter().all(packs_alike)
+        && new.volumes().iter().all(|volume| new.zones(&volume.name) == old.zones(&volume.name))
 }
 
 /// Whether regions differ only in which nodes they have. At least one stays in each region, and none changes its address.

@@ -161,7 +161,7 @@ impl Deployment {
     }
 }
 
-async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t RegionSpec, AdminError> {
+pub(crate) async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t RegionSpec, AdminError> {
     let nodes = observe::all_addresses(topology);
     observe::primary(client, topology, &nodes).await
 }
@@ -188,4 +188,17 @@ pub async fn ask_for<T, F: Future<Output = Result<T, AdminError>>>(
     ask: impl Fn() -> F,
 ) -> Result<T, Error> {
     Ok(context.wait_for_answer("a cluster to answer", patience).retry(ask).await?)
+}
+
+/// Repeats a step while it may still succeed, usually for a minute. `what` completes "waiting for".
+pub(crate) async fn retry<T, F: Future<Output = Result<T, AdminError>>>(
+    deployment: &Deployment,
+    what: &str,
+    step: impl Fn() -> F,
+) -> Result<T, Error> {
+    let fix = "see `farshore status` and the logs in the deployment's directory, then repeat the command";
+    deployment.context.wait_for_answer(what, bootstrap::STEP_MAX).retry(step).await.map_err(|error| match error.is_transient() {
+        true => Error::timed_out(error.to_string(), fix),
+        false => Error::refused(format!("cannot get {what}: {error}"), fix),
+    })
 }

@@ -3,7 +3,7 @@
 //! The volume's record says which regions there are. The rest is compared with the topology that the processes run on. No step moves a
 //! primary (law 23).
 
-use super::node_steps::node_steps;
+use super::node_steps::steps_of_sets;
 use crate::error::Error;
 use farshore_types::topology::{RegionSpec, Topology, VolumeSpec};
 use farshore_types::{BucketUrl, RegionRecord, RegionState, VolumeRecord};
@@ -185,7 +185,7 @@ pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Err
     for region in declared.regions() {
         // A bucket serves one region at a time.
         let inherits = gone().any(|record| is_at(record, &region.bucket.url));
-        if inherits { &mut after_removals } else { &mut steps }.extend(region_steps(present, region)?);
+        if inherits { &mut after_removals } else { &mut steps }.extend(region_steps(present, declared, region)?);
     }
     let settings = changed_settings(running, declared);
     // The nodes write the backup into a new bucket only when it has the earlier moments.
@@ -297,6 +297,7 @@ fn are_alike(running: &Topology, declared: &Topology) -> bool {
     };
     (running.console, running.anonymous_api, &running.webhook) == (declared.console, declared.anonymous_api, &declared.webhook)
         && running.volumes() == declared.volumes()
+        && running.volumes().iter().all(|volume| running.zones(&volume.name) == declared.zones(&volume.name))
         && by_name(running) == by_name(declared)
 }
 
@@ -305,7 +306,7 @@ pub fn is_at(record: &RegionRecord, url: &BucketUrl) -> bool {
     BucketUrl::parse(&record.address).is_ok_and(|present| present.has_location_of(url))
 }
 
-fn region_steps(present: Present<'_>, region: &RegionSpec) -> Result<Vec<Step>, Error> {
+fn region_steps(present: Present<'_>, declared: &Topology, region: &RegionSpec) -> Result<Vec<Step>, Error> {
     let (name, has_nodes) = (&region.name, !region.nodes.is_empty());
     let Some(record) = present.volume.region(name) else {
         let region = name.clone();
@@ -329,7 +330,7 @@ fn region_steps(present: Present<'_>, region: &RegionSpec) -> Result<Vec<Step>, 
         (Some(_), true) if present.retired.contains(name) => {
             steps.extend([Step::RemoveCluster { region: name.clone() }, Step::AddCluster { region: name.clone() }]);
         }
-        (Some(_), true) if !present.unfounded.contains(name) => steps.extend(node_steps(present.topology.region(name), region)?),
+        (Some(_), true) if !present.unfounded.contains(name) => steps.extend(steps_of_sets(present.topology, declared, region)?),
         (_, true) => steps.push(Step::AddCluster { region: name.clone() }),
     }
     Ok(steps)

@@ -98,7 +98,8 @@ impl Deployment {
         let mut findings: Vec<_> = here.into_iter().map(from_here).collect();
         if !answering.is_empty() {
             let client = self.admin(EXAMINATION_MAX)?;
-            let asked: Vec<_> = answering.into_iter().map(|member| ask(&client, member)).collect();
+            let clients = clients_for(&client, running.as_ref(), &answering);
+            let asked: Vec<_> = answering.into_iter().zip(&clients).map(|(member, client)| ask(client, member)).collect();
             findings.extend(join_all(asked).await.into_iter().flatten());
         }
         findings.retain(|one| only.as_ref().is_none_or(|only| one.finding.subject == *only));
@@ -114,6 +115,12 @@ impl Deployment {
         let running = running(&part, record.as_ref())?;
         Ok(examine_here(&part, record.as_ref(), running.as_ref(), self.dir.node(node)).await?.findings)
     }
+}
+
+/// For each node, a client for the first zone that it has of the topology's first volume.
+fn clients_for(client: &AdminClient, running: Option<&Topology>, nodes: &[NodeInRegion<'_>]) -> Vec<AdminClient> {
+    let zone_of = |node: &str| running?.zones_on(node, &running?.volumes().first()?.name).first().copied();
+    nodes.iter().map(|member| client.for_zone(zone_of(&member.node.name).unwrap_or_default())).collect()
 }
 
 fn from_here(finding: Finding) -> SourcedFinding {
@@ -142,7 +149,8 @@ async fn examine_here<'a>(
     let mut reached = vec![];
     if !nodes.is_empty() {
         let client = deployment.admin(ANSWER_MAX)?;
-        let asked: Vec<_> = nodes.iter().map(|member| machine::node(&client, member.node)).collect();
+        let clients = clients_for(&client, running, &nodes);
+        let asked: Vec<_> = nodes.iter().zip(&clients).map(|(member, client)| machine::node(client, member.node)).collect();
         reached = join_all(asked).await;
     }
     let buckets = buckets(deployment, record).await;

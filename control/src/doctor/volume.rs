@@ -3,11 +3,13 @@
 use super::Report;
 use crate::deployment::Deployment;
 use crate::error::Error;
-use crate::observe::{Observer, why_not_serving};
+use crate::observe::{CALL_DEADLINE, Observer, addresses, why_not_serving};
 use crate::workers;
 use farshore_types::topology::Topology;
+use farshore_types::zone::ZoneId;
 use farshore_wire::doctor::{Finding, Severity};
 use farshore_wire::health::OutageKind;
+use futures::future::join_all;
 
 /// `running` is the topology that the nodes run on. A cluster that cannot be reached is left to the checks of its nodes.
 pub async fn examine(deployment: &Deployment, running: &Topology) -> Result<Vec<Finding>, Error> {
@@ -19,6 +21,9 @@ pub async fn examine(deployment: &Deployment, running: &Topology) -> Result<Vec<
             let found = format!("{} has no leader: {}", line.region, outage.cause);
             report.add("leaders", Severity::Failed, found, "bring a majority of its nodes back, as runbooks/node-lost.md says");
         }
+    }
+    if running.zones(volume) > 1 {
+        examine_zones(deployment, running, &mut report).await?;
     }
     let primary = lag.regions.iter().find(|line| line.region == lag.primary);
     match (primary.map(|line| &line.outage), why_not_serving(&lag)) {
@@ -33,4 +38,40 @@ pub async fn examine(deployment: &Deployment, running: &Topology) -> Result<Vec<
         report.add("workers", Severity::Warning, found, workers::FIX);
     }
     Ok(report.findings)
+}
+
+/// Checks that the volume has its declared zones, and that each voter runs its groups. One group can fail while the node's others go on.
+async fn examine_zones(deployment: &Deployment, running: &Topology, report: &mut Report) -> Result<(), Error> {
+    let (declared, count) = (running.zones(&deployment.volume(None)?.name), deployment.zones().await?.len());
+    let (client, before) = (&deployment.admin(CALL_DEADLINE)?, report.findings.len());
+    if count < usize::from(declared) {
+        report.add(
+            "zones",
+            Severity::Warning,
+            format!("the volume has {count} of its {declared} zones"),
+            "`farshore apply` adds the others",
+        );
+    }
+    let mut asked = vec![];
+    for zone in (1..declared).map(ZoneId) {
+        for region in running.clusters() {
+            let (_, set) = running.set_of_zone(region, zone);
+            asked.push(async move { (zone, set, client.for_zone(zone).health_of_all(&addresses(set)).await) });
+        }
+    }
+    for (zone, set, health) in join_all(asked).await {
+        if !health.iter().flatten().any(|node| node.is_leader) {
+            let found = format!("zone {zone} has no leader in {}", set.name);
+            report.add("zones", Severity::Failed, found, "bring a majority of its nodes back, as runbooks/node-lost.md says");
+        }
+        for (node, health) in set.nodes.iter().zip(health) {
+            if let Some(why) = health.map_or_else(|error| Some(error.to_string()), |health| health.trouble) {
+                report.add("zones", Severity::Warning, format!("zone {zone} on {}: {why}", node.name), "see that node's log");
+            }
+        }
+    }
+    if report.findings.len() == before {
+        report.ok("zones");
+    }
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 use super::plan::{self, MemberChange, Step};
 use super::{lost_join, majority, standby};
+use crate::apply::groups::call_each;
 use crate::deployment::hosts;
 use crate::observe::member_addresses;
 use crate::progress::{Task, Unit};
@@ -64,14 +65,20 @@ impl Deployment {
     }
 }
 
-/// The last volume of a node's region, and the others. Each has a group of its own, whose members change by themselves.
-fn volumes_of(deployment: &Deployment, node: &str) -> Result<(Deployment, Vec<Deployment>), Error> {
-    let mut others = deployment.created_volumes(Some(&declared(deployment, node)?.region.name))?;
+/// The last group of a node, and the others. Each zone of each volume is a group, whose members change by themselves.
+async fn groups_of(deployment: &Deployment, node: &str) -> Result<(Deployment, Vec<Deployment>), Error> {
+    let mut others = deployment.groups_on(declared(deployment, node)?).await?;
+    if others.is_empty() && deployment.topology.set_of_node(node).is_some() {
+        return Err(Error::refused(
+            format!("the set of {node} runs no zone yet"),
+            "`farshore apply` starts it with its first zone",
+        ));
+    }
     Ok((others.pop().unwrap_or_else(|| deployment.clone()), others))
 }
 
 pub(crate) async fn add(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
-    let (last, others) = volumes_of(deployment, name)?;
+    let (last, others) = groups_of(deployment, name).await?;
     for part in &others {
         Box::pin(add_to_volume(part, name)).await?;
     }
@@ -128,12 +135,15 @@ async fn remove(deployment: &Deployment, name: &str) -> Result<MembersChanged, E
 }
 
 pub(crate) async fn remove_if_member(deployment: &Deployment, name: &str) -> Result<Removal, Error> {
-    let parts = deployment.created_volumes(None)?;
+    let parts = deployment.created_volumes(None)?.iter().map(Deployment::declared_zones).collect::<Result<Vec<_>, _>>()?.concat();
     let (mut found, mut others) = (vec![], MembersView::default());
     for part in &parts {
         match Cluster::with_member(part, name).await? {
             Ok(member) => found.push(member),
-            Err(members) => others = members,
+            Err(mut view) => {
+                view.members.retain(|new| others.members.iter().all(|known| known.name != new.name));
+                others.members.extend(view.members);
+            }
         }
     }
     let Some((cluster, id)) = found.pop() else { return Ok(Removal::NoMember(others)) };
@@ -151,13 +161,13 @@ async fn replace(deployment: &Deployment, old: &str, new: &str) -> Result<Member
     }
     standby::check_place(new_node, old)?;
     // The topology changes only when the cluster has a leader and the standby node answers.
-    let (part, _) = volumes_of(deployment, new)?;
+    let (part, _) = groups_of(deployment, new).await?;
     let cluster = Cluster::of(&part, new_node.region)?;
     let members = cluster.members().await?;
     if !members.members.iter().any(|member| member.name == old || member.name == new) {
         return Err(unknown_member(old, &members));
     }
-    arrival(deployment, new_node, &cluster.client).await?;
+    arrival(&part, new_node, &cluster.client).await?;
     let changed = standby::declare_as_voter(deployment, new_node, old)?;
     replace_as_declared(&changed, old, new).await
 }
@@ -175,7 +185,7 @@ fn is_hot_standby(new_node: NodeInRegion<'_>) -> Result<bool, Error> {
 }
 
 async fn replace_as_declared(deployment: &Deployment, old: &str, new: &str) -> Result<MembersChanged, Error> {
-    let (last, others) = volumes_of(deployment, new)?;
+    let (last, others) = groups_of(deployment, new).await?;
     for part in &others {
         Box::pin(replace_in_volume(part, old, new, false)).await?;
     }
@@ -217,6 +227,9 @@ async fn arrival(deployment: &Deployment, new_node: NodeInRegion<'_>, client: &A
         hosts::await_node(deployment, new_node).await?;
     } else if deployment.dir.exists() {
         deployment.start_node(name).await?;
+    }
+    if !deployment.zone().is_first() {
+        call_each(deployment, &[(name.clone(), address.clone())], &AdminCall::GroupStart).await?;
     }
     let health = client.health(&address).await.map_err(|error| {
         let fix = format!("start it there with `farshore node run {name}`, then repeat the command");
@@ -267,6 +280,12 @@ impl<'w> Cluster<'w> {
     async fn with_member(deployment: &'w Deployment, name: &str) -> Result<Result<(Cluster<'w>, u64), MembersView>, Error> {
         let mut known = MembersView::default();
         for region in deployment.topology.clusters() {
+            // Another set cannot have a declared node, and may lack its leader.
+            let is_elsewhere =
+                deployment.topology.node(name).is_some_and(|own| own.region.name == region.name && own.region != region);
+            if is_elsewhere || !deployment.is_formed_in(&region.name).await? {
+                continue;
+            }
             let cluster = Cluster::of(deployment, region)?;
             let view = cluster.members().await?;
             if let Some(member) = view.members.iter().find(|member| member.name == name) {
@@ -282,7 +301,7 @@ impl<'w> Cluster<'w> {
         let wait = self
             .deployment
             .context
-            .wait(format!("the leader of {}", self.region.name), self.deployment.context.patience(SILENT_MAX));
+            .wait(format!("the leader of {}", self.deployment.place(self.region)), self.deployment.context.patience(SILENT_MAX));
         Ok(wait.retry(|| self.ask_members()).await?)
     }
 

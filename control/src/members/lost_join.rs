@@ -37,7 +37,7 @@ pub(super) async fn end(deployment: &Deployment, lost: NodeInRegion<'_>) -> Resu
         return Ok(None);
     }
     let _lock = deployment.dir.lock_for_change()?;
-    for part in before.created_volumes(Some(region))? {
+    for part in before.groups_on(NodeInRegion { region: known, node: &known.nodes[0] }).await? {
         let members = members_of(&part, region).await?.members;
         if let Some(partner) = members.iter().find(|member| member.voter && known.standby_kind(&member.name).is_some()) {
             // It may still lack its vote in another volume.

@@ -36,6 +36,8 @@ struct Lack {
 }
 
 async fn missing(deployment: &Deployment, name: &str) -> Option<Error> {
+    let zone = deployment.topology.zones_on(name, &deployment.volume(None).ok()?.name).first().copied();
+    let deployment = &deployment.for_zone(zone.unwrap_or_default()).ok()?;
     let (client, context) = (deployment.admin(CALL_DEADLINE).ok()?, &deployment.context);
     let volume = &deployment.volume(None).ok()?.name;
     let look = || async {

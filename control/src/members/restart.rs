@@ -84,7 +84,7 @@ impl Deployment {
 pub(crate) async fn restart(deployment: &Deployment, member: NodeInRegion<'_>) -> Result<(), Error> {
     let name = &member.node.name;
     let (supervisor, process) = (deployment.supervisor_to(&format!("restart {name}"))?, Process::Node(name.clone()));
-    let volumes = deployment.created_volumes(Some(&member.region.name))?;
+    let volumes = deployment.groups_on(member).await?;
     // If the node is already down, restarting it cannot cost the quorum.
     if supervisor.runs(&deployment.dir, &process) {
         for part in &volumes {

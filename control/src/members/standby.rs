@@ -15,9 +15,13 @@ impl Deployment {
     /// Makes the hot standby nodes of these regions members of their clusters, which must exist. Does not wait until they have caught up.
     #[boxed]
     pub async fn add_standby_nodes(&self, regions: &[&RegionSpec]) -> Result<(), Error> {
-        let names: Vec<String> = regions.iter().flat_map(|region| region.hot_standby()).map(|node| node.name.clone()).collect();
+        let sets = regions.iter().flat_map(|region| self.topology.running_sets_of(region));
+        let names: Vec<String> = sets.flat_map(|(_, set)| set.hot_standby()).map(|node| node.name.clone()).collect();
         for name in &names {
-            change::add(self, name).await?;
+            // The zones of a new set may still wait for an `apply`.
+            if self.topology.set_of_node(name).is_none() || !self.groups_on(self.node(name)?).await?.is_empty() {
+                change::add(self, name).await?;
+            }
         }
         Ok(())
     }
@@ -63,7 +67,11 @@ fn edited(
     edit: impl FnOnce(&mut dyn TableLike) -> Option<()>,
 ) -> Result<Topology, Error> {
     let mut after = rewritten(before, |document| {
-        let table = document["region"][standby.region.name.as_str()].as_table_like_mut();
+        let region = &mut document["region"][standby.region.name.as_str()];
+        let table = match before.set_of_node(&standby.node.name) {
+            Some(set) => region["sets"][set].as_table_like_mut(),
+            None => region.as_table_like_mut(),
+        };
         table.and_then(edit).ok_or_else(|| {
             let what = format!("cannot take {} out of `standby` in {}", standby.node.name, before.origin.display());
             Error::failed(what, "make the change with an editor, and repeat the command")

@@ -4,7 +4,7 @@
 //! volume's ids until the end, so an interrupted run can be repeated, and the name is not used again before.
 
 use super::{edited, no_deployment};
-use crate::apply::groups::{call_each, members_of};
+use crate::apply::groups::{call_each, holders};
 use crate::deployment::record::{Change, Record};
 use crate::deployment::{bootstrap, hosts};
 use crate::progress::Unit;
@@ -134,7 +134,7 @@ impl Deployment {
         }
         // Nodes and regions that were lost after an earlier attempt are not waited for.
         let regions: Vec<_> = part.topology.regions().iter().filter(|it| rest.topology.region(&it.name).is_some()).collect();
-        let nodes: Vec<_> = regions.iter().flat_map(|region| members_of(&rest.topology, &region.name)).collect();
+        let nodes: Vec<_> = regions.iter().flat_map(|region| holders(&part.topology, &rest.topology, &region.name)).collect();
         call_each(&part, &nodes, &AdminCall::GroupRemove { uuid: Some(uuid) }).await?;
         let mut objects = 0;
         for region in regions {
@@ -178,7 +178,7 @@ impl Deployment {
             supervisor.stop_workers(&whole).await?;
         }
         let regions = whole.topology.regions();
-        let nodes: Vec<_> = regions.iter().flat_map(|region| members_of(&whole.topology, &region.name)).collect();
+        let nodes: Vec<_> = regions.iter().flat_map(|region| holders(&whole.topology, &whole.topology, &region.name)).collect();
         call_each(&whole, &nodes, &AdminCall::GroupRemove { uuid: Some(uuid) }).await?;
         let is_served = |bucket: &std::fs::DirEntry| {
             regions.iter().any(|it| it.bucket.embedded.is_some() && dir.bucket(&it.name) == bucket.path())
@@ -242,7 +242,8 @@ fn is_own_name(name: &str) -> bool {
     match name.split('/').collect::<Vec<_>>().as_slice() {
         ["chunks", ..] => BlockKey::parse(name).is_ok(),
         ["backup", "probe" | "keyring"] | ["backup", "confirmed", _] | ["recoveries", _] => true,
-        ["backup", failovers, "state" | "log", ..] => is_number(failovers),
+        ["backup", failovers, "state" | "log" | "cut" | "count", ..] => is_number(failovers),
+        ["zones", zone, "backup", ..] => is_number(zone),
         [only] => only.starts_with("farshore_"),
         _ => false,
     }

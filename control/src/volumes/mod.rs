@@ -17,6 +17,7 @@ use crate::doctor::Preflight;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{Topology, nearest};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Keyring, VolumeRecord};
 use std::path::PathBuf;
 use toml_edit::{InlineTable, Item, Table, Value, value};
@@ -170,7 +171,10 @@ impl Deployment {
             record.as_ref().is_none_or(|record| record.ids(volume).is_some() && !record.is_new_in(volume, primary))
         };
         let volumes = self.topology.volumes().iter().filter(|volume| region.is_none_or(|region| volume.uses(region)));
-        volumes.filter(|it| is_created(&it.name, &it.initial_primary)).map(|it| self.for_volume(Some(&it.name))).collect()
+        volumes
+            .filter(|it| is_created(&it.name, &it.initial_primary))
+            .map(|it| self.for_volume(Some(&it.name))?.for_zone(ZoneId::FIRST))
+            .collect()
     }
 }
 

@@ -90,3 +90,4 @@ mod warmup;
 mod workloads;
 mod writeback;
 mod xattrs;
+mod zones;

@@ -8,6 +8,7 @@ mod plan;
 pub use plan::Ahead;
 
 use crate::deployment::hosts;
+use crate::deployment::running::ask_for;
 use crate::observe::member_addresses;
 use crate::progress::Unit;
 use crate::supervisor::Process;
@@ -20,7 +21,7 @@ use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
 use farshore_wire::handover::{HandoverCall, Standing};
 use farshore_wire::recovery::{Survivor, first_epoch};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use plan::Situation;
 use serde::Serialize;
 use std::time::Duration;
@@ -29,6 +30,8 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How long the node may usually take to read its log, and to start its epoch.
 const RECOVER_WITHIN: Duration = Duration::from_secs(600);
+/// How long the node may take to open the directory of a zone.
+const OPENS_WITHIN: Duration = Duration::from_secs(60);
 /// The file in a node's directory that has the node's identity.
 const NODE_IDENTITY: &str = "node.json";
 
@@ -88,11 +91,8 @@ impl Deployment {
 async fn recover(deployment: &Deployment, options: &RecoverOptions) -> Result<Recovery, Error> {
     let node = deployment.node(&options.node)?;
     start_here(deployment, node).await?;
-    let nodes = Nodes {
-        quick: deployment.admin(PATIENCE)?,
-        patient: deployment.admin(deployment.context.for_each_call(RECOVER_WITHIN))?,
-    };
-    let survivor = nodes.survivor(&node.node.address()).await?;
+    let groups = groups_to_recover(deployment, node).await?;
+    let survivor = &groups[0].1;
     let mut report = Recovery {
         volume: survivor.volume.name.clone(),
         region: node.region.name.clone(),
@@ -105,27 +105,90 @@ async fn recover(deployment: &Deployment, options: &RecoverOptions) -> Result<Re
         removed: survivor.others.iter().map(|other| other.name.clone()).collect(),
         silent: vec![],
         ahead: vec![],
-        was_recovered: survivor.generation > 0 && survivor.others.is_empty() && !survivor.is_unfinished,
+        was_recovered: was_recovered(survivor),
     };
     if report.was_recovered {
         return Ok(report);
     }
-    let mut generation = survivor.generation;
-    if !survivor.is_unfinished {
-        let (situation, claims) = nodes.look(deployment, node, survivor).await?;
-        situation.check(options.force)?;
-        generation = situation.generation(claims.highest)?;
-        (report.epoch, report.silent, report.ahead) = (first_epoch(generation), situation.silent(), situation.ahead());
-        if !options.dry_run {
-            situation.check_confirmed(&options.confirm_dead)?;
-            claims.claim(generation, &options.node).await?;
-        }
-    }
+    // An interrupted command has had its confirmation, and may have reached only some zones.
+    let begun = groups.iter().filter(|(_, it)| it.is_unfinished).map(|(_, it)| it.generation).max();
+    let generation = match begun {
+        Some(generation) => generation,
+        None => decide(&groups, node, options, &mut report).await?,
+    };
+    report.epoch = first_epoch(generation);
     if !options.dry_run {
-        nodes.order(&deployment.context, node, generation).await?;
+        // No zone starts its epoch before all have a leader.
+        try_join_all(Vec::from_iter(groups.iter().map(|(nodes, _)| nodes.order(&deployment.context, node, generation)))).await?;
         report.changed = true;
     }
     Ok(report)
+}
+
+fn was_recovered(survivor: &Survivor) -> bool {
+    survivor.generation > 0 && survivor.others.is_empty() && !survivor.is_unfinished
+}
+
+/// The node's zones that need a recovery. If none does, its first zone stands for all.
+async fn groups_to_recover(deployment: &Deployment, node: NodeInRegion<'_>) -> Result<Vec<(Nodes, Survivor)>, Error> {
+    let (mut groups, address) = (vec![], node.node.address());
+    for zone in deployment.topology.zones_on(&node.node.name, &deployment.volume(None)?.name) {
+        let group = deployment.for_zone(zone)?;
+        let nodes =
+            Nodes { quick: group.admin(PATIENCE)?, patient: group.admin(group.context.for_each_call(RECOVER_WITHIN))?, group };
+        if !nodes.group.is_formed_in(&node.region.name).await? {
+            continue;
+        }
+        if !zone.is_first() {
+            // A node that has just started opens its further zones in the background.
+            ask_for(&deployment.context, OPENS_WITHIN, || nodes.quick.health(&address)).await?;
+        }
+        match nodes.survivor(&address).await {
+            Ok(survivor) => groups.push((nodes, survivor)),
+            Err(error) if !zone.is_first() && error.what.ends_with("it has no volume") => {
+                deployment.context.note(&format!("zone {zone} is no part of the volume on this node, so it is not recovered"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let (needy, mut others): (Vec<_>, Vec<_>) =
+        groups.into_iter().partition(|(_, it)| it.is_unfinished || !(it.has_majority || was_recovered(it)));
+    others.truncate(1);
+    let groups = Some(if needy.is_empty() { others } else { needy }).filter(|groups| !groups.is_empty());
+    groups.ok_or_else(|| Error::invalid(format!("{} has no zone of this volume", node.node.name), "see `farshore zone list`"))
+}
+
+/// Checks each zone, and returns the generation of the recovery. Claims it, unless this is a dry run.
+async fn decide(
+    groups: &[(Nodes, Survivor)],
+    node: NodeInRegion<'_>,
+    options: &RecoverOptions,
+    report: &mut Recovery,
+) -> Result<u32, Error> {
+    let looks = Vec::from_iter(groups.iter().map(|(nodes, survivor)| nodes.look(node, survivor.clone())));
+    let (mut situations, claims) = tokio::join!(join_all(looks), Claims::read(&groups[0].0.group, &report.volume));
+    let mut generation = 0;
+    for situation in &mut situations {
+        situation.silent_buckets.clone_from(&claims.silent);
+        situation.check(options.force)?;
+        generation = generation.max(situation.generation(claims.highest)?);
+        for name in situation.silent() {
+            if !report.silent.contains(&name) {
+                report.silent.push(name);
+            }
+        }
+        for ahead in situation.ahead() {
+            match report.ahead.iter_mut().find(|known| known.name == ahead.name) {
+                Some(known) => known.entries += ahead.entries,
+                None => report.ahead.push(ahead),
+            }
+        }
+    }
+    if !options.dry_run {
+        situations[0].check_confirmed(&report.silent, &options.confirm_dead)?;
+        claims.claim(generation, &options.node).await?;
+    }
+    Ok(generation)
 }
 
 /// Starts the node and its region's embedded bucket, if they belong to this machine. `farshore up` would start the lost nodes too.
@@ -145,6 +208,8 @@ async fn start_here(deployment: &Deployment, node: NodeInRegion<'_>) -> Result<(
 
 /// Calls nodes, whether their clusters have a leader or not.
 struct Nodes {
+    /// The zone that is called.
+    group: Deployment,
     quick: AdminClient,
     /// For the calls in which a node reads its log.
     patient: AdminClient,
@@ -172,28 +237,21 @@ impl Nodes {
         standings.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied))
     }
 
-    /// Asks the survivor's peers, the other clusters and all buckets at once. Changes nothing.
-    async fn look(
-        &self,
-        deployment: &Deployment,
-        node: NodeInRegion<'_>,
-        survivor: Survivor,
-    ) -> Result<(Situation, Claims), Error> {
+    /// Asks the survivor's peers and the other clusters at once. Changes nothing.
+    async fn look(&self, node: NodeInRegion<'_>, survivor: Survivor) -> Situation {
         let answering = survivor.others.iter().filter(|other| other.answers == Some(true));
         let peers = answering.map(|peer| async { Some((peer.name.clone(), self.survivor(&peer.address).await.ok()?.standing)) });
-        let others = deployment.topology.clusters().filter(|region| region.name != node.region.name);
+        let others = self.group.topology.clusters().filter(|region| region.name != node.region.name);
         let regions = others.map(|region| async { (region.name.clone(), self.standing(region).await) });
-        let (peers, regions, claims) =
-            tokio::join!(join_all(peers), join_all(regions), Claims::read(deployment, &survivor.volume.name));
-        let situation = Situation {
+        let (peers, regions) = tokio::join!(join_all(peers), join_all(regions));
+        Situation {
             node: node.node.name.clone(),
             region: node.region.name.clone(),
             peers: peers.into_iter().flatten().collect(),
             regions,
-            silent_buckets: claims.silent.clone(),
+            silent_buckets: vec![],
             survivor,
-        };
-        Ok((situation, claims))
+        }
     }
 
     /// Repeats the order until the node has started its epoch.

@@ -108,9 +108,9 @@ impl Situation {
         nodes.chain(regions.iter().map(|name| (*name).clone())).chain(buckets).collect()
     }
 
-    /// Requires that the operator has named exactly what is silent.
-    pub fn check_confirmed(&self, confirmed: &[String]) -> Result<(), Error> {
-        let (silent, node) = (self.silent(), &self.node);
+    /// Requires that the operator has named exactly what is `silent` in any zone.
+    pub fn check_confirmed(&self, silent: &[String], confirmed: &[String]) -> Result<(), Error> {
+        let node = &self.node;
         let all = silent.join(",");
         let see = format!("see `farshore node recover {node} --dry-run --volume {}`", self.survivor.volume.name);
         if let Some(wrong) = confirmed.iter().find(|name| !silent.contains(name)) {

@@ -1,0 +1,162 @@
+//! `farshore zone`: lists and adds the zones of a volume, and places directories in them.
+
+use super::paths::{Where, connect_in_deployment, with_client};
+use crate::deployment_args::VolumeArgs;
+use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
+use crate::files::{self, Drafts, Remote};
+use crate::mounting::path::{LastLink, resolve_as};
+use crate::output::{note, print, print_json, print_outcome};
+use crate::{prompt, render};
+use farshore_client::fs::Caller;
+use farshore_client::{FsError, Volume};
+use farshore_types::name::text;
+use farshore_types::{Attr, ErrorKind, InodeFlags, NodeKind, counted};
+use serde_json::json;
+use std::ffi::OsString;
+use std::sync::Arc;
+
+pub const HELP: &str = "\
+Each zone is a Raft group with some of the volume's directories. A new directory lies in its parent's zone, unless `zone pin` says otherwise. \
+Between zones, rename and link fail with EXDEV, so `mv` copies.";
+const ADD_HELP: &str = "It writes `zones` to the topology, and applies that. Mounts go on. A zone cannot be removed.";
+const LIST_HELP: &str = "The exit code is 1 if a zone has no leader in some region.";
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Action {
+    /// Show each zone's nodes, leaders, inodes and placed directories
+    #[command(after_help = LIST_HELP)]
+    List(VolumeArgs),
+    /// Give a running volume more zones
+    #[command(after_help = ADD_HELP)]
+    Add(AddArgs),
+    /// Make a directory in a zone, or spread the new subdirectories of one over all zones
+    Pin(PinArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct AddArgs {
+    /// The number of zones afterwards [default: one more]
+    #[arg(long, value_name = "COUNT")]
+    to: Option<u16>,
+    /// Do not ask before shutting out the clients that cannot use several zones
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    of: VolumeArgs,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("rule").required(true))]
+pub struct PinArgs {
+    /// VOLUME:/PATH, or a path in a mount
+    path: OsString,
+    /// Make the directory in this zone
+    #[arg(long, value_name = "ZONE", group = "rule")]
+    to: Option<u16>,
+    /// Let the name of each new subdirectory choose its zone
+    #[arg(long, group = "rule")]
+    spread: bool,
+    /// Keep new subdirectories in the directory's own zone again
+    #[arg(long, group = "rule")]
+    no_spread: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    at: Where,
+}
+
+pub async fn run(action: Action) -> Done {
+    match action {
+        Action::List(args) => list(args).await,
+        Action::Add(args) => add(args).await,
+        Action::Pin(args) => pin(args).await,
+    }
+}
+
+async fn list(VolumeArgs { volume, json, world }: VolumeArgs) -> Done {
+    let list = world.location_for(json).running()?.list_zones(volume.as_deref()).await?;
+    print_outcome(&list, json);
+    let has_leaders = list.zones.iter().flat_map(|zone| &zone.clusters).all(|cluster| cluster.leader.is_some());
+    Ok(if has_leaders { EXIT_DONE } else { EXIT_FAILED })
+}
+
+async fn add(AddArgs { to, yes, of }: AddArgs) -> Done {
+    let deployment = of.world.location_for(of.json).declared()?;
+    let volume = &deployment.volume(of.volume.as_deref())?.name;
+    let plan = deployment.plan_zones(Some(volume), to).await?;
+    if let Some(plan) = &plan {
+        if !plan.shut_out.is_empty() {
+            note(render::old_clients("These clients cannot use several zones:", &plan.shut_out).trim_end());
+            if !yes {
+                prompt::confirm("Shut them out? They lose what they have not committed.", "nothing was changed")?;
+            }
+        }
+        deployment.add_zones(plan).await?;
+    }
+    let (zones, added) = plan.map_or((to.unwrap_or(1), 0), |plan| (plan.to, plan.to - plan.from));
+    if of.json {
+        print_json(&json!({ "volume": volume, "zones": zones, "added": added }));
+    } else {
+        print(&format!("{volume} has {}; `farshore zone pin` places new directories\n", counted(u64::from(zones), "zone")));
+    }
+    Ok(EXIT_DONE)
+}
+
+async fn pin(args: PinArgs) -> Done {
+    let last = if args.to.is_some() { LastLink::Kept } else { LastLink::Followed };
+    let (path, world) = resolve_as(&args.path, last, args.at.world.clone()).await?;
+    let at = Where { region: args.at.region.clone(), world };
+    let connecting = async { Ok(connect_in_deployment(&at, None, &path.volume, true).await?.1) };
+    let work = async |volume: &Arc<Volume>| -> Result<(u16, bool), CliError> {
+        let directory = match args.to {
+            Some(zone) => make_in(volume, &path, zone).await?,
+            None => set_spread(volume, &path, args.spread).await?,
+        };
+        Ok((volume.zone_of(directory.ino), directory.flags.has_any(InodeFlags::SPREADS)))
+    };
+    let (zone, spreads) = with_client(connecting, &Drafts::default(), work).await?;
+    if args.json {
+        print_json(&json!({ "volume": path.volume, "path": text(&path.inside()), "zone": zone, "spreads": spreads }));
+    } else {
+        let rule = if spreads { "are spread over all zones" } else { "stay there" };
+        print(&format!("{} is in zone {zone}, and its new subdirectories {rule}\n", path.shown()));
+    }
+    Ok(EXIT_DONE)
+}
+
+/// A directory that is in this zone already is no error, so that the command can be repeated.
+async fn make_in(volume: &Volume, path: &Remote, zone: u16) -> Result<Attr, CliError> {
+    if zone >= volume.zone_count() {
+        let what = format!("--to {zone}: the last zone of {} is {}", path.volume, volume.zone_count() - 1);
+        return Err(CliError::usage(what, "`farshore zone add` adds zones"));
+    }
+    let ((_, parent, name), caller) = (files::parent_of(volume, path).await?, Caller::process());
+    match volume.make_directory_in(zone, parent, &name, 0o777 & !super::clone::umask(), caller.uid(), caller.gid()).await {
+        Err(error) if error.is(ErrorKind::Exists) => {}
+        made => return made.map_err(|error| explained(path, &error)),
+    }
+    let found = files::resolve(volume, path).await?;
+    if found.kind == NodeKind::Directory && volume.zone_of(found.ino) == zone {
+        return Ok(found);
+    }
+    let what = format!("{} exists in zone {}, and only a new directory can be placed", path.shown(), volume.zone_of(found.ino));
+    Err(CliError::failed(what, "name a path that does not exist yet, and copy the files there"))
+}
+
+async fn set_spread(volume: &Volume, path: &Remote, on: bool) -> Result<Attr, CliError> {
+    if volume.zone_count() == 1 {
+        return Err(CliError::failed(format!("{} has only one zone", path.volume), "`farshore zone add` adds zones"));
+    }
+    let directory = files::resolve_followed(volume, path).await?;
+    volume.set_spread(directory.ino, on).await.map_err(|error| explained(path, &error))
+}
+
+fn explained(path: &Remote, error: &FsError) -> CliError {
+    if !error.crosses_zones() && !error.is(ErrorKind::Unsupported) {
+        return files::failed(&path.shown(), error);
+    }
+    let what =
+        format!("{}: a quota, a confined token or a snapshot schedule covers it, and none of them can span zones", path.shown());
+    CliError::failed(what, "remove that, or choose a place outside of it")
+}

@@ -1,0 +1,160 @@
+//! Lists a volume's zones, with their nodes and the directories that were placed in them.
+
+use super::paths::{AskZone, Cluster, PathNames, wrong_answer};
+use super::trees;
+use crate::deployment::running::{patiently, primary};
+use crate::observe::{CALL_DEADLINE, member_addresses};
+use crate::text::{Table, bytes, known};
+use crate::{Deployment, Error};
+use farshore_macros::boxed;
+use farshore_types::name::{printable, text};
+use farshore_types::zone::{ZoneId, top_name};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::view::VolumeView;
+use futures::future::try_join_all;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// Most directories of each kind that are named for one zone, and most that the text shows. The rest are counted.
+const NAMED_MAX: usize = 1000;
+const SHOWN_MAX: usize = 10;
+
+/// The outcome of [`Deployment::list_zones`].
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Zones {
+    pub volume: String,
+    pub primary: String,
+    pub zones: Vec<ZoneLine>,
+}
+
+/// One zone. Its figures are `None`, and its directories are missing, if it has no leader in the primary.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct ZoneLine {
+    pub zone: u16,
+    pub clusters: Vec<ZoneCluster>,
+    pub used_inodes: Option<u64>,
+    pub used_bytes: Option<u64>,
+    /// The first 1,000 directories of this zone whose parents lie in another, and how many more there are.
+    pub placed: Vec<String>,
+    pub more_placed: usize,
+    /// The same for its directories whose new subdirectories are spread over all zones.
+    pub spreading: Vec<String>,
+    pub more_spreading: usize,
+}
+
+/// The Raft group of a zone in one region.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ZoneCluster {
+    pub region: String,
+    /// The names of the members, as the leader or else the topology has them.
+    pub nodes: Vec<String>,
+    pub leader: Option<String>,
+}
+
+impl Deployment {
+    /// Lists the zones of a volume; `None` means the first volume.
+    #[boxed]
+    pub async fn list_zones(&self, volume: Option<&str>) -> Result<Zones, Error> {
+        let part = self.for_volume(volume)?;
+        let client = part.admin(CALL_DEADLINE)?;
+        let primary = patiently(&part.context, || primary(&client, &part.topology)).await?.name.clone();
+        let (cluster, mut names) = (Cluster::new(&part, Some(&primary)), PathNames::new(&part).in_region(&primary));
+        let groups = cluster.zones().await?;
+        let mut zones = try_join_all(Vec::from_iter(groups.iter().map(|group| line_of(group, &primary)))).await?;
+        for line in &mut zones {
+            if groups.len() > 1 && line.used_inodes.is_some() {
+                line.name_directories(&cluster, &mut names).await?;
+            }
+        }
+        Ok(Zones { volume: part.volume(None)?.name.clone(), primary, zones })
+    }
+}
+
+async fn line_of(group: &Deployment, primary: &str) -> Result<ZoneLine, Error> {
+    let mut line = ZoneLine { zone: group.zone.0, ..ZoneLine::default() };
+    for (cluster, view) in try_join_all(Vec::from_iter(group.topology.clusters().map(|region| ask(group, &region.name)))).await? {
+        if let Some(view) = view.filter(|_| cluster.region == primary) {
+            (line.used_inodes, line.used_bytes) = (Some(view.used_inodes), Some(view.used_bytes));
+        }
+        line.clusters.push(cluster);
+    }
+    Ok(line)
+}
+
+async fn ask(group: &Deployment, region: &str) -> Result<(ZoneCluster, Option<VolumeView>), Error> {
+    let (set, region) = (group.region(region)?, region.to_owned());
+    match group.admin(CALL_DEADLINE)?.call_leader(&member_addresses(set), &AdminCall::Status).await {
+        Ok((address, AdminAnswer::Status(status))) => {
+            let leader = status.nodes.iter().find(|node| node.address == address).map_or(address, |node| node.name.clone());
+            let mut nodes = Vec::from_iter(status.nodes.into_iter().map(|node| node.name));
+            nodes.sort();
+            Ok((ZoneCluster { region, nodes, leader: Some(leader) }, status.volume))
+        }
+        Ok(_) => Err(wrong_answer(group.zone)),
+        Err(error) if !error.is_transient() => Err(error.into()),
+        Err(_) => Ok((ZoneCluster { region, nodes: set.members().map(|node| node.name.clone()).collect(), leader: None }, None)),
+    }
+}
+
+impl ZoneLine {
+    async fn name_directories(&mut self, cluster: &Cluster, names: &mut PathNames) -> Result<(), Error> {
+        let zone = ZoneId(self.zone);
+        let mut parts = trees::parts(cluster, zone).await?;
+        parts.tops.retain(|top| !top.is_held);
+        self.more_placed = parts.tops.len().saturating_sub(NAMED_MAX);
+        self.more_spreading = parts.spreading.len().saturating_sub(NAMED_MAX);
+        parts.tops.truncate(NAMED_MAX);
+        parts.spreading.truncate(NAMED_MAX);
+        for above in BTreeSet::from_iter(parts.tops.iter().map(|top| top.above)) {
+            let tops = Vec::from_iter(parts.tops.iter().filter(|top| top.above == above).map(|top| top.ino));
+            names.learn(above, &tops).await;
+            for top in tops {
+                self.placed.push(text(&names.of(zone, &[b"/", &top_name(above, top)[..]].concat()).await));
+            }
+        }
+        let ExtendedAnswer::Paths { paths } = cluster.ask_zone(zone, ExtendedCall::Paths { inos: parts.spreading }).await? else {
+            return Err(wrong_answer(zone));
+        };
+        for (_, path) in paths {
+            self.spreading.push(text(&names.of(zone, &path).await));
+        }
+        self.placed.sort();
+        self.spreading.sort();
+        Ok(())
+    }
+}
+
+impl fmt::Display for Zones {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut table = Table::new(&["ZONE", "REGION", "NODES", "LEADER", "INODES", "SIZE"]);
+        for line in &self.zones {
+            for ZoneCluster { region, nodes, leader } in &line.clusters {
+                let mut row =
+                    vec![line.zone.to_string(), region.clone(), nodes.join(","), leader.as_deref().unwrap_or("none").into()];
+                row.extend(match *region == self.primary {
+                    true => [known(line.used_inodes, |count| count.to_string()), known(line.used_bytes, bytes)],
+                    false => ["-".into(), "-".into()],
+                });
+                table.row(row);
+            }
+        }
+        f.write_str(&table.render())?;
+        for line in &self.zones {
+            for (verb, paths, more) in
+                [("has", &line.placed, line.more_placed), ("spreads", &line.spreading, line.more_spreading)]
+            {
+                for path in paths.iter().take(SHOWN_MAX) {
+                    writeln!(f, "zone {} {verb} {}", line.zone, printable(path))?;
+                }
+                if paths.len() > SHOWN_MAX {
+                    writeln!(f, "zone {} {verb} {} more", line.zone, paths.len() - SHOWN_MAX + more)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
