@@ -82,7 +82,7 @@ async fn is_object(bucket: &Bucket, directory: &Found) -> Result<bool, FsError> 
 async fn items(bucket: &Bucket, asked: &Asked<'_>) -> Result<Vec<Item>, FsError> {
     let (mut walk, mut items) = (Walk::new(&*bucket.volume, bucket.top, asked.prefix.max(asked.after).into()).await?, Vec::new());
     while items.len() <= asked.limit
-        && let Some(found) = walk.next().await?
+        && let Some(found) = walk.next(asked.limit + 1 - items.len()).await?
     {
         let is_directory = found.attr.kind == NodeKind::Directory;
         if !found.key.starts_with(asked.prefix) {

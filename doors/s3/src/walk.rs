@@ -9,9 +9,11 @@ use farshore_types::{Attr, DirEntry, Ino, MAX_NAME, NodeKind};
 use futures::future::try_join_all;
 use std::collections::VecDeque;
 
-/// The first page of a directory, and the largest. Each page is twice the one before.
+/// The first page of a directory, and the largest. Each page is twice the one before, unless the caller wants fewer keys.
 const PAGE_FIRST: u32 = 128;
 const PAGE_MAX: u32 = 1024;
+/// What a page has beyond the wanted keys, for names that are no keys, and to learn whether a directory that is held back is due.
+const PAGE_SPARE: u32 = 16;
 
 /// The directories of a volume, as the walk needs them.
 pub(crate) trait Tree: Sync {
@@ -52,6 +54,7 @@ struct Level {
     /// The name after which the next page begins, while there is one.
     next_page: Option<Option<Vec<u8>>>,
     page: u32,
+    spare: u32,
 }
 
 fn key_of(entry: &DirEntry) -> Vec<u8> {
@@ -72,15 +75,28 @@ impl Level {
             try_join_all(found).await?.into_iter().flatten().partition(|it| it.attr.kind == NodeKind::Directory);
         let listed = files.into_iter().filter(|file| file.name == from).collect();
         let after = from[..from.len().min(name.len() + 1).min(MAX_NAME)].to_vec();
-        Ok(Level { ino, key, listed, held, next_page: Some((!after.is_empty()).then_some(after)), page: PAGE_FIRST })
+        Ok(Level {
+            ino,
+            key,
+            listed,
+            held,
+            next_page: Some((!after.is_empty()).then_some(after)),
+            page: PAGE_FIRST,
+            spare: PAGE_SPARE,
+        })
     }
 
-    async fn next(&mut self, tree: &impl Tree) -> Result<Option<DirEntry>, FsError> {
+    async fn next(&mut self, tree: &impl Tree, wanted: usize) -> Result<Option<DirEntry>, FsError> {
         loop {
             if self.listed.is_empty()
                 && let Some(after) = self.next_page.take()
             {
-                let (entries, more) = tree.page(self.ino, after, self.page).await?;
+                let limit = self.page.min(wanted.min(PAGE_MAX as usize) as u32 + self.spare);
+                if limit < self.page {
+                    // If this page is not enough, many names here are no keys.
+                    self.spare = 2 * limit;
+                }
+                let (entries, more) = tree.page(self.ino, after, limit).await?;
                 (self.next_page, self.page) =
                     (more.then(|| entries.last().map(|it| it.name.clone())), (2 * self.page).min(PAGE_MAX));
                 let is_object = |it: &DirEntry| {
@@ -112,10 +128,10 @@ impl<'a, T: Tree> Walk<'a, T> {
         Ok(Walk { levels: vec![Level::open(tree, top, String::new(), &from).await?], tree, from })
     }
 
-    /// Passes over what is in a directory, unless [`Walk::enter`] follows.
-    pub async fn next(&mut self) -> Result<Option<Found>, FsError> {
+    /// Passes over what is in a directory, unless [`Walk::enter`] follows. The caller wants about so many more keys.
+    pub async fn next(&mut self, wanted: usize) -> Result<Option<Found>, FsError> {
         while let Some(level) = self.levels.last_mut() {
-            match level.next(self.tree).await? {
+            match level.next(self.tree, wanted).await? {
                 Some(entry) => {
                     return Ok(Some(Found {
                         key: level.key.clone() + &String::from_utf8_lossy(&key_of(&entry)),
@@ -163,7 +179,8 @@ mod tests {
 
         fn files(&self, from: &str, limit: usize) -> Vec<String> {
             let (mut walk, mut keys) = (Walk::new(self, Ino(1), from.into()).now_or_never().unwrap().unwrap(), vec![]);
-            while let Some(found) = walk.next().now_or_never().unwrap().unwrap().filter(|_| keys.len() < limit) {
+            while let Some(found) = walk.next(limit - keys.len()).now_or_never().unwrap().unwrap().filter(|_| keys.len() < limit)
+            {
                 match found.attr.kind {
                     NodeKind::Directory => walk.enter(&found).now_or_never().unwrap().unwrap(),
                     _ => keys.push(found.key),
@@ -218,7 +235,7 @@ mod tests {
         let read = |objects: usize| {
             let mut tree = Memory::default();
             assert!((0..objects).all(|number| tree.add(&format!("all/{number:07}"))));
-            assert_eq!(tree.files(&format!("all/{:07}", objects / 2), 100).len(), 100);
+            assert_eq!(tree.files(&format!("all/{:07}", objects / 2), 450).len(), 450);
             tree.1.into_inner()
         };
         assert_eq!(read(1_000_000), read(1000));
