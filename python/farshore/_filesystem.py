@@ -303,12 +303,12 @@ class FarshoreFileSystem(Base):
             self._rename(source, target)
 
     def cp_file(self, path1: Path, path2: Path, **kwargs: Any) -> None:
-        """Copies a file. The copy shares its blocks with the original, and appears in one step."""
+        """Copies a file. The copy appears in one step. Within a zone, it shares its blocks with the original."""
         volume, source, target = self._locate_both(path1, path2)
         kind = volume.stat(source, False).kind
         if kind == "link":
             kind = volume.stat(source, True).kind
-        elif kind == "file" and self._clone(volume, source, target, path2):
+        elif kind == "file" and self._clone(volume, (source, target), path1, path2):
             return
         if kind == "directory":
             self.makedirs(path2, exist_ok=True)
@@ -318,23 +318,38 @@ class FarshoreFileSystem(Base):
         with self.open(path1, "rb") as reader, self.open(path2, "wb") as writer:
             shutil.copyfileobj(reader, writer, _files.WRITE_BUFFER)
 
-    def _clone(self, volume: _native.Connection, source: str, target: str, name: Path) -> bool:
-        """Returns False if the volume or the token allows no clones."""
+    def _clone(self, volume: _native.Connection, inside: tuple[str, str], path1: Path, path2: Path) -> bool:
+        """Returns False if the volume or the token allows no clones. Between zones it copies the bytes."""
+        source, target = inside
         try:
-            self._with_parents(name, lambda: volume.clone_file(source, target))
-        except FileExistsError:
-            aside = _aside(volume, target)
-            volume.clone_file(source, aside)
-            try:
-                volume.rename(aside, target, True)
-            except OSError:
-                volume.unlink(aside)
-                raise
+            self._with_parents(path2, lambda: volume.clone_file(source, target))
         except OSError as error:
-            if error.errno not in (errno.EOPNOTSUPP, errno.EACCES):
+            if error.errno in (errno.EOPNOTSUPP, errno.EACCES) or (error.errno == errno.EXDEV and volume.only_appends):
+                return False
+            if error.errno not in (errno.EEXIST, errno.EXDEV):
                 raise
-            return False
+            self._replace_by_copy(volume, path1, path2)
         return True
+
+    def _replace_by_copy(self, volume: _native.Connection, path1: Path, path2: Path) -> None:
+        name = _aside(volume, self._strip_protocol(path2))
+        _, source, aside = self._locate_both(path1, name)
+        try:
+            try:
+                volume.clone_file(source, aside)
+            except OSError as error:
+                if error.errno != errno.EXDEV:
+                    raise
+                with self.open(path1, "rb") as reader, self.open(name, "xb") as writer:
+                    # As a clone, it has the source's mode without the umask, which shows in the mode of a new file.
+                    usual = volume.stat(aside, False).mode & 0o666
+                    volume.chmod(aside, volume.stat(source, False).mode & (usual | (usual & 0o444) >> 2))
+                    shutil.copyfileobj(reader, writer, _files.WRITE_BUFFER)
+            self._rename(name, path2)
+        except OSError:
+            with contextlib.suppress(FileNotFoundError):
+                volume.unlink(aside)
+            raise
 
     # Content
 

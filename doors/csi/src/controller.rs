@@ -90,7 +90,12 @@ impl ControllerOptions {
             Some(source::Of::Volume(Id { id: source })) => {
                 self.find(source).await?;
                 fits(self.quota(source).await?.map_or(0, |(_, used)| used))?;
-                self.files.clone_tree(source, id, true).await.map_err(internal)
+                self.files.clone_tree(source, id, true).await.map_err(|error| match error.kind() {
+                    ErrorKind::CrossesDevices => {
+                        Status::invalid_argument(format!("a clone's source must lie in the zone of {}: {error}", claims::TOP))
+                    }
+                    _ => internal(error),
+                })
             }
             Some(source::Of::Snapshot(Id { id: name })) => {
                 let snapshot = self.snapshot(name).await?.ok_or_else(|| Status::not_found("there is no such snapshot"))?;

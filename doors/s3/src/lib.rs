@@ -28,6 +28,7 @@ mod service;
 mod signature_v2;
 mod uploads;
 mod walk;
+mod zones;
 
 pub use cors::Origin;
 pub use hosts::Domain;

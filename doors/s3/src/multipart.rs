@@ -34,7 +34,8 @@ pub(crate) async fn create(
     request: S3Request<CreateMultipartUploadInput>,
 ) -> S3Result<CreateMultipartUploadOutput> {
     let input = request.input;
-    if bucket.writable(&input.key)?.is_directory {
+    let key = bucket.writable(&input.key)?;
+    if key.is_directory {
         return Err(s3_error!(InvalidRequest, "a key that ends in a slash is a directory, which takes no content"));
     }
     let algorithm = Algorithm::named(input.checksum_algorithm.as_ref())?;
@@ -47,7 +48,7 @@ pub(crate) async fn create(
     let description = Description::of_upload(&request.uri, &request.headers, input.metadata, input.tagging.as_deref())?;
     let record = UploadRecord { top: bucket.top, key: input.key.clone(), description, algorithm, is_of_whole };
     Ok(CreateMultipartUploadOutput {
-        upload_id: Some(Multipart::create(&bucket.volume, &record).await.or_s3()?),
+        upload_id: Some(Multipart::create(&bucket.volume, bucket.zone_of(&key).await?, &record).await.or_s3()?),
         bucket: Some(input.bucket),
         key: Some(input.key),
         checksum_algorithm: algorithm.map(|it| ChecksumAlgorithm::from_static(it.name())),

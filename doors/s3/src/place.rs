@@ -8,6 +8,7 @@ use crate::conditions::Conditions;
 use crate::deletion::Required;
 use crate::description::{Description, Digests};
 use crate::error::{OrS3, of_volume};
+use crate::zones::EarlyDirectory;
 use farshore_client::paths::IMPLICIT;
 use farshore_client::{FsError, Volume};
 use farshore_server::names::{self, OWN_PREFIX};
@@ -39,6 +40,7 @@ impl Key<'_> {
 }
 
 /// A bucket, for the client of one request.
+#[derive(Clone)]
 pub(crate) struct Bucket {
     pub volume: Arc<Volume>,
     pub name: String,
@@ -126,6 +128,7 @@ impl Bucket {
 
     /// Begins an object, whose content comes from `sources` if it is a copy. Refuses at once if the conditions do not hold now.
     pub async fn begin(&self, key: &Key<'_>, conditions: &Conditions, sources: &[&Attr]) -> S3Result<Upload> {
+        let mut early = None;
         for _ in 0..ATTEMPTS_MAX {
             let above = names::directories(&self.volume, self.top, &key.parents).await.or_s3()?;
             let nearest = above.last().map_or(self.top, |attr| attr.ino);
@@ -134,10 +137,16 @@ impl Bucket {
                 Some(parent) => self.expected(parent, key.name, conditions).await.map(|_| ())?,
                 None => conditions.check_write(None)?,
             }
+            if self.zone_below(&above, key).await? != self.volume.zone_of(nearest) {
+                let path = &key.parents[..=above.len()];
+                early.get_or_insert_with(|| EarlyDirectory::new(self, path));
+                self.make_directories(path).await?;
+                continue;
+            }
             match Draft::create_copy(&self.volume, nearest, sources).await {
                 Err(error) if error.is_missing() && above.is_empty() => return Err(crate::buckets::no_such_bucket()),
                 Err(error) if error.is_missing() => {}
-                draft => return Ok(Upload { draft: draft.or_s3()?, parent }),
+                draft => return Ok(Upload { draft: draft.or_s3()?, parent, early }),
             }
         }
         Err(contended())
@@ -173,7 +182,7 @@ impl Bucket {
     /// As [`Bucket::publish`], but it can be repeated.
     pub async fn try_publish(
         &self,
-        Upload { draft, parent }: &mut Upload,
+        Upload { draft, parent, early }: &mut Upload,
         key: &Key<'_>,
         (description, digests): (&Description, &Digests),
         conditions: &Conditions,
@@ -189,6 +198,8 @@ impl Bucket {
         if named.is_err() {
             draft.retract().await;
             self.prune(&key.parents).await;
+        } else if let Some(early) = early {
+            early.keep();
         }
         named.map(|()| attr)
     }
@@ -281,7 +292,7 @@ impl Bucket {
     }
 
     /// Removes the implicit directories at the end of these names that are empty. One that stays after an error does no harm.
-    async fn prune(&self, path: &[&str]) {
+    pub async fn prune(&self, path: &[&str]) {
         let above = names::directories(&self.volume, self.top, path).await.unwrap_or_default();
         for (depth, attr) in above.iter().enumerate().rev() {
             let parent = depth.checked_sub(1).map_or(self.top, |up| above[up].ino);
@@ -298,6 +309,7 @@ pub(crate) struct Upload {
     pub draft: Draft,
     /// Its directory, if that existed when it began.
     parent: Option<Ino>,
+    early: Option<EarlyDirectory>,
 }
 
 fn contended() -> s3s::S3Error {

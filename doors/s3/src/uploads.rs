@@ -3,6 +3,9 @@
 //! An upload is the directory `.farshore-uploads/ID` in the root that its token sees. Its attribute `user.s3.upload` has an
 //! [`UploadRecord`] as JSON. Each part is a file in it, whose name is the part's number in five digits. Its attribute `user.s3.idle` has an
 //! [`Idle`] as JSON.
+//!
+//! Parts share their blocks only with an object of their own zone. So an upload for another zone than that of the root is
+//! `.farshore-uploads/zone-N/.farshore-uploads/ID`, and its id names the zone. The second name keeps its parts out of that zone's trash.
 
 use crate::checksum::Algorithm;
 use crate::description::{Description, json};
@@ -11,7 +14,7 @@ use crate::place::Bucket;
 use farshore_client::{FsError, SetAttr, Volume};
 use farshore_server::{Accounts, names};
 use farshore_types::trash::UPLOADS_NAME as TOP;
-use farshore_types::{Attr, DirEntry, Ino, NewNode, Timestamp, XattrMode};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NewNode, Timestamp, XattrMode};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use s3s::{S3Error, S3Result, s3_error};
@@ -21,6 +24,7 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime};
 
 const RECORD: &[u8] = b"user.s3.upload";
+const ZONE_PREFIX: &str = "zone-";
 const IDLE: &[u8] = b"user.s3.idle";
 /// Parts may be those of a private file, and ids show keys, so only the gateway's user enters an upload or lists them.
 const UPLOAD_MODE: u16 = 0o700;
@@ -75,17 +79,57 @@ fn in_id(key: &str) -> String {
     key.chars().skip(key.chars().count().saturating_sub(KEY_SHOWN)).map(plain).collect()
 }
 
+/// The names that lead from the root to the uploads of a zone; without one, to those of the root's zone.
+fn home_path(zone: Option<u16>) -> Vec<Vec<u8>> {
+    let below = zone.into_iter().flat_map(|zone| [format!("{ZONE_PREFIX}{zone}").into_bytes(), TOP.to_vec()]);
+    std::iter::once(TOP.to_vec()).chain(below).collect()
+}
+
+fn zone_in_id(id: &str) -> Option<u16> {
+    id.split_once('~')?.0.split_once('-')?.1.parse().ok()
+}
+
+/// Finds or makes the directory at [`home_path`].
+async fn ensure_home(volume: &Volume, zone: Option<u16>) -> Result<Ino, FsError> {
+    let top = names::ensure_directory(volume, Ino::ROOT, TOP).await?;
+    if top.mode != UPLOAD_MODE {
+        volume.setattr(top.ino, SetAttr { mode: Some(UPLOAD_MODE), ..SetAttr::default() }).await?;
+    }
+    let Some(number) = zone else { return Ok(top.ino) };
+    let (path, (uid, gid)) = (home_path(zone), farshore_client::process_owner());
+    if names::entry(volume, top.ino, &path[1]).await?.is_none() {
+        match volume.make_directory_in(number, top.ino, &path[1], UPLOAD_MODE, uid, gid).await {
+            // A root that must stay in one zone keeps the objects there too, so an ordinary directory serves.
+            Err(error) if !error.is(ErrorKind::Exists) && !error.is(ErrorKind::Unsupported) => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(names::ensure_directory(volume, top.ino, &path[1..].join(&b'/')).await?.ino)
+}
+
+/// The directories of the uploads of all zones, each with its parent.
+async fn directories(volume: &Volume) -> Result<Vec<(Ino, DirEntry)>, FsError> {
+    let mut all = Vec::new();
+    let Some(top) = names::entry(volume, Ino::ROOT, TOP).await? else { return Ok(all) };
+    for entry in entries(volume, top.ino).await? {
+        if !entry.name.starts_with(ZONE_PREFIX.as_bytes()) {
+            all.push((top.ino, entry));
+        } else if let Some(home) = names::entry(volume, entry.attr.ino, TOP).await? {
+            all.extend(entries(volume, home.ino).await?.into_iter().map(|entry| (home.ino, entry)));
+        }
+    }
+    Ok(all)
+}
+
 impl Multipart {
     /// Returns the id. Ids sort by their age. An id ends with its key, so that every list of lost files says whose part one is (law 35).
-    pub async fn create(volume: &Volume, record: &UploadRecord) -> Result<String, FsError> {
+    pub async fn create(volume: &Volume, zone: u16, record: &UploadRecord) -> Result<String, FsError> {
         let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-        let id = format!("{micros:016x}{:032x}~{}", rand::random::<u128>(), in_id(&record.key));
-        let top = names::ensure_directory(volume, Ino::ROOT, TOP).await?;
-        if top.mode != UPLOAD_MODE {
-            volume.setattr(top.ino, SetAttr { mode: Some(UPLOAD_MODE), ..SetAttr::default() }).await?;
-        }
+        let named = if zone == volume.zone_of(Ino::ROOT) { String::new() } else { format!("-{zone}") };
+        let id = format!("{micros:016x}{:032x}{named}~{}", rand::random::<u128>(), in_id(&record.key));
+        let home = ensure_home(volume, zone_in_id(&id)).await?;
         let (uid, gid) = farshore_client::process_owner();
-        let made = volume.make(top.ino, id.as_bytes(), NewNode::Directory, UPLOAD_MODE, uid, gid).await?;
+        let made = volume.make(home, id.as_bytes(), NewNode::Directory, UPLOAD_MODE, uid, gid).await?;
         volume.set_xattr(made.ino, RECORD, json(record).as_bytes(), XattrMode::Set).await.map(|_| id)
     }
 
@@ -98,18 +142,20 @@ impl Multipart {
     }
 
     pub async fn find(bucket: &Bucket, key: &str, id: &str) -> S3Result<Multipart> {
-        let top = names::entry(&bucket.volume, Ino::ROOT, TOP).await.or_s3()?.ok_or_else(no_such_upload)?;
-        let attr = names::find(&bucket.volume, top.ino, id.as_bytes()).await.or_s3()?.ok_or_else(no_such_upload)?;
-        let found = Multipart::read(&bucket.volume, top.ino, DirEntry { name: id.into(), attr }).await.or_s3()?;
+        let mut home = Ino::ROOT;
+        for name in home_path(zone_in_id(id)) {
+            home = names::entry(&bucket.volume, home, &name).await.or_s3()?.ok_or_else(no_such_upload)?.ino;
+        }
+        let attr = names::find(&bucket.volume, home, id.as_bytes()).await.or_s3()?.ok_or_else(no_such_upload)?;
+        let found = Multipart::read(&bucket.volume, home, DirEntry { name: id.into(), attr }).await.or_s3()?;
         found.filter(|it| it.record.top == bucket.top && it.record.key == key).ok_or_else(no_such_upload)
     }
 
     /// The uploads into a bucket, in the order of their keys and then of their ids.
     pub async fn all(bucket: &Bucket) -> Result<Vec<Multipart>, FsError> {
         let (volume, mut all) = (&bucket.volume, Vec::new());
-        let Some(top) = names::entry(volume, Ino::ROOT, TOP).await? else { return Ok(all) };
-        for page in entries(volume, top.ino).await?.chunks(AT_ONCE) {
-            let reads: Vec<_> = page.iter().map(|entry| Multipart::read(volume, top.ino, entry.clone())).collect();
+        for page in directories(volume).await?.chunks(AT_ONCE) {
+            let reads: Vec<_> = page.iter().map(|(home, entry)| Multipart::read(volume, *home, entry.clone())).collect();
             all.extend(try_join_all(reads).await?.into_iter().flatten().filter(|it| it.record.top == bucket.top));
         }
         all.sort_by(|one, other| (&one.record.key, &one.id).cmp(&(&other.record.key, &other.id)));
@@ -152,8 +198,7 @@ type Sightings = HashMap<(Ino, Timestamp), (Instant, Duration)>;
 
 /// Moves the sightings that still hold from `before` to `now`.
 async fn expire_in(volume: &Volume, expiry: Duration, before: &Sightings, now: &mut Sightings) -> Result<(), FsError> {
-    let Some(top) = names::entry(volume, Ino::ROOT, TOP).await? else { return Ok(()) };
-    for DirEntry { name, attr } in entries(volume, top.ino).await? {
+    for (home, DirEntry { name, attr }) in directories(volume).await? {
         let key = (attr.ino, attr.mtime);
         let Some(&(first, earlier)) = before.get(&key) else {
             let stored = volume.xattr(&attr, IDLE).await.ok().flatten().and_then(|json| serde_json::from_slice(&json).ok());
@@ -164,7 +209,7 @@ async fn expire_in(volume: &Volume, expiry: Duration, before: &Sightings, now: &
         now.insert(key, (first, earlier));
         let idle = earlier.saturating_add(first.elapsed());
         if idle >= expiry {
-            remove(volume, top.ino, &name, attr.ino).await?;
+            remove(volume, home, &name, attr.ino).await?;
         } else {
             // If this fails, the next gateway only waits longer.
             let idle = json(&Idle { since: attr.mtime, millis: idle.as_millis() as u64 });

@@ -25,6 +25,11 @@ impl Refusal {
         Refusal::new(StatusCode::FORBIDDEN, why)
     }
 
+    /// RFC 4918 has this status for a destination in another part of the same server.
+    pub fn between_zones() -> Refusal {
+        Refusal::new(StatusCode::BAD_GATEWAY, "a move cannot cross the border of a zone; copy the source, and then delete it")
+    }
+
     pub fn into_answer(self) -> Answer {
         let mut answer = Answer::new(whole(self.why + "\n"));
         *answer.status_mut() = self.status;
@@ -43,6 +48,7 @@ impl From<FsError> for Refusal {
     fn from(error: FsError) -> Refusal {
         use ErrorKind as K;
         let status = match error.kind {
+            _ if error.crosses_zones() => return Refusal::between_zones(),
             FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) => StatusCode::FORBIDDEN,
             FsErrorKind::Refused(K::QuotaExceeded | K::NoSpace | K::XattrsFull | K::XattrTooLarge) => {
                 StatusCode::INSUFFICIENT_STORAGE

@@ -162,3 +162,9 @@ fn the_wheel_passes_all_suites_and_runs_the_page() {
         package.use_one_deployment(&["parquet", "dask"]);
     }
 }
+
+#[test]
+fn the_package_sees_one_tree_over_several_zones() {
+    let world = World::start_from(|| crate::zones::with_zones(&farshore_live::topology::made(ONE_NODE), 2));
+    Package::laid_out().test(&world, &["zones"]);
+}

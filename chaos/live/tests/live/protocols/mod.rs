@@ -17,14 +17,14 @@ const USER: &str = "tester";
 const SECRET: &str = "a-secret-of-the-tests";
 
 /// A process of `farshore gateway` or `farshore webdav`, which is killed when this is dropped.
-struct Server {
+pub struct Server {
     process: Daemon,
     url: String,
     metrics: String,
 }
 
 impl Server {
-    fn start(world: &World, verb: &str, region: &str, flags: &[&str]) -> Server {
+    pub fn start(world: &World, verb: &str, region: &str, flags: &[&str]) -> Server {
         Server::of(world, world.command_in(region, &[verb, "demo", "--region", region]).args(flags))
     }
 
@@ -60,7 +60,7 @@ fn succeed(world: &World, command: &mut Command) -> String {
 }
 
 /// Runs the cases of one class in a file of Python beside this one. They run in the world's directory, where a mount is `mount-a`.
-fn cases(world: &World, file: &str, class: &str, servers: &[&Server]) {
+pub fn cases(world: &World, file: &str, class: &str, servers: &[&Server]) {
     succeed(world, &mut cases_command(world, file, class, servers));
 }
 
