@@ -56,5 +56,5 @@ pub use local::{Completion, LocalOp, LocalOutcome, Pause, apply_local, control_t
 pub use presence::{is_lost, presence, was_copied};
 pub use shared::RegionLedgers;
 pub use txn::LocalTxn;
-pub use watermarks::{Watermarks, data_synced, watermarks};
+pub use watermarks::{Watermarks, data_synced, largest_complete, may_promise, watermarks};
 pub use workers::{SLOTS_MAX, WORKERS_MAX};

@@ -41,8 +41,8 @@ pub struct Watermarks {
     pub deletion_held: Tally,
 }
 
-/// The largest index at which no live block is absent, before the rules for null apply.
-fn largest_complete(kv: &dyn KvRead, applied: LogIndex) -> Result<LogIndex, StorageError> {
+/// The largest index up to `applied` at which no live block is absent, before the rules for null apply.
+pub fn largest_complete(kv: &dyn KvRead, applied: LogIndex) -> Result<LogIndex, StorageError> {
     let first = owed::first_owed(kv)?;
     let below_owed = first.map_or(applied, |(added, _, _)| applied.min(LogIndex(added.0.saturating_sub(1))));
     if plant::is(Plant::SmallestPendingMinusOne) {
@@ -67,7 +67,7 @@ pub fn data_synced(kv: &dyn KvRead, applied: LogIndex, lineage: &Lineage) -> Res
 
 /// Whether `index` may be promised as a floor: every block that is live there is proven to be here, and the present floor
 /// is not above it.
-pub(crate) fn may_promise(kv: &dyn KvRead, index: LogIndex, applied: LogIndex, lineage: &Lineage) -> Result<bool, StorageError> {
+pub fn may_promise(kv: &dyn KvRead, index: LogIndex, applied: LogIndex, lineage: &Lineage) -> Result<bool, StorageError> {
     let complete = index <= applied
         && owed::first_owed(kv)?.is_none_or(|(added, _, _)| added > index)
         && (uncopied::uncopied_at(kv, index)?.is_none() || plant::is(Plant::SmallestPendingMinusOne));

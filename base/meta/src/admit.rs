@@ -46,6 +46,12 @@ pub fn epoch_of_entry(bytes: &[u8]) -> Option<EpochId> {
     postcard::take_from_bytes(bytes).ok().map(|(epoch, _)| epoch)
 }
 
+/// The content of a control entry. A batch is not decoded.
+pub fn control_of_entry(bytes: &[u8]) -> Option<Control> {
+    let ((_, _, is_control), rest) = postcard::take_from_bytes::<(EpochId, farshore_types::LogTime, bool)>(bytes).ok()?;
+    is_control.then(|| postcard::from_bytes(rest).ok())?
+}
+
 /// Checks that `entry` may follow the state with this header.
 pub fn admissible(header: &Header, entry: &SharedEntry) -> Result<(), Refusal> {
     admissible_to(MACHINE_VERSION, header, entry)
@@ -53,7 +59,8 @@ pub fn admissible(header: &Header, entry: &SharedEntry) -> Result<(), Refusal> {
 
 /// Like [`admissible`], for a node that knows the state machine only up to the version `known`.
 pub fn admissible_to(known: u32, header: &Header, entry: &SharedEntry) -> Result<(), Refusal> {
-    if header.version > known || matches!(&entry.body, SharedBody::Control(Control::Version(version)) if *version > known) {
+    let is_unknown = |control: &Control| matches!(control.original(), Control::Version(version) if *version > known);
+    if header.version > known || matches!(&entry.body, SharedBody::Control(control) if is_unknown(control)) {
         return Err(Refusal::UnknownVersion);
     }
     if let SharedBody::Control(Control::Start { epoch, slot }) = &entry.body {
@@ -79,11 +86,13 @@ pub fn admissible_to(known: u32, header: &Header, entry: &SharedEntry) -> Result
 /// Checks that a start continues exactly this history, and takes an unused slot of its cluster's stripe (laws 7, 8, 19).
 fn admissible_start(header: &Header, entry_epoch: EpochId, epoch: &Epoch, slot: Slot) -> Result<(), Refusal> {
     let failovers = header.lineage.rank().failovers;
-    let decides = header.frozen.is_some_and(|freeze| [freeze.to, epoch.parent.cluster].contains(&epoch.id.cluster));
+    // Zone 0 decides for the other zones, which may have missed the freeze of a void attempt.
+    let decides = !header.zone().is_first()
+        || header.frozen.is_some_and(|freeze| [freeze.to, epoch.parent.cluster].contains(&epoch.id.cluster));
     let continues = epoch.id == entry_epoch
         && if epoch.planned { decides && epoch.failovers == failovers } else { epoch.failovers >= failovers }
         && epoch.parent == header.lineage.head_id()
-        && epoch.id.number > epoch.parent.number
+        && if header.zone().is_first() { epoch.id.number > epoch.parent.number } else { epoch.rank() > header.lineage.rank() }
         && epoch.start == header.index
         && epoch.chain == header.chain;
     if !continues {

@@ -39,6 +39,8 @@ pub(crate) enum Field {
     Ranges(Vec<farshore_types::ChunkRange>),
     /// Of an inode that was changed after the volume's time went back: the microseconds from its ctime to its birth time.
     BornAfterCtime(u64),
+    /// Of the header.
+    Zones(Box<farshore_types::zone::ZoneHeader>),
 }
 
 impl Field {
@@ -48,6 +50,7 @@ impl Field {
             Field::Flags(_) | Field::Cuts(_) | Field::StoredLengths(_) | Field::Reference(_) | Field::Sharing(..) => 2,
             Field::Holes(_) | Field::Unnamed(_) => 2,
             Field::Ranges(_) => 2,
+            Field::Zones(_) => farshore_types::zone::ZONES_SINCE,
             Field::Session(field) => field.since(),
             Field::BornAtAtime | Field::BornBeforeCtime(_) => farshore_types::xattr::XATTRS_SINCE,
             Field::BornAfterCtime(_) => farshore_types::SET_TIME_SINCE,

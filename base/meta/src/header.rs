@@ -1,8 +1,12 @@
 //! The header: the position of a state in the history, and the counters that the next entry continues.
 
+use crate::field::Field;
 use crate::key;
 use crate::kv::{KvRead, KvWrite, Space, StorageError};
+use crate::packed::Unpack;
+use crate::row::Value;
 use crate::row::{decode, encode};
+use farshore_types::zone::{ZoneHeader, ZoneId};
 use farshore_types::{
     COUNTER_BITS, Chain, ClusterId, ControlTime, Digest, Epoch, FIRST_VERSION, Freeze, Lineage, LogIndex, LogTime, SliceId, Slot,
     VolumeRecord,
@@ -39,6 +43,8 @@ pub struct Header {
     pub next_slice: u64,
     /// Number of open sessions.
     pub sessions: u32,
+    /// `None` in a volume with one zone.
+    pub zones: Option<ZoneHeader>,
 }
 
 impl Default for Header {
@@ -56,13 +62,14 @@ impl Default for Header {
             next_ino: FIRST_INO,
             next_slice: FIRST_SLICE,
             sessions: 0,
+            zones: None,
         }
     }
 }
 
 /// The header, without the fields that change only at the start of an epoch.
 #[derive(Serialize, Deserialize)]
-struct HeaderRow {
+struct HeaderBody {
     index: LogIndex,
     chain: Chain,
     version: u32,
@@ -74,6 +81,31 @@ struct HeaderRow {
     sessions: u32,
 }
 
+struct HeaderRow {
+    body: HeaderBody,
+    zones: Option<ZoneHeader>,
+}
+
+impl Value for HeaderRow {
+    fn fields(&self) -> Vec<Field> {
+        self.zones.into_iter().map(|zones| Field::Zones(Box::new(zones))).collect()
+    }
+
+    fn set(&mut self, field: Field) -> Option<()> {
+        let Field::Zones(zones) = field else { return None };
+        self.zones = Some(*zones);
+        Some(())
+    }
+
+    fn write(&self, to: &mut Vec<u8>) {
+        self.body.write(to);
+    }
+
+    fn read(low_bits: u8, from: &mut Unpack) -> Option<HeaderRow> {
+        Some(HeaderRow { body: HeaderBody::read(low_bits, from)?, zones: None })
+    }
+}
+
 /// Each epoch with its slot, and the slice counter at which it started.
 #[derive(Serialize, Deserialize)]
 struct LineageRow {
@@ -81,6 +113,35 @@ struct LineageRow {
 }
 
 impl Header {
+    pub fn zone(&self) -> ZoneId {
+        self.zones.map_or(ZoneId::FIRST, |own| own.zone)
+    }
+
+    /// The number of the volume's zones; 0 in a further zone that is not ready.
+    pub fn zone_count(&self) -> u16 {
+        self.zones.map_or(1, |own| own.count)
+    }
+
+    /// Whether an inode number is one of this zone's. Each zone has a root of its own.
+    pub fn owns(&self, id: u64) -> bool {
+        self.zones.is_none_or(|own| ZoneId::of_id(id) == own.zone || id == farshore_types::Ino::ROOT.0)
+    }
+
+    /// Whether the last entry has entered a cut, so that nothing has changed in it (law 42).
+    pub fn is_at_boundary(&self) -> bool {
+        self.zones.is_some_and(|own| own.entered.index == self.index)
+    }
+
+    /// Whether all ids so far are among those of zone 0.
+    pub fn leaves_ids_for_zones(&self) -> bool {
+        self.next_ino.max(self.next_slice) <= ZoneId::FIRST.counters().end
+    }
+
+    /// Like [`Header::owns`], for a slice, whose id may equal the root's number.
+    pub fn owns_slice(&self, id: SliceId) -> bool {
+        self.zones.is_none_or(|own| ZoneId::of_id(id.0) == own.zone)
+    }
+
     /// Whether ids issued under `slot` may still be used: all starts since then were planned (law 10).
     pub fn slot_is_open(&self, slot: Slot) -> bool {
         let at = self.slots.iter().rposition(|(of_epoch, _)| *of_epoch == slot);
@@ -96,11 +157,12 @@ impl Header {
     pub fn has_issued(&self, id: SliceId) -> bool {
         let (slot, counter) = (id.slot(), id.0 & ((1 << COUNTER_BITS) - 1));
         let ends = self.slots.iter().skip(1).map(|(_, first)| *first).chain([self.next_slice]);
-        self.slots.iter().zip(ends).any(|((of_epoch, first), end)| *of_epoch == slot && (*first..end).contains(&counter))
+        self.owns_slice(id)
+            && self.slots.iter().zip(ends).any(|((of_epoch, first), end)| *of_epoch == slot && (*first..end).contains(&counter))
     }
 
     pub(crate) fn row(&self) -> Vec<u8> {
-        encode(&HeaderRow {
+        let body = HeaderBody {
             index: self.index,
             chain: self.chain,
             version: self.version,
@@ -110,7 +172,8 @@ impl Header {
             next_ino: self.next_ino,
             next_slice: self.next_slice,
             sessions: self.sessions,
-        })
+        };
+        encode(&HeaderRow { body, zones: self.zones })
     }
 
     pub(crate) fn lineage_row(&self) -> Vec<u8> {
@@ -124,7 +187,7 @@ pub fn header(kv: &dyn KvRead) -> Result<Header, StorageError> {
     let Some(bytes) = kv.get(Space::Shared, key::HEADER)? else {
         return Ok(Header::default());
     };
-    let row: HeaderRow = decode(key::HEADER, bytes)?;
+    let HeaderRow { body: row, zones } = decode(key::HEADER, bytes)?;
     let epochs = match kv.get(Space::Shared, key::LINEAGE)? {
         Some(bytes) => decode::<LineageRow>(key::LINEAGE, bytes)?.epochs,
         None => Vec::new(),
@@ -142,6 +205,7 @@ pub fn header(kv: &dyn KvRead) -> Result<Header, StorageError> {
         next_ino: row.next_ino,
         next_slice: row.next_slice,
         sessions: row.sessions,
+        zones,
     })
 }
 
@@ -153,14 +217,14 @@ pub fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, Stora
     }
     let Some(images) = crate::undo::images_of(kv, index.next())? else { return Ok(None) };
     match images.iter().find(|image| image.key == key::HEADER).and_then(|image| image.value) {
-        Some(row) => Ok(Some(decode::<HeaderRow>(key::HEADER, row)?.chain)),
+        Some(row) => Ok(Some(decode::<HeaderRow>(key::HEADER, row)?.body.chain)),
         None => Ok(Some(Chain::default())),
     }
 }
 
 /// The time in a row of the header, such as a before-image.
 pub(crate) fn time_in(row: &[u8]) -> Result<LogTime, StorageError> {
-    Ok(decode::<HeaderRow>(key::HEADER, row)?.time)
+    Ok(decode::<HeaderRow>(key::HEADER, row)?.body.time)
 }
 
 /// The index after which no dropped block may be deleted, if the volume has backups.

@@ -52,7 +52,9 @@ mod xattrs;
 mod zones;
 
 pub use access::{applied_topology, is_within, token, token_of, tokens};
-pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, control_of_entry, decode_entry, encode_entry, epoch_of_entry};
+pub use admit::{
+    MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, control_of_entry, decode_entry, encode_entry, epoch_of_entry,
+};
 pub use apply::CLONE_SILENCE_US;
 pub use apply::MAX_JOURNALS;
 pub use apply::MAX_QUOTAS;

@@ -1,6 +1,6 @@
-//! Planted faults of journals and packs, for the tests that must find them. Without the feature `planted-faults` nothing can be planted.
+//! Planted faults of journals, packs and zones, for the tests that must find them. Without the feature `planted-faults` nothing can be planted.
 
-/// A broken rule of law 10, 14 or 29.
+/// A broken rule of law 10, 14, 29 or 33.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetaFault {
     /// An open does not wait for the lease on its file, as if a lookup always came first.
@@ -13,6 +13,8 @@ pub enum MetaFault {
     RefusalSkipped,
     /// A pack does not use its id up, so a late write adds a dropped pack again.
     PackRevived,
+    /// Zone 0 frees the locks of a session that other zones still serve.
+    EndedInOneZone,
 }
 
 /// Whether this build has planted faults. It takes debug assertions too, because a release that is built together with the simulator gets

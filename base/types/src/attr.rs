@@ -95,6 +95,8 @@ impl InodeFlags {
     pub const TRASH: InodeFlags = InodeFlags::TRASHED.with(InodeFlags::TRASH_DIRECTORY);
     /// The inode belongs to a snapshot. Nothing of it may change, not even its flags.
     pub const SNAPSHOT: InodeFlags = InodeFlags(1 << 16);
+    /// New subdirectories of this directory are spread over the zones.
+    pub const SPREADS: InodeFlags = InodeFlags(1 << 17);
     /// The flags that programs can set.
     pub const PROTECTIONS: InodeFlags = InodeFlags::IMMUTABLE.with(InodeFlags::APPEND_ONLY);
     /// The flags of all extended attributes.

@@ -152,6 +152,7 @@ pub enum Control {
     SetTime(LogTime),
     /// Evicts those of these entries that are still in the trash.
     EvictTrash(Vec<crate::trash::TrashCursor>),
+    Zone(crate::zone::ZoneChange),
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].

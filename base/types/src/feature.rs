@@ -12,7 +12,8 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Features(pub u64);
 
-const NAMES: [(Features, &str); 2] = [(Features::SHARED_SLICES, "shared-slices"), (Features::COMPRESSION, "compression")];
+const NAMES: [(Features, &str); 3] =
+    [(Features::SHARED_SLICES, "shared-slices"), (Features::COMPRESSION, "compression"), (Features::ZONES, "zones")];
 
 impl Features {
     pub const NONE: Features = Features(0);
@@ -20,8 +21,10 @@ impl Features {
     pub const SHARED_SLICES: Features = Features(1 << 0);
     /// The client reads and copies blocks whose stored length differs from their logical length: compressed or encrypted ones.
     pub const COMPRESSION: Features = Features(1 << 1);
+    /// The client sends each request to the zone of its inode.
+    pub const ZONES: Features = Features(1 << 2);
     /// The features that the clients of this build have.
-    pub const SUPPORTED: Features = Features(Features::SHARED_SLICES.0 | Features::COMPRESSION.0);
+    pub const SUPPORTED: Features = Features(Features::SHARED_SLICES.0 | Features::COMPRESSION.0 | Features::ZONES.0);
 
     pub fn is_empty(self) -> bool {
         self == Features::NONE
@@ -95,7 +98,10 @@ mod tests {
         assert_eq!("shared-slices".parse(), Ok(Features::SHARED_SLICES));
         for name in ["teleport", "", "Shared-Slices"] {
             let error = name.parse::<Features>().expect_err(name).to_string();
-            assert!(error.contains(&format!("`{name}`")) && error.ends_with("they have: shared-slices, compression"), "{error}");
+            assert!(
+                error.contains(&format!("`{name}`")) && error.ends_with("they have: shared-slices, compression, zones"),
+                "{error}"
+            );
         }
     }
 }

@@ -52,6 +52,7 @@ mod version;
 mod visible;
 mod volume;
 pub mod xattr;
+pub mod zone;
 
 pub use acl::{Acl, AclTag, MAX_ACL_BYTES};
 pub use attr::{Attr, InodeFlags, NodeKind, SET_GID, Timestamp, without_set_id};

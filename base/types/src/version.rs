@@ -34,7 +34,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              A snapshot can be restored however often its files were copied, and names the clients whose changes it lacks. \
              A wrong clock deletes no snapshot of a schedule. \
              The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies. \
-             Write-back removes and overwrites files in batches, and small files can share objects.",
+             Write-back removes and overwrites files in batches, and small files can share objects. A volume can have several zones.",
         ),
         _ => None,
     }
@@ -113,6 +113,7 @@ impl Control {
             Control::Snapshot(_) => crate::snapshot::SNAPSHOTS_SINCE,
             Control::TrashDays(_) | Control::ExpireTrash { .. } | Control::EmptyTrash => crate::trash::TRASH_SINCE,
             Control::SetTime(_) => SET_TIME_SINCE,
+            Control::Zone(_) => crate::zone::ZONES_SINCE,
             Control::EvictTrash(_) => crate::trash::EVICTIONS_SINCE,
         }
     }

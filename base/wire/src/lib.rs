@@ -37,6 +37,7 @@ pub mod token;
 mod unauthenticated;
 pub mod usage;
 pub mod view;
+pub mod zone;
 
 pub use batch::BatchError;
 pub use clock::{JumpWatch, boot_us, wall_us};

@@ -144,8 +144,10 @@ fn unread_clusters(primary: &Standing, tails: &[&LostTail], parts: &[Part]) -> V
         return vec![];
     }
     let failovers = primary.lineage.0.iter().skip(1).filter(|epoch| !epoch.planned && epoch.rank() > primary.dismissed);
-    let ended: Vec<EpochId> =
-        failovers.map(|epoch| epoch.parent).chain(tails.iter().map(|tail| tail.lineage.head_id())).collect();
+    let ends =
+        failovers.map(|epoch| (epoch.parent, epoch.start)).chain(tails.iter().map(|tail| (tail.lineage.head_id(), tail.through)));
+    // The first entries of a zone belong to the volume's first epoch, although a later primary may have made them.
+    let ended: Vec<EpochId> = ends.filter(|(_, last)| *last != farshore_types::zone::FOUNDED).map(|(epoch, _)| epoch).collect();
     let is_read = |standing: &&Standing| {
         let mut own = ended.iter().filter(|epoch| epoch.cluster == standing.cluster);
         let remembers = own.all(|epoch| standing.first_start.is_some_and(|first| first <= epoch.number));

@@ -27,6 +27,11 @@ impl Apply<'_> {
             return Err(ErrorKind::Unsupported.into());
         }
         self.check_not_loading(control)?;
+        if self.header.zones.is_some() { self.control_in_zone(control, ledgers) } else { self.perform(control, ledgers) }?;
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn perform(&mut self, control: &Control, ledgers: &mut dyn SharedLedgers) -> Result<(), Fail> {
         match control {
             Control::Format(volume) => self.format(volume)?,
             Control::Start { epoch, slot } => self.start(*epoch, *slot)?,
@@ -84,8 +89,9 @@ impl Apply<'_> {
             Control::Freeze(freeze) => self.freeze(*freeze)?,
             Control::DismissLosses => self.dismiss_losses()?,
             Control::Ledger { region, op } => self.operate_ledger(*region, op, ledgers)?,
+            Control::Zone(change) => self.change_zones(change, ledgers)?,
         }
-        Ok(Reply::Done)
+        Ok(())
     }
 
     /// Creates the volume and its root directory. Refuses settings that this version does not support, instead of ignoring them.
@@ -180,6 +186,7 @@ impl Apply<'_> {
         self.delete_all(key::issued_all(session))?;
         self.txn.delete(&key::ino_range(session))?;
         self.release_locks(session)?;
+        self.leave_zones(session)?;
         self.forget_wanted_quotas(session)?;
         self.header.sessions -= 1;
         self.event(Event::SessionEnded(session));

@@ -48,7 +48,9 @@ pub fn last_sequences(kv: &dyn KvRead) -> Result<Vec<(SessionId, Sequence)>, Sto
 
 impl Apply<'_> {
     pub(super) fn start(&mut self, epoch: Epoch, slot: Slot) -> Result<(), Fail> {
-        if self.header.lineage.head().is_some() && epoch.parent.cluster != epoch.id.cluster {
+        // A new zone begins in the volume's first epoch, whose cluster may have left long ago.
+        let is_new_zone = self.header.zones.is_some() && self.volume.is_none();
+        if self.header.lineage.head().is_some() && !is_new_zone && epoch.parent.cluster != epoch.id.cluster {
             self.roster_add(epoch.parent.cluster)?;
         }
         if epoch.failovers > self.header.lineage.rank().failovers {
@@ -61,6 +63,7 @@ impl Apply<'_> {
         self.header.slots.push((slot, self.header.next_slice));
         self.header.slot = slot;
         self.header.frozen = None;
+        self.begin_cut();
         self.txn.put(key::LINEAGE, self.header.lineage_row())?;
         self.event(Event::Lineage(self.header.lineage.clone()));
         Ok(())
@@ -74,6 +77,7 @@ impl Apply<'_> {
             return Err(ErrorKind::InvalidArgument.into());
         }
         self.header.frozen = Some(freeze);
+        self.begin_cut();
         self.event(Event::Frozen);
         Ok(())
     }

@@ -68,6 +68,9 @@ impl IssuedSlices {
     ///
     /// A load may still add any id until its last record. After that no entry adds a foreign one.
     pub fn is_used_up(&self, id: SliceId) -> bool {
+        if !self.header.owns_slice(id) {
+            return false;
+        }
         if let Some(load) = self.load.filter(|load| !load.is_finished() || id.foreign().is_some()) {
             return load.is_finished();
         }
@@ -87,7 +90,7 @@ impl Apply<'_> {
         if !(1..=max).contains(&count) {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        if counter + u64::from(count) > 1 << COUNTER_BITS {
+        if counter + u64::from(count) > self.header.zones.map_or(1 << COUNTER_BITS, |own| own.zone.counters().end) {
             return Err(ErrorKind::NoSpace.into());
         }
         Ok(self.header.slot.id(counter))

@@ -158,6 +158,7 @@ impl Apply<'_> {
         window.ranges = 0;
         self.leave_bucket(row.info.bucket.replace(bucket))?;
         self.txn.put(&key::session(session), encode(&row))?;
+        self.forward_bucket(session, bucket)?;
         Ok(Reply::Done)
     }
 
@@ -236,6 +237,8 @@ impl Apply<'_> {
         };
         match record.state {
             RegionState::Removed => return Ok(()),
+            // Zone 0 has decided for all zones.
+            _ if !self.header.zone().is_first() => {}
             RegionState::Leaving { since } if horizon >= since && !self.is_written_to(region)? => {}
             RegionState::Active | RegionState::Leaving { .. } => return Err(ErrorKind::Busy.into()),
         }

@@ -36,10 +36,10 @@ impl Apply<'_> {
         let mut batch = match self.session_batches.remove(&request.session) {
             Some(batch) => batch,
             None => match self.txn.row::<Window>(&key::window(request.session))? {
-                Some(window) => {
+                Some(window) if !self.is_fenced(request.session)? => {
                     SessionBatch { window, grant: self.grant_of(request.session)?, acknowledged: false, replies: Vec::new() }
                 }
-                None => return Ok(Err(ErrorKind::SessionLost)),
+                _ => return Ok(Err(ErrorKind::SessionLost)),
             },
         };
         let reply = self.apply_once(request, &mut batch);

@@ -150,7 +150,6 @@ fn paths_lead_through_parts_and_no_lookup_finds_a_top() {
     assert_eq!(z.0[0].query(Query::PathOf { ino: c }), Ok(QueryReply::Path(Some(format!("/@1-{b}/c")))));
     assert_eq!(z.0[0].query(Query::Parent { ino: b }), Ok(QueryReply::Parent(parent_in(ZoneId(1)))));
     assert_eq!(z.0[1].query(Query::Parent { ino: b }), Ok(QueryReply::Parent(a)));
-    assert_eq!([parent_in(ZoneId(1)), a, ROOT].map(zone_of_parent), [Some(ZoneId(1)), None, None]);
     assert_eq!(z.0[0].query(Query::Lookup { parent: ROOT, name: top_name(ZoneId(1), b) }), Err(NotFound));
     assert_eq!(z.op(make(ROOT, &format!("@1-{b}"), NewNode::File)), Err(InvalidArgument));
     assert_eq!(z.read(0, |kv| farshore_meta::parts(kv, Some(b), 1)), [(a, PartRole::Junction)]);

@@ -58,11 +58,6 @@ pub fn parent_in(above: ZoneId) -> Ino {
     Ino(above.counters().start)
 }
 
-/// The inverse of [`parent_in`]; `None` for the number of an inode.
-pub fn zone_of_parent(answer: Ino) -> Option<ZoneId> {
-    Some(ZoneId::of_id(answer.0)).filter(|zone| parent_in(*zone) == answer)
-}
-
 /// The zone of a new subdirectory of a directory that spreads them over `count` zones. Apply depends on it, so it never changes.
 pub fn spread(name: &[u8], count: u16) -> ZoneId {
     // Names that differ only in their last digit go to neighbouring zones. The prime keeps long names from overflowing.

@@ -1,0 +1,90 @@
+//! Applies the entries that add zones and divide their logs into cuts (law 42).
+
+mod orders;
+mod sessions;
+
+use super::{Apply, Fail, SharedLedgers};
+use crate::row::encode;
+use crate::txn::SharedRead;
+use crate::zones::BIRTHS;
+use farshore_types::zone::{Boundary, Cut, MAX_ZONES, Order, ZoneChange, ZoneHeader, ZoneId};
+use farshore_types::{ErrorKind, Features, Freeze};
+
+impl Apply<'_> {
+    pub(super) fn change_zones(&mut self, change: &ZoneChange, ledgers: &mut dyn SharedLedgers) -> Result<(), Fail> {
+        let is_first = self.header.zone().is_first();
+        match change {
+            ZoneChange::Found(zone) if self.header.zones.is_none() => self.found_zone(*zone),
+            ZoneChange::Add(zone) if is_first => self.add_zone(*zone),
+            _ if self.header.zones.is_none() => Err(ErrorKind::InvalidArgument.into()),
+            ZoneChange::Settle { top, session, has_junction } => self.settle_top(*top, *session, *has_junction),
+            ZoneChange::Changed if is_first => Ok(()),
+            ZoneChange::Cut if is_first => {
+                self.begin_cut();
+                Ok(())
+            }
+            ZoneChange::Join { session, zone } if is_first => self.join(*session, *zone),
+            ZoneChange::Acknowledge(numbers) if is_first => self.acknowledge(numbers),
+            ZoneChange::Enter { cut, freeze } if !is_first => self.enter(*cut, *freeze),
+            ZoneChange::Obey { after, number, order } if !is_first => self.obey(*after, *number, order, ledgers),
+            _ => Err(ErrorKind::InvalidArgument.into()),
+        }
+    }
+
+    fn zoning(&mut self) -> &mut ZoneHeader {
+        self.header.zones.get_or_insert_default()
+    }
+
+    fn found_zone(&mut self, zone: ZoneId) -> Result<(), Fail> {
+        if self.volume.is_some() || !(1..MAX_ZONES).contains(&zone.0) {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        self.zoning().zone = zone;
+        self.header.next_ino += zone.counters().start;
+        self.header.next_slice += zone.counters().start;
+        Ok(())
+    }
+
+    fn add_zone(&mut self, zone: ZoneId) -> Result<(), Fail> {
+        if zone.0 != self.header.zone_count() || zone.0 >= MAX_ZONES || self.volume.is_none() {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        if !self.header.leaves_ids_for_zones() {
+            return Err(ErrorKind::NoSpace.into());
+        }
+        self.check_zones_possible()?;
+        self.require_features(Features::ZONES)?;
+        self.zoning().count = zone.0 + 1;
+        self.begin_cut();
+        let mut births: Vec<Cut> = self.txn.row(BIRTHS)?.unwrap_or_default();
+        births.push(self.zoning().entered.cut);
+        self.txn.put(BIRTHS, encode(&births))?;
+        for control in self.volume_as_entries()? {
+            self.order([zone], Order::Copy(Box::new(control)))?;
+        }
+        // The last of a new zone's first orders, so a zone that knows the count is ready.
+        Ok(self.order(self.further_zones(), Order::Count(zone.0 + 1))?)
+    }
+
+    /// Makes this entry the beginning of a cut, if this is zone 0 of several.
+    pub(super) fn begin_cut(&mut self) {
+        if self.header.zones.is_some_and(|own| own.zone.is_first()) {
+            self.set_boundary(Cut { rank: self.header.lineage.rank(), index: self.index });
+        }
+    }
+
+    fn enter(&mut self, cut: Cut, freeze: Option<Freeze>) -> Result<(), Fail> {
+        if cut <= self.zoning().entered.cut {
+            return Err(ErrorKind::Changed.into());
+        }
+        if let Some(freeze) = freeze {
+            self.freeze(freeze)?;
+        }
+        self.set_boundary(cut);
+        Ok(())
+    }
+
+    fn set_boundary(&mut self, cut: Cut) {
+        self.zoning().entered = Boundary { index: self.index, after: self.zoning().entered.cut, cut };
+    }
+}
