@@ -2,7 +2,7 @@
 
 use crate::clusters::Clusters;
 use crate::gossip::roster;
-use farshore_primary::handover::{FailoverRequest, standing};
+use farshore_primary::handover::FailoverRequest;
 use farshore_primary::{Node, Stopped, local, newest_lineage};
 use farshore_wire::handover::{At, HandoverCall};
 use futures::future::join_all;
@@ -40,7 +40,8 @@ pub fn decide(node: &Node, clusters: &Clusters) -> Result<(), Stopped> {
 /// This cluster's standing is read after those of the others. So entries that a living primary sends meanwhile do not count against it.
 fn objection(node: &Node, clusters: &Clusters, at: At) -> Result<Option<String>, Stopped> {
     let others = clusters.recent_standings(node);
-    let (here, volume) = node.state.read(|kv| Ok((standing(kv, node.config.cluster)?, local::known_volume(kv)?)))?;
+    let (here, volume) =
+        node.state.read(|kv| Ok((node.observations.zones.standing(kv, node.config.cluster)?, local::known_volume(kv)?)))?;
     let name = |cluster| {
         let region = volume.as_ref().and_then(|volume| volume.region_of(cluster));
         region.map_or_else(|| format!("cluster {cluster}"), |region| region.name.clone())

@@ -21,6 +21,8 @@ const FOLLOWER_ROUND: Duration = Duration::from_millis(300);
 /// Most steps of one failover. A failover takes two steps, and two more whenever an entry of the old primary, or a floor, was still in
 /// flight.
 const STEPS_MAX: usize = 1000;
+/// Most steps of a further zone in one round. A new zone takes seven.
+const ZONE_STEPS_MAX: usize = 8;
 
 /// How often a leader retries reading a tail that its own log lacks while a member is down, and the pause between tries.
 const MEMBER_TRIES: usize = 60;
@@ -39,6 +41,8 @@ fn frozen_since(before: Frozen, attempt: Option<EpochId>, behind_us: u64, now: L
 pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
     let mut frozen: Frozen = None;
     while let Some(node) = running(&node) {
+        let observations = node.observations.clone();
+        let news = observations.zones.news.notified();
         let pause = if node.consensus.is_leader() {
             if let Err(error) = round(&node, &clusters, &mut frozen).await {
                 tracing::debug!(%error, "a step of a handover failed; the next round retries");
@@ -51,14 +55,21 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
             *node.observations.failover_request() = FailoverRequest::None;
             FOLLOWER_ROUND
         };
-        let pause = node.host.pause(pause);
+        let (pause, is_led) = (node.host.pause(pause), !node.config.zone().is_first());
         drop(node);
-        pause.await;
+        tokio::select! {
+            biased;
+            () = news, if is_led => {}
+            () = pause => {}
+        }
     }
 }
 
 async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<(), ProposeError> {
     commit_news(node).await?;
+    if !node.config.zone().is_first() {
+        return follow_first_zone(node).await;
+    }
     order_end_of_recovery(node).await?;
     if node.observations.failover_request().pending().is_some() {
         comparison::ask_others(node, clusters).await?;
@@ -87,6 +98,11 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
         hears_primary: has_answered && hears_primary(node),
         frozen_us: frozen.map_or(0, |(_, since)| now - since),
         voided: node.observations.handover().voided.values().copied().collect(),
+        whole: node.state.read(|kv| match farshore_meta::header(kv)? {
+            // No zone counts as ready for a freeze that comes after this.
+            header if header.frozen.is_none() => Ok(header.zones.map(|_| Default::default())),
+            header => node.observations.zones.whole(kv, &header),
+        })?,
     };
     match node.state.read(|kv| steps::due(kv, node.config.cluster, &inputs))? {
         Some(step) => execute(node, step).await.map(drop),
@@ -94,9 +110,22 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
     }
 }
 
+/// Takes the steps of a further zone, which zone 0 has decided.
+async fn follow_first_zone(node: &Node) -> Result<(), ProposeError> {
+    for _ in 0..ZONE_STEPS_MAX {
+        let Some(step) = node.zone_step()? else { break };
+        if execute(node, step).await? {
+            node.observations.handover().gate.started();
+        }
+        node.observations.zones.wake.notify_one();
+    }
+    Ok(())
+}
+
 /// Orders the failover with which a recovered cluster starts its epoch, if it has not done so (decision 0099).
 async fn order_end_of_recovery(node: &Node) -> Result<(), ProposeError> {
-    let order = || node.state.read(|kv| unfinished_recovery(kv, node.config.cluster, node.consensus.generation()));
+    let generation = node.consensus.generation().max(node.observations.zones.generation());
+    let order = || node.state.read(|kv| unfinished_recovery(kv, node.config.cluster, generation));
     if order()?.is_some() {
         // A new leader may not have applied the start of that epoch yet.
         node.consensus.confirm_lead().await?;
@@ -112,7 +141,7 @@ async fn commit_news(node: &Node) -> Result<(), ProposeError> {
     let committed = node.state.read(newest_lineage)?.rank();
     let news = node.observations.handover().gate.news(committed).cloned();
     if let Some(lineage) = news {
-        tracing::info!(epoch = %lineage.head_id(), "another cluster has started an epoch");
+        tracing::info!(group = %node.config.volume, epoch = %lineage.head_id(), "another cluster has started an epoch");
         node.consensus.propose(&Proposal::Follow { lineage }).await?;
     }
     Ok(())
@@ -124,15 +153,24 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
     if node.state.read(newest_lineage)?.rank() > order.above {
         return Ok(None);
     }
-    let known = order.above.max(node.observations.handover().of_clients).failovers;
+    let standstill = node.stop_zones();
+    if let Err(why) = standstill.points().await {
+        return Ok(Some(why));
+    }
+    let known = order.above.max(node.observations.zones.newest()).max(node.observations.handover().of_clients).failovers;
     let failovers = match witness::campaign(node, clusters, known).await {
         Ok(failovers) => failovers,
         Err(why) => return Ok(Some(why)),
     };
     for _ in 0..STEPS_MAX {
         commit_news(node).await?;
+        let is_decided = node.state.read(newest_lineage)?.rank() > order.above;
+        let whole = match if is_decided { Ok(None) } else { standstill.points().await } {
+            Ok(whole) => whole,
+            Err(why) => return Ok(Some(why)),
+        };
         let time = LogTime(node.host.wall_us());
-        match node.state.read(|kv| steps::promotion(kv, node.config.cluster, order, failovers, time))? {
+        match node.state.read(|kv| steps::promotion(kv, node.config.cluster, order, failovers, time, whole))? {
             Promotion::Done => return Ok(None),
             Promotion::Refused(why) => return Ok(Some(why)),
             Promotion::Next(step) => {
@@ -151,12 +189,14 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
 async fn execute(node: &Node, step: Step) -> Result<bool, ProposeError> {
     match step {
         Step::Propose(proposal) => {
-            tracing::info!(?proposal, "a step of a handover");
+            if !matches!(proposal, Proposal::Home { .. } | Proposal::Shared(_) | Proposal::Mirrored { .. }) {
+                tracing::info!(group = %node.config.volume, ?proposal, "a step of a handover");
+            }
             node.consensus.propose(&proposal).await?;
         }
         Step::Start(proposal) => {
             if let Response::Shared { index, .. } = node.consensus.propose(&proposal).await? {
-                tracing::info!(%index, "this cluster has started an epoch, and is the primary");
+                tracing::info!(group = %node.config.volume, %index, "this cluster has started an epoch, and is the primary");
                 return Ok(true);
             }
         }
@@ -193,7 +233,7 @@ async fn record(node: &Node, after: LogIndex) -> Result<(), ProposeError> {
             node.consensus.propose(&proposal).await?;
         }
         if wanted.is_none() {
-            tracing::info!(%after, through = %header.index, "the entries that this cluster leaves are recorded");
+            tracing::info!(group = %node.config.volume, %after, through = %header.index, "the entries that this cluster leaves are recorded");
             return Ok(());
         }
     }

@@ -8,6 +8,7 @@ mod gossip;
 mod handover;
 mod history;
 mod pace;
+mod release;
 mod revocations;
 mod snapshot;
 mod tail;
@@ -42,5 +43,7 @@ pub fn spawn(node: &Arc<Node>, upstream: Arc<dyn Upstream>, config: MirrorConfig
     node.host.spawn(gossip::run(Arc::downgrade(node), clusters.clone()));
     node.host.spawn(handover::run(Arc::downgrade(node), clusters.clone()));
     node.host.spawn(revocations::run(Arc::downgrade(node), clusters.clone()));
-    node.host.spawn(witness::run(Arc::downgrade(node), clusters));
+    if node.config.zone().is_first() {
+        node.host.spawn(witness::run(Arc::downgrade(node), clusters));
+    }
 }

@@ -4,10 +4,12 @@
 use crate::acknowledge::Acknowledgements;
 use crate::clusters::{Clusters, hears_primary, running};
 use crate::pace::Pace;
+use crate::release::Releaser;
 use crate::snapshot;
 use crate::upstream::{Upstream, UpstreamError};
 use farshore_changelog::extend;
 use farshore_primary::raft::types::{Refusal, Response};
+use farshore_primary::zones::{Following, Held};
 use farshore_primary::{Node, Pending, Proposal, ProposeError, Stopped, UpstreamStatus, handover, local};
 use farshore_syncer::LocalOp;
 use farshore_types::{Chain, ClusterId, Digest, Lineage, LogIndex, Role};
@@ -28,6 +30,8 @@ use tokio::sync::mpsc;
 const IN_FLIGHT: usize = 512;
 /// The longest wait for a frame before the tail checks its proposals and acknowledges.
 const POLL: Duration = Duration::from_millis(100);
+/// After its stream has ended, the tail keeps whole cuts for so many polls, because other zones may be applying them.
+const LINGER_POLLS: usize = 5;
 /// How often the tail checks whether another node leads the primary.
 const SUCCESSOR_POLL: Duration = Duration::from_millis(500);
 /// A mirror is far behind when it lacks an entry of this age, in milliseconds. Views then say how it catches up.
@@ -107,10 +111,14 @@ async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterI
     let Some(address) = search.hint.take().or_else(|| addresses.get(search.at % addresses.len().max(1)).cloned()) else {
         return node.host.sleep(PAUSE.1).await;
     };
+    let following = node.observations.zones.follow();
+    if node.zone_may_follow() != Ok(true) {
+        return;
+    }
     let (began, upstream) = (node.host.boot_us(), &*clusters.upstream);
     let ended = tokio::select! {
         biased;
-        ended = tail(node, upstream, &address) => ended,
+        ended = tail(node, upstream, &address, &following) => ended,
         leader = successor(node, clusters, &address) => Ended::Refused { kind: Why::NotLeader, text: "it is silent".to_owned(), leader },
     };
     tracing::debug!(%address, error = %ended, "the tail ended");
@@ -164,7 +172,7 @@ fn source(node: &Node) -> Option<Option<ClusterId>> {
     if !node.consensus.is_leader() || node.observations.handover().promotion.is_some() {
         return None;
     }
-    if node.awaits_comparison() != Ok(false) {
+    if node.awaits_comparison() != Ok(false) || node.zone_may_follow() != Ok(true) {
         return None;
     }
     let source = node.state.read(|kv| {
@@ -189,7 +197,8 @@ async fn diverge(node: &Node, index: LogIndex) {
 }
 
 /// The state of one stream.
-struct Stream {
+struct Stream<'a> {
+    releaser: Releaser<'a>,
     acknowledgements: Acknowledgements,
     pace: Pace,
     /// The proposal that stores other clusters' floors, if one is in flight.
@@ -202,24 +211,32 @@ struct Stream {
     followed: Lineage,
 }
 
-async fn tail(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> Ended {
-    match follow(node, upstream, address).await {
+async fn tail(node: &Arc<Node>, upstream: &dyn Upstream, address: &str, following: &Following<'_>) -> Ended {
+    match follow(node, upstream, address, following).await {
         Ok(()) => Ended::Closed,
         Err(ended) => ended,
     }
 }
 
-async fn follow(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> Result<(), Ended> {
+async fn follow(node: &Arc<Node>, upstream: &dyn Upstream, address: &str, following: &Following<'_>) -> Result<(), Ended> {
     node.consensus.confirm_lead().await?;
     node.begin_tail();
-    let (stream, frames) = start(node)?;
+    let (mut stream, frames) = start(node, following)?;
     let input = upstream.tail(address, frames).await?;
     let out = stream.acknowledgements.sender();
-    tokio::select! {
+    let ended = tokio::select! {
         biased;
         stopped = request_marks(node, out) => Err(stopped.into()),
-        ended = read(node, stream, address, input) => ended,
+        ended = read(node, &mut stream, address, input) => ended,
+    };
+    for left in (0..LINGER_POLLS).rev() {
+        if !stream.releaser.held.has_whole_cut() || matches!(ended, Err(Ended::Diverged(_) | Ended::Judged { .. })) {
+            break;
+        }
+        node.host.sleep(POLL).await;
+        propose_due(node, &mut stream, left == 0).await?;
     }
+    ended
 }
 
 /// Sends requests for marks, and the answers to recalls (law 34). Ends only if the node stops.
@@ -235,32 +252,42 @@ async fn request_marks(node: &Node, out: mpsc::Sender<TailFrame>) -> Stopped {
 
 async fn read(
     node: &Arc<Node>,
-    mut stream: Stream,
+    stream: &mut Stream<'_>,
     address: &str,
     mut input: mpsc::Receiver<ChangelogFrame>,
 ) -> Result<(), Ended> {
     let mut heard = node.host.boot_us();
     loop {
         node.begin(Part::Tailer).await;
-        match node.host.timeout(POLL, input.recv()).await {
+        let news = node.observations.zones.news.notified();
+        propose_due(node, stream, false).await?;
+        let is_full = stream.releaser.held.is_full();
+        let next = tokio::select! {
+            biased;
+            frame = input.recv(), if !is_full => Some(frame),
+            () = news => None,
+            () = node.host.sleep(POLL) => None,
+        };
+        match next {
             Some(Some(frame)) => {
-                take_frame(node, &mut stream, address, frame).await?;
+                take_frame(node, stream, address, frame).await?;
                 // Set after the frame is handled: time spent on this cluster's own disks does not count as silence of the primary.
                 heard = node.host.boot_us();
                 node.alive(Part::Tailer);
             }
             Some(None) => return Ok(()),
+            None if is_full => heard = node.host.boot_us(),
             // The stream ends by itself when its connection is silent.
             None if node.host.boot_us() - heard > STREAM_STALLED.as_micros() as u64 => return Err(Ended::Stalled),
             None => {}
         }
         // Proposals continue while the tail waits for the next frame.
-        check_finished(&mut stream)?;
+        check_finished(stream)?;
         stream.acknowledgements.send_due(node)?;
     }
 }
 
-fn start(node: &Node) -> Result<(Stream, mpsc::Receiver<TailFrame>), Stopped> {
+fn start<'a>(node: &Node, following: &'a Following<'a>) -> Result<(Stream<'a>, mpsc::Receiver<TailFrame>), Stopped> {
     let (position, followed, group) = node.state.read(|kv| {
         let group = local::home_volume(kv)?.map_or(0, |volume| volume.group.0);
         Ok((farshore_meta::header(kv)?, local::followed(kv)?, group))
@@ -275,10 +302,14 @@ fn start(node: &Node) -> Result<(Stream, mpsc::Receiver<TailFrame>), Stopped> {
     let (acknowledgements, frames) = Acknowledgements::begin(Out::Start(start));
     let (next, chain) = (position.index.next(), position.chain);
     let (pace, floors, pending) = (Pace::default(), None, VecDeque::new());
-    Ok((Stream { acknowledgements, pace, floors, pending, next, chain, followed }, frames))
+    let held = Held::new(node.config.zone(), node.config.cluster, position.zones.unwrap_or_default().entered.cut);
+    Ok((
+        Stream { releaser: Releaser::new(held, following), acknowledgements, pace, floors, pending, next, chain, followed },
+        frames,
+    ))
 }
 
-async fn take_frame(node: &Arc<Node>, stream: &mut Stream, address: &str, frame: ChangelogFrame) -> Result<(), Ended> {
+async fn take_frame(node: &Arc<Node>, stream: &mut Stream<'_>, address: &str, frame: ChangelogFrame) -> Result<(), Ended> {
     match frame.frame {
         Some(In::Batch(batch)) => take_batch(node, stream, batch).await,
         Some(In::Beat(beat)) => take_beat(node, stream, address, beat).await,
@@ -295,7 +326,7 @@ async fn take_frame(node: &Arc<Node>, stream: &mut Stream, address: &str, frame:
     }
 }
 
-async fn take_batch(node: &Arc<Node>, stream: &mut Stream, batch: v1::Batch) -> Result<(), Ended> {
+async fn take_batch(node: &Arc<Node>, stream: &mut Stream<'_>, batch: v1::Batch) -> Result<(), Ended> {
     if batch.first != stream.next.0 || batch.chain[..] != stream.chain.0[..] {
         return Err(Ended::Malformed("a batch that does not follow the last one"));
     }
@@ -306,6 +337,13 @@ async fn take_batch(node: &Arc<Node>, stream: &mut Stream, batch: v1::Batch) -> 
         stream.chain = extend(&previous, index, &canonical);
         stream.next = index.next();
         let proposal = Proposal::Mirrored { index, previous, epoch, canonical: canonical.to_vec() };
+        stream.releaser.held.push(index, &canonical, &stream.followed, proposal);
+    }
+    propose_due(node, stream, false).await
+}
+
+async fn propose_due(node: &Node, stream: &mut Stream<'_>, is_last: bool) -> Result<(), Ended> {
+    for (index, proposal) in stream.releaser.take(node, is_last)? {
         stream.pending.push_back((index, node.consensus.submit(&proposal).await?));
         while stream.pending.len() > IN_FLIGHT {
             let Some((index, pending)) = stream.pending.pop_front() else { break };
@@ -316,7 +354,7 @@ async fn take_batch(node: &Arc<Node>, stream: &mut Stream, batch: v1::Batch) -> 
 }
 
 /// Checks the proposals that are already answered, without waiting.
-fn check_finished(stream: &mut Stream) -> Result<(), Ended> {
+fn check_finished(stream: &mut Stream<'_>) -> Result<(), Ended> {
     while let Some((index, pending)) = stream.pending.front_mut() {
         let Some(answer) = pending.as_mut().now_or_never() else { break };
         let index = *index;
@@ -334,7 +372,7 @@ fn judged(index: LogIndex, response: Response) -> Result<(), Ended> {
     }
 }
 
-async fn take_beat(node: &Arc<Node>, stream: &mut Stream, address: &str, beat: v1::Beat) -> Result<(), Ended> {
+async fn take_beat(node: &Arc<Node>, stream: &mut Stream<'_>, address: &str, beat: v1::Beat) -> Result<(), Ended> {
     let lineage: Lineage = decode(&beat.lineage)?;
     if lineage != stream.followed {
         node.consensus.propose(&Proposal::Follow { lineage: lineage.clone() }).await?;
@@ -379,7 +417,7 @@ async fn learn_nodes(node: &Node, followed: &Lineage, addresses: &[String]) -> R
 
 /// Stores the floors of the other clusters. They decide which objects this region may delete from its bucket (law 14). Does not wait
 /// for the entry: the changelog would wait too, behind all entries that are in flight.
-async fn learn_floors(node: &Arc<Node>, stream: &mut Stream, floors: &[(ClusterId, LogIndex, Lineage)]) -> Result<(), Ended> {
+async fn learn_floors(node: &Arc<Node>, stream: &mut Stream<'_>, floors: &[(ClusterId, LogIndex, Lineage)]) -> Result<(), Ended> {
     if let Some(storing) = &mut stream.floors {
         let Some(stored) = storing.as_mut().now_or_never() else { return Ok(()) };
         stream.floors = None;

@@ -6,7 +6,7 @@
 
 use crate::clusters::{ANSWER, Clusters, hears_primary, running};
 use farshore_primary::handover::history::{Evidence, Mark, contradicts};
-use farshore_primary::handover::{LEASE_US, OUTBID, standing, steps};
+use farshore_primary::handover::{LEASE_US, OUTBID, steps};
 use farshore_primary::{Node, Stopped};
 use farshore_types::topology::AutomaticFailover;
 use farshore_types::{ClusterId, LocalTime, LogIndex, Role};
@@ -213,7 +213,7 @@ fn if_vacant(own: Candidacy, automatic: AutomaticFailover) -> IfVacant {
 }
 
 async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch: &mut Watch) -> Result<(), Stopped> {
-    let (now, here) = (node.host.boot_us(), node.state.read(|kv| standing(kv, node.config.cluster))?);
+    let (now, here) = (node.host.boot_us(), node.state.read(|kv| node.observations.zones.standing(kv, node.config.cluster))?);
     let rank = here.newest.rank();
     if watch.due.is_some_and(|(due, role, failovers)| now < due && (role, failovers) == (here.role, rank.failovers)) {
         return Ok(());

@@ -10,6 +10,7 @@ mod handover;
 mod journals;
 mod load;
 mod locks;
+mod parts;
 mod quotas;
 mod recount;
 mod recovery;
@@ -27,6 +28,7 @@ mod tokens;
 mod trash;
 mod upgrade;
 mod walk;
+mod zones;
 
 use crate::consensus::heal::Healing;
 use crate::consensus::members::{MemberError, Members};
@@ -344,7 +346,7 @@ impl Admin {
             leader_address: self.consensus.leader_address().await,
             is_leader: self.consensus.is_leader(),
             ready: leader.is_some() && volume.is_some(),
-            volume: volume.is_some().then(|| self.config.volume.clone()),
+            volume: volume.is_some().then(|| self.config.volume_name().to_owned()),
             applied: header.index.0,
             epoch: epoch.map_or(0, |epoch| epoch.id.number),
             failovers: epoch.map_or(0, |epoch| epoch.failovers),

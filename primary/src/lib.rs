@@ -17,6 +17,7 @@ mod reconcile;
 mod replicate;
 mod serve;
 pub mod telemetry;
+pub mod zones;
 
 pub use consensus::peers::{Peers, REMOVED};
 pub use consensus::proposal::{Proposal, ProposalError};

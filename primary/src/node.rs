@@ -24,8 +24,10 @@ use crate::serve::ingress::{ClientRegistry, Ingress, Queues};
 use crate::serve::merges::MergeLeases;
 use crate::serve::repacks::RepackLeases;
 use farshore_macros::SendSync;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Chain, ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
+use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame};
 use farshore_wire::view::{LagView, RegionFigures};
 use std::sync::Arc;
@@ -36,6 +38,7 @@ use tokio::sync::{Notify, mpsc};
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub name: String,
+    /// The name of the group: that of the volume, and of a further zone's number.
     pub volume: String,
     pub region: String,
     pub cluster: ClusterId,
@@ -56,6 +59,16 @@ pub struct NodeConfig {
     pub log_retention: u64,
     /// A client that is silent for longer uses nothing from its caches. Its session may end (law 11).
     pub session_lease: Duration,
+}
+
+impl NodeConfig {
+    pub fn zone(&self) -> ZoneId {
+        ZoneId::of_group(&self.volume).1
+    }
+
+    pub fn volume_name(&self) -> &str {
+        ZoneId::of_group(&self.volume).0
+    }
 }
 
 /// The parts that a node is started with.
@@ -122,8 +135,8 @@ impl Node {
     pub(crate) fn of(deps: NodeDeps, voting_state: VotingState) -> (Node, Queues) {
         let peers = Arc::new(Peers::new(&deps));
         let healing = Arc::new(Healing::new(&deps, voting_state));
-        let shared_log = Arc::new(SharedLog::new(&deps));
         let observations = Arc::new(Observations::default());
+        let shared_log = Arc::new(SharedLog::new(&deps, peers.clone(), observations.clone()));
         let ledgers = Arc::new(Ledgers::new(&deps, shared_log.clone()));
         let dispatch = Arc::new(Dispatch::new(&deps, ledgers.clone()));
         let full_sync = Arc::new(FullSync::new(&deps, ledgers.clone(), dispatch.clone()));
@@ -211,6 +224,11 @@ impl Node {
         self.admin.answer(call).await
     }
 
+    /// As [`Node::admin`]. The error is the answer to a call that has not succeeded.
+    pub async fn admin_extended(&self, call: ExtendedCall) -> Result<ExtendedAnswer, AdminAnswer> {
+        self.admin.answer_extended(call, farshore_types::Grant::ALL).await
+    }
+
     /// Lets the node answer [`AdminCall::Examine`]. The first examiner stays.
     pub fn set_examiner(&self, examiner: Examiner) {
         self.admin.examiner.get_or_init(|| examiner);
@@ -218,7 +236,7 @@ impl Node {
 
     /// Lets the node record what it answers. To be called before it serves; the first log stays.
     pub fn set_audit_log(&self, mut log: AuditLog) {
-        log.volume.clone_from(&self.config.volume);
+        self.config.volume_name().clone_into(&mut log.volume);
         self.admin.audit.get_or_init(|| log);
     }
 
@@ -280,6 +298,7 @@ impl Node {
         match call {
             PeerCall::Standing | PeerCall::Entries => self.peers.answer(call, body),
             PeerCall::Heal => encode_answer(self.healing.answer_vote_query(decode_call(body)?).await),
+            PeerCall::Zone => Ok(farshore_wire::encode(&Box::pin(self.answer_zone(decode_call(body)?)).await).into()),
             PeerCall::Found => encode_answer(self.healing.join_new_cluster()),
             _ => self.consensus.answer(call, body).await,
         }

@@ -137,3 +137,44 @@ pub fn set_promise_fault(fault: Option<PromiseFault>) {
 pub(crate) fn has(fault: PromiseFault) -> bool {
     ENABLED && PROMISE_FAULT.with(|cell| cell.get()) == Some(fault)
 }
+
+/// A broken rule of law 42.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ZoneFault {
+    /// A zone proposes a request in the last cut that it has heard of.
+    CarriedCuts,
+    /// Zone 0 names the open cut without a proof of lead.
+    UnprovenCut,
+    /// A zone's cut counts by its index alone, in whatever history.
+    BareCutNumber,
+    /// A zone follows an epoch that its zone 0 does not keep.
+    FollowsAlone,
+    /// A zone keeps its tail at a failover.
+    StartAtHead,
+    /// `recoverable` is the least of the zones' own watermarks.
+    LeastWatermark,
+    /// Each zone commits its own watermark as its floor.
+    OwnFloors,
+    /// A mirror's zone applies and shows whatever it gets.
+    MirrorShowsAll,
+    /// A failover chooses a cut that a zone has left behind by a snapshot.
+    SnapshotIgnored,
+    /// A recovery keeps the last entries of every zone.
+    RecoveryKeepsHeads,
+    /// A new zone does not count as empty at the cuts before it was added.
+    BirthIgnored,
+}
+
+thread_local! {
+    static ZONE_FAULT: std::cell::Cell<Option<ZoneFault>> = const { std::cell::Cell::new(None) };
+}
+
+/// Breaks one rule of zones on this thread; `None` restores all.
+#[cfg(feature = "planted-faults")]
+pub fn set_zone_fault(fault: Option<ZoneFault>) {
+    ZONE_FAULT.with(|cell| cell.set(fault));
+}
+
+pub(crate) fn has_zone_fault(fault: ZoneFault) -> bool {
+    ENABLED && ZONE_FAULT.with(|cell| cell.get()) == Some(fault)
+}

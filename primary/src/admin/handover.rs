@@ -87,8 +87,9 @@ impl Admin {
 
     fn standing(&self) -> Result<Standing, Failure> {
         let (own, compared) = (self.config.cluster, self.observations.handover().compared);
-        let (mut here, is_in_doubt) =
-            self.state.read(|kv| Ok((handover::standing(kv, own)?, history::awaits_comparison(kv, own, compared)?)))?;
+        let (mut here, is_in_doubt) = self
+            .state
+            .read(|kv| Ok((self.observations.zones.standing(kv, own)?, history::awaits_comparison(kv, own, compared)?)))?;
         here.unrecorded |= is_in_doubt;
         here.halted |= self.observations.handover().gate.halted(here.newest.rank()).is_some();
         Ok(here)
@@ -136,6 +137,7 @@ impl Admin {
 
     /// Proposes an entry that counts only in this epoch, so that a late call does nothing.
     async fn propose_in(&self, epoch: EpochId, control: Control) -> Result<AdminAnswer, Failure> {
+        self.check_first_zone()?;
         self.state.check_version(control.since())?;
         let entry = SharedEntry { epoch, time: LogTime(self.host.wall_us()), body: SharedBody::Control(control) };
         accepted(self.consensus.propose(&Proposal::Shared(farshore_meta::encode_entry(&entry))).await?)
@@ -156,6 +158,11 @@ impl Admin {
         }
         if freeze.to == here.cluster || !here.roster.contains(&freeze.to) {
             return Err(Failure::Message("the target is no mirror of this volume; see `farshore mirror list`".to_owned()));
+        }
+        let late =
+            self.observations.zones.zones_unless(&self.state.header()?, self.host.boot_us(), |zone| zone.epoch.epoch == epoch);
+        if let Some(zone) = late.first().filter(|_| self.config.zone().is_first()) {
+            return Err(Failure::NotYet(format!("zone {zone} of the primary does not serve")));
         }
         let target = self.observations.mirrors().get(&freeze.to).cloned();
         let is_heard =
@@ -178,6 +185,7 @@ impl Admin {
 
     /// Hands the failover to the node's background task, because it may take longer than a call.
     fn promote(&self, order: Failover, force: bool) -> Result<AdminAnswer, Failure> {
+        self.check_first_zone()?;
         let (region, here) = (&self.config.region, self.standing()?);
         let refused = |why: &str| Err(Failure::Message(format!("{region} was not promoted: {why}")));
         // An old primary may not know the epoch that the order names.
@@ -189,7 +197,7 @@ impl Admin {
             return refused("it runs on an older copy of its disks; promote a mirror, or use --force");
         }
         let failovers = order.above.failovers.saturating_add(1);
-        let state = self.state.read(|kv| steps::promotion(kv, self.config.cluster, order, failovers, LogTime(0)))?;
+        let state = self.state.read(|kv| steps::promotion(kv, self.config.cluster, order, failovers, LogTime(0), None))?;
         let (mut memory, mut request) = (self.observations.handover(), self.observations.failover_request());
         match (state, memory.refusal.take().filter(|(refused, _)| *refused == order)) {
             (Promotion::Done, _) => return Ok(AdminAnswer::Done),
@@ -233,6 +241,7 @@ impl Admin {
     }
 
     async fn rejoin(&self) -> Result<AdminAnswer, Failure> {
+        self.check_first_zone()?;
         let (here, region) = (self.standing()?, &self.config.region);
         match here.role {
             Role::Mirror => Ok(AdminAnswer::Done),

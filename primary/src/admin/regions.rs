@@ -73,6 +73,12 @@ impl Admin {
             let damaged = farshore_types::counted(damaged, "damaged block");
             return Err(Failure::NotYet(format!("{name} may have the only good copies of {damaged}; {mend}")));
         }
+        let unsure = self.observations.zones.zones_unless(&self.state.header()?, self.host.boot_us(), |zone| !zone.has_damage);
+        if let Some(zone) = unsure.first() {
+            return Err(Failure::NotYet(format!(
+                "zone {zone} is silent or has damaged blocks, which only {name} may have; see `farshore status`"
+            )));
+        }
         // Reads `since` again, because each writer that left has advanced it.
         let Some(RegionState::Leaving { since }) = self.volume()?.region_by_id(region.id).map(|region| region.state) else {
             return Ok(AdminAnswer::Done);

@@ -111,6 +111,7 @@ impl Admin {
             self.state.role()? == Role::Primary && self.state.read(|kv| farshore_meta::session(kv, session))?.is_some();
         let count = u64::from(in_state || self.registry.connection(session).is_some());
         if in_state {
+            self.check_first_zone()?;
             accepted(self.shared_log.propose(SharedBody::Control(Control::Expire { session })).await?)?;
         }
         self.registry.refuse(session, refused(Why::SessionLost, "an operator has evicted this session"));

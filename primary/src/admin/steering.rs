@@ -83,7 +83,7 @@ impl Admin {
         (reason, by): (String, String),
     ) -> Result<AdminAnswer, Failure> {
         let region = self.kept(region)?.id;
-        if self.resolve(path)?.kind != NodeKind::File {
+        if self.inode_at(path)?.kind != NodeKind::File {
             return Err(Failure::Message(format!("{} is no regular file; write off one file at a time", quoted(path))));
         }
         if !undo {

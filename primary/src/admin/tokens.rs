@@ -24,6 +24,10 @@ impl Admin {
         if self.state.role()?.is_primary() && self.token(id)?.is_none() {
             return Ok(AdminAnswer::Done);
         }
+        if !self.config.zone().is_first() {
+            self.shared_log.revoke(id).await?;
+            return Ok(AdminAnswer::Done);
+        }
         accepted(self.shared_log.propose(SharedBody::Control(Control::RevokeToken { id })).await?)
     }
 

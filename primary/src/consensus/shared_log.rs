@@ -7,7 +7,10 @@ use crate::host::SharedHost;
 use crate::machine::state::State;
 use crate::node::NodeDeps;
 use crate::replicate::handover::steps::{self, Start};
+use crate::zones::link::Link;
+use crate::{Observations, Peers};
 use farshore_meta::Header;
+use farshore_types::zone::ZoneId;
 use farshore_types::{ClusterId, LogTime, SET_TIME_SINCE, SharedBody, SharedEntry, is_far_ahead};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,17 +18,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The entries that this node proposes while its cluster is the primary.
 pub struct SharedLog {
     own: ClusterId,
-    consensus: Arc<dyn Consensus>,
-    state: State,
-    host: SharedHost,
+    pub(crate) consensus: Arc<dyn Consensus>,
+    pub(crate) zone: ZoneId,
+    pub(crate) state: State,
+    pub(crate) host: SharedHost,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) observations: Arc<Observations>,
+    pub(crate) link: Link,
     /// The time of the last entry, in microseconds.
     last_time: AtomicU64,
 }
 
 impl SharedLog {
-    pub(crate) fn new(deps: &NodeDeps) -> SharedLog {
+    pub(crate) fn new(deps: &NodeDeps, peers: Arc<Peers>, observations: Arc<Observations>) -> SharedLog {
         let (own, last_time) = (deps.config.cluster, AtomicU64::new(0));
-        SharedLog { own, consensus: deps.consensus.clone(), state: deps.state.clone(), host: deps.host.clone(), last_time }
+        let (consensus, state, host) = (deps.consensus.clone(), deps.state.clone(), deps.host.clone());
+        SharedLog { own, consensus, zone: deps.config.zone(), state, host, peers, observations, link: Link::default(), last_time }
     }
 
     /// An entry of the present epoch. Its time goes back only if the last one is far ahead of the clock (law 6).
@@ -41,13 +49,23 @@ impl SharedLog {
         if let SharedBody::Control(control) = &body {
             self.state.check_version(control.since())?;
         }
-        let entry = self.entry(&self.state.header()?, body);
+        self.submit_in_cut(&self.state.header()?, body).await
+    }
+
+    /// Hands an entry to consensus, which counts only in the epoch of this header.
+    pub(crate) async fn submit_after(&self, header: &Header, body: SharedBody) -> Result<Pending, ProposeError> {
+        let entry = self.entry(header, body);
         self.consensus.submit(&Proposal::Shared(farshore_meta::encode_entry(&entry))).await
     }
 
-    /// Proposes an entry of the present epoch, and waits until it is applied here.
+    /// Proposes an entry of the present epoch, and waits until it is applied here. A change of the whole volume waits for all zones.
     pub async fn propose(&self, body: SharedBody) -> Result<Response, ProposeError> {
-        self.submit(body).await?.await
+        let is_volume_wide = matches!(&body, SharedBody::Control(control) if control.is_volume_wide());
+        let response = self.submit(body).await?.await?;
+        if is_volume_wide {
+            self.await_orders().await?;
+        }
+        Ok(response)
     }
 
     /// Starts an unplanned epoch of this cluster on top of its present history: the volume's first one (laws 7, 8, 19).

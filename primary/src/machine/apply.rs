@@ -8,6 +8,7 @@ use super::{keyring, reset, revocations};
 use crate::consensus::proposal::{Proposal, ProposalError};
 use crate::consensus::raft::types::{LocalAnswer, Refusal, Response};
 use crate::replicate::handover::{history, losses};
+use crate::zones::boundaries;
 use farshore_changelog::{Offer, Verdict, extend, judge};
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
 use farshore_meta::{Applied, Changes, Event, Stamped};
@@ -105,6 +106,7 @@ pub fn apply(
         }
         Proposal::Trim { below } => {
             farshore_meta::trim_undo(kv, below)?;
+            boundaries::forget(kv, LogIndex(0)..below)?;
             local::forget_positions(kv, LogIndex(0), below, farshore_meta::MAX_TRIM)?;
             Ok(Effect::accepted())
         }
@@ -184,7 +186,10 @@ fn apply_entry(
     let mut applied = farshore_meta::apply_shared_with(kv, &stamped, &mut ledgers)?;
     local::set_position(kv, index, Position { raft: at, time: entry.time, chain })?;
     local::store_digest(kv, index)?;
-    apply_control_locally(kv, own, entry)?;
+    if let SharedBody::Control(control) = &entry.body {
+        boundaries::record(kv)?;
+        apply_control_locally(kv, own, if applied.outcomes.iter().all(Result::is_ok) { control.original() } else { control })?;
+    }
     syncer::apply_changes(&mut LocalTxn::new(kv), &applied.changes, index)?;
     if matches!(entry.body, SharedBody::Control(Control::Start { .. })) {
         history::verify_bucket_if_due(kv)?;
@@ -195,18 +200,14 @@ fn apply_entry(
 }
 
 /// Updates this cluster's local rows after a control entry.
-fn apply_control_locally(kv: &mut dyn KvWrite, own: ApplyContext, entry: &SharedEntry) -> Result<(), StorageError> {
-    match &entry.body {
-        SharedBody::Control(Control::Start { .. }) => {
-            farshore_meta::header(kv).and_then(|header| follow_lineage(kv, &header.lineage))
-        }
-        SharedBody::Control(Control::Format(volume)) => init_home_region(kv, own, volume),
-        SharedBody::Control(Control::RevokeToken { id }) => revocations::remember(kv, *id),
-        SharedBody::Control(Control::Set(Setting::Keyring(_))) => keyring::committed(kv),
+fn apply_control_locally(kv: &mut dyn KvWrite, own: ApplyContext, control: &Control) -> Result<(), StorageError> {
+    match control {
+        Control::Start { .. } => farshore_meta::header(kv).and_then(|header| follow_lineage(kv, &header.lineage)),
+        Control::Format(volume) => init_home_region(kv, own, volume),
+        Control::RevokeToken { id } => revocations::remember(kv, *id),
+        Control::Set(Setting::Keyring(_)) => keyring::committed(kv),
         // An operator has removed this cluster as destroyed.
-        SharedBody::Control(Control::Region(_)) if farshore_meta::volume(kv)?.is_some_and(|it| it.is_retired(own.cluster)) => {
-            local::set_retired(kv)
-        }
+        Control::Region(_) if farshore_meta::volume(kv)?.is_some_and(|it| it.is_retired(own.cluster)) => local::set_retired(kv),
         _ => Ok(()),
     }
 }
@@ -243,6 +244,7 @@ fn apply_rewind(kv: &mut dyn KvWrite, to: LogIndex, lineage: &Lineage) -> Result
     };
     follow_lineage(kv, lineage)?;
     history::rewound(kv, to)?;
+    boundaries::forget(kv, to.next()..before.index.next())?;
     local::forget_positions(kv, to.next(), before.index.next(), usize::MAX)?;
     let after = farshore_meta::header(kv)?;
     syncer::apply_changes(&mut LocalTxn::new(kv), &changes, to)?;
@@ -276,6 +278,8 @@ fn apply_reset(
     history::rewound(kv, LogIndex(0))?;
     follow_lineage(kv, &announced.lineage)?;
     local::forget_digests(kv)?;
+    boundaries::forget(kv, LogIndex(0)..before.index.next())?;
+    boundaries::record(kv)?;
     local::forget_positions(kv, LogIndex(0), before.index.next(), usize::MAX)?;
     let home = syncer::home(kv)?;
     if let Some(volume) = farshore_meta::volume(kv)? {

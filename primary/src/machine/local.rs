@@ -16,6 +16,7 @@
 //! - `Pl...`: records of losses (see `handover::losses`)
 //! - `Px`, `Pk` and `Pw`: what the chain has shown about a second history (see `handover::history`)
 //! - `Pt<token>` and `Pu<number>`: revoked tokens (see `revocations`)
+//! - `Pq<LogIndex>`: the entries that have entered a cut (see `zones::boundaries`)
 //! - `Pr`: a keyring that a failover has undone (see `keyring`)
 //! - `Pz` and `Z...`: a snapshot whose rows are arriving (see `reset`)
 

@@ -88,6 +88,10 @@ pub struct Observed<'a> {
     /// Configured time between two full syncs.
     pub full_sync_every: ControlTime,
     pub clients: &'a dyn Clients,
+    /// `None` if the node knows of no other zones.
+    pub zones: Option<&'a crate::zones::ZoneMemory>,
+    /// Whether another zone may have damaged blocks. Only zone 0 can rule that out.
+    pub has_damage_elsewhere: bool,
 }
 
 impl Observed<'_> {
@@ -182,12 +186,14 @@ pub fn owe_history(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Resu
 }
 
 /// Commits a higher floor. The cluster reports a floor only after that (law 14).
-pub fn commit_floor(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
+pub fn commit_floor(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     if local::diverged(kv)?.is_some() {
         return Ok(vec![]);
     }
     let header = farshore_meta::header(kv)?;
-    let synced = farshore_syncer::data_synced(kv, header.index, &header.lineage)?;
+    let whole = observed.zones.map_or(Ok(None), |zones| zones.whole(kv, &header))?;
+    let synced =
+        whole.map_or_else(|| farshore_syncer::data_synced(kv, header.index, &header.lineage), |whole| Ok(whole.floor))?;
     let floor = farshore_syncer::floor(kv, &header.lineage)?;
     let higher = synced.filter(|synced| *synced > floor);
     Ok(higher.into_iter().map(|floor| Command::Ledger(LocalOp::CommitFloor { floor })).collect())
@@ -241,7 +247,8 @@ pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanStat
 /// Commits the keyring again that this cluster's promotion has undone (law 20).
 pub fn repeat_keyring(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let undone = crate::machine::keyring::undone(kv)?;
-    Ok(undone.into_iter().map(|keyring| Command::Control(Control::Set(Setting::Keyring(keyring)))).collect())
+    let is_first = farshore_meta::header(kv)?.zone().is_first();
+    Ok(undone.into_iter().filter(|_| is_first).map(|keyring| Command::Control(Control::Set(Setting::Keyring(keyring)))).collect())
 }
 
 /// Lets apply work on the unfinished jobs, by one entry a round. Each entry begins with the job after the one that the last began with, so
@@ -291,8 +298,8 @@ pub fn mark_roster(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) 
 
 /// Forgets a replaced bucket once all blocks from before the replacement are in the present bucket of their region and in that of every
 /// cluster on the roster, and none is damaged in the primary's.
-pub fn forget_former_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
-    let Some(volume) = farshore_meta::volume(kv)? else { return Ok(vec![]) };
+pub fn forget_former_buckets(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
+    let Some(volume) = farshore_meta::volume(kv)?.filter(|_| !observed.has_damage_elsewhere) else { return Ok(vec![]) };
     let mut commands = vec![];
     for region in volume.present().filter(|region| !region.former.is_empty()) {
         let farshore_meta::Header { index, lineage, .. } = farshore_meta::header(kv)?;

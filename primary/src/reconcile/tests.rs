@@ -64,6 +64,8 @@ fn expire(session: SessionId, heard: LocalTime) -> Command {
 pub(super) fn observed(now: LocalTime, clients: &FakeClients) -> Observed<'_> {
     let session_lease = Duration::from_micros(LEASE_US);
     Observed {
+        zones: None,
+        has_damage_elsewhere: false,
         now,
         cluster: US,
         session_lease,

@@ -74,6 +74,7 @@ pub struct Observations {
     leads_since: Mutex<Option<(crate::machine::role::Tenure, LocalTime)>>,
     pub clients: ClientReports,
     pub heartbeats: Heartbeats,
+    pub zones: crate::zones::ZoneMemory,
 }
 
 /// When the process was measured and how much processor time it had used then, and the result.
@@ -203,6 +204,10 @@ impl Figures {
             None => RegionFigures { applied: header.index.0, history_pending: true, ..RegionFigures::default() },
         };
         figures.region.clone_from(&self.config.region);
+        if let Some(whole) = self.observations.zones.whole(kv, &header)? {
+            (figures.data_synced, figures.recoverable) = whole.recoverable.map(|index| (index.0, index.0)).unzip();
+            figures.applied = self.observations.zones.shown(kv, &header)?.0;
+        }
         figures.diverged = local::diverged(kv)?.is_some();
         if figures.diverged {
             (figures.data_synced, figures.recoverable) = (None, None);
@@ -281,7 +286,7 @@ impl Figures {
             region.map(|region| region.name.clone()).unwrap_or_default()
         };
         let mut view = LagView {
-            volume: self.config.volume.clone(),
+            volume: self.config.volume_name().to_owned(),
             observer: self.config.region.clone(),
             observed_at: rfc3339(self.host.wall_us()),
             stale: false,
@@ -383,13 +388,15 @@ impl Figures {
         let age = self.host.boot_us().saturating_sub(status.heard_us);
         let silent = age > SILENT_US;
         let now = self.host.wall_us();
-        let behind = self.behind_us(kv, status.applied, committed)?;
+        // With several zones, the figures count only the cuts that all of them have applied.
+        let applied = farshore_meta::header(kv)?.zones.map_or(status.applied, |_| LogIndex(status.figures.applied));
+        let behind = self.behind_us(kv, applied, committed)?;
         let behind = if silent { behind.max(age) } else { behind };
         let data = self.data_seconds(&status.figures, now).max(seconds(behind));
         Ok(RegionLag {
             committed: Some(committed.0),
-            mirror_applied: Some(status.applied.0),
-            entries_behind: Some(committed.0.saturating_sub(status.applied.0)),
+            mirror_applied: Some(applied.0),
+            entries_behind: Some(committed.0.saturating_sub(applied.0)),
             metadata_seconds_behind: Some(seconds(behind)),
             data_seconds_behind: Some(data),
             at_least: silent,
@@ -433,8 +440,8 @@ impl Figures {
         let data = primary_now.map(|now| self.data_seconds(&own.figures, now).max(behind.map_or(0.0, seconds)));
         view.regions.push(RegionLag {
             committed: committed.map(|index| index.0),
-            mirror_applied: Some(own.index.0),
-            entries_behind: committed.map(|index| index.0.saturating_sub(own.index.0)),
+            mirror_applied: Some(own.figures.applied),
+            entries_behind: committed.map(|index| index.0.saturating_sub(own.figures.applied)),
             metadata_seconds_behind: behind.map(seconds),
             data_seconds_behind: data,
             at_least: silent,

@@ -40,6 +40,8 @@ pub enum PeerCall {
     Entries,
     /// Asks whether the called node knows no vote above the leader's.
     Confirm,
+    /// A call from the leader of another zone.
+    Zone,
 }
 
 /// The peer did not answer, or refused the call.

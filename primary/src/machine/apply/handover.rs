@@ -43,6 +43,10 @@ pub fn start(
 /// Whether slot and number are new (law 7), the epoch outranks all that are known, and no decision stands against it (law 21).
 fn is_fresh(kv: &dyn KvRead, own: ApplyContext, epoch: &Epoch, slot: Slot) -> Result<bool, StorageError> {
     let (counters, newest) = (local::counters(kv)?, crate::newest_lineage(kv)?.rank());
+    if !farshore_meta::header(kv)?.zone().is_first() {
+        // Zone 0 has checked the rest for the same epoch and slot.
+        return Ok(epoch.rank() > newest && epoch.id.cluster == own.cluster);
+    }
     let start = slot.0 / SLOT_STRIPES;
     let is_new = Slot::of(own.cluster, start) == Some(slot) && start >= counters.starts && epoch.id.number > counters.heard;
     let is_next = if epoch.planned {
@@ -55,10 +59,13 @@ fn is_fresh(kv: &dyn KvRead, own: ApplyContext, epoch: &Epoch, slot: Slot) -> Re
 
 /// Whether the epoch continues an earlier state of this history, at or above the floor (law 14), whose tail is recorded (law 22).
 fn may_rewind(kv: &dyn KvRead, header: &Header, epoch: &Epoch) -> Result<bool, StorageError> {
+    // Zone 0 keeps the floor for all zones. It must go below it if one of them has lost entries.
+    let has_lost = farshore_wire::recovery::is_recovery(epoch) || history::halted(kv)?.is_some();
+    let ignores_floor = header.zones.is_some_and(|own| !own.zone.is_first() || has_lost);
     Ok(!epoch.planned
         && header.lineage.has(epoch.parent, epoch.start)
         && farshore_meta::chain_at(kv, epoch.start)? == Some(epoch.chain)
-        && epoch.start >= farshore_syncer::floor(kv, &header.lineage)?
+        && (ignores_floor || epoch.start >= farshore_syncer::floor(kv, &header.lineage)?)
         && losses::is_recorded(kv, epoch.start)?)
 }
 

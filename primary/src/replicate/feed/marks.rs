@@ -22,7 +22,8 @@ impl Feed {
     /// Why this node must not answer as the primary of this epoch now; `None` if it may (law 19).
     pub(crate) fn closed(&self, epoch: Rank) -> Option<&'static str> {
         let now = self.host.boot_us();
-        self.peers.closed(now, epoch).or_else(|| self.observations.handover().gate.closed(now, epoch))
+        let own = self.peers.closed(now, epoch).or_else(|| self.observations.handover().gate.closed(now, epoch));
+        own.or_else(|| self.observations.zones.closed(self.config.zone(), now, epoch))
     }
 
     /// Proves that, at some time after the call began, no other node could answer a change.
@@ -115,7 +116,10 @@ impl Feed {
             return Ok(v1::Mark { stamp, ..v1::Mark::default() });
         }
         let wanted: Vec<u64> = requests.into_iter().flat_map(|request| request.directories).take(PROMISED_MAX).collect();
-        let renewed = self.registry.grantor(|grantor, now| grantor.renew(feed, &wanted, now));
+        let renewed = match self.state.header()?.zones {
+            None => self.registry.grantor(|grantor, now| grantor.renew(feed, &wanted, now)),
+            Some(_) => v1::Mark::default(),
+        };
         // The grantor hears of an entry after its transaction. So an entry that it has heard of before the promise is in this index.
         let index = too_early.map_or_else(|| self.state.header(), Ok)?.index;
         self.registry.grantor(|grantor, _| grantor.hurry(feed.cluster, index));

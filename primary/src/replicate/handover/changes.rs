@@ -67,6 +67,7 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::Set(Setting::RequiredFeatures(features)) if features.is_empty() => ("required features", "none".to_owned()),
         Control::Set(Setting::RequiredFeatures(features)) => ("required features", features.to_string()),
         Control::Set(Setting::Packing(packing)) => ("packing", if *packing { "on" } else { "off" }.to_owned()),
+        Control::Zone(farshore_types::zone::ZoneChange::Add(zone)) => ("zone add", format!("zone {zone}")),
         Control::TrashDays(days) => ("trash days", days.to_string()),
         Control::Compression(compression) => ("compression", compression.name().to_owned()),
         Control::Set(Setting::Keyring(keyring)) => ("key rotate", keyring.described()),

@@ -124,9 +124,14 @@ impl Gate {
         asks.then_some("it was away, and asks the other clusters whether it is still the primary")
     }
 
+    /// When the leases of a volume with a witness end.
+    pub(crate) fn leased_until(&self) -> LocalTime {
+        self.lease.map_or(LocalTime::MAX, |(_, until)| until)
+    }
+
     /// Whether the leases of a volume with a witness last until then.
     pub fn lasts_until(&self, time: LocalTime) -> bool {
-        self.lease.is_none_or(|(_, until)| time <= until)
+        time <= self.leased_until()
     }
 }
 

@@ -43,6 +43,7 @@ pub enum Evidence {
     Backup,
     Client,
     Bucket,
+    Zone,
 }
 
 impl Evidence {
@@ -53,6 +54,7 @@ impl Evidence {
             Evidence::Witness => "it runs on an older copy of its disks: the witness knows entries that it lacks",
             Evidence::Backup => "it runs on an older copy of its disks: a backup has entries that it lacks",
             Evidence::Client => "it runs on an older copy of its disks: a client has seen entries that it lacks",
+            Evidence::Zone => "it runs on an older copy of its disks: one zone knows entries that another has lost",
             Evidence::Bucket => {
                 "it runs on an older copy of its disks: a bucket has other data under a slice id that it has just issued"
             }

@@ -4,6 +4,7 @@
 use super::{fork, history, losses, slots, standing};
 use crate::consensus::proposal::Proposal;
 use crate::machine::local;
+use crate::zones::Whole;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::counted;
 use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, Role, SharedBody, SharedEntry};
@@ -40,6 +41,8 @@ pub struct StepInputs {
     pub frozen_us: u64,
     /// Attempts that other clusters have voided.
     pub voided: Vec<EpochId>,
+    /// How far all zones are; `None` with one zone.
+    pub whole: Option<Whole>,
 }
 
 /// The next step that the cluster `own` takes by itself, if one is due.
@@ -64,9 +67,16 @@ pub fn due(kv: &dyn KvRead, own: ClusterId, inputs: &StepInputs) -> Result<Optio
     if freeze.to != own || here.newest.head_id() != attempt || here.voided == Some(attempt) {
         return Ok(None);
     }
-    let is_drained = freeze.allow_behind || here.recoverable == Some(header.index);
+    let at = if freeze.allow_behind { At::Metadata } else { At::Data };
+    let is_drained = point(&here, inputs.whole, at) == Some(header.index);
     let start = if is_drained && inputs.hears_primary && here.obstacle().is_none() { planned()? } else { None };
     Ok(start.or((inputs.frozen_us >= DRAIN_US).then_some(Step::Propose(Proposal::Void { attempt }))))
+}
+
+/// The last entry that an epoch of this cluster would keep.
+fn point(here: &Standing, whole: Option<Whole>, at: At) -> Option<LogIndex> {
+    let (applied, recoverable) = whole.map_or((Some(here.applied), here.recoverable), |whole| (whole.applied, whole.recoverable));
+    if at == At::Data { recoverable } else { applied }
 }
 
 /// The progress of a failover.
@@ -85,6 +95,7 @@ pub fn promotion(
     order: Failover,
     failovers: u32,
     time: LogTime,
+    whole: Option<Whole>,
 ) -> Result<Promotion, StorageError> {
     let here = standing(kv, own)?;
     let refused = |why: &str| Ok(Promotion::Refused(why.to_owned()));
@@ -95,10 +106,14 @@ pub fn promotion(
     if let Some(obstacle) = here.obstacle() {
         return refused(obstacle);
     }
-    let after = if order.at == At::Data { here.recoverable } else { Some(here.applied) };
+    let after = point(&here, whole, order.at);
     let lowest = farshore_meta::lowest_reachable(kv)?;
     let Some(after) = after.filter(|after| *after >= lowest) else {
-        return refused("it knows no state whose blocks are all in its bucket; use --at metadata");
+        return refused(if order.at == At::Data {
+            "it knows no state whose blocks are all in its bucket; use --at metadata"
+        } else {
+            "its zones have no state in common, as just after a snapshot; promote another region, or restore a backup"
+        });
     };
     if !losses::is_recorded(kv, after)? {
         return Ok(Promotion::Next(Step::Record { after }));

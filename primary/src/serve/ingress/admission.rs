@@ -45,6 +45,9 @@ pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refuse
         _ if node.state.read(fork)?.is_some() || node.awaits_comparison()? => {
             (Why::NotReady, "this mirror is leaving a history that a failover has ended")
         }
+        _ if !node.config.zone().is_first() && node.state.header()?.zone_count() < 2 => {
+            (Why::NotReady, "this zone is not ready yet")
+        }
         _ if kind == Kind::Worker => return Ok(tenure),
         _ if node.state.read(farshore_meta::is_loading)? => (Why::Denied, STILL_LOADING),
         _ => return check_gate(node, tenure).map(|()| tenure),

@@ -7,6 +7,7 @@ mod batcher;
 mod cache_tracker;
 mod client;
 mod covers;
+mod cuts;
 mod far_reader;
 mod features;
 mod grace;

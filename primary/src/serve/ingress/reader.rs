@@ -121,10 +121,13 @@ pub(super) fn answer_unless(
     // Registers the inodes before the state is read, so that the client gets the invalidations of all later changes.
     node.registry.record_reading(batch.iter().filter_map(|asked| Some((asked.session, asked.query.subject()?))));
     let (index, by_session) = node.state.read(|kv| {
-        let index = farshore_meta::header(kv)?.index;
+        let header = farshore_meta::header(kv)?;
+        let index = header.index;
         let mut by_session: BTreeMap<SessionId, AnswerBatch> = BTreeMap::new();
         let tenure = role::tenure(kv, node.config.cluster)?;
         let gate = admission::check_gate(node, tenure);
+        let shown = (tenure.role == Role::Mirror).then(|| node.observations.zones.shown(kv, &header)).transpose()?;
+        let shown = shown.filter(|shown| *shown < index);
         for asked in batch {
             if let Err(refusal) = if asked.tenure == tenure { gate.clone() } else { Err(admission::changed()) } {
                 node.registry.refuse(asked.session, refusal);
@@ -135,6 +138,7 @@ pub(super) fn answer_unless(
                 continue;
             }
             let mut result = answer(node, kv, &asked)?;
+            let Some(asked) = super::cuts::hold_back(node, (kv, shown), asked, &mut result)? else { continue };
             let Some(asked) = super::recalls::hold_back(node, kv, asked, &mut result)? else { continue };
             reads.extend(asked.actor.as_ref().and_then(|actor| AnsweredRead::of(actor, &asked.query, &result)));
             let mut answer =

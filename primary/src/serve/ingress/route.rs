@@ -38,6 +38,9 @@ pub(super) fn of(node: &Node, hello: &Hello, tenure: Tenure) -> Result<Route, Re
         }
         (Kind::Writer, false, Some(Ok(_))) => Ok(Route::Direct),
         (Kind::Reader, true, None) => match tenure.role {
+            Role::Mirror if node.state.header()?.zones.is_some() => {
+                Err(refused(Why::NotReady, "the volume has several zones: read on the writing stream"))
+            }
             Role::Mirror if has_marks => Ok(Route::Reading),
             Role::Primary => Err(refused(Why::NotMirror, "this cluster is the primary: read on the writing stream")),
             Role::Mirror => Err(refused(Why::NotReady, "a reading stream needs version 2 of the volume: run `farshore upgrade`")),

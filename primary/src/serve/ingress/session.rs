@@ -146,6 +146,9 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         info.bucket
             .take_if(|bucket| volume.region_by_id(bucket.region).is_some_and(|region| region.state != RegionState::Active));
     }
+    if kind == Kind::Writer && !hello.resumes && !node.config.zone().is_first() {
+        node.shared_log.join(session).await.map_err(|error| refused(Why::NotReady, error.to_string()))?;
+    }
     check_owner(node, (session, &info), kind, principal.token).await?;
     let highest_sequence = match kind {
         Kind::Writer => open_writer(node, session, &hello, &info, principal.token).await?,
@@ -191,7 +194,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         lacks_blocks: node.may_lack_blocks()?,
         packing: node.state.read(farshore_meta::settings)?.packing,
         takes_barriers: true,
-        gives_promises: node.gives_promises(),
+        gives_promises: node.gives_promises() && header.zones.is_none(),
+        zones: node.shared_log.zone_nodes(&header),
     };
     node.registry.send(session, Out::Welcome(welcome));
     route::begin(node, session, connection, route)?;
@@ -277,10 +281,12 @@ async fn open_writer(
     info: &SessionInfo,
     token: Option<TokenId>,
 ) -> Result<Sequence, Refused> {
-    if let Some(existing) = node.state.read(|kv| farshore_meta::session(kv, session))? {
+    let (existing, is_ending) =
+        node.state.read(|kv| Ok((farshore_meta::session(kv, session)?, farshore_meta::is_ending(kv, session)?)))?;
+    if let Some(existing) = existing.filter(|_| !is_ending) {
         return Ok(existing.high);
     }
-    if hello.resumes {
+    if hello.resumes || is_ending || !node.config.zone().is_first() {
         return Err(refused(Why::SessionLost, "the session has ended: what was not answered is unknown"));
     }
     let fields = vec![SessionField::Capabilities(features::of(hello))];
@@ -416,7 +422,7 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
 /// Closes the session at once when its client says goodbye. Law 11 is for clients that vanish.
 async fn goodbye(node: &Arc<Node>, client: &Admitted) -> Result<(), Refused> {
     node.registry.take_report(client.session, client.connection, &v1::PromiseReport { rests: true, ..Default::default() });
-    if client.kind == Kind::Writer {
+    if client.kind == Kind::Writer && node.config.zone().is_first() {
         let body = SharedBody::Control(Control::CloseSession { session: client.session });
         if let Err(error) = node.shared_log.propose(body).await {
             tracing::debug!(%error, "a session that said goodbye will expire instead");

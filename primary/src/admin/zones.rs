@@ -1,0 +1,59 @@
+//! Answers the calls that describe and add zones.
+
+use super::{Admin, Failure, accepted};
+use crate::serve::promises::KEPT_US;
+use farshore_types::zone::{MAX_ZONES, ZoneChange, ZoneId};
+use farshore_types::{Control, Role, SharedBody};
+use farshore_wire::admin::ExtendedAnswer;
+use farshore_wire::zone::ZoneView;
+use std::time::Duration;
+
+impl Admin {
+    pub(super) fn zone_view(&self) -> Result<ExtendedAnswer, Failure> {
+        let (zone, zones) = (self.config.zone(), &self.observations.zones);
+        let (header, closed) = self.state.read(|kv| {
+            let header = farshore_meta::header(kv)?;
+            zones.closed_cut(kv, &header).map(|closed| (header, closed))
+        })?;
+        let count = if header.zone() == zone { header.zone_count() } else { 0 };
+        let nodes = self.shared_log.zone_nodes(&header).into_iter().map(|nodes| nodes.addresses).collect();
+        let silent = if zone.is_first() { zones.zones_unless(&header, self.host.boot_us(), |_| true) } else { vec![] };
+        Ok(ExtendedAnswer::Zone(Box::new(ZoneView { zone, count, applied: header.index, closed, nodes, silent })))
+    }
+
+    pub(super) async fn add_zones(&self, count: u16) -> Result<ExtendedAnswer, Failure> {
+        let header = self.state.header()?;
+        let obstacle = match self.state.role()? {
+            _ if !self.config.zone().is_first() => Some("only zone 0 adds zones"),
+            _ if count <= header.zone_count() => return self.zone_view(),
+            _ if count > MAX_ZONES => Some("a volume has at most 1,024 zones"),
+            _ if !header.leaves_ids_for_zones() => Some("the volume has used ids that further zones would need"),
+            Role::Primary => self.state.read(farshore_meta::obstacle_to_zones)?,
+            _ => Some("this cluster may not write; see `farshore status`"),
+        };
+        if let Some(why) = obstacle {
+            return Err(Failure::Message(format!("no zone was added: {why}")));
+        }
+        for zone in (header.zone_count()..count).map(ZoneId) {
+            let added = self.shared_log.propose(SharedBody::Control(Control::Zone(ZoneChange::Add(zone)))).await?;
+            // A repeated call may have been faster.
+            if self.state.header()?.zone_count() <= zone.0 {
+                accepted(added)?;
+            }
+        }
+        self.observations.zones.wake.notify_one();
+        if header.zones.is_none() {
+            // No promise is renewed from now on. The last ones end before a name can lead into another zone.
+            self.host.sleep(Duration::from_micros(KEPT_US)).await;
+        }
+        self.zone_view()
+    }
+
+    /// Refuses a call that only zone 0 takes.
+    pub(super) fn check_first_zone(&self) -> Result<(), Failure> {
+        let zone = self.config.zone();
+        zone.is_first()
+            .then_some(())
+            .ok_or_else(|| Failure::Message(format!("zone 0 decides this for all zones, and this is zone {zone}")))
+    }
+}

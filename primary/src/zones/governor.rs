@@ -1,0 +1,193 @@
+//! The task of zone 0's leader: it begins the cuts, keeps the volume's watermarks, and stops the other zones for a failover.
+
+use super::board::Own;
+use super::boundaries::{complete_until, cut_at};
+use super::memory::{Whole, kept_lineage};
+use super::messages::Marks;
+use super::{POLL, member};
+use crate::handover::unfinished_recovery;
+use crate::plant::{ZoneFault, has_zone_fault};
+use crate::{Node, ProposeError, Stopped};
+use farshore_meta::Header;
+use farshore_types::zone::{Cut, ZoneChange, ZoneHeader, ZoneId};
+use farshore_types::{Control, LocalTime, Rank, Role, SharedBody};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The shortest time between two cuts, in microseconds.
+const CUT_US: u64 = 200_000;
+/// The pause between two rounds while something is under way.
+const BUSY_ROUND: Duration = Duration::from_millis(20);
+/// The same for a node that has nothing to govern. A report ends it.
+const ALONE_ROUND: Duration = Duration::from_secs(60);
+/// A failover waits so long for the other zones, in microseconds. It allows for an election in each.
+const STANDSTILL_US: u64 = 15_000_000;
+
+/// All by which a directive can change.
+type News = (Marks, Cut, Option<ZoneHeader>, Role, Rank, bool);
+
+#[derive(Default)]
+struct Governor {
+    cut_us: LocalTime,
+    told: Option<News>,
+    settler: member::Settler,
+}
+
+pub(super) async fn run(node: Weak<Node>) {
+    let mut governor = Governor::default();
+    while let Some(node) = node.upgrade().filter(|node| node.registry.stop_reason().is_none()) {
+        let (host, registry, observations) = (node.host.clone(), node.registry.clone(), node.observations.clone());
+        let applied = registry.changed.notified();
+        let pause = governor.round(&node).await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "a round of zone 0 failed; the next one retries");
+            BUSY_ROUND
+        });
+        drop(node);
+        tokio::select! {
+            biased;
+            () = observations.zones.wake.notified() => {}
+            () = applied, if pause == POLL => {}
+            () = host.sleep(pause) => {}
+        }
+    }
+}
+
+impl Governor {
+    /// Returns the pause until the next round.
+    async fn round(&mut self, node: &Arc<Node>) -> Result<Duration, ProposeError> {
+        let (zones, term) = (&node.observations.zones, node.term());
+        let has_reports = zones.in_term(term).board.reports().next().is_some();
+        if term.is_none() || (!has_reports && node.state.header()?.zones.is_none()) {
+            return Ok(ALONE_ROUND);
+        }
+        let (header, writes) = (node.advance_marks()?, node.check_writing().is_ok());
+        let role = node.state.role()?;
+        let news =
+            Some(zones.lock()).map(|it| (it.board.marks, it.board.closed_by_others, header.zones, role, it.board.under, writes));
+        if std::mem::replace(&mut self.told, news) != news {
+            zones.news.notify_waiters();
+        }
+        if header.zones.is_none() {
+            return Ok(POLL / 10);
+        }
+        if writes {
+            self.settler.settle(node)?;
+            self.keep_time(node, &header).await?;
+        }
+        Ok(if header.is_at_boundary() && zones.marks().recoverable == Some(zones.marks().closed) { POLL } else { BUSY_ROUND })
+    }
+
+    /// Commits what the zones have acknowledged, and the next cut if the open one has a change.
+    async fn keep_time(&mut self, node: &Node, header: &Header) -> Result<(), ProposeError> {
+        let (mut acknowledged, mut is_changed) = (vec![], false);
+        let (zones, open) = (&node.observations.zones, header.zones.unwrap_or_default().entered.cut);
+        node.state.read(|kv| {
+            for report in zones.lock().board.reports().filter(|report| report.epoch == open.rank) {
+                let first = farshore_meta::zone_orders(kv, report.zone, 0, 1)?.pop();
+                acknowledged.extend(first.filter(|first| first.number <= report.orders).map(|_| (report.zone, report.orders)));
+                is_changed |= report.has_changes && report.entered == open;
+            }
+            Ok(())
+        })?;
+        let change = if !header.is_at_boundary() && node.host.boot_us() >= self.cut_us + CUT_US {
+            self.cut_us = node.host.boot_us();
+            ZoneChange::Cut
+        } else if !acknowledged.is_empty() {
+            ZoneChange::Acknowledge(acknowledged)
+        } else {
+            return if is_changed && header.is_at_boundary() { node.mark_changed().await } else { Ok(()) };
+        };
+        node.shared_log.submit_after(header, SharedBody::Control(Control::Zone(change))).await?.await?;
+        zones.wake.notify_one();
+        Ok(())
+    }
+}
+
+/// The other zones follow nobody while this exists.
+pub struct Standstill<'a>(&'a Node, u64);
+
+impl Drop for Standstill<'_> {
+    fn drop(&mut self) {
+        self.0.observations.zones.lock().standstill = None;
+        self.0.observations.zones.news.notify_waiters();
+    }
+}
+
+impl Node {
+    /// Returns the header of the state from which it has computed them.
+    fn advance_marks(&self) -> Result<Header, Stopped> {
+        let (zones, compared) = (&self.observations.zones, self.observations.handover().compared);
+        let received = zones.received().unwrap_or_default();
+        self.state.read(|kv| {
+            let header = farshore_meta::header(kv)?;
+            let closed = header.zones.unwrap_or_default().entered.cut;
+            let own = Own {
+                under: kept_lineage(kv, self.config.cluster, compared)?.rank(),
+                births: farshore_meta::zone_births(kv)?,
+                received: received.max(closed),
+                closed,
+                floor: cut_at(kv, &header, farshore_syncer::floor(kv, &header.lineage)?)?,
+            };
+            let complete = |bound| header.zones.map_or(Ok(None), |_| complete_until(kv, &header, bound));
+            zones.lock().board.advance(own, complete, self.host.boot_us())?;
+            Ok(header)
+        })
+    }
+
+    /// Asks the other zones to stop following, so that none leaves the cut that a failover is about to choose.
+    pub fn stop_zones(&self) -> Standstill<'_> {
+        let (zones, term) = (&self.observations.zones, self.term());
+        // No two failovers of a group begin in the same term at the same time.
+        let name = term.unwrap_or(0).reverse_bits() ^ self.host.boot_us();
+        zones.in_term(term).standstill = Some(name);
+        zones.news.notify_waiters();
+        Standstill(self, name)
+    }
+}
+
+impl Standstill<'_> {
+    /// Waits until all zones have stopped, and returns where a failover may begin; `None` with one zone. The error says why it cannot.
+    pub async fn points(&self) -> Result<Option<Whole>, String> {
+        let (node, zones) = (self.0, &self.0.observations.zones);
+        let (end, mut has_stopped) = (node.host.boot_us() + STANDSTILL_US, false);
+        loop {
+            let header = node.advance_marks().map_err(|stopped| stopped.to_string())?;
+            if header.zones.is_none() {
+                return Ok(None);
+            }
+            let (now, under) = (node.host.boot_us(), zones.lock().board.under);
+            let late = zones.zones_unless(&header, now, |report| report.standstill == Some(self.1) && report.under == under);
+            if late.is_empty() && !std::mem::replace(&mut has_stopped, true) {
+                zones.lock().board.search_again();
+            } else if late.is_empty() && (zones.marks().probe.is_none() || now >= end) {
+                return self.reachable().map_err(|stopped| stopped.to_string());
+            } else if now >= end {
+                let names = late.iter().map(ZoneId::to_string).collect::<Vec<_>>().join(", ");
+                return Err(format!("it needs all its zones, and these have no leader that answers: {names}; start their nodes"));
+            } else {
+                zones.wake.notify_one();
+                node.host.sleep(BUSY_ROUND).await;
+            }
+        }
+    }
+
+    fn reachable(&self) -> Result<Option<Whole>, Stopped> {
+        let (node, zones) = (self.0, &self.0.observations.zones);
+        let (own, has_halted) = (node.config.cluster, node.has_halted()?);
+        let generation = node.consensus.generation().max(zones.generation());
+        let forgotten = if has_zone_fault(ZoneFault::SnapshotIgnored) { Cut::default() } else { zones.lock().board.forgotten };
+        node.state.read(|kv| {
+            let header = farshore_meta::header(kv)?;
+            let Some(whole) = zones.whole(kv, &header)? else { return Ok(None) };
+            let has_lost = has_halted || unfinished_recovery(kv, own, generation)?.is_some();
+            // The zones of a primary that has lost nothing have the causes of all their entries.
+            let applied = if crate::role(kv, own)?.is_primary() && (!has_lost || has_zone_fault(ZoneFault::RecoveryKeepsHeads)) {
+                Some(header.index)
+            } else {
+                zones.closed_cut(kv, &header)?.filter(|closed| *closed > forgotten).map(|closed| closed.index)
+            };
+            let recoverable = whole.recoverable.filter(|_| zones.marks().recoverable > Some(forgotten));
+            Ok(Some(Whole { applied, recoverable, ..whole }))
+        })
+    }
+}

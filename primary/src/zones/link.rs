@@ -1,0 +1,189 @@
+//! Calls the leaders of the cluster's other zones, and brings a further zone into the open cut before each of its entries (law 42).
+
+use super::messages::{Answer, Call, Opening};
+use super::{LEASE_US, POLL, steps};
+use crate::consensus::shared_log::SharedLog;
+use crate::plant::{ZoneFault, has_zone_fault};
+use crate::raft::types::Response;
+use crate::raft::{PeerCall, PeerTransport, Pending, ProposeError};
+use farshore_meta::Header;
+use farshore_types::zone::{ZoneChange, ZoneId};
+use farshore_types::{Control, Locked, Role, SessionId, SharedBody};
+use farshore_wire::v1::ZoneNodes;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+/// The time for one node's answer, beyond the time for which it may hold the call.
+const ANSWER: Duration = Duration::from_secs(1);
+/// The pause before another node is asked, and between two looks whether the zones have carried out an order.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// The nodes of the other zones in a node's own cluster.
+pub trait ZoneLinks: Send + Sync {
+    fn addresses(&self, zone: ZoneId) -> Vec<String>;
+    /// A transport whose calls reach that zone's group.
+    fn transport(&self, zone: ZoneId) -> Arc<dyn PeerTransport>;
+}
+
+#[derive(Default)]
+pub(crate) struct Link {
+    pub(super) links: OnceLock<Arc<dyn ZoneLinks>>,
+    /// The node of each zone that is asked next.
+    leaders: Mutex<BTreeMap<ZoneId, String>>,
+    /// Held from a question until its entry is in the log, so that the entry lies in the cut which zone 0 has named.
+    pub(super) turn: tokio::sync::Mutex<()>,
+}
+
+pub(super) fn unexpected(answer: &Answer) -> ProposeError {
+    ProposeError::Unknown(format!("another zone has given an unexpected answer: {answer:?}"))
+}
+
+fn epoch_ended() -> ProposeError {
+    ProposeError::Unknown("another epoch has begun".to_owned())
+}
+
+impl SharedLog {
+    /// The nodes that a zone has last reported, and then those in the topology.
+    fn nodes_of(&self, zone: ZoneId) -> Vec<String> {
+        let declared = self.link.links.get().map(|links| links.addresses(zone)).unwrap_or_default();
+        let known = self.observations.zones.lock();
+        let of_first = known.directive.as_ref().filter(|_| zone.is_first()).map(|directive| &directive.nodes);
+        let reported = of_first.or(known.board.last(zone).map(|report| &report.nodes)).map_or(&[][..], Vec::as_slice);
+        reported.iter().cloned().chain(declared.into_iter().filter(|address| !reported.contains(address))).collect()
+    }
+
+    /// In zone 0: the nodes of each further zone, for clients.
+    pub(crate) fn zone_nodes(&self, header: &Header) -> Vec<ZoneNodes> {
+        let zones = (1..header.zone_count()).filter(|_| self.zone.is_first());
+        zones.map(|zone| ZoneNodes { addresses: self.nodes_of(ZoneId(zone)) }).collect()
+    }
+
+    /// Looks for the zone's leader for as long as a lease lasts. Every call can be repeated.
+    pub(super) async fn call(&self, zone: ZoneId, call: &Call) -> Result<Answer, ProposeError> {
+        let silent = || ProposeError::Unknown(format!("zone {zone} has no leader that answers; see `farshore status`"));
+        let transport = self.link.links.get().ok_or_else(silent)?.transport(zone);
+        let ttl = if matches!(call, Call::Report { .. }) { ANSWER + POLL } else { ANSWER };
+        let end = self.host.boot_us() + LEASE_US;
+        while self.host.boot_us() < end {
+            let known = self.link.leaders.locked().get(&zone).cloned();
+            let address = known.or_else(|| self.nodes_of(zone).into_iter().next()).ok_or_else(silent)?;
+            let answer = transport.call(0, &address, PeerCall::Zone, farshore_wire::encode(call).into(), ttl).await;
+            let hint = match answer.ok().and_then(|bytes| farshore_wire::decode(&bytes).ok()) {
+                Some(Answer::Refused(why)) => return Err(ProposeError::Unknown(format!("zone {zone} does not serve: {why}"))),
+                Some(Answer::NotLeader(hint)) => hint,
+                Some(answer) => {
+                    self.link.leaders.locked().insert(zone, address);
+                    return Ok(answer);
+                }
+                None => None,
+            };
+            let all = self.nodes_of(zone);
+            let next = all.iter().skip_while(|other| **other != address).nth(1).or(all.first()).cloned();
+            self.link.leaders.locked().extend(hint.or(next).map(|next| (zone, next)));
+            self.host.sleep(RETRY).await;
+        }
+        Err(silent())
+    }
+
+    pub(super) async fn ask_whether(&self, zone: ZoneId, call: &Call) -> Result<bool, ProposeError> {
+        match self.call(zone, call).await? {
+            Answer::Whether(answer) => Ok(answer),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Hands an entry of this header's epoch to consensus, in a cut that was open after the entry's requests had arrived.
+    pub(crate) async fn submit_in_cut(&self, header: &Header, body: SharedBody) -> Result<Pending, ProposeError> {
+        if self.zone.is_first() || has_zone_fault(ZoneFault::CarriedCuts) {
+            return self.submit_after(header, body).await;
+        }
+        let _turn = self.link.turn.lock().await;
+        Box::pin(self.enter_open_cut()).await?;
+        self.submit_after(header, body).await
+    }
+
+    /// The caller has the turn.
+    async fn enter_open_cut(&self) -> Result<(), ProposeError> {
+        loop {
+            let header = self.state.header()?;
+            let question = Call::Question { zone: self.zone, orders: header.zones.unwrap_or_default().orders };
+            let opening = match self.call(ZoneId::FIRST, &question).await? {
+                // The numbers of orders count only within one history.
+                Answer::Open(opening) if opening.cut.rank == header.lineage.rank() => opening,
+                Answer::Open(_) => return Err(epoch_ended()),
+                other => return Err(unexpected(&other)),
+            };
+            self.enter(&opening).await?;
+            if !opening.has_more {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Commits what zone 0 has named. The caller has the turn. A zone that may have lost entries of its open cut must not close it.
+    pub(super) async fn enter(&self, opening: &Opening) -> Result<(), ProposeError> {
+        let (header, tenure, now) = (self.state.header()?, self.state.tenure()?, self.host.boot_us());
+        let refused = |why: &str| Err(ProposeError::Unknown(format!("zone {} does not serve: {why}", self.zone)));
+        let own = match header.zones.filter(|_| tenure.role.is_primary() && header.lineage.rank() == opening.cut.rank) {
+            Some(own) if own.entered.cut >= opening.known => own,
+            _ => return refused("it has not caught up with zone 0"),
+        };
+        let closed = self.peers.closed(now, tenure.rank).or_else(|| self.observations.handover().gate.closed(now, tenure.rank));
+        if let Some(why) = closed.filter(|_| tenure.role == Role::Primary) {
+            return refused(why);
+        }
+        let changes = steps::entering(own, opening);
+        let is_news = !changes.is_empty();
+        // One at a time: if the lead changed in between, a cut could otherwise be closed without one of its orders.
+        for change in changes {
+            let order = if let ZoneChange::Obey { number, .. } = change { number } else { 0 };
+            let response = self.submit_after(&header, SharedBody::Control(Control::Zone(change))).await?.await?;
+            if !matches!(response, Response::Shared { .. }) || self.state.header()?.zones.unwrap_or_default().orders < order {
+                return refused("its epoch or its leader has changed");
+            }
+        }
+        if is_news {
+            self.observations.zones.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Opens a session of zone 0 in this further zone, unless it has ended.
+    pub(crate) async fn join(&self, session: SessionId) -> Result<(), ProposeError> {
+        if self.ask_whether(ZoneId::FIRST, &Call::Join { session, zone: self.zone }).await? {
+            let _turn = self.link.turn.lock().await;
+            self.enter_open_cut().await?;
+        }
+        Ok(())
+    }
+
+    /// Ends a silent session in all zones (law 11).
+    pub(crate) async fn expire(&self, session: SessionId) -> Result<(), ProposeError> {
+        if self.zone.is_first() {
+            self.propose(SharedBody::Control(Control::Expire { session })).await.map(drop)
+        } else {
+            // Every client seems silent to a leader that was replaced.
+            self.consensus.prove_lead().await?;
+            self.ask_whether(ZoneId::FIRST, &Call::Expire { session }).await.map(drop)
+        }
+    }
+
+    /// In a further zone: lets zone 0 revoke a token. A failover may have undone a revocation that only this zone has seen (law 20).
+    pub(crate) async fn revoke(&self, id: farshore_types::TokenId) -> Result<(), ProposeError> {
+        self.ask_whether(ZoneId::FIRST, &Call::Revoke { id }).await.map(drop)
+    }
+
+    /// In zone 0: waits until each zone has carried out all orders so far, or has no lease any more.
+    pub(crate) async fn await_orders(&self) -> Result<(), ProposeError> {
+        let (header, end) = (self.state.header()?, self.host.boot_us() + LEASE_US);
+        let given = header.zones.unwrap_or_default().orders;
+        for zone in (1..header.zone_count()).map(ZoneId) {
+            let first = || self.state.read(|kv| Ok(farshore_meta::zone_orders(kv, zone, 0, 1)?.pop()));
+            while first()?.is_some_and(|order| order.number <= given) && self.host.boot_us() < end {
+                self.host.sleep(RETRY).await;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! What the leaders of one cluster's zones tell each other. The order of the variants is part of the wire format.
+
+use crate::handover::history::Evidence;
+use farshore_types::zone::{Cut, NumberedOrder, ZoneId};
+use farshore_types::{Freeze, Ino, Lineage, LocalTime, Rank, Role, SessionId, Slot, TokenId, VolumeRecord};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Call {
+    /// The zone is about to propose an entry, and has carried out its orders up to this number.
+    Question {
+        zone: ZoneId,
+        orders: u64,
+    },
+    /// Is answered when the directive no longer has this tag, or after so many microseconds.
+    Report {
+        report: Box<Report>,
+        tag: u64,
+        patience_us: u64,
+    },
+    /// Answers whether the session is still open.
+    Join {
+        session: SessionId,
+        zone: ZoneId,
+    },
+    Expire {
+        session: SessionId,
+    },
+    HasJunction {
+        top: Ino,
+        epoch: Rank,
+    },
+    Revoke {
+        id: TokenId,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    NotLeader(Option<String>),
+    Refused(String),
+    Whether(bool),
+    Open(Opening),
+    /// The zone may serve for `lease_us` from its call on.
+    Directive {
+        directive: Box<Directive>,
+        tag: u64,
+        lease_us: u64,
+    },
+}
+
+/// What a zone of the primary must commit before its next entry.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Opening {
+    /// The open cut.
+    pub cut: Cut,
+    pub freeze: Option<Freeze>,
+    pub orders: Vec<NumberedOrder>,
+    /// Whether further orders follow.
+    pub has_more: bool,
+    /// The zone has said earlier that it has entered this cut.
+    pub known: Cut,
+}
+
+/// The cuts that all zones of a cluster have reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Marks {
+    /// Every zone has the entries of this cut, at least in its leader's memory.
+    pub received: Cut,
+    /// Every zone has applied them.
+    pub closed: Cut,
+    /// No zone lacks a block at this cut.
+    pub recoverable: Option<Cut>,
+    /// The bound below which zone 0 is looking for a later such cut.
+    pub probe: Option<Cut>,
+    /// Zone 0 has committed this floor (law 14).
+    pub floor: Option<Cut>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Directive {
+    pub role: Role,
+    /// The history that the cluster keeps.
+    pub lineage: Lineage,
+    /// The slots of the first epoch and of the last applied one.
+    pub slots: (Slot, Slot),
+    /// `None` unless the primary may write or is frozen, and has added the zone.
+    pub opening: Option<Opening>,
+    pub marks: Marks,
+    /// Names a failover for which the zone is to stop following.
+    pub standstill: Option<u64>,
+    /// For a zone that does not know it yet.
+    pub volume: Option<VolumeRecord>,
+    /// The addresses of zone 0's nodes.
+    pub nodes: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub zone: ZoneId,
+    /// The leader's term and clock, which order its reports.
+    pub stamp: (u64, LocalTime),
+    /// The rank of the directive's lineage, on which `position` counts.
+    pub under: Rank,
+    pub position: Position,
+    /// The zone's own epoch and open cut, in whatever history, and the newest epoch that it knows.
+    pub epoch: Rank,
+    pub entered: Cut,
+    pub newest: Rank,
+    pub has_changes: bool,
+    pub orders: u64,
+    pub halted: Option<Evidence>,
+    /// The generation of its group's last recovery.
+    pub generation: u32,
+    /// The failover for which it has stopped following.
+    pub standstill: Option<u64>,
+    pub has_damage: bool,
+    pub needs_volume: bool,
+    pub nodes: Vec<String>,
+}
+
+/// How far a zone is in the history that its cluster keeps.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Position {
+    pub received: Cut,
+    pub closed: Cut,
+    /// It can go back only to the cuts above this one.
+    pub forgotten: Cut,
+    /// For some bounds, the last cut up to that bound at which it lacks no block; `None` if it knows none (law 20).
+    pub complete: Vec<(Cut, Option<Cut>)>,
+}
