@@ -164,7 +164,8 @@ impl Node {
                 marks: if under == lineage.rank() && report.zone.0 < header.zone_count() { marks } else { Marks::default() },
                 lineage,
                 standstill,
-                volume: if report.needs_volume { crate::local::known_volume(kv)? } else { None },
+                // The shared record of a new mirror may be from before its region was added.
+                volume: if report.needs_volume { crate::local::home_volume(kv)? } else { None },
                 nodes: self.consensus.member_addresses(),
             })
         })?)

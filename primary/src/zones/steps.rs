@@ -40,8 +40,8 @@ fn is_in_step(kv: &dyn KvRead, directive: &Directive) -> Result<bool, StorageErr
 
 /// Whether the zone may take entries or a snapshot from its primary, and rewind for them.
 pub(super) fn may_follow(kv: &dyn KvRead, directive: &Directive) -> Result<bool, StorageError> {
-    let is_asked = directive.role == Role::Mirror && directive.standstill.is_none();
-    Ok((is_asked || has_zone_fault(ZoneFault::FollowsAlone)) && is_in_step(kv, directive)?)
+    let is_asked = directive.role == Role::Mirror || has_zone_fault(ZoneFault::FollowsAlone);
+    Ok(is_asked && directive.standstill.is_none() && is_in_step(kv, directive)?)
 }
 
 /// The last cut that the zone has closed in the history which the cluster keeps.
