@@ -87,7 +87,8 @@ impl Proposal {
         match self {
             Proposal::Local(op) => op.since(),
             Proposal::Losses { records, .. } => records.iter().map(LossRecord::since).fold(1, u32::max),
-            Proposal::Halt { .. } | Proposal::Common { .. } => 2,
+            Proposal::Halt { evidence, .. } => evidence.since(),
+            Proposal::Common { .. } => 2,
             Proposal::Holders { .. } => farshore_types::promise::CLIENT_PROMISES_SINCE,
             Proposal::Shared(_)
             | Proposal::Mirrored { .. }

@@ -47,6 +47,14 @@ pub enum Evidence {
 }
 
 impl Evidence {
+    /// The version that introduced this evidence.
+    pub fn since(self) -> u32 {
+        match self {
+            Evidence::Mirror | Evidence::Witness | Evidence::Backup | Evidence::Client | Evidence::Bucket => 2,
+            Evidence::Zone => farshore_types::zone::ZONES_SINCE,
+        }
+    }
+
     /// Why the primary does not serve, as the end of a sentence.
     pub fn cause(self) -> &'static str {
         match self {
