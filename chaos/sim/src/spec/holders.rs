@@ -3,7 +3,7 @@
 //! Time passes in ticks, as in [`promises`](super::promises). A connection delivers the leader's frames in order, after any delay, and the
 //! client may leave it at any time. The client may read at a mirror, so an answer can come from any earlier state.
 
-use super::Spec;
+use super::{Spec, Steps};
 
 /// The bounds of a search.
 #[derive(Clone, Copy, Debug, Default)]
@@ -135,14 +135,8 @@ impl Leader {
     }
 }
 
-type Steps<'a> = super::Steps<'a, Action, State>;
-
 impl Holders {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-
-    fn cluster(&self, state: &State, steps: &mut Steps) {
+    fn cluster(&self, state: &State, steps: &mut Steps<Self>) {
         steps.add(true, Action::Tick, |next| {
             (next.is_unheard, next.client.is_renewed) = (false, false);
             next.leaders.iter_mut().for_each(|leader| (leader.is_renewed, leader.holds) = (false, false));
@@ -183,7 +177,7 @@ impl Holders {
         }
     }
 
-    fn client(&self, state: &State, steps: &mut Steps) {
+    fn client(&self, state: &State, steps: &mut Steps<Self>) {
         let (client, at) = (state.client, state.client.leader);
         let (leader, leads) = (state.leaders[at], at == state.leader);
         for index in [false, state.leaders[state.leader].applied] {
@@ -232,15 +226,15 @@ impl Spec for Holders {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
-        let mut steps = Steps { from: state, all: steps };
-        self.cluster(state, &mut steps);
-        self.client(state, &mut steps);
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
+        self.cluster(state, steps);
+        self.client(state, steps);
     }
 
     fn shows(&self, state: &State, fact: Fact) -> bool {

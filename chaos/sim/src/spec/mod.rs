@@ -15,25 +15,9 @@ mod search;
 pub mod witness;
 pub mod zones;
 
-pub use search::{Finding, Spec, search};
+pub use search::{Finding, Spec, Steps, search};
 
 use farshore_types::{ClusterId, EpochId, Rank};
-
-/// The possible actions in one state, each with the state that it leads to.
-struct Steps<'a, Action, State> {
-    from: &'a State,
-    all: &'a mut Vec<(Action, State)>,
-}
-
-impl<Action, State: Copy> Steps<'_, Action, State> {
-    fn add(&mut self, is_possible: bool, action: Action, change: impl FnOnce(&mut State)) {
-        if is_possible {
-            let mut next = *self.from;
-            change(&mut next);
-            self.all.push((action, next));
-        }
-    }
-}
 
 /// A region and its cluster. `Us` is the first primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

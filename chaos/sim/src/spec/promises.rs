@@ -6,7 +6,7 @@
 //! The mirror may ask any number of times, and a new request stands for the loss of the last one. Only the mirror's first leader asks and
 //! answers: a later one begins without promises, as the first one did. Files that change their directory are left to the server's tests.
 
-use super::Spec;
+use super::{Spec, Steps};
 
 /// The bounds of a search.
 #[derive(Clone, Copy, Debug, Default)]
@@ -174,20 +174,14 @@ impl State {
     }
 }
 
-type Steps<'a> = super::Steps<'a, Action, State>;
-
 impl Promises {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-
     fn is_held(&self, state: &State) -> bool {
         let Step::Committed { leader, is_exempt } = state.step else { return false };
         let Leader { holds, reached, .. } = state.leaders[usize::from(leader)];
         !reached && ((holds && !is_exempt) || (leader == 1 && state.is_in_grace))
     }
 
-    fn clusters(&self, state: &State, steps: &mut Steps) {
+    fn clusters(&self, state: &State, steps: &mut Steps<Self>) {
         steps.add(true, Action::Tick, |next| {
             (next.is_in_grace, next.is_renewed) = (false, false);
             next.leaders.iter_mut().for_each(|leader| leader.is_renewed = false);
@@ -210,7 +204,7 @@ impl Promises {
         }
     }
 
-    fn requests(&self, state: &State, steps: &mut Steps) {
+    fn requests(&self, state: &State, steps: &mut Steps<Self>) {
         let is_after_open = matches!(state.step, Step::Opening | Step::Proven) || self.has(Plant::EarlierMark);
         for to in state.followed..=state.leader {
             steps.add(true, Action::Request(to.into()), |next| {
@@ -249,7 +243,7 @@ impl Promises {
         });
     }
 
-    fn writer(&self, state: &State, steps: &mut Steps) {
+    fn writer(&self, state: &State, steps: &mut Steps<Self>) {
         let (at, is_far) = (usize::from(state.leader), self.writer_is_far);
         steps.add(state.step == Step::Writing, Action::Commit, |next| {
             next.step = Step::Committed { leader: next.leader, is_exempt: is_far };
@@ -272,7 +266,7 @@ impl Promises {
         });
     }
 
-    fn opener(&self, state: &State, steps: &mut Steps) {
+    fn opener(&self, state: &State, steps: &mut Steps<Self>) {
         steps.add(state.step == Step::Returned, Action::Open, |next| next.step = Step::Opening);
         let leads = !state.is_deposed || self.has(Plant::RegionUnproven);
         steps.add(state.step == Step::Opening && leads, Action::ProveAtMirror, |next| next.step = Step::Proven);
@@ -287,18 +281,18 @@ impl Spec for Promises {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
         if !matches!(state.step, Step::Answered { .. }) {
-            let mut steps = Steps { from: state, all: steps };
-            self.clusters(state, &mut steps);
-            self.requests(state, &mut steps);
-            self.writer(state, &mut steps);
-            self.opener(state, &mut steps);
+            self.clusters(state, steps);
+            self.requests(state, steps);
+            self.writer(state, steps);
+            self.opener(state, steps);
             steps.all.iter_mut().for_each(|(_, next)| next.forget());
         }
     }

@@ -4,16 +4,50 @@ use std::collections::{HashSet, VecDeque};
 use std::fmt::{self, Debug};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
-pub trait Spec: Debug {
-    type State: Copy + Eq + Hash;
+pub trait Spec: Debug + Sized {
+    type State: Copy + Default + Eq + Hash;
     type Action: Copy + Debug;
     /// Something that a state may show, good or bad.
     type Fact: Copy + Debug;
+    /// A broken rule, which a search must find.
+    type Plant: PartialEq;
 
-    fn first(&self) -> Self::State;
+    fn plant(&self) -> Option<Self::Plant>;
     /// Adds each action that is possible in `state`, with the state after it.
-    fn steps(&self, state: &Self::State, steps: &mut Vec<(Self::Action, Self::State)>);
+    fn steps(&self, state: &Self::State, steps: &mut Steps<Self>);
     fn shows(&self, state: &Self::State, fact: Self::Fact) -> bool;
+
+    fn first(&self) -> Self::State {
+        Self::State::default()
+    }
+
+    fn has(&self, plant: Self::Plant) -> bool {
+        self.plant() == Some(plant)
+    }
+}
+
+/// The possible actions in one state, each with the state that it leads to.
+pub struct Steps<S: Spec> {
+    from: S::State,
+    pub(super) all: Vec<(S::Action, S::State)>,
+}
+
+impl<S: Spec> Steps<S> {
+    pub fn push(&mut self, step: (S::Action, S::State)) {
+        self.all.push(step);
+    }
+
+    pub fn extend(&mut self, step: Option<(S::Action, S::State)>) {
+        self.all.extend(step);
+    }
+
+    pub fn add(&mut self, is_possible: bool, action: S::Action, change: impl FnOnce(&mut S::State)) {
+        if is_possible {
+            let mut next = self.from;
+            change(&mut next);
+            self.push((action, next));
+        }
+    }
 }
 
 /// Why a search has proven nothing.
@@ -45,7 +79,7 @@ pub fn search<S: Spec>(spec: &S, never: &[S::Fact], sometimes: &[S::Fact], state
     let mut queue = VecDeque::from([(0, spec.first())]);
     // For each state, the number of the one before it and the action between them.
     let mut trail: Vec<Option<(usize, S::Action)>> = vec![None];
-    let (mut unreached, mut steps) = (sometimes.to_vec(), vec![]);
+    let (mut unreached, mut steps) = (sometimes.to_vec(), Steps { from: spec.first(), all: vec![] });
     while let Some((number, state)) = queue.pop_front() {
         if let Some(fact) = never.iter().find(|fact| spec.shows(&state, **fact)) {
             let back = std::iter::successors(trail[number], |(before, _)| trail[*before]);
@@ -54,8 +88,9 @@ pub fn search<S: Spec>(spec: &S, never: &[S::Fact], sometimes: &[S::Fact], state
             return Err(Finding::Counterexample { fact: format!("{fact:?}"), actions });
         }
         unreached.retain(|fact| !spec.shows(&state, *fact));
+        steps.from = state;
         spec.steps(&state, &mut steps);
-        for (action, next) in steps.drain(..) {
+        for (action, next) in steps.all.drain(..) {
             if seen.insert(next) {
                 queue.push_back((trail.len(), next));
                 trail.push(Some((number, action)));

@@ -7,7 +7,7 @@
 //! A candidate may bid at any time, which covers `automatic_failover`. A voter refuses a lease only because of its promise, and a swap fails
 //! only because the promise has changed; the server's further refusals look like lost messages. Histories are [`super::operator`]'s matter.
 
-use super::{Epoch, REGIONS, Region, Spec};
+use super::{Epoch, REGIONS, Region, Spec, Steps};
 use farshore_types::ClusterId;
 use farshore_wire::handover::Ballot;
 
@@ -181,18 +181,17 @@ impl State {
     }
 }
 
-type Steps = Vec<(Action, State)>;
-
 impl Spec for Witness {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Steps) {
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
         steps.push((Action::Tick, State { clusters: state.clusters.map(|cluster| self.tick(cluster)), ..*state }));
         for own in REGIONS {
             self.serve(state, own, steps);
@@ -235,10 +234,6 @@ impl Spec for Witness {
 }
 
 impl Witness {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-
     fn is_won(&self, poll: &Poll) -> bool {
         let voters = self.clusters.len() as u32 + 1;
         poll.agreed.count_ones() > voters / 2 - u32::from(self.has(Plant::HalfIsMajority))
@@ -252,7 +247,7 @@ impl Witness {
         Cluster { polls: [renewal, bid], lease, ..cluster }
     }
 
-    fn serve(&self, state: &State, own: Region, steps: &mut Steps) {
+    fn serve(&self, state: &State, own: Region, steps: &mut Steps<Self>) {
         let here = state.of(own);
         let failovers = here.newest.failovers;
         match here.polls[Question::Lease as usize] {
@@ -280,7 +275,7 @@ impl Witness {
         }
     }
 
-    fn campaign(&self, state: &State, own: Region, steps: &mut Steps) {
+    fn campaign(&self, state: &State, own: Region, steps: &mut Steps<Self>) {
         let known = state.of(own).newest.failovers;
         match state.of(own).polls[Question::Vote as usize] {
             None if self.candidates.contains(&own) => {
@@ -309,7 +304,7 @@ impl Witness {
         }
     }
 
-    fn ask(&self, state: &State, own: Region, question: Question, steps: &mut Steps) {
+    fn ask(&self, state: &State, own: Region, question: Question, steps: &mut Steps<Self>) {
         // Promises beyond a majority would only forbid more.
         let Some(poll) = state.of(own).polls[question as usize].filter(|poll| !self.is_won(poll)) else { return };
         let answer = |voter: usize, old: Promise, poll: Poll| {
@@ -339,7 +334,7 @@ impl Witness {
         }
     }
 
-    fn switch_over(&self, state: &State, to: Region, steps: &mut Steps) {
+    fn switch_over(&self, state: &State, to: Region, steps: &mut Steps<Self>) {
         let Some(attempt) = state.frozen else {
             for own in REGIONS.into_iter().filter(|own| *own != to && state.is_primary(*own)) {
                 steps.push((Action::Freeze(own), State { frozen: Some(state.of(own).newest), ..*state }));

@@ -2,7 +2,7 @@
 //!
 //! `--nocapture` prints the numbers of states and the counterexamples. `FARSHORE_SPEC=large` adds larger bounds, which take gigabytes.
 
-use farshore_sim::spec::{Finding, Spec, search};
+use farshore_sim::spec::{Finding, Spec, Steps, search};
 
 /// A search fails at more states than this: ordinarily, and with the larger bounds.
 const STATES_MAX: (usize, usize) = (3_000_000, 20_000_000);
@@ -35,13 +35,16 @@ impl Spec for Counter {
     type State = u8;
     type Action = u8;
     type Fact = u8;
+    type Plant = ();
 
-    fn first(&self) -> u8 {
-        0
+    fn plant(&self) -> Option<()> {
+        None
     }
 
-    fn steps(&self, state: &u8, steps: &mut Vec<(u8, u8)>) {
-        steps.extend([2, 3].into_iter().map(|step| (step, state + step)).filter(|(_, next)| *next <= 9));
+    fn steps(&self, state: &u8, steps: &mut Steps<Self>) {
+        for step in [2, 3] {
+            steps.add(state + step <= 9, step, |next| *next += step);
+        }
     }
 
     fn shows(&self, state: &u8, fact: u8) -> bool {

@@ -3,6 +3,7 @@
 
 use super::state::{OLD_BLOCK, Set, State, bit, last};
 use super::{Operator, Plant};
+use crate::spec::Spec;
 use crate::spec::{REGIONS, Region};
 
 #[derive(Clone, Copy, Debug)]

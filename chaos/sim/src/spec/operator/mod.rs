@@ -11,7 +11,7 @@ mod state;
 
 pub use facts::{Fact, VIOLATIONS};
 
-use super::{Epoch, REGIONS, Region, Spec};
+use super::{Epoch, REGIONS, Region, Spec, Steps};
 use farshore_wire::handover::At;
 use state::{Cluster, Entry, Id, OLD_BLOCK, Start, State, bit, last, members};
 
@@ -87,12 +87,15 @@ pub enum Action {
     Delete(Region),
 }
 
-type Steps = Vec<(Action, State)>;
-
 impl Spec for Operator {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
+
+    fn plant(&self) -> Option<Plant> {
+        self.plant
+    }
 
     /// The third region has not copied the old block yet.
     fn first(&self) -> State {
@@ -101,7 +104,7 @@ impl Spec for Operator {
         if self.blocks { state.with(Region::Ap, |it| it.bucket = 0) } else { state }
     }
 
-    fn steps(&self, state: &State, steps: &mut Steps) {
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
         for own in REGIONS {
             if self.is_writable(state, own) {
                 self.serve(state, own, steps);
@@ -130,17 +133,13 @@ impl Spec for Operator {
 }
 
 impl Operator {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-
     /// The conditions of `apply_own` and `admissible_to`.
     fn is_writable(&self, state: &State, own: Region) -> bool {
         let head = state.head(own);
         head.epoch.region == own && head.freeze.is_none() && (state.newest(own) == head.epoch || self.has(Plant::FenceIgnored))
     }
 
-    fn serve(&self, state: &State, own: Region, steps: &mut Steps) {
+    fn serve(&self, state: &State, own: Region, steps: &mut Steps<Self>) {
         let entry = Entry { before: state.of(own).history, epoch: state.head(own).epoch, freeze: None };
         let new = bit(state.count);
         if state.writes.count_ones() < self.writes {
@@ -158,7 +157,7 @@ impl Operator {
         }
     }
 
-    fn follow(&self, state: &State, own: Region, steps: &mut Steps) {
+    fn follow(&self, state: &State, own: Region, steps: &mut Steps<Self>) {
         let (here, tail) = (state.of(own), state.tail(own));
         for start in members(state.starts) {
             if state.entry(start).epoch.rank() > state.newest(own).rank() {
@@ -179,7 +178,7 @@ impl Operator {
         }
     }
 
-    fn switch_over(&self, state: &State, own: Region, steps: &mut Steps) {
+    fn switch_over(&self, state: &State, own: Region, steps: &mut Steps<Self>) {
         let (here, head) = (state.of(own), state.head(own));
         if head.freeze.is_none() || state.newest(own) != head.epoch {
             return;
@@ -197,7 +196,7 @@ impl Operator {
         }
     }
 
-    fn fail_over(&self, state: &State, own: Region, steps: &mut Steps) {
+    fn fail_over(&self, state: &State, own: Region, steps: &mut Steps<Self>) {
         let here = state.of(own);
         for (at, before) in [(At::Metadata, Some(here.history)), (At::Data, state.recoverable(own))] {
             let Some(before) = before else { continue };
@@ -238,7 +237,7 @@ impl Operator {
         })
     }
 
-    fn keep_bucket(&self, state: &State, own: Region, steps: &mut Steps) {
+    fn keep_bucket(&self, state: &State, own: Region, steps: &mut Steps<Self>) {
         let here = state.of(own);
         let anywhere = state.clusters.iter().fold(0, |blocks, cluster| blocks | cluster.bucket);
         for block in members(state.live(here.history) & anywhere & !here.bucket) {

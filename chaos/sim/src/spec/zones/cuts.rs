@@ -145,10 +145,6 @@ impl Request {
 }
 
 impl Cuts {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-
     /// Moves the requests of a zone from one stage to another. Returns whether there were any.
     fn advance(&self, state: &mut State, zone: usize, from: Request, to: Request) -> bool {
         let before = state.requests;
@@ -213,7 +209,7 @@ impl Cuts {
         state
     }
 
-    fn requests(&self, state: &State, steps: &mut Steps<Action, State>) {
+    fn requests(&self, state: &State, steps: &mut Steps<Self>) {
         let cause = state.requests[0];
         let is_caused = cause.cut().is_some() || (cause != Request::Unsent && self.has(Plant::Pipelined));
         for (at, zone) in self.zones.into_iter().enumerate() {
@@ -228,7 +224,7 @@ impl Cuts {
         }
     }
 
-    fn first_zone(&self, state: &State, steps: &mut Steps<Action, State>) {
+    fn first_zone(&self, state: &State, steps: &mut Steps<Self>) {
         steps.add(Self::is_cut_due(state), Action::Cut, State::begin_cut);
         steps.add(state.change.is_none(), Action::ChangeVolume, |next| {
             next.begin_cut();
@@ -247,19 +243,19 @@ impl Spec for Cuts {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
-        let mut steps = Steps { from: state, all: steps };
-        self.requests(state, &mut steps);
-        self.first_zone(state, &mut steps);
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
+        self.requests(state, steps);
+        self.first_zone(state, steps);
         for zone in 1..ZONES {
             let mut next = *state;
             let action = self.question(&mut next, zone);
-            steps.all.push((action, next));
+            steps.push((action, next));
             steps.add(self.has(Plant::CopiedApart), Action::Copy(zone), |next| next.copy_change(zone));
             steps.add(true, Action::Elect(zone), |next| {
                 next.zones[zone].question = Question::None;

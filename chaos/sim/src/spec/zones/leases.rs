@@ -55,23 +55,17 @@ pub struct State {
     wait: Option<u8>,
 }
 
-impl Leases {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-}
-
 impl Spec for Leases {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
-        let mut steps = Steps { from: state, all: steps };
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
         steps.add(true, Action::Tick, |next| {
             next.leases = state.leases.map(|left| left.saturating_sub(1));
             next.wait = state.wait.map(|left| left.saturating_sub(1));

@@ -79,23 +79,17 @@ pub struct State {
     has_returned: bool,
 }
 
-impl Names {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-}
-
 impl Spec for Names {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
-        let mut steps = Steps { from: state, all: steps };
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
         let recalls_first = !self.has(Plant::RepliesHeld) && !self.has(Plant::AnswersHeld);
         let (exists, holds) = (state.change == Change::Applied, matches!(state.table, Table::Recalling | Table::Unheard));
         let is_barred = recalls_first && state.change == Change::Proposed && !self.has(Plant::PromisedMeanwhile);

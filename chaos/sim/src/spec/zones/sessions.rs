@@ -97,11 +97,7 @@ pub struct State {
 }
 
 impl Sessions {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-
-    fn client(&self, state: &State, steps: &mut Steps<Action, State>) {
+    fn client(&self, state: &State, steps: &mut Steps<Self>) {
         let (volume, is_connected) = (state.primary, !state.is_disconnected);
         steps.add(is_connected && !state.has_seen_lock && volume.lock == Lock::Untaken, Action::Lock, |next| {
             (next.primary.lock, next.has_seen_lock) = (Lock::Held, true);
@@ -116,7 +112,7 @@ impl Sessions {
         steps.add(!lacks_lock && !lacks_join, Action::Reconnect, |next| next.is_disconnected = false);
     }
 
-    fn zones(&self, state: &State, steps: &mut Steps<Action, State>) {
+    fn zones(&self, state: &State, steps: &mut Steps<Self>) {
         let volume = state.primary;
         let is_next = !volume.has_copied_end || self.has(Plant::JoinCarried);
         let is_recorded = volume.has_joined || self.has(Plant::JoinUnrecorded);
@@ -143,15 +139,15 @@ impl Spec for Sessions {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
-        let mut steps = Steps { from: state, all: steps };
-        self.client(state, &mut steps);
-        self.zones(state, &mut steps);
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
+        self.client(state, steps);
+        self.zones(state, steps);
         steps.add(!state.has_failed_over, Action::Mirror, |next| next.mirror = state.primary);
         steps.add(!state.has_failed_over, Action::Failover, |next| {
             (next.primary, next.has_failed_over, next.is_disconnected) = (state.mirror, true, true);

@@ -67,11 +67,7 @@ pub struct State {
 }
 
 impl Shares {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-
-    fn first_zone(&self, state: &State, zone: usize, steps: &mut Steps<Action, State>) {
+    fn first_zone(&self, state: &State, zone: usize, steps: &mut Steps<Self>) {
         let own = state.zones[zone];
         let ordered = own.orders.iter().flatten().count();
         for share in 0..=LIMIT.saturating_sub(state.zones[1 - zone].booked) {
@@ -87,7 +83,7 @@ impl Shares {
         }
     }
 
-    fn further_zone(&self, state: &State, zone: usize, steps: &mut Steps<Action, State>) {
+    fn further_zone(&self, state: &State, zone: usize, steps: &mut Steps<Self>) {
         let own = state.zones[zone];
         for (number, share) in (0..ORDERS).filter_map(|number| Some((number, own.orders[number]?))) {
             let is_new = own.reports[number..].iter().all(Option::is_none);
@@ -105,16 +101,16 @@ impl Spec for Shares {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
-        let mut steps = Steps { from: state, all: steps };
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
         for zone in 0..2 {
-            self.first_zone(state, zone, &mut steps);
-            self.further_zone(state, zone, &mut steps);
+            self.first_zone(state, zone, steps);
+            self.further_zone(state, zone, steps);
         }
     }
 

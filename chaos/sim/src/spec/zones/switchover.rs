@@ -90,11 +90,7 @@ pub struct State {
 }
 
 impl Switchover {
-    fn has(&self, plant: Plant) -> bool {
-        self.plant == Some(plant)
-    }
-
-    fn primary(&self, state: &State, steps: &mut Steps<Action, State>) {
+    fn primary(&self, state: &State, steps: &mut Steps<Self>) {
         let [first, further] = state.primary.map(|zone| zone.tenure);
         steps.add(!first.is_frozen && first.epoch < ATTEMPTS, Action::Freeze, |next| next.primary[0].tenure = first.next());
         steps.add(first.is_frozen && first.epoch < state.voided, Action::Thaw, |next| next.primary[0].tenure = first.next());
@@ -109,7 +105,7 @@ impl Switchover {
         steps.add(true, Action::Recall, |next| next.is_promised = false);
     }
 
-    fn target(&self, state: &State, steps: &mut Steps<Action, State>) {
+    fn target(&self, state: &State, steps: &mut Steps<Self>) {
         let [first, further] = state.target.map(|zone| zone.tenure);
         for zone in 0..2 {
             steps.add(true, Action::Follow(zone), |next| next.target[zone] = state.primary[zone]);
@@ -128,16 +124,16 @@ impl Spec for Switchover {
     type State = State;
     type Action = Action;
     type Fact = Fact;
+    type Plant = Plant;
 
-    fn first(&self) -> State {
-        State::default()
+    fn plant(&self) -> Option<Plant> {
+        self.plant
     }
 
-    fn steps(&self, state: &State, steps: &mut Vec<(Action, State)>) {
-        let mut steps = Steps { from: state, all: steps };
-        self.primary(state, &mut steps);
+    fn steps(&self, state: &State, steps: &mut Steps<Self>) {
+        self.primary(state, steps);
         if !state.has_started {
-            self.target(state, &mut steps);
+            self.target(state, steps);
         }
     }
 
