@@ -28,6 +28,8 @@ pub struct Bucket {
     pub deleted: BTreeMap<BlockKey, u64>,
     /// Objects that a fault removed. They are damage, which moves no watermark (law 15).
     pub damaged: BTreeSet<BlockKey>,
+    /// Objects that no worker can read.
+    pub withheld: BTreeSet<BlockKey>,
     /// Whether the bucket is unavailable.
     pub down: bool,
 }
@@ -43,6 +45,11 @@ impl Buckets {
 
     pub fn is_down(&self, region: ClusterId) -> bool {
         self.lock().entry(region).or_default().down
+    }
+
+    /// Whether a worker can ask for this object.
+    pub fn offers(&self, region: ClusterId, block: BlockKey) -> bool {
+        self.lock().get(&region).is_none_or(|bucket| !bucket.down && !bucket.withheld.contains(&block))
     }
 
     pub fn set_down(&self, region: ClusterId, down: bool) {

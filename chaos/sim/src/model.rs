@@ -142,7 +142,11 @@ fn committed_by(body: &SharedBody) -> BTreeMap<SliceId, Vec<u32>> {
             | ExtendedOp::WritePacked(PackedWrite { pack, .. })
             | ExtendedOp::Repack(Repack { to: pack, .. }),
         ) => vec![(pack.id, pack.checksums.clone())],
-        AnyOp::Extended(ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. } | ExtendedOp::LeaseAhead { .. }) => {
+        AnyOp::Extended(
+            ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. }
+            | ExtendedOp::LeaseAhead { .. }
+            | ExtendedOp::Part(_),
+        ) => {
             vec![]
         }
     };

@@ -10,6 +10,7 @@ use crate::trace::Trace;
 use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_primary::raft::{PeerCall, PeerError, PeerTransport};
+use farshore_types::zone::ZoneId;
 use farshore_types::{ClusterId, Locked};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::checked;
@@ -58,6 +59,25 @@ impl Life {
     }
 }
 
+/// A Raft group: one zone in one cluster. A cluster alone stands for its zone 0.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Group {
+    pub cluster: ClusterId,
+    pub zone: ZoneId,
+}
+
+impl From<ClusterId> for Group {
+    fn from(cluster: ClusterId) -> Group {
+        Group { cluster, zone: ZoneId::FIRST }
+    }
+}
+
+impl std::fmt::Debug for Group {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.zone.group_name(crate::nodes::region_of(self.cluster)))
+    }
+}
+
 /// An endpoint of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
@@ -70,6 +90,7 @@ pub enum End {
 struct Site {
     name: String,
     cluster: ClusterId,
+    zone: ZoneId,
     life: Option<Arc<Life>>,
     isolated: bool,
     /// Whether the node is cut off from all other nodes, while its clients still reach it.
@@ -96,8 +117,10 @@ fn pair(a: ClusterId, b: ClusterId) -> (ClusterId, ClusterId) {
 }
 
 impl Net {
+    /// The name of a further zone's node ends with `/ZONE`.
     pub fn new(dice: Arc<Dice>, trace: Arc<Trace>, names: Vec<(String, ClusterId)>) -> Arc<Self> {
         let places = names.into_iter().map(|(name, cluster)| Site {
+            zone: ZoneId(name.split_once('/').and_then(|(_, zone)| zone.parse().ok()).unwrap_or(0)),
             name,
             cluster,
             life: None,
@@ -129,6 +152,15 @@ impl Net {
         self.places.locked()[at].cluster
     }
 
+    pub fn group(&self, at: usize) -> Group {
+        let Site { cluster, zone, .. } = self.places.locked()[at];
+        Group { cluster, zone }
+    }
+
+    pub fn addresses(&self, group: Group) -> Vec<String> {
+        self.places(group).into_iter().map(|at| self.name(at)).collect()
+    }
+
     /// The number of nodes.
     pub fn count(&self) -> usize {
         self.places.locked().len()
@@ -140,10 +172,10 @@ impl Net {
         clusters.into_iter().collect()
     }
 
-    /// The positions of a cluster's nodes, in order.
-    pub fn places(&self, cluster: ClusterId) -> Vec<usize> {
-        let places = self.places.locked();
-        (0..places.len()).filter(|at| places[*at].cluster == cluster).collect()
+    /// The positions of a group's nodes, in order.
+    pub fn places(&self, group: impl Into<Group>) -> Vec<usize> {
+        let (Group { cluster, zone }, places) = (group.into(), self.places.locked());
+        (0..places.len()).filter(|at| places[*at].cluster == cluster && places[*at].zone == zone).collect()
     }
 
     /// The running node at a position.
@@ -267,7 +299,7 @@ impl Net {
     /// Draws the time that a message takes, in microseconds.
     fn travel_us(&self, a: End, b: End) -> u64 {
         let (low, high) = if self.dice.chance(SLOW_PERMILLE) { SLOW_US } else { NEAR_US };
-        let mut us = self.dice.between(low, high);
+        let mut us = self.dice.between(low, high) + self.lines.stretch_us(a, b);
         if self.side(a).0 != self.side(b).0 {
             us += self.dice.between(OCEAN_US.0, OCEAN_US.1);
         } else if let (End::Node(at), End::Node(_)) = (a, b) {

@@ -4,7 +4,7 @@ use crate::common::{Common, VOLUME};
 use crate::dice::Dice;
 use crate::disk::{SimDisk, copy_checkpoints, copy_state, rebuilt_state};
 use crate::host::SimHost;
-use crate::net::{Life, Net, SimTransport};
+use crate::net::{Group, Life, Net, SimTransport};
 use crate::oracle::{NodeStorage, Place};
 use crate::plant::{self, Fault};
 use crate::resting;
@@ -12,12 +12,15 @@ use crate::upstream::SimUpstream;
 use farshore_meta::kv::{Memory, Store};
 use farshore_mirror::MirrorConfig;
 use farshore_primary::host::SharedHost;
+use farshore_primary::raft::PeerTransport;
 use farshore_primary::raft::log::RaftLog;
 use farshore_primary::raft::snapshot::Checkpoints;
 use farshore_primary::raft::stored;
 use farshore_primary::rest::GroupHost;
 use farshore_primary::voting::VotingState;
+use farshore_primary::zones::ZoneLinks;
 use farshore_primary::{NodeConfig, NodeParts, SharedStore, local};
+use farshore_types::zone::ZoneId;
 use farshore_types::{ClusterId, NodeId, RaftIndex};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
 use openraft::AsyncRuntime;
@@ -29,7 +32,7 @@ use std::time::Duration;
 /// The clusters of every world: the primary, and its mirror.
 pub const US: ClusterId = ClusterId(0);
 pub const EU: ClusterId = ClusterId(1);
-/// A second mirror, which only the worlds of [`crate::regions`] have.
+/// A second mirror, which only the worlds of [`crate::regions`] and [`crate::zones`] have.
 pub const AP: ClusterId = ClusterId(2);
 /// The number of voters in a cluster.
 pub const NODES: u64 = 3;
@@ -73,15 +76,14 @@ pub fn storages(net: &Net) -> Vec<NodeStorage> {
     (0..net.count()).map(storage).collect()
 }
 
-/// The founding members of a cluster.
-pub fn founders(cluster: ClusterId) -> Vec<NewMember> {
-    let of_cluster = names(&[cluster]).into_iter().enumerate();
-    of_cluster.map(|(id, (name, _))| NewMember { id: id as u64 + 1, address: name.clone(), name }).collect()
+/// The founding members of a group.
+pub fn founders(net: &Net, group: impl Into<Group>) -> Vec<NewMember> {
+    net.places(group).into_iter().take(NODES as usize).map(|at| member(net, at)).collect()
 }
 
 /// The node at a position, as it describes itself.
 pub fn member(net: &Net, at: usize) -> NewMember {
-    let id = net.places(net.cluster(at)).into_iter().filter(|other| *other <= at).count() as u64;
+    let id = net.places(net.group(at)).into_iter().filter(|other| *other <= at).count() as u64;
     NewMember { id, address: net.name(at), name: net.name(at) }
 }
 
@@ -91,10 +93,10 @@ fn config(net: &Net, at: usize, full_sync_every_us: u64, machine: u32) -> NodeCo
     NodeConfig {
         region: region_of(cluster).to_owned(),
         name,
-        volume: VOLUME.to_owned(),
+        volume: net.group(at).zone.group_name(VOLUME),
         cluster,
         id,
-        peers: net.places(cluster).into_iter().filter(|other| *other != at).map(|other| net.name(other)).collect(),
+        peers: net.places(net.group(at)).into_iter().filter(|other| *other != at).map(|other| net.name(other)).collect(),
         machine,
         full_sync_every_us,
         checkpoint_entries: 100_000,
@@ -102,6 +104,19 @@ fn config(net: &Net, at: usize, full_sync_every_us: u64, machine: u32) -> NodeCo
         session_lease: SESSION_LEASE,
         heartbeat: HEARTBEAT,
         election: ELECTION,
+    }
+}
+
+/// Reaches the other zones of a node's cluster. Here an address names the group too, so one transport serves them all.
+struct Links(Arc<SimTransport>);
+
+impl ZoneLinks for Links {
+    fn addresses(&self, zone: ZoneId) -> Vec<String> {
+        self.0.net.addresses(Group { zone, ..self.0.net.group(self.0.from) })
+    }
+
+    fn transport(&self, _: ZoneId) -> Arc<dyn PeerTransport> {
+        self.0.clone()
     }
 }
 
@@ -117,12 +132,13 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     let dead = Arc::new(AtomicBool::new(false));
     let machine: SharedHost = Arc::new(SimHost::new(common.dice.clone()));
     let group = common.rests.load(Ordering::Relaxed).then(|| Arc::new(GroupHost::on(machine.clone())));
+    let transport = Arc::new(SimTransport { net: net.clone(), from: at, dead: dead.clone() });
     let parts = NodeParts {
         config: config(&net, at, full_sync_every_us, common.machine(at)),
         store: SharedStore::new(store),
         log: Arc::new(disk),
         checkpoints,
-        transport: Arc::new(SimTransport { net: net.clone(), from: at, dead: dead.clone() }),
+        transport: transport.clone(),
         host: group.clone().map_or(machine, |group| group),
     };
     let node = farshore_sim_node::start(parts).await;
@@ -132,9 +148,10 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
         drop(SimRuntime::spawn(resting::run_timer(group, life.clone())));
     }
     let own = Arc::new(OnceLock::from(life.clone()));
-    let addresses = |cluster| net.places(cluster).into_iter().map(|at| net.name(at)).collect::<Vec<String>>();
+    let zone = net.group(at).zone;
+    node.set_zone_links(Arc::new(Links(transport)));
     let others = net.clusters().into_iter().filter(|cluster| *cluster != net.cluster(at));
-    let others = others.map(|cluster| (cluster, addresses(cluster))).collect();
+    let others = others.map(|cluster| (cluster, net.addresses(Group { cluster, zone }))).collect();
     let upstream = Arc::new(SimUpstream { net: net.clone(), from: at, dead, own });
     farshore_mirror::spawn(&node, upstream, MirrorConfig { others, witness: None });
     net.set_life(at, Some(life));
@@ -214,16 +231,16 @@ pub fn others_are_whole(common: &Common, at: usize) -> bool {
     storages.iter().enumerate().all(|(other, storage)| other == at || storage.cluster != cluster || is_whole(storage))
 }
 
-/// The position of a node that believes to lead the cluster, if there is one.
-pub fn leader(net: &Net, cluster: ClusterId) -> Option<usize> {
-    net.places(cluster).into_iter().find(|at| net.life(*at).is_some_and(|life| life.node.consensus.is_leader()))
+/// The position of a node that believes to lead the group, if there is one.
+pub fn leader(net: &Net, group: impl Into<Group>) -> Option<usize> {
+    net.places(group).into_iter().find(|at| net.life(*at).is_some_and(|life| life.node.consensus.is_leader()))
 }
 
-/// Sends a call to the cluster's leader, and repeats it until a leader has executed it.
-pub async fn ask(common: &Arc<Common>, cluster: ClusterId, call: AdminCall) -> Result<AdminAnswer, String> {
-    let mut last = String::new();
+/// Sends a call to the group's leader, and repeats it until a leader has executed it.
+pub async fn ask(common: &Arc<Common>, group: impl Into<Group>, call: AdminCall) -> Result<AdminAnswer, String> {
+    let (group, mut last) = (group.into(), String::new());
     for _ in 0..ATTEMPTS {
-        for at in common.net.places(cluster) {
+        for at in common.net.places(group) {
             let Some(life) = common.net.life(at) else { continue };
             match life.node.admin(call.clone()).await {
                 AdminAnswer::NotLeader { .. } => {}
@@ -233,5 +250,5 @@ pub async fn ask(common: &Arc<Common>, cluster: ClusterId, call: AdminCall) -> R
         }
         SimRuntime::sleep(PAUSE).await;
     }
-    Err(format!("liveness: cluster {cluster} did not carry out {call:?}: {last}"))
+    Err(format!("liveness: {group:?} did not carry out {call:?}: {last}"))
 }

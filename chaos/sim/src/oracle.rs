@@ -59,7 +59,7 @@ pub struct Oracle {
 
 type Read<T> = Result<T, String>;
 
-fn or_unreadable<T, E: std::fmt::Display>(result: Result<T, E>) -> Read<T> {
+pub fn or_unreadable<T, E: std::fmt::Display>(result: Result<T, E>) -> Read<T> {
     result.map_err(|error| format!("a node's state cannot be read: {error}"))
 }
 
@@ -211,7 +211,7 @@ impl Oracle {
 }
 
 /// The shared entry at an index of a node's log; `None` if the log no longer has it.
-fn canonical_at(disk: &SimDisk, at: RaftIndex) -> Read<Option<Vec<u8>>> {
+pub fn canonical_at(disk: &SimDisk, at: RaftIndex) -> Read<Option<Vec<u8>>> {
     let records = or_unreadable(disk.read(at, at, usize::MAX))?;
     let Some((_, bytes)) = records.first() else { return Ok(None) };
     let entry: Entry = or_unreadable(postcard::from_bytes(bytes))?;

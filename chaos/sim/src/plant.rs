@@ -5,7 +5,7 @@ pub use farshore_client::promises::Fault as HolderFault;
 pub use farshore_client::streams::Fault as StreamFault;
 pub use farshore_client::writeback::Fault as WriteBackFault;
 pub use farshore_meta::MetaFault;
-pub use farshore_primary::plant::{PromiseFault, PurgeFault};
+pub use farshore_primary::plant::{PromiseFault, PurgeFault, ZoneFault};
 
 /// A broken law, planted in the ledger, in apply, in a mount's streams, or in the simulator's own wiring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +56,12 @@ pub enum Fault {
     RestingFollowerForgotten,
     /// The same for a leader.
     RestingLeaderForgotten,
+    /// A broken rule between the zones of a volume (42).
+    Zones(ZoneFault),
+    /// After a failover, a client goes on in one zone before the others have welcomed it (9).
+    HistoryOfOneZone,
+    /// A client gives a top up before it has removed the junction.
+    TopRemovedFirst,
 }
 
 impl Fault {
@@ -86,6 +92,7 @@ pub fn set(fault: Option<Fault>) {
     farshore_primary::plant::set_reads_unproven(fault == Some(Fault::StaleRead));
     farshore_primary::plant::set_reply_table_ignored(fault == Some(Fault::ReplyTableIgnored));
     farshore_primary::plant::set_promise_fault(if let Some(Fault::Promises(fault)) = fault { Some(fault) } else { None });
+    farshore_primary::plant::set_zone_fault(if let Some(Fault::Zones(fault)) = fault { Some(fault) } else { None });
     farshore_primary::plant::set_purge_fault(if let Some(Fault::Purge(fault)) = fault { Some(fault) } else { None });
 }
 

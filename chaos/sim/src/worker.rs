@@ -3,6 +3,7 @@
 
 use crate::bucket::Put;
 use crate::common::Common;
+use crate::net::Group;
 use crate::plant::{self, Fault};
 use crate::trace::now_us;
 use crate::upstream::{Connection, connect};
@@ -29,14 +30,14 @@ const RENEW: Duration = Duration::from_millis(1000);
 const WORK_US: (u64, u64) = (1_000, 40_000);
 const STALL_US: (u64, u64) = (2_000_000, 12_000_000);
 
-/// Runs a worker in a region until the world ends.
-pub async fn run(common: Arc<Common>, region: ClusterId, name: String) {
+/// Runs a worker for a group until the world ends.
+pub async fn run(common: Arc<Common>, group: Group, name: String) {
     let mut at = common.dice.below(8) as usize;
     while !common.is_over() {
-        let places = common.net.places(region);
+        let places = common.net.places(group);
         let place = places[at % places.len()];
-        if let Some(connection) = connect(&common.net, region, place).await {
-            converse(&common, region, &name, connection).await;
+        if let Some(connection) = connect(&common.net, group.cluster, place).await {
+            converse(&common, group, &name, connection).await;
         }
         at += 1;
         SimRuntime::sleep(PAUSE).await;
@@ -47,12 +48,13 @@ fn frame(frame: In) -> ClientFrame {
     ClientFrame { frame: Some(frame) }
 }
 
-async fn converse(common: &Arc<Common>, region: ClusterId, name: &str, mut connection: Connection) {
+async fn converse(common: &Arc<Common>, Group { cluster: region, zone }: Group, name: &str, mut connection: Connection) {
     let info = SessionInfo { host: name.to_owned(), mount: String::new(), options: String::new(), bucket: None };
     let hello = Hello {
-        header: Some(header(common.volume(), 0)),
+        header: Some(header(&zone.group_name(common.volume()), 0)),
         session: common.dice.id().to_vec().into(),
         kind: Kind::Worker.into(),
+        features: farshore_types::Features::SUPPORTED.0,
         info: encode(&info),
         ..Hello::default()
     };
@@ -159,7 +161,7 @@ fn copy(common: &Common, region: ClusterId, block: BlockKey, lease: &Lease) -> D
         return failed(if common.dice.chance(500) { "target_unreachable" } else { "throttled" });
     }
     for source in lease.source_regions.iter().map(|region| ClusterId(*region as u8)) {
-        if common.buckets.is_down(source) || (faulty && common.dice.chance(60)) {
+        if !common.buckets.offers(source, block) || (faulty && common.dice.chance(60)) {
             continue;
         }
         let Some(object) = common.buckets.get(source, block) else { continue };

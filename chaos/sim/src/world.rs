@@ -130,7 +130,7 @@ pub(crate) async fn found(common: &Arc<Common>, full_sync_every_us: u64) -> Resu
         nodes::start(common, at, full_sync_every_us).await?;
     }
     for &cluster in &clusters {
-        nodes::ask(common, cluster, AdminCall::Initialize { members: nodes::founders(cluster) }).await?;
+        nodes::ask(common, cluster, AdminCall::Initialize { members: nodes::founders(&common.net, cluster) }).await?;
     }
     nodes::ask(common, US, AdminCall::Format { volume: volume(&clusters) }).await?;
     for &mirror in clusters.iter().filter(|cluster| **cluster != US) {
@@ -202,7 +202,7 @@ pub(crate) fn look(common: &Common) -> Result<(), String> {
 fn start_clients(common: &Arc<Common>, scenario: &Scenario) {
     for region in [US, EU] {
         for number in 1..=WORKERS {
-            drop(SimRuntime::spawn(worker::run(common.clone(), region, format!("worker-{region}-{number}"))));
+            drop(SimRuntime::spawn(worker::run(common.clone(), region.into(), format!("worker-{region}-{number}"))));
         }
     }
     for number in 1..=scenario.writers {

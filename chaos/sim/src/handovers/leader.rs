@@ -138,7 +138,7 @@ impl World {
     }
 
     fn promotion_step(&mut self, at: usize, kv: &dyn KvRead, order: Failover) -> Checked<Option<Step>> {
-        match steps::promotion(kv, id(at), order, order.above.failovers + 1, self.now)? {
+        match steps::promotion(kv, id(at), order, order.above.failovers + 1, self.now, None)? {
             Promotion::Next(step) => return Ok(Some(step)),
             Promotion::Refused(why) => self.report.say(at, format_args!("is not promoted: {why}")),
             Promotion::Done => {}
@@ -155,7 +155,7 @@ impl World {
         if self.fault == Some(Fault::ThawByTimeout) && frozen_us > steps::DRAIN_US {
             voided.push(head.rank.epoch);
         }
-        StepInputs { time: self.now, hears_primary: self.upstream(at).is_some(), frozen_us, voided }
+        StepInputs { time: self.now, hears_primary: self.upstream(at).is_some(), frozen_us, voided, whole: None }
     }
 
     /// Records a few entries, so that crashes fall into the middle of a tail. Gives up if the state has moved.

@@ -24,6 +24,10 @@ struct Faults {
     lag_us: BTreeMap<ClusterId, u64>,
     /// The extra delay of the messages within a cluster, in microseconds.
     slow_us: BTreeMap<ClusterId, u64>,
+    /// Pairs of nodes that do not reach each other, in both orders.
+    severed: BTreeSet<(usize, usize)>,
+    /// The extra delay of the messages from one node to another, in microseconds.
+    stretch_us: BTreeMap<(usize, usize), u64>,
 }
 
 #[derive(Default)]
@@ -62,6 +66,21 @@ impl Lines {
         self.faults.locked().slow_us.insert(cluster, slow_us);
     }
 
+    /// Cuts two nodes apart.
+    pub fn sever(&self, a: usize, b: usize) {
+        self.faults.locked().severed.extend([(a, b), (b, a)]);
+    }
+
+    /// Delays the messages from one node to another.
+    pub fn stretch(&self, from: usize, to: usize, us: u64) {
+        self.faults.locked().stretch_us.insert((from, to), us);
+    }
+
+    pub(super) fn stretch_us(&self, from: End, to: End) -> u64 {
+        let (End::Node(from), End::Node(to)) = (from, to) else { return 0 };
+        self.faults.locked().stretch_us.get(&(from, to)).copied().unwrap_or(0)
+    }
+
     pub(super) fn slow_us(&self, cluster: ClusterId) -> u64 {
         self.faults.locked().slow_us.get(&cluster).copied().unwrap_or(0)
     }
@@ -73,7 +92,9 @@ impl Lines {
     /// Whether one of these faults lies between two nodes, each given by its position and its cluster.
     pub(super) fn is_cut(&self, (a, of_a): (usize, ClusterId), (b, of_b): (usize, ClusterId)) -> bool {
         let faults = self.faults.locked();
-        if of_a == of_b {
+        if faults.severed.contains(&(a, b)) {
+            true
+        } else if of_a == of_b {
             faults.deposed.contains(&a) || faults.deposed.contains(&b)
         } else {
             faults.separated.contains(&pair(of_a, of_b))

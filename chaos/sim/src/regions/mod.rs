@@ -39,9 +39,9 @@ use std::time::Duration;
 use troubles::Troubles;
 use world::World;
 
-const CLUSTERS: [ClusterId; 3] = [US, EU, AP];
+pub(crate) const CLUSTERS: [ClusterId; 3] = [US, EU, AP];
 /// Longer than any world lives.
-const FULL_SYNC_EVERY_US: u64 = 3_600_000_000;
+pub(crate) const FULL_SYNC_EVERY_US: u64 = 3_600_000_000;
 /// The most checks of a condition that a healed world must reach, and the pause between two. Together they take 3 virtual minutes.
 const LOOKS: u64 = 720;
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
@@ -65,6 +65,8 @@ pub struct Report {
 #[derive(Debug)]
 pub struct Failure {
     pub seed: u64,
+    /// The module whose test `replay` repeats the world.
+    pub suite: &'static str,
     pub script: &'static str,
     pub what: String,
     pub trace: Vec<String>,
@@ -72,12 +74,12 @@ pub struct Failure {
 
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Failure { seed, script, what, trace } = self;
+        let Failure { seed, suite, script, what, trace } = self;
         trace[trace.len().saturating_sub(LAST_LINES)..].iter().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f, "seed {seed} of `{script}`: {what}")?;
         write!(
             f,
-            "replay: FARSHORE_SCRIPT={script} FARSHORE_SEED={seed} cargo test -p farshore-sim --test sim -- --nocapture regions::replay"
+            "replay: FARSHORE_SCRIPT={script} FARSHORE_SEED={seed} cargo test -p farshore-sim --test sim -- --nocapture {suite}::replay"
         )
     }
 }
@@ -87,7 +89,7 @@ pub fn run(seed: u64, script: &Script) -> Result<Report, Box<Failure>> {
     let trace = Arc::new(Trace::default());
     match simulate(seed, false, &trace, live(seed, script, trace.clone())).0 {
         Ok((checked, [promised_reads, local_reads])) => Ok(Report { trace: trace.lines(), checked, promised_reads, local_reads }),
-        Err(what) => Err(Box::new(Failure { seed, script: script.name, what, trace: trace.lines() })),
+        Err(what) => Err(Box::new(Failure { seed, suite: "regions", script: script.name, what, trace: trace.lines() })),
     }
 }
 
@@ -99,7 +101,7 @@ async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<(Checked,
     let common = Common::new(net, buckets, oracle);
     found(&common, FULL_SYNC_EVERY_US).await?;
     for region in CLUSTERS {
-        drop(SimRuntime::spawn(worker::run(common.clone(), region, format!("worker-{}", nodes::region_of(region)))));
+        drop(SimRuntime::spawn(worker::run(common.clone(), region.into(), format!("worker-{}", nodes::region_of(region)))));
     }
     let world = World::new(common.clone(), script.clone());
     SimRuntime::sleep(SETTLING).await;

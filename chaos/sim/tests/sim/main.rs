@@ -19,3 +19,4 @@ mod trees;
 mod upgrade;
 mod upkeep;
 mod worlds;
+mod zones;

@@ -1,0 +1,158 @@
+//! A volume with three zones in three clusters, each group on real nodes (law 42).
+//!
+//! A [`Script`] names the programs, the faults and the handovers, and the seed draws all times and choices. An oracle replays every
+//! history of every zone from the nodes' disks, and judges each cut by what the programs have sent and heard. At the end all faults are
+//! healed: every program must work again, the manifests must be exact, and all logs must come to rest.
+
+mod checks;
+mod programs;
+mod script;
+mod session;
+mod troubles;
+mod truth;
+mod world;
+
+pub use script::Script;
+
+use crate::bucket::Buckets;
+use crate::common::Common;
+use crate::dice::Dice;
+use crate::net::Net;
+use crate::nodes::{self, US};
+use crate::oracle::{Oracle, or_unreadable};
+use crate::regions::{FULL_SYNC_EVERY_US, Failure};
+use crate::trace::{Trace, now_us};
+use crate::worker;
+use crate::world::{found, look, simulate};
+use farshore_meta::kv::Store;
+use farshore_types::Locked;
+use farshore_wire::admin::AdminCall;
+use farshore_wire::handover::HandoverCall;
+use openraft::AsyncRuntime;
+use openraft_rt_sim::SimRuntime;
+use script::Step;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use world::{World, ZONES, groups};
+
+/// The longest wait for something that must happen, in microseconds.
+const LIVENESS_US: u64 = 40_000_000;
+/// How often the oracle reads the disks. No cluster commits an entry, records its loss and rewinds it in less time.
+const READING: Duration = Duration::from_millis(10);
+/// For so many milliseconds, an idle volume must commit nothing.
+const IDLE_MS: u64 = 1200;
+
+/// The results of a world that has passed.
+pub struct Report {
+    pub trace: Vec<String>,
+    /// The kinds of events that have occurred.
+    pub events: BTreeSet<&'static str>,
+}
+
+/// Runs a script with a seed.
+pub fn run(seed: u64, script: &Script) -> Result<Report, Box<Failure>> {
+    let trace = Arc::new(Trace::default());
+    match simulate(seed, false, &trace, live(seed, script, trace.clone())).0 {
+        Ok(events) => Ok(Report { trace: trace.lines(), events }),
+        Err(what) => Err(Box::new(Failure { seed, suite: "zones", script: script.name, what, trace: trace.lines() })),
+    }
+}
+
+async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<BTreeSet<&'static str>, String> {
+    let names = groups().flat_map(|group| {
+        let count = if script.replicated == Some(group.cluster) { nodes::NODES } else { 1 };
+        nodes::names_of(&[group.cluster], count)
+            .into_iter()
+            .map(move |(name, cluster)| (format!("{name}/{}", group.zone), cluster))
+    });
+    let net = Net::new(Arc::new(Dice::new(seed)), trace.clone(), names.collect());
+    net.lines.pipeline();
+    let buckets = Arc::new(Buckets::default());
+    let oracle = Oracle::new(US, buckets.clone(), trace, nodes::storages(&net), true);
+    let common = Common::new(net, buckets, oracle);
+    let world = World::new(common.clone());
+    drop(SimRuntime::spawn(read_disks(world.clone())));
+    found(&common, FULL_SYNC_EVERY_US).await?;
+    for group in groups() {
+        if group.zone.is_first() {
+            drop(SimRuntime::spawn(checks::watch(world.clone(), group.cluster)));
+        } else {
+            nodes::ask(&common, group, AdminCall::Initialize { members: nodes::founders(&common.net, group) }).await?;
+        }
+        drop(SimRuntime::spawn(worker::run(common.clone(), group, format!("worker-{group:?}"))));
+    }
+    for step in [Step::Converge, Step::AddZones(script.zones), Step::Revoke, Step::Converge] {
+        world.take(step).await?;
+    }
+    for (program, region) in &script.programs {
+        drop(SimRuntime::spawn(programs::run(world.clone(), *program, *region)));
+    }
+    let ending = [Step::Heal, Step::Failback, Step::AddZones(ZONES.len() as u16)];
+    for step in [Step::Wait(1500)].iter().chain(&script.steps).chain(&ending) {
+        world.take(*step).await?;
+    }
+    finish(&world, script).await?;
+    common.end();
+    Ok(std::mem::take(&mut world.record().events))
+}
+
+async fn read_disks(world: Arc<World>) {
+    while !world.common.is_over() {
+        drop(world.truth());
+        SimRuntime::sleep(READING).await;
+    }
+}
+
+/// Repeats `attempt` until it succeeds.
+async fn until(world: &World, what: &str, attempt: impl AsyncFn() -> Result<(), String>) -> Result<(), String> {
+    within(world, LIVENESS_US, what, attempt).await
+}
+
+async fn within(world: &World, us: u64, what: &str, attempt: impl AsyncFn() -> Result<(), String>) -> Result<(), String> {
+    let end_us = now_us() + us;
+    while let Err(why) = attempt().await {
+        look(&world.common)?;
+        if now_us() > end_us {
+            world.trace_nodes();
+            return Err(format!("liveness: waited in vain until {what}: {why}"));
+        }
+        world.dawdle(150, 250).await;
+    }
+    look(&world.common)
+}
+
+async fn finish(world: &Arc<World>, script: &Script) -> Result<(), String> {
+    let (common, healed_us) = (&world.common, now_us());
+    world.record().secret.clear();
+    world.scripted.locked().clear();
+    let all_work = async || {
+        let stuck = script.programs.iter().find(|it| world.record().rounds_us.get(it).is_none_or(|at_us| *at_us < healed_us));
+        stuck.map_or(Ok(()), |stuck| Err(format!("{stuck:?}")))
+    };
+    until(world, "all programs work again", all_work).await?;
+    common.stop_writing();
+    until(world, "all programs have ended", async || common.is_quiet().then_some(()).ok_or_else(String::new)).await?;
+    common.buckets.lock().values_mut().for_each(|bucket| bucket.withheld.clear());
+    // An order that was under way may have fenced another cluster by now.
+    world.take(Step::Failback).await?;
+    world.take(Step::Converge).await?;
+    for zone in ZONES {
+        checks::check_losses(world, zone).await?;
+    }
+    let epoch = world.rank().epoch;
+    nodes::ask(common, epoch.cluster, AdminCall::Handover { step: HandoverCall::Dismiss { epoch } }).await?;
+    // A silent session that is in nobody's way would stay for long.
+    let sessions = world.truth().winner(ZONES[0]).branch.model.store.read().and_then(|kv| farshore_meta::session_ids(&*kv));
+    for session in or_unreadable(sessions)? {
+        nodes::ask(common, epoch.cluster, AdminCall::SessionEvict { session }).await?;
+    }
+    let is_idle = async || {
+        checks::check_tidy(world)?;
+        let ends = || ZONES.map(|zone| world.truth().winner(zone).index);
+        let before = ends();
+        world.dawdle(IDLE_MS, IDLE_MS).await;
+        if ends() == before { checks::check_converged(world).await } else { Err(format!("the logs grow beyond {before:?}")) }
+    };
+    until(world, "the volume is tidy and idle", is_idle).await
+}

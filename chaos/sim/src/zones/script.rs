@@ -1,0 +1,210 @@
+//! The scripts of worlds with zones: scenes that each aim at one rule, and drawn ones.
+
+use super::programs::Program::{self, Builder, Guest, Locker, Reader, Relay, Rewriter};
+use crate::dice::Dice;
+use crate::net::Group;
+use crate::nodes::{AP, EU, US};
+use Step::*;
+use farshore_types::ClusterId;
+use farshore_types::zone::ZoneId;
+use farshore_wire::handover::At::{self, Data, Metadata};
+
+/// The rounds of faults in a drawn script.
+const ROUNDS: usize = 4;
+
+/// A fault lasts until [`Step::Heal`]. Times are in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub enum Step {
+    Wait(u64),
+    Heal,
+    /// Makes a file in a zone, in the script's own session of this region. It may fail.
+    Write(ClusterId, u16),
+    KillLeader(Group),
+    Kill(Group),
+    /// The leader loses its peers, and this zone of its cluster reaches only that leader.
+    Depose(Group, u16),
+    /// The group does not reach the other zones of its cluster.
+    Detach(Group),
+    /// It hears them late.
+    SlowAnswers(Group, u64),
+    /// The group does not reach the other clusters.
+    Separate(Group),
+    /// It hears them late.
+    Late(Group, u64),
+    SlowDisks(Group, u64),
+    /// A region goes on alone, with its clients.
+    CutOff(ClusterId),
+    /// The group's logs lose entries that a mirror may need.
+    PurgeLogs(Group),
+    AddZones(u16),
+    /// Replaces the token of the guests.
+    Revoke,
+    /// Ends the session that has last got a lock.
+    Evict,
+    /// Orders a switchover, which may be refused or void.
+    Freeze(ClusterId, At),
+    /// Orders a failover, which may be refused.
+    Promote(ClusterId, At),
+    AwaitPrimary(ClusterId),
+    /// Waits until the zones of the primary have started its epoch.
+    AwaitZones,
+    Failback,
+    /// These zones lose their majorities, and `node recover` follows.
+    Recover(ClusterId, &'static [u16]),
+    Converge,
+}
+
+#[derive(Clone, Debug)]
+pub struct Script {
+    pub name: &'static str,
+    /// The cluster whose groups have three nodes. Those of the others have one, which saves time.
+    pub(super) replicated: Option<ClusterId>,
+    /// The number of zones at the beginning.
+    pub(super) zones: u16,
+    pub(super) programs: Vec<(Program, ClusterId)>,
+    pub(super) steps: Vec<Step>,
+}
+
+fn group(cluster: ClusterId, zone: u16) -> Group {
+    Group { cluster, zone: ZoneId(zone) }
+}
+
+/// Every scene has two relays and a reader at a mirror.
+fn scene(name: &'static str, programs: &[(Program, ClusterId)], steps: &[&[Step]]) -> Script {
+    let programs = [&[(Relay, US), (Relay, US), (Reader, EU)], programs].concat();
+    Script { name, replicated: None, zones: 3, programs, steps: steps.concat() }
+}
+
+/// The primary's region goes on alone, while another is promoted.
+fn lose(primary: ClusterId, to: ClusterId, at: At) -> [Step; 5] {
+    [CutOff(primary), Wait(400), Promote(to, at), AwaitPrimary(to), Wait(1000)]
+}
+
+const REWRITERS: &[(Program, ClusterId)] = &[(Rewriter(0), US), (Rewriter(1), US), (Rewriter(2), US)];
+const RECOVERED: [&[u16]; 5] = [&[1], &[0], &[0, 1, 2], &[1, 2], &[0, 2]];
+
+impl Script {
+    /// The scene of this name. The seed chooses among its variants.
+    pub fn named(name: &str, seed: u64) -> Option<Script> {
+        let mut all = [Script::of_cuts(seed), Script::of_handovers(seed), vec![Script::drawn(seed)]].into_iter().flatten();
+        all.find(|script| script.name == name)
+    }
+
+    fn replicated(self, cluster: ClusterId) -> Script {
+        Script { replicated: Some(cluster), ..self }
+    }
+
+    fn of_cuts(seed: u64) -> Vec<Script> {
+        let [us, eu] = [US, EU].map(|cluster| [0, 1, 2].map(|zone| group(cluster, zone)));
+        let deposition = [Depose(us[0], 1), Wait(1700), Write(EU, 0), Write(US, 1), Heal, KillLeader(us[2]), Wait(1500)];
+        let locked = seed as u16 % 2;
+        let eviction = [SlowDisks(group(US, locked + 1), 900), Wait(500), Evict, Wait(800), Heal, Wait(600)];
+        vec![
+            scene("slow_answers", &[(Guest, US)], &[&[SlowAnswers(us[1], 150)], &[Wait(800), Revoke].repeat(4)]),
+            Script { programs: vec![], ..scene("deposed_leader", &[], &[&[Write(US, 1); 3], &deposition]).replicated(US) },
+            scene(
+                "late_zone",
+                &[],
+                &[&[Late(eu[1], 600), Wait(1500), SlowDisks(eu[2], 500), Wait(2000), Separate(eu[0]), Wait(1000)]],
+            ),
+            scene("late_blocks", REWRITERS, &[&[Wait(5000), Separate(eu[1]), Wait(3000)], &lose(US, EU, Data)]),
+            scene("locks", &[(Locker(locked), US); 2], &[&eviction.repeat(3)]),
+            scene("junctions", &[(Builder, US), (Builder, US)], &[&[Wait(2000), SlowDisks(us[1], 400), Wait(3000)]]),
+        ]
+    }
+
+    fn of_handovers(seed: u64) -> Vec<Script> {
+        let [us, eu, ap] = [US, EU, AP].map(|cluster| [0, 1, 2].map(|zone| group(cluster, zone)));
+        let (late, far) = ((seed as usize + 1) % 3, [(Locker(1), EU), (Builder, EU), (Reader, AP)]);
+        let switch = |to, at| [Freeze(to, at), AwaitPrimary(to), Wait(1000)];
+        let void = [Late(eu[1], 300), Wait(300), Freeze(EU, Metadata), Separate(eu[1]), AwaitPrimary(US), Wait(500), Heal];
+        let snapshot = [Separate(eu[2]), Wait(600), Kill(eu[1]), Wait(1000), PurgeLogs(us[1]), Heal, Separate(eu[2]), Wait(3000)];
+        let unmirrored = [Write(EU, 1), Write(EU, 2), Wait(500), Separate(eu[late]), Wait(300), Write(EU, late as u16)];
+        let again = [Heal, Failback, Wait(2000)];
+        vec![
+            scene("switchovers", &far, &[&[Late(eu[late], 400), Wait(500)], &switch(EU, Data), &switch(AP, Metadata)]),
+            scene("void_switchover", &[], &[&void]),
+            scene("failover", &far, &[&unmirrored, &lose(US, EU, Metadata), &[Wait(700), Write(EU, 2)]]),
+            scene("failover_at_data", REWRITERS, &[&[Wait(3000)], &lose(US, EU, Data), &again, &lose(EU, US, Data)]),
+            scene(
+                "two_histories",
+                &far,
+                &[
+                    &[Separate(eu[1]), Wait(2500), Separate(ap[2])],
+                    &lose(US, EU, Metadata),
+                    &[Heal, Separate(ap[2]), CutOff(US), Wait(2500), CutOff(EU), Promote(AP, Metadata), Wait(1500)],
+                ],
+            ),
+            scene(
+                "first_zone_apart",
+                &[],
+                &[&[Separate(eu[1]), Wait(2500), Separate(ap[0])], &lose(US, EU, Metadata), &[Wait(1500)], &lose(EU, AP, Data)],
+            ),
+            scene("snapshot", &[], &[&snapshot, &[CutOff(US), Promote(EU, Metadata), AwaitZones]]),
+            Script {
+                zones: if seed % 4 < 2 { 2 } else { 1 },
+                ..scene(
+                    "new_zone",
+                    &[(Builder, US)],
+                    &[
+                        &[Separate(eu[if seed.is_multiple_of(2) { 2 } else { 0 }]), AddZones(3), Wait(2000)],
+                        &lose(US, EU, Metadata),
+                    ],
+                )
+            },
+            scene("recovery", &[(Builder, US)], &[&[Recover(US, RECOVERED[seed as usize % RECOVERED.len()]), Wait(1000)]])
+                .replicated(US),
+        ]
+    }
+
+    /// All programs, and rounds of drawn faults of which most end with a handover.
+    pub fn drawn(seed: u64) -> Script {
+        let dice = Dice::new(!seed);
+        let (cluster, zone) = (|| ClusterId(dice.below(3) as u8), || dice.below(3) as u16);
+        let (mut primary, mut steps, locked) = (US, vec![], zone());
+        let zones = if dice.chance(250) { dice.between(1, 2) as u16 } else { 3 };
+        for _ in 0..ROUNDS {
+            let to = ClusterId((primary.0 + dice.between(1, 2) as u8) % 3);
+            let fault = || draw_fault(&dice, group([primary, to, cluster()][usize::from(zone())], zone()));
+            steps.extend([fault(), Wait(dice.below(1500)), fault(), Wait(dice.below(1500))]);
+            let (at, last) = (if dice.chance(500) { Data } else { Metadata }, fault());
+            let handover = match dice.below(6) {
+                0 => vec![],
+                1 | 2 => vec![Freeze(to, at)],
+                3 => vec![Promote(to, at)],
+                _ => vec![CutOff(primary), Wait(dice.below(800)), Promote(to, at)],
+            };
+            primary = if handover.is_empty() { primary } else { to };
+            steps.extend(handover);
+            steps.extend([last, Wait(dice.below(2000)), Heal]);
+            steps.extend(dice.chance(800).then_some(Failback));
+            steps.extend(dice.chance(500).then_some(AddZones(3)));
+            steps.push(Wait(dice.below(2500)));
+        }
+        let all =
+            [Relay, Relay, Reader, Reader, Rewriter(0), Rewriter(1), Rewriter(2), Locker(locked), Locker(locked), Builder, Guest];
+        Script {
+            name: "drawn",
+            replicated: Some(cluster()),
+            zones,
+            programs: all.map(|program| (program, cluster())).to_vec(),
+            steps,
+        }
+    }
+}
+
+fn draw_fault(dice: &Dice, group: Group) -> Step {
+    match dice.below(14) {
+        0 | 1 => KillLeader(group),
+        2 => Kill(group),
+        3 => Depose(group, dice.below(3) as u16),
+        4 => Detach(group),
+        5 => SlowAnswers(group, dice.between(20, 300)),
+        6 | 7 => Separate(group),
+        8 | 9 => Late(group, dice.between(100, 900)),
+        10 => SlowDisks(group, dice.between(50, 400)),
+        11 => PurgeLogs(group),
+        12 => Revoke,
+        _ => Evict,
+    }
+}

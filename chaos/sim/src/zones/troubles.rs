@@ -1,0 +1,251 @@
+//! Carries out the steps of a script: faults, and the commands of operators.
+
+use super::programs::{Program, Run};
+use super::script::Step;
+use super::world::{CALL_PATIENCE, World, ZONES};
+use super::{checks, until, within};
+use crate::net::Group;
+use crate::nodes::{self, Loss};
+use crate::oracle::Place;
+use crate::regions::{CLUSTERS, FULL_SYNC_EVERY_US};
+use crate::world::look;
+use farshore_types::zone::ZoneId;
+use farshore_types::{ClusterId, Freeze, Grant, Locked, Role, Token, TokenId};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall};
+use farshore_wire::handover::{At, Failover, HandoverCall};
+use farshore_wire::recovery::GENERATION_EPOCHS;
+use farshore_wire::token;
+use openraft::AsyncRuntime;
+use openraft_rt_sim::SimRuntime;
+use std::sync::Arc;
+
+/// The most calls for a handover that may be refused.
+const ATTEMPTS: usize = 20;
+
+/// A handover that nothing hinders ends within so many microseconds.
+const HANDOVER_US: u64 = 5_000_000;
+
+fn done(answer: Option<AdminAnswer>) -> Result<(), String> {
+    if answer == Some(AdminAnswer::Done) { Ok(()) } else { Err(format!("{answer:?}")) }
+}
+
+impl World {
+    pub async fn take(self: &Arc<Self>, step: Step) -> Result<(), String> {
+        let (common, net) = (&self.common, &self.common.net);
+        self.say(format!("STEP {step:?}"));
+        let is_far = |group: Group| move |other: Group| other.cluster != group.cluster;
+        let is_beside = |group: Group| move |other: Group| other.cluster == group.cluster && other != group;
+        match step {
+            Step::Wait(ms) => self.dawdle(ms, ms + ms / 8).await,
+            Step::Heal => self.heal().await?,
+            Step::KillLeader(group) => nodes::leader(net, group).into_iter().try_for_each(|at| self.kill(at))?,
+            Step::Kill(group) => net.places(group).into_iter().try_for_each(|at| self.kill(at))?,
+            Step::Write(region, zone) => self.write(region, ZoneId(zone)).await,
+            Step::Depose(group, loyal) => self.depose(group, Group { zone: ZoneId(loyal), ..group }),
+            Step::Detach(group) => self.links(group, is_beside(group)).into_iter().for_each(|(a, b)| net.lines.sever(a, b)),
+            Step::Separate(group) => self.links(group, is_far(group)).into_iter().for_each(|(a, b)| net.lines.sever(a, b)),
+            Step::SlowAnswers(group, ms) => self.delay(group, is_beside(group), ms),
+            Step::Late(group, ms) => self.delay(group, is_far(group), ms),
+            Step::SlowDisks(group, ms) => {
+                net.places(group).into_iter().for_each(|at| common.oracle.storages()[at].disk.flush_every(ms * 1000))
+            }
+            Step::CutOff(cluster) => CLUSTERS.into_iter().for_each(|other| net.set_cut(cluster, other, other != cluster)),
+            Step::PurgeLogs(group) => self.purge_logs(group).await,
+            Step::AddZones(count) => until(self, "the zones are added", async || self.add_zones(count).await).await?,
+            Step::Revoke => self.replace_token().await,
+            Step::Evict => self.evict().await,
+            Step::Freeze(to, at) => self.freeze(to, at).await,
+            Step::Promote(to, at) => self.promote(to, at).await,
+            Step::AwaitPrimary(cluster) => {
+                within(self, HANDOVER_US, "all zones lead", async || self.check_primary(cluster).await).await?
+            }
+            Step::AwaitZones => Box::pin(self.take(Step::AwaitPrimary(self.primary().cluster))).await?,
+            Step::Failback => until(self, "all clusters follow the primary", async || self.fail_back().await).await?,
+            Step::Recover(cluster, zones) => self.recover(cluster, zones).await?,
+            Step::Converge => until(self, "the world has converged", async || checks::check_converged(self).await).await?,
+        }
+        look(common)
+    }
+
+    fn primary(&self) -> Group {
+        self.rank().epoch.cluster.into()
+    }
+
+    async fn check_primary(&self, cluster: ClusterId) -> Result<(), String> {
+        let count = self.truth().winner(ZoneId::FIRST).facts().zones();
+        for group in ZONES.into_iter().take(count).map(|zone| Group { cluster, zone }) {
+            let tenure = self.standing(group).await.map(|standing| (standing.role, standing.lineage.rank()));
+            if tenure != Some((Role::Primary, self.rank())) {
+                return Err(format!("{group:?} is {tenure:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// All pairs of a group's node and a node of the chosen groups.
+    fn links(&self, group: Group, is_chosen: impl Fn(Group) -> bool) -> Vec<(usize, usize)> {
+        let net = &self.common.net;
+        let others = (0..net.count()).filter(|at| is_chosen(net.group(*at)));
+        others.flat_map(|other| net.places(group).into_iter().map(move |own| (own, other))).collect()
+    }
+
+    fn depose(&self, group: Group, loyal: Group) {
+        let leader = nodes::leader(&self.common.net, group);
+        let peers = self.links(group, |other| other == group).into_iter().filter(|(own, _)| Some(*own) == leader);
+        let rivals =
+            self.links(group, |other| other == loyal && other != group).into_iter().filter(|(own, _)| Some(*own) != leader);
+        peers.chain(rivals).for_each(|(own, other)| self.common.net.lines.sever(own, other));
+    }
+
+    async fn write(self: &Arc<Self>, region: ClusterId, zone: ZoneId) {
+        let mut run = self.scripted.locked().remove(&region).unwrap_or_else(|| Run::new(self, Program::Relay, region));
+        if run.create_in(zone).await.is_some() {
+            self.scripted.locked().insert(region, run);
+        }
+    }
+
+    fn delay(&self, to: Group, is_from: impl Fn(Group) -> bool, ms: u64) {
+        self.links(to, is_from).into_iter().for_each(|(own, other)| self.common.net.lines.stretch(other, own, ms * 1000));
+    }
+
+    fn kill(&self, at: usize) -> Result<(), String> {
+        drop(self.truth());
+        nodes::kill(&self.common, at, if self.common.dice.chance(200) { Loss::State } else { Loss::Unflushed })
+    }
+
+    async fn heal(&self) -> Result<(), String> {
+        let common = &self.common;
+        common.net.heal();
+        common.oracle.storages().iter().for_each(|node| node.disk.flush_every(0));
+        for at in 0..common.net.count() {
+            if common.net.life(at).is_none() && common.oracle.storages()[at].place == Place::Member {
+                nodes::start(common, at, FULL_SYNC_EVERY_US).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn purge_logs(&self, group: Group) {
+        self.record().has_lost_logs = true;
+        for life in self.common.net.places(group).into_iter().filter_map(|at| self.common.net.life(at)) {
+            for _ in 0..2 {
+                drop(life.node.consensus.checkpoint().await);
+                self.dawdle(250, 300).await;
+            }
+            if let Some(upto) = life.node.checkpoints.purgeable() {
+                drop(life.node.consensus.purge_log(upto).await);
+            }
+        }
+    }
+
+    async fn add_zones(&self, count: u16) -> Result<(), String> {
+        let life = self.leader(self.primary()).ok_or("zone 0 has no leader")?;
+        match SimRuntime::timeout(CALL_PATIENCE, life.node.admin_extended(ExtendedCall::ZonesAdd { count })).await {
+            Ok(answer) => answer.map(drop).map_err(|answer| format!("{answer:?}")),
+            Err(_) => Err("zone 0 does not answer".to_owned()),
+        }
+    }
+
+    async fn replace_token(&self) {
+        let old = self.record().secret.clone();
+        let (rank, id) = (self.rank(), TokenId(self.common.dice.next().to_be_bytes()));
+        if let Some(id) = token::id_of(old.as_bytes())
+            && done(self.call(self.primary(), AdminCall::TokenRevoke { id }).await).is_ok()
+            && self.rank() == rank
+        {
+            self.note("revocation");
+            self.record().revoked.insert(old, rank.failovers);
+        }
+        let secret = token::secret(id, [7; 32]);
+        let hash = token::hash(secret.as_bytes());
+        let token = Token { id, hash, name: String::new(), grant: Grant::ALL, subdir: "/".into(), from: vec![], expires: None };
+        let is_added = done(self.call(self.primary(), AdminCall::TokenAdd { token }).await).is_ok();
+        self.record().secret = if is_added { secret } else { String::new() };
+    }
+
+    async fn evict(&self) {
+        let holder = self.record().grants.values().next_back().map(|(_, holder)| *holder);
+        if let Some(session) = holder
+            && self.call(self.primary(), AdminCall::SessionEvict { session }).await == Some(AdminAnswer::Count { count: 1 })
+        {
+            self.note("eviction");
+        }
+    }
+
+    /// Repeats an order for a handover until it is done or has failed, and says which; `None` if it may still be carried out.
+    async fn order(&self, group: Group, step: HandoverCall) -> Option<bool> {
+        for _ in 0..ATTEMPTS {
+            let answer = self.hand_over(group, step.clone()).await;
+            self.say(format!("{group:?} answers {answer:?}"));
+            match answer {
+                Some(AdminAnswer::Done) => return Some(true),
+                Some(AdminAnswer::Failed { .. }) => return Some(false),
+                _ => self.dawdle(100, 300).await,
+            }
+        }
+        None
+    }
+
+    async fn freeze(&self, to: ClusterId, at: At) {
+        let (epoch, freeze) = (self.rank().epoch, Freeze { to, allow_behind: at == At::Metadata });
+        if self.order(self.primary(), HandoverCall::Freeze { epoch, freeze, dry_run: false }).await == Some(true) {
+            self.note("freeze");
+        }
+    }
+
+    async fn promote(&self, to: ClusterId, at: At) {
+        let above = self.rank();
+        {
+            // The checks tell histories apart by their counts of failovers, so two clusters must not get the same one.
+            let mut record = self.record();
+            if *record.promotions.entry(above.failovers + 1).or_insert((to, at)) != (to, at) {
+                return;
+            }
+        }
+        match self.order(to.into(), HandoverCall::ForcePromote(Failover { at, above })).await {
+            Some(true) => self.note(if at == At::Data { "failover at data" } else { "failover at metadata" }),
+            Some(false) => {
+                self.note("failover refused");
+                self.record().promotions.remove(&(above.failovers + 1));
+            }
+            None => {}
+        }
+    }
+
+    async fn fail_back(&self) -> Result<(), String> {
+        for cluster in CLUSTERS.into_iter().filter(|cluster| *cluster != self.primary().cluster) {
+            done(self.hand_over(cluster.into(), HandoverCall::Rejoin).await)?;
+        }
+        Ok(())
+    }
+
+    /// Lets one node of each of these zones fall behind, loses the others for good, and recovers from those survivors.
+    async fn recover(&self, cluster: ClusterId, zones: &[u16]) -> Result<(), String> {
+        let (net, generation) = (&self.common.net, self.rank().failovers / GENERATION_EPOCHS + 1);
+        let survivors: Vec<usize> =
+            zones.iter().filter_map(|zone| net.dice.pick(&net.places(Group { cluster, zone: ZoneId(*zone) }))).collect();
+        for survivor in &survivors {
+            net.isolate(*survivor, true);
+            self.dawdle(0, 700).await;
+        }
+        self.record().has_lost_logs = true;
+        self.record().promotions.insert(generation * GENERATION_EPOCHS, (cluster, At::Metadata));
+        for &survivor in &survivors {
+            for lost in net.places(net.group(survivor)).into_iter().filter(|at| *at != survivor) {
+                self.kill(lost)?;
+                self.common.oracle.storages()[lost].place = Place::Lost;
+            }
+            self.truth().forget_head(net.group(survivor));
+            net.isolate(survivor, false);
+        }
+        self.dawdle(500, 1500).await;
+        let recover = async || {
+            let mut all = Ok(());
+            for life in survivors.iter().filter_map(|at| net.life(*at)) {
+                all = all.and(done(Some(life.node.admin(AdminCall::Recover { generation }).await)));
+            }
+            all
+        };
+        until(self, "the zones are recovered", recover).await
+    }
+}

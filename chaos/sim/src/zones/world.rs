@@ -1,0 +1,162 @@
+//! What the tasks of a world with zones share: the record of its programs, and the histories of its zones.
+
+use super::programs::{Program, Run};
+use super::truth::Truth;
+use crate::common::Common;
+use crate::net::{Group, Life};
+use crate::regions::CLUSTERS;
+use farshore_types::zone::ZoneId;
+use farshore_types::{AnyOp, ClusterId, Ino, Locked, Rank, Sequence, SessionId};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::handover::{At, HandoverCall, Standing};
+use openraft::AsyncRuntime;
+use openraft_rt_sim::SimRuntime;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+pub const ZONES: [ZoneId; 3] = [ZoneId(0), ZoneId(1), ZoneId(2)];
+/// The time limit of an operator's call.
+pub const CALL_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Names a request within its zone.
+pub type RequestId = (SessionId, Sequence);
+
+pub struct Sent {
+    pub op: AnyOp,
+    pub sent_us: u64,
+    /// When its client heard that, and after how many failovers.
+    pub succeeded: Option<(u64, u32)>,
+    /// As [`super::session::Session::lock`].
+    pub lock: Option<(ZoneId, u64)>,
+}
+
+/// A numbered file, which its writer has begun after the turn before it had ended.
+#[derive(Clone, Copy)]
+pub struct Turn {
+    pub parent: Ino,
+    /// The count of failovers at which it was made; `None` without an answer.
+    pub made: Option<u32>,
+}
+
+/// What programs and operators have done and heard.
+#[derive(Default)]
+pub struct Record {
+    pub requests: BTreeMap<(ZoneId, RequestId), Sent>,
+    pub turns: Vec<Turn>,
+    /// When each program in each region has last finished a round of its work.
+    pub rounds_us: BTreeMap<(Program, ClusterId), u64>,
+    /// The last grant of each zone's lock after so many failovers: its index, and its holder.
+    pub grants: BTreeMap<(u32, ZoneId), (u64, SessionId)>,
+    /// The secret of the newest token.
+    pub secret: String,
+    /// The secrets of revoked tokens, each with the count of failovers at its revocation.
+    pub revoked: BTreeMap<String, u32>,
+    /// The failovers that operators have ordered, by their counts.
+    pub promotions: BTreeMap<u32, (ClusterId, At)>,
+    /// Whether entries may be gone from all logs, so that a manifest can stay incomplete.
+    pub has_lost_logs: bool,
+    /// The kinds of events that have occurred.
+    pub events: BTreeSet<&'static str>,
+}
+
+impl Record {
+    /// The highest count of failovers that an operator has ordered.
+    pub fn failovers(&self) -> u32 {
+        self.promotions.keys().next_back().copied().unwrap_or(0)
+    }
+}
+
+pub struct World {
+    pub common: Arc<Common>,
+    /// The side channel through which writers take turns.
+    pub baton: tokio::sync::Mutex<()>,
+    /// The sessions in which a script itself writes, by their regions.
+    pub scripted: Mutex<BTreeMap<ClusterId, Run>>,
+    record: Mutex<Record>,
+    truth: Mutex<Truth>,
+}
+
+pub fn groups() -> impl Iterator<Item = Group> {
+    CLUSTERS.into_iter().flat_map(|cluster| ZONES.map(|zone| Group { cluster, zone }))
+}
+
+impl World {
+    pub fn new(common: Arc<Common>) -> Arc<World> {
+        Arc::new(World {
+            common,
+            baton: Default::default(),
+            scripted: Mutex::default(),
+            record: Mutex::default(),
+            truth: Mutex::default(),
+        })
+    }
+
+    pub fn record(&self) -> MutexGuard<'_, Record> {
+        self.record.locked()
+    }
+
+    /// The histories, with all that any node has applied by now. The caller must not hold the record.
+    pub fn truth(&self) -> MutexGuard<'_, Truth> {
+        let mut truth = self.truth.locked();
+        self.judge(truth.read_disks(self));
+        truth
+    }
+
+    pub fn judge(&self, checked: Result<(), String>) {
+        if let Err(what) = checked {
+            self.common.trace.broken(what);
+        }
+    }
+
+    pub fn say(&self, line: String) {
+        self.common.trace.say(line);
+    }
+
+    pub fn trace_nodes(&self) {
+        let net = &self.common.net;
+        for node in (0..net.count()).filter_map(|at| Some(net.life(at)?.node.clone())) {
+            let (progress, tenure, stop) = (node.consensus.progress(), node.state.role(), node.registry.stop_reason());
+            self.say(format!("{} is {tenure:?}, stopped by {stop:?}: {progress:?}", node.config.name));
+        }
+    }
+
+    pub fn note(&self, event: &'static str) {
+        self.record().events.insert(event);
+    }
+
+    /// Sleeps for a drawn number of milliseconds within these bounds.
+    pub async fn dawdle(&self, low: u64, high: u64) {
+        SimRuntime::sleep(Duration::from_micros(self.common.dice.between(low * 1000, high * 1000))).await;
+    }
+
+    /// The highest epoch that any zone 0 has begun.
+    pub fn rank(&self) -> Rank {
+        self.truth().winner(ZoneId::FIRST).facts().rank
+    }
+
+    /// One of the nodes that believe to lead a group.
+    pub fn leader(&self, group: Group) -> Option<Arc<Life>> {
+        let net = &self.common.net;
+        let lives = net.places(group).into_iter().filter_map(|at| net.life(at));
+        net.dice.pick(&lives.filter(|life| life.node.consensus.is_leader()).collect::<Vec<_>>())
+    }
+
+    /// Sends an operator's call to a group's leader once; `None` without a leader or an answer.
+    pub async fn call(&self, group: Group, call: AdminCall) -> Option<AdminAnswer> {
+        let life = self.leader(group)?;
+        SimRuntime::timeout(CALL_PATIENCE, life.node.admin(call)).await.ok().filter(|_| !life.is_dead())
+    }
+
+    pub async fn hand_over(&self, group: Group, step: HandoverCall) -> Option<AdminAnswer> {
+        self.call(group, AdminCall::Handover { step }).await
+    }
+
+    /// A group's standing, from a node that has proven its lead.
+    pub async fn standing(&self, group: Group) -> Option<Standing> {
+        let AdminAnswer::Standing(standing) = self.hand_over(group, HandoverCall::Standing { heard: None }).await? else {
+            return None;
+        };
+        standing.leader.is_some().then_some(*standing)
+    }
+}

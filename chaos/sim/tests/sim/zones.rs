@@ -1,0 +1,197 @@
+//! A volume with three zones keeps every cause with its effects, through faults and handovers. `FARSHORE_SEEDS=100` runs more worlds, and
+//! `FARSHORE_SCRIPT=failover FARSHORE_SEED=7` lets `replay` run that one and print its whole trace.
+
+use crate::worlds;
+use farshore_sim::plant::{self, Fault, MetaFault, ZoneFault};
+use farshore_sim::zones::{Script, run};
+
+/// The most seeds of a script until its events have occurred, or until a planted fault is found.
+const SEEDS_MAX: u64 = 12;
+
+fn script(name: &str, seed: u64) -> Script {
+    Script::named(name, seed).unwrap_or_else(|| panic!("no script is called `{name}`"))
+}
+
+/// Runs the usual number of seeds, and further ones until each of `events` has occurred.
+fn holds(name: &str, usual: u64, events: &[&str]) {
+    let (mut missing, mut failures) = (events.to_vec(), vec![]);
+    worlds::go_on((0, 1), usual, SEEDS_MAX, |seed| {
+        match run(seed, &script(name, seed)).inspect_err(|failure| println!("seed {seed} of `{name}`: {}", failure.what)) {
+            Ok(report) => missing.retain(|event| !report.events.contains(event)),
+            Err(failure) => failures.push(failure.to_string()),
+        }
+        missing.is_empty() || !failures.is_empty()
+    });
+    assert!(failures.is_empty(), "{} worlds failed, first:\n{}", failures.len(), failures[0]);
+    assert!(missing.is_empty(), "no world of `{name}` has had {missing:?}");
+}
+
+/// A world of a script that holds otherwise must fail in one of these checks.
+fn is_found(fault: Fault, name: &str, by: &[&str]) {
+    plant::set(Some(fault));
+    let found = (0..SEEDS_MAX).filter_map(|seed| run(seed, &script(name, seed)).err()).any(|failure| {
+        println!("{fault:?}: seed {}: {}", failure.seed, failure.what);
+        by.iter().any(|by| failure.what.starts_with(by))
+    });
+    plant::set(None);
+    assert!(found, "{fault:?} was not found by {by:?} in the script `{name}`");
+}
+
+#[test]
+fn drawn_seeds_hold() {
+    holds("drawn", 1, &["cause read"]);
+}
+
+#[test]
+fn script_of_slow_answers_holds() {
+    holds("slow_answers", 1, &["revocation"]);
+}
+
+#[test]
+fn script_of_a_deposed_leader_holds() {
+    holds("deposed_leader", 1, &[]);
+}
+
+#[test]
+fn script_of_a_late_zone_holds() {
+    holds("late_zone", 1, &["cause read"]);
+}
+
+#[test]
+fn script_of_late_blocks_holds() {
+    holds("late_blocks", 1, &[]);
+}
+
+#[test]
+fn script_of_locks_holds() {
+    holds("locks", 1, &["eviction"]);
+}
+
+#[test]
+fn script_of_junctions_holds() {
+    holds("junctions", 1, &["abandoned top kept", "abandoned top removed"]);
+}
+
+#[test]
+fn script_of_switchovers_holds() {
+    holds("switchovers", 1, &["start with all data"]);
+}
+
+#[test]
+fn script_of_a_void_switchover_holds() {
+    holds("void_switchover", 1, &["freeze"]);
+}
+
+#[test]
+fn script_of_a_failover_holds() {
+    holds("failover", 1, &["failover at metadata", "loss in a further zone"]);
+}
+
+#[test]
+fn script_of_failovers_at_data_holds() {
+    holds("failover_at_data", 1, &["failover at data", "start with all data"]);
+}
+
+#[test]
+fn script_of_two_histories_holds() {
+    holds("two_histories", 1, &[]);
+    holds("first_zone_apart", 1, &[]);
+}
+
+#[test]
+fn script_of_a_snapshot_holds() {
+    holds("snapshot", 1, &["failover refused"]);
+}
+
+#[test]
+fn script_of_a_new_zone_holds() {
+    holds("new_zone", 2, &["loss in a further zone"]);
+}
+
+#[test]
+fn script_of_recoveries_holds() {
+    holds("recovery", 2, &[]);
+}
+
+#[test]
+fn law_42_a_request_in_an_old_cut_is_found() {
+    is_found(Fault::Zones(ZoneFault::CarriedCuts), "slow_answers", &["cause:"]);
+}
+
+#[test]
+fn law_42_a_cut_that_counts_in_another_history_is_found() {
+    is_found(Fault::Zones(ZoneFault::BareCutNumber), "two_histories", &["cause:"]);
+}
+
+#[test]
+fn law_42_a_zone_that_leaves_its_history_before_zone_0_is_found() {
+    is_found(Fault::Zones(ZoneFault::FollowsAlone), "first_zone_apart", &["liveness:"]);
+}
+
+#[test]
+fn law_42_a_zone_that_keeps_its_tail_is_found() {
+    is_found(Fault::Zones(ZoneFault::StartAtHead), "failover_at_data", &["cause:"]);
+}
+
+#[test]
+fn law_42_the_least_of_the_watermarks_is_found() {
+    is_found(Fault::Zones(ZoneFault::LeastWatermark), "late_blocks", &["recoverable:"]);
+}
+
+#[test]
+fn law_42_a_floor_of_one_zone_is_found() {
+    is_found(Fault::Zones(ZoneFault::OwnFloors), "late_blocks", &["liveness:"]);
+}
+
+#[test]
+fn law_42_a_mirror_that_shows_half_a_cut_is_found() {
+    is_found(Fault::Zones(ZoneFault::MirrorShowsAll), "late_zone", &["mirror:"]);
+}
+
+#[test]
+fn law_42_a_failover_to_before_a_snapshot_is_found() {
+    is_found(Fault::Zones(ZoneFault::SnapshotIgnored), "snapshot", &["liveness:"]);
+}
+
+#[test]
+fn law_42_a_recovery_that_keeps_all_tails_is_found() {
+    is_found(Fault::Zones(ZoneFault::RecoveryKeepsHeads), "recovery", &["cause:", "liveness:"]);
+}
+
+#[test]
+fn law_42_a_wait_for_a_zone_before_its_birth_is_found() {
+    is_found(Fault::Zones(ZoneFault::BirthIgnored), "new_zone", &["liveness:"]);
+}
+
+#[test]
+fn law_33_a_session_that_ends_in_one_zone_first_is_found() {
+    is_found(Fault::Meta(MetaFault::EndedInOneZone), "locks", &["lock:"]);
+}
+
+#[test]
+fn law_9_a_client_that_asks_only_one_zone_about_its_history_is_found() {
+    is_found(Fault::HistoryOfOneZone, "failover", &["cause:"]);
+}
+
+#[test]
+fn a_top_that_goes_before_its_junction_is_found() {
+    is_found(Fault::TopRemovedFirst, "junctions", &["junction:"]);
+}
+
+#[test]
+fn the_same_seed_is_the_same_world() {
+    let trace = || run(1, &script("void_switchover", 1)).unwrap_or_else(|failure| panic!("{failure}")).trace;
+    assert!(trace() == trace(), "the traces of two runs differ");
+}
+
+#[test]
+fn replay() {
+    let (seed, name) = (worlds::from_env("FARSHORE_SEED"), std::env::var("FARSHORE_SCRIPT").unwrap_or("failover".to_owned()));
+    match run(seed.unwrap_or(2), &script(&name, seed.unwrap_or(2))) {
+        Ok(report) => report.trace.iter().filter(|_| seed.is_some()).for_each(|line| println!("{line}")),
+        Err(failure) => {
+            failure.trace.iter().for_each(|line| println!("{line}"));
+            panic!("{failure}");
+        }
+    }
+}
