@@ -57,9 +57,10 @@ run! {
 }
 
 /// Pages that begin with a part of a topology: the line of the shipped one that it replaces, and what comes before it.
-const TOPOLOGIES: [(&str, &str, &str); 4] = [
+const TOPOLOGIES: [(&str, &str, &str); 5] = [
     ("guides/COMPRESSION.md", "[volume.demo]\n", ""),
     ("guides/PACKS.md", "[volume.demo]\n", ""),
+    ("guides/ZONES.md", "[volume.demo]\n", ""),
     ("operating/BACKUPS.md", "[volume.demo]\n", ""),
     ("operating/STANDBY.md", "[region.us-east]\n", "[region.us-east]\n"),
 ];
