@@ -25,6 +25,10 @@ pub const NO_SUCH_PATH: &str = "the volume has no";
 /// How a node's refusal of a caller who is no operator begins. It is the same in all releases.
 pub const FOR_OPERATORS: &str = "this is for operators";
 
+/// The gRPC header by which a caller says that it knows zones.
+#[doc(hidden)]
+pub const KNOWS_ZONES: &str = "farshore-zones";
+
 /// How long other nodes may take to contradict a node that claims to lead. So a hung node does not stall the call.
 const CONTRADICTION: Duration = Duration::from_millis(500);
 
@@ -139,8 +143,9 @@ impl AdminClient {
         let unreachable = |obstacle, detail| AdminError::Unreachable { address: address.to_owned(), obstacle, detail };
         let mut client = self.dialer.admin(address).map_err(|error| unreachable(Obstacle::Other, error.to_string()))?;
         let header = v1::Header { token: self.dialer.identity().token(), ..header(&self.volume, self.group) };
-        let request = v1::AdminRequest { header: Some(header), call: body.into() };
-        match tokio::time::timeout(self.deadline, client.call(crate::dial::request(self.identity(), request))).await {
+        let mut request = crate::dial::request(self.identity(), v1::AdminRequest { header: Some(header), call: body.into() });
+        request.metadata_mut().insert(KNOWS_ZONES, tonic::metadata::MetadataValue::from_static("1"));
+        match tokio::time::timeout(self.deadline, client.call(request)).await {
             Err(_) => Err(unreachable(Obstacle::Other, format!("no answer within {:?}", self.deadline))),
             Ok(Ok(reply)) => Ok(reply.into_inner().answer),
             Ok(Err(status)) if is_refusal(&status) => {
