@@ -18,6 +18,9 @@ use std::time::Duration;
 
 /// The usual length of a pause or a limit. A forgotten pause does more harm than a pause that expires too early.
 const LENGTH: Duration = Duration::from_secs(3600);
+/// How long a command waits for the further zones, and the pause between two questions.
+const FOLLOWED_WITHIN: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// How long a pause or a limit lasts, and who has set it for what reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,16 +101,22 @@ impl Steering {
 
     /// Makes the change in each zone that it concerns, also if one of them fails. Returns the number of blocks, if they count any.
     #[boxed]
-    async fn send(&self, observer: &Observer, region: &RegionSpec) -> Result<Option<u64>, AdminError> {
+    async fn send(&self, context: &Context, observer: &Observer, region: &RegionSpec) -> Result<Option<u64>, AdminError> {
         let (keeper, name) = observer.keeper(region).await?;
-        let (mut zones, mut steering) = (observer.zones(keeper).await?, self.clone());
-        if let Steering::WriteOff { path, .. } = &mut steering {
-            let (zone, within) = observer.locate(keeper, zones.len(), path).await?;
-            (zones, *path) = (vec![zone], within);
-        }
+        let (all, mut steering) = (observer.zones(keeper).await?, self.clone());
+        let zones = match &mut steering {
+            // The other zones get these from zone 0.
+            Steering::Pause(_) | Steering::Resume | Steering::Limit { .. } => vec![ZoneId::FIRST],
+            Steering::WriteOff { path, .. } => {
+                let (zone, within) = observer.locate(keeper, all.len(), path).await?;
+                *path = within;
+                vec![zone]
+            }
+            _ => all.clone(),
+        };
         let (mut asked, mut blocks) = (vec![], None);
-        for &zone in &zones {
-            let call = steering.share(zone, zones.len() as u64).call(name.clone());
+        for zone in zones {
+            let call = steering.call(name.clone());
             asked.push(observer.ask_keeper_in(zone, keeper, move |_| call.clone()));
         }
         for answer in join_all(asked).await {
@@ -115,16 +124,32 @@ impl Steering {
                 *blocks.get_or_insert(0) += count;
             }
         }
+        if matches!(self, Steering::Pause(_) | Steering::Resume) {
+            let waits = Vec::from_iter(all[1..].iter().map(|zone| self.is_followed(observer, *zone, keeper, name.clone())));
+            if let Some(late) = join_all(waits).await.iter().position(|is_followed| !is_followed) {
+                context.note(&format!(
+                    "{}: zone {} has not confirmed it, and follows when it hears zone 0",
+                    region.name,
+                    late + 1
+                ));
+            }
+        }
         Ok(blocks)
     }
 
-    /// The change for one of `count` zones. Each hands out its copies alone, so a limit is divided among them.
-    fn share(&self, zone: ZoneId, count: u64) -> Steering {
-        let mut share = self.clone();
-        if let Steering::Limit { bytes_per_second: Some(rate @ 1..), .. } = &mut share {
-            *rate = (*rate / count + u64::from(u64::from(zone.0) < *rate % count)).max(1);
-        }
-        share
+    /// Waits briefly until a further zone has begun or ended the pause too.
+    async fn is_followed(&self, observer: &Observer, zone: ZoneId, keeper: &RegionSpec, region: Option<String>) -> bool {
+        let call = AdminCall::ReplicationStatus { limit: 0, region };
+        let followed = async {
+            while let Ok(AdminAnswer::Replication(view)) = observer.ask_in(zone, keeper, &call).await {
+                if view.figures.paused == matches!(self, Steering::Pause(_)) {
+                    return true;
+                }
+                tokio::time::sleep(POLL_EVERY).await;
+            }
+            false
+        };
+        tokio::time::timeout(FOLLOWED_WITHIN, followed).await.unwrap_or(false)
     }
 
     /// What has happened to a region or its blocks if the change has succeeded.
@@ -179,7 +204,7 @@ impl Deployment {
         let part = self.for_volume(volume)?;
         let (regions, observer, mut outcomes) = (part.regions(target)?, self.observer(volume)?, vec![]);
         for region in regions {
-            let answer = steering.send(&observer, region).await;
+            let answer = steering.send(&self.context, &observer, region).await;
             let blocks = answer.as_ref().ok().copied().flatten();
             let error = answer.err().map(|error| error.to_string());
             outcomes.push(Steered {

@@ -114,6 +114,16 @@ impl Dispatcher {
         self.workers.offer(worker, capacity);
     }
 
+    /// Sets this zone's part of the volume's limit, in bytes a second. With `None`, the ledger's own limit holds.
+    pub fn set_share(&mut self, share: Option<u64>) {
+        self.rate_limiter.share = share;
+    }
+
+    /// Whether the copies have lately used up what the limit allows.
+    pub fn is_throttled(&self, now: LocalTime) -> bool {
+        now < self.rate_limiter.throttled_until
+    }
+
     /// Adapts the limit on concurrent copies. Call it about every second; `moved` is the total of bytes copied so far.
     ///
     /// A single worker adapts to its own link, and gets as many leases as it offers slots. Several workers may share one link:

@@ -10,6 +10,8 @@ use farshore_types::{ControlTime, LocalTime};
 use serde::{Deserialize, Serialize};
 
 const SECOND_US: i128 = 1_000_000;
+/// A bucket counts as throttling for so long after it was last overdrawn, which is longer than a zone waits between two reports.
+const THROTTLED_US: u64 = 2_000_000;
 
 /// A limit: how much, until which local control time, why and by whom.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,13 +43,20 @@ pub(crate) fn set(txn: &mut LocalTxn<'_>, wanted: Option<&Limit>) -> Result<bool
 pub(crate) struct TokenBucket {
     /// The balance in millionths of a byte, and the time of the last refill; `None` without a limit.
     left: Option<(i128, LocalTime)>,
+    /// Replaces the limit in one of several zones.
+    pub share: Option<u64>,
+    pub throttled_until: LocalTime,
 }
 
 impl TokenBucket {
     pub fn refill(&mut self, bytes_per_second: Option<u64>, now: LocalTime) {
         let (left, at) = self.left.unwrap_or((0, now));
         let passed = i128::from(now.saturating_sub(at));
-        self.left = bytes_per_second.map(i128::from).map(|rate| (left.saturating_add(rate * passed).min(rate * SECOND_US), now));
+        if self.is_spent() {
+            self.throttled_until = now.saturating_add(THROTTLED_US);
+        }
+        let rate = self.share.or(bytes_per_second).map(i128::from);
+        self.left = rate.map(|rate| (left.saturating_add(rate * passed).min(rate * SECOND_US), now));
     }
 
     pub fn is_spent(&self) -> bool {

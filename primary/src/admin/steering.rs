@@ -27,6 +27,14 @@ impl Admin {
         Ok(ControlTime(now.0 + seconds * 1_000_000))
     }
 
+    /// Sets or ends a pause or a limit. The other zones get it from zone 0.
+    async fn steer(&self, region: RegionId, change: LocalOp) -> Result<AdminAnswer, Failure> {
+        self.check_first_zone()?;
+        self.ledgers.propose(region, change).await?;
+        self.observations.zones.wake.notify_one();
+        Ok(AdminAnswer::Done)
+    }
+
     pub(super) async fn pause(
         &self,
         region: Option<String>,
@@ -36,13 +44,11 @@ impl Admin {
     ) -> Result<AdminAnswer, Failure> {
         let region = self.kept(region)?.id;
         let until = self.end_of("pause", region, seconds)?;
-        self.ledgers.propose(region, LocalOp::Pause { until, reason, by }).await?;
-        Ok(AdminAnswer::Done)
+        self.steer(region, LocalOp::Pause { until, reason, by }).await
     }
 
     pub(super) async fn resume(&self, region: Option<String>) -> Result<AdminAnswer, Failure> {
-        self.ledgers.propose(self.kept(region)?.id, LocalOp::Resume).await?;
-        Ok(AdminAnswer::Done)
+        self.steer(self.kept(region)?.id, LocalOp::Resume).await
     }
 
     pub(super) async fn limit(
@@ -58,8 +64,7 @@ impl Admin {
         let region = self.kept(region)?.id;
         let until = self.end_of("limit", region, seconds)?;
         let limit = bytes_per_second.map(|bytes_per_second| Limit { bytes_per_second, until, reason, by });
-        self.ledgers.propose(region, LocalOp::Limit(limit)).await?;
-        Ok(AdminAnswer::Done)
+        self.steer(region, LocalOp::Limit(limit)).await
     }
 
     pub(super) fn retry(&self, region: Option<String>, reason: Option<String>) -> Result<AdminAnswer, Failure> {

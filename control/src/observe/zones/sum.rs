@@ -9,7 +9,6 @@ use farshore_types::Role;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::health::PauseView;
 use farshore_wire::journal::{JOURNALS_SHOWN, JournalView};
 use farshore_wire::parts::Parts;
 use farshore_wire::roles::RegionRole;
@@ -96,10 +95,6 @@ fn add_parts(all: &mut Parts, own: Parts) {
     by_name(all, own, f64::max);
 }
 
-fn longer(one: PauseView, other: PauseView) -> PauseView {
-    std::cmp::max_by_key(one, other, |pause| pause.until_us)
-}
-
 fn add_lag(all: &mut LagView, zone: ZoneId, view: LagView) {
     let is_late = (view.failovers, view.epoch) < (all.failovers, all.epoch);
     for line in &mut all.regions {
@@ -124,7 +119,7 @@ fn add_line(all: &mut RegionLag, own: RegionLag) {
     both(&mut all.written_off_blocks, own.written_off_blocks, u64::saturating_add);
     both(&mut all.data_seconds_behind, own.data_seconds_behind, f64::max);
     both(&mut all.age_seconds, own.age_seconds, f64::max);
-    either(&mut all.pause, own.pause, longer);
+    all.pause = all.pause.take().or(own.pause);
     either(&mut all.catch_up, own.catch_up, |one, other| if other.seconds_left > one.seconds_left { other } else { one });
     by_name(&mut all.failing, own.failing, u64::saturating_add);
     add_parts(&mut all.stopped, own.stopped);
@@ -192,7 +187,7 @@ fn add_figures(all: &mut RegionFigures, own: RegionFigures) {
     either(&mut all.oldest_owed_us, own.oldest_owed_us, u64::min);
     either(&mut all.copy_bytes_per_second, own.copy_bytes_per_second, u64::saturating_add);
     either(&mut all.full_sync_next_in_seconds, own.full_sync_next_in_seconds, u64::min);
-    either(&mut all.pause, own.pause, longer);
+    all.pause = all.pause.take().or(own.pause);
     both(&mut all.full_sync_last_us, own.full_sync_last_us, u64::min);
     by_name(&mut all.failing, own.failing, u64::saturating_add);
     add_parts(&mut all.stopped, own.stopped);
@@ -225,10 +220,6 @@ fn ledger_sum(mut all: LedgerView, own: LedgerView) -> LedgerView {
     all.expired_leases_total += own.expired_leases_total;
     all.deletion_held_bytes += own.deletion_held_bytes;
     all.deletion_held_by = all.deletion_held_by.or(own.deletion_held_by);
-    either(&mut all.limit, own.limit, |mut all, own| {
-        all.bytes_per_second = all.bytes_per_second.saturating_add(own.bytes_per_second);
-        all
-    });
     if own.workers.get("active") > all.workers.get("active") {
         all.workers = own.workers;
     }
