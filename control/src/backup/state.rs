@@ -1,11 +1,10 @@
 //! Reads the states of all zones at a moment as one tree, in which each top stands in the place of its junction.
 
 use crate::Error;
-use crate::zones::paths::{in_reserved, joined, split_top};
-use farshore_meta::MAX_PATH_DEPTH;
+use crate::zones::paths::in_reserved;
 use farshore_meta::kv::{KvRead, Lmdb, StorageError, Store};
 use farshore_types::name::{names_of, quoted};
-use farshore_types::zone::ZoneId;
+use farshore_types::zone::{Climb, ZoneId};
 use farshore_types::{Attr, ErrorKind, Ino, Query, QueryReply};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,20 +99,18 @@ impl State {
     }
 
     /// Puts the paths of the junctions above it in front of a zone's path. `junctions` remembers them.
-    fn climb(
-        &self,
-        mut zone: ZoneId,
-        mut path: Vec<u8>,
-        junctions: &mut BTreeMap<Ino, Vec<u8>>,
-    ) -> Result<Option<Vec<u8>>, Error> {
-        for _ in 0..MAX_PATH_DEPTH {
-            let Some((above, top, rest)) = split_top(zone, &path).filter(|_| self.0.len() > 1) else { return Ok(Some(path)) };
+    fn climb(&self, zone: ZoneId, path: Vec<u8>, junctions: &mut BTreeMap<Ino, Vec<u8>>) -> Result<Option<Vec<u8>>, Error> {
+        if self.0.len() == 1 {
+            return Ok(Some(path));
+        }
+        let mut climb = Climb::new(zone, path);
+        while let Some((above, top)) = climb.junction() {
             if !junctions.contains_key(&top) {
                 junctions.extend(self.read(above, |kv| farshore_meta::paths_of(kv, &[top].into(), usize::MAX))?);
             }
             let Some(junction) = junctions.get(&top) else { break };
-            (zone, path) = (above, joined(junction, rest));
+            climb.cross(junction);
         }
-        Ok(None)
+        Ok(climb.finish().ok())
     }
 }

@@ -5,12 +5,11 @@
 
 use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now};
 use crate::clones::clone_tree;
-use crate::zones::paths::split_top;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
-use farshore_types::zone::ZoneId;
+use farshore_types::zone::{ZoneId, split_top};
 use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
 use std::collections::BTreeSet;
 

@@ -10,14 +10,12 @@ use farshore_macros::boxed;
 use farshore_types::Ino;
 use farshore_types::name::{names_of, text};
 use farshore_types::trash::is_reserved_name;
-use farshore_types::zone::{ZoneId, parse_top_name, top_name};
+use farshore_types::zone::{Climb, ZoneId, parse_top_name, shown_name, split_first, top_name};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use tokio::sync::OnceCell;
 
-/// Most junctions on one path. Names of different moments can form a loop, and such a path stays as it is.
-const JUNCTIONS_MAX: usize = 2048;
 /// Most junctions that one call asks for.
 const ASKED_MAX: usize = 1024;
 /// Most answers that are remembered. At the bound all are forgotten.
@@ -181,14 +179,13 @@ impl<C: AskZone> PathNames<C> {
     /// The volume's path for one that `zone` has reported.
     #[boxed]
     pub async fn of(&mut self, zone: ZoneId, path: &[u8]) -> Vec<u8> {
-        let (mut at, mut found) = (zone, path.to_vec());
-        for _ in 0..JUNCTIONS_MAX {
-            let Some((above, top, rest)) = split_top(at, &found) else { return out_of_reserved(at, found) };
+        let mut climb = Climb::new(zone, path.to_vec());
+        while let Some((above, top)) = climb.junction() {
             self.learn(above, &[top]).await;
-            let Some(junction) = self.supplied.get(&top).or_else(|| self.answers.get(&top)?.as_ref()) else { return found };
-            (at, found) = (above, joined(junction, rest));
+            let Some(junction) = self.supplied.get(&top).or_else(|| self.answers.get(&top)?.as_ref()) else { break };
+            climb.cross(junction);
         }
-        path.to_vec()
+        climb.finish().unwrap_or_else(|unfinished| unfinished)
     }
 
     /// As [`PathNames::of`], for a path that [`text`] has written.
@@ -214,22 +211,9 @@ impl<C: AskZone> PathNames<C> {
     }
 }
 
-/// If a path of `zone` lies in a part: the zone of the junction, the top, and the path below it.
-pub(crate) fn split_top(zone: ZoneId, path: &[u8]) -> Option<(ZoneId, Ino, &[u8])> {
-    let (first, rest) = split_first(path)?;
-    let (above, top) = parse_top_name(first)?;
-    (above != zone && ZoneId::of_id(top.0) == zone && top_name(above, top) == first).then_some((above, top, rest))
-}
-
 /// Whether [`PathNames::of`] has not found a junction of this path.
 pub(crate) fn is_unnamed(path: &[u8]) -> bool {
     split_first(path).is_some_and(|(first, _)| parse_top_name(first).is_some())
-}
-
-/// The first name of an absolute path, and all that follows it.
-fn split_first(path: &[u8]) -> Option<(&[u8], &[u8])> {
-    let path = path.strip_prefix(b"/")?;
-    Some(path.split_at(path.iter().position(|byte| *byte == b'/').unwrap_or(path.len())))
 }
 
 /// The names of both paths, each after one slash.
@@ -240,25 +224,18 @@ pub(crate) fn joined(above: &[u8], below: &[u8]) -> Vec<u8> {
 /// The further zone whose trash or snapshots have this name in those of zone 0.
 pub(crate) fn zone_named(name: &[u8]) -> Option<ZoneId> {
     let zone = ZoneId(str::from_utf8(name).ok()?.strip_prefix("zone-")?.parse().ok()?);
-    (!zone.is_first() && format!("zone-{zone}").as_bytes() == name).then_some(zone)
+    (!zone.is_first() && shown_name(zone).as_bytes() == name).then_some(zone)
 }
 
 /// Where the volume shows a zone's trash or snapshots, if its root calls them `directory`.
 pub(crate) fn reserved_path(directory: &str, zone: ZoneId) -> String {
-    if zone.is_first() { format!("/{directory}") } else { format!("/{directory}/zone-{zone}") }
+    if zone.is_first() { format!("/{directory}") } else { format!("/{directory}/{}", shown_name(zone)) }
 }
 
-/// Turns `/.trash/x` of zone 2 into `/.trash/zone-2/x`.
-fn out_of_reserved(zone: ZoneId, path: Vec<u8>) -> Vec<u8> {
-    match split_first(&path) {
-        Some((first, rest)) if is_reserved_name(first) => [reserved_path(&text(first), zone).as_bytes(), rest].concat(),
-        _ => path,
-    }
-}
-
-/// The inverse of [`out_of_reserved`].
+/// Turns `/.trash/zone-2/x` into `/.trash/x` of zone 2.
 pub(crate) fn in_reserved(path: &[u8]) -> Option<(ZoneId, Vec<u8>)> {
-    let (first, rest) = split_first(path).filter(|(first, _)| is_reserved_name(first))?;
+    let path = joined(b"", path);
+    let (first, rest) = split_first(&path).filter(|(first, _)| is_reserved_name(first))?;
     let (second, rest) = split_first(rest)?;
     Some((zone_named(second)?, joined(first, rest)))
 }
@@ -266,6 +243,17 @@ pub(crate) fn in_reserved(path: &[u8]) -> Option<(ZoneId, Vec<u8>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use farshore_types::zone::split_top;
+
+    #[test]
+    fn junctions_that_form_a_loop_end_a_climb() {
+        let [one, two] = [(1, 2), (2, 1)].map(|(own, above)| format!("/@{above}-{}/d", ZoneId(own).root().0 + 1));
+        let mut climb = Climb::new(ZoneId(1), one.clone().into());
+        while let Some((above, _)) = climb.junction() {
+            climb.cross(if above == ZoneId(1) { one.as_bytes() } else { two.as_bytes() });
+        }
+        assert!(climb.finish().is_err());
+    }
 
     #[test]
     fn only_the_exact_name_of_an_own_top_begins_a_part() {
@@ -278,8 +266,8 @@ mod tests {
 
     #[test]
     fn the_trash_of_a_further_zone_lies_in_that_of_the_first() {
-        assert_eq!(out_of_reserved(ZoneId(2), b"/.trash/x".into()), b"/.trash/zone-2/x");
-        assert_eq!(out_of_reserved(ZoneId::FIRST, b"/.trash/x".into()), b"/.trash/x");
+        assert_eq!(Climb::new(ZoneId(2), b"/.trash/x".into()).finish().unwrap(), b"/.trash/zone-2/x");
+        assert_eq!(Climb::new(ZoneId::FIRST, b"/.trash/x".into()).finish().unwrap(), b"/.trash/x");
         assert_eq!(in_reserved(b"/.trash/zone-2/x"), Some((ZoneId(2), b"/.trash/x".into())));
         for other in ["/.trash/zone-0", "/.trash/zone-02", "/a/zone-2", "/.trash"] {
             assert_eq!(in_reserved(other.as_bytes()), None, "{other}");

@@ -1,12 +1,12 @@
 //! Finds the zones over which a tree of the volume extends, for the operations that walk it and for those that must stay in one zone.
 
-use super::paths::{AskZone, Cluster, Primary, joined, locate, locate_with, paths_in, reserved_path, split_top, wrong_answer};
+use super::paths::{AskZone, Cluster, Primary, joined, locate, locate_with, paths_in, reserved_path, wrong_answer};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::Ino;
 use farshore_types::name::{is_at_or_below, quoted, text};
 use farshore_types::trash::is_reserved_name;
-use farshore_types::zone::{ZoneId, top_name};
+use farshore_types::zone::{ZoneId, split_top, top_name};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use farshore_wire::zone::PartPage;
 use std::collections::BTreeMap;

@@ -75,3 +75,61 @@ pub fn parse_top_name(name: &[u8]) -> Option<(ZoneId, Ino)> {
     let (above, top) = str::from_utf8(name).ok()?.strip_prefix('@')?.split_once('-')?;
     Some((ZoneId(above.parse().ok()?), Ino(top.parse().ok()?))).filter(|(above, top)| top_name(*above, *top) == name)
 }
+
+/// The name under which the trash and the snapshots of zone 0 show those of a further zone.
+pub fn shown_name(zone: ZoneId) -> String {
+    format!("zone-{zone}")
+}
+
+/// The first name of an absolute path, and all that follows it.
+pub fn split_first(path: &[u8]) -> Option<(&[u8], &[u8])> {
+    let path = path.strip_prefix(b"/")?;
+    Some(path.split_at(path.iter().position(|byte| *byte == b'/').unwrap_or(path.len())))
+}
+
+/// If a path of `zone` lies in a part: the zone of the junction, the top, and the path below it.
+pub fn split_top(zone: ZoneId, path: &[u8]) -> Option<(ZoneId, Ino, &[u8])> {
+    let (first, rest) = split_first(path)?;
+    let (above, top) = parse_top_name(first)?;
+    (above != zone && ZoneId::of_id(top.0) == zone).then_some((above, top, rest))
+}
+
+/// Turns a path within a zone into the volume's. The caller finds the path of each junction on the way up.
+#[derive(Clone, Debug)]
+pub struct Climb {
+    zone: ZoneId,
+    path: Vec<u8>,
+    crossed: usize,
+}
+
+impl Climb {
+    /// Most junctions on one path. Names of different moments can form a loop.
+    const JUNCTIONS_MAX: usize = 2048;
+
+    pub fn new(zone: ZoneId, path: Vec<u8>) -> Climb {
+        Climb { zone, path, crossed: 0 }
+    }
+
+    /// The junction whose path is needed next, after its zone.
+    pub fn junction(&self) -> Option<(ZoneId, Ino)> {
+        split_top(self.zone, &self.path).filter(|_| self.crossed < Self::JUNCTIONS_MAX).map(|(above, top, _)| (above, top))
+    }
+
+    /// Takes the path that this junction has within its zone.
+    pub fn cross(&mut self, junction: &[u8]) {
+        if let Some((zone, _, rest)) = split_top(self.zone, &self.path) {
+            *self = Climb { zone, path: [junction, rest].concat(), crossed: self.crossed + 1 };
+        }
+    }
+
+    /// The volume's path. If a junction was not crossed, the error has the path that begins with its top's hidden name.
+    pub fn finish(self) -> Result<Vec<u8>, Vec<u8>> {
+        if split_top(self.zone, &self.path).is_some() {
+            return Err(self.path);
+        }
+        let reserved =
+            split_first(&self.path).filter(|(first, _)| !self.zone.is_first() && crate::trash::is_reserved_name(first));
+        let shown = reserved.map(|(first, rest)| [&b"/"[..], first, b"/", shown_name(self.zone).as_bytes(), rest].concat());
+        Ok(shown.unwrap_or(self.path))
+    }
+}
