@@ -13,11 +13,12 @@ use crate::row::{Dentry, SessionRow, Window, decode, extent_key, key_id, key_num
 use crate::txn::SharedRead;
 use crate::undo::{BeforeImage, images_of};
 use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostXattrs, Verb};
-use farshore_types::zone::top_name;
+use farshore_types::zone::{PartOp, top_name};
 use farshore_types::{
-    Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, RenameMode, Reply, Sequence,
-    SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId, file_offset,
+    AnyOp, Control, ExtendedOp, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, RenameMode,
+    Reply, Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId, file_offset,
 };
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A walk back through a history.
@@ -82,7 +83,7 @@ impl ReverseReplay {
             SharedBody::Control(Control::CloseSession { session }) => drop(self.closed.insert(*session)),
             SharedBody::Control(_) => {}
             SharedBody::Batch(requests) => {
-                let requests: Vec<_> = requests.iter().filter_map(|request| Some((request, request.op.effective()?))).collect();
+                let requests: Vec<_> = requests.iter().filter_map(|request| Some((request, listed_as(&request.op)?))).collect();
                 let sizes = slice_sizes(&images, requests.iter().map(|(_, op)| &**op))?;
                 for (request, op) in &requests {
                     let Some(Ok(reply)) = replies.remove(&(request.session, request.sequence)) else { continue };
@@ -175,7 +176,12 @@ impl ReverseReplay {
         let to = match op {
             Op::Rename { new_parent, new_name, .. } => self.path(kv, *new_parent, new_name)?,
             Op::SetXattr { name, .. } => Some(name.clone()),
-            Op::SetFlags { flags, .. } => Some(flags.letters().into_bytes()),
+            Op::SetFlags { flags, .. } => Some(match request.op {
+                AnyOp::Extended(ExtendedOp::Part(PartOp::Spread { on, .. })) => {
+                    Vec::from(if on { "spread" } else { "no spread" })
+                }
+                _ => flags.letters().into_bytes(),
+            }),
             Op::Make { node: NewNode::Symlink(target), .. } | Op::MakeAs { node: NewNode::Symlink(target), .. } => {
                 Some(target.clone())
             }
@@ -235,6 +241,16 @@ impl ReverseReplay {
 }
 
 type Replies = BTreeMap<(SessionId, Sequence), Outcome>;
+
+/// The operation that a manifest lists for a request. The rule that spreads a directory counts as a flag, as in the audit log.
+fn listed_as(op: &AnyOp) -> Option<Cow<'_, Op>> {
+    match *op {
+        AnyOp::Extended(ExtendedOp::Part(PartOp::Spread { directory, .. })) => {
+            Some(Cow::Owned(Op::SetFlags { ino: directory, flags: farshore_types::InodeFlags::SPREADS }))
+        }
+        _ => op.effective(),
+    }
+}
 
 /// An operation's verb and its target: a name in a directory, or an inode with an empty name.
 fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {

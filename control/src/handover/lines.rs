@@ -50,6 +50,17 @@ pub enum Line<'a> {
     Change(Change),
 }
 
+/// A line as it is written. [`Line::Operation`] can gain no field.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct ZonedLine<'a> {
+    #[serde(flatten)]
+    pub line: Line<'a>,
+    /// For an operation of a volume with several zones: the one in which its `index` and `sequence` count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<u16>,
+}
+
 pub fn verb(op: &LostOperation) -> String {
     format!("{:?}", op.verb).to_lowercase()
 }
@@ -93,6 +104,12 @@ impl Losses {
     /// The lost changes of regions, tokens and settings.
     pub fn changes(&self) -> Vec<Change> {
         self.manifest.changes.iter().map(Change::from).collect()
+    }
+
+    /// Adds the zones to all of [`Losses::operations`] or of [`Losses::lines`].
+    pub fn with_zones<'a>(&'a self, lines: impl Iterator<Item = Line<'a>>) -> impl Iterator<Item = ZonedLine<'a>> {
+        let mut zones = self.zones.iter().map(|zone| zone.0);
+        lines.map(move |line| ZonedLine { zone: if matches!(line, Line::Operation { .. }) { zones.next() } else { None }, line })
     }
 
     /// All lines of an export.

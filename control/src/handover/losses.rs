@@ -10,6 +10,7 @@ use crate::buckets::Buckets;
 use crate::text::{bytes, known};
 use farshore_types::name::quoted;
 use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
 use farshore_types::{ClusterId, Lineage, MACHINE_VERSION, Role, rfc3339};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::{AdminError, unexpected};
@@ -37,6 +38,8 @@ impl Reading {
 pub struct Losses {
     pub(super) survey: Survey,
     pub(super) manifest: Manifest,
+    /// The zone of each operation; empty if the volume has never had several.
+    pub(super) zones: Vec<ZoneId>,
     /// The clusters that have given all their records.
     pub(super) answered: Vec<ClusterId>,
     /// Whether there was a failover, or a loss, that is not dismissed.
@@ -65,7 +68,7 @@ impl Losses {
         let failover = survey.newest.0.iter().skip(1).rfind(|epoch| !epoch.planned && epoch.rank() > standing.dismissed);
         let answered = parts.iter().map(|part| part.standing.cluster).collect();
         let is_open = failover.is_some() || manifest != Manifest::default();
-        let mut losses = Losses { survey: survey.clone(), is_open, manifest, answered, absent: Some(vec![]) };
+        let mut losses = Losses { survey: survey.clone(), is_open, manifest, zones: vec![], answered, absent: Some(vec![]) };
         // No zone loses anything unless zone 0 leaves a tail.
         if is_open || parts.iter().any(|part| !part.records.is_empty()) {
             losses.add_zones(clusters, &parts, standing, how.announces_lineage).await?;
@@ -88,6 +91,8 @@ impl Losses {
 
     /// Keeps only the operations of epochs with this number, and their files.
     pub(super) fn only(&mut self, epoch: u64) {
+        let zones = self.zones.iter().zip(&self.manifest.operations).filter(|(_, op)| op.epoch.number == epoch);
+        self.zones = zones.map(|(zone, _)| *zone).collect();
         self.manifest.operations.retain(|op| op.epoch.number == epoch);
         self.manifest.changes.retain(|change| change.epoch.number == epoch);
         let files: BTreeSet<_> = self.manifest.operations.iter().filter_map(|op| op.ino).collect();
@@ -214,7 +219,7 @@ mod tests {
     fn law_22_a_manifest_with_an_unread_region_never_says_that_nothing_is_lost() {
         let survey = Survey::sample([None, Some(9), None]);
         let manifest = Manifest { unread_clusters: vec![ClusterId(0)], ..Manifest::default() };
-        let losses = Losses { survey, manifest, answered: vec![], is_open: true, absent: None };
+        let losses = Losses { survey, manifest, zones: vec![], answered: vec![], is_open: true, absent: None };
         let text = losses.render();
         assert!(text.contains("at least 0") && text.contains("may be known in us") && text.contains("EIO: unknown"), "{text}");
         let first = serde_json::to_string(&losses.lines().next().unwrap()).unwrap();
@@ -225,7 +230,8 @@ mod tests {
     fn law_22_a_silent_cluster_is_unread_also_if_no_failover_is_known() {
         let survey = Survey::sample([Some(9), None, None]);
         let (manifest, answered) = (Manifest::default(), vec![ClusterId(0)]);
-        let alone = Losses { survey, manifest, answered, is_open: false, absent: None }.with_silent(&[ClusterId(0)]);
+        let alone =
+            Losses { survey, manifest, zones: vec![], answered, is_open: false, absent: None }.with_silent(&[ClusterId(0)]);
         assert!(alone.summary().complete);
         let cut_off = alone.with_silent(&[ClusterId(0), ClusterId(1)]);
         assert!(!cut_off.summary().complete && cut_off.render().ends_with("may be known in eu\n"));

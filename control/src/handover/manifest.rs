@@ -134,7 +134,8 @@ mod tests {
     #[test]
     fn no_dismissal_is_advised_after_a_doubtful_export() {
         let survey = crate::handover::survey::Survey::sample([Some(9); 3]);
-        let losses = Losses { survey, manifest: Default::default(), answered: vec![], is_open: true, absent: None };
+        let losses =
+            Losses { survey, manifest: Default::default(), zones: vec![], answered: vec![], is_open: true, absent: None };
         assert!(losses.advice(Exported::Yes).contains("dismiss"));
         assert!(!losses.advice(Exported::Doubtful).contains("dismiss"));
     }

@@ -42,7 +42,7 @@ pub use failback::{Failback, FailbackOptions};
 pub use failover::{Failover, FailoverOptions};
 pub use farshore_wire::handover::At;
 pub use fence::{Fence, FenceOptions};
-pub use lines::{Line, Summary};
+pub use lines::{Line, Summary, ZonedLine};
 pub use losses::Losses;
 pub use manifest::{DismissOptions, Dismissal, Export, ManifestOptions};
 pub use preview::{Choice, FailoverPreview};

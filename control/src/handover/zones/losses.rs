@@ -72,7 +72,7 @@ impl Losses {
             manifests.push(manifest);
         }
         translate(clusters, region, &mut manifests).await?;
-        self.manifest = union(manifests);
+        (self.manifest, self.zones) = union(manifests);
         Ok(())
     }
 }
@@ -145,21 +145,22 @@ fn paths_in(manifest: &mut Manifest) -> Vec<&mut Vec<u8>> {
     paths
 }
 
-/// Joins the manifests of all zones, in the order of their leaders' clocks.
-fn union(manifests: Vec<Manifest>) -> Manifest {
-    let mut all = Manifest::default();
-    for manifest in manifests {
+/// Joins the manifests of all zones, in the order of their leaders' clocks. Also returns the zone of each operation.
+fn union(manifests: Vec<Manifest>) -> (Manifest, Vec<ZoneId>) {
+    let (mut all, mut operations) = (Manifest::default(), vec![]);
+    for (zone, manifest) in (0..).map(ZoneId).zip(manifests) {
         all.changes.extend(manifest.changes);
-        all.operations.extend(manifest.operations);
+        operations.extend(manifest.operations.into_iter().map(|op| (op, zone)));
         all.chunks.extend(manifest.chunks);
         all.xattrs.extend(manifest.xattrs);
         all.unread_entries += manifest.unread_entries;
         all.unread_clusters.extend(manifest.unread_clusters);
     }
-    all.operations.sort_by_key(|op| (op.epoch, op.time));
+    operations.sort_by_key(|(op, _)| (op.epoch, op.time));
     all.changes.sort_by_key(|change| (change.epoch, change.time));
     // An export has one file of attributes for each tail, and the zones' tails of an epoch count as one.
     all.xattrs.iter_mut().for_each(|of| of.end.1 = LogIndex(0));
     all.xattrs.sort_by_key(|of| of.end);
-    all
+    let (operations, zones) = operations.into_iter().unzip();
+    (Manifest { operations, ..all }, zones)
 }
