@@ -14,6 +14,7 @@ use crate::machine::store::SharedStore;
 use crate::replicate::handover::{self, slots, unfinished_recovery};
 use farshore_meta::kv::Store;
 use farshore_types::RaftIndex;
+use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, MemberView};
 use farshore_wire::recovery::{GENERATION_MAX, Survivor};
 use std::error::Error;
@@ -39,9 +40,10 @@ impl Admin {
         let through = if has_majority && !others.is_empty() { RaftIndex(0) } else { stored(self.kept_entry()?.index) };
         let (store, log, generation) = (self.state.store().clone(), self.log.clone(), self.consensus.generation());
         let own = ApplyContext { cluster: self.config.cluster, machine: self.config.machine };
+        let zone = self.config.zone();
         let (done, replayed) = tokio::sync::oneshot::channel();
         self.host.run(Box::new(move || {
-            drop(done.send(replay(&store, &*log, own, through, generation).map_err(|error| error.to_string())));
+            drop(done.send(replay(&store, &*log, (zone, own), through, generation).map_err(|error| error.to_string())));
         }));
         let replayed = replayed.await.unwrap_or_else(|_| Err("the thread that reads its log died".to_owned()));
         let survivor = replayed.map_err(|why| self.not_recovered(&why))?;
@@ -108,7 +110,7 @@ impl Admin {
 fn replay(
     store: &SharedStore,
     log: &dyn RaftLog,
-    own: ApplyContext,
+    (zone, own): (ZoneId, ApplyContext),
     through: RaftIndex,
     generation: u32,
 ) -> Result<Survivor, Box<dyn Error>> {
@@ -127,10 +129,15 @@ fn replay(
         }
     }
     let header = farshore_meta::header(&*kv)?;
+    let (mut standing, mut volume) = (handover::standing(&*kv, own.cluster)?, farshore_meta::volume(&*kv)?);
+    // A zone that a failover has taken away has neither a record nor a roster. Its group has its losses, and serves when it is added again.
+    if volume.is_none() && !zone.is_first() {
+        (volume, standing.roster) = (local::home_volume(&*kv)?, vec![own.cluster]);
+    }
     Ok(Survivor {
-        standing: handover::standing(&*kv, own.cluster)?,
+        standing,
         time: header.time,
-        volume: farshore_meta::volume(&*kv)?.ok_or("it has no volume")?,
+        volume: volume.ok_or("it has no volume")?,
         others: vec![],
         has_majority: false,
         generation,

@@ -146,7 +146,9 @@ async fn groups_to_recover(deployment: &Deployment, node: NodeInRegion<'_>) -> R
         match nodes.survivor(&address).await {
             Ok(survivor) => groups.push((nodes, survivor)),
             Err(error) if !zone.is_first() && error.what.ends_with("it has no volume") => {
-                deployment.context.note(&format!("zone {zone} is no part of the volume on this node, so it is not recovered"));
+                deployment
+                    .context
+                    .note(&format!("zone {zone} has never heard of the volume on this node, so it is not recovered"));
             }
             Err(error) => return Err(error),
         }

@@ -1,10 +1,10 @@
 //! All zones change hands together, and no effect survives whose cause was lost (laws 22, 42).
 
-use super::{SMALL, pin, start, with_zones, zone_of};
+use super::{SMALL, pin, start, start_from, with_zones, zone_of};
 use crate::handovers::{complete_manifest, mount_near, paths, run, wait_follows, wait_until, wait_writable};
 use farshore_live::load::{Load, write_durably};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Mount, MountSpec, World, from_env, fuse, wait_for};
+use farshore_live::{Mount, MountSpec, World, WorldOptions, from_env, fuse, topology, wait_for};
 use std::collections::BTreeSet;
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -129,6 +129,7 @@ fn law_22_a_block_that_one_zone_lacks_takes_all_zones_back_even_one_that_was_add
     pin(&world, "/z2", 2);
     write(&near, "z2/late");
     world.operate(PRIMARY, "quota set demo:/z2 --inodes 100").done();
+    run(&world, PRIMARY, "zone pin demo:/z1 --spread");
     near.unmount();
     world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
     world.kill_region(PRIMARY);
@@ -141,12 +142,20 @@ fn law_22_a_block_that_one_zone_lacks_takes_all_zones_back_even_one_that_was_add
     run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east");
     world.start_region(PRIMARY);
     let manifest = complete_manifest(&world);
-    assert_eq!(paths(&manifest["lines"]), BTreeSet::from(["z1/cause", "effect", "z2", "z2/late"]), "{manifest}");
+    assert_eq!(paths(&manifest["lines"]), BTreeSet::from(["z1/cause", "effect", "z2", "z2/late", "z1", "spread"]), "{manifest}");
+    for (path, zone) in [("/z1", 1), ("/z2", 0), ("/z2/late", 2)] {
+        assert_eq!(
+            manifest["lines"].as_array().unwrap().iter().find(|line| line["path"] == path).unwrap()["zone"],
+            zone,
+            "{manifest}"
+        );
+    }
     assert_eq!(preview["data"]["operations_lost"], manifest["operations"], "{preview} {manifest}");
     for report in [&preview, &manifest].map(ToString::to_string) {
         assert!(report.contains("directory /z2") && !report.contains("/@"), "{report}");
     }
     assert_exported(&world, &1.into(), &["z1/cause".into(), "z2/late".into()]);
+    assert!(fs::read_to_string(world.scratch("").join("lost.jsonl")).unwrap().contains(r#""zone":2"#));
 
     run(&world, PRIMARY, "replication resume demo");
     run(&world, PRIMARY, "failback demo --to us-east --timeout 60s");
@@ -177,4 +186,28 @@ fn law_22_absent_blocks_of_a_further_zone_are_listed_and_written_off_by_the_volu
     wait_until("the copy to fail", failing, |all| paths(&all[MIRROR]["blocks"]).contains("z1/absent"));
     assert_eq!(run(&world, MIRROR, "replication write-off demo:/z1/absent --target eu-west --reason lost")[0]["blocks"], 1);
     wait_until("the lag to count it", || world.lag_of(MIRROR), |line| line["written_off_blocks"] == 1);
+}
+
+#[test]
+fn a_recovery_includes_the_group_of_a_zone_that_a_failover_has_taken_away() {
+    fuse::require_fuse();
+    let world = start_from(1, || topology::made(WorldOptions { nodes: 3, ..SMALL }));
+    world.wait_recoverable();
+    run(&world, PRIMARY, "replication pause demo");
+    let near = mount_near(&world, "near");
+    write(&near, "cause");
+    run(&world, PRIMARY, "zone add demo");
+    pin(&world, "/z1", 1);
+    write(&near, "z1/lost");
+    near.unmount();
+    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.kill_region(PRIMARY);
+    run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east");
+
+    ["euw-b", "euw-c"].into_iter().for_each(|name| world.lose_node(name));
+    run(&world, MIRROR, "node recover euw-a --confirm-dead euw-b,euw-c,us-east");
+    let manifest = world.operate(MIRROR, "manifest show demo --json").json();
+    assert!(paths(&manifest["lines"]).contains("z1/lost"), "{manifest}");
+    run(&world, MIRROR, "zone add demo --to 2");
+    pin(&world, "/z1", 1);
 }
