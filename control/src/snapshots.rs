@@ -37,6 +37,9 @@ pub struct SnapshotInfo {
     pub path: String,
     /// Where its tree appears in the volume.
     pub location: String,
+    /// Where the copy of `path` appears, unless that is `location` followed by `path`. It differs below a junction between zones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<String>,
     /// It shows the state after this entry.
     pub index: u64,
     pub taken: String,
@@ -103,9 +106,9 @@ impl Deployment {
         let mut names = PathNames::asking(Primary(&zones));
         for (zone, catalog) in &catalogs.0 {
             let (directory, mut lacks) = (catalogs.directory_of(zone), lacks(zone).await?);
-            for mut snapshot in catalog.snapshots.clone() {
-                snapshot.path = names.of_text(zone.zone(), &snapshot.path).await;
-                list.snapshots.push(describe(&directory, snapshot, &mut lacks));
+            for snapshot in catalog.snapshots.clone() {
+                let path = names.of_text(zone.zone(), &snapshot.path).await;
+                list.snapshots.push(describe(&directory, snapshot, path, &mut lacks));
             }
             for mut schedule in catalog.schedules.clone() {
                 schedule.rule.path = names.of_text(zone.zone(), &schedule.rule.path).await;
@@ -145,8 +148,8 @@ impl Deployment {
                 return Err(Error::failed(format!("the snapshot {name} was deleted, or undone by a failover"), "take it again"));
             };
             if own.state == SnapshotState::Ready {
-                let own = if within == path.as_bytes() { own } else { TreeSnapshot { path: path.to_owned(), ..own } };
-                return Ok(describe(&catalogs.directory_of(deployment), own, &mut lacks(deployment).await?));
+                let path = if within == path.as_bytes() { own.path.clone() } else { path.to_owned() };
+                return Ok(describe(&catalogs.directory_of(deployment), own, path, &mut lacks(deployment).await?));
             }
             wait.pause(format!("{} inodes are copied", own.inodes), POLL_EVERY).await?;
         }
@@ -156,7 +159,7 @@ impl Deployment {
     #[boxed]
     pub async fn delete_snapshot(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
         let zones = self.for_volume(volume)?.zones().await?;
-        let found = Catalogs::read(&zones).await?.snapshot(name);
+        let found = Catalogs::read(&zones).await?.snapshot(name)?;
         let (deployment, TreeSnapshot { index, .. }) = found.ok_or_else(|| unknown("snapshot", name))?;
         change(deployment, SnapshotChange::Delete { index }).await?;
         let wait = self.context.wait("the snapshot to be deleted", self.context.limit(JOB_WITHIN));
@@ -182,7 +185,8 @@ impl Deployment {
         let (zone, within) = locate_in_one_zone(&zones, rule.path.as_bytes(), "a schedule of snapshots").await?;
         // Its former zone would never delete the snapshots that it has taken there.
         if zones.len() > 1
-            && let Some(other) = Catalogs::read(&zones).await?.schedule(&rule.name).filter(|other| other.zone() != zone.zone())
+            && let Some((other, _)) =
+                Catalogs::read(&zones).await?.schedule(&rule.name)?.filter(|(other, _)| other.zone() != zone.zone())
         {
             let what = format!("the schedule {} cannot move from zone {} to zone {}", rule.name, other.zone(), zone.zone());
             return Err(Error::refused(what, "choose another name, or end it first with `farshore snapshot unschedule`"));
@@ -194,8 +198,8 @@ impl Deployment {
     #[boxed]
     pub async fn unschedule_snapshots(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
         let zones = self.for_volume(volume)?.zones().await?;
-        let deployment = Catalogs::read(&zones).await?.schedule(name).ok_or_else(|| unknown("schedule", name))?;
-        change(deployment, SnapshotChange::Unschedule { name: name.to_owned() }).await
+        let (deployment, name) = Catalogs::read(&zones).await?.schedule(name)?.ok_or_else(|| unknown("schedule", name))?;
+        change(deployment, SnapshotChange::Unschedule { name }).await
     }
 
     /// Makes a writable copy of a snapshot's file or directory, with its owners, modes and times. It removes nothing.
@@ -234,7 +238,7 @@ impl Deployment {
         is_preview: bool,
     ) -> Result<SnapshotRestored, Error> {
         let zones = self.for_volume(volume)?.zones().await?;
-        let found = Catalogs::read(&zones).await?.snapshot(&restore.name).filter(|(_, it)| it.state == SnapshotState::Ready);
+        let found = Catalogs::read(&zones).await?.snapshot(&restore.name)?.filter(|(_, it)| it.state == SnapshotState::Ready);
         let (deployment, snapshot) = found.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
         let mut names = PathNames::asking(Primary(&zones));
         let covered = names.of_text(deployment.zone(), &snapshot.path).await;
@@ -292,15 +296,17 @@ async fn change(deployment: &Deployment, change: SnapshotChange) -> Result<(), E
     call_primary(deployment, &AdminCall::Snapshot { change }).await.map(drop)
 }
 
-fn describe(directory: &str, snapshot: TreeSnapshot, lacks: &mut BTreeMap<LogIndex, Vec<String>>) -> SnapshotInfo {
-    let TreeSnapshot { index, time, name, path, schedule, state, inodes, bytes, .. } = snapshot;
+/// `path` is the volume's path of the snapshot's directory.
+fn describe(directory: &str, snapshot: TreeSnapshot, path: String, lacks: &mut BTreeMap<LogIndex, Vec<String>>) -> SnapshotInfo {
+    let TreeSnapshot { index, time, name, path: within, schedule, state, inodes, bytes, .. } = snapshot;
     let state = match state {
         SnapshotState::Taking => "taking",
         SnapshotState::Ready => "ready",
         SnapshotState::Deleting => "deleting",
     };
     let (location, lacks) = (format!("{directory}/{name}"), lacks.remove(&index).unwrap_or_default());
-    SnapshotInfo { name, path, location, index: index.0, taken: rfc3339(time.0), state, schedule, inodes, bytes, lacks }
+    let copy = (within != path).then(|| format!("{location}{within}"));
+    SnapshotInfo { name, path, location, copy, index: index.0, taken: rfc3339(time.0), state, schedule, inodes, bytes, lacks }
 }
 
 fn describe_schedule(schedule: SnapshotSchedule) -> ScheduleInfo {

@@ -1,8 +1,11 @@
-//! Each zone keeps its own snapshots and schedules. Operators name them without a zone, so a name is used only once in the volume.
+//! Each zone keeps its own snapshots and schedules. Operators name them without a zone, so a name that another zone has is refused.
+//!
+//! Commands that run at the same time, and schedules, can still give two zones the same name. Operators then write `zone-N/NAME`.
 
 use crate::zones::paths::{reserved_path, zone_named};
 use crate::{Deployment, Error};
 use farshore_types::snapshot::{SnapshotCatalog, SnapshotState, TreeSnapshot};
+use farshore_types::zone::shown_name;
 
 /// The catalog of each zone, that of zone 0 first.
 pub(super) struct Catalogs<'z>(pub Vec<(&'z Deployment, SnapshotCatalog)>);
@@ -22,22 +25,50 @@ impl<'z> Catalogs<'z> {
     }
 
     /// The snapshot of this name, with its zone. One that is being deleted counts only if there is no other.
-    pub fn snapshot(&self, name: &str) -> Option<(&'z Deployment, TreeSnapshot)> {
-        let all = self.0.iter().flat_map(|(zone, catalog)| catalog.snapshots.iter().map(|snapshot| (*zone, snapshot)));
-        let (zone, snapshot) = all.filter(|(_, it)| it.name == name).max_by_key(|(_, it)| it.state != SnapshotState::Deleting)?;
-        Some((zone, snapshot.clone()))
+    pub fn snapshot(&self, name: &str) -> Result<Option<(&'z Deployment, TreeSnapshot)>, Error> {
+        let find = |is_deleting: bool| {
+            self.find(name, |catalog, name| {
+                catalog
+                    .snapshots
+                    .iter()
+                    .rfind(|it| it.name == name && (it.state == SnapshotState::Deleting) == is_deleting)
+                    .cloned()
+            })
+        };
+        find(false)?.map_or_else(|| find(true), |found| Ok(Some(found)))
     }
 
-    /// The zone that has the schedule of this name.
-    pub fn schedule(&self, name: &str) -> Option<&'z Deployment> {
-        self.0.iter().find(|(_, catalog)| catalog.schedules.iter().any(|it| it.rule.name == name)).map(|(zone, _)| *zone)
+    /// The zone that has the schedule of this name, and its name there.
+    pub fn schedule(&self, name: &str) -> Result<Option<(&'z Deployment, String)>, Error> {
+        self.find(name, |catalog, name| catalog.schedules.iter().any(|it| it.rule.name == name).then(|| name.to_owned()))
+    }
+
+    /// Looks for `NAME` or `zone-N/NAME`, and refuses to choose between zones.
+    fn find<T>(
+        &self,
+        name: &str,
+        look: impl Fn(&SnapshotCatalog, &str) -> Option<T>,
+    ) -> Result<Option<(&'z Deployment, T)>, Error> {
+        let prefix = |zone: &Deployment| shown_name(zone.zone()) + "/";
+        let mut found = vec![];
+        for (zone, catalog) in &self.0 {
+            found.extend(look(catalog, name.strip_prefix(&prefix(zone)).unwrap_or(name)).map(|it| (*zone, it)));
+        }
+        if found.len() > 1 {
+            let names = Vec::from_iter(found.iter().map(|(zone, _)| prefix(zone) + name)).join(" or ");
+            return Err(Error::refused(
+                format!("several zones have the name {name}"),
+                format!("write {names} to restore or remove one"),
+            ));
+        }
+        Ok(found.pop())
     }
 
     /// Refuses a name that no new snapshot can have.
     pub fn check_free(&self, name: &str) -> Result<(), Error> {
         let what = match zone_named(name.as_bytes()).filter(|_| self.0.len() > 1) {
             Some(zone) => format!("{name} is the name of the directory with the snapshots of zone {zone}"),
-            None if self.snapshot(name).is_some() => format!("there is a snapshot named {name} already"),
+            None if !matches!(self.snapshot(name), Ok(None)) => format!("there is a snapshot named {name} already"),
             None => return Ok(()),
         };
         Err(Error::refused(what, "choose another name"))
