@@ -4,9 +4,10 @@ use crate::deployment::running::call_primary;
 use crate::deployment::{secrets, tls};
 use crate::observe::{CALL_DEADLINE, all_addresses, member_addresses};
 use crate::zones::trees::locate_in_one_zone;
-use crate::{Deployment, Error, io_error};
+use crate::{Deployment, Error, ErrorKind, io_error};
 use farshore_macros::boxed;
 use farshore_objects::Credentials;
+use farshore_types::name::names_of;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -24,6 +25,8 @@ const CERTIFICATE_SPARE: Duration = Duration::from_secs(7 * 86_400);
 /// How long an operation waits for the mirrors to apply its change, and the pause between two queries.
 const MIRROR_WAIT: Duration = Duration::from_secs(5);
 const MIRROR_POLL: Duration = Duration::from_millis(50);
+/// How long it waits for the zone of a token's directory, which allows for an election.
+const ZONE_WAIT: Duration = Duration::from_secs(20);
 
 /// The options of [`Deployment::create_token`]. [`TokenOptions::new`] gives the defaults.
 #[derive(Clone, Debug)]
@@ -140,9 +143,9 @@ impl Deployment {
         }
         let id = TokenId(rand::random());
         let secret = token::secret(id, rand::random());
-        let token = rooted(part, describe(options, id, &secret)?).await?;
+        let token = describe(options, id, &secret)?;
         let file = part.token_template(options)?.with_secret(secret);
-        call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
+        let token = add(part, token).await?;
         if let Err(error) = tls::write(&options.out, &file.text()) {
             // Nobody has the token's secret, so a failed revocation does no harm.
             let _ = call_primary(part, &AdminCall::TokenRevoke { id }).await;
@@ -167,7 +170,7 @@ impl Deployment {
         self.token_template(options)?;
         let part = &self.for_volume(Some(&options.volume))?;
         part.directory_at(&options.subdir).await?;
-        let token = rooted(part, token).await?;
+        check_in_one_zone(part, &token).await?;
         Ok(TokenInfo { id: String::new(), ..TokenInfo::of(token) })
     }
 
@@ -176,8 +179,7 @@ impl Deployment {
     #[boxed]
     pub async fn add_token(&self, options: &TokenOptions, id: TokenId, secret: &str) -> Result<TokenChange, Error> {
         let part = &self.for_volume(Some(&options.volume))?;
-        let token = rooted(part, describe(options, id, secret)?).await?;
-        call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
+        let token = add(part, describe(options, id, secret)?).await?;
         Ok(added(part, token).await)
     }
 
@@ -224,16 +226,42 @@ impl Deployment {
     }
 }
 
-/// Zone 0 takes all tokens, but cannot look into another zone. So a directory that lies in a part is found and checked here.
-async fn rooted(deployment: &Deployment, mut token: Token) -> Result<Token, Error> {
-    if token.subdir.bytes().all(|byte| byte == b'/') {
-        return Ok(token);
+/// Zone 0 takes all tokens, but cannot look into another zone. So a directory that lies in a part is found here. Its zone refuses the token
+/// if a junction lies below it by then, and the token is then taken back.
+#[boxed]
+async fn add(deployment: &Deployment, mut token: Token) -> Result<Token, Error> {
+    let mut keeper = None;
+    if names_of(token.subdir.as_bytes()).count() > 0 {
+        let (zone, within) = deployment.locate_path(token.subdir.as_bytes()).await?;
+        if within != token.subdir.as_bytes() {
+            (token.grant.root, keeper) = (deployment.directory_at(&token.subdir).await?, Some(zone));
+        }
     }
-    let (zones, path) = (deployment.zones().await?, token.subdir.as_bytes());
-    if locate_in_one_zone(&zones, path, "--subdir: a token's directory").await?.1 != path {
-        token.grant.root = deployment.directory_at(&token.subdir).await?;
+    call_primary(deployment, &AdminCall::TokenAdd { token: token.clone() }).await?;
+    let Some(zone) = keeper else { return Ok(token) };
+    let taken = async {
+        while !tokens(&zone, None).await?.0.iter().any(|known| known.id == token.id) {
+            check_in_one_zone(deployment, &token).await?;
+            deployment.directory_at(&token.subdir).await?;
+            tokio::time::sleep(MIRROR_POLL).await;
+        }
+        Ok::<(), Error>(())
+    };
+    let taken = tokio::time::timeout(ZONE_WAIT, taken).await;
+    match taken {
+        Ok(Err(refusal)) if refusal.kind == ErrorKind::Refused => {
+            call_primary(deployment, &AdminCall::TokenRevoke { id: token.id }).await.and(Err(refusal))
+        }
+        // If the zone is silent, the caller names its region as unconfirmed.
+        _ => Ok(token),
     }
-    Ok(token)
+}
+
+async fn check_in_one_zone(deployment: &Deployment, token: &Token) -> Result<(), Error> {
+    if names_of(token.subdir.as_bytes()).count() > 0 {
+        locate_in_one_zone(&deployment.zones().await?, token.subdir.as_bytes(), "--subdir: a token's directory").await?;
+    }
+    Ok(())
 }
 
 async fn added(deployment: &Deployment, token: Token) -> TokenChange {
@@ -342,12 +370,13 @@ async fn mirrors_behind(deployment: &Deployment, id: TokenId, has: bool) -> Vec<
 
 /// Returns the region's name unless all zones of its cluster confirm the change in time.
 async fn if_behind(zones: &[Deployment], region: &str, id: TokenId, has: bool) -> Option<String> {
-    let agreed = async {
-        for zone in zones {
+    let mut waits = vec![];
+    for zone in zones {
+        waits.push(async move {
             while !tokens(zone, Some(region)).await.is_ok_and(|(known, _)| known.iter().any(|token| token.id == id) == has) {
                 tokio::time::sleep(MIRROR_POLL).await;
             }
-        }
-    };
-    tokio::time::timeout(MIRROR_WAIT, agreed).await.is_err().then(|| region.to_owned())
+        });
+    }
+    tokio::time::timeout(MIRROR_WAIT, join_all(waits)).await.is_err().then(|| region.to_owned())
 }
