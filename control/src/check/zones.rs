@@ -18,6 +18,10 @@ const READINGS: usize = 3;
 pub(super) async fn recount_all(zones: &[Deployment], repairs: Option<Repairs>) -> Result<(Recount, Option<Recount>), Error> {
     let counts: Vec<_> = zones.iter().map(|zone| recount_zone(zone, repairs)).collect();
     let mut counts = try_join_all(counts).await?;
+    // A zone may have been added meanwhile, or an outdated file may have named the number during an election.
+    if zones[0].zones().await?.len() > zones.len() {
+        return Err(Error::unavailable("the volume has more zones than were counted", "repeat the command"));
+    }
     if zones.len() == 1 {
         return Ok(counts.remove(0));
     }

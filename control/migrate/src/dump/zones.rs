@@ -19,8 +19,10 @@ pub(super) async fn fetch(zones: &mut Vec<Primary>, path: &Path) -> Result<File>
     for _ in 0..ATTEMPTS_MAX {
         let (cut, count) = zones[0].deployment.closed_cut().await?;
         zones.truncate(1);
+        // Without a topology file, only this one knows the nodes of the further zones.
+        let first = zones[0].deployment.zones().await?.swap_remove(0);
         for zone in (1..count).map(ZoneId) {
-            let deployment = zones[0].deployment.for_zone(zone)?;
+            let deployment = first.for_zone(zone)?;
             zones.push(Primary::of(&deployment, &deployment.volume(None)?.name)?);
         }
         // All zones begin at once, because each keeps the before-images of a cut only for a while.
