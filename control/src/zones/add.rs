@@ -8,7 +8,7 @@ use crate::observe::member_addresses;
 use crate::plan::Step;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::topology::Topology;
+use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::zone::{ZONES_SINCE, ZoneId};
 use farshore_types::{Features, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall};
@@ -56,6 +56,11 @@ impl ZonesChange {
         let view = running.status().await?.volume.filter(|view| view.machine >= ZONES_SINCE);
         let is_required = view.ok_or_else(|| needs_upgrade(&volume))?.required_features.contains(&Features::ZONES.to_string());
         let mut change = ZonesChange { volume, from, to, shut_out: vec![], applied };
+        // A refusal after the groups are formed would leave the change unfinished.
+        if !change.is_repetition() {
+            let nodes = member_addresses(running.primary_region());
+            patiently(&part.context, || running.client.call_leader_extended(&nodes, &ExtendedCall::ZonesCheck)).await?;
+        }
         if !is_required {
             change.list_clients(part, running).await?;
         }
@@ -120,10 +125,13 @@ impl ZonesChange {
 }
 
 impl Running {
+    fn primary_region(&self) -> &RegionSpec {
+        self.topology.region(&self.primary).expect("the primary was found in this topology")
+    }
+
     /// The number of zones that the primary has.
     pub(crate) async fn zones(&self, part: &Deployment) -> Result<u16, Error> {
-        let primary = self.topology.region(&self.primary).expect("the primary was found in this topology");
-        Ok(patiently(&part.context, || view_in(&self.client, primary)).await?.count)
+        Ok(patiently(&part.context, || view_in(&self.client, self.primary_region())).await?.count)
     }
 }
 

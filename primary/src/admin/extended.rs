@@ -36,6 +36,7 @@ impl Admin {
             }
             ExtendedCall::DumpAt { run, cut, offset } => self.dump_at(run, cut, offset),
             ExtendedCall::Zone => self.zone_view(),
+            ExtendedCall::ZonesCheck => self.check_zones_possible().and_then(|()| self.zone_view()),
             ExtendedCall::ZonesAdd { count } => self.add_zones(count).await,
             ExtendedCall::Parts { after } => self.parts(after),
             ExtendedCall::Paths { inos } => self.paths(inos),

@@ -25,7 +25,7 @@ impl Admin {
             return Ok(AdminAnswer::Done);
         }
         if !self.config.zone().is_first() {
-            self.shared_log.revoke(id).await?;
+            self.shared_log.link.revoke(id).await?;
             return Ok(AdminAnswer::Done);
         }
         accepted(self.shared_log.propose(SharedBody::Control(Control::RevokeToken { id })).await?)

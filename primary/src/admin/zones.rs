@@ -16,9 +16,15 @@ impl Admin {
             zones.closed_cut(kv, &header).map(|closed| (header, closed))
         })?;
         let count = if header.zone() == zone { header.zone_count() } else { 0 };
-        let nodes = self.shared_log.zone_nodes(&header).into_iter().map(|nodes| nodes.addresses).collect();
+        let nodes = self.shared_log.link.zone_nodes(&header).into_iter().map(|nodes| nodes.addresses).collect();
         let silent = if zone.is_first() { zones.zones_unless(&header, self.host.boot_us(), |_| true) } else { vec![] };
         Ok(ExtendedAnswer::Zone(Box::new(ZoneView { zone, count, applied: header.index, closed, nodes, silent })))
+    }
+
+    pub(super) fn check_zones_possible(&self) -> Result<(), Failure> {
+        let used = (!self.state.header()?.leaves_ids_for_zones()).then_some("it has used the ids that they would need");
+        let obstacle = used.or(self.state.read(farshore_meta::obstacle_to_zones)?);
+        obstacle.map_or(Ok(()), |why| Err(Failure::Message(format!("the volume can get no further zones: {why}"))))
     }
 
     pub(super) async fn add_zones(&self, count: u16) -> Result<ExtendedAnswer, Failure> {
@@ -27,13 +33,13 @@ impl Admin {
             _ if !self.config.zone().is_first() => Some("only zone 0 adds zones"),
             _ if count <= header.zone_count() => return self.zone_view(),
             _ if count > MAX_ZONES => Some("a volume has at most 1,024 zones"),
-            _ if !header.leaves_ids_for_zones() => Some("the volume has used ids that further zones would need"),
-            Role::Primary => self.state.read(farshore_meta::obstacle_to_zones)?,
+            Role::Primary => None,
             _ => Some("this cluster may not write; see `farshore status`"),
         };
         if let Some(why) = obstacle {
             return Err(Failure::Message(format!("no zone was added: {why}")));
         }
+        self.check_zones_possible()?;
         for zone in (header.zone_count()..count).map(ZoneId) {
             let added = self.shared_log.propose(SharedBody::Control(Control::Zone(ZoneChange::Add(zone)))).await?;
             // A repeated call may have been faster.

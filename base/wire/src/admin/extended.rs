@@ -37,6 +37,8 @@ pub enum ExtendedCall {
     OwnGarbage { region: Option<String>, through: Option<LogIndex>, after: Option<GarbageCursor>, foreign: Range<u64> },
     /// Describes the zone that is called.
     Zone,
+    /// As `Zone`, but fails if something in the volume rules further zones out.
+    ZonesCheck,
     /// Lets the primary's zone 0 add zones until the volume has so many. Their groups must run in every cluster.
     ZonesAdd { count: u16 },
     /// Returns a page of the called zone's junctions, tops and spreading directories.
