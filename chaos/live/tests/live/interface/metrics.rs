@@ -86,7 +86,7 @@ impl Pages<'_> {
     }
 }
 
-fn series(process: &str, page: &str) -> Entries {
+pub fn series(process: &str, page: &str) -> Entries {
     let (mut found, mut family) = (Entries::new(), "");
     for line in page.lines() {
         if let Some(declared) = line.strip_prefix("# TYPE ") {

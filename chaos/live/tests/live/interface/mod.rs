@@ -4,7 +4,7 @@ mod changes;
 mod clones;
 mod filled;
 mod handovers;
-mod metrics;
+pub mod metrics;
 mod quotas;
 mod routes;
 mod snapshots;

@@ -1,17 +1,53 @@
 //! An operator sees and steers all zones as one volume (law 28).
 
-use super::{SMALL, start_from};
-use crate::console::console_metrics;
+use super::{SMALL, pin, start, start_from};
+use crate::console::{address, console_metrics, scrape};
 use crate::handovers::{mount_near, paths, refused, run, wait_until};
+use crate::interface::metrics::series;
 use crate::lag::console;
+use farshore_live::interface::{self, Difference, Entries};
 use farshore_live::load::write_durably;
 use farshore_live::topology::{self, DATA};
-use farshore_live::world::{MIRROR, PRIMARY};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, World, fuse};
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::AdminClient;
+use farshore_wire::dial::{self, Dialer};
+use farshore_wire::v1::AdminRequest;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::time::Instant;
 
 const FILES: [&str; 2] = ["z1/a", "z2/b"];
+
+/// Makes one call to a zone on a node.
+pub fn call_zone(world: &World, node: &str, zone: u16, call: &AdminCall) -> AdminAnswer {
+    let (client, address) =
+        (AdminClient::new(world.identity(), "demo", SOON).for_zone(ZoneId(zone)), world.address(node).unwrap());
+    tokio::runtime::Runtime::new().unwrap().block_on(client.call(&address, call)).unwrap()
+}
+
+/// Makes a call as programs did before zones, and returns the refusal.
+fn refusal_of_an_old_program(world: &World, call: &AdminCall) -> Option<String> {
+    let (identity, address) = (world.identity(), world.address("use-a").unwrap());
+    let message = AdminRequest { header: Some(farshore_wire::header("demo", 0)), call: serde_json::to_vec(call).unwrap().into() };
+    let request = dial::request(&identity, message);
+    let asked = async { Dialer::of_operator(identity, SOON).admin(&address).unwrap().call(request).await };
+    tokio::runtime::Runtime::new().unwrap().block_on(asked).err().map(|status| status.message().to_owned())
+}
+
+fn the_labels_of_zones_and_sets_stay(world: &World) {
+    let listed = interface::listed("metrics-zones.txt");
+    let compare = || {
+        let mut found =
+            &series("node", &scrape(&address(world, "\"use-a\"", "metrics"))) | &series("console", &console_metrics(world));
+        found.retain(|entry| entry.ends_with("{zone}") || entry.ends_with("{set}"));
+        Difference::between(&listed, &found)
+    };
+    let Difference { gone, new, .. } = wait_until("each listed label", compare, |difference| difference.gone.is_empty());
+    Difference { gone, new: Entries::new(), perhaps_new: new }.conclude("metrics-zones.txt");
+}
 
 fn owed_blocks_are_added_up_and_waited_for(world: &World, mount: &Mount) {
     world.operate(PRIMARY, &format!("wait demo --region {DATA} --data --timeout 60s")).done();
@@ -60,7 +96,10 @@ fn a_zone_without_a_leader_is_named(world: &World) {
     refused(world, "lag demo", 1);
     let is_told = |text: &String| text.contains(r#"concern="no_leader""#) && text.contains(r#"role="down",set="more""#);
     wait_until("the metrics to tell", || console_metrics(world), is_told);
+    assert!(world.operate(PRIMARY, "replication pause demo --target us-east").done().stderr.contains("zone 2 has not confirmed"));
     world.up();
+    wait_until("zone 2 to follow the pause", || is_paused(world, "use-x", 2), |is_paused| *is_paused);
+    run(world, PRIMARY, "replication resume demo");
 }
 
 #[test]
@@ -73,6 +112,7 @@ fn law_28_figures_lists_and_verdicts_cover_all_zones() {
     let mount = mount_near(&world, "near");
     owed_blocks_are_added_up_and_waited_for(&world, &mount);
     clients_and_files_are_shown_once(&world, &mount);
+    the_labels_of_zones_and_sets_stay(&world);
 
     world.blocks(MIRROR).values().for_each(|block| fs::remove_file(block).unwrap());
     let healed = run(&world, PRIMARY, "heal demo");
@@ -83,4 +123,37 @@ fn law_28_figures_lists_and_verdicts_cover_all_zones() {
     world.operate(PRIMARY, &format!("replication disable demo --target {DATA} --timeout 60s")).done();
     world.operate(PRIMARY, "mirror remove demo --region eu-west --timeout 60s").done();
     wait_until("the volume to be well", || world.operate(PRIMARY, "status demo --check"), |status| status.status.success());
+}
+
+fn is_paused(world: &World, node: &str, zone: u16) -> bool {
+    let answer = call_zone(world, node, zone, &AdminCall::ReplicationStatus { limit: 0, region: None });
+    matches!(answer, AdminAnswer::Replication(view) if view.figures.paused)
+}
+
+#[test]
+fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
+    fuse::require_fuse();
+    let world = start(1);
+    run(&world, PRIMARY, "quota set demo --uid 7 --inodes 9");
+    assert!(refused(&world, "zone add demo", 1).contains("quota delete"));
+    assert_eq!(run(&world, PRIMARY, "plan")["interrupted"], false);
+    run(&world, PRIMARY, "quota delete demo --uid 7");
+
+    run(&world, PRIMARY, "replication pause demo");
+    run(&world, PRIMARY, "replication limit demo --bandwidth 256KiB/s");
+    assert_eq!(refusal_of_an_old_program(&world, &AdminCall::Lag), None);
+    run(&world, PRIMARY, "zone add demo --to 5");
+    assert!(refusal_of_an_old_program(&world, &AdminCall::Lag).unwrap().contains("several zones"));
+    assert_eq!(refusal_of_an_old_program(&world, &AdminCall::Tokens), None);
+
+    pin(&world, "/busy", 4);
+    let mount = mount_near(&world, "near");
+    write_durably(&mount.join("busy/file"), &vec![7; 5 << 18]).unwrap();
+    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    assert!(is_paused(&world, "euw-a", 4) && world.blocks(MIRROR).is_empty());
+    let began = Instant::now();
+    run(&world, PRIMARY, "replication resume demo");
+    world.wait_recoverable();
+    // The whole limit takes five seconds, and an even share would take five times as long.
+    assert!((3..20).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
 }
