@@ -163,6 +163,8 @@ pub enum ZoneFault {
     RecoveryKeepsHeads,
     /// A new zone does not count as empty at the cuts before it was added.
     BirthIgnored,
+    /// Zone 0 does not tell a zone which cut it is known to have entered.
+    OlderCopyServes,
 }
 
 thread_local! {

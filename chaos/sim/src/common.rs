@@ -6,10 +6,11 @@ use crate::dice::Dice;
 use crate::net::Net;
 use crate::oracle::Oracle;
 use crate::trace::{Trace, now_us};
+use crate::witness::SimWitness;
 use farshore_history::{Arena, Record};
 use farshore_types::{Locked, MACHINE_VERSION};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 /// The newest version of the state machine that nodes know. It is one above this build's version and changes nothing, so
 /// that there is always a version to which a volume can be raised.
@@ -35,6 +36,8 @@ pub struct Common {
     older: AtomicUsize,
     /// Whether the groups of nodes that start from now on rest when they are idle.
     pub rests: AtomicBool,
+    /// Is set before the first node starts, if the world has one.
+    pub witness: OnceLock<SimWitness>,
 }
 
 impl Common {
@@ -54,6 +57,7 @@ impl Common {
             writers: AtomicU64::new(0),
             older: AtomicUsize::new(usize::MAX),
             rests: AtomicBool::new(false),
+            witness: OnceLock::new(),
         })
     }
 

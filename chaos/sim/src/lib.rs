@@ -33,6 +33,7 @@ pub mod spec;
 mod standby;
 mod trace;
 mod upstream;
+mod witness;
 mod work;
 mod worker;
 mod world;

@@ -313,7 +313,7 @@ impl Net {
     }
 
     /// Waits until a message has arrived. Never completes if it is lost, or if its sender has died.
-    async fn deliver(&self, from: End, to: End, sender_dead: &AtomicBool) {
+    pub async fn deliver(&self, from: End, to: End, sender_dead: &AtomicBool) {
         self.travel(from, to).await;
         self.until_awake(from, to).await;
         if sender_dead.load(Ordering::Relaxed) || self.is_lost() || !self.is_open(from, to) {

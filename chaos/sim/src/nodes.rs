@@ -152,8 +152,9 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     node.set_zone_links(Arc::new(Links(transport)));
     let others = net.clusters().into_iter().filter(|cluster| *cluster != net.cluster(at));
     let others = others.map(|cluster| (cluster, net.addresses(Group { cluster, zone }))).collect();
+    let witness = common.witness.get().filter(|_| zone.is_first()).map(|witness| witness.config(net.clone(), at, dead.clone()));
     let upstream = Arc::new(SimUpstream { net: net.clone(), from: at, dead, own });
-    farshore_mirror::spawn(&node, upstream, MirrorConfig { others, witness: None });
+    farshore_mirror::spawn(&node, upstream, MirrorConfig { others, witness });
     net.set_life(at, Some(life));
     common.trace.say(format!("{} starts", net.name(at)));
     Ok(())
@@ -188,6 +189,26 @@ pub fn kill(common: &Arc<Common>, at: usize, loss: Loss) -> Result<(), String> {
     drop(SimRuntime::spawn(async move { life.node.shutdown().await }));
     common.trace.say(format!("{} is killed and loses {loss:?}", common.net.name(at)));
     Ok(())
+}
+
+/// Copies the disk of the node at a position, as a kill would leave it now.
+pub fn copy_disk(common: &Common, at: usize) -> Result<NodeStorage, String> {
+    let mut copy = {
+        let NodeStorage { name, cluster, place, store, disk, checkpoints, .. } = &common.oracle.storages()[at];
+        let (name, store, disk, checkpoints) = (name.clone(), store.clone(), disk.clone(), checkpoints.clone());
+        NodeStorage {
+            name,
+            cluster: *cluster,
+            running: false,
+            place: *place,
+            store,
+            disk,
+            checkpoints,
+            looked: Default::default(),
+        }
+    };
+    lose(&mut copy, &common.dice, Loss::Unflushed)?;
+    Ok(copy)
 }
 
 fn lose(storage: &mut NodeStorage, dice: &Arc<Dice>, loss: Loss) -> Result<(), String> {

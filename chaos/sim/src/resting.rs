@@ -69,7 +69,7 @@ fn votes(common: &Common) -> Vec<Vote> {
 }
 
 /// Waits until the groups of all nodes rest.
-async fn settle(common: &Common) -> Result<(), String> {
+pub async fn settle(common: &Common) -> Result<(), String> {
     if !wait(common, SETTLE_LOOKS, || lives(common).all(|life| life.node.host.is_resting())).await? {
         return Err("rest: an idle group does not come to rest".to_owned());
     }

@@ -1,4 +1,4 @@
-//! Judges the volume at each cut, at each `recoverable`, and at the end.
+//! Judges the volume at each cut, at each `recoverable` and floor, in each failover, and at the end.
 
 use super::truth::{State, Truth};
 use super::world::{Record, World, ZONES, groups};
@@ -7,8 +7,8 @@ use crate::oracle::or_unreadable;
 use crate::regions::CLUSTERS;
 use farshore_meta::kv::Store;
 use farshore_primary::handover::losses;
-use farshore_types::zone::{PartOp, ZoneId};
-use farshore_types::{AnyOp, ClusterId, ErrorKind, ExtendedOp, Freeze, LogIndex, Op};
+use farshore_types::zone::{Cut, PartOp, ZoneId};
+use farshore_types::{AnyOp, ClusterId, ErrorKind, ExtendedOp, Freeze, LogIndex, Op, Rank};
 use farshore_wire::handover::{At, Standing};
 use farshore_wire::manifest::{Manifest, Part};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,11 +19,15 @@ pub async fn watch(world: Arc<World>, cluster: ClusterId) {
     let mut judged = BTreeSet::new();
     while !world.common.is_over() {
         world.dawdle(50, 150).await;
+        let left = world.truth().left.clone();
         let standing = world.standing(cluster.into()).await;
         let truth = world.truth();
-        let Some(heads) = heads(&truth, cluster) else { continue };
+        if let Some(standing) = &standing {
+            world.judge(check_rewinds(&left, standing).and_then(|()| check_start(&world, &truth, standing)));
+        }
+        let Some(heads) = heads(&world.record(), &truth, cluster) else { continue };
         if let Some(standing) = standing.filter(|standing| standing.chain == Some(heads[0].chain())) {
-            world.judge(check_recoverable(&world, &heads, &standing));
+            world.judge(check_recoverable(&world, &heads, &standing).and_then(|()| check_floor(&world, &heads, &standing)));
         }
         let own = (1..=heads[0].index.0).rev().map(|index| heads[0].at(LogIndex(index)));
         let cuts = own.filter(|state| state.facts().cut.index == state.index && state.facts().rank.epoch.cluster == cluster);
@@ -34,21 +38,50 @@ pub async fn watch(world: Arc<World>, cluster: ClusterId) {
 }
 
 /// The states of a cluster's zones, unless one has yet to leave a history that zone 0 has left, or is in one that zone 0 lacks.
-fn heads(truth: &Truth, cluster: ClusterId) -> Option<Vec<State<'_>>> {
+fn heads<'a>(record: &Record, truth: &'a Truth, cluster: ClusterId) -> Option<Vec<State<'a>>> {
     let first = truth.head(cluster.into())?.facts();
     let head = |zone: &ZoneId| truth.head(Group { cluster, zone: *zone });
     ZONES[..first.zones()]
         .iter()
-        .map(|zone| head(zone).filter(|head| head.facts().rank.failovers == first.rank.failovers))
+        .map(|zone| head(zone).filter(|head| record.history(head.facts().rank) == record.history(first.rank)))
         .collect()
 }
 
 /// The zones at the last cut up to this index of zone 0, if all have closed the earlier ones.
 fn volume_at<'a>(heads: &[State<'a>], index: LogIndex) -> Option<Vec<State<'a>>> {
     let first = heads[0].at(index);
+    let cut = first.facts().cut;
     // A zone is empty at the cut that adds it.
-    let zones = first.at(LogIndex(first.facts().cut.index.0.saturating_sub(1))).facts().zones();
-    std::iter::once(Some(first)).chain(heads[1..zones].iter().map(|head| head.at_cut(first.facts().cut))).collect()
+    let zones = first.at(cut.index).before().facts().zones();
+    // What a zone keeps at a failover is decided by its start, even if it never enters a cut after that.
+    let at_cut =
+        |head: &State<'a>| if first.is_failover() { head.first(|facts| facts.rank >= cut.rank) } else { head.at_cut(cut) };
+    std::iter::once(Some(first)).chain(heads[1..zones].iter().map(at_cut)).collect()
+}
+
+/// No zone gives up entries before its zone 0 knows of a newer epoch. `left` must be older than the standing.
+fn check_rewinds(left: &BTreeMap<Group, Rank>, standing: &Standing) -> Result<(), String> {
+    match left.iter().find(|(group, epoch)| group.cluster == standing.cluster && **epoch >= standing.newest.rank()) {
+        Some((group, rank)) => {
+            Err(format!("rewind: {group:?} has given up entries of epoch {}, which its zone 0 keeps", rank.epoch))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Every zone can go back to the cut at which its zone 0 has started an epoch.
+fn check_start(world: &World, truth: &Truth, standing: &Standing) -> Result<(), String> {
+    let [.., parent, epoch] = &standing.lineage.0[..] else { return Ok(()) };
+    let cut = Cut { rank: parent.rank(), index: epoch.start };
+    for group in groups().filter(|group| group.cluster == standing.cluster && standing.role.is_primary()) {
+        if let Some(start) = truth.head(group).filter(|head| head.facts().rank == cut.rank).and_then(|head| head.at_cut(cut))
+            && let Some(life) = world.leader(group)
+            && start.index < or_unreadable(life.node.state.read(farshore_meta::lowest_reachable))?
+        {
+            return Err(format!("start: epoch {} needs {group:?} at {}, to which it cannot go back", epoch.id, start.index));
+        }
+    }
+    Ok(())
 }
 
 fn describe(volume: &[State]) -> String {
@@ -62,13 +95,15 @@ fn check_cut(world: &World, volume: &[State]) -> Result<(), String> {
             return Err(format!("junction: {junction} has no top at {}", describe(volume)));
         }
     }
-    let (rank, before) = (volume[0].facts().rank, volume[0].at(LogIndex(volume[0].index.0 - 1)).facts());
+    let (rank, before) = (volume[0].facts().rank, volume[0].before().facts());
     let is_drained = before.frozen == Some(Freeze { to: rank.epoch.cluster, allow_behind: false });
-    let is_at_data = world.record().promotions.get(&rank.failovers).is_some_and(|(_, at)| *at == At::Data);
-    let has_all_data = if rank.failovers == before.rank.failovers { is_drained } else { is_at_data };
+    let automatic =
+        world.common.witness.get().filter(|_| before.rank.epoch.cluster != rank.epoch.cluster).map(|witness| witness.at);
+    let at = world.record().promotions.get(&(rank.failovers, rank.epoch.cluster)).copied().or(automatic);
+    let has_all_data = if volume[0].is_failover() { at == Some(At::Data) } else { is_drained };
     if has_all_data {
         world.note("start with all data");
-        check_blocks(world, rank.epoch.cluster, volume)?;
+        check_blocks("start", world, rank.epoch.cluster, volume)?;
     }
     Ok(())
 }
@@ -79,10 +114,10 @@ fn check_causes(record: &Record, volume: &[State]) -> Result<(), String> {
     let (mut of_history, mut of_session, mut kept) = (BTreeMap::new(), BTreeMap::new(), vec![]);
     for (key @ (zone, request), sent) in &record.requests {
         match (volume.get(usize::from(zone.0)).and_then(|state| state.after(request)), sent.succeeded) {
-            (Some(state), _) => kept.push((key, sent.sent_us, state.facts().rank.failovers)),
-            (None, Some((at_us, failovers))) => {
+            (Some(state), _) => kept.push((key, sent.sent_us, record.history(state.facts().rank))),
+            (None, Some((at_us, history))) => {
                 for first in
-                    [of_history.entry(failovers).or_insert((at_us, key)), of_session.entry(request.0).or_insert((at_us, key))]
+                    [of_history.entry(history).or_insert((at_us, key)), of_session.entry(request.0).or_insert((at_us, key))]
                 {
                     *first = (at_us, key).min(*first);
                 }
@@ -90,8 +125,8 @@ fn check_causes(record: &Record, volume: &[State]) -> Result<(), String> {
             (None, None) => {}
         }
     }
-    for ((zone, (session, sequence)), sent_us, failovers) in kept {
-        let mut missing = of_history.get(&failovers).into_iter().chain(of_session.get(session));
+    for ((zone, (session, sequence)), sent_us, history) in kept {
+        let mut missing = of_history.get(&history).into_iter().chain(of_session.get(session));
         if let Some((_, (other, cause))) = missing.find(|(at_us, _)| *at_us <= sent_us) {
             let (at, cause) = (describe(volume), format!("{}#{}", cause.0, cause.1));
             return Err(format!("cause: at {at}, zone {zone} has {session}#{sequence}, and zone {other} lacks {cause}"));
@@ -100,11 +135,11 @@ fn check_causes(record: &Record, volume: &[State]) -> Result<(), String> {
     Ok(())
 }
 
-fn check_blocks(world: &World, region: ClusterId, volume: &[State]) -> Result<(), String> {
+fn check_blocks(check: &str, world: &World, region: ClusterId, volume: &[State]) -> Result<(), String> {
     for (zone, state) in volume.iter().enumerate() {
         for (block, interval) in state.branch.model.blocks.iter().filter(|(_, interval)| interval.lives_at(state.index)) {
             if world.common.buckets.get(region, *block).is_none_or(|object| object.crc32c != interval.crc32c) {
-                return Err(format!("recoverable: region {region} lacks {block} of zone {zone} at {}", describe(volume)));
+                return Err(format!("{check}: region {region} lacks {block} of zone {zone} at {}", describe(volume)));
             }
         }
     }
@@ -113,12 +148,26 @@ fn check_blocks(world: &World, region: ClusterId, volume: &[State]) -> Result<()
 
 fn check_recoverable(world: &World, heads: &[State], standing: &Standing) -> Result<(), String> {
     let Some(index) = standing.recoverable else { return Ok(()) };
+    let history = world.record().history(standing.lineage.rank());
     match volume_at(heads, index) {
-        Some(volume) => check_blocks(world, standing.cluster, &volume),
+        Some(volume) => check_blocks("recoverable", world, standing.cluster, &volume),
         // The zones leave a lost history one by one.
-        None if standing.lineage.rank().failovers < world.record().failovers() => Ok(()),
+        None if world.record().is_challenged(history) => Ok(()),
         None => Err(format!("recoverable: cluster {} names {index}, and is only at {}", standing.cluster, describe(heads))),
     }
+}
+
+/// A cluster never starts an epoch below its floor (law 14), so all its zones must have their blocks there.
+fn check_floor(world: &World, heads: &[State], standing: &Standing) -> Result<(), String> {
+    let Some(life) = world.leader(standing.cluster.into()) else { return Ok(()) };
+    let (header, floor) = or_unreadable(
+        life.node.state.read(|kv| Ok((farshore_meta::header(kv)?, farshore_syncer::floor(kv, &standing.lineage)?))),
+    )?;
+    // A failover lowers a floor to its own start, where blocks may be lacking.
+    let is_promised =
+        header.chain == heads[0].chain() && floor <= header.index && heads[0].at(floor).facts().rank == standing.newest.rank();
+    let volume = if is_promised { volume_at(heads, floor) } else { None };
+    volume.map_or(Ok(()), |volume| check_blocks("floor", world, standing.cluster, &volume))
 }
 
 /// Says why the clusters do not have all entries and all blocks of the winning history.
@@ -154,7 +203,7 @@ pub fn check_tidy(world: &World) -> Result<(), String> {
             return Err(format!("the top {top} of zone {zone} has no junction"));
         }
     }
-    CLUSTERS.into_iter().try_for_each(|region| check_blocks(world, region, &volume))?;
+    CLUSTERS.into_iter().try_for_each(|region| check_blocks("copies", world, region, &volume))?;
     for (block, _) in
         volume.iter().flat_map(|state| &state.branch.model.blocks).filter(|(_, interval)| interval.dropped.is_some())
     {
@@ -205,10 +254,12 @@ pub async fn check_losses(world: &World, zone: ZoneId) -> Result<(), String> {
         let is_kept = winner.branch.model.outcomes.get(request).is_some_and(|outcome| *outcome != Err(ErrorKind::SessionLost));
         let is_lost = !is_kept && branches.iter().any(|branch| branch.succeeded.contains_key(request));
         let why = match (is_lost, listed.contains(request)) {
-            _ if !is_kept && sent.succeeded.is_some_and(|(_, failovers)| failovers == winner.facts().rank.failovers) => {
+            _ if !is_kept && sent.succeeded.is_some_and(|(_, history)| history == record.history(winner.facts().rank)) => {
                 "lost without a failover"
             }
-            (true, false) if is_listed(&sent.op) && manifest.is_complete() => "lost and not listed",
+            (true, false) if is_listed(&sent.op) && manifest.is_complete() && record.reverted != Some(zone) => {
+                "lost and not listed"
+            }
             (false, true) => "listed and not lost",
             _ => continue,
         };

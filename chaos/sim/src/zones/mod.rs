@@ -17,11 +17,12 @@ pub use script::Script;
 use crate::bucket::Buckets;
 use crate::common::Common;
 use crate::dice::Dice;
-use crate::net::Net;
+use crate::net::{Group, Net};
 use crate::nodes::{self, US};
 use crate::oracle::{Oracle, or_unreadable};
 use crate::regions::{FULL_SYNC_EVERY_US, Failure};
 use crate::trace::{Trace, now_us};
+use crate::witness::SimWitness;
 use crate::worker;
 use crate::world::{found, look, simulate};
 use farshore_meta::kv::Store;
@@ -33,6 +34,7 @@ use openraft_rt_sim::SimRuntime;
 use script::Step;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use world::{World, ZONES, groups};
 
@@ -71,6 +73,10 @@ async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<BTreeSet<
     let buckets = Arc::new(Buckets::default());
     let oracle = Oracle::new(US, buckets.clone(), trace, nodes::storages(&net), true);
     let common = Common::new(net, buckets, oracle);
+    common.rests.store(script.rests, Ordering::Relaxed);
+    if let Some(at) = script.witness {
+        common.witness.get_or_init(|| SimWitness::new(at));
+    }
     let world = World::new(common.clone());
     drop(SimRuntime::spawn(read_disks(world.clone())));
     found(&common, FULL_SYNC_EVERY_US).await?;
@@ -80,7 +86,7 @@ async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<BTreeSet<
         } else {
             nodes::ask(&common, group, AdminCall::Initialize { members: nodes::founders(&common.net, group) }).await?;
         }
-        drop(SimRuntime::spawn(worker::run(common.clone(), group, format!("worker-{group:?}"))));
+        drop(SimRuntime::spawn(work(world.clone(), group)));
     }
     for step in [Step::Converge, Step::AddZones(script.zones), Step::Revoke, Step::Converge] {
         world.take(step).await?;
@@ -95,6 +101,18 @@ async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<BTreeSet<
     finish(&world, script).await?;
     common.end();
     Ok(std::mem::take(&mut world.record().events))
+}
+
+/// Runs a group's worker whenever the world has workers.
+async fn work(world: Arc<World>, group: Group) {
+    let mut has_workers = world.has_workers.subscribe();
+    while has_workers.wait_for(|has| *has).await.is_ok() {
+        tokio::select! {
+        biased;
+        _ = async { has_workers.wait_for(|has| !*has).await.is_ok() } => {}
+        () = worker::run(world.common.clone(), group, format!("worker-{group:?}")) => return,
+        }
+    }
 }
 
 async fn read_disks(world: Arc<World>) {

@@ -157,7 +157,7 @@ impl Run {
         world.record().turns.push(Turn { parent, made: None });
         let answer = self.session.change(zone_of(parent), create(parent, turn_name(number))).await?;
         answer.result.ok()?;
-        world.record().turns[number].made = Some(answer.failovers);
+        world.record().turns[number].made = Some(answer.history);
         Some(())
     }
 
@@ -185,7 +185,7 @@ impl Run {
             let Some((number, Turn { parent, made })) = last_in(other, self.seen) else { continue };
             let cause = self.session.query(other, Query::Lookup { parent, name: turn_name(number) }).await?;
             let is_one_history =
-                [listing.failovers, cause.failovers, world.record().failovers()].iter().all(|count| made == Some(*count));
+                made.is_some_and(|made| [listing.history, cause.history] == [made; 2] && !world.record().is_challenged(made));
             match cause.result {
                 Ok(_) => world.note("cause read"),
                 Err(ErrorKind::NotFound | ErrorKind::Stale) if is_one_history => {
@@ -234,7 +234,7 @@ impl Run {
         // All that is applied by now has come before this grant.
         drop(world.truth());
         let grant = (answer.index, self.session.id());
-        world.record().grants.entry((answer.failovers, zone)).and_modify(|last| *last = grant.max(*last)).or_insert(grant);
+        world.record().grants.entry((answer.history, zone)).and_modify(|last| *last = grant.max(*last)).or_insert(grant);
         self.session.lock = Some((zone, answer.index));
         for _ in 0..world.common.dice.between(2, 8) {
             self.change(home, create(home, self.new_name())).await?;
@@ -250,7 +250,7 @@ impl Run {
         let revoked = self.world.record().revoked.get(&self.secret).copied();
         let answer = self.session.change(zone_of(home), create(home, self.new_name())).await?;
         answer.result.ok()?;
-        if revoked == Some(answer.failovers) {
+        if revoked == Some(answer.history) {
             self.world.judge(Err(format!("revocation: zone {} has applied a later request of the token", zone_of(home))));
         }
         Some(())

@@ -11,6 +11,8 @@ use farshore_wire::handover::At::{self, Data, Metadata};
 
 /// The rounds of faults in a drawn script.
 const ROUNDS: usize = 4;
+/// So many milliseconds after the loss of the primary, an automatic failover is about to start its epoch.
+const TAKEOVER_MS: u64 = 20_000;
 
 /// A fault lasts until [`Step::Heal`]. Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -45,12 +47,21 @@ pub enum Step {
     Freeze(ClusterId, At),
     /// Orders a failover, which may be refused.
     Promote(ClusterId, At),
+    /// The same by an operator who knows only what that cluster knows.
+    PromoteRival(ClusterId, At),
+    /// Waits for an automatic failover.
+    AwaitTakeover,
+    /// Ends the script's sessions and the workers, and waits until all groups rest.
+    Rest,
     AwaitPrimary(ClusterId),
     /// Waits until the zones of the primary have started its epoch.
     AwaitZones,
     Failback,
     /// These zones lose their majorities, and `node recover` follows.
     Recover(ClusterId, &'static [u16]),
+    /// Copies the disks of a group, and kills it after this time. It starts again on the copies.
+    Revert(Group, u64),
+    AwaitHalt,
     Converge,
 }
 
@@ -61,6 +72,10 @@ pub struct Script {
     pub(super) replicated: Option<ClusterId>,
     /// The number of zones at the beginning.
     pub(super) zones: u16,
+    /// The point of automatic failovers; `None` without a witness.
+    pub(super) witness: Option<At>,
+    /// Whether idle groups rest.
+    pub(super) rests: bool,
     pub(super) programs: Vec<(Program, ClusterId)>,
     pub(super) steps: Vec<Step>,
 }
@@ -72,7 +87,7 @@ fn group(cluster: ClusterId, zone: u16) -> Group {
 /// Every scene has two relays and a reader at a mirror.
 fn scene(name: &'static str, programs: &[(Program, ClusterId)], steps: &[&[Step]]) -> Script {
     let programs = [&[(Relay, US), (Relay, US), (Reader, EU)], programs].concat();
-    Script { name, replicated: None, zones: 3, programs, steps: steps.concat() }
+    Script { name, replicated: None, zones: 3, witness: None, rests: false, programs, steps: steps.concat() }
 }
 
 /// The primary's region goes on alone, while another is promoted.
@@ -86,7 +101,9 @@ const RECOVERED: [&[u16]; 5] = [&[1], &[0], &[0, 1, 2], &[1, 2], &[0, 2]];
 impl Script {
     /// The scene of this name. The seed chooses among its variants.
     pub fn named(name: &str, seed: u64) -> Option<Script> {
-        let mut all = [Script::of_cuts(seed), Script::of_handovers(seed), vec![Script::drawn(seed)]].into_iter().flatten();
+        let mut all = [Script::of_cuts(seed), Script::of_handovers(seed), Script::of_takeovers(seed), vec![Script::drawn(seed)]]
+            .into_iter()
+            .flatten();
         all.find(|script| script.name == name)
     }
 
@@ -96,12 +113,21 @@ impl Script {
 
     fn of_cuts(seed: u64) -> Vec<Script> {
         let [us, eu] = [US, EU].map(|cluster| [0, 1, 2].map(|zone| group(cluster, zone)));
-        let deposition = [Depose(us[0], 1), Wait(1700), Write(EU, 0), Write(US, 1), Heal, KillLeader(us[2]), Wait(1500)];
+        // The two writes come after the new leader has begun a cut, and before the lease of zone 1 ends.
+        let deposition = [Depose(us[0], 1), Wait(2100), Write(US, 2), Write(US, 1), Heal, KillLeader(us[2]), Wait(1500)];
         let locked = seed as u16 % 2;
         let eviction = [SlowDisks(group(US, locked + 1), 900), Wait(500), Evict, Wait(800), Heal, Wait(600)];
         vec![
             scene("slow_answers", &[(Guest, US)], &[&[SlowAnswers(us[1], 150)], &[Wait(800), Revoke].repeat(4)]),
-            Script { programs: vec![], ..scene("deposed_leader", &[], &[&[Write(US, 1); 3], &deposition]).replicated(US) },
+            Script {
+                programs: vec![],
+                ..scene(
+                    "deposed_leader",
+                    &[],
+                    &[&[Write(US, 2), Write(US, 1), Wait(600), Write(US, 0), Wait(30), Write(US, 1)], &deposition],
+                )
+                .replicated(US)
+            },
             scene(
                 "late_zone",
                 &[],
@@ -152,26 +178,77 @@ impl Script {
                     ],
                 )
             },
+            // The mirrors lack what is lost, and blocks from afar keep the floor low. So only the other zones can tell.
+            scene(
+                "older_copy",
+                &[(Rewriter(2), EU)],
+                &[&[Separate(us[late]), Revert(us[late], 1000), Heal, AwaitHalt, Promote(US, Metadata), AwaitZones]],
+            ),
             scene("recovery", &[(Builder, US)], &[&[Recover(US, RECOVERED[seed as usize % RECOVERED.len()]), Wait(1000)]])
                 .replicated(US),
         ]
     }
 
-    /// All programs, and rounds of drawn faults of which most end with a handover.
+    fn of_takeovers(seed: u64) -> Vec<Script> {
+        let [us, eu, ap] = [US, EU, AP].map(|cluster| [0, 1, 2].map(|zone| group(cluster, zone)));
+        let (late, at) = ((seed as usize + 1) % 3, if seed % 4 < 2 { Data } else { Metadata });
+        // The rival that wins starts after the other, or before it.
+        let apart = [Separate([eu, ap][seed as usize % 2][late]), Wait(600), CutOff(US), CutOff(EU)];
+        let rivals = [Promote(EU, Metadata), AwaitPrimary(EU), PromoteRival(AP, Metadata), AwaitPrimary(AP), Wait(3000)];
+        let takeover = [Wait(600), CutOff(US), AwaitTakeover, AwaitZones, Wait(1500)];
+        let writes = |region| [Write(region, 1), Write(region, 2), Rest];
+        let elections = [KillLeader(us[0]), KillLeader(us[1]), AwaitZones, Rest, Freeze(EU, Data), AwaitPrimary(EU)];
+        vec![
+            scene(
+                "rivals",
+                &[(Relay, EU), (Relay, AP), (Builder, EU)],
+                &[&apart, &rivals, &[Heal, Separate(eu[late]), Wait(2000)]],
+            ),
+            Script {
+                witness: Some(at),
+                ..scene("witness", &[(Rewriter(1), US), (Builder, EU)], &[&[Late(ap[late], 400)], &takeover])
+            },
+            Script {
+                witness: Some(at),
+                programs: vec![],
+                ..scene(
+                    "witness_and_lost_zone",
+                    &[],
+                    &[&[Write(US, 1), Wait(3000), Kill(ap[1]), CutOff(US), AwaitTakeover, AwaitPrimary(EU)]],
+                )
+            },
+            Script {
+                rests: true,
+                programs: vec![],
+                ..scene("rest", &[], &[&writes(US), &elections, &writes(EU), &lose(EU, AP, at)]).replicated(US)
+            },
+        ]
+    }
+
+    /// All programs, and rounds of drawn faults of which most end with a handover. One seed in five has a witness.
     pub fn drawn(seed: u64) -> Script {
         let dice = Dice::new(!seed);
         let (cluster, zone) = (|| ClusterId(dice.below(3) as u8), || dice.below(3) as u16);
         let (mut primary, mut steps, locked) = (US, vec![], zone());
         let zones = if dice.chance(250) { dice.between(1, 2) as u16 } else { 3 };
-        for _ in 0..ROUNDS {
+        let witness = (seed % 5 == 4).then(|| if dice.chance(500) { Data } else { Metadata });
+        for _ in 0..if witness.is_some() { ROUNDS / 2 } else { ROUNDS } {
             let to = ClusterId((primary.0 + dice.between(1, 2) as u8) % 3);
             let fault = || draw_fault(&dice, group([primary, to, cluster()][usize::from(zone())], zone()));
             steps.extend([fault(), Wait(dice.below(1500)), fault(), Wait(dice.below(1500))]);
             let (at, last) = (if dice.chance(500) { Data } else { Metadata }, fault());
-            let handover = match dice.below(6) {
+            let handover = match dice.below(7) {
                 0 => vec![],
                 1 | 2 => vec![Freeze(to, at)],
+                _ if witness.is_some() => vec![CutOff(primary), Wait(TAKEOVER_MS)],
                 3 => vec![Promote(to, at)],
+                4 => vec![
+                    CutOff(primary),
+                    CutOff(to),
+                    Promote(to, at),
+                    PromoteRival(ClusterId(3 - primary.0 - to.0), at),
+                    Wait(2000),
+                ],
                 _ => vec![CutOff(primary), Wait(dice.below(800)), Promote(to, at)],
             };
             primary = if handover.is_empty() { primary } else { to };
@@ -187,6 +264,8 @@ impl Script {
             name: "drawn",
             replicated: Some(cluster()),
             zones,
+            witness,
+            rests: seed % 2 == 1,
             programs: all.map(|program| (program, cluster())).to_vec(),
             steps,
         }

@@ -1,6 +1,6 @@
 //! A client's session, with a stream to each zone that it uses. It makes one call at a time, and ends when a call gets no answer.
 
-use super::world::{Sent, World};
+use super::world::{History, Sent, World};
 use crate::identity::{Identity, frame};
 use crate::net::{End, Group};
 use crate::plant::{self, Fault};
@@ -31,18 +31,18 @@ const PAUSE: Duration = Duration::from_millis(150);
 const RENEWAL_US: u64 = 500_000;
 const SILENCE_US: u64 = 1_500_000;
 
-/// An answer, with the zone's index and the count of failovers at which it was given.
+/// An answer, with the zone's index and the history in which it was given.
 pub struct Answer<T> {
     pub result: Result<T, ErrorKind>,
     pub index: u64,
-    pub failovers: u32,
+    pub history: History,
 }
 
 struct Call {
     /// The sequence of a request, or the id of a query.
     number: u64,
     frame: In,
-    answer: oneshot::Sender<(Bytes, u64, u32)>,
+    answer: oneshot::Sender<(Bytes, u64, History)>,
 }
 
 /// What the streams of a session share.
@@ -96,31 +96,37 @@ impl Session {
         let key = (zone, (self.id(), Sequence(sequence)));
         world.record().requests.insert(key, Sent { op, sent_us: now_us(), succeeded: None, lock: self.lock });
         let requests = In::Requests(Requests { acknowledged: sequence - 1, requests: vec![request] });
-        let (bytes, index, failovers) = self.call(zone, sequence, requests).await?;
+        let (bytes, index, history) = self.call(zone, sequence, requests).await?;
         let result: Result<Reply, ErrorKind> = decode(&bytes).ok()?;
         match &result {
-            Ok(_) => world.record().requests.get_mut(&key)?.succeeded = Some((now_us(), failovers)),
+            Ok(_) => world.record().requests.get_mut(&key)?.succeeded = Some((now_us(), history)),
             Err(error) => world.say(format!("{}#{sequence} fails in zone {zone}: {error:?}", self.id())),
         }
-        Some(Answer { result, index, failovers })
+        Some(Answer { result, index, history })
     }
 
     pub async fn query(&mut self, zone: ZoneId, query: Query) -> Option<Answer<QueryReply>> {
         self.queries += 1;
         let queries = vec![QueryRequest { id: self.queries, query: encode(&query), ..QueryRequest::default() }];
-        let (bytes, index, failovers) = self.call(zone, self.queries, In::Queries(Queries { queries })).await?;
-        Some(Answer { result: decode(&bytes).ok()?, index, failovers })
+        let (bytes, index, history) = self.call(zone, self.queries, In::Queries(Queries { queries })).await?;
+        Some(Answer { result: decode(&bytes).ok()?, index, history })
     }
 
     pub async fn close(mut self) {
         self.call(ZoneId::FIRST, 0, In::Goodbye(Goodbye {})).await;
     }
 
-    async fn call(&mut self, zone: ZoneId, number: u64, frame: In) -> Option<(Bytes, u64, u32)> {
+    async fn call(&mut self, zone: ZoneId, number: u64, frame: In) -> Option<(Bytes, u64, History)> {
         let stream = self.streams.entry(zone).or_insert_with(|| Stream::start(self.client.clone(), zone));
-        let (answer, answered) = oneshot::channel();
+        let ((answer, answered), world) = (oneshot::channel(), &self.client.world);
+        let newest = world.common.witness.get().filter(|_| self.client.kind == Kind::Writer).map(|_| world.rank());
         stream.try_send(Call { number, frame, answer }).ok()?;
-        SimRuntime::timeout(PATIENCE, answered).await.ok()?.ok()
+        let (bytes, index, history) = SimRuntime::timeout(PATIENCE, answered).await.ok()?.ok()?;
+        let is_refusal = matches!(decode::<Result<(), ErrorKind>>(&bytes), Ok(Err(_)));
+        if let Some(newest) = newest.filter(|newest| history.0.failovers < newest.failovers && !is_refusal) {
+            world.judge(Err(format!("witness: zone {zone} of a former primary serves after the start of {}", newest.epoch)));
+        }
+        Some((bytes, index, history))
     }
 }
 
@@ -258,7 +264,7 @@ impl Stream {
     fn answer(&mut self, number: u64, bytes: Bytes, index: u64) {
         self.identity.saw(index);
         if let Some(call) = self.unanswered.take_if(|call| call.number == number) {
-            drop(call.answer.send((bytes, index, self.rank.failovers)));
+            drop(call.answer.send((bytes, index, self.client.world.history(self.rank))));
         }
     }
 }

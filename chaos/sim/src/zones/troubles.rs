@@ -8,9 +8,10 @@ use crate::net::Group;
 use crate::nodes::{self, Loss};
 use crate::oracle::Place;
 use crate::regions::{CLUSTERS, FULL_SYNC_EVERY_US};
+use crate::resting;
 use crate::world::look;
 use farshore_types::zone::ZoneId;
-use farshore_types::{ClusterId, Freeze, Grant, Locked, Role, Token, TokenId};
+use farshore_types::{ClusterId, Freeze, Grant, Locked, Rank, Role, Token, TokenId};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall};
 use farshore_wire::handover::{At, Failover, HandoverCall};
 use farshore_wire::recovery::GENERATION_EPOCHS;
@@ -24,6 +25,8 @@ const ATTEMPTS: usize = 20;
 
 /// A handover that nothing hinders ends within so many microseconds.
 const HANDOVER_US: u64 = 5_000_000;
+/// The same for an automatic failover, which first waits for a better cluster.
+const TAKEOVER_US: u64 = 90_000_000;
 
 fn done(answer: Option<AdminAnswer>) -> Result<(), String> {
     if answer == Some(AdminAnswer::Done) { Ok(()) } else { Err(format!("{answer:?}")) }
@@ -55,7 +58,12 @@ impl World {
             Step::Revoke => self.replace_token().await,
             Step::Evict => self.evict().await,
             Step::Freeze(to, at) => self.freeze(to, at).await,
-            Step::Promote(to, at) => self.promote(to, at).await,
+            Step::Promote(to, at) => self.promote(to, at, self.rank()).await,
+            Step::PromoteRival(to, at) => self.promote_rival(to, at).await,
+            Step::AwaitTakeover => self.await_takeover().await?,
+            Step::Revert(group, ms) => self.revert(group, ms).await?,
+            Step::AwaitHalt => within(self, HANDOVER_US, "zone 0 halts", async || self.check_halted().await).await?,
+            Step::Rest => self.rest().await?,
             Step::AwaitPrimary(cluster) => {
                 within(self, HANDOVER_US, "all zones lead", async || self.check_primary(cluster).await).await?
             }
@@ -116,6 +124,7 @@ impl World {
     async fn heal(&self) -> Result<(), String> {
         let common = &self.common;
         common.net.heal();
+        self.has_workers.send_replace(true);
         common.oracle.storages().iter().for_each(|node| node.disk.flush_every(0));
         for at in 0..common.net.count() {
             if common.net.life(at).is_none() && common.oracle.storages()[at].place == Place::Member {
@@ -154,7 +163,8 @@ impl World {
             && self.rank() == rank
         {
             self.note("revocation");
-            self.record().revoked.insert(old, rank.failovers);
+            let history = self.history(rank);
+            self.record().revoked.insert(old, history);
         }
         let secret = token::secret(id, [7; 32]);
         let hash = token::hash(secret.as_bytes());
@@ -193,20 +203,35 @@ impl World {
         }
     }
 
-    async fn promote(&self, to: ClusterId, at: At) {
-        let above = self.rank();
-        {
-            // The checks tell histories apart by their counts of failovers, so two clusters must not get the same one.
-            let mut record = self.record();
-            if *record.promotions.entry(above.failovers + 1).or_insert((to, at)) != (to, at) {
-                return;
-            }
+    async fn rest(&self) -> Result<(), String> {
+        self.scripted.locked().clear();
+        self.has_workers.send_replace(false);
+        resting::settle(&self.common).await
+    }
+
+    async fn await_takeover(&self) -> Result<(), String> {
+        let before = self.rank();
+        let has_begun = async || (self.rank().failovers > before.failovers).then_some(()).ok_or_else(String::new);
+        within(self, TAKEOVER_US, "a cluster takes over", has_begun).await
+    }
+
+    async fn promote_rival(&self, to: ClusterId, at: At) {
+        if let Some(standing) = self.standing(to.into()).await {
+            self.promote(to, at, standing.newest.rank()).await;
+        }
+    }
+
+    async fn promote(&self, to: ClusterId, at: At, above: Rank) {
+        let promotion = (above.failovers + 1, to);
+        // An earlier order may still be carried out, and the checks must know at which point.
+        if *self.record().promotions.entry(promotion).or_insert(at) != at {
+            return;
         }
         match self.order(to.into(), HandoverCall::ForcePromote(Failover { at, above })).await {
             Some(true) => self.note(if at == At::Data { "failover at data" } else { "failover at metadata" }),
             Some(false) => {
                 self.note("failover refused");
-                self.record().promotions.remove(&(above.failovers + 1));
+                self.record().promotions.remove(&promotion);
             }
             None => {}
         }
@@ -219,6 +244,25 @@ impl World {
         Ok(())
     }
 
+    async fn revert(&self, group: Group, ms: u64) -> Result<(), String> {
+        let places = self.common.net.places(group);
+        let copies: Vec<_> = places.iter().map(|at| nodes::copy_disk(&self.common, *at)).collect();
+        self.dawdle(ms, ms).await;
+        for (at, copy) in places.into_iter().zip(copies) {
+            self.kill(at)?;
+            self.common.oracle.storages()[at] = copy?;
+        }
+        self.truth().forget_head(group);
+        let (rank, mut record) = (self.rank(), self.record());
+        (record.has_lost_logs, record.reverted) = (true, Some(group.zone));
+        record.promotions.insert((rank.failovers + 1, group.cluster), At::Metadata);
+        Ok(())
+    }
+
+    async fn check_halted(&self) -> Result<(), String> {
+        self.standing(self.primary()).await.filter(|standing| standing.halted).map(drop).ok_or_else(String::new)
+    }
+
     /// Lets one node of each of these zones fall behind, loses the others for good, and recovers from those survivors.
     async fn recover(&self, cluster: ClusterId, zones: &[u16]) -> Result<(), String> {
         let (net, generation) = (&self.common.net, self.rank().failovers / GENERATION_EPOCHS + 1);
@@ -229,7 +273,7 @@ impl World {
             self.dawdle(0, 700).await;
         }
         self.record().has_lost_logs = true;
-        self.record().promotions.insert(generation * GENERATION_EPOCHS, (cluster, At::Metadata));
+        self.record().promotions.insert((generation * GENERATION_EPOCHS, cluster), At::Metadata);
         for &survivor in &survivors {
             for lost in net.places(net.group(survivor)).into_iter().filter(|at| *at != survivor) {
                 self.kill(lost)?;

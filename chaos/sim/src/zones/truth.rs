@@ -2,7 +2,7 @@
 //!
 //! It knows a state only by its chain, and uses no watermark, before-image or stored boundary.
 
-use super::world::{RequestId, World, ZONES};
+use super::world::{History, RequestId, World, ZONES};
 use crate::model::Model;
 use crate::net::Group;
 use crate::oracle::{NodeStorage, Place, canonical_at, or_unreadable};
@@ -98,6 +98,15 @@ impl<'a> State<'a> {
         State { index, ..self }
     }
 
+    pub fn before(self) -> State<'a> {
+        self.at(LogIndex(self.index.0.saturating_sub(1)))
+    }
+
+    /// Whether the last entry has started the epoch of a failover.
+    pub fn is_failover(self) -> bool {
+        self.facts().rank.failovers != self.before().facts().rank.failovers
+    }
+
     pub fn facts(self) -> &'a Facts {
         &self.branch.facts[self.index.0 as usize]
     }
@@ -113,7 +122,12 @@ impl<'a> State<'a> {
 
     /// The zone at a cut, if it has closed the earlier ones.
     pub fn at_cut(self, cut: Cut) -> Option<State<'a>> {
-        let index = self.branch.facts[..=self.index.0 as usize].iter().position(|facts| facts.cut >= cut)?;
+        self.first(|facts| facts.cut >= cut)
+    }
+
+    /// The earliest state up to this one that passes a test.
+    pub fn first(self, test: impl Fn(&Facts) -> bool) -> Option<State<'a>> {
+        let index = self.branch.facts[..=self.index.0 as usize].iter().position(test)?;
         Some(self.at(LogIndex(index as u64)))
     }
 }
@@ -124,11 +138,18 @@ pub struct Truth {
     digests: BTreeMap<usize, Digest>,
     /// Of each group: the highest index of its Raft log that was applied, and the state there.
     heads: BTreeMap<Group, (u64, LogIndex, Chain)>,
+    /// The epoch in which each group was when it last gave up entries.
+    pub left: BTreeMap<Group, Rank>,
 }
 
 impl Default for Truth {
     fn default() -> Truth {
-        Truth { branches: ZONES.map(|_| vec![Branch::empty()]), digests: BTreeMap::new(), heads: BTreeMap::new() }
+        Truth {
+            branches: ZONES.map(|_| vec![Branch::empty()]),
+            digests: BTreeMap::new(),
+            heads: BTreeMap::new(),
+            left: BTreeMap::new(),
+        }
     }
 }
 
@@ -176,6 +197,10 @@ impl Truth {
             }
             let applied = or_unreadable(local::applied(&*kv))?.log_id.map_or(0, |id| id.index);
             if self.heads.get(&group).is_none_or(|(known, ..)| *known < applied) {
+                let is_kept =
+                    |old: &State| state.is_some_and(|new| old.index <= new.index && new.at(old.index).chain() == old.chain());
+                let left = self.head(group).filter(|old| !is_kept(old)).map(|old| (group, old.facts().rank));
+                self.left.extend(left);
                 self.heads.insert(group, (applied, header.index, header.chain));
                 world.say(format!("{group:?} is at {}/{}", header.lineage.head_id(), header.index));
             }
@@ -231,6 +256,10 @@ impl Truth {
 /// Traces an entry that has just been applied for the first time. None of its requests may rely on a lock that has passed on (law 33).
 fn check_entry(world: &World, zone: ZoneId, state: State, body: &SharedBody) -> Result<(), String> {
     let rank = state.facts().rank;
+    if zone.is_first() {
+        let history = if state.is_failover() { History(rank) } else { world.record().history(state.before().facts().rank) };
+        world.record().histories.insert(rank, history);
+    }
     let say = |what: String| world.say(format!("zone {zone} commits {}/{}: {what:.SHOWN$}", rank.epoch, state.index));
     let requests = match body {
         SharedBody::Batch(requests) => requests,
@@ -246,7 +275,7 @@ fn check_entry(world: &World, zone: ZoneId, state: State, body: &SharedBody) -> 
     for request in requests {
         say(format!("{}#{} {:?}", request.session, request.sequence, request.op));
         if let Some((of, given)) = record.requests.get(&(zone, (request.session, request.sequence))).and_then(|sent| sent.lock)
-            && let Some((_, holder)) = record.grants.get(&(rank.failovers, of)).filter(|(last, _)| *last > given)
+            && let Some((_, holder)) = record.grants.get(&(record.history(rank), of)).filter(|(last, _)| *last > given)
         {
             return Err(format!(
                 "lock: {} commits in zone {zone}, after zone {of} has given its lock to {holder}",

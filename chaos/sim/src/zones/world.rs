@@ -14,6 +14,7 @@ use openraft_rt_sim::SimRuntime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use tokio::sync::watch;
 
 pub const ZONES: [ZoneId; 3] = [ZoneId(0), ZoneId(1), ZoneId(2)];
 /// The time limit of an operator's call.
@@ -22,11 +23,15 @@ pub const CALL_PATIENCE: Duration = Duration::from_secs(2);
 /// Names a request within its zone.
 pub type RequestId = (SessionId, Sequence);
 
+/// Names the epochs between two failovers by the first of them. Rival failovers have the same count, and still differ in this.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct History(pub Rank);
+
 pub struct Sent {
     pub op: AnyOp,
     pub sent_us: u64,
-    /// When its client heard that, and after how many failovers.
-    pub succeeded: Option<(u64, u32)>,
+    /// When its client heard that, and in which history.
+    pub succeeded: Option<(u64, History)>,
     /// As [`super::session::Session::lock`].
     pub lock: Option<(ZoneId, u64)>,
 }
@@ -35,8 +40,8 @@ pub struct Sent {
 #[derive(Clone, Copy)]
 pub struct Turn {
     pub parent: Ino,
-    /// The count of failovers at which it was made; `None` without an answer.
-    pub made: Option<u32>,
+    /// The history in which it was made; `None` without an answer.
+    pub made: Option<History>,
 }
 
 /// What programs and operators have done and heard.
@@ -46,24 +51,33 @@ pub struct Record {
     pub turns: Vec<Turn>,
     /// When each program in each region has last finished a round of its work.
     pub rounds_us: BTreeMap<(Program, ClusterId), u64>,
-    /// The last grant of each zone's lock after so many failovers: its index, and its holder.
-    pub grants: BTreeMap<(u32, ZoneId), (u64, SessionId)>,
+    /// The last grant of each zone's lock in each history: its index, and its holder.
+    pub grants: BTreeMap<(History, ZoneId), (u64, SessionId)>,
     /// The secret of the newest token.
     pub secret: String,
-    /// The secrets of revoked tokens, each with the count of failovers at its revocation.
-    pub revoked: BTreeMap<String, u32>,
-    /// The failovers that operators have ordered, by their counts.
-    pub promotions: BTreeMap<u32, (ClusterId, At)>,
+    /// The secrets of revoked tokens, each with the history of its revocation.
+    pub revoked: BTreeMap<String, History>,
+    /// The failovers that operators have ordered, by their counts and targets.
+    pub promotions: BTreeMap<(u32, ClusterId), At>,
+    /// The history of each epoch that a zone 0 has begun.
+    pub histories: BTreeMap<Rank, History>,
     /// Whether entries may be gone from all logs, so that a manifest can stay incomplete.
     pub has_lost_logs: bool,
+    /// The zone that went back to older disks. No log may be left to tell what it has lost.
+    pub reverted: Option<ZoneId>,
     /// The kinds of events that have occurred.
     pub events: BTreeSet<&'static str>,
 }
 
 impl Record {
-    /// The highest count of failovers that an operator has ordered.
-    pub fn failovers(&self) -> u32 {
-        self.promotions.keys().next_back().copied().unwrap_or(0)
+    pub fn history(&self, epoch: Rank) -> History {
+        self.histories.get(&epoch).copied().unwrap_or_default()
+    }
+
+    /// Whether a failover that may end this history has begun or was ordered.
+    pub fn is_challenged(&self, history: History) -> bool {
+        self.promotions.keys().any(|(count, _)| *count > history.0.failovers)
+            || self.histories.values().any(|other| *other != history && other.0.failovers >= history.0.failovers)
     }
 }
 
@@ -73,6 +87,8 @@ pub struct World {
     pub baton: tokio::sync::Mutex<()>,
     /// The sessions in which a script itself writes, by their regions.
     pub scripted: Mutex<BTreeMap<ClusterId, Run>>,
+    /// Whether the workers run.
+    pub has_workers: watch::Sender<bool>,
     record: Mutex<Record>,
     truth: Mutex<Truth>,
 }
@@ -87,6 +103,7 @@ impl World {
             common,
             baton: Default::default(),
             scripted: Mutex::default(),
+            has_workers: watch::Sender::new(true),
             record: Mutex::default(),
             truth: Mutex::default(),
         })
@@ -133,6 +150,11 @@ impl World {
     /// The highest epoch that any zone 0 has begun.
     pub fn rank(&self) -> Rank {
         self.truth().winner(ZoneId::FIRST).facts().rank
+    }
+
+    pub fn history(&self, epoch: Rank) -> History {
+        drop(self.truth());
+        self.record().history(epoch)
     }
 
     /// One of the nodes that believe to lead a group.

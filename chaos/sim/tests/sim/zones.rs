@@ -26,12 +26,12 @@ fn holds(name: &str, usual: u64, events: &[&str]) {
     assert!(missing.is_empty(), "no world of `{name}` has had {missing:?}");
 }
 
-/// A world of a script that holds otherwise must fail in one of these checks.
-fn is_found(fault: Fault, name: &str, by: &[&str]) {
+/// A world of a script that holds otherwise must fail in this way.
+fn is_found(fault: Fault, name: &str, by: &str) {
     plant::set(Some(fault));
     let found = (0..SEEDS_MAX).filter_map(|seed| run(seed, &script(name, seed)).err()).any(|failure| {
         println!("{fault:?}: seed {}: {}", failure.seed, failure.what);
-        by.iter().any(|by| failure.what.starts_with(by))
+        failure.what.starts_with(by)
     });
     plant::set(None);
     assert!(found, "{fault:?} was not found by {by:?} in the script `{name}`");
@@ -114,68 +114,103 @@ fn script_of_recoveries_holds() {
 }
 
 #[test]
+fn script_of_an_older_copy_holds() {
+    holds("older_copy", 1, &["failover at metadata"]);
+}
+
+#[test]
+fn script_of_rival_failovers_holds() {
+    holds("rivals", 2, &["loss in a further zone"]);
+}
+
+#[test]
+fn script_of_an_automatic_failover_holds() {
+    holds("witness", 1, &["start with all data", "loss in a further zone"]);
+}
+
+#[test]
+fn a_mirror_that_lacks_a_zone_leaves_the_automatic_failover_to_another() {
+    holds("witness_and_lost_zone", 1, &[]);
+}
+
+#[test]
+fn script_of_resting_groups_holds() {
+    holds("rest", 1, &[]);
+}
+
+#[test]
+fn law_42_a_cut_that_a_deposed_leader_names_is_found() {
+    is_found(Fault::Zones(ZoneFault::UnprovenCut), "deposed_leader", "cause:");
+}
+
+#[test]
 fn law_42_a_request_in_an_old_cut_is_found() {
-    is_found(Fault::Zones(ZoneFault::CarriedCuts), "slow_answers", &["cause:"]);
+    is_found(Fault::Zones(ZoneFault::CarriedCuts), "slow_answers", "cause:");
 }
 
 #[test]
 fn law_42_a_cut_that_counts_in_another_history_is_found() {
-    is_found(Fault::Zones(ZoneFault::BareCutNumber), "two_histories", &["cause:"]);
+    is_found(Fault::Zones(ZoneFault::BareCutNumber), "two_histories", "cause:");
 }
 
 #[test]
 fn law_42_a_zone_that_leaves_its_history_before_zone_0_is_found() {
-    is_found(Fault::Zones(ZoneFault::FollowsAlone), "first_zone_apart", &["liveness:"]);
+    is_found(Fault::Zones(ZoneFault::FollowsAlone), "first_zone_apart", "rewind:");
 }
 
 #[test]
 fn law_42_a_zone_that_keeps_its_tail_is_found() {
-    is_found(Fault::Zones(ZoneFault::StartAtHead), "failover_at_data", &["cause:"]);
+    is_found(Fault::Zones(ZoneFault::StartAtHead), "failover_at_data", "cause:");
 }
 
 #[test]
 fn law_42_the_least_of_the_watermarks_is_found() {
-    is_found(Fault::Zones(ZoneFault::LeastWatermark), "late_blocks", &["recoverable:"]);
+    is_found(Fault::Zones(ZoneFault::LeastWatermark), "late_blocks", "recoverable:");
 }
 
 #[test]
 fn law_42_a_floor_of_one_zone_is_found() {
-    is_found(Fault::Zones(ZoneFault::OwnFloors), "late_blocks", &["liveness:"]);
+    is_found(Fault::Zones(ZoneFault::OwnFloors), "late_blocks", "floor:");
 }
 
 #[test]
 fn law_42_a_mirror_that_shows_half_a_cut_is_found() {
-    is_found(Fault::Zones(ZoneFault::MirrorShowsAll), "late_zone", &["mirror:"]);
+    is_found(Fault::Zones(ZoneFault::MirrorShowsAll), "late_zone", "mirror:");
 }
 
 #[test]
 fn law_42_a_failover_to_before_a_snapshot_is_found() {
-    is_found(Fault::Zones(ZoneFault::SnapshotIgnored), "snapshot", &["liveness:"]);
+    is_found(Fault::Zones(ZoneFault::SnapshotIgnored), "snapshot", "start:");
 }
 
 #[test]
 fn law_42_a_recovery_that_keeps_all_tails_is_found() {
-    is_found(Fault::Zones(ZoneFault::RecoveryKeepsHeads), "recovery", &["cause:", "liveness:"]);
+    is_found(Fault::Zones(ZoneFault::RecoveryKeepsHeads), "recovery", "cause:");
+}
+
+#[test]
+fn law_42_a_zone_that_serves_on_older_disks_is_found() {
+    is_found(Fault::Zones(ZoneFault::OlderCopyServes), "older_copy", "cause:");
 }
 
 #[test]
 fn law_42_a_wait_for_a_zone_before_its_birth_is_found() {
-    is_found(Fault::Zones(ZoneFault::BirthIgnored), "new_zone", &["liveness:"]);
+    is_found(Fault::Zones(ZoneFault::BirthIgnored), "new_zone", "liveness: waited in vain until all zones lead");
 }
 
 #[test]
 fn law_33_a_session_that_ends_in_one_zone_first_is_found() {
-    is_found(Fault::Meta(MetaFault::EndedInOneZone), "locks", &["lock:"]);
+    is_found(Fault::Meta(MetaFault::EndedInOneZone), "locks", "lock:");
 }
 
 #[test]
 fn law_9_a_client_that_asks_only_one_zone_about_its_history_is_found() {
-    is_found(Fault::HistoryOfOneZone, "failover", &["cause:"]);
+    is_found(Fault::HistoryOfOneZone, "failover", "cause:");
 }
 
 #[test]
 fn a_top_that_goes_before_its_junction_is_found() {
-    is_found(Fault::TopRemovedFirst, "junctions", &["junction:"]);
+    is_found(Fault::TopRemovedFirst, "junctions", "junction:");
 }
 
 #[test]
