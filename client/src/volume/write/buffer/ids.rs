@@ -40,6 +40,8 @@ struct Range {
     end: u64,
     /// The generation and the bucket serial to which the ids belong.
     of: (u64, u64),
+    /// The count of [`SliceIds::discard`] at the last use.
+    discards: u64,
     /// Ids that may still be committed, in order, and some that are not in use any more.
     issued: Vec<(u64, Weak<()>)>,
 }
@@ -59,6 +61,7 @@ pub(crate) struct SliceIds {
     /// The generation of the session that has registered the current first bucket. Zone 0 tells the other zones.
     registered: Mutex<Option<u64>>,
     ranges: std::sync::Mutex<BTreeMap<ZoneId, Arc<Mutex<Range>>>>,
+    discards: AtomicU64,
     range_length: AtomicU32,
     bucket_serial: AtomicU64,
 }
@@ -72,6 +75,7 @@ impl SliceIds {
             session,
             registered,
             ranges: Default::default(),
+            discards: AtomicU64::new(0),
             range_length: AtomicU32::new(RANGE),
             bucket_serial: AtomicU64::new(bucket_serial),
         }
@@ -120,6 +124,10 @@ impl SliceIds {
     pub async fn next(&self, zone: ZoneId) -> Result<Issued, OpError> {
         let range = self.ranges.locked().entry(zone).or_default().clone();
         let mut range = range.lock().await;
+        let discards = self.discards.load(Ordering::Acquire);
+        if std::mem::replace(&mut range.discards, discards) != discards {
+            range.next = range.end;
+        }
         for _ in 0..ATTEMPTS_MAX {
             let of @ (generation, bucket_serial) = match self.registered().await {
                 Ok(of) => of,
@@ -132,7 +140,7 @@ impl SliceIds {
                 Err(error) => return Err(error),
             };
             if range.of != of {
-                *range = Range { of, ..Range::default() };
+                *range = Range { of, discards, ..Range::default() };
             }
             if range.next < range.end {
                 let (id, in_use) = (range.next, Arc::new(()));
@@ -156,13 +164,9 @@ impl SliceIds {
         Err(OpError::SessionLost)
     }
 
-    /// Discards the current ranges, because the cluster refuses their ids.
-    pub async fn discard(&self) {
-        let ranges: Vec<_> = self.ranges.locked().values().cloned().collect();
-        for range in ranges {
-            let mut range = range.lock().await;
-            range.next = range.end;
-        }
+    /// Discards the current ranges, because the cluster refuses their ids. It locks none, since a dead zone keeps its own locked.
+    pub fn discard(&self) {
+        self.discards.fetch_add(1, Ordering::AcqRel);
     }
 }
 
@@ -174,7 +178,7 @@ mod tests {
     fn only_ids_below_those_in_use_are_closed() {
         let in_use: Vec<Arc<()>> = (0..4).map(|_| Arc::new(())).collect();
         let issued = (10..).zip(&in_use).map(|(id, in_use)| (id, Arc::downgrade(in_use))).collect();
-        let mut range = Range { next: 14, end: 20, of: (1, 0), issued };
+        let mut range = Range { next: 14, end: 20, of: (1, 0), discards: 0, issued };
         assert_eq!(range.lowest_in_use(), 10);
         let mut in_use = in_use;
         in_use.remove(0);

@@ -33,11 +33,11 @@ impl CommitFailure {
 
 impl Uploads {
     /// Takes the error of a commit. If the cluster has refused its ids, this discards those that the client has left, too.
-    pub async fn commit_failed(&self, error: OpError) -> CommitFailure {
+    pub fn commit_failed(&self, error: OpError) -> CommitFailure {
         let failure = CommitFailure::of(error);
         // The ids of a lost session have gone with it, and the client may have new ones by now.
         if failure == CommitFailure::VoidIds && error != OpError::SessionLost {
-            self.discard_ids().await;
+            self.discard_ids();
         }
         failure
     }

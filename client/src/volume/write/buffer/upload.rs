@@ -286,6 +286,10 @@ impl Uploads {
         let unwanted = || UploadError::Stopped("nobody needs it any more".to_owned());
         let (mut failures, mut waits, mut acked_max) = (0, None, 0);
         loop {
+            // The blocks of a zone that issues no ids must not take the slots of all others.
+            while let Some(upload) = of.upgrade().filter(|_| self.session.sees_zones())
+                && let Err(OpError::Unknown) = upload.issued.get_or_try_init(|| self.ids.next(zone)).await
+            {}
             let _turn = self.limiter().upload_turn().await;
             let slot = self.stores.first().upload_slot().await;
             self.limiter().pace(slot.transfer());
@@ -466,8 +470,8 @@ impl Uploads {
     }
 
     /// Discards the slice ids that the client has, because the cluster refuses them.
-    pub(super) async fn discard_ids(&self) {
-        self.ids.discard().await;
+    pub(super) fn discard_ids(&self) {
+        self.ids.discard();
     }
 
     /// Uploads a slice that is in no write buffer. Returns its checksums, and its id, which must be kept until the commit is

@@ -53,6 +53,8 @@ pub(in crate::volume) async fn run(volume: Weak<Volume>, mut stop: watch::Receiv
         let has_failed_over = *failovers.get_or_insert(of_round.failovers()) != of_round.failovers();
         let (mut zones, used) = (Vec::from_iter(of_round.visible_zones()), of_round.session.used_zones());
         zones.retain(|zone| has_failed_over || of_round.session.may_lack_blocks() || used.contains(zone));
+        // A zone that does not answer would hold up the work in all others.
+        zones.retain(|zone| !of_round.session.is_silent(*zone));
         drop(of_round);
         if attempts_since.elapsed() >= SALVAGE_AGAIN_AFTER {
             (attempts, attempts_since) = (Attempts::default(), Instant::now());

@@ -43,7 +43,7 @@ impl Volume {
         let Err(error) = while_awake(self.config.call_timeout, call).await.unwrap_or(Err(OpError::Unknown)) else {
             return Ok(true);
         };
-        if matches!(uploads.commit_failed(error).await, CommitFailure::Refused(_) | CommitFailure::NotNow) {
+        if matches!(uploads.commit_failed(error), CommitFailure::Refused(_) | CommitFailure::NotNow) {
             stream.withdraw().await;
         }
         if error == OpError::Refused(ErrorKind::Changed) { Ok(false) } else { Err(FsError::of_op(error, context)) }

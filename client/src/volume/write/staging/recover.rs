@@ -283,7 +283,7 @@ impl Volume {
             match self.session.call_at(op, Some(file.record.modified)).await {
                 Ok((Reply::Attr(attr), _)) => file.record.version = attr.version,
                 Ok((other, _)) => return Err(unexpected(&other, format!("commit staged data of {ino}"))),
-                Err(error) => match self.uploads.commit_failed(error).await {
+                Err(error) => match self.uploads.commit_failed(error) {
                     CommitFailure::VoidIds | CommitFailure::Refused(ErrorKind::Changed | ErrorKind::Stale) => return Ok(false),
                     CommitFailure::Refused(ErrorKind::Protected) => {
                         file.record.version = UNMATCHED;

@@ -184,7 +184,7 @@ impl Journal {
             tokio::select! {
                 biased;
                 Some((last, answer)) = answers.next() => {
-                    self.answered(last, answer).await?;
+                    self.answered(last, answer)?;
                     *failures = 0;
                 }
                 Some(prepared) = uploads.next() => match prepared {
@@ -221,7 +221,7 @@ impl Journal {
     }
 
     /// Takes the answer to the step that ends with the record `last`.
-    async fn answered(&self, last: u64, answer: Result<Done, OpError>) -> Result<(), Stop> {
+    fn answered(&self, last: u64, answer: Result<Done, OpError>) -> Result<(), Stop> {
         match answer {
             Ok(Done { reply, index, .. }) => {
                 // The cache learns of the commit first, so that a reader finds the data in the journal or in the file's slices.
@@ -237,7 +237,7 @@ impl Journal {
                 });
                 Ok(())
             }
-            Err(error) => Err(match self.journals.uploads.commit_failed(error).await {
+            Err(error) => Err(match self.journals.uploads.commit_failed(error) {
                 CommitFailure::Refused(ErrorKind::Changed) => {
                     Stop::Conflict("another client has changed the same file".to_owned())
                 }

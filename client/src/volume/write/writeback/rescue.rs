@@ -12,8 +12,8 @@ use crate::invalidation::Invalidation;
 use crate::session::{Observer, OpError};
 use crate::volume::write::buffer::SliceStream;
 use crate::volume::write::staging::Segments;
-use crate::volume::zones::name_for;
 use bytes::Bytes;
+use farshore_types::zone::spread;
 use farshore_types::{
     CHUNK_SIZE, Change, ErrorKind, Ino, InodeFlags, Locked, MAX_NAME, NewNode, NewSlice, Op, Query, QueryReply, Reply, StagedData,
 };
@@ -125,7 +125,9 @@ impl Journal {
         if session.zone_count() == 1 || !spreads(session.query(Query::GetAttr { ino: Ino::ROOT }).await?) {
             return Ok(name);
         }
-        Ok(name_for(session.zone_of(Ino::ROOT.0), session.zone_count(), &name))
+        let stays = |name: &String| spread(name.as_bytes(), session.zone_count()) == session.zone_of(Ino::ROOT.0);
+        let numbered = (0..u32::MAX).map(|number| format!("{name}-{number}")).find(stays);
+        Ok(numbered.unwrap_or(name))
     }
 
     /// Returns the path of the conflict directory.
@@ -208,7 +210,7 @@ impl Journal {
         let committed = self.journals.session.call(Op::CommitSlices { ino, slices, clear_set_id: false }).await;
         // There is no further place for the data, so the rescue begins again after any failure.
         if let Err(error) = committed {
-            self.journals.uploads.commit_failed(error).await;
+            self.journals.uploads.commit_failed(error);
         }
         Ok(committed.map(drop)?)
     }

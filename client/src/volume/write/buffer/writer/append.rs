@@ -90,7 +90,7 @@ impl Writer {
                 tracing::debug!(ino = %self.ino, "an append cannot coalesce earlier slices: {kind}");
                 self.tails.forget(self.ino);
                 // Whatever the reason is, the ordinary commit follows.
-                self.uploads.commit_failed(OpError::Refused(kind)).await;
+                self.uploads.commit_failed(OpError::Refused(kind));
                 // After a conflict a file has a slice with this id, and perhaps these objects.
                 for (index, block) in (0..).zip(&blocks).filter(|_| kind != ErrorKind::SliceConflict) {
                     self.uploads.withdraw(&BlockKey { slice: id, index, size: block.len() as u32 }).await;

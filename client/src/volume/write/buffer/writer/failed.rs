@@ -8,7 +8,7 @@ use farshore_types::ErrorKind;
 impl Writer {
     /// `serials` are those of the oldest slices in the buffer, which the commit had.
     pub(super) async fn failed(&self, serials: &[u64], error: OpError, context: String) -> Result<Attempt, FsError> {
-        let (failure, error) = (self.uploads.commit_failed(error).await, FsError::of_op(error, context));
+        let (failure, error) = (self.uploads.commit_failed(error), FsError::of_op(error, context));
         // Only an appender is denied for what it writes.
         let is_for_good = error.is(ErrorKind::Denied) && self.uploads.session.only_appends();
         match failure {
