@@ -3,7 +3,9 @@
 use crate::backoff;
 use crate::error::ConnectError;
 use bytes::Bytes;
-use farshore_types::{BlockKey, Capabilities, ClusterId, EpochId, Grant, Rank, SessionId, SessionInfo, VolumeRecord};
+use farshore_types::{
+    BlockKey, Capabilities, ClusterId, EpochId, ErrorKind, Grant, Query, QueryReply, Rank, SessionId, SessionInfo, VolumeRecord,
+};
 use farshore_wire::health::REPORT_EVERY;
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
@@ -277,6 +279,35 @@ pub(crate) fn rank(welcome: &v1::Welcome) -> Rank {
     Rank { failovers: welcome.failovers, epoch }
 }
 
+/// The hello of a reader's session that ends at once.
+fn visitor(volume: &str, group: u64, min_rank: Rank) -> v1::Hello {
+    let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
+    v1::Hello { rank: encode(&min_rank), ..hello(volume, group, new_session_id(), v1::hello::Kind::Reader, encode(&info)) }
+}
+
+/// Gets a node's answer to one query, through a reader's session that ends at once.
+pub(super) async fn ask_once(
+    identity: &Identity,
+    node: &str,
+    connect_timeout: Duration,
+    (volume, group): (&str, u64),
+    query: &Query,
+) -> Result<QueryReply, LinkError> {
+    let mut link = open(identity, node, connect_timeout, visitor(volume, group, Rank::default())).await?;
+    let queries = vec![v1::QueryRequest { id: 1, query: encode(query), ..Default::default() }];
+    let ask = async {
+        link.out.send(frame(Send::Queries(v1::Queries { queries }))).await.ok()?;
+        loop {
+            if let Some(Recv::Answers(all)) = link.inbound.message().await.ok()??.frame {
+                return decode::<Result<QueryReply, ErrorKind>>(&all.answers.first()?.result).ok()?.ok();
+            }
+        }
+    };
+    let reply = tokio::time::timeout(HELLO_TIMEOUT, ask).await.ok().flatten();
+    tokio::spawn(say_goodbye(link));
+    reply.ok_or_else(|| LinkError::Unreachable("the node did not answer the query".to_owned()))
+}
+
 /// Gets a node's welcome, through a reader's session that ends at once. A cluster below the rank `min_rank` refuses.
 pub(super) async fn probe(
     identity: &Identity,
@@ -285,9 +316,7 @@ pub(super) async fn probe(
     (volume, group): (&str, u64),
     min_rank: Rank,
 ) -> Result<v1::Welcome, LinkError> {
-    let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
-    let greeting = hello(volume, group, new_session_id(), v1::hello::Kind::Reader, encode(&info));
-    let link = open(identity, node, connect_timeout, v1::Hello { rank: encode(&min_rank), ..greeting }).await?;
+    let link = open(identity, node, connect_timeout, visitor(volume, group, min_rank)).await?;
     let _ = link.out.send(frame(Send::Goodbye(v1::Goodbye {}))).await;
     Ok(link.welcome)
 }

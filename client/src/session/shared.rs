@@ -6,7 +6,7 @@ use super::opens::Opens;
 use super::promised::Promises;
 use super::region::Region;
 use super::takeover::Orders;
-use super::zones::{Lead, count_of};
+use super::zones::{Lead, Usage, count_of};
 use super::{SessionConfig, link};
 use farshore_types::pack::SparsePack;
 use farshore_types::zone::ZoneId;
@@ -47,6 +47,7 @@ pub(super) struct Common {
     pub single_in: AtomicU64,
     /// The further zones that do not answer.
     pub silent_zones: Mutex<BTreeSet<ZoneId>>,
+    pub usage: Usage,
     pub lead: watch::Sender<Lead>,
 }
 
@@ -68,6 +69,7 @@ impl Common {
             zone_count: AtomicU16::new(count_of(&known.zones)),
             single_in: AtomicU64::new(0),
             silent_zones: Mutex::default(),
+            usage: Usage::default(),
             lead: watch::Sender::new(Lead::new()),
         }
     }

@@ -10,7 +10,7 @@ use super::names::attributes::commit_in_background;
 use super::table::OpenInode;
 use crate::error::FsError;
 use crate::session::{PausedSession, SessionState, Vacancy};
-use farshore_types::{Attr, Ino};
+use farshore_types::{Attr, Ino, Query};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -24,6 +24,13 @@ pub(crate) struct VolumeState {
     handles: Vec<HandleState>,
     /// The inodes of the handles that are not stale.
     inodes: Vec<InodeState>,
+    /// The directories that show the further zones' trash and snapshots.
+    #[serde(default, skip_serializing_if = "has_none")]
+    grafts: [Option<Ino>; 2],
+}
+
+fn has_none(grafts: &[Option<Ino>; 2]) -> bool {
+    grafts.iter().all(Option::is_none)
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -76,6 +83,16 @@ impl Volume {
         let _ = self.commit_kept_while_moving().await;
     }
 
+    /// Waits for an answer of each zone that the session uses. It also asks for the volume's figures, so that the calls of `statfs` which
+    /// park the mount's threads wait for no other zone.
+    pub(crate) async fn hear_zones(&self) -> Result<(), FsError> {
+        for zone in self.session.used_zones().into_iter().filter(|zone| zone.0 != self.zone_of(Ino::ROOT)) {
+            // A refusal is an answer too.
+            let _ = self.session.query_zone(zone, Query::StatFs).await;
+        }
+        self.statfs().await.map(drop)
+    }
+
     /// Commits, pauses the session, and describes these numbered handles. No call on the volume may run, and the locks must be frozen.
     /// The error says what keeps the state from being passed on.
     pub(crate) async fn pause(&self, handles: &[(u64, FileHandle)]) -> Result<(PausedSession<'_>, VolumeState), String> {
@@ -107,7 +124,8 @@ impl Volume {
                 });
             }
         }
-        Ok((paused, VolumeState { session, handles: states, inodes: inodes.into_values().collect() }))
+        let grafts = self.grafts.known_in(self.session.history());
+        Ok((paused, VolumeState { session, handles: states, inodes: inodes.into_values().collect(), grafts }))
     }
 
     /// Ends this volume's own session, and opens the handles of another process, which it returns by their numbers. Nothing may be open
@@ -115,6 +133,7 @@ impl Volume {
     pub(crate) async fn adopt(&self, state: VolumeState) -> Result<(Adoption, HashMap<u64, FileHandle>), FsError> {
         let vacancy =
             self.session.vacate(&state.session).await.map_err(|error| FsError::of_op(error, "end this process's own session"))?;
+        self.grafts.adopt(self.session.history(), state.grafts);
         let open = |state: &HandleState| {
             let HandleState { number, ino, read, write, append, keep_set_id, is_stale } = *state;
             let history = if is_stale { NO_HISTORY } else { self.session.count_open(ino) };

@@ -68,7 +68,7 @@ impl Mounted {
         // Programs go on meanwhile. They are not stopped at all for a cluster that does not answer.
         let prepare = async {
             volume.commit_for_writers().await;
-            volume.statfs().await
+            volume.hear_zones().await
         };
         timeout(COMMIT_WITHIN, prepare).await.map_err(|_| not_committed())?.map_err(|error| refused(error.to_string()))?;
         for patience in PATIENCE_MS {

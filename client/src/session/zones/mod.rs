@@ -7,30 +7,24 @@ mod follow;
 pub mod histories;
 mod lead;
 mod router;
+mod usage;
 
 pub(super) use follow::{OUTDATED, Ties};
 pub(super) use lead::{Appeal, Lead};
 pub(super) use router::{Router, Stream};
+pub(super) use usage::Usage;
 
 use super::streams::QueryClass;
 use super::{Common, OpError, QueryOptions, Session, Shared, within};
-use farshore_types::zone::{MAX_ZONES, ZONES_SINCE, ZoneId, parse_top_name};
-use farshore_types::{AnyOp, CloneAction, ExtendedOp, Ino, LogIndex, Op, Query, QueryReply};
+use farshore_types::zone::{Climb, MAX_ZONES, ZONES_SINCE, ZoneId};
+use farshore_types::{AnyOp, CloneAction, ExtendedOp, Ino, Locked, LogIndex, Op, Query, QueryReply};
 use farshore_wire::{boot_us, v1};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Most junctions on one path. An inode below more has no path in messages.
-const JUNCTIONS_MAX: usize = 2048;
-
 /// The number of a volume's zones, by the list of its further ones.
 pub(super) fn count_of(further: &[v1::ZoneNodes]) -> u16 {
     (further.len() + 1).min(MAX_ZONES.into()) as u16
-}
-
-/// The name under which a further zone's trash or snapshots appear in those of zone 0.
-pub(crate) fn shown_name(zone: ZoneId) -> String {
-    format!("zone-{zone}")
 }
 
 /// What the caches may conclude from the stream to one zone.
@@ -85,6 +79,11 @@ impl Session {
         self.streams().map(|stream| stream.shared.zone).collect()
     }
 
+    /// Whether a further zone that the session uses does not answer.
+    pub(crate) fn is_silent(&self, zone: ZoneId) -> bool {
+        self.common.silent_zones.locked().contains(&zone)
+    }
+
     pub(crate) fn contact_for(&self, ino: Ino) -> ZoneContact {
         let (shared, now_us) = (&self.stream_of(ino.0).shared, boot_us());
         let cut_off = shared.contact.is_cut_off(now_us) || self.first().contact.is_cut_off(now_us);
@@ -135,22 +134,16 @@ impl Session {
     }
 
     /// Turns a path that a zone has reported into the volume's.
-    pub(super) async fn complete_path(&self, mut zone: ZoneId, mut path: String) -> Result<Option<String>, OpError> {
-        for _ in 0..JUNCTIONS_MAX {
-            let names = path.trim_start_matches('/');
-            let (name, rest) = names.split_at(names.find('/').unwrap_or(names.len()));
-            let is_top =
-                |(above, top): &(ZoneId, Ino)| *above != zone && above.0 < self.zone_count() && self.zone_of(top.0) == zone;
-            let Some((above, top)) = parse_top_name(name.as_bytes()).filter(is_top) else {
-                return Ok(Some(if zone.is_first() { path } else { format!("/{name}/{}{rest}", shown_name(zone)) }));
-            };
+    pub(super) async fn complete_path(&self, zone: ZoneId, path: String) -> Result<Option<String>, OpError> {
+        let mut climb = Climb::new(zone, path.into());
+        while let Some((above, top)) = climb.junction().filter(|(above, _)| above.0 < self.zone_count()) {
             match self.query_zone(above, Query::PathOf { ino: top }).await {
-                Ok(QueryReply::Path(Some(junction))) => (zone, path) = (above, junction + rest),
+                Ok(QueryReply::Path(Some(junction))) => climb.cross(junction.as_bytes()),
                 Ok(_) | Err(OpError::Refused(_)) => break,
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
+        Ok(climb.finish().ok().and_then(|path| String::from_utf8(path).ok()))
     }
 
     /// Asks for the number of zones, with a new connection.

@@ -70,16 +70,21 @@ impl Router {
         if zone.is_first() { Some(&self.first) } else { self.further.get()?.get(usize::from(zone.0))?.get() }
     }
 
+    /// The configuration of a further zone's stream.
+    pub fn config_of(&self, zone: ZoneId) -> SessionConfig {
+        let first = self.starter.locked().config.clone();
+        // A zone learns of epochs from zone 0. A hello with a rank that it has not reached yet would fence it.
+        SessionConfig { volume: zone.group_name(&first.volume), rank: Rank::default(), mirror: None, region: None, ..first }
+    }
+
     pub fn stream(&self, zone: ZoneId) -> &Stream {
         if zone.is_first() {
             return &self.first;
         }
         let further = self.further.get_or_init(|| (0..MAX_ZONES).map(|_| OnceLock::new()).collect());
         further[usize::from(zone.0)].get_or_init(|| {
+            let config = self.config_of(zone);
             let (mut starter, first) = (self.starter.locked(), &self.first.shared);
-            // A zone learns of epochs from zone 0. A hello with a rank that it has not reached yet would fence it.
-            let (volume, rank) = (zone.group_name(&starter.config.volume), Rank::default());
-            let config = SessionConfig { volume, rank, mirror: None, region: None, ..starter.config.clone() };
             let shared = Shared::new(zone, first.common.clone(), first.orders.for_new_stream(), None);
             starter.start(config, shared, self.closed.subscribe())
         })

@@ -10,7 +10,7 @@ use crate::volume::Volume;
 use crate::volume::cache::Outcome;
 use crate::volume::write::writeback::Way;
 use farshore_macros::boxed;
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, Op, Query, QueryReply, RenameMode, Reply};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Reply};
 use futures::{Stream, TryStreamExt};
 use std::fmt;
 use std::ops::Deref;
@@ -254,10 +254,18 @@ impl Volume {
         if let Op::Rmdir { parent, name } = &op {
             Box::pin(self.mark_before_removal(*parent, name, remover)).await;
         }
-        if matches!(op, Op::Rename { .. }) && self.session.sees_zones() && self.rename_top(&op, context()).await? {
-            return Ok(None);
-        }
-        let reply = self.change(&op, context).await?;
+        let expects_junction = match &op {
+            _ if !self.session.sees_zones() => false,
+            Op::Rename { parent, name, .. } => {
+                let (history, moved) = (self.session.history(), self.lookup(*parent, name).await?);
+                if self.rename_top(&op, (history, &moved), context()).await? {
+                    return Ok(None);
+                }
+                moved.kind == NodeKind::Directory && may_remove_junction(&op)
+            }
+            other => may_remove_junction(other),
+        };
+        let reply = self.change(&op, expects_junction, context).await?;
         if self.has_trash() {
             self.removals.changed(&op, &reply, remover.thread);
         }
@@ -360,23 +368,22 @@ impl Volume {
         }
     }
 
+    /// On a volume with several zones, a further zone that does not answer within two seconds counts with its last known figures.
     #[boxed]
     pub async fn statfs(&self) -> Result<StatFs, FsError> {
         let context = || "figures of the volume".to_owned();
-        let mut sum = StatFs { used_bytes: 0, used_inodes: 0, block_size: self.record.block_size };
-        for answer in
-            futures::future::join_all(self.visible_zones().map(|zone| self.session.query_zone(zone, Query::StatFs))).await
-        {
-            match answer.map_err(|error| FsError::of_op(error, context()))? {
-                QueryReply::StatFs { used_bytes, used_inodes, .. } => {
-                    sum.used_bytes = sum.used_bytes.saturating_add(used_bytes);
-                    sum.used_inodes = sum.used_inodes.saturating_add(used_inodes);
-                }
-                other => return Err(unexpected(&other, context())),
+        let own = self.session.query_zone(self.session.zone_of(Ino::ROOT.0), Query::StatFs).await;
+        match own.map_err(|error| FsError::of_op(error, context()))? {
+            QueryReply::StatFs { used_bytes, used_inodes, block_size } => {
+                let (bytes, inodes) = self.session.further_usage().await;
+                Ok(StatFs {
+                    used_bytes: used_bytes.saturating_add(bytes),
+                    used_inodes: used_inodes.saturating_add(inodes),
+                    block_size,
+                })
             }
+            other => Err(unexpected(&other, context())),
         }
-        // The roots of further zones are hidden.
-        Ok(StatFs { used_inodes: sum.used_inodes.saturating_sub(self.visible_zones().skip(1).count() as u64), ..sum })
     }
 
     /// The parent of a directory, or a directory that names another inode.
@@ -403,8 +410,9 @@ impl Volume {
         }
     }
 
-    /// Sends an operation on names, or on attributes of an inode that is not open.
-    async fn change(&self, op: &Op, context: impl Fn() -> String) -> Result<Reply, FsError> {
+    /// Sends an operation on names, or on attributes of an inode that is not open. With `expects_junction` it first looks what the
+    /// operation would remove, because a refused attempt takes a commit and shows in the audit log.
+    async fn change(&self, op: &Op, expects_junction: bool, context: impl Fn() -> String) -> Result<Reply, FsError> {
         self.check_one_zone(op, &context)?;
         let _direct = match self.way_of(op, &context).await? {
             Way::Kept(reply) => return Ok(reply),
@@ -412,7 +420,7 @@ impl Volume {
         };
         let since = self.cache().begin(op);
         let done = match self.creations.wait_for_names(op).await {
-            Ok(()) if self.session.sees_zones() && matches!(op, Op::Rmdir { .. }) => self.remove_junction(op, context()).await,
+            Ok(()) if expects_junction => self.remove_junction(op, context()).await,
             Ok(()) => match self.call(op, false).await {
                 Err(OpError::Refused(ErrorKind::Changed)) if may_remove_junction(op) => self.remove_junction(op, context()).await,
                 done => done.map(|done| done.reply).map_err(|error| self.error_of(op, error, context())),
@@ -443,7 +451,7 @@ impl Volume {
     }
 
     pub(in crate::volume) async fn change_attr(&self, op: Op, context: impl Fn() -> String) -> Result<Attr, FsError> {
-        match self.change(&op, &context).await? {
+        match self.change(&op, false, &context).await? {
             Reply::Attr(attr) => Ok(self.with_local(attr)),
             other => Err(unexpected(&other, context())),
         }
@@ -455,10 +463,13 @@ pub(in crate::volume) fn subject_of(op: &Op) -> Ino {
     op.subjects().next().unwrap_or(Ino::ROOT)
 }
 
-/// Whether `Changed` says that the operation has met a junction. A conditional rename has its own reason for that answer.
+/// Whether the operation gets `Changed` if it would remove a junction. A conditional rename has its own reason for that answer.
 fn may_remove_junction(op: &Op) -> bool {
     match op {
-        Op::Rename { mode, .. } => !matches!(mode, RenameMode::ReplaceVersion { .. }),
+        Op::Rename { mode: RenameMode::ReplaceVersion { .. } | RenameMode::Exchange, .. } => false,
+        Op::Rename { parent, name, new_parent, new_name, mode } => {
+            !mode.keeps_target() && (parent, name) != (new_parent, new_name)
+        }
         other => matches!(other, Op::Rmdir { .. }),
     }
 }

@@ -191,7 +191,9 @@ impl Creations {
         if numbers.left == 0 || numbers.of != of {
             // Checks again before it asks for numbers, since the wait for the lock may have been long.
             self.may_create(parent, name, gid)?;
-            *numbers = self.take_numbers(&session, of).await?;
+            let taken = self.take_numbers(&session, of).await;
+            *numbers =
+                taken.inspect_err(|error| tracing::debug!("no inode numbers, so the cluster creates new files: {error}")).ok()?;
         }
         // The lease may have been recalled meanwhile. Checks it while `pending` is locked, so that a later recall finds
         // the new file there.
@@ -221,19 +223,23 @@ impl Creations {
     }
 
     /// Gets a new range of inode numbers. It makes the earlier numbers void, so creations that use them are sent first.
-    async fn take_numbers(self: &Arc<Self>, session: &Session, of: (u64, u64)) -> Option<Numbers> {
-        self.send(Bound::Unbounded).await.ok()?;
-        match session.call(Op::AllocInos { count: RANGE }).await {
-            Ok((Reply::Inos { first, count }, _)) => Some(Numbers { next: first.0, left: count, of }),
-            Ok((other, _)) => {
+    async fn take_numbers(self: &Arc<Self>, session: &Session, of: (u64, u64)) -> Result<Numbers, OpError> {
+        self.send(Bound::Unbounded).await?;
+        match session.call(Op::AllocInos { count: RANGE }).await?.0 {
+            Reply::Inos { first, count } => Ok(Numbers { next: first.0, left: count, of }),
+            other => {
                 tracing::warn!("unexpected answer to a request for inode numbers: {other:?}");
-                None
-            }
-            Err(error) => {
-                tracing::debug!("no inode numbers for new files, so the cluster creates them: {error}");
-                None
+                Err(OpError::Refused(ErrorKind::Io))
             }
         }
+    }
+
+    /// A number for an inode that the caller makes itself. It keeps the guard until then, because a later number would make this one void.
+    pub async fn number_in(self: &Arc<Self>, zone: ZoneId) -> Result<(Ino, impl Send), OpError> {
+        let (mut numbers, session) = (self.numbers.lock().await, self.session.in_zone(zone));
+        numbers.remove(&zone);
+        let taken = self.take_numbers(&session, (session.generation(), session.connections())).await?;
+        Ok((Ino(taken.next), numbers))
     }
 
     /// Passes all creations to the session. Later requests of the session come after them.

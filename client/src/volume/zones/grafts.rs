@@ -1,12 +1,11 @@
 //! Each zone has its own trash and its own snapshots. Those of a further zone are *grafted* into zone 0's, as `zone-N`.
 
 use crate::error::{FsError, OpError};
-use crate::session::shown_name;
 use crate::volume::Volume;
 use crate::volume::names::entries::unexpected;
 use farshore_macros::boxed;
 use farshore_types::trash::{SNAPSHOTS_NAMES, TRASH_NAMES};
-use farshore_types::zone::ZoneId;
+use farshore_types::zone::{ZoneId, shown_name};
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, Locked, Query, QueryReply};
 use futures::future::try_join_all;
 use std::sync::Mutex;
@@ -17,6 +16,18 @@ const KINDS: [([&str; 2], InodeFlags); 2] = [(TRASH_NAMES, InodeFlags::TRASH_DIR
 /// Zone 0's directory of each kind, with its history, once it was looked up.
 #[derive(Default)]
 pub(in crate::volume) struct Grafts(Mutex<[Option<(u64, Ino)>; 2]>);
+
+#[cfg(feature = "fuse")]
+impl Grafts {
+    /// The directories of this history. A takeover passes them on, because the kernel does not look up again what programs hold.
+    pub fn known_in(&self, history: u64) -> [Option<Ino>; 2] {
+        self.0.locked().map(|known| known.filter(|(of, _)| *of == history).map(|(_, ino)| ino))
+    }
+
+    pub fn adopt(&self, history: u64, known: [Option<Ino>; 2]) {
+        *self.0.locked() = known.map(|ino| Some((history, ino?)));
+    }
+}
 
 impl Volume {
     /// The index in [`KINDS`], if the directory has grafts.

@@ -7,7 +7,6 @@ mod grafts;
 mod tops;
 
 pub(super) use grafts::Grafts;
-pub(super) use tops::name_for;
 
 use super::Volume;
 use super::names::entries::unexpected;

@@ -25,12 +25,6 @@ const ANCHORED: &str = "a tree with a quota, a token or a schedule of snapshots 
 /// The mode, the owner and the group of a new directory.
 type Ownership = (u16, u32, u32);
 
-/// The first name `STEM-NUMBER` that is spread to this one of `count` zones.
-pub(in crate::volume) fn name_for(zone: ZoneId, count: u16, stem: &str) -> String {
-    let mut names = (0..u32::MAX).map(|number| format!("{stem}-{number}"));
-    names.find(|name| spread(name.as_bytes(), count) == zone).unwrap_or_else(|| stem.to_owned())
-}
-
 /// Sends steps in the session of one generation.
 struct Steps {
     session: Arc<Session>,
@@ -98,26 +92,22 @@ impl Volume {
                 format!("{context}: the volume's last zone is {}", self.zone_count() - 1),
             ));
         }
+        if zone == self.zone_of(parent) && self.session.sees_zones() {
+            // A directory that comes with its number is never spread.
+            let numbered = self.creations.number_in(ZoneId(zone)).await;
+            let (ino, _turn) = numbered.map_err(|error| FsError::of_op(error, context.clone()))?;
+            let (name, node) = (name.to_vec(), NewNode::Directory);
+            self.removals.created_in(parent);
+            return self
+                .change_attr(Op::MakeAs { parent, name, node, mode, uid, gid, ino: Some(ino), lease: false }, || context.clone())
+                .await;
+        }
         match self.place(ZoneId(zone), parent, name, (mode, uid, gid)).await {
-            Err(error) if error.is(ErrorKind::Changed) => {
-                Box::pin(self.make_unspread(ZoneId(zone), parent, name, (mode, uid, gid))).await
-            }
             Err(error) if error.is(ErrorKind::Unsupported) => {
                 Err(FsError::refused(ErrorKind::Unsupported, format!("{context}: {ANCHORED}")))
             }
             made => made,
         }
-    }
-
-    /// Makes a directory in the zone of its spreading parent, under a name that belongs there, and renames it.
-    async fn make_unspread(&self, zone: ZoneId, parent: Ino, name: &[u8], ownership: Ownership) -> Result<Attr, FsError> {
-        let draft = name_for(zone, self.zone_count(), &format!(".farshore-new-{:x}", rand::random::<u64>())).into_bytes();
-        let made = self.place(zone, parent, &draft, ownership).await?;
-        if let Err(error) = self.rename(parent, &draft, parent, name, RenameMode::NoReplace).await {
-            let _ = self.rmdir(parent, &draft).await;
-            return Err(error);
-        }
-        self.getattr(made.ino).await
     }
 
     /// Says whether the new subdirectories of a directory are spread over all zones, by their names.
@@ -212,19 +202,23 @@ impl Volume {
     }
 
     /// Does the part of a rename that needs another zone. It refuses to move the junction of a protected top, and takes a directory out of
-    /// another zone's trash as a top. Returns whether the rename is done by that.
+    /// another zone's trash as a top. `moved` is what the old name had in this history. Returns whether the rename is done by that.
     #[boxed]
-    pub(in crate::volume) async fn rename_top(&self, op: &Op, context: String) -> Result<bool, FsError> {
-        let &Op::Rename { parent, ref name, new_parent, ref new_name, mode } = op else { return Ok(false) };
-        let (history, moved) = (self.session.history(), self.lookup(parent, name).await?);
+    pub(in crate::volume) async fn rename_top(
+        &self,
+        op: &Op,
+        (history, moved): (u64, &Attr),
+        context: String,
+    ) -> Result<bool, FsError> {
+        let &Op::Rename { parent, new_parent, ref new_name, mode, .. } = op else { return Ok(false) };
         let is_protected = |parent, attr: &Attr| !self.is_beside(parent, attr) && attr.flags.has_any(InodeFlags::PROTECTIONS);
-        if is_protected(parent, &moved)
+        if is_protected(parent, moved)
             || (mode == RenameMode::Exchange && is_protected(new_parent, &self.lookup(new_parent, new_name).await?))
         {
             return Err(FsError::refused(ErrorKind::Protected, context));
         }
         let is_plain = matches!(mode, RenameMode::Replace | RenameMode::NoReplace);
-        if !is_plain || !moved.flags.has_any(InodeFlags::TRASHED) || self.is_beside(new_parent, &moved) {
+        if !is_plain || !moved.flags.has_any(InodeFlags::TRASHED) || self.is_beside(new_parent, moved) {
             return Ok(false);
         }
         let (zone, revive) = (self.session.zone_of(moved.ino.0), PartOp::Revive { top: moved.ino, parent: new_parent });

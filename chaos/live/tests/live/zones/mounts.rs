@@ -1,7 +1,8 @@
 //! A mount shows all zones as one tree, and has one session and one history in all of them.
 
-use super::{SMALL, pin, start_from, with_zones, zone_of};
+use super::{SMALL, pin, set, start_from, with_zones, zone_of};
 use crate::locks::run;
+use crate::writeback;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, Shell, World, fuse, topology, tree, wait_for};
 use std::fs;
@@ -18,8 +19,8 @@ fn assert_fails(shell: &mut Shell, line: &str, words: &str) {
 #[test]
 fn mounts_of_a_volume_that_gets_zones_show_one_tree() {
     fuse::require_fuse();
-    let world = start_from(1, || topology::with_trash(SMALL));
-    let near = mount(&world, "near", PRIMARY, &["--durable", "close"]);
+    let world = start_from(1, || topology::with_trash(SMALL) + "audit = { keep = \"1d\" }\n");
+    let mut near = mount(&world, "near", PRIMARY, &["--durable", "close"]);
     let (far, reader) = (mount(&world, "far", MIRROR, &[]), mount(&world, "reader", MIRROR, &["--read-only"]));
     let (mut here, mut there) = (Shell::start(near.path()), Shell::start(far.path()));
     run(&mut there, "echo old > old; exec 3>> old");
@@ -41,6 +42,9 @@ fn mounts_of_a_volume_that_gets_zones_show_one_tree() {
     run(&mut here, "rm z2/d/3; mv $(find .trash -path '*/zone-2/*-3' -type f) z2/saved");
     assert_eq!(run(&mut here, "cat z2/saved; ls .trash | grep zone"), "far\nzone-1\nzone-2");
     assert!(world.operate(PRIMARY, "ls demo:/.trash/zone-2/..").done().text().contains("zone-1"));
+    run(&mut here, "cd .trash");
+    near.take_over(&world, MountSpec { name: "near", region: Some(PRIMARY), flags: &["--durable", "close"], within: None });
+    assert_eq!(run(&mut here, "echo zone-*"), "zone-1 zone-2");
     world.operate(PRIMARY, "token create demo --read-write --subdir /z2 --out z2.token").done();
     let confined = mount(&world, "confined", PRIMARY, &["--token", "z2.token"]);
     run(&mut Shell::start(confined.path()), "stat -f .; mkdir own; cp saved own/copy; mv own/copy copy");
@@ -78,6 +82,12 @@ fn spread_directories_behave_like_others(world: &World, mount: &Mount, shell: &m
     run(shell, "chattr -a s; touch s/4/released");
     assert_eq!(run(shell, "mv -T s/2 s/1 && rmdir s/5 && echo s/* s/*/*"), "s/0 s/1 s/3 s/4 s/7 s/1/f s/4/released");
     run(shell, "rm -r s");
+
+    // Neither the pin against the rule nor the rename over a junction has needed a draft or a refused attempt.
+    let audit = wait_for("the audit log to reach the removal", SOON, || {
+        Some(world.operate(PRIMARY, "audit demo --path /s").done().text()).filter(|said| said.contains("rmdir /s\n"))
+    });
+    assert_eq!(["mkdir /s/7", "rename /s/2", "/s/.farshore"].map(|words| audit.matches(words).count()), [1, 1, 0], "{audit}");
 }
 
 #[test]
@@ -114,4 +124,30 @@ fn law_9_a_session_passes_ends_and_goes_stale_in_all_zones_together() {
     assert_fails(&mut one, "echo stale | cat >&4", "Stale file handle");
     assert_eq!(run(&mut other, "echo four >&4; sync z2/log; ls z1/own"), "");
     assert_eq!(fs::read_to_string(first.join("z2/log")).unwrap(), "one\ntwo\nthree\nfour\n");
+}
+
+#[test]
+fn a_dead_zone_holds_up_neither_statfs_nor_the_uploads_of_others() {
+    fuse::require_fuse();
+    let world = start_from(2, || topology::without_mirror(SMALL) + &set(PRIMARY, "use-s", 1));
+    let (user, mut watcher) = (mount(&world, "user", PRIMARY, &["--max-uploads", "1"]), mount(&world, "watcher", PRIMARY, &[]));
+    let blocks = |mount: &Mount| writeback::shell(mount, "echo $(( $(timeout 10 stat -f -c '%b - %f' .) ))");
+    // While zone 1 is stopped, the first block of `f` waits for its slice id, and `g` needs the only slot for uploads.
+    let script = format!(
+        "import os; f = open('z1/file', 'wb', 0); f.write(b'x'); os.kill({0}, {1}); f.write(bytes(20 * 4096 - 1)); \
+         g = open('beside', 'wb', 0); g.write(b'x'); os.fsync(g.fileno()); g.truncate(0); os.kill({0}, {2}); f.close()",
+        world.pids()["use-s"],
+        libc::SIGSTOP,
+        libc::SIGCONT
+    );
+    run(&mut Shell::start(user.path()), &format!("python3 -c \"{script}\""));
+    wait_for("both mounts to count zone 1", SOON, || ([blocks(&user), blocks(&watcher)] == ["20\n"; 2]).then_some(()));
+
+    world.kill_node("use-s");
+    fs::write(watcher.join("file"), [1; 4096]).unwrap();
+    assert_eq!([blocks(&user), blocks(&watcher)], ["21\n"; 2]);
+    watcher.take_over(&world, MountSpec { name: "watcher", region: Some(PRIMARY), ..MountSpec::default() });
+    assert_eq!(blocks(&watcher), "1\n", "the new process has never heard zone 1");
+    world.up();
+    wait_for("zone 1 to count again", SOON, || (blocks(&watcher) == "21\n").then_some(()));
 }
