@@ -97,3 +97,35 @@ fn a_zone_that_is_added_later_gets_copies_merges_and_its_staged_data() {
     let read = |name: &str| world.operate(PRIMARY, &format!("cat demo:/z1/{name}")).done().text();
     assert_eq!([read("crowded"), read("staged")], ["x".repeat(40), "late".to_owned()]);
 }
+
+#[test]
+fn law_9_journals_are_saved_after_a_failover_also_if_it_has_undone_their_zone() {
+    fuse::require_fuse();
+    let world = start(2);
+    let [staying, undone, mut killed] = ["staying", "undone", "killed"].map(|name| mount(&world, name, KEEPING));
+    shell(&staying, "mkdir z1/d; sync z1/d");
+    world.wait_recoverable();
+    // The failover goes back to before this file, whose block no worker copies.
+    shell(&undone, "echo uncopied >file; sync file");
+    world.operate(PRIMARY, "zone add demo").done();
+    pin(&world, "/z2", 2);
+    pin(&world, "/beside", 2);
+    shell(&undone, "for n in $(seq 9); do mkdir z2/$n; done; sync z2");
+    world.kill_bucket(PRIMARY);
+    shell(&staying, "echo staying >z1/d/kept");
+    shell(&undone, "echo undone >z2/9/kept");
+    shell(&killed, "echo killed >beside/kept");
+    killed.kill();
+
+    world.kill_node("use-a");
+    world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
+    world.start_bucket(PRIMARY);
+    upload_staged(&world, "killed");
+    let other = mount(&world, "other", &["--no-bgjob"]);
+    wait_for("the data of all three journals", SOON, || {
+        (shell(&other, "find . -type f -exec grep -hx '[a-z]*' {} + | sort") == "killed\nstaying\nundone\n").then_some(())
+    });
+    assert_eq!(shell(&other, "ls | grep -v conflict-"), "z1\n");
+    wait_for("the mount to write again", SOON, || std::fs::write(undone.join("z1/after"), "after").ok());
+    assert_eq!(shell(&other, "cat z1/after"), "after");
+}
