@@ -4,6 +4,7 @@ mod credentials;
 mod outages;
 mod packaging;
 mod succession;
+mod zones;
 
 use crate::compression::metric;
 use crate::disaster;
