@@ -4,8 +4,9 @@
 use crate::disaster::{WITHOUT_PROXIES, far_world, lose_the_primary, restore};
 use crate::encryption::encrypted_world;
 use crate::library::world_for_frozen_programs;
+use crate::zones::with_zones;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{MountSpec, World, WorldOptions, binary, fuse, pages, process, tree, wait_for};
+use farshore_live::{MountSpec, World, WorldOptions, binary, fuse, pages, process, topology, tree, wait_for};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -165,6 +166,13 @@ fn the_commands_of_the_page_run() {
 #[test]
 fn files_permissions_and_tokens_agree_with_a_mount() {
     junit_beside_a_mount("FilesTest PermissionsTest");
+}
+
+#[test]
+fn jobs_commit_their_output_across_zones() {
+    LazyLock::force(&BUILT);
+    let world = World::start_from(|| with_zones(&topology::without_mirror(ONE_NODE), 2));
+    junit(&prepared(world, &[]), "ZonesTest", &[]);
 }
 
 #[test]

@@ -9,6 +9,7 @@ final class Inode {
   static final int BYTES = 56;
   private static final int KIND_BITS = 0170000;
   private static final int DIRECTORY = 0040000;
+  private static final int FILE = 0100000;
   private static final int SYMLINK = 0120000;
   private static final int PERMISSION_BITS = 01777;
   private static final int ACCESS_ACL = 8;
@@ -49,6 +50,10 @@ final class Inode {
 
   boolean isDirectory() {
     return (mode & KIND_BITS) == DIRECTORY;
+  }
+
+  boolean isFile() {
+    return (mode & KIND_BITS) == FILE;
   }
 
   boolean isSymlink() {

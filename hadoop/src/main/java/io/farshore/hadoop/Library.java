@@ -23,6 +23,7 @@ final class Library {
   private static final int EPERM = 1;
   private static final int EACCES = 13;
   private static final int EEXIST = 17;
+  private static final int EXDEV = 18;
   private static final int ENOTDIR = 20;
   private static final int ENOSPC = 28;
   private static final int EROFS = 30;
@@ -32,6 +33,15 @@ final class Library {
   private static boolean isLoaded;
 
   private Library() {
+  }
+
+  /** A rename was refused, and has changed nothing. */
+  static final class CrossesZonesException extends IOException {
+    private static final long serialVersionUID = 1;
+
+    CrossesZonesException(String message) {
+      super(message);
+    }
   }
 
   /** Loads the library out of the jar, unless that has happened. */
@@ -79,6 +89,8 @@ final class Library {
         throw new FileNotFoundException(message);
       case EEXIST:
         throw new FileAlreadyExistsException(message);
+      case EXDEV:
+        throw new CrossesZonesException(message);
       case ENOTDIR:
         throw new ParentNotDirectoryException(message);
       case ENOTEMPTY:

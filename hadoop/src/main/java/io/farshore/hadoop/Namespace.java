@@ -200,7 +200,11 @@ final class Namespace {
     if (to.exists() && overwrite) {
       permissions.checkRemove(to);
     }
-    volume.rename(from.parent(), from.name(), to.parent(), to.name(), overwrite);
+    if (JobOutput.includes(from.inode())) {
+      new JobOutput(volume).move(from.parent(), from.inode(), to.parent(), to.name(), overwrite);
+    } else {
+      volume.rename(from.parent(), from.name(), to.parent(), to.name(), overwrite);
+    }
   }
 
   /** Appends the sources to the target as metadata, and then removes them. No source is removed before the target has all bytes. */
