@@ -23,6 +23,7 @@ use crate::serve::audit::AuditLog;
 use crate::serve::ingress::{ClientRegistry, Ingress, Queues};
 use crate::serve::merges::MergeLeases;
 use crate::serve::repacks::RepackLeases;
+use crate::zones::link::Link;
 use farshore_macros::SendSync;
 use farshore_types::zone::ZoneId;
 use farshore_types::{Chain, ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
@@ -136,7 +137,7 @@ impl Node {
         let peers = Arc::new(Peers::new(&deps));
         let healing = Arc::new(Healing::new(&deps, voting_state));
         let observations = Arc::new(Observations::default());
-        let shared_log = Arc::new(SharedLog::new(&deps, peers.clone(), observations.clone()));
+        let shared_log = Arc::new(SharedLog::new(&deps, Link::new(&deps, peers.clone(), observations.clone())));
         let ledgers = Arc::new(Ledgers::new(&deps, shared_log.clone()));
         let dispatch = Arc::new(Dispatch::new(&deps, ledgers.clone()));
         let full_sync = Arc::new(FullSync::new(&deps, ledgers.clone(), dispatch.clone()));
@@ -298,7 +299,9 @@ impl Node {
         match call {
             PeerCall::Standing | PeerCall::Entries => self.peers.answer(call, body),
             PeerCall::Heal => encode_answer(self.healing.answer_vote_query(decode_call(body)?).await),
-            PeerCall::Zone => Ok(farshore_wire::encode(&Box::pin(self.answer_zone(decode_call(body)?)).await).into()),
+            PeerCall::Zone | PeerCall::OpenCut => {
+                Ok(farshore_wire::encode(&Box::pin(self.answer_zone(decode_call(body)?)).await).into())
+            }
             PeerCall::Found => encode_answer(self.healing.join_new_cluster()),
             _ => self.consensus.answer(call, body).await,
         }

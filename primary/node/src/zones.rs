@@ -51,7 +51,8 @@ impl Placement {
         node.set_zone_links(Arc::new(Links { placement: self, tls, own: node.config.clone(), transports: Mutex::default() }));
     }
 
-    /// Gives a further zone the first addresses of each cluster that joins. The volume's record has only those of zone 0.
+    /// Gives a further zone the first addresses of each cluster that joins. The volume's record has only those of zone 0. This polls, because
+    /// the file may get the cluster before or after the record does, and nothing announces an edit.
     async fn introduce_clusters(self: Arc<Self>, node: Weak<Node>) {
         loop {
             tokio::time::sleep(READ_EVERY).await;

@@ -8,9 +8,7 @@ use crate::machine::state::State;
 use crate::node::NodeDeps;
 use crate::replicate::handover::steps::{self, Start};
 use crate::zones::link::Link;
-use crate::{Observations, Peers};
 use farshore_meta::Header;
-use farshore_types::zone::ZoneId;
 use farshore_types::{ClusterId, LogTime, SET_TIME_SINCE, SharedBody, SharedEntry, is_far_ahead};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,22 +16,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The entries that this node proposes while its cluster is the primary.
 pub struct SharedLog {
     own: ClusterId,
-    pub(crate) consensus: Arc<dyn Consensus>,
-    pub(crate) zone: ZoneId,
-    pub(crate) state: State,
-    pub(crate) host: SharedHost,
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) observations: Arc<Observations>,
+    consensus: Arc<dyn Consensus>,
+    state: State,
+    host: SharedHost,
     pub(crate) link: Link,
     /// The time of the last entry, in microseconds.
     last_time: AtomicU64,
 }
 
 impl SharedLog {
-    pub(crate) fn new(deps: &NodeDeps, peers: Arc<Peers>, observations: Arc<Observations>) -> SharedLog {
+    pub(crate) fn new(deps: &NodeDeps, link: Link) -> SharedLog {
         let (own, last_time) = (deps.config.cluster, AtomicU64::new(0));
         let (consensus, state, host) = (deps.consensus.clone(), deps.state.clone(), deps.host.clone());
-        SharedLog { own, consensus, zone: deps.config.zone(), state, host, peers, observations, link: Link::default(), last_time }
+        SharedLog { own, consensus, state, host, link, last_time }
     }
 
     /// An entry of the present epoch. Its time goes back only if the last one is far ahead of the clock (law 6).
@@ -49,7 +44,7 @@ impl SharedLog {
         if let SharedBody::Control(control) = &body {
             self.state.check_version(control.since())?;
         }
-        self.submit_in_cut(&self.state.header()?, body).await
+        self.link.submit_in_cut(self, &self.state.header()?, body).await
     }
 
     /// Hands an entry to consensus, which counts only in the epoch of this header.
@@ -63,7 +58,7 @@ impl SharedLog {
         let is_volume_wide = matches!(&body, SharedBody::Control(control) if control.is_volume_wide());
         let response = self.submit(body).await?.await?;
         if is_volume_wide {
-            self.await_orders().await?;
+            self.link.await_orders().await?;
         }
         Ok(response)
     }

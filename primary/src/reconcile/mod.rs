@@ -208,7 +208,6 @@ async fn run_reconcilers(
     memory: &mut plan::PlanState,
     now: LocalTime,
 ) -> Result<(), ProposeError> {
-    let (zones, header) = (&node.observations.zones, node.state.header()?);
     let mirror_opens = node.observations.mirror_opens().clone();
     let mut observed = Observed {
         now,
@@ -220,8 +219,7 @@ async fn run_reconcilers(
         full_sync: None,
         full_sync_every: ControlTime(node.config.full_sync_every_us),
         clients: &*node.registry,
-        zones: Some(zones),
-        has_damage_elsewhere: !zones.zones_unless(&header, now, |zone| !zone.has_damage).is_empty(),
+        zones: &node.observations.zones,
     };
     for reconciler in reconcilers {
         let commands = node.state.read(|kv| {
@@ -249,7 +247,7 @@ async fn execute(node: &Arc<Node>, region: &RegionRecord, command: Command) -> R
             let is_ending = node.state.read(|kv| farshore_meta::is_ending(kv, session))?;
             if !is_ending && node.registry.last_heard(session).is_none_or(|last| last <= heard) {
                 tracing::info!(%session, "a session that was silent for longer than a lease expires");
-                node.shared_log.expire(session).await?;
+                node.shared_log.link.expire(&node.shared_log, session).await?;
             }
         }
         Command::AllowDeletions(window) => node.dispatch.allow_deletions(window),
@@ -286,9 +284,9 @@ async fn finish_change(node: &Node, lead: &mut LeaderState, now: LocalTime) {
 fn announce_to_clients(node: &Node, lead: &mut LeaderState) -> Result<(), ProposeError> {
     let volume = node.state.read(local::known_volume)?.map(|volume| encode(&volume));
     let addresses = node.consensus.member_addresses();
-    let (machine, lacks_blocks) = (node.state.header()?.version, node.may_lack_blocks()?);
+    let (header, lacks_blocks) = (node.state.header()?, node.may_lack_blocks()?);
     let packing = node.state.read(farshore_meta::settings)?.packing;
-    let zones = node.shared_log.zone_nodes(&node.state.header()?);
+    let (machine, zones) = (header.version, node.shared_log.link.zone_nodes(&header));
     let now = v1::Nodes { addresses, machine, volume: volume.unwrap_or_default(), lacks_blocks, packing, zones };
     if lead.announced.as_ref() == Some(&now) {
         return Ok(());

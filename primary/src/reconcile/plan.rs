@@ -88,10 +88,7 @@ pub struct Observed<'a> {
     /// Configured time between two full syncs.
     pub full_sync_every: ControlTime,
     pub clients: &'a dyn Clients,
-    /// `None` if the node knows of no other zones.
-    pub zones: Option<&'a crate::zones::ZoneMemory>,
-    /// Whether another zone may have damaged blocks. Only zone 0 can rule that out.
-    pub has_damage_elsewhere: bool,
+    pub zones: &'a crate::zones::ZoneMemory,
 }
 
 impl Observed<'_> {
@@ -191,7 +188,7 @@ pub fn commit_floor(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState)
         return Ok(vec![]);
     }
     let header = farshore_meta::header(kv)?;
-    let whole = observed.zones.map_or(Ok(None), |zones| zones.whole(kv, &header))?;
+    let whole = observed.zones.whole(kv, &header)?;
     let synced =
         whole.map_or_else(|| farshore_syncer::data_synced(kv, header.index, &header.lineage), |whole| Ok(whole.floor))?;
     let floor = farshore_syncer::floor(kv, &header.lineage)?;
@@ -247,8 +244,8 @@ pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanStat
 /// Commits the keyring again that this cluster's promotion has undone (law 20).
 pub fn repeat_keyring(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let undone = crate::machine::keyring::undone(kv)?;
-    let is_first = farshore_meta::header(kv)?.zone().is_first();
-    Ok(undone.into_iter().filter(|_| is_first).map(|keyring| Command::Control(Control::Set(Setting::Keyring(keyring)))).collect())
+    let is_due = undone.is_some() && farshore_meta::header(kv)?.zone().is_first();
+    Ok(undone.into_iter().filter(|_| is_due).map(|keyring| Command::Control(Control::Set(Setting::Keyring(keyring)))).collect())
 }
 
 /// Lets apply work on the unfinished jobs, by one entry a round. Each entry begins with the job after the one that the last began with, so
@@ -299,10 +296,15 @@ pub fn mark_roster(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) 
 /// Forgets a replaced bucket once all blocks from before the replacement are in the present bucket of their region and in that of every
 /// cluster on the roster, and none is damaged in the primary's.
 pub fn forget_former_buckets(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
-    let Some(volume) = farshore_meta::volume(kv)?.filter(|_| !observed.has_damage_elsewhere) else { return Ok(vec![]) };
+    let Some(volume) = farshore_meta::volume(kv)? else { return Ok(vec![]) };
     let mut commands = vec![];
     for region in volume.present().filter(|region| !region.former.is_empty()) {
-        let farshore_meta::Header { index, lineage, .. } = farshore_meta::header(kv)?;
+        let header = farshore_meta::header(kv)?;
+        // Only zone 0 hears the others, so only it can rule out their damage.
+        if !observed.zones.zones_unless(&header, observed.now, |zone| !zone.has_damage).is_empty() {
+            break;
+        }
+        let farshore_meta::Header { index, lineage, .. } = header;
         let synced = |ledger: &dyn KvRead| farshore_syncer::data_synced(ledger, index, &lineage);
         let own = match (ledgers::read(kv, region.id, synced)?, region.cluster) {
             (Some(synced), _) => synced.unwrap_or_default(),

@@ -11,6 +11,7 @@ use super::plan::{
 use crate::apply;
 use crate::machine::local;
 use crate::serve::orphans::{PINNED_MAX, PURGE_GRACE_US};
+use crate::zones::ZoneMemory;
 use crate::{ApplyContext, MACHINE_VERSION, MirrorStatus, Proposal};
 use farshore_meta::kv::{self, Store};
 use farshore_syncer::{DeletionWindow, HISTORY_PAGE_MAX, LocalOp};
@@ -19,6 +20,7 @@ use farshore_types::{
     RegionChange, RegionId, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SharedEntry, Slot, Uuid, VolumeRecord,
 };
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 const US: ClusterId = ClusterId(0);
@@ -62,10 +64,10 @@ fn expire(session: SessionId, heard: LocalTime) -> Command {
 }
 
 pub(super) fn observed(now: LocalTime, clients: &FakeClients) -> Observed<'_> {
+    static ALONE: LazyLock<ZoneMemory> = LazyLock::new(ZoneMemory::default);
     let session_lease = Duration::from_micros(LEASE_US);
     Observed {
-        zones: None,
-        has_damage_elsewhere: false,
+        zones: &ALONE,
         now,
         cluster: US,
         session_lease,

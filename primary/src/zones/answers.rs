@@ -9,7 +9,7 @@ use crate::raft::types::Response;
 use crate::{Node, ProposeError};
 use farshore_meta::Header;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::zone::{ZONES_SINCE, ZoneChange, ZoneId};
+use farshore_types::zone::{Cut, ZONES_SINCE, ZoneChange, ZoneId};
 use farshore_types::{Control, Rank, Role, SharedBody};
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
@@ -19,17 +19,6 @@ const ORDERS_MAX: usize = 64;
 
 fn refused(why: &str) -> ProposeError {
     ProposeError::Unknown(why.to_owned())
-}
-
-/// What a zone that has carried out so many orders must commit; `None` if the volume does not have that zone.
-fn opening(kv: &dyn KvRead, header: &Header, zone: ZoneId, orders: u64) -> Result<Option<Opening>, StorageError> {
-    let births = farshore_meta::zone_births(kv)?;
-    let birth = usize::from(zone.0).checked_sub(1).and_then(|at| births.get(at));
-    let Some((own, birth)) = header.zones.zip(birth) else { return Ok(None) };
-    let floor = boundaries::cut_at(kv, header, farshore_syncer::floor(kv, &header.lineage)?)?;
-    let known = floor.filter(|floor| floor > birth && !has_zone_fault(ZoneFault::OwnFloors)).unwrap_or_default();
-    let orders = farshore_meta::zone_orders(kv, zone, orders, ORDERS_MAX)?;
-    Ok(Some(Opening { cut: own.entered.cut, freeze: header.frozen, has_more: orders.len() == ORDERS_MAX, orders, known }))
 }
 
 fn tag_of(directive: &Directive) -> u64 {
@@ -53,7 +42,7 @@ impl Node {
     async fn lead_zones(&self, call: Call) -> Result<Answer, ProposeError> {
         let control = match call {
             Call::HasJunction { top, epoch } => {
-                self.consensus.prove_lead().await?;
+                self.prove_to_zones().await?;
                 let found = self.state.read(|kv| {
                     let is_current = farshore_meta::header(kv)?.lineage.rank() == epoch;
                     is_current.then(|| farshore_meta::has_junction(kv, top)).transpose()
@@ -73,6 +62,10 @@ impl Node {
         }
     }
 
+    async fn prove_to_zones(&self) -> Result<(), ProposeError> {
+        self.observations.zones.proofs.share(self.consensus.prove_lead()).await
+    }
+
     /// Returns the epoch in which this node may write now.
     pub(super) fn check_writing(&self) -> Result<Rank, ProposeError> {
         self.has_halted()?;
@@ -87,13 +80,13 @@ impl Node {
     /// whether a failover has lost anything.
     async fn open_cut(&self, zone: ZoneId, orders: u64) -> Result<Opening, ProposeError> {
         if !has_zone_fault(ZoneFault::UnprovenCut) {
-            self.consensus.prove_lead().await?;
+            self.prove_to_zones().await?;
         }
         loop {
             self.check_writing()?;
             let (is_unchanged, opening) = self.state.read(|kv| {
                 let header = farshore_meta::header(kv)?;
-                Ok((header.is_at_boundary(), opening(kv, &header, zone, orders)?))
+                Ok((header.is_at_boundary(), self.opening(kv, &header, zone, orders)?))
             })?;
             match opening {
                 None => return Err(refused("it has not added this zone; run `farshore apply`")),
@@ -101,6 +94,24 @@ impl Node {
                 Some(opening) => return Ok(opening),
             }
         }
+    }
+
+    /// What a zone that has carried out so many orders must commit; `None` if the volume does not have that zone.
+    fn opening(&self, kv: &dyn KvRead, header: &Header, zone: ZoneId, orders: u64) -> Result<Option<Opening>, StorageError> {
+        let births = farshore_meta::zone_births(kv)?;
+        let birth = usize::from(zone.0).checked_sub(1).and_then(|at| births.get(at));
+        let Some((own, birth)) = header.zones.zip(birth) else { return Ok(None) };
+        let floor = boundaries::cut_at(kv, header, farshore_syncer::floor(kv, &header.lineage)?)?;
+        let floor = floor.filter(|floor| floor > birth && !has_zone_fault(ZoneFault::OwnFloors)).unwrap_or_default();
+        // The floor outlasts this leader, but stands still while any zone lacks a block.
+        let reported = self.observations.zones.lock().board.entered(zone);
+        let known = match reported.rank == own.entered.cut.rank {
+            _ if has_zone_fault(ZoneFault::OlderCopyServes) => Cut::default(),
+            true => floor.max(reported),
+            false => floor,
+        };
+        let orders = farshore_meta::zone_orders(kv, zone, orders, ORDERS_MAX)?;
+        Ok(Some(Opening { cut: own.entered.cut, freeze: header.frozen, has_more: orders.len() == ORDERS_MAX, orders, known }))
     }
 
     /// Questions that come together share one entry.
@@ -135,7 +146,7 @@ impl Node {
             return Err(refused("it has a later report"));
         }
         let proven = self.host.boot_us();
-        self.consensus.prove_lead().await?;
+        self.prove_to_zones().await?;
         let directive = self.directive(report)?;
         let until = self.observations.handover().gate.leased_until().min(proven + LEASE_US);
         Ok(Answer::Directive { tag: tag_of(&directive), directive: Box::new(directive), lease_us: until.saturating_sub(came) })
@@ -160,12 +171,13 @@ impl Node {
             Ok(Directive {
                 role,
                 slots: (header.slots.first().map_or(header.slot, |(slot, _)| *slot), header.slot),
-                opening: if is_open { opening(kv, &header, report.zone, report.orders)? } else { None },
+                opening: if is_open { self.opening(kv, &header, report.zone, report.orders)? } else { None },
                 marks: if under == lineage.rank() && report.zone.0 < header.zone_count() { marks } else { Marks::default() },
                 lineage,
                 standstill,
                 // The shared record of a new mirror may be from before its region was added.
                 volume: if report.needs_volume { crate::local::home_volume(kv)? } else { None },
+                steering: self.observations.zones.lock().steering.clone(),
                 nodes: self.consensus.member_addresses(),
             })
         })?)

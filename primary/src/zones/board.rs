@@ -15,6 +15,8 @@ const SEARCH_US: u64 = 100_000;
 #[derive(Debug, Default)]
 pub(super) struct Board {
     reports: BTreeMap<ZoneId, (LocalTime, Report)>,
+    /// The highest cut that each zone has reported as entered.
+    entered: BTreeMap<ZoneId, Cut>,
     /// The rank of the history on which the marks count.
     pub under: Rank,
     births: Vec<Cut>,
@@ -46,6 +48,7 @@ enum Complete {
 impl Board {
     /// Keeps a report unless it has a later one. A group that starts on other disks may go back to an earlier term.
     pub fn take(&mut self, report: Report, now: LocalTime) {
+        self.entered.insert(report.zone, self.entered(report.zone).max(report.entered));
         if self.heard(report.zone, now).is_none_or(|known| known.stamp <= report.stamp) {
             self.reports.insert(report.zone, (now, report));
         }
@@ -53,6 +56,10 @@ impl Board {
 
     pub fn reports(&self) -> impl Iterator<Item = &Report> {
         self.reports.values().map(|(_, report)| report)
+    }
+
+    pub fn entered(&self, zone: ZoneId) -> Cut {
+        self.entered.get(&zone).copied().unwrap_or_default()
     }
 
     pub fn last(&self, zone: ZoneId) -> Option<&Report> {

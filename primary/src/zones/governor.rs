@@ -26,6 +26,13 @@ const STANDSTILL_US: u64 = 15_000_000;
 /// All by which a directive can change.
 type News = (Marks, Cut, Option<ZoneHeader>, Role, Rank, bool);
 
+/// When the next round is due, unless a report comes first.
+enum Next {
+    After(Duration),
+    /// All is at rest, and only an entry changes that.
+    AfterEntry,
+}
+
 #[derive(Default)]
 struct Governor {
     cut_us: LocalTime,
@@ -38,29 +45,34 @@ pub(super) async fn run(node: Weak<Node>) {
     while let Some(node) = node.upgrade().filter(|node| node.registry.stop_reason().is_none()) {
         let (host, registry, observations) = (node.host.clone(), node.registry.clone(), node.observations.clone());
         let applied = registry.changed.notified();
-        let pause = governor.round(&node).await.unwrap_or_else(|error| {
+        let next = governor.round(&node).await.unwrap_or_else(|error| {
             tracing::debug!(%error, "a round of zone 0 failed; the next one retries");
-            BUSY_ROUND
+            Next::After(BUSY_ROUND)
         });
         drop(node);
+        let due = async {
+            match next {
+                Next::After(pause) => host.sleep(pause).await,
+                Next::AfterEntry => host.timeout(POLL, applied).await.unwrap_or_default(),
+            }
+        };
         tokio::select! {
             biased;
             () = observations.zones.wake.notified() => {}
-            () = applied, if pause == POLL => {}
-            () = host.sleep(pause) => {}
+            () = due => {}
         }
     }
 }
 
 impl Governor {
-    /// Returns the pause until the next round.
-    async fn round(&mut self, node: &Arc<Node>) -> Result<Duration, ProposeError> {
+    async fn round(&mut self, node: &Arc<Node>) -> Result<Next, ProposeError> {
         let (zones, term) = (&node.observations.zones, node.term());
         let has_reports = zones.in_term(term).board.reports().next().is_some();
         if term.is_none() || (!has_reports && node.state.header()?.zones.is_none()) {
-            return Ok(ALONE_ROUND);
+            return Ok(Next::After(ALONE_ROUND));
         }
         let (header, writes) = (node.advance_marks()?, node.check_writing().is_ok());
+        super::steering::publish(node, header.zone_count())?;
         let role = node.state.role()?;
         let news =
             Some(zones.lock()).map(|it| (it.board.marks, it.board.closed_by_others, header.zones, role, it.board.under, writes));
@@ -68,13 +80,14 @@ impl Governor {
             zones.news.notify_waiters();
         }
         if header.zones.is_none() {
-            return Ok(POLL / 10);
+            return Ok(Next::After(POLL / 10));
         }
         if writes {
             self.settler.settle(node)?;
             self.keep_time(node, &header).await?;
         }
-        Ok(if header.is_at_boundary() && zones.marks().recoverable == Some(zones.marks().closed) { POLL } else { BUSY_ROUND })
+        let rests = header.is_at_boundary() && zones.marks().recoverable == Some(zones.marks().closed);
+        Ok(if rests { Next::AfterEntry } else { Next::After(BUSY_ROUND) })
     }
 
     /// Commits what the zones have acknowledged, and the next cut if the open one has a change.

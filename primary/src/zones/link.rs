@@ -3,11 +3,15 @@
 use super::messages::{Answer, Call, Opening};
 use super::{LEASE_US, POLL, steps};
 use crate::consensus::shared_log::SharedLog;
+use crate::host::SharedHost;
+use crate::ingress::ClientRegistry;
+use crate::node::NodeDeps;
 use crate::plant::{ZoneFault, has_zone_fault};
 use crate::raft::types::Response;
-use crate::raft::{PeerCall, PeerTransport, Pending, ProposeError};
+use crate::raft::{Consensus, PeerCall, PeerTransport, Pending, ProposeError};
+use crate::{Observations, Peers, State};
 use farshore_meta::Header;
-use farshore_types::zone::{ZoneChange, ZoneId};
+use farshore_types::zone::{Cut, ZoneChange, ZoneId};
 use farshore_types::{Control, Locked, Role, SessionId, SharedBody};
 use farshore_wire::v1::ZoneNodes;
 use std::collections::BTreeMap;
@@ -16,7 +20,7 @@ use std::time::Duration;
 
 /// The time for one node's answer, beyond the time for which it may hold the call.
 const ANSWER: Duration = Duration::from_secs(1);
-/// The pause before another node is asked, and between two looks whether the zones have carried out an order.
+/// The pause before another node is asked.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// The nodes of the other zones in a node's own cluster.
@@ -26,8 +30,14 @@ pub trait ZoneLinks: Send + Sync {
     fn transport(&self, zone: ZoneId) -> Arc<dyn PeerTransport>;
 }
 
-#[derive(Default)]
 pub(crate) struct Link {
+    zone: ZoneId,
+    consensus: Arc<dyn Consensus>,
+    state: State,
+    host: SharedHost,
+    registry: Arc<ClientRegistry>,
+    peers: Arc<Peers>,
+    observations: Arc<Observations>,
     pub(super) links: OnceLock<Arc<dyn ZoneLinks>>,
     /// The node of each zone that is asked next.
     leaders: Mutex<BTreeMap<ZoneId, String>>,
@@ -43,10 +53,34 @@ fn epoch_ended() -> ProposeError {
     ProposeError::Unknown("another epoch has begun".to_owned())
 }
 
-impl SharedLog {
+/// Asks one node of zone 0 for the open cut, as a zone without orders would. Benchmarks imitate nodes with this.
+pub async fn ask_open_cut(transport: &dyn PeerTransport, address: &str, zone: ZoneId) -> Option<Cut> {
+    match call_node(transport, address, &Call::Question { zone, orders: u64::MAX }).await? {
+        Answer::Open(opening) => Some(opening.cut),
+        _ => None,
+    }
+}
+
+async fn call_node(transport: &dyn PeerTransport, address: &str, call: &Call) -> Option<Answer> {
+    let (kind, ttl) = match call {
+        Call::Question { .. } => (PeerCall::OpenCut, ANSWER),
+        Call::Report { .. } => (PeerCall::Zone, ANSWER + POLL),
+        _ => (PeerCall::Zone, ANSWER),
+    };
+    farshore_wire::decode(&transport.call(0, address, kind, farshore_wire::encode(call).into(), ttl).await.ok()?).ok()
+}
+
+impl Link {
+    pub(crate) fn new(deps: &NodeDeps, peers: Arc<Peers>, observations: Arc<Observations>) -> Link {
+        let (consensus, state, host, registry) =
+            (deps.consensus.clone(), deps.state.clone(), deps.host.clone(), deps.registry.clone());
+        let (links, leaders, turn) = Default::default();
+        Link { zone: deps.config.zone(), consensus, state, host, registry, peers, observations, links, leaders, turn }
+    }
+
     /// The nodes that a zone has last reported, and then those in the topology.
     fn nodes_of(&self, zone: ZoneId) -> Vec<String> {
-        let declared = self.link.links.get().map(|links| links.addresses(zone)).unwrap_or_default();
+        let declared = self.links.get().map(|links| links.addresses(zone)).unwrap_or_default();
         let known = self.observations.zones.lock();
         let of_first = known.directive.as_ref().filter(|_| zone.is_first()).map(|directive| &directive.nodes);
         let reported = of_first.or(known.board.last(zone).map(|report| &report.nodes)).map_or(&[][..], Vec::as_slice);
@@ -62,25 +96,23 @@ impl SharedLog {
     /// Looks for the zone's leader for as long as a lease lasts. Every call can be repeated.
     pub(super) async fn call(&self, zone: ZoneId, call: &Call) -> Result<Answer, ProposeError> {
         let silent = || ProposeError::Unknown(format!("zone {zone} has no leader that answers; see `farshore status`"));
-        let transport = self.link.links.get().ok_or_else(silent)?.transport(zone);
-        let ttl = if matches!(call, Call::Report { .. }) { ANSWER + POLL } else { ANSWER };
+        let transport = self.links.get().ok_or_else(silent)?.transport(zone);
         let end = self.host.boot_us() + LEASE_US;
         while self.host.boot_us() < end {
-            let known = self.link.leaders.locked().get(&zone).cloned();
+            let known = self.leaders.locked().get(&zone).cloned();
             let address = known.or_else(|| self.nodes_of(zone).into_iter().next()).ok_or_else(silent)?;
-            let answer = transport.call(0, &address, PeerCall::Zone, farshore_wire::encode(call).into(), ttl).await;
-            let hint = match answer.ok().and_then(|bytes| farshore_wire::decode(&bytes).ok()) {
+            let hint = match call_node(&*transport, &address, call).await {
                 Some(Answer::Refused(why)) => return Err(ProposeError::Unknown(format!("zone {zone} does not serve: {why}"))),
                 Some(Answer::NotLeader(hint)) => hint,
                 Some(answer) => {
-                    self.link.leaders.locked().insert(zone, address);
+                    self.leaders.locked().insert(zone, address);
                     return Ok(answer);
                 }
                 None => None,
             };
             let all = self.nodes_of(zone);
             let next = all.iter().skip_while(|other| **other != address).nth(1).or(all.first()).cloned();
-            self.link.leaders.locked().extend(hint.or(next).map(|next| (zone, next)));
+            self.leaders.locked().extend(hint.or(next).map(|next| (zone, next)));
             self.host.sleep(RETRY).await;
         }
         Err(silent())
@@ -94,17 +126,22 @@ impl SharedLog {
     }
 
     /// Hands an entry of this header's epoch to consensus, in a cut that was open after the entry's requests had arrived.
-    pub(crate) async fn submit_in_cut(&self, header: &Header, body: SharedBody) -> Result<Pending, ProposeError> {
+    pub(crate) async fn submit_in_cut(
+        &self,
+        log: &SharedLog,
+        header: &Header,
+        body: SharedBody,
+    ) -> Result<Pending, ProposeError> {
         if self.zone.is_first() || has_zone_fault(ZoneFault::CarriedCuts) {
-            return self.submit_after(header, body).await;
+            return log.submit_after(header, body).await;
         }
-        let _turn = self.link.turn.lock().await;
-        Box::pin(self.enter_open_cut()).await?;
-        self.submit_after(header, body).await
+        let _turn = self.turn.lock().await;
+        Box::pin(self.enter_open_cut(log)).await?;
+        log.submit_after(header, body).await
     }
 
     /// The caller has the turn.
-    async fn enter_open_cut(&self) -> Result<(), ProposeError> {
+    async fn enter_open_cut(&self, log: &SharedLog) -> Result<(), ProposeError> {
         loop {
             let header = self.state.header()?;
             let question = Call::Question { zone: self.zone, orders: header.zones.unwrap_or_default().orders };
@@ -114,7 +151,7 @@ impl SharedLog {
                 Answer::Open(_) => return Err(epoch_ended()),
                 other => return Err(unexpected(&other)),
             };
-            self.enter(&opening).await?;
+            self.enter(log, &opening).await?;
             if !opening.has_more {
                 return Ok(());
             }
@@ -122,7 +159,7 @@ impl SharedLog {
     }
 
     /// Commits what zone 0 has named. The caller has the turn. A zone that may have lost entries of its open cut must not close it.
-    pub(super) async fn enter(&self, opening: &Opening) -> Result<(), ProposeError> {
+    pub(super) async fn enter(&self, log: &SharedLog, opening: &Opening) -> Result<(), ProposeError> {
         let (header, tenure, now) = (self.state.header()?, self.state.tenure()?, self.host.boot_us());
         let refused = |why: &str| Err(ProposeError::Unknown(format!("zone {} does not serve: {why}", self.zone)));
         let own = match header.zones.filter(|_| tenure.role.is_primary() && header.lineage.rank() == opening.cut.rank) {
@@ -138,7 +175,7 @@ impl SharedLog {
         // One at a time: if the lead changed in between, a cut could otherwise be closed without one of its orders.
         for change in changes {
             let order = if let ZoneChange::Obey { number, .. } = change { number } else { 0 };
-            let response = self.submit_after(&header, SharedBody::Control(Control::Zone(change))).await?.await?;
+            let response = log.submit_after(&header, SharedBody::Control(Control::Zone(change))).await?.await?;
             if !matches!(response, Response::Shared { .. }) || self.state.header()?.zones.unwrap_or_default().orders < order {
                 return refused("its epoch or its leader has changed");
             }
@@ -150,18 +187,18 @@ impl SharedLog {
     }
 
     /// Opens a session of zone 0 in this further zone, unless it has ended.
-    pub(crate) async fn join(&self, session: SessionId) -> Result<(), ProposeError> {
+    pub(crate) async fn join(&self, log: &SharedLog, session: SessionId) -> Result<(), ProposeError> {
         if self.ask_whether(ZoneId::FIRST, &Call::Join { session, zone: self.zone }).await? {
-            let _turn = self.link.turn.lock().await;
-            self.enter_open_cut().await?;
+            let _turn = self.turn.lock().await;
+            self.enter_open_cut(log).await?;
         }
         Ok(())
     }
 
     /// Ends a silent session in all zones (law 11).
-    pub(crate) async fn expire(&self, session: SessionId) -> Result<(), ProposeError> {
+    pub(crate) async fn expire(&self, log: &SharedLog, session: SessionId) -> Result<(), ProposeError> {
         if self.zone.is_first() {
-            self.propose(SharedBody::Control(Control::Expire { session })).await.map(drop)
+            log.propose(SharedBody::Control(Control::Expire { session })).await.map(drop)
         } else {
             // Every client seems silent to a leader that was replaced.
             self.consensus.prove_lead().await?;
@@ -180,8 +217,10 @@ impl SharedLog {
         let given = header.zones.unwrap_or_default().orders;
         for zone in (1..header.zone_count()).map(ZoneId) {
             let first = || self.state.read(|kv| Ok(farshore_meta::zone_orders(kv, zone, 0, 1)?.pop()));
-            while first()?.is_some_and(|order| order.number <= given) && self.host.boot_us() < end {
-                self.host.sleep(RETRY).await;
+            while let (applied, left @ 1..) = (self.registry.changed.notified(), end.saturating_sub(self.host.boot_us()))
+                && first()?.is_some_and(|order| order.number <= given)
+            {
+                self.host.timeout(Duration::from_micros(left), applied).await;
             }
         }
         Ok(())

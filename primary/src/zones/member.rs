@@ -50,7 +50,7 @@ async fn round(node: &Node, term: u64, tag: &mut u64) -> Result<(), ProposeError
     let call = Call::Report { report: Box::new(report), tag: *tag, patience_us };
     // In a task of its own, because servers limit the calls that a peer may break off.
     let ((answered, answer), log) = (tokio::sync::oneshot::channel(), node.shared_log.clone());
-    node.host.spawn(async move { drop(answered.send(log.call(ZoneId::FIRST, &call).await)) });
+    node.host.spawn(async move { drop(answered.send(log.link.call(ZoneId::FIRST, &call).await)) });
     let answer = tokio::select! {
         biased;
         answer = answer => answer.map_err(|_| Stopped)??,
@@ -66,7 +66,8 @@ async fn round(node: &Node, term: u64, tag: &mut u64) -> Result<(), ProposeError
     if std::mem::replace(tag, next) != next {
         zones.news.notify_waiters();
     }
-    obey(node, &directive, asked + lease_us).await
+    obey(node, &directive, asked + lease_us).await?;
+    super::steering::follow(node, &directive.steering).await
 }
 
 /// Waits until the zone has more to report than this epoch and this open cut.
@@ -121,6 +122,7 @@ fn report(node: &Node, term: u64) -> Result<Report, Stopped> {
             generation: node.consensus.generation(),
             standstill,
             has_damage: farshore_syncer::counters(kv)?.damaged.blocks > 0,
+            throttled: super::steering::throttled(node, kv)?,
             needs_volume,
             nodes: node.consensus.member_addresses(),
         })
@@ -143,7 +145,7 @@ async fn obey(node: &Node, directive: &Directive, leased_until: LocalTime) -> Re
         }
     }
     let _turn = node.shared_log.link.turn.lock().await;
-    node.shared_log.enter(opening).await?;
+    node.shared_log.link.enter(&node.shared_log, opening).await?;
     if !opening.has_more {
         node.observations.zones.lock().lease = (opening.cut.rank, leased_until);
     }
@@ -189,9 +191,10 @@ impl Settler {
         node.host.spawn(async move {
             for (top, session, above) in holds {
                 let settle = async {
-                    let has_junction = log.ask_whether(above, &Call::HasJunction { top, epoch: header.lineage.rank() }).await?;
+                    let has_junction =
+                        log.link.ask_whether(above, &Call::HasJunction { top, epoch: header.lineage.rank() }).await?;
                     let settled = Control::Zone(ZoneChange::Settle { top, session, has_junction });
-                    log.submit_in_cut(&header, SharedBody::Control(settled)).await?.await
+                    log.link.submit_in_cut(&log, &header, SharedBody::Control(settled)).await?.await
                 };
                 if let Err(error) = settle.await {
                     tracing::debug!(%error, %top, "an abandoned hold stays for now");

@@ -20,6 +20,7 @@ pub struct ZoneMemory {
     of_term: Mutex<OfTerm>,
     /// The last cut that the tail has received; `None` while the node does not follow.
     received: Mutex<Option<Cut>>,
+    pub(super) proofs: super::proofs::Proofs,
     /// Each query that waits for its cut has a clone.
     pub(crate) readers: Arc<()>,
     /// Wakes the task that reports, or in zone 0 the one that reads the reports.
@@ -34,6 +35,8 @@ pub(super) struct OfTerm {
     pub term: Option<u64>,
     /// In zone 0.
     pub board: Board,
+    /// What zone 0 tells the others, or what this zone has last followed.
+    pub steering: Vec<super::steering::Steering>,
     /// The failover for which zone 0 has asked the others to stop, or for which this zone has stopped.
     pub standstill: Option<u64>,
     /// In a further zone.

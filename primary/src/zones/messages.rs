@@ -91,6 +91,7 @@ pub(crate) struct Directive {
     pub standstill: Option<u64>,
     /// For a zone that does not know it yet.
     pub volume: Option<VolumeRecord>,
+    pub steering: Vec<super::steering::Steering>,
     /// The addresses of zone 0's nodes.
     pub nodes: Vec<String>,
 }
@@ -115,6 +116,8 @@ pub(crate) struct Report {
     /// The failover for which it has stopped following.
     pub standstill: Option<u64>,
     pub has_damage: bool,
+    /// The regions into which it would copy faster without a limit.
+    pub throttled: Vec<farshore_types::RegionId>,
     pub needs_volume: bool,
     pub nodes: Vec<String>,
 }

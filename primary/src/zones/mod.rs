@@ -6,7 +6,9 @@
 //! |---|---|
 //! | `board`: the volume's watermarks, from the reports | `governor`, and `answers`, in zone 0 |
 //! | `steps`: what a further zone reports and commits | `member`, and `link` |
+//! | `steering`: each zone's pause, and its share of a limit | `governor`, and `member` |
 //! | `held`: which entries a mirror may apply | the tail in `farshore-mirror` |
+//! | `window`: how much a mirror may have to hold | the feed |
 //! | `boundaries`: a zone's index at a cut | apply |
 
 mod answers;
@@ -18,11 +20,14 @@ pub(crate) mod link;
 mod member;
 mod memory;
 mod messages;
+mod proofs;
+mod steering;
 mod steps;
+pub(crate) mod window;
 
 pub use boundaries::index_at;
 pub use held::{Held, Release};
-pub use link::ZoneLinks;
+pub use link::{ZoneLinks, ask_open_cut};
 pub use memory::{Following, Whole, ZoneMemory};
 
 use crate::Node;
@@ -33,6 +38,11 @@ use std::time::Duration;
 pub(crate) const LEASE_US: u64 = 3_000_000;
 /// Zone 0 answers a report after this time at the latest.
 const POLL: Duration = Duration::from_secs(1);
+
+/// Whether a volume may give promises. A leader cannot hold back the replies of other zones, into which a new name may lead.
+pub(crate) fn allows_promises(header: &farshore_meta::Header) -> bool {
+    header.zones.is_none()
+}
 
 impl Node {
     /// Lets this node reach the other zones of its cluster. To be called before it serves; the first links stay.

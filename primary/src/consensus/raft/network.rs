@@ -42,6 +42,8 @@ pub enum PeerCall {
     Confirm,
     /// A call from the leader of another zone.
     Zone,
+    /// One of these that asks for the open cut. It comes before each entry, and is answered at once.
+    OpenCut,
 }
 
 /// The peer did not answer, or refused the call.

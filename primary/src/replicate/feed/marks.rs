@@ -116,9 +116,9 @@ impl Feed {
             return Ok(v1::Mark { stamp, ..v1::Mark::default() });
         }
         let wanted: Vec<u64> = requests.into_iter().flat_map(|request| request.directories).take(PROMISED_MAX).collect();
-        let renewed = match self.state.header()?.zones {
-            None => self.registry.grantor(|grantor, now| grantor.renew(feed, &wanted, now)),
-            Some(_) => v1::Mark::default(),
+        let renewed = match crate::zones::allows_promises(&self.state.header()?) {
+            true => self.registry.grantor(|grantor, now| grantor.renew(feed, &wanted, now)),
+            false => v1::Mark::default(),
         };
         // The grantor hears of an entry after its transaction. So an entry that it has heard of before the promise is in this index.
         let index = too_early.map_or_else(|| self.state.header(), Ok)?.index;

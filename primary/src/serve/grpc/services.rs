@@ -259,7 +259,7 @@ impl peer_server::Peer for NodeService {
             }
             let node = routed.as_ref().and_then(Weak::upgrade).ok_or_else(|| Status::unavailable("the group has stopped"))?;
             let call = call_of(message.kind());
-            if !matches!(call, PeerCall::Append | PeerCall::Confirm) {
+            if !matches!(call, PeerCall::Append | PeerCall::Confirm | PeerCall::Zone) {
                 return Err(Status::invalid_argument(format!("{call:?} is no stream")));
             }
             Ok::<_, Status>((node, call, message.body))
@@ -364,6 +364,7 @@ impl changelog_server::Changelog for NodeService {
 #[tonic::async_trait]
 impl admin_server::Admin for NodeService {
     async fn call(&self, request: Request<v1::AdminRequest>) -> Result<Response<v1::AdminReply>, Status> {
+        super::old_programs::check(&self.routes, &request)?;
         let (caller, request) = (Caller::of(&request)?, request.into_inner());
         let answer = match serde_json::from_slice(&request.call) {
             Ok(call @ (AdminCall::Groups | AdminCall::GroupStart | AdminCall::GroupRemove { .. })) => {

@@ -32,7 +32,7 @@ pub struct GrpcTransport {
     dialer: Dialer,
     volume: String,
     cluster: ClusterId,
-    query_streams: Mutex<BTreeMap<(u64, String), Arc<QueryStream>>>,
+    query_streams: Mutex<BTreeMap<(Kind, u64, String), Arc<QueryStream>>>,
     /// The connections for the time in which the group of this host rests.
     shared: Option<(Arc<SharedCalls>, SharedHost)>,
 }
@@ -57,17 +57,34 @@ impl GrpcTransport {
 }
 
 impl GrpcTransport {
-    async fn ask_on_stream(&self, target: u64, address: &str, body: Vec<u8>, ttl: Duration) -> Result<Vec<u8>, PeerError> {
+    async fn ask_on_stream(
+        &self,
+        kind: Kind,
+        target: u64,
+        address: &str,
+        body: Vec<u8>,
+        ttl: Duration,
+    ) -> Result<Vec<u8>, PeerError> {
         let query_stream = {
             let mut query_streams = self.query_streams.locked();
-            query_streams.entry((target, address.to_owned())).or_default().clone()
+            query_streams.entry((kind, target, address.to_owned())).or_default().clone()
         };
         let open = |bodies| {
             let first = self.first(target);
-            appends(self.client(address), AppendRequests { kind: Kind::Confirm, bodies: Box::pin(bodies), first })
+            appends(self.client(address), AppendRequests { kind, bodies: Box::pin(bodies), first })
         };
         let answer = tokio::time::timeout(ttl, query_stream.ask(body, open)).await;
         answer.unwrap_or_else(|_| Err(PeerError("no answer in time".to_owned())))
+    }
+
+    /// A broken stream opens again only after a pause, for which no writer should wait.
+    async fn ask_open_cut(&self, target: u64, address: &str, body: Vec<u8>, ttl: Duration) -> Result<Vec<u8>, PeerError> {
+        let began = tokio::time::Instant::now();
+        let answer = self.ask_on_stream(Kind::Zone, target, address, body.clone(), ttl).await;
+        match ttl.checked_sub(began.elapsed()) {
+            Some(left) if answer.is_err() => self.call(target, address, PeerCall::Zone, body, left).await,
+            _ => answer,
+        }
     }
 
     /// Returns what only the first request of a stream carries.
@@ -95,7 +112,8 @@ impl PeerTransport for GrpcTransport {
             PeerCall::Standing => Kind::Standing,
             PeerCall::Entries => Kind::Entries,
             PeerCall::Zone => Kind::Zone,
-            PeerCall::Confirm => return Box::pin(self.ask_on_stream(target, address, body, ttl)),
+            PeerCall::OpenCut => return Box::pin(self.ask_open_cut(target, address, body, ttl)),
+            PeerCall::Confirm => return Box::pin(self.ask_on_stream(Kind::Confirm, target, address, body, ttl)),
         };
         Box::pin(async move {
             let request = v1::RaftRequest {

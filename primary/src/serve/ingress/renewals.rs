@@ -92,10 +92,9 @@ fn answer(node: &Node, asked: &QueuedRenewal, is_proven: bool, settled: u64) -> 
     let may_promise = is_proven && node.gives_promises() && serves_on(node, asked.tenure);
     let renewal = node.state.read(|kv| {
         let header = farshore_meta::header(kv)?;
-        // A leader cannot hold back the replies of other zones, into which a new name may lead.
         let renews = may_promise
             && header.version >= CLIENT_PROMISES_SINCE
-            && header.zones.is_none()
+            && crate::zones::allows_promises(&header)
             && role::tenure(kv, node.config.cluster)? == asked.tenure;
         Ok(Renewal { terms: asked.terms, wanted: renews.then(|| within_reach(kv, asked)).transpose()?, index: header.index })
     })?;

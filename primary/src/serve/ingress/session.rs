@@ -147,7 +147,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
             .take_if(|bucket| volume.region_by_id(bucket.region).is_some_and(|region| region.state != RegionState::Active));
     }
     if kind == Kind::Writer && !hello.resumes && !node.config.zone().is_first() {
-        node.shared_log.join(session).await.map_err(|error| refused(Why::NotReady, error.to_string()))?;
+        let joined = node.shared_log.link.join(&node.shared_log, session).await;
+        joined.map_err(|error| refused(Why::NotReady, error.to_string()))?;
     }
     check_owner(node, (session, &info), kind, principal.token).await?;
     let highest_sequence = match kind {
@@ -194,8 +195,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         lacks_blocks: node.may_lack_blocks()?,
         packing: node.state.read(farshore_meta::settings)?.packing,
         takes_barriers: true,
-        gives_promises: node.gives_promises() && header.zones.is_none(),
-        zones: node.shared_log.zone_nodes(&header),
+        gives_promises: node.gives_promises() && crate::zones::allows_promises(&header),
+        zones: node.shared_log.link.zone_nodes(&header),
     };
     node.registry.send(session, Out::Welcome(welcome));
     route::begin(node, session, connection, route)?;
