@@ -261,10 +261,9 @@ async fn read(
         node.begin(Part::Tailer).await;
         let news = node.observations.zones.news.notified();
         propose_due(node, stream, false).await?;
-        let is_full = stream.releaser.held.is_full();
         let next = tokio::select! {
             biased;
-            frame = input.recv(), if !is_full => Some(frame),
+            frame = input.recv() => Some(frame),
             () = news => None,
             () = node.host.sleep(POLL) => None,
         };
@@ -276,7 +275,6 @@ async fn read(
                 node.alive(Part::Tailer);
             }
             Some(None) => return Ok(()),
-            None if is_full => heard = node.host.boot_us(),
             // The stream ends by itself when its connection is silent.
             None if node.host.boot_us() - heard > STREAM_STALLED.as_micros() as u64 => return Err(Ended::Stalled),
             None => {}

@@ -22,6 +22,7 @@ use crate::serve::ingress::ClientRegistry;
 use crate::serve::orphans::{MirrorOpens, RANGES_MAX};
 use crate::serve::promises::FeedId;
 use crate::telemetry;
+use crate::zones::window::Window;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
 use farshore_types::{ClusterId, Digest, EpochId, Lineage, LogIndex};
@@ -71,6 +72,7 @@ struct MirrorFeed {
     failovers: u32,
     cursor: LogIndex,
     acknowledged: LogIndex,
+    window: Window,
 }
 
 /// The feed from the primary's leader to mirrors: the changelog here, and snapshots in `snapshot_feed`.
@@ -156,7 +158,15 @@ impl Feed {
         let region = volume.as_ref().and_then(|volume| volume.region_of(cluster));
         let region = region.map_or_else(|| cluster.to_string(), |region| region.name.clone());
         let id = self.registry.open_feed(cluster, &region);
-        Ok(MirrorFeed { id, cluster, region, failovers: tenure.rank.failovers, cursor, acknowledged: cursor })
+        Ok(MirrorFeed {
+            id,
+            cluster,
+            region,
+            failovers: tenure.rank.failovers,
+            cursor,
+            acknowledged: cursor,
+            window: Window::default(),
+        })
     }
 
     async fn feed(
@@ -243,12 +253,16 @@ impl Feed {
         }
     }
 
-    /// Returns the next entries after the cursor and their size in bytes, or `None` if the mirror has all entries.
+    /// Returns the next entries after the cursor and their size in bytes, or `None` if the mirror has all, or has no room for more.
     async fn next_batch(&self, tail: &mut MirrorFeed) -> Result<Option<(v1::Batch, usize)>, TailRefused> {
+        if tail.window.is_full() && self.state.header()?.zones.is_some() {
+            return Ok(None);
+        }
         let Some((chain, entries)) = self.read_after(tail.cursor, BATCH).await? else { return Ok(None) };
         let first = tail.cursor.next();
         tail.cursor = LogIndex(tail.cursor.0 + entries.len() as u64);
         let bytes = entries.iter().map(|entry| entry.len()).sum();
+        tail.window.sent(tail.cursor, bytes);
         Ok(Some((v1::Batch::new(first.0, chain.0.to_vec().into(), entries), bytes)))
     }
 
@@ -284,6 +298,7 @@ impl Feed {
             return Err(refused(Why::Invalid, "a mirror sends acknowledgements"));
         };
         tail.acknowledged = LogIndex(acknowledge.applied);
+        tail.window.acknowledged(tail.acknowledged);
         self.record_ack(tail.cluster, &acknowledge)
     }
 

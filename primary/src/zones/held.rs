@@ -8,8 +8,8 @@ use farshore_types::zone::{Cut, ZoneChange, ZoneId};
 use farshore_types::{ClusterId, Control, Lineage, LogIndex};
 use std::collections::VecDeque;
 
-/// At so many bytes the tail reads no further. A single cut that is larger is applied in parts.
-const HELD_BYTES_MAX: usize = 16 << 20;
+/// A single cut with more bytes is applied in parts.
+pub(super) const HELD_BYTES_MAX: usize = 16 << 20;
 
 /// Which entries may be applied.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -81,16 +81,12 @@ impl Held {
         !self.boundaries.is_empty()
     }
 
-    pub fn is_full(&self) -> bool {
-        self.bytes >= HELD_BYTES_MAX
-    }
-
     /// Takes the entries that are to be proposed now. `applied` is the index of the state.
     pub fn take(&mut self, release: Release, applied: LogIndex) -> Vec<(LogIndex, Proposal)> {
         self.additions.retain(|addition| addition.index > applied);
         let mut all = self.boundaries.iter();
         let end = match release {
-            Release::Until(_) if self.is_full() && !self.has_whole_cut() => Some(LogIndex(u64::MAX)),
+            Release::Until(_) if self.bytes >= HELD_BYTES_MAX && !self.has_whole_cut() => Some(LogIndex(u64::MAX)),
             Release::Until(cut) if self.zone.is_first() => all.take_while(|(_, at)| *at <= cut).last().map(|(index, _)| *index),
             Release::Until(cut) if cut <= self.entered => None,
             Release::Until(cut) => all.find(|(_, at)| *at >= cut).or(self.boundaries.back()).map(|(index, _)| *index),
