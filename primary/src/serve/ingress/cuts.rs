@@ -1,14 +1,13 @@
 //! Holds a query back at a mirror if its answer would show a change whose causes another zone may still lack (law 42).
 
 use super::QueuedQuery;
+use super::postponed::postpone;
 use crate::Node;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ErrorKind, LogIndex, Query, QueryReply};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Most queries that wait at a time (law 27). Further ones are answered with `Busy`, and their clients ask again.
-const WAITING_MAX: usize = 16_384;
 /// A query is tried again after this time, even without news.
 const RETRY: Duration = Duration::from_millis(250);
 
@@ -39,18 +38,7 @@ pub(super) fn hold_back(
     if shown.map_or(Ok(true), |shown| is_shown(kv, shown, &asked.query, result))? {
         return Ok(Some(asked));
     }
-    let (place, own) = (node.observations.zones.readers.clone(), node.clone());
-    if Arc::strong_count(&place) > WAITING_MAX {
-        *result = Err(ErrorKind::Busy);
-        return Ok(Some(asked));
-    }
-    node.host.spawn(async move {
-        own.host.timeout(RETRY, own.observations.zones.news.notified()).await;
-        // A client that has connected again asks again. The send fails only if the node is stopping.
-        if own.registry.is_current(asked.session, asked.connection) {
-            let _ = own.ingress.queries.send(asked).await;
-        }
-        drop(place);
-    });
-    Ok(None)
+    let (host, observations) = (node.host.clone(), node.observations.clone());
+    let news = async move { host.timeout(RETRY, observations.zones.news.notified()).await.unwrap_or_default() };
+    Ok(postpone(node, &node.observations.zones.readers, asked, result, news))
 }

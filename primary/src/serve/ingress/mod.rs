@@ -12,6 +12,7 @@ mod far_reader;
 mod features;
 mod grace;
 mod history;
+mod postponed;
 mod reader;
 mod recalls;
 mod refuse;

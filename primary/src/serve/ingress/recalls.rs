@@ -4,6 +4,7 @@
 //! waits once, for the leases that it first met: they cover all that was closed before it arrived. For the attributes of a directory it
 //! waits only while the holder is heard, or a dead holder would stop every path through the directory.
 
+use super::postponed::postpone;
 use super::reader::QueuedQuery;
 use crate::node::Node;
 use farshore_meta::kv::{KvRead, StorageError};
@@ -12,8 +13,6 @@ use farshore_types::{ErrorKind, LocalTime, QueryReply, SessionId};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Most queries that wait at a time (law 27). Further ones are answered with `Busy`, and their clients ask again.
-const WAITING_MAX: usize = 16_384;
 /// First and longest pause between two looks at the leases. Each look repeats the recall, which a holder may have missed.
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -43,28 +42,14 @@ pub(super) fn hold_back(
         *result = Err(ErrorKind::Leased);
         return Ok(Some(asked));
     }
-    if Arc::strong_count(&node.ingress.held_back) > WAITING_MAX {
-        *result = Err(ErrorKind::Busy);
-        return Ok(Some(asked));
-    }
-    let (place, connection) = (node.ingress.held_back.clone(), node.registry.connection(asked.session));
-    let wait = wait(Arc::downgrade(node), asked, connection, leased);
-    node.host.spawn(async move {
-        wait.await;
-        drop(place);
-    });
-    Ok(None)
+    let recalled = recall(Arc::downgrade(node), asked.session, asked.connection, leased);
+    Ok(postpone(node, &node.ingress.held_back, QueuedQuery { has_waited: true, ..asked }, result, recalled))
 }
 
-async fn wait(node: Weak<Node>, asked: QueuedQuery, connection: Option<u64>, mut leased: Vec<LeaseInTheWay>) {
+/// Ends when the leases have, or the connection of the session that waits for them, or the node.
+async fn recall(node: Weak<Node>, session: SessionId, connection: u64, mut leased: Vec<LeaseInTheWay>) {
     let (mut pause, mut began) = (PAUSE_FIRST, None);
-    loop {
-        // A client that has connected again asks again.
-        let Some(node) =
-            node.upgrade().filter(|node| connection.is_some() && node.registry.connection(asked.session) == connection)
-        else {
-            return;
-        };
+    while let Some(node) = node.upgrade().filter(|node| node.registry.is_current(session, connection)) {
         let Ok(index) = node.state.header().map(|header| header.index) else { return };
         let (mut held, began) = (Vec::new(), *began.get_or_insert_with(|| node.host.boot_us()));
         let looked = node.state.read(|kv| {
@@ -72,17 +57,12 @@ async fn wait(node: Weak<Node>, asked: QueuedQuery, connection: Option<u64>, mut
                 && let Some(lease) = leased.pop()
             {
                 let is_awaited =
-                    |holder: &SessionId| *holder != asked.session && (!lease.is_on_the_path || is_heard(&node, *holder, began));
+                    |holder: &SessionId| *holder != session && (!lease.is_on_the_path || is_heard(&node, *holder, began));
                 held.extend(lease_holder(kv, lease.ino)?.filter(is_awaited).map(|holder| (holder, lease)));
             }
             Ok(())
         });
-        if looked.is_err() {
-            return;
-        }
-        if held.is_empty() {
-            // The send fails only if the node is stopping.
-            let _ = node.ingress.queries.send(QueuedQuery { has_waited: true, ..asked }).await;
+        if looked.is_err() || held.is_empty() {
             return;
         }
         for (holder, lease) in held {
