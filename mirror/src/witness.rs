@@ -25,6 +25,9 @@ const RENEW_US: u64 = 2_000_000;
 const _: () = assert!(RENEW_US + (ANSWER.as_micros() as u64) < LEASE_US, "a voter that hangs ends no lease");
 /// Replaces [`RENEW_US`] while the primary has no lease.
 const RETRY_US: u64 = 500_000;
+/// With several zones, a cluster leaves the takeover to a better one for so many microseconds. That one may lack a zone, which its
+/// standing does not show. The time allows for its wait for the zones, and for its campaign.
+const DEFER_US: u64 = 40_000_000;
 const ROUND: Duration = Duration::from_millis(100);
 /// Most attempts at a compare-and-swap that loses to other writers.
 const SWAPS_MAX: usize = 4;
@@ -151,13 +154,17 @@ struct Watch {
     due: Option<(LocalTime, Role, u32)>,
     /// The witness's counter, and since when this node has seen it.
     counter: Option<(u64, LocalTime)>,
+    /// Since when this cluster could have taken over in every round.
+    vacant_since: Option<LocalTime>,
 }
 
 pub(crate) async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
     let Some(witness) = &clusters.config.witness else { return };
     let mut watch = Watch::default();
     while let Some(node) = running(&node) {
-        if node.consensus.is_leader() && round(&node, &clusters, witness, &mut watch).await.is_err() {
+        if !node.consensus.is_leader() {
+            watch.vacant_since = None;
+        } else if round(&node, &clusters, witness, &mut watch).await.is_err() {
             return;
         }
         let pause = node.host.sleep(ROUND);
@@ -228,7 +235,9 @@ async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch:
     let plan = if_vacant(Candidacy { role: here.role, is_closed, is_unheard, is_promoted }, witness.automatic);
     let (at, names) = (steps::automatic_at(witness.at, &here), (node.config.volume.as_str(), node.config.region.as_str()));
     notice = notice.or_else(|| cannot_take_over(plan, at, here.recoverable, names));
-    if plan != IfVacant::Nothing && is_vacant(node, clusters, witness, &here, watch).await {
+    if plan == IfVacant::Nothing {
+        watch.vacant_since = None;
+    } else if is_vacant(node, clusters, witness, &here, watch).await {
         if plan == IfVacant::TakeOver {
             tracing::warn!("no primary has renewed its leases: this cluster takes over");
             node.observations.handover().promotion.get_or_insert(Failover { at, above: rank });
@@ -293,7 +302,12 @@ async fn is_vacant(node: &Node, clusters: &Clusters, witness: &WitnessConfig, he
     watch.counter =
         record.map(|record| watch.counter.filter(|(seen, _)| *seen == record.counter).unwrap_or((record.counter, now)));
     let is_witness_idle = watch.counter.is_some_and(|(_, since)| asked >= since + LEASE_US);
-    steps::is_vacant_at(witness.at, here, &standings, is_witness_idle, voters(node, clusters).1)
+    let majority = voters(node, clusters).1;
+    let could = steps::could_take_over(witness.at, here, &standings, is_witness_idle, majority);
+    watch.vacant_since = could.then_some(watch.vacant_since.unwrap_or(now));
+    let is_overdue = watch.vacant_since.is_some_and(|since| now >= since + DEFER_US);
+    (is_overdue && node.state.header().is_ok_and(|header| header.zones.is_some()))
+        || steps::is_vacant_at(witness.at, here, &standings, is_witness_idle, majority)
 }
 
 #[cfg(test)]

@@ -107,6 +107,12 @@ pub fn promotion(
         return refused(obstacle);
     }
     let after = point(&here, whole, order.at);
+    let floor = farshore_syncer::floor(kv, &here.lineage)?;
+    if whole.is_some() && here.role == Role::Mirror && after.is_some_and(|after| after < floor) {
+        return refused(
+            "one of its zones has lost entries, as on an older copy of its disks; promote another region, or restore a backup",
+        );
+    }
     let lowest = farshore_meta::lowest_reachable(kv)?;
     let Some(after) = after.filter(|after| *after >= lowest) else {
         return refused(if order.at == At::Data {
@@ -132,10 +138,15 @@ pub fn is_vacant(here: &Standing, voters: &[Standing], is_witness_idle: bool, ma
 
 /// Like [`is_vacant`], for a failover at this point. A cluster that cannot be promoted there does not take over.
 pub fn is_vacant_at(at: At, here: &Standing, voters: &[Standing], is_witness_idle: bool, majority: usize) -> bool {
-    let idle = voters.iter().filter(|voter| voter.leader.as_ref().is_some_and(|leader| !leader.leasing)).count();
     let merit = |of: &Standing| (of.keeps(&here.newest, automatic_at(at, of)), of.role.is_primary(), of.cluster);
     let mut others = voters.iter().filter(|other| other.cluster != here.cluster && other.role != Role::Fenced);
-    idle + usize::from(is_witness_idle) >= majority && merit(here).0.is_some() && others.all(|other| merit(other) < merit(here))
+    could_take_over(at, here, voters, is_witness_idle, majority) && others.all(|other| merit(other) < merit(here))
+}
+
+/// Like [`is_vacant_at`], whether or not another cluster would keep more.
+pub fn could_take_over(at: At, here: &Standing, voters: &[Standing], is_witness_idle: bool, majority: usize) -> bool {
+    let idle = voters.iter().filter(|voter| voter.leader.as_ref().is_some_and(|leader| !leader.leasing)).count();
+    idle + usize::from(is_witness_idle) >= majority && here.keeps(&here.newest, automatic_at(at, here)).is_some()
 }
 
 /// Where a cluster continues if automatic failovers are set to `at`. A primary that takes over from itself is never rewound.
