@@ -181,11 +181,16 @@ impl<C: AskZone> PathNames<C> {
     pub async fn of(&mut self, zone: ZoneId, path: &[u8]) -> Vec<u8> {
         let mut climb = Climb::new(zone, path.to_vec());
         while let Some((above, top)) = climb.junction() {
-            self.learn(above, &[top]).await;
-            let Some(junction) = self.supplied.get(&top).or_else(|| self.answers.get(&top)?.as_ref()) else { break };
+            let Some(junction) = self.of_junction(above, top).await else { break };
             climb.cross(junction);
         }
         climb.finish().unwrap_or_else(|unfinished| unfinished)
+    }
+
+    /// The path of a junction within its zone.
+    pub async fn of_junction(&mut self, zone: ZoneId, junction: Ino) -> Option<&[u8]> {
+        self.learn(zone, &[junction]).await;
+        self.supplied.get(&junction).or_else(|| self.answers.get(&junction)?.as_ref()).map(Vec::as_slice)
     }
 
     /// As [`PathNames::of`], for a path that [`text`] has written.

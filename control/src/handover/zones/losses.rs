@@ -1,5 +1,6 @@
 //! Makes one loss manifest of those of all zones (law 22). Indexes and sequences count within a zone, so each is merged by itself first.
 
+use super::renames::Renames;
 use crate::Error;
 use crate::handover::changes;
 use crate::handover::clusters::{Clusters, NEEDED};
@@ -8,7 +9,7 @@ use farshore_macros::boxed;
 use farshore_types::loss::Verb;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
-use farshore_types::{ClusterId, Lineage, LogIndex};
+use farshore_types::{ClusterId, EpochId, Lineage, LogIndex, LogTime};
 use farshore_wire::handover::Standing;
 use farshore_wire::manifest::{Manifest, Part};
 use futures::future::{join_all, try_join_all};
@@ -116,32 +117,32 @@ async fn read(
     Ok((manifest, silent))
 }
 
-/// Gives the records the volume's paths. A junction that was lost has the name with which it was made, and any other its present one.
+/// Gives the records the volume's paths.
 #[boxed]
 async fn translate(clusters: &Clusters, primary: &RegionSpec, manifests: &mut [Manifest]) -> Result<(), Error> {
-    let mut names = clusters.observer.path_names(primary);
+    let (mut names, mut renames) = (clusters.observer.path_names(primary), Renames::default());
     for (zone, manifest) in (0..).map(ZoneId).zip(&*manifests) {
-        let made = manifest.operations.iter().filter(|op| op.verb == Verb::Mkdir).filter_map(|op| op.ino.zip(op.path.as_ref()));
-        made.filter(|(ino, _)| ZoneId::of_id(ino.0) != zone).for_each(|(junction, path)| names.supply(junction, path.clone()));
+        renames.add(&mut names, zone, &manifest.operations);
     }
     for (zone, manifest) in (0..).map(ZoneId).zip(manifests) {
         changes::translate(&mut names, zone, &mut manifest.changes).await;
-        for path in paths_in(manifest) {
-            *path = names.of(zone, path).await;
+        for (path, moment) in paths_in(manifest) {
+            *path = renames.path_at(&mut names, zone, path, moment).await;
         }
     }
     let what = format!("the paths of the loss manifest cannot be read, because a zone of {} does not answer", primary.name);
     if names.is_complete() { Ok(()) } else { Err(Error::unavailable(what, "see `farshore status`, and repeat the command")) }
 }
 
-fn paths_in(manifest: &mut Manifest) -> Vec<&mut Vec<u8>> {
-    let mut paths = vec![];
+/// Each path with its moment, which for contents and attributes is the tail's end.
+fn paths_in(manifest: &mut Manifest) -> Vec<(&mut Vec<u8>, (EpochId, LogTime))> {
+    let (mut paths, end) = (vec![], LogTime(u64::MAX));
     for op in &mut manifest.operations {
-        paths.extend(&mut op.path);
-        paths.extend(op.to.as_mut().filter(|_| matches!(op.verb, Verb::Rename | Verb::Whiteout)));
+        let to = op.to.as_mut().filter(|_| matches!(op.verb, Verb::Rename | Verb::Whiteout));
+        paths.extend(op.path.iter_mut().chain(to).map(|path| (path, (op.epoch, op.time))));
     }
-    paths.extend(manifest.chunks.iter_mut().flat_map(|chunk| &mut chunk.path));
-    paths.extend(manifest.xattrs.iter_mut().flat_map(|of| &mut of.path));
+    paths.extend(manifest.chunks.iter_mut().filter_map(|chunk| Some((chunk.path.as_mut()?, (chunk.end.0.epoch, end)))));
+    paths.extend(manifest.xattrs.iter_mut().filter_map(|of| Some((of.path.as_mut()?, (of.end.0.epoch, end)))));
     paths
 }
 

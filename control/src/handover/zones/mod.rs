@@ -4,6 +4,7 @@
 //! and a zone is told only the lineage of its counterpart.
 
 mod losses;
+mod renames;
 
 use super::clusters::{Clusters, NEEDED, step};
 use crate::Error;
@@ -52,6 +53,17 @@ impl Clusters {
         let status = self.poll_region(region, None, self.deployment.context.at_most(NEEDED)).await;
         let what = || format!("{} does not answer: {}", self.title(region), status.silence());
         status.leader().cloned().ok_or_else(|| Error::unavailable(what(), "see `farshore status`, and repeat the command"))
+    }
+
+    /// Names the first further zone of a region that has no leader, as in `zone 2 of eu-west`.
+    #[boxed]
+    pub(super) async fn leaderless_zone(&self, region: &RegionSpec, patience: Duration) -> Result<Option<String>, AdminError> {
+        let patience = self.deployment.context.at_most(patience);
+        let look = |zone: Clusters| async move {
+            let status = Box::pin(zone.poll_region(region, None, patience)).await;
+            status.leader().is_none().then(|| zone.title(region))
+        };
+        Ok(join_all(self.further_zones(region).await?.into_iter().map(look)).await.into_iter().flatten().next())
     }
 
     /// Waits until each further zone of a region satisfies `wanted`. `done` completes "zone 2 has not".

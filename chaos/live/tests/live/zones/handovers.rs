@@ -169,6 +169,32 @@ fn law_22_a_block_that_one_zone_lacks_takes_all_zones_back_even_one_that_was_add
 }
 
 #[test]
+fn law_22_the_manifest_and_its_export_follow_lost_renames_of_placed_directories() {
+    fuse::require_fuse();
+    let world = start(2);
+    let near = mount_near(&world, "near");
+    let rename = |from: &str, to: &str| fs::rename(near.join(from), near.join(to)).unwrap();
+    world.wait_recoverable();
+    run(&world, PRIMARY, "replication pause demo");
+    write_durably(&near.join("z1/f"), b"moved/old/f").unwrap();
+    fs::create_dir(near.join("parent")).unwrap();
+    rename("z1", "parent/old");
+    pin(&world, "/z1", 1);
+    write(&near, "z1/f");
+    rename("parent", "moved");
+    write(&near, "moved/old/g");
+    near.unmount();
+    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.kill_region(PRIMARY);
+    run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east");
+    world.start_region(PRIMARY);
+    let manifest = complete_manifest(&world);
+    let written = manifest["lines"].as_array().unwrap().iter().filter(|line| line["operation"] == "write");
+    assert_eq!(Vec::from_iter(written.map(|line| line["path"].clone())), ["/z1/f", "/z1/f", "/moved/old/g"], "{manifest}");
+    assert_exported(&world, &1.into(), &["moved/old/f", "moved/old/g", "z1/f"].map(String::from));
+}
+
+#[test]
 fn law_22_absent_blocks_of_a_further_zone_are_listed_and_written_off_by_the_volumes_paths() {
     fuse::require_fuse();
     let world = start(2);
