@@ -71,6 +71,15 @@ start_world() {
   all_up
 }
 
+# Makes a bucket in a directory, and prints the beginning of a topology with it: the region `only`, with node-1 to node-3, and no trash.
+one_region() {
+  local node
+  mkdir "$dir/bucket"
+  printf 'format = 1\nname = "bench"\n[defaults]\ntrash_days = 0\n[region.only]\nbucket = { url = "file://%s/bucket" }\nnodes = [\n' "$dir"
+  for node in 1 2 3; do printf '  { name = "node-%s", listen = "127.0.0.1:%s41%s" },\n' "$node" "$ports" "$node"; done
+  echo ']'
+}
+
 all_up() { "$bin/farshore" up --dir "$world" --topology "$dir/topology.toml" >&2; }
 
 # write_results END OPTION...: the two files, named by day, commit and END. The options are the report's.

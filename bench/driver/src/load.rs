@@ -3,7 +3,7 @@
 use crate::cpu::{Cpu, Watch};
 use crate::error::BenchError;
 use crate::times::{LoadFigures, Times};
-use crate::world::{WorldArgs, directories, make};
+use crate::world::{WorldArgs, directories, directories_in, make};
 use farshore_client::Volume;
 use farshore_types::{Ino, NewNode, Query, QueryReply};
 use serde::Serialize;
@@ -29,6 +29,9 @@ pub struct Args {
     pub sessions: u16,
     #[arg(long, default_value_t = 5.0)]
     pub seconds: f64,
+    /// The zones among which the callers create files, separated by commas
+    #[arg(long, value_delimiter = ',', default_value = "0")]
+    pub zones: Vec<u16>,
 }
 
 /// The operation that the callers repeat.
@@ -77,7 +80,7 @@ pub async fn run(args: Args, what: What) -> Result<Figures, BenchError> {
     let world = args.world.open().await?;
     let connections = (0..args.sessions).map(|_| world.connect());
     let volumes = futures::future::try_join_all(connections).await?;
-    let work = prepare(&volumes[0], usize::from(args.callers), what).await?;
+    let work = prepare(&volumes[0], usize::from(args.callers), &args.zones, what).await?;
     let watch = Watch::of_world(&world).await;
     let begun = Instant::now();
     let until = begun + Duration::from_secs_f64(args.seconds);
@@ -110,9 +113,9 @@ pub async fn run(args: Args, what: What) -> Result<Figures, BenchError> {
     })
 }
 
-async fn prepare(volume: &Arc<Volume>, callers: usize, what: What) -> Result<Vec<Work>, BenchError> {
+async fn prepare(volume: &Arc<Volume>, callers: usize, zones: &[u16], what: What) -> Result<Vec<Work>, BenchError> {
     if what == What::Creates {
-        return Ok(directories(volume, callers).await?.into_iter().map(Work::Create).collect());
+        return Ok(directories_in(volume, callers, zones).await?.into_iter().map(Work::Create).collect());
     }
     let parents = directories(volume, READ_DIRECTORIES).await?;
     let mut questions = Vec::with_capacity(READ_FILES);

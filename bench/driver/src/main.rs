@@ -3,7 +3,7 @@
 //! `creates`, `lookups`, `stats` and `lag` use the volume through a session, like every client. `failover` also kills
 //! leaders. `mirror` kills the mirror's nodes and lets them catch up. `profile` samples where CPU time is spent. `synced`
 //! waits until no block is owed, `merged` until a file's small extents are merged. `etcd-puts` runs the same load on etcd.
-//! `unlinks` removes files, and `beside` creates them while a command runs.
+//! `unlinks` removes files, and `beside` creates them while a command runs. `questions` imitates the nodes of many zones.
 //! `tree` and `jumps` are loads on any directory. `report` creates the committed result files from the parts of a run.
 //! `floor` is a minimal FUSE file system.
 
@@ -21,6 +21,7 @@ mod mirror;
 mod names;
 mod order;
 mod profile;
+mod questions;
 mod report;
 mod synced;
 mod times;
@@ -54,6 +55,8 @@ enum Verb {
     Lookups(load::Args),
     /// Reads attributes, as fast as answers come
     Stats(load::Args),
+    /// Asks zone 0 for the open cut, as the nodes of many zones would
+    Questions(questions::Args),
     /// Removes files that it has created, as fast as answers come
     Unlinks(unlinks::Args),
     /// Creates files while a command runs, and measures the rate and the longest create
@@ -115,6 +118,7 @@ async fn run(verb: Verb) -> Result<(), BenchError> {
         Verb::Creates(args) => print(&load::run(args, What::Creates).await?),
         Verb::Lookups(args) => print(&load::run(args, What::Lookups).await?),
         Verb::Stats(args) => print(&load::run(args, What::Stats).await?),
+        Verb::Questions(args) => print(&questions::run(args).await?),
         Verb::Unlinks(args) => print(&unlinks::run(args).await?),
         Verb::Beside(args) => print(&beside::run(args).await?),
         Verb::Lag(args) => print(&lag::run(args).await?),

@@ -2,7 +2,9 @@
 
 use crate::error::BenchError;
 use farshore_client::Volume;
+use farshore_control::deployment::tls;
 use farshore_control::{Deployment, Location, connect};
+use farshore_primary::grpc::GrpcTransport;
 use farshore_types::topology::VolumeSpec;
 use farshore_types::{Attr, Ino, LogIndex, NewNode, Op, Reply};
 use farshore_wire::admin_client::AdminClient;
@@ -117,6 +119,14 @@ impl World {
             .unwrap_or_default()
     }
 
+    /// A transport with connections of its own, as a node of the primary has it.
+    pub fn peer(&self) -> Result<GrpcTransport, BenchError> {
+        let Deployment { dir, topology, .. } = &self.deployment;
+        let identity = tls::of_node(dir, topology).map_err(|error| BenchError::new("read the nodes' key", error))?;
+        let cluster = topology.region(&self.primary).and_then(|region| region.cluster).expect("the primary has a cluster");
+        Ok(GrpcTransport::new(identity, self.volume.name.clone(), cluster))
+    }
+
     /// Connects a client to the primary. It does not copy blocks.
     pub async fn connect(&self) -> Result<Arc<Volume>, BenchError> {
         let failed = |error| BenchError::new(format!("connect to {}", self.volume.name), error);
@@ -140,11 +150,18 @@ pub async fn make(volume: &Volume, parent: Ino, name: String, node: NewNode) -> 
 
 /// Creates a directory for each caller, in a new common directory.
 pub async fn directories(volume: &Volume, count: usize) -> Result<Vec<Ino>, BenchError> {
+    directories_in(volume, count, &[0]).await
+}
+
+/// The same with the directories in these zones, by turns.
+pub async fn directories_in(volume: &Volume, count: usize, zones: &[u16]) -> Result<Vec<Ino>, BenchError> {
     let stamp = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
     let (top, _) = make(volume, Ino::ROOT, format!("bench-{stamp}"), NewNode::Directory).await?;
-    let made = (0..count).map(|number| make(volume, top.ino, format!("caller-{number}"), NewNode::Directory));
-    let made = futures::future::try_join_all(made).await?;
-    Ok(made.into_iter().map(|(attr, _)| attr.ino).collect())
+    let made = (0..count).zip(zones.iter().copied().cycle()).map(|(number, zone)| async move {
+        let made = volume.make_directory_in(zone, top.ino, format!("caller-{number}").as_bytes(), 0o755, 0, 0).await;
+        made.map(|attr| attr.ino).map_err(|error| BenchError::new("create a directory", error))
+    });
+    futures::future::try_join_all(made).await
 }
 
 #[cfg(test)]

@@ -125,7 +125,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     ("farshore-ceiling", &[]),
     // Is a client like any other.
-    ("farshore-bench", &["farshore-control", "farshore-client", "farshore-wire", "farshore-types"]),
+    ("farshore-bench", &["farshore-primary", "farshore-control", "farshore-client", "farshore-wire", "farshore-types"]),
     // Runs a node without its network.
     (
         "farshore-engine",

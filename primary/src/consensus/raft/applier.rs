@@ -22,6 +22,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// Most entries that share one transaction (law 27).
 pub const GROUP: usize = 256;
@@ -69,6 +70,14 @@ fn record_removed(kv: &mut dyn KvWrite, before: &StoredMembership, after: &Membe
     Ok(())
 }
 
+/// The time that each request takes longer, if a benchmark lets one small machine stand for many (`bench/zones`).
+fn brake() -> Option<Duration> {
+    let rate = std::env::var("FARSHORE_BENCH_APPLY_RATE").ok()?.parse().ok()?;
+    let brake = Duration::from_secs(1).checked_div(rate)?;
+    tracing::warn!(rate, "FARSHORE_BENCH_APPLY_RATE caps the requests that this group applies in a second");
+    Some(brake)
+}
+
 /// Applies the entries of one node, on a thread of its own.
 pub struct Applier {
     own: ApplyContext,
@@ -79,6 +88,7 @@ pub struct Applier {
     /// Responses of entries that were applied ahead, in order; the first is that of the entry `ahead_first`.
     ahead: VecDeque<Response>,
     ahead_first: RaftIndex,
+    brake: Option<Duration>,
 }
 
 impl Applier {
@@ -89,7 +99,7 @@ impl Applier {
         committed: Committed,
         observer: Arc<dyn Observer>,
     ) -> Applier {
-        Applier { own, store, log, committed, observer, ahead: VecDeque::new(), ahead_first: RaftIndex(0) }
+        Applier { own, store, log, committed, observer, ahead: VecDeque::new(), ahead_first: RaftIndex(0), brake: brake() }
     }
 
     /// Applies a group that openraft hands over, and sends the responses. The log must have flushed the whole group.
@@ -205,6 +215,9 @@ impl Applier {
             responses.push(response);
         }
         local::set_applied(&mut *kv, &position)?;
+        if let Some(brake) = self.brake {
+            std::thread::sleep(brake * applied.iter().map(|applied| applied.outcomes.len() as u32).sum::<u32>());
+        }
         self.observer.committing(&applied);
         kv.commit()?;
         self.notify(&applied, local_changed);
