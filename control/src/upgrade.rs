@@ -204,7 +204,13 @@ pub(crate) fn check_nobody_is_shut_out(
     if shut_out.is_empty() {
         return Ok(());
     }
-    let clients: Vec<String> = shut_out.iter().map(|session| format!("{}:{}", session.host, session.mount)).collect();
+    let name = |SessionView { host, mount, kind, .. }: &SessionView| {
+        if mount.is_empty() { format!("a {kind} on {host}") } else { format!("{host}:{mount}") }
+    };
+    // A client has several sessions.
+    let mut clients: Vec<String> = shut_out.iter().map(name).collect();
+    clients.sort();
+    clients.dedup();
     Err(Error::refused(
         format!("these clients of {volume} cannot {ability}: {}", clients.join(", ")),
         format!("upgrade them first, or shut them out with `farshore upgrade {volume} --require {feature}`"),
