@@ -2,10 +2,15 @@
 //!
 //! `/z1` lies in zone 1, `/z1/d/deep` in zone 2, and `/z1/d/deep/back` in zone 0 again.
 
+use super::views::call_zone;
 use super::{SMALL, pin, start_from, zone_of};
+use crate::backups::{backup_to, is_listed, wait_busy};
+use crate::keeping::{now, windows};
 use crate::locks::{fails, run as sh};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, Shell, World, fuse, topology, wait_for};
+use farshore_types::snapshot::SnapshotChange;
+use farshore_wire::admin::AdminCall;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -18,9 +23,9 @@ struct Site {
 }
 
 impl Site {
-    fn start() -> Site {
+    fn start(more: &str) -> Site {
         fuse::require_fuse();
-        let world = start_from(3, || topology::with_trash(SMALL) + "audit = { keep = \"1d\" }\n");
+        let world = start_from(3, || topology::with_trash(SMALL) + "audit = { keep = \"1d\" }\n" + more);
         [("/z1/d", 1), ("/z1/d/deep", 2), ("/z1/d/deep/back", 0)].into_iter().for_each(|(path, zone)| pin(&world, path, zone));
         let flags = &["--no-bgjob", "--attr-cache=0", "--entry-cache=0", "--dir-entry-cache=0"];
         let mount = world.mount(MountSpec { name: "whole", region: None, flags, within: Some(15 * SOON) });
@@ -58,7 +63,7 @@ fn column<'a>(list: &'a Value, key: &str) -> Vec<&'a str> {
 
 #[test]
 fn a_tree_in_three_zones_is_walked_audited_and_restored_from_the_trash_as_one() {
-    let mut site = Site::start();
+    let mut site = Site::start("");
     walks_cover_all_zones(&mut site);
     site.sh("ln z1/d/deep/f z1/d/deep/link; chmod 750 z1/d/deep");
     let describe = "find z1 -printf '%p %i %m %n\\n' | sort; cat z1/d/deep/back/f";
@@ -108,7 +113,7 @@ fn walks_cover_all_zones(site: &mut Site) {
 
 #[test]
 fn quotas_tokens_snapshots_and_clones_work_inside_each_zone_and_are_refused_across_zones() {
-    let mut site = Site::start();
+    let mut site = Site::start("");
     site.sh("mkdir z1/own z2/sub; echo old > z2/sub/f; ln z2/sub/f z2/link; chmod 751 z2");
     for line in [
         "quota set demo:/z1 --inodes 9",
@@ -122,6 +127,8 @@ fn quotas_tokens_snapshots_and_clones_work_inside_each_zone_and_are_refused_acro
     ] {
         site.refused(line, "cannot span zones");
     }
+    // Zone 0 had taken the token before its own zone refused it, as after a pin that races it.
+    assert!(!site.run("token list demo").contains("/z1/d"));
     site.run("clone demo:/z2/sub demo:/z1/d/deep/copy");
     assert_eq!(site.sh("cat z1/d/deep/copy/f"), "old");
     quotas_hold_in_each_zone(&mut site);
@@ -165,6 +172,9 @@ fn tokens_reach_only_their_directories(site: &mut Site) {
 fn snapshots_come_back_in_their_zone(site: &mut Site) {
     assert_eq!(site.json("snapshot create demo:/z2 one")["location"], "/.snapshots/zone-2/one");
     assert_eq!(site.sh("cat .snapshots/zone-2/one/*/sub/f"), "old");
+    let listed = site.json("snapshot list demo");
+    let copy = Vec::from_iter(column(&listed["snapshots"], "copy")[0].split('/').skip(1).map(hex::encode)).join("/");
+    assert!(crate::lag::console(&site.world, &format!("/api/v1/tree?path={copy}")).contains(r#""name":"sub""#));
     site.refused("snapshot create demo:/z1/own one", "already");
     site.refused("snapshot create demo:/z1/own zone-2", "choose another name");
     site.run("snapshot schedule demo:/z1/own daily --every 1d --keep 1");
@@ -190,6 +200,34 @@ fn snapshots_come_back_in_their_zone(site: &mut Site) {
     site.refused("snapshot restore demo one", "--to");
     site.run("snapshot restore demo one --to /again");
     assert_eq!((site.sh(&describe("again")), zone_of(site.mount.join("again"))), (before, 2));
+
+    // A second command that ran at the same time has found the name free too.
+    site.sh("mkdir plain");
+    let change = SnapshotChange::Create { name: "one".into(), path: "/plain".into(), nonce: 1 };
+    call_zone(&site.world, "use-a", 0, &AdminCall::Snapshot { change });
+    site.refused("snapshot delete demo one", "zone-0/one or zone-2/one");
+    site.run("snapshot restore demo zone-2/one --to /twice");
+    site.run("snapshot delete demo zone-0/one");
     site.run("snapshot delete demo one");
     assert_eq!(column(&site.json("snapshot list demo")["snapshots"], "path"), ["/z1/own"]);
+}
+
+#[test]
+fn a_path_is_restored_from_a_backup_across_junctions_and_from_the_snapshot_of_a_zone() {
+    let mut site = Site::start(&backup_to(MIRROR));
+    site.world.worker(MIRROR);
+    site.sh("echo kept > z2/f");
+    site.run("snapshot create demo:/z2 one");
+    let in_snapshot = site.sh("rm z2/f; echo .snapshots/zone-2/one/*");
+    let (_, made_us) = now();
+    wait_busy(&site.world, "a moment with all files", || windows(&site.world).last().is_some_and(|window| window.1 > made_us));
+    let (moment, moment_us) = now();
+    wait_busy(&site.world, "the moment to be listed", || is_listed(&site.world, moment_us));
+    for (name, path, file, content) in [("tree", "z1/d", "deep/back/f", "old\n"), ("past", in_snapshot.as_str(), "f", "kept\n")] {
+        site.run(&format!("format {name} --primary us-east --no-doctor"));
+        site.refused(&format!("restore demo --as {name} --at {moment} --path /z1/d/deep/f"), "no directory");
+        site.run(&format!("restore demo --as {name} --at {moment} --path /{path}"));
+        assert_eq!(site.run(&format!("cat {name}:/{file}")), content);
+    }
+    assert_eq!(site.run("ls tree:/").lines().count(), 1);
 }
