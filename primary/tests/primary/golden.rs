@@ -4,12 +4,14 @@
 use farshore_meta::kv::{KvWrite, Memory, Space, StorageError, Store};
 use farshore_mutate::hex;
 use farshore_primary::boot::Identity;
+use farshore_primary::handover::history::Evidence;
 use farshore_primary::local::{self, Counters, Decisions, Position, RaftApplied};
 use farshore_primary::raft::Member;
 use farshore_primary::raft::snapshot::Meta;
 use farshore_primary::raft::types::{Entry, EntryPayload, LeaderId, LogId, Membership, Payload, StoredMembership};
 use farshore_primary::{Announced, ApplyContext, Proposal, apply};
 use farshore_types::loss::{ByteRange, LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail, Verb};
+use farshore_types::zone::{ZONES_SINCE, ZoneChange, ZoneId};
 use farshore_types::*;
 use farshore_wire::handover::Ballot;
 use serde::Serialize;
@@ -176,4 +178,38 @@ fn law_26_records_of_losses_have_golden_bytes() {
     let lost = farshore_types::loss::LostXattrs { end: END, ino: Ino(7), path: None, xattrs };
     stored(LossRecord::Xattrs(lost), "66", "0000000000000007", "0105030201ac02070001016e0109");
     stored(LossRecord::Branch(LostBranch { end: END, common: LogIndex(5) }), "65", "", "0104030201ac0205");
+}
+
+#[test]
+fn law_26_only_several_zones_store_boundaries_and_these_have_golden_bytes() {
+    golden(Proposal::Halt { rank: END.0, evidence: Evidence::Zone }, "1203020105");
+    let (store, own) = (Memory::new(), ApplyContext { cluster: ClusterId(0), machine: MACHINE_VERSION });
+    let header = || farshore_meta::header(&*store.read().unwrap()).unwrap();
+    let commit = |epoch, control| {
+        let entry = farshore_meta::encode_entry(&SharedEntry { epoch, time: LogTime(1), body: SharedBody::Control(control) });
+        let (at, mut kv) = (RaftIndex(header().index.0 + 1), store.write().unwrap());
+        apply(&mut *kv, own, at, &Proposal::Shared(entry).encode(), None).unwrap();
+        kv.commit().unwrap();
+    };
+    let volume = VolumeRecord {
+        name: "v".to_owned(),
+        uuid: Uuid([7; 16]),
+        group: GroupId(7),
+        block_size: MIN_BLOCK_SIZE,
+        compression: Compression::None,
+        encrypted: false,
+        trash_days: 0,
+        revision: 0,
+        regions: vec![RegionRecord::first(RegionId(0), "r", Some(own.cluster), Uuid([1; 16]))],
+    };
+    commit(EpochId::default(), Control::Format(volume));
+    let id = EpochId { number: 1, cluster: own.cluster };
+    let epoch = Epoch { id, start: header().index, chain: header().chain, ..Epoch::default() };
+    commit(id, Control::Start { epoch, slot: Slot::of(own.cluster, 0).unwrap() });
+    commit(id, Control::Version(ZONES_SINCE));
+    commit(id, Control::Zone(ZoneChange::Add(ZoneId(1))));
+    let kv = store.read().unwrap();
+    let rows = kv.scan(Space::Local, b"Pq", Some(b"Pr")).unwrap().map(|row| row.unwrap());
+    let rows = Vec::from_iter(rows.map(|(key, value)| format!("{} {}", hex(key), hex(value))));
+    assert_eq!(rows, ["50710000000000000004 01040000000000010004"]);
 }

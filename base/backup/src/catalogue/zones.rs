@@ -179,6 +179,14 @@ mod tests {
     }
 
     #[test]
+    fn law_26_the_names_of_marks_are_golden() {
+        let count = ZoneMark::Count { failovers: 1, index: 2, count: 3 }.name(&zone_root("v", ZoneId::FIRST));
+        assert_eq!(count, "v/backup/0000000001/count/00000000000000000002-0003");
+        let cut = ZoneMark::Cut { failovers: 1, index: 2, cut: 3 }.name(&zone_root("v", ZoneId(4)));
+        assert_eq!(cut, "v/zones/0004/backup/0000000001/cut/00000000000000000002-00000000000000000003");
+    }
+
+    #[test]
     fn law_42_a_moment_needs_the_log_and_the_blocks_of_every_zone() {
         assert_eq!(times(FIRST, None), [(100, 140)]);
         assert_eq!(times(FIRST, Some(zone(SECOND, 9))), [(100, 140), (200, 400)]);

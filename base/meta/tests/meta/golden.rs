@@ -9,7 +9,7 @@ use farshore_meta::kv::{KvRead, Memory, Space, Store};
 use farshore_mutate::hex;
 use farshore_types::*;
 
-fn text(rows: &[(Vec<u8>, Vec<u8>)]) -> String {
+pub fn text(rows: &[(Vec<u8>, Vec<u8>)]) -> String {
     rows.iter().map(|(key, value)| format!("{} {} {}\n", char::from(*key.first().unwrap()), hex(&key[1..]), hex(value))).collect()
 }
 
@@ -217,7 +217,7 @@ fn no_mutation_of_an_entry_stops_apply() {
     mutate_entries(&every_row_of_version_2().log, farshore_mutate::count() / 10);
 }
 
-fn mutate_entries(log: &[SharedEntry], count: usize) {
+pub fn mutate_entries(log: &[SharedEntry], count: usize) {
     let mut h = History::empty(Memory::new());
     for entry in log {
         let before = h.header();

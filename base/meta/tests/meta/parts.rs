@@ -1,6 +1,7 @@
 //! Directories in another zone than their parents, on two histories that the tests drive as a client and the leaders do.
 
 mod anchors;
+mod golden;
 
 use crate::retrace::{tail, text};
 use crate::support::*;
@@ -41,9 +42,11 @@ fn seal(parent: Ino, name: &str, top: Ino) -> PartOp {
 
 impl Zones {
     fn new() -> Zones {
-        let mut z = Zones([History::newest(), History::empty(Memory::new())]);
+        let mut z = Zones([History::in_memory(), History::empty(Memory::new())]);
         z.0[1].start(US, 0);
-        z.0[1].raise();
+        for zone in &mut z.0 {
+            zone.control(Control::Version(ZONES_SINCE)).unwrap();
+        }
         z.0[1].control(Control::Zone(ZoneChange::Found(ZoneId(1)))).unwrap();
         z.govern(Control::Zone(ZoneChange::Add(ZoneId(1)))).unwrap();
         z.0[0].open(BOB);

@@ -1,0 +1,90 @@
+//! Law 26 for the rows and entries of zones, and that a volume with one zone stores none of them.
+
+use super::*;
+use crate::golden::{self, mutate_entries};
+use farshore_meta::encode_entry;
+use farshore_meta::kv::Space;
+use farshore_mutate::hex;
+use std::collections::BTreeSet;
+
+const TAGS: &[u8] = b"@/";
+const EU_BUCKET: BucketId = BucketId { region: RegionId(1), ..US_BUCKET };
+
+/// Two histories with every kind of entry, order, step and row.
+fn every_row() -> Zones {
+    let mut z = Zones::new();
+    z.0[0].op(Op::UseBucket { bucket: EU_BUCKET }).unwrap();
+    z.govern(Control::TrashDays(1)).unwrap();
+    let [kept, revived] = ["kept", "revived"].map(|name| z.place(ROOT, name).unwrap());
+    z.step(kept, PartOp::Spread { directory: kept, on: true }).unwrap();
+    z.detach(revived, rmdir(ROOT, "revived")).unwrap();
+    z.step(revived, PartOp::Revive { top: revived, parent: ROOT }).unwrap();
+    let inherited = Inherited { gid: Some(7), default_acl: None };
+    let abandoned = ExtendedOp::Part(PartOp::MakeTop { parent: ROOT, inherited, mode: 0o700, uid: 10, gid: 20 });
+    let top = attr(z.0[1].apply_op(BOB, abandoned).outcomes.remove(0)).ino;
+    z.govern(Control::CloseSession { session: BOB }).unwrap();
+    z.0[1].control(Control::Zone(ZoneChange::Settle { top, session: BOB, has_junction: false })).unwrap();
+    for control in [Control::RosterAdd { cluster: EU }, Control::Zone(ZoneChange::Cut), Control::Zone(ZoneChange::Changed)] {
+        z.govern(control).unwrap();
+    }
+    z.0[0].control(Control::Expire { session: ALICE }).unwrap();
+    z.0[0].control(freeze(EU)).unwrap();
+    let first = z.0[0].header();
+    z.0[1].control(Control::Zone(ZoneChange::Enter { cut: first.zones.unwrap().entered.cut, freeze: first.frozen })).unwrap();
+    z
+}
+
+fn is_of_zones(entry: &&SharedEntry) -> bool {
+    match &entry.body {
+        SharedBody::Control(control) => matches!(control, Control::Zone(_)),
+        SharedBody::Batch(requests) => matches!(requests[0].op, AnyOp::Extended(ExtendedOp::Part(_))),
+    }
+}
+
+#[test]
+fn law_26_the_rows_and_entries_of_zones_have_golden_bytes() {
+    let (mut text, mut kinds) = (String::new(), BTreeSet::new());
+    for zone in every_row().0 {
+        let mut rows = zone.rows(Space::Shared);
+        kinds.extend(rows.iter().filter(|(key, _)| TAGS.contains(&key[0])).map(|(key, _)| (key[0], key[1])));
+        rows.retain(|(key, _)| TAGS.contains(&key[0]) || b"hi".contains(&key[0]));
+        text += &golden::text(&rows);
+        text.extend(zone.log.iter().filter(is_of_zones).map(|entry| hex(&encode_entry(entry)) + "\n"));
+    }
+    assert_eq!(kinds.len(), 9, "a kind of row is missing: {kinds:?}");
+    assert!(text == include_str!("../golden/zones.txt"), "rows or entries changed:\n{text}");
+}
+
+#[test]
+fn law_26_the_zone_of_a_spread_name_never_changes() {
+    assert_eq!([&b"ada"[..], b"project-2027", &[255; 255]].map(|name| spread(name, 1000).0), [550, 279, 794]);
+}
+
+#[test]
+fn no_mutation_of_an_entry_of_zones_stops_apply() {
+    every_row().0.iter().for_each(|zone| mutate_entries(&zone.log, farshore_mutate::count() / 2));
+}
+
+/// The history passes each place at which apply would write for zones. The golden bytes of version 1 fix the header without a field.
+#[test]
+fn law_26_a_single_zone_stores_nothing_of_zones_and_a_second_one_rewrites_no_file() {
+    let mut h = History::newest();
+    h.open(BOB);
+    h.op(Op::UseBucket { bucket: EU_BUCKET }).unwrap();
+    let [a, _] = ["a", "b"].map(|name| h.make(ROOT, name, NewNode::Directory));
+    let (file, id) = (h.make(a, "f", NewNode::File), h.alloc(ALICE, 1));
+    for op in [commit(file, vec![slice(id, 0, 3, 9)]), moving(ROOT, "b", a, "b"), rmdir(a, "b")] {
+        h.op(op).unwrap();
+    }
+    for control in [Control::RosterAdd { cluster: EU }, Control::Expire { session: BOB }, freeze(EU)] {
+        h.control(control).unwrap();
+    }
+    h.start(EU, 0);
+    let alone = h.rows(Space::Shared);
+    assert!(alone.iter().all(|(key, value)| !TAGS.contains(&key[0]) && (key[0] != b'h' || value[0] >> 4 == 1)), "{alone:?}");
+
+    h.control(Control::Zone(ZoneChange::Add(ZoneId(1)))).unwrap();
+    let (alone, first) = (BTreeSet::from_iter(alone), BTreeSet::from_iter(h.rows(Space::Shared)));
+    let changed = BTreeSet::from_iter(alone.symmetric_difference(&first).map(|(key, _)| char::from(key[0])));
+    assert_eq!(String::from_iter(changed), "@dgh", "only orders, the digest, the settings and the header change");
+}
