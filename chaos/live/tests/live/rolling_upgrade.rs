@@ -1,6 +1,7 @@
 //! A deployment that an earlier release has made is upgraded node by node, while the clients of that release go on.
 
 mod servers;
+mod zones;
 
 use crate::hosts::{HOSTS, buckets, json, readme, wait_back, wait_complete};
 use farshore_live::hosts::Hosts;
@@ -118,11 +119,13 @@ fn law_26_a_deployment_of_e34e12a9_is_upgraded_under_load_and_keeps_its_mounts_g
 
     hosts.run("office", &format!("{} --takeover", readme().lines().last().unwrap()));
     deployment.load.wait_for_more(3, SOON);
+    deployment.becomes_zone_0();
     let Deployment { hosts, load, .. } = deployment;
     let written = load.finish();
     assert_in_both_regions(&hosts, |new_mount| {
         written.assert_in(new_mount);
         assert_served(new_mount);
+        assert_eq!(fs::read_to_string(new_mount.join("placed/file")).unwrap(), "placed\n");
         assert_shortened(&new_mount.join("large-before"));
         assert_eq!(sample::differences(&trees, &sample::describe(&new_mount.join("trees")), &[]), [""; 0]);
     });
