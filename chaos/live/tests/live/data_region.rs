@@ -1,5 +1,6 @@
 //! A region that has only a bucket is written to, read from and filled like the others (laws 14, 15).
 
+use crate::handovers::{assert_has, put, run, wait_until};
 use crate::lag::console;
 use farshore_live::topology::{self, DATA};
 use farshore_live::world::{MIRROR, PRIMARY};
@@ -71,4 +72,26 @@ fn law_15_a_region_without_nodes_is_written_to_and_filled_and_its_debts_outlive_
     assert!(healed["region"] == DATA && healed["repaired"] == 1 && lost.exists(), "{healed}");
     fs::remove_dir_all(near.join("near")).unwrap();
     wait_blocks(&world, "what was removed to be deleted from every bucket", &there);
+}
+
+#[test]
+fn law_15_a_region_without_nodes_is_owed_the_blocks_of_every_zone_and_leaves_none_behind() {
+    let single = WorldOptions { nodes: 1, ..SMALL };
+    let world = crate::zones::start_from(2, || topology::made(single) + &topology::data_region() + SHORT);
+    put(&world, PRIMARY, "z1/near");
+    let lag = wait_until("the block of zone 1 to be owed", || world.lag_of(DATA), |lag| lag["blocks_behind"] == 1);
+    assert!(lag["recoverable"].as_u64() < lag["committed"].as_u64(), "{lag}");
+    let wait = |timeout: &str| world.operate(PRIMARY, &format!("wait demo --region {DATA} --data --timeout {timeout}"));
+    assert!(!wait("1s").status.success());
+    world.worker(PRIMARY);
+    wait("60s").done();
+    assert_eq!(names(&world, DATA), names(&world, PRIMARY));
+
+    run(&world, PRIMARY, "switchover demo --to eu-west --timeout 60s");
+    world.operate(PRIMARY, "rm demo:/z1/near").done();
+    fs::write(world.scratch("").join("far"), "z1/far").unwrap();
+    world.operate(PRIMARY, &format!("cp far demo:/z1/far --region {DATA}")).done();
+    wait_until("only the new block to be left", || names(&world, DATA), |names| names.len() == 1);
+    run(&world, PRIMARY, &format!("replication disable demo --target {DATA} --no-doctor --timeout 60s"));
+    assert_has(&world, MIRROR, "z1/far");
 }

@@ -372,3 +372,21 @@ fn the_examples_of_the_page_run() {
     assert!(printed.starts_with("picture\n"), "{printed}");
     assert_eq!(printed.matches("not replicated").count(), 1, "`info` says so before the copy, and `lag` does not after it");
 }
+
+#[test]
+fn an_import_makes_and_removes_directories_in_other_zones() {
+    let world = World::start_with(SMALL_BLOCKS, "zones = 3\n");
+    let source = Source::embedded(&world).listed(&world);
+    crate::zones::pin(&world, "/in", 1);
+    world.operate(PRIMARY, "zone pin demo:/in --spread").done();
+    ["1/a", "2/a", "2/b"].iter().for_each(|key| source.put(key, key));
+    assert_eq!(source.import(&world, ""), [3, 0, 0, 0, 0]);
+    let placed = || crate::zones::listed(&world, "/placed")[2].to_string();
+    assert_eq!((placed().as_str(), cat(&world, "demo:/in/2/b")), (r#"["/in/2"]"#, b"2/b".to_vec()));
+    assert_eq!(world.lag()["has_imports"], true);
+
+    ["2/a", "2/b"].iter().for_each(|key| source.delete(key));
+    assert_eq!(source.import(&world, "--copy"), [0, 1, 0, 2, 0]);
+    source.delete("1/a");
+    assert_eq!((placed().as_str(), cat(&world, "demo:/in/1/a")), ("[]", b"1/a".to_vec()));
+}

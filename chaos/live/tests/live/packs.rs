@@ -184,16 +184,37 @@ fn a_mount_repacks_what_is_mostly_dead_and_gc_the_rest_while_a_snapshot_keeps_it
 fn with_uncopied_repack(settings: &str, before_the_repack: impl FnOnce(&World)) -> World {
     fuse::require_fuse();
     let world = World::start_with(LARGE_BLOCKS, &format!("{PACKING}{settings}[clients]\nsession_lease = \"10s\"\n"));
-    untar(&world, "old", FILES);
-    remove(&world, "old", |at| at % 2 == 1);
-    before_the_repack(&world);
-    world.worker(MIRROR);
-    wait_follows(&world, MIRROR, PRIMARY);
-    world.wait_recoverable();
-    run(&world, "replication pause demo");
-    let collected = world.operate(PRIMARY, "gc demo --delete");
-    assert!(collected.stderr.contains("repacked") && dead_bytes(&world) == 0, "{}", collected.stderr);
+    repack_uncopied(&world, before_the_repack);
     world
+}
+
+fn repack_uncopied(world: &World, before_the_repack: impl FnOnce(&World)) {
+    untar(world, "old", FILES);
+    remove(world, "old", |at| at % 2 == 1);
+    before_the_repack(world);
+    world.worker(MIRROR);
+    wait_follows(world, MIRROR, PRIMARY);
+    world.wait_recoverable();
+    run(world, "replication pause demo");
+    let collected = world.operate(PRIMARY, "gc demo --delete");
+    assert!(collected.stderr.contains("repacked") && dead_bytes(world) == 0, "{}", collected.stderr);
+}
+
+#[test]
+fn law_32_a_further_zone_repacks_and_salvages_its_packs() {
+    fuse::require_fuse();
+    let world = World::start_with(LARGE_BLOCKS, &format!("{PACKING}zones = 2\n[clients]\nsession_lease = \"3s\"\n"));
+    crate::zones::pin(&world, "/old", 1);
+    repack_uncopied(&world, |_| ());
+    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.kill_region(PRIMARY);
+    let done = world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east --json").done().json();
+    assert_eq!(done["absent"], json!([]), "{done}");
+    world.operate(MIRROR, "replication resume demo --target eu-west").done();
+    let healed = world.operate(MIRROR, "heal demo");
+    assert!(healed.stderr.contains("salvaged"), "{}", healed.stderr);
+    wait_for("the new primary to lack no block", SOON, || (world.lag_of(MIRROR)["blocks_behind"] == 0).then_some(()));
+    tree::assert_equal(&expected(&world, "old"), &quiet(&world, "reader", MIRROR).join("old"));
 }
 
 #[test]

@@ -111,13 +111,14 @@ fn create(name: &str) -> Op {
 }
 
 /// Writes a file that contains its name, without a mount.
-fn put(world: &World, region: &str, name: &str) {
-    std::fs::write(world.scratch("sources").join(name), name).unwrap();
+pub fn put(world: &World, region: &str, name: &str) {
+    let source = world.scratch("sources").join(name);
+    std::fs::create_dir_all(source.parent().unwrap()).and_then(|()| std::fs::write(&source, name)).unwrap();
     world.operate(region, &format!("cp sources/{name} demo:/{name}")).done();
 }
 
 #[track_caller]
-fn assert_has(world: &World, region: &str, name: &str) {
+pub fn assert_has(world: &World, region: &str, name: &str) {
     assert_eq!(world.operate(region, &format!("cat demo:/{name} --region {region}")).done().text(), name);
 }
 

@@ -2,7 +2,8 @@
 //! is issued twice gives two objects of the same name.
 
 use super::*;
-use farshore_live::Caller;
+use crate::zones;
+use farshore_live::{Caller, process, topology};
 use std::fs;
 use std::time::Duration;
 
@@ -166,4 +167,68 @@ fn law_19_a_backup_halts_an_older_copy() {
         put(&world, PRIMARY, "old2");
         wait_until("the backup to have the file", last_change, |until| *until > Some(since));
     });
+}
+
+/// Puts back a copy of one node's disk from before `meanwhile`. The other zone runs on another node.
+fn take_one_zone_back(world: &World, node: &str, meanwhile: impl FnOnce()) {
+    let (disk, copy) = (world.dir().join("nodes").join(node), world.scratch("copies").join(node));
+    world.kill_node(node);
+    process::succeed(Command::new("cp").arg("-a").args([&disk, &copy]), SOON);
+    world.start_region(PRIMARY);
+    meanwhile();
+    world.lose_node(node);
+    fs::rename(copy, disk).unwrap();
+    world.try_start_region(PRIMARY);
+    wait_halted(world, "one zone knows entries that another has lost");
+}
+
+#[test]
+fn law_42_an_older_copy_of_a_further_zone_halts_all_and_the_mirror_has_what_it_has_lost() {
+    let world = zones::start_from(2, || topology::made(SINGLE) + &zones::set(PRIMARY, "use-s", 1));
+    world.worker(MIRROR);
+    take_one_zone_back(&world, "use-s", || {
+        ["z1/cause", "effect"].iter().for_each(|name| put(&world, PRIMARY, name));
+        world.wait_recoverable();
+        world.kill_node("euw-a");
+    });
+    world.start_region(MIRROR);
+    run(&world, MIRROR, FAILOVER);
+    assert_eq!(complete_manifest(&world)["operations"], 0);
+    run(&world, PRIMARY, "failback demo --to us-east --timeout 60s");
+    ["z1/cause", "effect"].iter().for_each(|name| assert_has(&world, PRIMARY, name));
+}
+
+#[test]
+fn law_42_a_further_zone_goes_back_with_an_older_copy_of_zone_0_and_repeats_its_revocation() {
+    let world = zones::start_from(2, || topology::without_mirror(SINGLE) + &zones::set(PRIMARY, "use-s", 1));
+    let token = run(&world, PRIMARY, "token create demo --read-write --out app.token");
+    let token = token["id"].as_str().unwrap();
+    put(&world, PRIMARY, "z1/both");
+    wait_verified(&world, PRIMARY);
+    take_one_zone_back(&world, "use-a", || {
+        world.operate(PRIMARY, &format!("token revoke demo {token}")).done();
+        ["cause", "z1/effect"].iter().for_each(|name| put(&world, PRIMARY, name));
+    });
+    run(&world, PRIMARY, "failover demo --to us-east --accept-divergence --force");
+    assert_has(&world, PRIMARY, "z1/both");
+    assert!(!world.operate(PRIMARY, "ls demo:/z1").done().text().contains("effect"));
+    assert!(lost_files(&run(&world, PRIMARY, "manifest show demo")).contains("z1/effect"));
+    let listed = || world.operate(PRIMARY, "token list demo").done().text();
+    wait_until("zone 1 to repeat the revocation", listed, |list| !list.contains(token));
+    put(&world, PRIMARY, "z1/after");
+}
+
+#[test]
+fn law_42_an_older_copy_of_a_further_zone_is_found_while_the_floor_stands_still() {
+    let data_region = || topology::data_region().replace(", \"eu-west\"", "");
+    let world = zones::start_from(2, || topology::without_mirror(SINGLE) + &zones::set(PRIMARY, "use-s", 1) + &data_region());
+    // Nobody copies this file into the primary's bucket.
+    fs::write(world.scratch("").join("far"), "far").unwrap();
+    world.operate(PRIMARY, &format!("cp far demo:/ --region {}", topology::DATA)).done();
+    take_one_zone_back(&world, "use-s", || {
+        ["z1/cause", "effect"].iter().for_each(|name| put(&world, PRIMARY, name));
+        world.operate(PRIMARY, "wait demo --region us-east --timeout 60s").done();
+    });
+    run(&world, PRIMARY, "failover demo --to us-east --accept-divergence --force");
+    assert!(!world.operate(PRIMARY, "ls demo:/").done().text().contains("effect"));
 }

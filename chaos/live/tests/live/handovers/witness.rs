@@ -1,8 +1,10 @@
 //! `fencing = "witness"`, with the witness in a directory that both regions reach.
 
 use super::*;
-use farshore_live::{Caller, LineSpec, fuse};
+use crate::zones;
+use farshore_live::{Caller, LineSpec, fuse, topology};
 use farshore_types::BucketUrl;
+use farshore_wire::admin_client::AdminClient;
 use std::fs;
 use std::time::Duration;
 
@@ -121,4 +123,32 @@ fn law_20_an_automatic_failover_at_data_leaves_no_file_without_its_blocks() {
     assert_has(&world, MIRROR, "copied");
     assert!(!world.operate(MIRROR, "ls demo:/owed").status.success());
     assert!(paths(&run(&world, MIRROR, "manifest show demo")["lines"]).contains("owed"));
+}
+
+/// Waits until zone 1 rests on all nodes. The calls for leases keep zone 0 of the mirror awake.
+fn wait_resting(world: &World) {
+    let nodes = ["use-a", "use-b", "use-c", "euw-a", "euw-b", "euw-c"].map(|name| world.address(name).unwrap());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let client = runtime.block_on(async { AdminClient::new(world.identity(), "demo@1", SOON) });
+    let healths = || runtime.block_on(client.health_of_all(&nodes));
+    wait_until("zone 1 to rest", healths, |all| all.iter().all(|it| it.as_ref().is_ok_and(|it| it.is_resting)));
+}
+
+#[test]
+fn law_42_resting_zones_on_three_nodes_outlive_a_leader_and_follow_a_switchover_and_the_witness() {
+    let witness = tempfile::tempdir().unwrap();
+    let world = zones::start_from(2, || topology::made(WorldOptions { nodes: 3, ..SINGLE }) + &keys(witness.path(), "on"));
+    let leaders = zones::listed(&world, "/clusters/0/leader");
+    wait_resting(&world);
+    world.kill_node(leaders[1].as_str().unwrap());
+    put(&world, PRIMARY, "z1/woken");
+    world.worker(PRIMARY);
+    run(&world, PRIMARY, "switchover demo --to eu-west --timeout 60s");
+    put(&world, MIRROR, "z1/moved");
+    world.operate(MIRROR, "wait demo --region us-east --data --timeout 60s").done();
+
+    world.kill_region(MIRROR);
+    wait_role(&world, PRIMARY, Role::Primary);
+    put(&world, PRIMARY, "z1/back");
+    ["z1/woken", "z1/moved", "z1/back"].iter().for_each(|name| assert_has(&world, PRIMARY, name));
 }

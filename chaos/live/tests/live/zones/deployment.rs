@@ -1,11 +1,11 @@
 //! Zones are added to a running volume, and the commands that change nodes, mirrors and volumes cover all their groups.
 
-use super::{SMALL, pin, start, start_from, with_zones, zone_of};
+use super::{SMALL, listed, node, pin, set, start, start_from, with_zones, zone_of};
 use crate::standby::with_standby;
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Caller, MountSpec, Output, World, WorldOptions, topology, wait_for};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs;
 
 fn run(world: &World, line: &str) -> Output {
@@ -29,21 +29,6 @@ fn wait_readable(world: &World, region: &str, path: &str) {
     wait_for(&format!("{path} in {region}"), SOON, || (read() == path).then_some(()));
 }
 
-/// What `zone list` has at a JSON pointer, for each zone.
-fn listed(world: &World, pointer: &str) -> Value {
-    let list = world.cli(&["zone", "list", "demo", "--json"]).json();
-    list["zones"].as_array().unwrap().iter().map(|zone| zone.pointer(pointer).unwrap().clone()).collect()
-}
-
-fn node(name: &str) -> String {
-    format!("nodes = [{{ name = \"{name}\", listen = \"127.0.0.1:{}\" }}]\n", topology::free_port())
-}
-
-/// A further set of one node, which runs one zone.
-fn set(region: &str, name: &str, zone: u16) -> String {
-    format!("[region.{region}.sets.{name}]\nzones = [{zone}]\n{}", node(name))
-}
-
 #[test]
 fn a_mounted_volume_gains_zones_and_gets_back_those_that_a_failover_has_undone() {
     let (world, mut outputs) = (start(1), Outputs::default());
@@ -60,6 +45,9 @@ fn a_mounted_volume_gains_zones_and_gets_back_those_that_a_failover_has_undone()
     drop(without_features);
     assert_eq!(run(&world, "zone add demo --to 2 --json").json()["added"], 0);
     assert_refused(&world, "zone add demo --to 1", "a zone cannot be removed");
+    assert_refused(&world, "zone add demo --to 0", "demo cannot have 0 zones");
+    assert_refused(&world, "zone add demo --to 9999", "demo cannot have 9999 zones");
+    assert_refused(&world, "zone pin demo:/a/b --to 1", "demo:/a does not exist");
 
     pin(&world, "/a", 1);
     pin(&world, "/a", 1);
@@ -76,6 +64,7 @@ fn a_mounted_volume_gains_zones_and_gets_back_those_that_a_failover_has_undone()
 
     run(&world, "replication pause demo --target eu-west --reason test");
     write(&world, "/a/uncopied");
+    assert_refused(&world, "zone pin demo:/a/uncopied --spread", "demo:/a/uncopied is not a directory");
     world.edit_topology(|text| with_zones(text, 3));
     outputs.record("plan", &json!({ "zones": world.cli(&["plan", "--json"]).json()["zones"] }));
     outputs.record("apply", &json!({ "zones": run(&world, "apply --no-doctor --json").json()["zones"] }));

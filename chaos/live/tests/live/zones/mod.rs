@@ -1,5 +1,6 @@
 //! Volumes with several zones.
 
+mod backlog;
 mod deployment;
 mod doors;
 mod features;
@@ -11,6 +12,7 @@ mod writeback;
 
 use farshore_live::{World, WorldOptions, topology};
 use farshore_types::zone::ZoneId;
+use serde_json::Value;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -24,7 +26,7 @@ pub fn with_zones(topology: &str, zones: u16) -> String {
 }
 
 /// Starts the world of a topology with so many zones. Each further zone N gets the directory `/zN`.
-fn start_from(zones: u16, topology: impl Fn() -> String) -> World {
+pub fn start_from(zones: u16, topology: impl Fn() -> String) -> World {
     let world = World::start_from(|| with_zones(&topology(), zones));
     (1..zones).for_each(|zone| pin(&world, &format!("/z{zone}"), zone));
     world
@@ -36,11 +38,26 @@ fn start(zones: u16) -> World {
 }
 
 /// Makes a new directory of the volume in a zone.
-fn pin(world: &World, path: &str, zone: u16) {
+pub fn pin(world: &World, path: &str, zone: u16) {
     world.cli(&["zone", "pin", &format!("demo:{path}"), "--to", &zone.to_string()]).done();
 }
 
 /// The zone of a file in a mount.
 fn zone_of(path: impl AsRef<Path>) -> u16 {
     ZoneId::of_id(path.as_ref().symlink_metadata().unwrap().ino()).0
+}
+
+/// What `zone list` has at a JSON pointer, for each zone.
+pub fn listed(world: &World, pointer: &str) -> Value {
+    let list = world.cli(&["zone", "list", "demo", "--json"]).json();
+    list["zones"].as_array().unwrap().iter().map(|zone| zone.pointer(pointer).unwrap().clone()).collect()
+}
+
+fn node(name: &str) -> String {
+    format!("nodes = [{{ name = \"{name}\", listen = \"127.0.0.1:{}\" }}]\n", topology::free_port())
+}
+
+/// A further set of one node, which runs one zone.
+pub fn set(region: &str, name: &str, zone: u16) -> String {
+    format!("[region.{region}.sets.{name}]\nzones = [{zone}]\n{}", node(name))
 }
