@@ -10,6 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 
 /// The advice when no cluster answers.
 pub(crate) const IS_IT_UP: &str = "see `farshore status`; is the deployment up (`farshore up`), and is this its topology?";
+/// The advice when a further zone has no leader in a region.
+pub(crate) const IS_SET_LOST: &str = "start its nodes with their directories; if those are lost, see runbooks/set-lost.md";
 
 /// What a caller can do about an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -108,6 +108,13 @@ impl Deployment {
         let (change, text) = request.plan(self).await?;
         change.difference.check_supervised()?;
         self.write_topology(&text, "is changed")?;
+        let has_sets = self.topology.placement().iter().any(|(region, _, _)| *region == request.region);
+        if has_sets && matches!(request.edit, RegionEdit::RemoveMirror { keep_bucket: true, .. }) {
+            self.context.note(&format!(
+                "`region.{}.sets` is removed too, and `farshore mirror add` declares no sets; runbooks/set-lost.md says how to get them back",
+                request.region
+            ));
+        }
         change.make().await
     }
 

@@ -9,7 +9,7 @@ use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE};
 use crate::moment;
 use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
 use crate::place::Place;
-use farshore_control::observe::{Observer, has_only_time};
+use farshore_control::observe::{Observer, has_only_time, leaderless_zones};
 use farshore_control::silence::Silence;
 use farshore_control::wait::Wait;
 use farshore_control::zones::trees::Subtree;
@@ -312,7 +312,10 @@ impl Waiter<'_> {
                 None => match Silence::of(self.observer).await {
                     Some(silence) if silence.is_final() => return Err(silence.error().into()),
                     Some(silence) => self.pause(silence.error().what).await,
-                    None => self.pause("the primary does not answer".to_owned()).await,
+                    None => {
+                        let why = leaderless_zones(&view).map(|zones| format!("the primary has no leader {zones}"));
+                        self.pause(why.unwrap_or_else(|| "the primary does not answer".to_owned())).await;
+                    }
                 },
             }
         }

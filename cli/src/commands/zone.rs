@@ -8,6 +8,7 @@ use crate::mounting::path::{LastLink, resolve_as};
 use crate::output::{note, print, print_json, print_outcome};
 use crate::{prompt, render};
 use farshore_client::fs::Caller;
+use farshore_client::paths::{self, PathError};
 use farshore_client::{FsError, Volume};
 use farshore_types::name::text;
 use farshore_types::{Attr, ErrorKind, InodeFlags, NodeKind, counted};
@@ -131,6 +132,9 @@ async fn make_in(volume: &Volume, path: &Remote, zone: u16) -> Result<Attr, CliE
         let what = format!("--to {zone}: the last zone of {} is {}", path.volume, volume.zone_count() - 1);
         return Err(CliError::usage(what, "`farshore zone add` adds zones"));
     }
+    if let Some((_, above)) = path.parts.split_last() {
+        find_directory(volume, &Remote { parts: above.to_vec(), ..path.clone() }).await?;
+    }
     let ((_, parent, name), caller) = (files::parent_of(volume, path).await?, Caller::process());
     match volume.make_directory_in(zone, parent, &name, 0o777 & !super::clone::umask(), caller.uid(), caller.gid()).await {
         Err(error) if error.is(ErrorKind::Exists) => {}
@@ -148,13 +152,29 @@ async fn set_spread(volume: &Volume, path: &Remote, on: bool) -> Result<Attr, Cl
     if volume.zone_count() == 1 {
         return Err(CliError::failed(format!("{} has only one zone", path.volume), "`farshore zone add` adds zones"));
     }
-    let directory = files::resolve_followed(volume, path).await?;
+    let directory = find_directory(volume, path).await?;
     volume.set_spread(directory.ino, on).await.map_err(|error| explained(path, &error))
+}
+
+async fn find_directory(volume: &Volume, path: &Remote) -> Result<Attr, CliError> {
+    let shown = path.shown();
+    match paths::resolve(volume, &path.inside(), true).await {
+        Ok(found) if found.kind == NodeKind::Directory => Ok(found),
+        Ok(_) => Err(CliError::failed(format!("{shown} is not a directory"), "`farshore ls` shows what is there")),
+        Err(PathError::Volume { source, .. }) if source.is(ErrorKind::NotFound) => Err(CliError::failed(
+            format!("{shown} does not exist"),
+            format!("make it first, in a mount or with `farshore zone pin {shown} --to ZONE`"),
+        )),
+        Err(PathError::Volume { source, .. }) => Err(explained(path, &source)),
+        Err(error) => Err(files::Failure::from(error).into()),
+    }
 }
 
 fn explained(path: &Remote, error: &FsError) -> CliError {
     if !error.crosses_zones() && !error.is(ErrorKind::Unsupported) {
-        return files::failed(&path.shown(), error);
+        // The context of a refusal has only the numbers of inodes.
+        let context = if error.is_general() { error.context.clone() } else { "cannot pin it".to_owned() };
+        return files::failed(&path.shown(), &FsError { context, ..error.clone() });
     }
     let what =
         format!("{}: a quota, a confined token or a snapshot schedule covers it, and none of them can span zones", path.shown());

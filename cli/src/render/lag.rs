@@ -4,7 +4,7 @@ use super::verdicts;
 use crate::commands::BYTES_HELP;
 use crate::output::{Table, bytes, known, seconds};
 use farshore_control::journals;
-use farshore_control::observe::HEARD_SECONDS_MAX;
+use farshore_control::observe::{HEARD_SECONDS_MAX, leaderless_zones};
 use farshore_types::{counted, rfc3339};
 use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
@@ -13,6 +13,7 @@ pub fn lag(view: &LagView) -> String {
     let state = if view.stale { "STALE" } else { "live" };
     let primary = match (view.primary.as_str(), &view.leader, view.stale) {
         ("", _, _) => "no primary known".to_owned(),
+        (primary, _, true) if leaderless_zones(view).is_some() => format!("primary {primary} LACKS A ZONE"),
         (primary, _, true) => format!("primary {primary} NOT HEARD"),
         (primary, Some(leader), false) => format!("primary {primary} (leader {leader})"),
         (primary, None, false) => format!("primary {primary}"),

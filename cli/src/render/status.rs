@@ -60,6 +60,10 @@ pub fn status(view: &StatusView) -> String {
         if view.more_sessions > 0 {
             text.push_str(&format!("and {}\n", counted(view.more_sessions, "more session")));
         }
+        let has_mirrors = view.volumes.iter().any(|volume| !volume.mirrors.is_empty());
+        if has_mirrors && view.sessions.iter().filter(|session| session.kind == "worker").count() > 1 {
+            text.push_str("A worker has one session with each region's cluster.\n");
+        }
         for session in &view.sessions {
             let id = || session.id.chars().take(8).collect();
             let client = if session.mount.is_empty() { id() } else { session.mount.clone() };

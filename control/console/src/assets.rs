@@ -22,7 +22,7 @@ const RUNBOOKS: &[(&str, &str)] = files! {
     "runbooks/client-lost.md" "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/majority-lost.md"
     "runbooks/node-lost.md" "runbooks/planned-move.md" "runbooks/certificate-expired.md" "runbooks/disk-full.md"
     "runbooks/mirror-lost.md" "runbooks/older-copy.md" "runbooks/region-lost.md" "runbooks/replication-stuck.md" "runbooks/two-primaries.md"
-    "docs/operating/MONITORING.md" "docs/concepts/SECURITY.md" "docs/operating/STANDBY.md"
+    "runbooks/set-lost.md" "docs/operating/MONITORING.md" "docs/concepts/SECURITY.md" "docs/operating/STANDBY.md"
 };
 
 pub(crate) async fn asset(Path(name): Path<String>) -> Response {

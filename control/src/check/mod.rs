@@ -10,6 +10,7 @@ mod zones;
 pub use gc::{Collected, RegionGarbage};
 
 use crate::buckets::Buckets;
+use crate::deployment::running::wait_for_primary;
 use crate::heal::Healed;
 use crate::observe::Observer;
 use crate::progress::Unit;
@@ -121,7 +122,7 @@ fn not_compared() -> Error {
 
 /// Asks the primary's leader, again and again while nobody answers.
 async fn ask_primary(context: &Context, observer: &Observer, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-    let wait = context.wait_for_answer("the primary", SILENT_MAX);
+    let wait = wait_for_primary(context, observer.zone);
     wait.retry(|| async move { observer.ask(observer.primary().await?, call).await }).await
 }
 

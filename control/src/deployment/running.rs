@@ -5,9 +5,11 @@ use super::steps::{Present, Step, steps};
 use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
 use crate::observe::{self, member_addresses};
+use crate::wait::Wait;
 use crate::{Context, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{RegionSpec, Topology};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Role, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
@@ -130,7 +132,9 @@ pub(crate) async fn ask_primary(client: &AdminClient, topology: &Topology, call:
 /// Sends an idempotent call to the present primary, and retries until it is answered.
 pub async fn call_primary(deployment: &Deployment, call: &AdminCall) -> Result<AdminAnswer, Error> {
     let client = deployment.admin(CALL_DEADLINE)?;
-    patiently(&deployment.context, || ask_primary(&client, &deployment.topology, call)).await
+    Ok(wait_for_primary(&deployment.context, deployment.zone())
+        .retry(|| ask_primary(&client, &deployment.topology, call))
+        .await?)
 }
 
 /// As [`call_primary`]. `None` if the primary is of a release that does not know the call.
@@ -143,7 +147,7 @@ pub(crate) async fn call_primary_extended(deployment: &Deployment, call: &Extend
             answer => answer.map(Some),
         }
     };
-    patiently(&deployment.context, ask).await
+    Ok(wait_for_primary(&deployment.context, deployment.zone()).retry(ask).await?)
 }
 
 impl Deployment {
@@ -178,7 +182,13 @@ pub async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String
 
 /// Asks again while the deployment has no primary that answers, usually for `SILENT_MAX`.
 pub async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(context: &Context, ask: impl Fn() -> F) -> Result<T, Error> {
-    Ok(context.wait_for_answer("the primary", SILENT_MAX).retry(ask).await?)
+    Ok(wait_for_primary(context, ZoneId::FIRST).retry(ask).await?)
+}
+
+/// Begins a wait for the leader of one of the primary's zones.
+pub(crate) fn wait_for_primary(context: &Context, zone: ZoneId) -> Wait {
+    let what = if zone.is_first() { "the primary".to_owned() } else { format!("zone {zone} of the primary") };
+    context.wait_for_answer(what, SILENT_MAX)
 }
 
 /// Asks again while the same call may still succeed, for `patience` or until the timeout.

@@ -1,13 +1,28 @@
 //! A worker that runs inside an operation, if the operation waits for blocks that nobody copies.
 
-use super::clusters::{Clusters, USUAL};
+use super::clusters::{ASK_EVERY, Clusters, USUAL};
 use super::remark;
 use crate::connect;
 use farshore_client::{ClientConfig, Worker, WorkerOptions};
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+/// How long running workers may take to connect to a cluster that serves again.
+const RECONNECT_MAX: Duration = Duration::from_secs(2);
+
+/// Gives workers the time to return to a region that has just rejoined, so that they are not taken for missing.
+pub async fn await_workers(clusters: &Clusters, region: &RegionSpec) {
+    let call = AdminCall::ReplicationStatus { limit: 0, region: None };
+    let returned = async {
+        while !matches!(clusters.ask_zones(region, &call).await, Ok(AdminAnswer::Replication(view)) if view.figures.workers > 0) {
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+    };
+    let _ = tokio::time::timeout(RECONNECT_MAX, returned).await;
+}
 
 #[derive(Default)]
 pub struct Copier {

@@ -1,7 +1,7 @@
 //! In a failback, an old primary records its tail, rewinds, catches up by the difference, and leads again (laws 20, 22).
 
 use super::clusters::{Clusters, NEEDED, USUAL, step};
-use super::copier::Copier;
+use super::copier::{Copier, await_workers};
 use super::export::Outputs;
 use super::inspection::Inspection;
 use super::lines::Summary;
@@ -9,6 +9,7 @@ use super::losses::{Losses, Reading, has_recorded};
 use super::survey::Survey;
 use super::switchover::{self, Switchover, SwitchoverOptions};
 use crate::buckets::Buckets;
+use crate::error::IS_SET_LOST;
 use crate::text::bytes;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -142,7 +143,7 @@ impl Run<'_> {
         let Run { options, clusters, survey, .. } = *self;
         let (volume, to, primary) = (&clusters.volume, &options.to, survey.primary());
         let (before, goal) = (survey.needed(to)?, survey.needed(&primary)?.applied);
-        let fenced = if options.dry_run { before.clone() } else { self.fence().await? };
+        let fenced = if options.dry_run { self.check_zones().await.map(|()| before.clone())? } else { self.fence().await? };
         let buckets = Buckets::new(&clusters.deployment, &survey.record);
         let losses =
             Losses::read(clusters, survey, &buckets, Reading { announces_lineage: !options.dry_run, ..Reading::USUAL }).await?;
@@ -207,6 +208,7 @@ impl Run<'_> {
         self.clusters.ask_with_retry(self.to, &step(HandoverCall::Rejoin), NEEDED).await?;
         let Failback { common_index, entries_undone, .. } = *report;
         self.done(&format!("{to} follows {primary} from entry {common_index}; entries undone: {entries_undone}"));
+        await_workers(self.clusters, self.to).await;
         for zone in &zones {
             self.catch_up(zone, copier).await?;
         }
@@ -232,6 +234,7 @@ impl Run<'_> {
     async fn fence(&self) -> Result<Standing, Error> {
         self.options.outputs.check()?;
         let fenced = self.fence_zone(self.clusters, &self.survey.newest).await?;
+        self.check_zones().await?;
         let primary = self.clusters.region(&self.survey.primary())?;
         self.clusters.wait_for_start(primary, &self.survey.newest).await?;
         for zone in self.clusters.further_zones(self.to).await? {
@@ -240,8 +243,13 @@ impl Run<'_> {
         Ok(fenced)
     }
 
+    async fn check_zones(&self) -> Result<(), Error> {
+        let Some(zone) = self.clusters.leaderless_zone(self.to, NEEDED).await? else { return Ok(()) };
+        Err(Error::unavailable(format!("{zone} has no leader, and a failback needs all zones"), IS_SET_LOST))
+    }
+
     async fn fence_zone(&self, zone: &Clusters, newest: &Lineage) -> Result<Standing, Error> {
-        let to = &self.options.to;
+        let to = zone.deployment.place(self.to);
         let _progress = self.clusters.spinner(&format!("{to} records what it loses"));
         let recorded = zone.watch(self.to, Some(newest), self.options.timeout, |now| has_recorded(now, newest)).await;
         let fix = "nothing is undone; see `farshore status`, and repeat the command";

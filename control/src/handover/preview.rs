@@ -38,6 +38,9 @@ pub struct FailoverPreview {
     pub data: Choice,
     #[serde(skip)]
     advice: String,
+    /// Names a further zone of the old primary that has no leader, although its zone 0 has one.
+    #[serde(skip)]
+    leaderless_zone: Option<String>,
 }
 
 /// What a failover would do at one value of [`At`]. A figure is `None` if it is not known (law 28).
@@ -85,6 +88,10 @@ impl Deployment {
             count(&zone, to, &standing, &buckets, &mut own).await?;
             report.metadata.add(own.metadata, &standing);
             report.data.add(own.data, &standing);
+        }
+        if survey.leader(&report.from).is_some() {
+            let from = clusters.region(&report.from)?;
+            report.leaderless_zone = clusters.leaderless_zone(from, USUAL).await.unwrap_or_default();
         }
         report.advice = advice(&report, &survey, force);
         Ok(report)
@@ -175,6 +182,7 @@ fn outline(survey: &Survey, target: &Standing, force: bool) -> FailoverPreview {
         metadata: choice(At::Metadata, Some(target.applied), Some(0)),
         data: choice(At::Data, target.recoverable, None),
         advice: String::new(),
+        leaderless_zone: None,
     }
 }
 
@@ -182,7 +190,10 @@ fn render(report: &FailoverPreview) -> String {
     let FailoverPreview { volume, from, to, metadata, data, .. } = report;
     let mut text = format!("{volume}: dry run of a failover from {from} to {to}\n");
     text += &match report.old_primary {
-        "answers" => format!("{from} answers: it is not dead\n"),
+        "answers" => match &report.leaderless_zone {
+            Some(zone) => format!("{zone} has no leader; its other zones may still take writes, which no mirror applies\n"),
+            None => format!("{from} answers: it is not dead\n"),
+        },
         "silent" => format!("{from} is silent: it may be dead, or cut off and still taking writes\n"),
         _ => format!("{from} refuses connections: its nodes do not run, unless a firewall answers for them\n"),
     };
@@ -228,7 +239,10 @@ fn advice(report: &FailoverPreview, survey: &Survey, force: bool) -> String {
     let mut flags: Vec<String> = silent.map(|rival| format!("--confirm-dead {rival}")).collect();
     let mut text = "nothing was changed; next, one of:\n".to_owned();
     if flags.is_empty() {
-        text += &format!("  farshore switchover {volume} --to {to}    # loses nothing\n");
+        text += &match &report.leaderless_zone {
+            Some(zone) => format!("  (start the nodes of {zone}, which loses nothing; see runbooks/set-lost.md)\n"),
+            None => format!("  farshore switchover {volume} --to {to}    # loses nothing\n"),
+        };
         flags.push("--accept-divergence".to_owned());
     }
     flags.extend(force.then(|| "--force".to_owned()));

@@ -1,7 +1,7 @@
 //! Notices that a cluster has no majority, so that a change of its members does not wait for a leader that cannot come.
 
 use crate::Deployment;
-use crate::error::Error;
+use crate::error::{Error, IS_SET_LOST};
 use crate::observe::addresses;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::Health;
@@ -31,8 +31,8 @@ struct Lack {
     region: String,
     /// The names of the voters that do not answer.
     absent: String,
-    /// The node that has the most entries.
-    best: String,
+    /// The node that has the most entries; `None` if all nodes of a further set are empty.
+    best: Option<String>,
 }
 
 async fn missing(deployment: &Deployment, name: &str) -> Option<Error> {
@@ -52,6 +52,12 @@ async fn missing(deployment: &Deployment, name: &str) -> Option<Error> {
             while let Some(Lack { region, absent, best }) = found {
                 if wait.pause(format!("missing: {absent}"), POLL_EVERY).await.is_err() {
                     let what = format!("{region} has no majority, so its members cannot change; missing: {absent}");
+                    let Some(best) = best else {
+                        return Some(Error::unavailable(
+                            format!("no node of {region} has its data; empty: {absent}"),
+                            IS_SET_LOST,
+                        ));
+                    };
                     let fix = format!(
                         "start them; if they are lost for good: `farshore node recover {best} --dry-run --volume {volume}`"
                     );
@@ -68,8 +74,12 @@ async fn missing(deployment: &Deployment, name: &str) -> Option<Error> {
 /// What the cluster of `region` lacks, if it is the cluster of the node `name`.
 async fn lack(deployment: &Deployment, client: &AdminClient, region: &RegionSpec, name: &str) -> Option<Lack> {
     let declared: Vec<Health> = client.health_of_all(&addresses(region)).await.into_iter().flatten().collect();
-    let best = declared.iter().filter(|node| !node.members.is_empty()).max_by_key(|node| (node.failovers, node.applied))?;
     let is_declared = deployment.topology.node(name).is_some_and(|node| node.region.name == region.name);
+    let empty: Vec<&str> = declared.iter().filter(|node| !node.initialized).map(|node| node.name.as_str()).collect();
+    if is_declared && !deployment.zone().is_first() && empty.len() == region.members().count() {
+        return Some(Lack { region: deployment.place(region), absent: empty.join(", "), best: None });
+    }
+    let best = declared.iter().filter(|node| !node.members.is_empty()).max_by_key(|node| (node.failovers, node.applied))?;
     if !is_declared && best.members.iter().all(|member| member.name != name) {
         return None;
     }
@@ -82,8 +92,8 @@ async fn lack(deployment: &Deployment, client: &AdminClient, region: &RegionSpec
     let voting: BTreeSet<u64> = all.filter(|node| node.trouble.is_none()).map(|node| node.node).collect();
     let absent: Vec<&str> = voters.iter().filter(|voter| !voting.contains(&voter.id)).map(|voter| voter.name.as_str()).collect();
     (2 * absent.len() >= voters.len() && !absent.is_empty()).then(|| Lack {
-        region: region.name.clone(),
+        region: deployment.place(region),
         absent: absent.join(", "),
-        best: best.name.clone(),
+        best: Some(best.name.clone()),
     })
 }

@@ -21,6 +21,8 @@ pub use summary::{VolumeSummary, VolumeVerdict};
 #[doc(hidden)]
 pub use verdict::has_only_time;
 pub use verdict::{is_broken, overall, region_verdicts, why_not_serving};
+#[doc(hidden)]
+pub use zones::leaderless_zones;
 
 use farshore_macros::boxed;
 use farshore_types::Locked;
@@ -99,7 +101,7 @@ pub struct Observer {
     topology: Topology,
     volume: String,
     /// The zone that gets single calls. The views of the observer of zone 0 cover all zones.
-    zone: ZoneId,
+    pub(crate) zone: ZoneId,
     /// By region: when its cluster has last said that it has one zone.
     single_at: Mutex<BTreeMap<String, Instant>>,
     /// By region: the addresses that its zone 0 has last named for each further zone.

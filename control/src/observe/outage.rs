@@ -17,7 +17,7 @@ pub fn explain(region: &RegionSpec, addresses: &[String], health: &[Result<Healt
         if matches!(error, AdminError::Failed { .. } | AdminError::Malformed { .. }) {
             return Outage { kind: OutageKind::Refused, cause: error.to_string() };
         }
-        let voters = health.iter().flatten().filter(|node| node.trouble.is_none()).count();
+        let voters = health.iter().flatten().filter(|node| obstacle(node).is_none()).count();
         let why = if nodes.is_empty() { error.to_string() } else { nodes };
         let cause = format!("{voters} of {} can vote ({why})", counted(health.len(), "node"));
         return Outage { kind: OutageKind::NoLeader, cause };
@@ -41,11 +41,17 @@ pub fn cause(error: &AdminError) -> String {
     }
 }
 
+/// Why a node that answers cannot vote.
+fn obstacle(node: &Health) -> Option<String> {
+    let is_empty = !node.initialized && node.members.is_empty();
+    node.trouble.clone().or_else(|| is_empty.then(|| "it has no data, and is no member".to_owned()))
+}
+
 /// Each problem once, after the nodes that have it: `a, b: connection refused; c: its directory was empty`.
 fn problems(region: &RegionSpec, addresses: &[String], health: &[Result<Health, AdminError>]) -> String {
     let mut found: Vec<(Vec<&str>, String)> = vec![];
     for (address, answer) in addresses.iter().zip(health) {
-        let Some(problem) = answer.as_ref().map_or_else(|error| Some(cause(error)), |node| node.trouble.clone()) else {
+        let Some(problem) = answer.as_ref().map_or_else(|error| Some(cause(error)), obstacle) else {
             continue;
         };
         let name = region.nodes.iter().find(|node| node.address() == *address).map_or(address, |node| &node.name);

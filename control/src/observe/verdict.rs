@@ -174,7 +174,7 @@ fn unheard(line: &RegionLag, is_primary: bool, found: &mut Concerns) {
             when
         }
         Some((OutageKind::NoLeader, cause)) if line.outage.as_ref().is_some_and(is_of_zones) => {
-            found.push((Concern::NoLeader, format!("has no leader {cause}: see runbooks/node-lost.md")));
+            found.push((Concern::NoLeader, format!("has no leader {cause}: see runbooks/set-lost.md")));
             "its figures are not known without all zones".to_owned()
         }
         Some((OutageKind::NoLeader, cause)) => {

@@ -180,7 +180,12 @@ impl Deployment {
         let running = Running::load(&part).await?;
         // A repeated command finishes what the file declares already.
         let to = to.unwrap_or(before.topology.zones(volume).max(running.zones(&part).await? + 1));
-        ZonesChange::plan(&before.with_zones(volume, to)?.for_volume(Some(volume))?, &running).await
+        // The file does not have this number, so the error must not point there.
+        let declared = before.with_zones(volume, to).map_err(|error| match error.what.contains(".zones`") {
+            true => Error { what: format!("{volume} cannot have {}", counted(u64::from(to), "zone")), ..error },
+            false => error,
+        })?;
+        ZonesChange::plan(&declared.for_volume(Some(volume))?, &running).await
     }
 
     /// Writes the planned number to the file from which [`crate::Location::declared`] has read the topology, and carries that out as by

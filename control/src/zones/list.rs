@@ -1,6 +1,6 @@
 //! Lists a volume's zones, with their nodes and the directories that were placed in them.
 
-use super::paths::{AskZone, Cluster, PathNames, wrong_answer};
+use super::paths::{AskZone, Cluster, PathNames, is_unnamed, wrong_answer};
 use super::trees;
 use crate::deployment::running::{patiently, primary};
 use crate::observe::{CALL_DEADLINE, member_addresses};
@@ -19,6 +19,8 @@ use std::fmt;
 /// Most directories of each kind that are named for one zone, and most that the text shows. The rest are counted.
 const NAMED_MAX: usize = 1000;
 const SHOWN_MAX: usize = 10;
+/// Explains a path that begins with the hidden name of a top.
+const UNNAMED: &str = " (its path is not known: the zone whose number follows the @ has not named it)";
 
 /// The outcome of [`Deployment::list_zones`].
 #[derive(Clone, Debug, Serialize)]
@@ -148,7 +150,8 @@ impl fmt::Display for Zones {
                 [("has", &line.placed, line.more_placed), ("spreads", &line.spreading, line.more_spreading)]
             {
                 for path in paths.iter().take(SHOWN_MAX) {
-                    writeln!(f, "zone {} {verb} {}", line.zone, printable(path))?;
+                    let why = if is_unnamed(path.as_bytes()) { UNNAMED } else { "" };
+                    writeln!(f, "zone {} {verb} {}{why}", line.zone, printable(path))?;
                 }
                 if paths.len() > SHOWN_MAX {
                     writeln!(f, "zone {} {verb} {} more", line.zone, paths.len() - SHOWN_MAX + more)?;

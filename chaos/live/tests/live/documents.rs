@@ -28,7 +28,7 @@ const SEMANTICS: &str = "docs/concepts/SEMANTICS.md";
 /// The folders of the manual.
 const SECTIONS: [&str; 7] = ["start", "concepts", "guides", "access", "operating", "reference", "internals"];
 /// Every page in `runbooks` must have a test below or in `faults`, and its name in this list.
-const RUNBOOKS: [&str; 18] = [
+const RUNBOOKS: [&str; 19] = [
     "block-failing",
     "bucket-lost",
     "bucket-moved",
@@ -46,6 +46,7 @@ const RUNBOOKS: [&str; 18] = [
     "planned-move",
     "region-lost",
     "replication-stuck",
+    "set-lost",
     "two-primaries",
 ];
 

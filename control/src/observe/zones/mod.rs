@@ -53,6 +53,12 @@ pub(super) fn is_of_zones(outage: &Outage) -> bool {
     outage.kind == OutageKind::NoLeader && outage.cause.starts_with(IN_ZONE)
 }
 
+/// If only further zones of the primary have no leader, names them with the causes: `in zone 2: ...`.
+pub fn leaderless_zones(view: &LagView) -> Option<&str> {
+    let outage = view.regions.iter().find(|line| line.region == view.primary)?.outage.as_ref()?;
+    is_of_zones(outage).then_some(outage.cause.as_str())
+}
+
 impl Observer {
     /// The zones that a cluster has besides zone 0. The observer of a further zone covers no others.
     #[boxed]

@@ -2,8 +2,10 @@
 
 use super::{PRIMARY, WorldEnvironment, page};
 use crate::disks::{move_to_disk, small_disk, wait_equal, write_until_stopped};
+use crate::handovers::refused;
 use crate::journals::{KEPT, lose_client, wait_lost};
 use crate::restart::get;
+use crate::zones::{listed, pin, set, with_zones};
 use farshore_live::world::SOON;
 use farshore_live::{World, document, fuse, play, require_loop_disks, wait_for};
 use std::path::Path;
@@ -40,6 +42,26 @@ fn the_runbook_certificate_expired_works() {
 fn the_runbook_client_lost_works() {
     let (environment, ()) = rehearse_after("client-lost", 1, |world| drop(wait_lost(world, &lose_client(world, "lost"))));
     assert_eq!(get(&environment.world, "lost/file"), KEPT);
+}
+
+#[test]
+fn the_runbook_set_lost_works() {
+    let (environment, ()) = rehearse_after("set-lost", 1, |world| {
+        world.edit_topology(|text| with_zones(text, 2) + "\n" + &set(PRIMARY, "use-s", 1));
+        world.operate(PRIMARY, "apply --no-doctor").done();
+        pin(world, "/placed", 1);
+        world.wait_recoverable();
+        world.lose_node("use-s");
+        pin(world, "/unmirrored", 0);
+        let said = refused(world, "node replace use-s --with use-s --timeout 2s", 1);
+        assert!(said.contains("zone 1 in us-east") && said.contains("set-lost.md"), "{said}");
+        let status = world.cli(&["status"]).text();
+        assert!(status.contains("0 of 1 node can vote") && status.contains("set-lost.md"), "{status}");
+        let said = refused(world, "failback demo --to us-east --timeout 1s", 1);
+        assert!(said.contains("zone 1 of us-east has no leader") && said.contains("set-lost.md"), "{said}");
+    });
+    assert_eq!(listed(&environment.world, "/clusters/0/leader")[1], "use-s");
+    assert_eq!(listed(&environment.world, "/placed")[1][0], "/placed");
 }
 
 #[test]

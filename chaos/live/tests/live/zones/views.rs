@@ -89,11 +89,28 @@ fn clients_and_files_are_shown_once(world: &World, mount: &Mount) {
 fn a_zone_without_a_leader_is_named(world: &World) {
     assert!(world.leads("use-x"));
     world.operate(PRIMARY, "node logs use-x").done();
+    pin(world, "/z2/inner", 1);
     world.kill_node("use-x");
     let status = world.operate(PRIMARY, "status demo");
     assert!(status.status.code() == Some(1) && status.text().contains("has no leader in zone 2: use-x"), "{}", status.text());
     assert_eq!(world.node("use-x").unwrap()["role"], "down");
     refused(world, "lag demo", 1);
+    std::thread::scope(|scope| {
+        for (line, part) in [
+            ("lag demo", "primary us-east LACKS A ZONE"),
+            ("failover demo --to eu-west --dry-run", "start the nodes of zone 2 of us-east"),
+            ("wait demo --region eu-west --timeout 5s", "no leader in zone 2"),
+            ("fsck demo --timeout 1s", "zone 2 of the primary"),
+            ("trash list demo --timeout 1s", "zone 2 of the primary"),
+            ("zone list demo", "its path is not known"),
+        ] {
+            scope.spawn(move || {
+                let output = world.operate(PRIMARY, line);
+                let said = format!("{}{}", output.text(), output.stderr);
+                assert!(said.contains(part) && !said.contains("switchover"), "{line}: {said}");
+            });
+        }
+    });
     let is_told = |text: &String| text.contains(r#"concern="no_leader""#) && text.contains(r#"role="down",set="more""#);
     wait_until("the metrics to tell", || console_metrics(world), is_told);
     assert!(world.operate(PRIMARY, "replication pause demo --target us-east").done().stderr.contains("zone 2 has not confirmed"));
