@@ -20,18 +20,19 @@ pub enum FsErrorKind {
 
 /// A failed operation of the file system.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{context}: {}", Reason(.kind))]
+#[error("{context}: {}", Reason(self))]
 pub struct FsError {
     pub kind: FsErrorKind,
     /// The operation that failed, for messages.
     pub context: String,
 }
 
-struct Reason<'a>(&'a FsErrorKind);
+struct Reason<'a>(&'a FsError);
 
 impl fmt::Display for Reason<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
+        match &self.0.kind {
+            _ if self.0.crosses_zones() => f.write_str("only a copy can cross it"),
             FsErrorKind::Refused(kind) => kind.fmt(f),
             FsErrorKind::Unknown => f.write_str("no answer in time; the operation may or may not have taken effect"),
             FsErrorKind::Unreadable => ErrorKind::Io.fmt(f),

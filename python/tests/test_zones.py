@@ -16,7 +16,7 @@ def test_a_copy_crosses_zones_and_a_move_does_not(fs: FarshoreFileSystem) -> Non
         fs.cp_file("demo/file", "demo/other/below/copy")
         assert fs.cat_file("demo/other/below/copy") == data
     assert fs.info("demo/other/below/copy")["mode"] & 0o777 == 0o700
-    with pytest.raises(OSError, match="zone") as refused:
+    with pytest.raises(OSError, match="zone: only a copy") as refused:
         fs.mv("demo/file", "demo/other/moved")
     assert refused.value.errno == errno.EXDEV
     assert fs.find("demo") == ["demo/file", "demo/other/below/copy"]
