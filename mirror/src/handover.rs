@@ -150,12 +150,18 @@ async fn commit_news(node: &Node) -> Result<(), ProposeError> {
 /// Carries out a failover. Returns why it was refused, if it was.
 async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Option<String>, ProposeError> {
     // A campaign for an outdated order would take the leases away from a working primary.
-    if node.state.read(newest_lineage)?.rank() > order.above {
+    let is_decided = || node.state.read(newest_lineage).map(|newest| newest.rank() > order.above);
+    if is_decided()? {
         return Ok(None);
     }
     let standstill = node.stop_zones();
     if let Err(why) = standstill.points().await {
         return Ok(Some(why));
+    }
+    // The wait for the zones may have been long.
+    commit_news(node).await?;
+    if is_decided()? {
+        return Ok(None);
     }
     let known = order.above.max(node.observations.zones.newest()).max(node.observations.handover().of_clients).failovers;
     let failovers = match witness::campaign(node, clusters, known).await {
@@ -164,8 +170,7 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
     };
     for _ in 0..STEPS_MAX {
         commit_news(node).await?;
-        let is_decided = node.state.read(newest_lineage)?.rank() > order.above;
-        let whole = match if is_decided { Ok(None) } else { standstill.points().await } {
+        let whole = match if is_decided()? { Ok(None) } else { standstill.points().await } {
             Ok(whole) => whole,
             Err(why) => return Ok(Some(why)),
         };
