@@ -204,9 +204,11 @@ pub fn check_tidy(world: &World) -> Result<(), String> {
         }
     }
     CLUSTERS.into_iter().try_for_each(|region| check_blocks("copies", world, region, &volume))?;
-    for (block, _) in
-        volume.iter().flat_map(|state| &state.branch.model.blocks).filter(|(_, interval)| interval.dropped.is_some())
-    {
+    // A halt resets the ledger of a zone on older disks, which then no longer knows its dropped blocks.
+    let reverted = world.record().reverted;
+    let blocks =
+        ZONES.iter().zip(&volume).filter(|(zone, _)| Some(**zone) != reverted).flat_map(|(_, state)| &state.branch.model.blocks);
+    for (block, _) in blocks.filter(|(_, interval)| interval.dropped.is_some()) {
         if let Some(region) = CLUSTERS.into_iter().find(|region| world.common.buckets.get(*region, *block).is_some()) {
             return Err(format!("region {region} keeps the dropped block {block}"));
         }

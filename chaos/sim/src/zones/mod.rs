@@ -145,6 +145,8 @@ async fn finish(world: &Arc<World>, script: &Script) -> Result<(), String> {
     world.record().secret.clear();
     world.scripted.locked().clear();
     let all_work = async || {
+        // An automatic failover that was under way may fence a reader's cluster.
+        world.fail_back().await?;
         let stuck = script.programs.iter().find(|it| world.record().rounds_us.get(it).is_none_or(|at_us| *at_us < healed_us));
         stuck.map_or(Ok(()), |stuck| Err(format!("{stuck:?}")))
     };

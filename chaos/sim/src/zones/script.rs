@@ -12,7 +12,7 @@ use farshore_wire::handover::At::{self, Data, Metadata};
 /// The rounds of faults in a drawn script.
 const ROUNDS: usize = 4;
 /// So many milliseconds after the loss of the primary, an automatic failover is about to start its epoch.
-const TAKEOVER_MS: u64 = 20_000;
+const TAKEOVER_MS: u64 = 26_000;
 
 /// A fault lasts until [`Step::Heal`]. Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +62,8 @@ pub enum Step {
     /// Copies the disks of a group, and kills it after this time. It starts again on the copies.
     Revert(Group, u64),
     AwaitHalt,
+    /// No cluster has voted for a later failover than that of the primary.
+    CheckUnopposed,
     Converge,
 }
 
@@ -197,7 +199,8 @@ impl Script {
         let rivals = [Promote(EU, Metadata), AwaitPrimary(EU), PromoteRival(AP, Metadata), AwaitPrimary(AP), Wait(3000)];
         let takeover = [Wait(600), CutOff(US), AwaitTakeover, AwaitZones, Wait(1500)];
         let writes = |region| [Write(region, 1), Write(region, 2), Rest];
-        let elections = [KillLeader(us[0]), KillLeader(us[1]), AwaitZones, Rest, Freeze(EU, Data), AwaitPrimary(EU)];
+        let elections =
+            [KillLeader(us[0]), KillLeader(us[1]), AwaitZones, Write(US, 1), Converge, Rest, Freeze(EU, Data), AwaitPrimary(EU)];
         vec![
             scene(
                 "rivals",
@@ -214,7 +217,10 @@ impl Script {
                 ..scene(
                     "witness_and_lost_zone",
                     &[],
-                    &[&[Write(US, 1), Wait(3000), Kill(ap[1]), CutOff(US), AwaitTakeover, AwaitPrimary(EU)]],
+                    &[
+                        &[Write(US, 1), Wait(3000), Kill(ap[1]), CutOff(US), AwaitTakeover, AwaitPrimary(EU)],
+                        &[Wait(1000), Heal, Wait(1000), CheckUnopposed],
+                    ],
                 )
             },
             Script {

@@ -63,6 +63,7 @@ impl World {
             Step::AwaitTakeover => self.await_takeover().await?,
             Step::Revert(group, ms) => self.revert(group, ms).await?,
             Step::AwaitHalt => within(self, HANDOVER_US, "zone 0 halts", async || self.check_halted().await).await?,
+            Step::CheckUnopposed => self.check_unopposed().await?,
             Step::Rest => self.rest().await?,
             Step::AwaitPrimary(cluster) => {
                 within(self, HANDOVER_US, "all zones lead", async || self.check_primary(cluster).await).await?
@@ -215,6 +216,15 @@ impl World {
         within(self, TAKEOVER_US, "a cluster takes over", has_begun).await
     }
 
+    async fn check_unopposed(&self) -> Result<(), String> {
+        for cluster in CLUSTERS {
+            if self.standing(cluster.into()).await.is_some_and(|standing| !standing.promised.allows(self.rank().failovers)) {
+                return Err(format!("liveness: cluster {cluster} has voted against a primary that works"));
+            }
+        }
+        Ok(())
+    }
+
     async fn promote_rival(&self, to: ClusterId, at: At) {
         if let Some(standing) = self.standing(to.into()).await {
             self.promote(to, at, standing.newest.rank()).await;
@@ -237,7 +247,7 @@ impl World {
         }
     }
 
-    async fn fail_back(&self) -> Result<(), String> {
+    pub async fn fail_back(&self) -> Result<(), String> {
         for cluster in CLUSTERS.into_iter().filter(|cluster| *cluster != self.primary().cluster) {
             done(self.hand_over(cluster.into(), HandoverCall::Rejoin).await)?;
         }
