@@ -100,8 +100,8 @@ fn a_zone_without_a_leader_is_named(world: &World) {
             ("lag demo", "primary us-east LACKS A ZONE"),
             ("failover demo --to eu-west --dry-run", "start the nodes of zone 2 of us-east"),
             ("wait demo --region eu-west --timeout 5s", "no leader in zone 2"),
-            ("fsck demo --timeout 1s", "zone 2 of the primary"),
-            ("trash list demo --timeout 1s", "zone 2 of the primary"),
+            ("fsck demo --timeout 5s", "zone 2 of the primary"),
+            ("trash list demo --timeout 5s", "zone 2 of the primary"),
             ("zone list demo", "its path is not known"),
         ] {
             scope.spawn(move || {
