@@ -169,7 +169,9 @@ impl Destination<'_> {
             Error::failed(format!("the block {old} cannot be encrypted again: {error}"), "name the key of the dumped volume")
         };
         let data = self.codec.decode(old, crc32c, &stored).map_err(failed)?;
-        Ok((new, self.codec.encode(new, &data, Encoding::again(self.compression, &stored)).map_err(failed)?))
+        let encode = |seed: &[u8]| self.codec.encode(new, &data, Encoding::again(self.compression, seed)).map_err(failed);
+        // The first result only gives the salt. So a build that compresses differently never seals other bytes with the same key.
+        Ok((new, encode(&encode(&stored)?)?))
     }
 }
 
