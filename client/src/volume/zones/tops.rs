@@ -5,7 +5,7 @@
 //! the steps, the top's zone settles the hold.
 
 use super::ATTEMPTS_MAX;
-use crate::error::{FsError, OpError};
+use crate::error::{ANCHORED, FsError, OpError};
 use crate::invalidation::Invalidation;
 use crate::session::{Observer, Session, while_awake};
 use crate::volume::Volume;
@@ -19,8 +19,6 @@ use farshore_types::zone::{Inherited, PartOp, ZoneId, spread};
 use farshore_types::{Attr, ErrorKind, ExtendedOp, Ino, InodeFlags, NewNode, Op, Query, RenameMode, Reply, SET_GID};
 use futures::FutureExt;
 use std::sync::Arc;
-
-const ANCHORED: &str = "a tree with a quota, a token or a schedule of snapshots stays in one zone";
 
 /// The mode, the owner and the group of a new directory.
 type Ownership = (u16, u32, u32);
