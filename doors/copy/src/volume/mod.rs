@@ -20,15 +20,15 @@ use farshore_control::drafts::{DRAFT, Drafts, is_abandoned};
 use farshore_control::{Deployment, volume_error};
 use farshore_server::names;
 use farshore_types::name::quoted;
-use farshore_types::{Attr, ErrorKind as Refusal, Ino, InodeFlags, Locked, NewNode, NodeKind, Query, Xattr};
-use futures::TryStreamExt;
+use farshore_types::{Attr, ErrorKind as Refusal, Ino, InodeFlags, Locked, NewNode, NodeKind, Query, QueryReply, Xattr};
 use reading::OpenFile;
 use std::collections::VecDeque;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock};
 
 /// Most directories whose inodes `cp` remembers. It finds the others again.
 const REMEMBERED_MAX: usize = 256;
+/// The names that one query reads in search of abandoned drafts.
+const SWEPT_AT_ONCE: u32 = 64;
 
 /// What a store has that `cp` writes to.
 struct ForCp {
@@ -292,11 +292,17 @@ impl Store for VolumeDirectory {
     async fn sweep(&self, directory: &[u8]) {
         let Ok(Attr { ino, .. }) = self.find(directory, false).await else { return };
         // Names are in byte order, so all drafts follow this one.
-        let mut entries = pin!(Volume::entries(&*self.volume, ino, Some(DRAFT.into())));
-        while let Some(left) = entries.try_next().await.ok().flatten().filter(|left| left.name.starts_with(DRAFT.as_bytes())) {
-            if is_abandoned(&left.name, left.attr.ctime) {
+        let mut after = Some(DRAFT.into());
+        // A listing by the volume would also wait for the zones of the subdirectories.
+        while after.is_some()
+            && let Ok(QueryReply::Entries { entries, more }) =
+                self.volume.session().query(Query::ReadDir { ino, after: after.take(), limit: SWEPT_AT_ONCE }).await
+        {
+            let is_draft = |name: &[u8]| name.starts_with(DRAFT.as_bytes());
+            for left in entries.iter().filter(|left| is_draft(&left.name) && is_abandoned(&left.name, left.attr.ctime)) {
                 let _ = self.volume.unlink(ino, &left.name).await;
             }
+            after = entries.last().filter(|last| more && is_draft(&last.name)).map(|last| last.name.clone());
         }
     }
 

@@ -91,6 +91,11 @@ fn a_zone_without_a_leader_is_named(world: &World) {
     world.operate(PRIMARY, "node logs use-x").done();
     pin(world, "/z2/inner", 1);
     world.kill_node("use-x");
+    let source = world.scratch("sources").join("file");
+    fs::write(&source, "").unwrap();
+    let began = Instant::now();
+    world.operate(PRIMARY, &format!("cp {} demo:/beside", source.display())).done();
+    assert!(began.elapsed().as_secs() < 50, "a copy into zone 0 has waited for a call to the dead zone");
     let status = world.operate(PRIMARY, "status demo");
     assert!(status.status.code() == Some(1) && status.text().contains("has no leader in zone 2: use-x"), "{}", status.text());
     assert_eq!(world.node("use-x").unwrap()["role"], "down");
