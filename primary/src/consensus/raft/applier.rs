@@ -216,7 +216,9 @@ impl Applier {
         }
         local::set_applied(&mut *kv, &position)?;
         if let Some(brake) = self.brake {
-            std::thread::sleep(brake * applied.iter().map(|applied| applied.outcomes.len() as u32).sum::<u32>());
+            let requests =
+                |response: &Response| if let Response::Shared { outcomes, .. } = response { outcomes.len() } else { 0 };
+            std::thread::sleep(brake * responses.iter().map(requests).sum::<usize>() as u32);
         }
         self.observer.committing(&applied);
         kv.commit()?;
