@@ -165,6 +165,10 @@ pub enum ZoneFault {
     BirthIgnored,
     /// Zone 0 does not tell a zone which cut it is known to have entered.
     OlderCopyServes,
+    /// A zone serves although zone 0 no longer vouches for it.
+    EndlessLease,
+    /// A zone skips the orders that revoke a token and end its sessions.
+    RevokedInOneZone,
 }
 
 thread_local! {

@@ -127,7 +127,7 @@ impl ZoneMemory {
 
     /// Why a further zone must not serve as the primary of this epoch now; `None` if it may (law 19).
     pub(crate) fn closed(&self, zone: ZoneId, now: LocalTime, epoch: Rank) -> Option<&'static str> {
-        let is_leased = |(leased, until)| leased == epoch && now < until;
+        let is_leased = |(leased, until)| (leased == epoch && now < until) || has_zone_fault(ZoneFault::EndlessLease);
         (!zone.is_first() && !is_leased(self.lock().lease)).then_some("zone 0 does not serve, or has not added this zone")
     }
 

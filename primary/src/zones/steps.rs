@@ -9,7 +9,7 @@ use crate::machine::local;
 use crate::plant::{ZoneFault, has_zone_fault};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_meta::{Header, encode_entry};
-use farshore_types::zone::{Cut, ZONES_SINCE, ZoneChange, ZoneHeader, ZoneId};
+use farshore_types::zone::{Cut, Order, ZONES_SINCE, ZoneChange, ZoneHeader, ZoneId};
 use farshore_types::{Chain, ClusterId, Control, Epoch, EpochId, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry};
 
 /// The entries that bring a zone into the open cut. It carries out each order in the cut in which zone 0 has given it.
@@ -17,12 +17,19 @@ pub(super) fn entering(own: ZoneHeader, opening: &Opening) -> Vec<ZoneChange> {
     let (mut changes, mut entered, mut after) = (vec![], own.entered.cut, own.orders);
     for given in opening.orders.iter().filter(|given| given.number > own.orders) {
         changes.extend((given.cut > entered).then_some(ZoneChange::Enter { cut: given.cut, freeze: None }));
-        changes.push(ZoneChange::Obey { after, number: given.number, order: given.order.clone() });
+        let is_skipped = has_zone_fault(ZoneFault::RevokedInOneZone) && shuts_out(&given.order);
+        let order = if is_skipped { Order::Count(own.count) } else { given.order.clone() };
+        changes.push(ZoneChange::Obey { after, number: given.number, order });
         (entered, after) = (entered.max(given.cut), given.number);
     }
     let Opening { cut, freeze, has_more, .. } = *opening;
     changes.extend((cut > entered && !has_more).then_some(ZoneChange::Enter { cut, freeze }));
     changes
+}
+
+fn shuts_out(order: &Order) -> bool {
+    let Order::Copy(control) = order else { return matches!(order, Order::Fence(_)) };
+    matches!(**control, Control::RevokeToken { .. } | Control::CloseSession { .. } | Control::Expire { .. })
 }
 
 /// The positions of the last epoch that both lineages have. A zone may have skipped epochs, or kept one in which it wrote nothing.

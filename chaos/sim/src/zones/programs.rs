@@ -32,6 +32,8 @@ pub enum Program {
     Builder,
     /// Writes with the newest token.
     Guest,
+    /// Only reads in this zone, but at the primary.
+    Watcher(u16),
 }
 
 /// Runs a program until the world stops writing.
@@ -100,6 +102,7 @@ impl Run {
             Program::Locker(zone) => self.write_under_lock(ZoneId(zone)).await,
             Program::Builder => self.build().await,
             Program::Guest => self.write_with_token().await,
+            Program::Watcher(zone) => self.watch(ZoneId(zone)).await,
         }
     }
 
@@ -198,6 +201,12 @@ impl Run {
             }
         }
         Some(())
+    }
+
+    async fn watch(&mut self, zone: ZoneId) -> Option<()> {
+        let home = self.home(zone).await?;
+        self.world.dawdle(100, 300).await;
+        self.session.query(zone, Query::ReadDir { ino: home, after: None, limit: 1 }).await?.result.ok().map(drop)
     }
 
     async fn rewrite(&mut self, zone: ZoneId) -> Option<()> {

@@ -1,6 +1,6 @@
 //! The scripts of worlds with zones: scenes that each aim at one rule, and drawn ones.
 
-use super::programs::Program::{self, Builder, Guest, Locker, Reader, Relay, Rewriter};
+use super::programs::Program::{self, Builder, Guest, Locker, Reader, Relay, Rewriter, Watcher};
 use crate::dice::Dice;
 use crate::net::Group;
 use crate::nodes::{AP, EU, US};
@@ -209,7 +209,7 @@ impl Script {
             ),
             Script {
                 witness: Some(at),
-                ..scene("witness", &[(Rewriter(1), US), (Builder, EU)], &[&[Late(ap[late], 400)], &takeover])
+                ..scene("witness", &[(Rewriter(1), US), (Builder, EU), (Watcher(2), US)], &[&[Late(ap[late], 400)], &takeover])
             },
             Script {
                 witness: Some(at),

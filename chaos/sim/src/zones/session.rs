@@ -250,7 +250,9 @@ impl Stream {
                     refused.kind(),
                     refused.text
                 ));
-                let is_ignored = plant::is(Fault::HistoryOfOneZone) && self.unanswered.is_none();
+                // The holder of a revoked token goes on in the other zones for as long as they let it.
+                let is_ignored =
+                    (plant::is(Fault::HistoryOfOneZone) || refused.kind() == Why::Denied) && self.unanswered.is_none();
                 if matches!(refused.kind(), Why::SessionLost | Why::Stale | Why::Denied) && !is_ignored {
                     *self.client.histories.locked() = None;
                 }

@@ -199,6 +199,16 @@ fn law_42_a_wait_for_a_zone_before_its_birth_is_found() {
 }
 
 #[test]
+fn law_42_a_zone_that_serves_without_a_lease_is_found() {
+    is_found(Fault::Zones(ZoneFault::EndlessLease), "witness", "witness:");
+}
+
+#[test]
+fn law_42_a_token_that_only_zone_0_revokes_is_found() {
+    is_found(Fault::Zones(ZoneFault::RevokedInOneZone), "slow_answers", "revocation:");
+}
+
+#[test]
 fn law_33_a_session_that_ends_in_one_zone_first_is_found() {
     is_found(Fault::Meta(MetaFault::EndedInOneZone), "locks", "lock:");
 }
