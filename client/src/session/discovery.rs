@@ -1,4 +1,4 @@
-//! Searches for the primary in all clusters at once, while the session's own node does not answer.
+//! Searches for the primary in all clusters at once, and for a successor in the session's own, while the session's node does not answer.
 //!
 //! The session says hello to one node at a time, and each node of a lost region may hang. Discovery probes nodes with separate,
 //! short-lived reader sessions. So it never opens the main session twice, and no refusal of a probe affects that session.
@@ -19,6 +19,8 @@ use tokio::time::Instant;
 
 /// Most searches and silences end before this time, and need no discovery.
 const BEGIN_AFTER: Duration = Duration::from_millis(250);
+/// The search for a successor begins this much later, because an election takes time.
+const SUCCESSOR_AFTER: Duration = Duration::from_secs(1);
 /// First and longest pause between two probes of one node. The longest pause adds to the time of a failover.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -27,13 +29,13 @@ const FOLLOWER_ROUNDS: u32 = 10;
 /// A leader's answer counts for this long: a pause and the next probe.
 const LEADS_FOR: Duration = PAUSE_MAX.saturating_mul(2);
 
-/// A node that leads a primary.
-pub(super) struct PrimaryLeader {
+/// A node that leads its cluster.
+pub(super) struct Leader {
     node: String,
     welcome: v1::Welcome,
 }
 
-struct PrimaryDiscovery {
+struct Discovery {
     identity: Identity,
     volume: String,
     group: u64,
@@ -42,14 +44,15 @@ struct PrimaryDiscovery {
     newest_rank: Rank,
     /// The lowest acceptable rank. It is never sent, because an epoch of this rank need not exist.
     min_rank: Rank,
+    accepts_mirror: bool,
     /// The node that the main session is connecting to.
     tried: watch::Receiver<String>,
     /// When each node has last answered as the leader of its cluster.
     leaders: Mutex<BTreeMap<String, Instant>>,
 }
 
-impl PrimaryDiscovery {
-    async fn run(self) -> PrimaryLeader {
+impl Discovery {
+    async fn run(self) -> Leader {
         tokio::time::sleep(BEGIN_AFTER).await;
         let mut searches = Vec::new();
         for node in &self.nodes {
@@ -58,7 +61,7 @@ impl PrimaryDiscovery {
         select_all(searches).await.0
     }
 
-    async fn keep_asking(&self, node: &str) -> PrimaryLeader {
+    async fn keep_asking(&self, node: &str) -> Leader {
         let (mut failures, mut leader) = (0u32, String::new());
         loop {
             if !self.is_tried(node)
@@ -95,7 +98,7 @@ impl PrimaryDiscovery {
         }
     }
 
-    async fn ask(&self, mut node: String, leader: &mut String) -> Option<PrimaryLeader> {
+    async fn ask(&self, mut node: String, leader: &mut String) -> Option<Leader> {
         let mut answer = link::probe(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.newest_rank).await;
         *leader = self.record_answer(&node, answer.as_ref());
         // The leader may have joined its cluster after the list was made.
@@ -107,13 +110,13 @@ impl PrimaryDiscovery {
             answer = link::probe(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.newest_rank).await;
         }
         let welcome = answer.ok()?;
-        (!welcome.mirror && link::rank(&welcome) >= self.min_rank).then_some(PrimaryLeader { node, welcome })
+        ((self.accepts_mirror || !welcome.mirror) && link::rank(&welcome) >= self.min_rank).then_some(Leader { node, welcome })
     }
 }
 
 impl Driver {
     /// Resolves when the session should move to another node. With `only_newer`, the present epoch's primary does not count.
-    pub(super) fn discover(&self, only_newer: bool) -> BoxFuture<'static, PrimaryLeader> {
+    pub(super) fn discover(&self, only_newer: bool) -> BoxFuture<'static, Leader> {
         let Rank { failovers, epoch } = self.rank;
         let next = EpochId { cluster: ClusterId(epoch.cluster.0.saturating_add(1)), ..epoch };
         let min_rank = match &self.config.mirror {
@@ -139,13 +142,14 @@ impl Driver {
             return std::future::pending().boxed();
         }
         let (volume, group, tried) = (self.config.volume.clone(), self.config.group, self.tried.subscribe());
-        PrimaryDiscovery {
+        Discovery {
             identity: self.config.identity.clone(),
             volume,
             group,
             nodes,
             newest_rank: self.rank,
             min_rank,
+            accepts_mirror: false,
             tried,
             leaders: Mutex::default(),
         }
@@ -153,8 +157,32 @@ impl Driver {
         .boxed()
     }
 
+    /// Resolves to another member of the group of `silent`, once that has proved its lead by a welcome. So a leader that is only slow keeps
+    /// its clients.
+    pub(super) fn successor_of(&self, silent: &str) -> BoxFuture<'static, String> {
+        // Under an address that its group does not use, a node would pass for its own successor.
+        if !self.members.contains(silent) {
+            return std::future::pending().boxed();
+        }
+        let discovery = Discovery {
+            identity: self.config.identity.clone(),
+            volume: self.config.volume.clone(),
+            group: self.config.group,
+            nodes: self.members.clone(),
+            newest_rank: self.rank,
+            min_rank: Rank::default(),
+            accepts_mirror: true,
+            tried: watch::channel(silent.to_owned()).1,
+            leaders: Mutex::default(),
+        };
+        Box::pin(async move {
+            tokio::time::sleep(SUCCESSOR_AFTER).await;
+            discovery.run().await.node
+        })
+    }
+
     /// Sends the next hello to the node that discovery has found. No older epoch admits this client afterwards.
-    pub(super) fn switch_to(&mut self, PrimaryLeader { node, welcome }: PrimaryLeader) {
+    pub(super) fn switch_to(&mut self, Leader { node, welcome }: Leader) {
         tracing::debug!(volume = self.config.volume, node, "the primary was found at another node");
         self.rank = self.rank.max(link::rank(&welcome));
         if self.config.mirror.as_ref().is_some_and(|own| u32::from(own.cluster.0) != welcome.cluster) {

@@ -11,7 +11,7 @@
 //! Outgoing frames wait in a bounded outbox of the driver. So the driver goes on reading when the peer does not read.
 //! Otherwise the two could deadlock.
 
-use super::discovery::PrimaryLeader;
+use super::discovery::Leader;
 use super::link::{self, Finder, Link, frame};
 use super::mirror::{Mirror, retirement};
 use super::region::RegionConfig;
@@ -92,7 +92,7 @@ pub(super) enum End {
     /// Connect again with a new session, because the cluster has another history.
     Stale(String),
     /// The node is silent, and another one leads a newer epoch.
-    Outranked(PrimaryLeader),
+    Outranked(Leader),
     /// Connect again with the session of another process.
     Vacated(oneshot::Sender<Vacancy>),
 }
@@ -113,6 +113,8 @@ pub(crate) struct Driver {
     /// The end of the last certificate whose expiry was logged.
     pub(super) told_expiry: u64,
     pub(super) finder: Finder,
+    /// The addresses of the group's nodes, as the last welcome has named them.
+    pub(super) members: BTreeSet<String>,
     pub(super) session: SessionId,
     /// Whether the cluster has welcomed this session before.
     pub(super) opened: bool,
@@ -171,6 +173,7 @@ impl Driver {
             is_denied: false,
             gets_promises: false,
             finder,
+            members: BTreeSet::new(),
             session,
             opened: false,
             told_expiry: 0,
@@ -261,7 +264,8 @@ impl Driver {
         let mut closed = self.closed.clone();
         let mut closed = std::pin::pin!(async move { drop(closed.wait_for(|closed| *closed).await) });
         let shared = self.shared.clone();
-        let mut discovery: Option<BoxFuture<'static, PrimaryLeader>> = None;
+        let mut discovery: Option<BoxFuture<'static, Leader>> = None;
+        let mut successor: Option<BoxFuture<'static, String>> = None;
         loop {
             let now_us = boot_us();
             self.expire_caches(now_us);
@@ -329,7 +333,11 @@ impl Driver {
                 Some(()) = OptionFuture::from(self.resend_at.map(sleep_until)) => self.resend_all(),
                 () = shared.closed.notified(), if self.close_at.is_none() => self.close_at = Some(Instant::now() + CLOSES_WAIT),
                 Some(()) = OptionFuture::from(self.close_at.map(sleep_until)), if has_space => self.send_closes(),
-                _ = check.tick() => discovery = self.needs_discovery().then(|| discovery.take().unwrap_or_else(|| self.discover(true))),
+                _ = check.tick() => {
+                    discovery = self.needs_discovery().then(|| discovery.take().unwrap_or_else(|| self.discover(true)));
+                    successor = self.is_node_silent().then(|| successor.take().unwrap_or_else(|| self.successor_of(&self.finder.node())));
+                }
+                Some(node) = OptionFuture::from(successor.as_mut()) => return End::Moved(Some(node)),
                 Some(found) = OptionFuture::from(discovery.as_mut()) => return End::Outranked(found),
                 () = shared.orders.changed.notified() => {}
                 () = shared.promises.news.notified() => {}

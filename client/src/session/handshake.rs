@@ -51,14 +51,19 @@ impl Driver {
         }
     }
 
-    /// Opens a stream to `node`. The lease may run out meanwhile.
+    /// Opens a stream to `node`, unless another node turns out to lead its group. The lease may run out meanwhile.
     pub(super) async fn open(&mut self, node: &str) -> Result<Link, LinkError> {
         let identity = self.config.identity.clone();
         let mut open = std::pin::pin!(link::open(&identity, node, self.finder.connect_timeout(), self.hello()));
+        let mut successor = self.successor_of(node);
         loop {
-            match tokio::time::timeout(SILENCE_CHECK_EVERY, &mut open).await {
-                Ok(opened) => return opened,
-                Err(_) => self.expire_caches(boot_us()),
+            tokio::select! {
+                opened = &mut open => return opened,
+                leader = &mut successor => {
+                    let (kind, text) = (v1::refused::Kind::NotLeader.into(), format!("it is silent, and {leader} leads"));
+                    return Err(LinkError::Refused(v1::Refused { kind, text, leader }));
+                }
+                () = tokio::time::sleep(SILENCE_CHECK_EVERY) => self.expire_caches(boot_us()),
             }
         }
     }
@@ -106,6 +111,7 @@ impl Driver {
     pub(super) fn welcome(&mut self, link: &Link) {
         let (welcome, rank) = (&link.welcome, link::rank(&link.welcome));
         self.grant = link.grant;
+        self.members = welcome.nodes.iter().cloned().collect();
         (self.epoch, self.rank) = (rank.epoch, self.rank.max(rank));
         self.observe_index(welcome.log_index);
         self.welcomed_at = (welcome.log_index, welcome.chain.clone());

@@ -67,6 +67,30 @@ async fn law_9_a_new_client_that_knows_of_a_failover_passes_the_old_primary_by()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_leaves_a_mirror_s_silent_leader_for_its_successor() {
+    for is_connected in [true, false] {
+        let (world, nodes) = (World::start().await, [Cluster::start().await, Cluster::start().await]);
+        let members: Vec<String> = nodes.iter().map(|node| node.address.to_string()).collect();
+        for node in &nodes {
+            node.state.faults.mirror.store(true, Ordering::Relaxed);
+            node.state.faults.named_members.lock().unwrap().clone_from(&members);
+        }
+        let mut config = world.config("eu-west");
+        config.clusters.push(endpoints("eu-west", &nodes[0]));
+        config.metadata = MetadataChoice::Mirror { region: "eu-west".to_owned() };
+        let (reader, old) = (Volume::connect(config).await.unwrap(), &nodes[0].state);
+        assert!(reader.lookup(Ino::ROOT, b"a").await.unwrap_err().is(ErrorKind::NotFound));
+        old.faults.loses_queries.store(true, Ordering::Relaxed);
+        old.faults.loses_hellos.store(true, Ordering::Relaxed);
+        if !is_connected {
+            old.cut_all();
+        }
+        assert!(reader.lookup(Ino::ROOT, b"b").await.unwrap_err().is(ErrorKind::NotFound));
+        assert!(nodes[1].state.faults.ranks.lock().unwrap().len() >= 2, "a probe has found it before the session's hello");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_of_a_fenced_cluster_go_on_at_the_primary() {
     let (world, own) = (World::start().await, Cluster::start().await);
     write_all(&world.client("us-east").await, "a", b"data").await;

@@ -71,6 +71,8 @@ pub struct Faults {
     /// Answer these queries of a reading stream from an earlier state, as a late mirror does.
     pub old_answers: Mutex<Vec<(Query, QueryReply)>>,
     pub knows_no_barrier: AtomicBool,
+    pub loses_queries: AtomicBool,
+    pub named_members: Mutex<Vec<String>>,
 }
 
 /// The cluster's clock at its start, in microseconds. It is not that of clients.
@@ -367,6 +369,7 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
         mirror: state.faults.mirror.load(Ordering::Relaxed),
         machine: if state.faults.names_no_version.load(Ordering::Relaxed) { 0 } else { MACHINE_VERSION },
         packing: state.read(|kv| farshore_meta::settings(kv).unwrap().packing),
+        nodes: state.faults.named_members.lock().unwrap().clone(),
         takes_barriers: !state.faults.knows_no_barrier.load(Ordering::Relaxed),
         ..Default::default()
     };
@@ -391,6 +394,7 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
 async fn answer(state: &State, session: SessionId, frame: In, out: &Sender) -> bool {
     match frame {
         In::Requests(requests) => return requested(state, session, requests, out).await,
+        In::Queries(_) if state.faults.loses_queries.load(Ordering::Relaxed) => {}
         In::Queries(queries) => {
             state.faults.queries.fetch_add(queries.queries.len() as u64, Ordering::Relaxed);
             for question in &queries.queries {
