@@ -1,12 +1,10 @@
 //! Answers the calls that describe and add zones.
 
 use super::{Admin, Failure, accepted};
-use crate::serve::promises::KEPT_US;
 use farshore_types::zone::{MAX_ZONES, ZoneChange, ZoneId};
 use farshore_types::{Control, Role, SharedBody};
 use farshore_wire::admin::ExtendedAnswer;
 use farshore_wire::zone::ZoneView;
-use std::time::Duration;
 
 impl Admin {
     pub(super) fn zone_view(&self) -> Result<ExtendedAnswer, Failure> {
@@ -48,10 +46,6 @@ impl Admin {
             }
         }
         self.observations.zones.wake.notify_one();
-        if header.zones.is_none() {
-            // No promise is renewed from now on. The last ones end before a name can lead into another zone.
-            self.host.sleep(Duration::from_micros(KEPT_US)).await;
-        }
         self.zone_view()
     }
 

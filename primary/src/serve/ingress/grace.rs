@@ -10,8 +10,9 @@ use crate::machine::local;
 use crate::machine::state::{State, Stopped};
 use crate::node::Node;
 use crate::plant::{self, PromiseFault};
+use crate::serve::promises::KEPT_US;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ClusterId, FIRST_VERSION, LogTime, RegionId, RegionRecord, Role, SessionId};
+use farshore_types::{ClusterId, FIRST_VERSION, Locked, LogTime, Rank, RegionId, RegionRecord, Role, SessionId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -35,6 +36,24 @@ impl Node {
             self.registry.begin_grace(lead, epochs, mirrors);
         }
         Ok(())
+    }
+
+    /// How long a new junction must still wait for the promises from before the volume's zones (laws 29, 34). Holding replies is not
+    /// enough, because another leader answers the writes below the junction. No promise is renewed in a state that has zones, so the time
+    /// counts from the first call in such a state.
+    pub(super) fn junction_delay(&self, rank: Rank) -> Result<Duration, Stopped> {
+        if !self.config.zone().is_first() || crate::zones::allows_promises(&self.state.header()?) {
+            return Ok(Duration::ZERO);
+        }
+        let (known, now) = (*self.ingress.promises_end.locked(), self.host.boot_us());
+        if let Some((_, end)) = known.filter(|(of, _)| *of == rank) {
+            return Ok(Duration::from_micros(end.saturating_sub(now)));
+        }
+        let since = LogTime(self.host.wall_us().saturating_sub(LEFT_US));
+        let mirrors = self.state.read(|kv| mirrors_with_promises(kv, self.config.cluster, false, since))?;
+        let delay_us = if mirrors.is_empty() && self.state.read(local::holders)?.is_empty() { 0 } else { KEPT_US };
+        *self.ingress.promises_end.locked() = Some((rank, now + delay_us));
+        Ok(Duration::from_micros(delay_us))
     }
 }
 

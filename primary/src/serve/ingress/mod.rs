@@ -34,7 +34,8 @@ pub use registry::{ClientRegistry, OpenInodes};
 pub use route::Route;
 
 use crate::node::Node;
-use std::sync::Arc;
+use farshore_types::{LocalTime, Rank};
+use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, mpsc};
 
 /// Most requests, and most queries, that may wait. When a queue is full, sessions' streams are not read any further (law 27).
@@ -49,6 +50,8 @@ pub struct Ingress {
     renewals: mpsc::Sender<renewals::QueuedRenewal>,
     /// Each query that waits for the recall of a lease has a clone.
     held_back: Arc<()>,
+    /// By when the promises from before the volume's zones have expired. It holds for one epoch, because a failover can take the zones back.
+    promises_end: Mutex<Option<(Rank, LocalTime)>>,
 }
 
 /// The receivers, for the tasks that [`spawn`] starts.
@@ -66,7 +69,7 @@ impl Ingress {
         let (far_queries, far_queries_in) = mpsc::channel(QUEUE);
         let (renewals, renewals_in) = mpsc::channel(QUEUE);
         let queues = Queues { requests: requests_in, queries: queries_in, far_queries: far_queries_in, renewals: renewals_in };
-        (Ingress { requests, queries, far_queries, renewals, held_back: Arc::default() }, queues)
+        (Ingress { requests, queries, far_queries, renewals, held_back: Arc::default(), promises_end: Mutex::default() }, queues)
     }
 }
 

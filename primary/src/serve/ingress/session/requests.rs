@@ -6,7 +6,8 @@ use crate::serve::ingress::batcher::Queued;
 use crate::serve::ingress::refuse::refused;
 use crate::serve::ingress::{admission, rights};
 use farshore_meta::MAX_ENTRY_REQUESTS;
-use farshore_types::{AnyOp, LogTime, Op, Sequence, SessionRequest};
+use farshore_types::zone::PartOp;
+use farshore_types::{AnyOp, ExtendedOp, LogTime, Op, Sequence, SessionRequest};
 use farshore_wire::v1::{self, Refused, hello::Kind, refused::Kind as Why};
 use std::sync::Arc;
 
@@ -19,6 +20,9 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, frame: v1::Reques
     for requests in frame.requests.chunks(MAX_ENTRY_REQUESTS) {
         let decoded = requests.iter().map(|request| decoded(node, client, request, Sequence(frame.acknowledged)));
         let all = decoded.collect::<Result<Vec<Queued>, Refused>>()?;
+        if all.iter().any(|queued| matches!(queued.request.op, AnyOp::Extended(ExtendedOp::Part(PartOp::Attach { .. })))) {
+            outlast_promises(node, client).await?;
+        }
         written += all.iter().map(|queued| written_bytes(&queued.request.op)).sum::<u64>();
         let places = node.ingress.requests.reserve_many(all.len()).await;
         places
@@ -31,6 +35,16 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, frame: v1::Reques
         client.activity.written_bytes += written;
     });
     Ok(())
+}
+
+/// Waits until a name may lead into another zone (law 29).
+async fn outlast_promises(node: &Node, client: &Admitted) -> Result<(), Refused> {
+    let delay = node.junction_delay(client.tenure.rank)?;
+    if delay.is_zero() {
+        return Ok(());
+    }
+    node.host.sleep(delay).await;
+    if node.state.tenure()? == client.tenure { admission::check_gate(node, client.tenure) } else { Err(admission::changed()) }
 }
 
 fn decoded(node: &Arc<Node>, client: &Admitted, request: &v1::Request, acknowledged: Sequence) -> Result<Queued, Refused> {

@@ -1,7 +1,10 @@
 //! Tests whole streams on a node without consensus.
 
 use super::*;
-use crate::fake;
+use crate::serve::promises::KEPT_US;
+use crate::{Proposal, fake};
+use farshore_types::zone::{PartOp, ZoneChange, ZoneId};
+use farshore_types::{AnyOp, ExtendedOp, Ino};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MemberView};
 
 #[tokio::test]
@@ -23,5 +26,35 @@ async fn law_11_only_a_leader_that_hears_a_majority_answers_a_renewal() {
         let sent: Vec<Out> = std::iter::from_fn(|| sent.try_recv().ok()?.frame).collect();
         assert!(matches!(sent[0], Out::Welcome(_)), "{sent:?}");
         assert_eq!(sent.contains(&Out::Renewed(v1::Renewed {})), is_answered, "{sent:?}");
+    }
+}
+
+#[tokio::test]
+async fn law_29_the_first_junction_waits_for_the_promises_of_clients_and_mirrors() {
+    for (holders, bucket) in [(vec![SessionId([8; 16])], RegionId(0)), (vec![], RegionId(1))] {
+        let ((mut node, _), (requests, mut queued)) = (fake::node(0), mpsc::channel(1));
+        node.ingress.requests = requests;
+        fake::write(&node, fake::volume(), bucket, 1).await;
+        node.consensus.propose(&Proposal::Holders { added: holders, removed: vec![] }).await.unwrap();
+        node.propose_shared(SharedBody::Control(Control::Zone(ZoneChange::Add(ZoneId(1))))).await.unwrap();
+        assert_eq!(node.state.header().unwrap().zone_count(), 2);
+        let client = Admitted {
+            session: SessionId([7; 16]),
+            region: RegionId(0),
+            kind: Kind::Writer,
+            principal: Principal { token: None, grant: Grant::ALL },
+            capabilities: Capabilities::CURRENT,
+            actor: None,
+            tenure: node.state.tenure().unwrap(),
+            route: Route::default(),
+            connection: 1,
+            wake: Arc::default(),
+        };
+        let attach = PartOp::Attach { parent: Ino::ROOT, name: b"top".to_vec(), top: Ino(9), uid: 0 };
+        let requests = vec![v1::Request::new(1, &AnyOp::Extended(ExtendedOp::Part(attach)))];
+        let (expiry, node) = (node.host.boot_us() + KEPT_US, Arc::new(node));
+        handle(&node, &client, In::Requests(v1::Requests { acknowledged: 0, requests })).await.unwrap();
+        assert!(queued.try_recv().is_ok() && node.host.boot_us() >= expiry);
+        assert_eq!(node.junction_delay(client.tenure.rank), Ok(Duration::ZERO), "later junctions do not wait");
     }
 }
