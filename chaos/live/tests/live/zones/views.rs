@@ -17,7 +17,6 @@ use farshore_wire::dial::{self, Dialer};
 use farshore_wire::v1::AdminRequest;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::time::Instant;
 
 const FILES: [&str; 2] = ["z1/a", "z2/b"];
 
@@ -93,9 +92,8 @@ fn a_zone_without_a_leader_is_named(world: &World) {
     world.kill_node("use-x");
     let source = world.scratch("sources").join("file");
     fs::write(&source, "").unwrap();
-    let began = Instant::now();
-    world.operate(PRIMARY, &format!("cp {} demo:/beside", source.display())).done();
-    assert!(began.elapsed().as_secs() < 50, "a copy into zone 0 has waited for a call to the dead zone");
+    // With this timeout, a call to the dead zone would outlast the scenario.
+    world.operate(PRIMARY, &format!("cp {} demo:/beside --timeout 1h", source.display())).done();
     let status = world.operate(PRIMARY, "status demo");
     assert!(status.status.code() == Some(1) && status.text().contains("has no leader in zone 2: use-x"), "{}", status.text());
     assert_eq!(world.node("use-x").unwrap()["role"], "down");
@@ -162,7 +160,7 @@ fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
     run(&world, PRIMARY, "quota delete demo --uid 7");
 
     run(&world, PRIMARY, "replication pause demo");
-    run(&world, PRIMARY, "replication limit demo --bandwidth 256KiB/s");
+    run(&world, PRIMARY, "replication limit demo --bandwidth 1KiB/s");
     assert_eq!(refusal_of_an_old_program(&world, &AdminCall::Lag), None);
     run(&world, PRIMARY, "zone add demo --to 5");
     assert!(refusal_of_an_old_program(&world, &AdminCall::Lag).unwrap().contains("several zones"));
@@ -173,9 +171,11 @@ fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
     write_durably(&mount.join("busy/file"), &vec![7; 5 << 18]).unwrap();
     world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
     assert!(is_paused(&world, "euw-a", 4) && world.blocks(MIRROR).is_empty());
-    let began = Instant::now();
     run(&world, PRIMARY, "replication resume demo");
+    // The limit lets the first of the twenty blocks pass, and then one a minute.
+    wait_until("the first block", || world.blocks(MIRROR).len(), |copied| *copied > 0);
+    assert!(!world.operate(PRIMARY, "wait demo --region eu-west --data --timeout 2s").status.success());
+    assert!(world.blocks(MIRROR).len() < 20);
+    run(&world, PRIMARY, "replication limit demo --bandwidth 1GiB/s");
     world.wait_recoverable();
-    // The whole limit takes five seconds, and an even share would take five times as long.
-    assert!((3..20).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
 }
