@@ -183,7 +183,11 @@ async fn list(volume: &Volume, path: &Remote, args: &LsArgs) -> Result<(), CliEr
     }
     let mut after = None;
     loop {
-        let page = volume.readdir(attr.ino, after.take(), ENTRIES_AT_ONCE).await;
+        let page = if args.long || args.json {
+            volume.readdir(attr.ino, after.take(), ENTRIES_AT_ONCE).await
+        } else {
+            volume.readdir_names(attr.ino, after.take(), ENTRIES_AT_ONCE).await
+        };
         let (entries, more) = page.map_err(|error| files::failed(&path.shown(), &error))?;
         after = entries.last().map(|entry| entry.name.clone());
         let named: Vec<_> = entries.into_iter().map(|entry| (entry.name, entry.attr)).collect();

@@ -7,21 +7,28 @@ use super::shared::{Answer, Shared, errno_of_names};
 use crate::Volume;
 use crate::fs::Need;
 use farshore_types::{Attr, DirEntry, Ino, NodeKind};
-use fuser::{Errno, FileHandle, FopenFlags, INodeNo, ReplyDirectory, ReplyDirectoryPlus, ReplyOpen, Request};
+use fuser::{Errno, FileAttr, FileHandle, FopenFlags, INodeNo, ReplyDirectory, ReplyDirectoryPlus, ReplyOpen, Request};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// A reply that takes entries until it is full.
 pub(super) trait Listing: Answer {
     /// Adds an entry; `next` is the position after it. Returns `true` if the entry did not fit.
     fn add(&mut self, shared: &Shared, entry: &DirEntry, next: u64) -> bool;
+    /// As [`Listing::add`], for an entry of which only the name, the number and the kind are known.
+    fn add_name(&mut self, entry: &DirEntry, next: u64) -> bool;
     fn send(self);
 }
 
 impl Listing for ReplyDirectory {
     fn add(&mut self, _: &Shared, entry: &DirEntry, next: u64) -> bool {
+        self.add_name(entry, next)
+    }
+
+    fn add_name(&mut self, entry: &DirEntry, next: u64) -> bool {
         ReplyDirectory::add(self, INodeNo(entry.attr.ino.0), next, file_type(entry.attr.kind), OsStr::from_bytes(&entry.name))
     }
 
@@ -46,6 +53,13 @@ impl Listing for ReplyDirectoryPlus {
         )
     }
 
+    /// FUSE has the node 0 for this, but fuser would send that as `d_ino` too, and programs skip such entries. An impossible size has the
+    /// same effect: the kernel lists the name, and discards the attributes (`fuse_invalid_attr`).
+    fn add_name(&mut self, entry: &DirEntry, next: u64) -> bool {
+        let attr = FileAttr { size: u64::MAX, ..file_attr(&entry.attr) };
+        ReplyDirectoryPlus::add(self, attr.ino, next, OsStr::from_bytes(&entry.name), &Duration::ZERO, &attr, GENERATION)
+    }
+
     fn send(self) {
         self.ok();
     }
@@ -56,9 +70,10 @@ fn dot(name: &[u8], ino: Ino) -> DirEntry {
     DirEntry { name: name.to_vec(), attr: Attr::zero(ino, NodeKind::Directory) }
 }
 
-/// Reads one page for a cursor.
+/// Reads one page for a cursor. It asks no subdirectory's zone, which may be down, and on which the session would then depend.
 async fn read_page(volume: &Volume, (thread, ino): (Thread, Ino), cursor: &mut Cursor, wanted: PageRequest) -> Result<(), Errno> {
-    let (entries, more) = volume.readdir_for(thread.0, ino, wanted.after.clone(), wanted.limit).await.map_err(errno_of_names)?;
+    let (entries, more) =
+        volume.readdir_for(thread.0, ino, wanted.after.clone(), wanted.limit, false).await.map_err(errno_of_names)?;
     cursor.take(&wanted, entries, more);
     Ok(())
 }
@@ -124,7 +139,9 @@ impl Shared {
             let wanted = match cursor.at(position) {
                 At::End => return Ok(()),
                 At::Entry(entry, next) => {
-                    if reply.add(self, entry, next) {
+                    let is_beside = self.volume.zone_of(entry.attr.ino) == self.volume.zone_of(ino);
+                    let is_full = if is_beside { reply.add(self, entry, next) } else { reply.add_name(entry, next) };
+                    if is_full {
                         return Ok(());
                     }
                     (position, is_empty) = (next, false);

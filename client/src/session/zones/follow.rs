@@ -195,6 +195,7 @@ impl Driver {
             tracing::debug!(volume = self.config.volume, node, "the zone is not in the cluster and the epoch of zone 0");
             return Err(self.finder.failed(None));
         }
+        self.set_silent(false);
         self.finder.served();
         self.finder.learn(&link.welcome.nodes);
         Ok(link)

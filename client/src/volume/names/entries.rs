@@ -303,7 +303,14 @@ impl Volume {
     /// `.` and `..` are not among them.
     #[boxed]
     pub async fn readdir(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
-        self.readdir_for(Remover::OWN.thread, ino, after, limit).await
+        self.readdir_for(Remover::OWN.thread, ino, after, limit, true).await
+    }
+
+    /// As [`Volume::readdir`], but waits for no subdirectory's zone. One in another zone comes with only its number and its kind.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn readdir_names(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
+        self.readdir_for(Remover::OWN.thread, ino, after, limit, false).await
     }
 
     /// All entries after the name `after`, as [`Volume::readdir`] gives them. A page is read when the one before is used up. `volume` is a
@@ -324,13 +331,14 @@ impl Volume {
         pages.try_flatten()
     }
 
-    /// As [`Volume::readdir`], for this thread of a program.
+    /// As [`Volume::readdir`], for this thread of a program. Without `asks_tops` it is as [`Volume::readdir_names`].
     pub(crate) async fn readdir_for(
         &self,
         thread: u32,
         ino: Ino,
         after: Option<Vec<u8>>,
         limit: u32,
+        asks_tops: bool,
     ) -> Result<(Vec<DirEntry>, bool), FsError> {
         let is_first = after.is_none();
         // The close of each file returns the error of its creation.
@@ -341,7 +349,7 @@ impl Volume {
             None => self.list(ino, after.clone(), limit).await?,
         };
         if self.session.sees_zones() || entries.iter().any(|entry| !self.is_beside(ino, &entry.attr)) {
-            self.show_tops(ino, &mut entries).await?;
+            self.show_tops(ino, &mut entries, asks_tops).await?;
             more = self.list_grafts(ino, (after, limit), &mut entries, more).await?;
         }
         for entry in &mut entries {
@@ -434,13 +442,13 @@ impl Volume {
         done
     }
 
-    /// As [`Session::call_to`], but sends all waiting creations first. If another client has a lease on a directory,
+    /// As [`Session::call_to`], but sends the zone's waiting creations first. If another client has a lease on a directory,
     /// recalls it and tries again.
     ///
     /// [`Session::call_to`]: crate::session::Session::call_to
     pub(in crate::volume) async fn call(&self, op: &Op, open: bool) -> Result<Done, OpError> {
         let attempt = || async {
-            self.creations.send_before(subject_of(op)).await?;
+            self.creations.send_in(self.session.zone_of(subject_of(op).0)).await?;
             // This is asked only here, because each wait before it may have outlasted a failover (law 9).
             if matches!(op, Op::Link { ino, .. } if self.open.is_stranded_unnamed(*ino)) {
                 return Err(OpError::SessionLost);

@@ -2,7 +2,7 @@
 //!
 //! If the metadata cache allows it, a program gets its new file at once. The client sends the creation together with
 //! the file's first commit, or after [`UNSENT_MAX`]. It also sends it before any request that could show whether the
-//! file exists: another operation on names, or a query about the file or its directory.
+//! file exists: another operation on names in its zone, or a query about the file or its directory.
 //!
 //! The inode numbers come from the cluster, in ranges. The cluster requires that they are used in ascending order, so
 //! sending a creation also sends all earlier ones.
@@ -10,7 +10,7 @@
 //! A creation can still fail, for example because the volume is full or the session has ended. The file's close and
 //! fsync then return the error.
 
-use crate::error::{FsError, FsErrorKind};
+use crate::error::FsError;
 use crate::session::{Done, OpError, Session, while_awake};
 use crate::volume::cache_time;
 use crate::volume::observer::CacheObserver;
@@ -93,8 +93,8 @@ pub(in crate::volume) struct Creations {
     call_timeout: Duration,
     /// Creations without an answer, by inode number. All lie in one zone, because only one stream keeps an order.
     pending: Mutex<BTreeMap<Ino, Arc<Creation>>>,
-    /// Locked while a new file gets its inode number and is added to `pending`.
-    numbers: tokio::sync::Mutex<BTreeMap<ZoneId, Numbers>>,
+    /// Those of a zone are locked while a new file gets its inode number and is added to `pending`, which a dead zone can make last.
+    numbers: Mutex<BTreeMap<ZoneId, Arc<tokio::sync::Mutex<Numbers>>>>,
     /// Locked while creations are passed to the session, which keeps them in order.
     sending: tokio::sync::Mutex<()>,
     /// Locked while recalled leases are on their way into the session's queue.
@@ -167,6 +167,10 @@ impl Creations {
         self.pending.locked()
     }
 
+    fn numbers_of(&self, zone: ZoneId) -> Arc<tokio::sync::Mutex<Numbers>> {
+        self.numbers.locked().entry(zone).or_default().clone()
+    }
+
     /// Whether this client may create a file of this name before the cluster knows of it. Returns the file's group.
     fn may_create(&self, parent: Ino, name: &[u8], gid: u32) -> Option<u32> {
         if name.len() > MAX_NAME {
@@ -185,9 +189,9 @@ impl Creations {
         enter: impl FnOnce(Ino) -> Arc<OpenInode>,
     ) -> Option<LocalFile> {
         self.may_create(parent, name, gid)?;
-        let mut numbers = self.numbers.lock().await;
         let session = self.session.in_zone(self.zone_of(parent));
-        let (numbers, of) = (numbers.entry(session.zone()).or_default(), (session.generation(), session.connections()));
+        let mut numbers = self.numbers_of(session.zone()).lock_owned().await;
+        let of = (session.generation(), session.connections());
         if numbers.left == 0 || numbers.of != of {
             // Checks again before it asks for numbers, since the wait for the lock may have been long.
             self.may_create(parent, name, gid)?;
@@ -224,7 +228,7 @@ impl Creations {
 
     /// Gets a new range of inode numbers. It makes the earlier numbers void, so creations that use them are sent first.
     async fn take_numbers(self: &Arc<Self>, session: &Session, of: (u64, u64)) -> Result<Numbers, OpError> {
-        self.send(Bound::Unbounded).await?;
+        self.send_in(session.zone()).await?;
         match session.call(Op::AllocInos { count: RANGE }).await?.0 {
             Reply::Inos { first, count } => Ok(Numbers { next: first.0, left: count, of }),
             other => {
@@ -236,8 +240,8 @@ impl Creations {
 
     /// A number for an inode that the caller makes itself. It keeps the guard until then, because a later number would make this one void.
     pub async fn number_in(self: &Arc<Self>, zone: ZoneId) -> Result<(Ino, impl Send), OpError> {
-        let (mut numbers, session) = (self.numbers.lock().await, self.session.in_zone(zone));
-        numbers.remove(&zone);
+        let (mut numbers, session) = (self.numbers_of(zone).lock_owned().await, self.session.in_zone(zone));
+        *numbers = Numbers::default();
         let taken = self.take_numbers(&session, (session.generation(), session.connections())).await?;
         Ok((Ino(taken.next), numbers))
     }
@@ -247,17 +251,10 @@ impl Creations {
         if self.pending().is_empty() { Ok(()) } else { self.send(Bound::Unbounded).await }
     }
 
-    /// Makes all creations come before a later change of this inode, in whatever zone they lie.
-    pub async fn send_before(self: &Arc<Self>, ino: Ino) -> Result<(), OpError> {
-        self.send_all().await?;
-        if self.session.zone_count() == 1 {
-            return Ok(());
-        }
-        match Box::pin(self.wait_where(|creation| self.zone_of(creation.parent) != self.zone_of(ino))).await {
-            Err(error) if error.kind == FsErrorKind::Unknown => Err(OpError::Unknown),
-            // The close of each file returns the error of its creation.
-            _ => Ok(()),
-        }
+    /// The same for the creations of one zone. No change waits for those of another, which may be down.
+    pub async fn send_in(self: &Arc<Self>, zone: ZoneId) -> Result<(), OpError> {
+        let has_any = self.pending().keys().next().is_some_and(|ino| self.zone_of(*ino) == zone);
+        if has_any { self.send(Bound::Unbounded).await } else { Ok(()) }
     }
 
     async fn send(self: &Arc<Self>, last: Bound<Ino>) -> Result<(), OpError> {
@@ -352,6 +349,11 @@ impl Creations {
     /// Waits for all creations in a directory.
     pub async fn wait_in(self: &Arc<Self>, dir: Ino) -> Result<(), FsError> {
         self.wait_where(|creation| creation.parent == dir).await
+    }
+
+    /// Waits for all creations in the zones that `op` changes.
+    pub async fn wait_in_zones_of(self: &Arc<Self>, op: &Op) -> Result<(), FsError> {
+        self.wait_where(|creation| op.subjects().any(|ino| self.zone_of(ino) == self.zone_of(creation.parent))).await
     }
 
     /// Waits for all current creations.

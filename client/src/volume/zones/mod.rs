@@ -94,13 +94,15 @@ impl Volume {
         Err(FsError::refused(ErrorKind::Stale, context()))
     }
 
-    /// Gives the junctions of a listing the attributes of their tops.
+    /// Gives the junctions of a listing the attributes of their tops. Without `asks` they keep only their numbers and kinds.
     #[boxed]
-    pub(super) async fn show_tops(&self, directory: Ino, entries: &mut [DirEntry]) -> Result<(), FsError> {
+    pub(super) async fn show_tops(&self, directory: Ino, entries: &mut [DirEntry], asks: bool) -> Result<(), FsError> {
         let mut shown = Vec::new();
         for DirEntry { attr, .. } in entries {
-            if self.is_junction(directory, attr).await? {
-                shown.push(self.show_top(attr));
+            match self.is_junction(directory, attr).await? {
+                true if asks => shown.push(self.show_top(attr)),
+                true => *attr = Attr::zero(attr.ino, attr.kind),
+                false => {}
             }
         }
         try_join_all(shown).await.map(drop)

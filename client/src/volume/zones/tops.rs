@@ -250,7 +250,7 @@ impl Volume {
         ended.ok_or(OpError::Unknown)?.unwrap_or(Err(OpError::Closed))
     }
 
-    /// Runs steps that change the same directories as `like`, after all that this client has deferred.
+    /// Runs steps that change the same directories as `like`, after the journal and the creations in those directories' zones.
     async fn change_like<T: Send + 'static>(
         &self,
         like: &Op,
@@ -259,7 +259,7 @@ impl Volume {
     ) -> Result<T, FsError> {
         let _direct = self.write_through(like.subjects().collect()).await?;
         // The close of each file returns the error of its creation.
-        let _ = self.creations.wait_all().await;
+        let _ = self.creations.wait_in_zones_of(like).await;
         let since = self.cache().begin(like);
         let done = self.run(steps).await;
         // No answer describes those directories, so the cache forgets them as it does after a refusal.

@@ -6,6 +6,7 @@ use crate::writeback;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, Shell, World, fuse, topology, tree, wait_for};
 use std::fs;
+use std::os::unix::fs::DirEntryExt;
 
 fn mount(world: &World, name: &str, region: &str, flags: &[&str]) -> Mount {
     world.mount(MountSpec { name, region: Some(region), flags, within: None })
@@ -126,11 +127,26 @@ fn law_9_a_session_passes_ends_and_goes_stale_in_all_zones_together() {
     assert_eq!(fs::read_to_string(first.join("z2/log")).unwrap(), "one\ntwo\nthree\nfour\n");
 }
 
+/// Stops zone 1 twice: before a new file gets its inode number there, and before another one is sent.
+fn new_files_hold_up_no_other_zone(world: &World, shell: &mut Shell) {
+    let script = format!(
+        "import os, threading, time; os.mkdir('z1/d'); os.mkdir('d'); d = os.open('z1/d', os.O_RDONLY); \
+         new = lambda name: os.open(name, os.O_CREAT | os.O_WRONLY, dir_fd=d); first = threading.Thread(target=new, args=['a']); \
+         os.kill({0}, {1}); first.start(); time.sleep(0.1); open('d/a', 'w').close(); os.kill({0}, {2}); first.join(); \
+         new('b'); os.kill({0}, {1}); os.rename('d/a', 'd/b'); os.kill({0}, {2})",
+        world.pids()["use-s"],
+        libc::SIGSTOP,
+        libc::SIGCONT
+    );
+    assert_eq!(run(shell, &format!("python3 -c \"{script}\" && echo d/* z1/d/*")), "d/b z1/d/a z1/d/b");
+}
+
 #[test]
-fn a_dead_zone_holds_up_neither_statfs_nor_the_uploads_of_others() {
+fn a_dead_zone_holds_up_neither_statfs_nor_listings_nor_the_changes_of_others() {
     fuse::require_fuse();
     let world = start_from(2, || topology::without_mirror(SMALL) + &set(PRIMARY, "use-s", 1));
-    let (user, mut watcher) = (mount(&world, "user", PRIMARY, &["--max-uploads", "1"]), mount(&world, "watcher", PRIMARY, &[]));
+    let user = mount(&world, "user", PRIMARY, &["--max-uploads", "1", "--durable", "close"]);
+    let (mut shell, mut watcher) = (Shell::start(user.path()), mount(&world, "watcher", PRIMARY, &[]));
     let blocks = |mount: &Mount| writeback::shell(mount, "echo $(( $(timeout 10 stat -f -c '%b - %f' .) ))");
     // While zone 1 is stopped, the first block of `f` waits for its slice id, and `g` needs the only slot for uploads.
     let script = format!(
@@ -140,10 +156,21 @@ fn a_dead_zone_holds_up_neither_statfs_nor_the_uploads_of_others() {
         libc::SIGSTOP,
         libc::SIGCONT
     );
-    run(&mut Shell::start(user.path()), &format!("python3 -c \"{script}\""));
+    run(&mut shell, &format!("python3 -c \"{script}\""));
+    new_files_hold_up_no_other_zone(&world, &mut shell);
     wait_for("both mounts to count zone 1", SOON, || ([blocks(&user), blocks(&watcher)] == ["20\n"; 2]).then_some(()));
 
+    let top = run(&mut shell, "chmod 751 z1; exec 3< z1; stat -c %i z1");
+    let keeper = mount(&world, "keeper", PRIMARY, writeback::KEEPING);
+    writeback::shell(&keeper, "mkdir z1/kept; sync z1");
     world.kill_node("use-s");
+    // The journal in zone 1 has leases, but no changes that these would have to follow.
+    writeback::shell(&keeper, "mkdir $(seq -f d/%g 30)");
+    // The listing leaves alone what the kernel knows of `z1`.
+    assert_eq!(run(&mut shell, "echo *; stat --cached=always -c '%a %s' - <&3"), "beside d z1\n751 4096");
+    assert_eq!(writeback::shell(&watcher, "ls -p"), "beside\nd/\nz1/\n");
+    assert_eq!(fs::read_dir(watcher.path()).unwrap().last().unwrap().unwrap().ino().to_string(), top);
+    assert_eq!(world.operate(PRIMARY, "ls demo:/").done().text().lines().last(), Some("z1"));
     fs::write(watcher.join("file"), [1; 4096]).unwrap();
     assert_eq!([blocks(&user), blocks(&watcher)], ["21\n"; 2]);
     watcher.take_over(&world, MountSpec { name: "watcher", region: Some(PRIMARY), ..MountSpec::default() });

@@ -259,7 +259,10 @@ impl WriteBack {
         let is_ready = |state: &WriteBackState| state.is_applied(last) && !direct.inos.iter().any(|ino| state.concerns(*ino));
         journal.wait(self.journals.call_timeout, is_ready).await?;
         let is_returning_room = journal.state().is_returning_room();
-        if is_returning_room {
+        // No quota spans zones, so the room in a dead zone is of no use to a change in another.
+        if is_returning_room
+            && (!self.journals.session.is_silent(journal.zone) || direct.inos.iter().any(|ino| journal.covers(*ino)))
+        {
             // The client's own reservation must not be why a quota refuses the operation. If the journal hangs, the operation tries anyway.
             let _ = Box::pin(journal.finished(self.journals.stalled_after)).await;
         }

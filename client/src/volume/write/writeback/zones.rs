@@ -35,7 +35,9 @@ impl WriteBack {
         let moves = self.series.locked().add(zone) && first_lease(op, session).is_some();
         if let Some(journal) = self.current().filter(|journal| journal.zone != zone) {
             moves.then(|| journal.change(WriteBackState::end))?;
-            Box::pin(journal.finished(self.journals.stalled_after)).await.ok()?;
+            // A journal cannot end while its zone is down. The change is then written through, after the journal's own.
+            let is_over = |state: &WriteBackState| (journal.is_gone() && state.is_finished()) || session.is_silent(journal.zone);
+            Box::pin(journal.wait(self.journals.stalled_after, is_over)).await.ok()?;
         }
         Some(zone)
     }
