@@ -9,6 +9,7 @@ use super::lines::Summary;
 use super::losses::{Losses, Reading};
 use super::survey::Survey;
 use crate::buckets::Buckets;
+use crate::error::IS_SET_LOST;
 use crate::text::seconds;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -116,7 +117,11 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
         return Err(Error::invalid("a failover needs --confirm-dead REGION or --accept-divergence", fix));
     }
     let mut survey = clusters.survey(Some(target), patience).await?;
-    let (from, at, changed) = (survey.primary(), continues_at(&survey, order), promotes(&survey, order)?);
+    let (from, at) = (survey.primary(), continues_at(&survey, order));
+    let changed = match promotes(&survey, order) {
+        Ok(changed) => changed,
+        Err(refusal) => return Err(with_dead_zone(clusters, &survey, order, refusal).await),
+    };
     outputs.check()?;
     let journals = Box::pin(kept::before_promotion(clusters, target)).await;
     if changed {
@@ -214,9 +219,7 @@ fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
         }
         // A primary that has halted answers, and serves nobody.
         if survey.is_alive(dead) && !survey.leader(dead).is_some_and(|standing| standing.halted) {
-            let fix =
-                format!("`farshore switchover {volume} --to {to}` loses nothing; --accept-divergence fails over all the same");
-            return Err(Error::refused(format!("--confirm-dead {dead}: it is not dead, most of its nodes answer"), fix));
+            return Err(not_dead(volume, to, dead));
         }
     }
     let unnamed = rivals.iter().find(|rival| !survey.is_alive(rival) && !order.confirm_dead.contains(rival));
@@ -228,6 +231,27 @@ fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
         Some(why) => Err(Error::refused(format!("{to} is not promoted: {why}"), compare)),
         None => Ok(true),
     }
+}
+
+fn not_dead(volume: &str, to: &str, dead: &str) -> Error {
+    let fix = format!("`farshore switchover {volume} --to {to}` loses nothing; --accept-divergence fails over all the same");
+    Error::refused(format!("--confirm-dead {dead}: it is not dead, most of its nodes answer"), fix)
+}
+
+/// Replaces the advice of [`not_dead`] if a further zone of that region has no leader, because a switchover needs all zones.
+#[boxed]
+async fn with_dead_zone(clusters: &Clusters, survey: &Survey, order: &FailoverOptions, refusal: Error) -> Error {
+    for dead in &order.confirm_dead {
+        if refusal == not_dead(&survey.record.name, &order.to, dead)
+            && survey.leader(dead).is_some()
+            && let Ok(region) = clusters.region(dead)
+            && let Ok(Some(zone)) = clusters.leaderless_zone(region, USUAL).await
+        {
+            let what = format!("--confirm-dead {dead}: {zone} has no leader, but its other zones may still take writes");
+            return Error::refused(what, format!("{IS_SET_LOST}; --accept-divergence fails over all the same"));
+        }
+    }
+    refusal
 }
 
 /// The other regions that may be writing: the primary, and the target of its switchover.

@@ -57,6 +57,8 @@ fn the_runbook_set_lost_works() {
         assert!(said.contains("zone 1 in us-east") && said.contains("set-lost.md"), "{said}");
         let status = world.cli(&["status"]).text();
         assert!(status.contains("0 of 1 node can vote") && status.contains("set-lost.md"), "{status}");
+        let said = refused(world, "failover demo --to eu-west --at metadata --confirm-dead us-east --timeout 5s", 1);
+        assert!(said.contains("set-lost.md") && !said.contains("switchover"), "{said}");
         let said = refused(world, "failback demo --to us-east --timeout 1s", 1);
         assert!(said.contains("zone 1 of us-east has no leader") && said.contains("set-lost.md"), "{said}");
     });
