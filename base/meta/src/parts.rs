@@ -25,6 +25,9 @@ pub(crate) const SPREADING: u8 = 2;
 pub(crate) const COUNTS: u8 = 3;
 const HOLDS: u8 = 4;
 
+/// What stands for one junction in [`farshore_types::Correction::Subdirectories`].
+pub(crate) const CORRECTED_JUNCTION: i64 = 1 << 32;
+
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct TopRow {
     /// The zone of its junction.

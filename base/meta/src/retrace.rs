@@ -6,7 +6,7 @@
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
-use crate::parts::{TOPS, TopRow};
+use crate::parts::{JUNCTIONS, TOPS, TopRow, prefix};
 use crate::paths::{NAMES_MAX, Names, Paths};
 use crate::query::session_id;
 use crate::row::{Dentry, SessionRow, Window, decode, extent_key, key_id, key_number};
@@ -20,6 +20,9 @@ use farshore_types::{
 };
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Most junctions whose paths are recorded, because a promotion waits for that. A manifest uses the present names of the others.
+const JUNCTIONS_MAX: usize = 1 << 16;
 
 /// A walk back through a history.
 pub struct ReverseReplay {
@@ -41,6 +44,8 @@ pub struct ReverseReplay {
     files: BTreeSet<Ino>,
     /// The inodes whose extended attributes were already returned.
     with_xattrs: BTreeSet<Ino>,
+    /// The junctions that the entries passed have made or removed, and whether each existed before them.
+    junctions: BTreeMap<Ino, bool>,
 }
 
 impl ReverseReplay {
@@ -56,6 +61,7 @@ impl ReverseReplay {
             paths: Paths::default(),
             files: BTreeSet::new(),
             with_xattrs: BTreeSet::new(),
+            junctions: BTreeMap::new(),
         }
     }
 
@@ -78,6 +84,9 @@ impl ReverseReplay {
         let Some(images) = images_of(kv, self.next)? else { return Ok(None) };
         let Some(mut replies) = self.take_replies(kv, &images)? else { return Ok(None) };
         self.absorb(&images)?;
+        for image in images.iter().filter(|image| image.key.starts_with(&[key::PART_TAG, JUNCTIONS])) {
+            self.junctions.insert(Ino(key_id(image.key, 2)?), image.value.is_some());
+        }
         let mut records = vec![];
         match &entry.body {
             SharedBody::Control(Control::CloseSession { session }) => drop(self.closed.insert(*session)),
@@ -110,6 +119,19 @@ impl ReverseReplay {
         }
         self.next = LogIndex(self.next.0 - 1);
         Ok(Some(records))
+    }
+
+    /// The paths that the junctions had before the entries passed. Another zone may have lost something below any of them.
+    pub fn junctions(&mut self, kv: &dyn KvRead) -> Result<Vec<LossRecord>, StorageError> {
+        let (mut all, mut records) = (self.junctions.clone(), vec![]);
+        for row in SharedRead::rows(&kv, &prefix(JUNCTIONS), &prefix(JUNCTIONS).end())?.take(JUNCTIONS_MAX + all.len()) {
+            all.entry(Ino(key_id(row?.0, 2)?)).or_insert(true);
+        }
+        for (ino, _) in all.into_iter().filter(|(_, existed)| *existed).take(JUNCTIONS_MAX) {
+            let path = self.path(kv, ino, b"")?;
+            records.push(LossRecord::Xattrs(LostXattrs { end: (self.end.0, self.next), ino, path, xattrs: vec![] }));
+        }
+        Ok(records)
     }
 
     fn absorb(&mut self, images: &[BeforeImage<'_>]) -> Result<(), StorageError> {

@@ -83,6 +83,9 @@ pub struct LostChunk {
 }
 
 /// The extended attributes of an inode that a tail has made or changed, as they were at the tail's end.
+///
+/// [`LossRecord`] can gain no variant, so a record without attributes has another meaning. It gives the path that a junction between zones
+/// had before the tail's recorded entries, and the index in `end` is [`LostTail::read_after`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostXattrs {
     /// The tail's last epoch and index.

@@ -22,7 +22,8 @@ pub struct Repair {
 pub enum Correction {
     /// Adds to the volume's usage.
     Usage { bytes: i64, inodes: i64 },
-    /// Adds to the link count of a directory.
+    /// Adds to the link count of a directory. This enum can gain no variant, so in a volume with several zones a multiple of 2^32, by which
+    /// no link count can be wrong, adds its factor to the count of the junctions in the directory's tree instead.
     Subdirectories { ino: Ino, by: i64 },
     /// Records how many names an inode has in each directory, unless the inode has changed since the recount.
     Names { ino: Ino, parents: Vec<(Ino, u32)> },

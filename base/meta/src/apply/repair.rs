@@ -9,6 +9,7 @@ use crate::change::Touched;
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::StorageError;
+use crate::parts::CORRECTED_JUNCTION;
 use crate::row::{Extent, encode};
 use crate::slice_index::{self, ExtentKey};
 use crate::txn::SharedRead;
@@ -37,6 +38,9 @@ impl Apply<'_> {
         for correction in usages.into_iter().chain(others) {
             match correction {
                 Correction::Usage { bytes, inodes } => self.correct_usage(*bytes, *inodes)?,
+                Correction::Subdirectories { ino, by } if self.header.zones.is_some() && by % CORRECTED_JUNCTION == 0 => {
+                    self.correct_junctions(*ino, by / CORRECTED_JUNCTION)?;
+                }
                 Correction::Subdirectories { ino, by } => self.correct_subdirectories(*ino, *by)?,
                 Correction::Names { ino, parents } => self.correct_names(*ino, parents, repair.index)?,
                 Correction::Orphan { ino } => self.correct_orphan(*ino)?,
@@ -72,6 +76,12 @@ impl Apply<'_> {
         let Some(inode) = inode else { return Ok(()) };
         let Some(nlink) = corrected(inode.nlink, by).filter(|nlink| *nlink >= 2) else { return Ok(()) };
         self.put_corrected(ino, Inode { nlink, ..inode })
+    }
+
+    /// A rename carries a wrong count to other directories, which the next recount finds. A removed directory gains nothing.
+    fn correct_junctions(&mut self, ino: Ino, by: i64) -> Result<(), StorageError> {
+        let exists = self.txn.row::<Inode>(&key::inode(ino))?.is_some_and(|inode| inode.is_directory() && !inode.is_removed());
+        if exists || by < 0 { self.count_junctions((vec![ino], by)) } else { Ok(()) }
     }
 
     /// Every change of an inode's names raises its version. So an inode whose version is not above `counted` has these names still.

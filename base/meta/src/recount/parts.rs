@@ -1,14 +1,14 @@
 //! Compares the rows of tops and junctions with the zone's inodes. Only a check of all zones can match a junction with its top.
 
-use super::Counter;
+use super::{Counter, difference};
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::StorageError;
-use crate::parts::{COUNTS, JUNCTIONS, TOPS};
+use crate::parts::{CORRECTED_JUNCTION, COUNTS, JUNCTIONS, TOPS};
 use crate::quotas::delta::ancestry;
 use crate::row::{decode, key_id};
 use crate::txn::SharedRead;
-use farshore_types::{FaultKind, Ino};
+use farshore_types::{Correction, FaultKind, Ino};
 use std::collections::BTreeMap;
 
 impl Counter<'_> {
@@ -19,15 +19,15 @@ impl Counter<'_> {
             let Some(&kind @ (TOPS | JUNCTIONS | COUNTS)) = key.get(1) else { return Ok(()) };
             let ino = Ino(key_id(key, 2)?);
             let inode = counter.kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.is_directory() && !inode.is_removed());
-            if inode.is_none_or(|inode| kind == TOPS && inode.parent != Ino::ROOT) {
+            if kind == COUNTS {
+                counts.entry(ino).or_default().0 = decode(key, value)?;
+            } else if inode.is_none_or(|inode| kind == TOPS && inode.parent != Ino::ROOT) {
                 counter.fault(
                     FaultKind::Tree,
                     Some(ino),
                     "it is recorded as leading to another zone, and is no such directory".to_owned(),
                     None,
                 );
-            } else if kind == COUNTS {
-                counts.entry(ino).or_default().0 = decode(key, value)?;
             } else if kind == JUNCTIONS && !counter.is_tree_broken {
                 ancestry(&counter.kv, &BTreeMap::new(), ino)?
                     .into_iter()
@@ -39,7 +39,8 @@ impl Counter<'_> {
         for (ino, (recorded, found)) in counts {
             let what =
                 format!("its tree records {} to other zones, and has {found}", farshore_types::counted(recorded, "junction"));
-            self.fault(FaultKind::Links, Some(ino), what, None);
+            let by = difference(found, recorded).checked_mul(CORRECTED_JUNCTION);
+            self.fault(FaultKind::Links, Some(ino), what, by.map(|by| Correction::Subdirectories { ino, by }));
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use crate::header::put_digest;
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, KvWrite, Space, StorageError};
+use crate::parts::{COUNTS, part_key};
 use crate::quotas::{Used, used_key};
 use crate::row::{Usage, Value, encode};
 use crate::slice_index::{SliceIndexRow, index_row_of};
@@ -41,6 +42,8 @@ pub enum PlantedFault<'a> {
     LostImport(Ino),
     /// Lists any inode as an imported file.
     FalseImport(Ino),
+    /// Sets the number of junctions at and below any inode.
+    Junctions(Ino, u64),
 }
 
 /// Plants a fault. It does nothing if the row that it would change is absent.
@@ -69,6 +72,7 @@ pub fn plant_fault(kv: &mut dyn KvWrite, fault: PlantedFault<'_>) -> Result<(), 
         PlantedFault::LostReclaim(ino) => kv.delete(Space::Shared, &key::job(JobId::Reclaim(ino))),
         PlantedFault::LostImport(ino) => kv.delete(Space::Shared, &key::imported(ino)),
         PlantedFault::FalseImport(ino) => kv.put(Space::Shared, &key::imported(ino), &encode(&())),
+        PlantedFault::Junctions(ino, count) => kv.put(Space::Shared, &part_key(COUNTS, ino), &encode(&count)),
     }?;
     let digest = crate::digest_of(&*kv)?;
     put_digest(kv, digest)

@@ -6,9 +6,9 @@ mod golden;
 use crate::retrace::{tail, text};
 use crate::support::*;
 use farshore_meta::kv::{KvRead, Memory, StorageError, Store};
-use farshore_meta::{Event, PartRole};
+use farshore_meta::{Event, PartRole, PlantedFault, ReverseReplay};
 use farshore_types::ErrorKind::*;
-use farshore_types::loss::Verb;
+use farshore_types::loss::{LossRecord, LostXattrs, Verb};
 use farshore_types::trash::{TrashCursor, name_in_trash};
 use farshore_types::zone::*;
 use farshore_types::*;
@@ -358,4 +358,38 @@ fn random_changes_keep_one_tree_with_exact_counts() {
         z.check();
     }
     assert!(detached > 3, "{detached}");
+}
+
+#[test]
+fn law_22_a_tail_records_the_junctions_as_they_were_before_it() {
+    let mut z = Zones::new();
+    let d = z.mkdir(ROOT, "d");
+    let [kept, gone] = ["kept", "gone"].map(|name| z.place(d, name).unwrap());
+    let before = z.0[0].header();
+    z.detach(gone, rmdir(d, "gone")).unwrap();
+    z.op(moving(ROOT, "d", ROOT, "e")).unwrap();
+    z.place(d, "new").unwrap();
+    let mut retrace = ReverseReplay::new(&z.0[0].header());
+    for entry in z.0[0].log[before.index.0 as usize..].iter().rev() {
+        z.read(0, |kv| retrace.pass(kv, entry)).unwrap();
+    }
+    let end = (before.lineage.rank(), before.index);
+    let record = |ino, path: &str| LossRecord::Xattrs(LostXattrs { end, ino, path: Some(path.into()), xattrs: vec![] });
+    assert_eq!(z.read(0, |kv| retrace.junctions(kv)), [record(kept, "/d/kept"), record(gone, "/d/gone")]);
+}
+
+#[test]
+fn wrong_counts_of_junctions_are_repaired_although_writers_have_gone_on() {
+    let mut z = Zones::new();
+    let [low, high, removed] = ["low", "high", "removed"].map(|name| z.mkdir(ROOT, name));
+    z.place(low, "a").and(z.place(low, "b")).unwrap();
+    for ino in [low, high, removed] {
+        crate::recount::plant(&z.0[0], PlantedFault::Junctions(ino, 1));
+    }
+    z.op(rmdir(ROOT, "removed")).unwrap();
+    let repair = z.read(0, |kv| farshore_meta::recount(kv, &|_| ())).repair(false).unwrap();
+    assert_eq!(repair.corrections.len(), 3);
+    z.place(low, "c").unwrap();
+    z.0[0].control(Control::Repair(repair)).unwrap();
+    z.check();
 }

@@ -25,7 +25,7 @@ pub fn assert_sound(store: &impl Store) {
     assert_eq!((files + snapshots + trash + unlinked + removing, leaked), (found.bytes, 0));
 }
 
-fn plant(h: &H, fault: PlantedFault) {
+pub fn plant(h: &H, fault: PlantedFault) {
     let mut kv = h.store.write().unwrap();
     plant_fault(&mut *kv, fault).unwrap();
     kv.commit().unwrap();

@@ -174,7 +174,7 @@ impl Apply<'_> {
         Ok(way)
     }
 
-    fn count_junctions(&mut self, (directories, gained): Gain) -> Result<(), StorageError> {
+    pub(in crate::apply) fn count_junctions(&mut self, (directories, gained): Gain) -> Result<(), StorageError> {
         directories.into_iter().try_for_each(|ino| match junctions_at(&self.txn, ino)?.saturating_add_signed(gained) {
             0 => self.txn.delete(&part_key(COUNTS, ino)),
             count => self.txn.put(&part_key(COUNTS, ino), encode(&count)),
