@@ -7,11 +7,12 @@ use super::{SMALL, pin, start_from, zone_of};
 use crate::backups::{backup_to, is_listed, wait_busy};
 use crate::keeping::{now, windows};
 use crate::locks::{fails, run as sh};
+use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, Shell, World, fuse, topology, wait_for};
 use farshore_types::snapshot::SnapshotChange;
 use farshore_wire::admin::AdminCall;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const FILES: [&str; 3] = ["/z1/d/deep/back/f", "/z1/d/deep/f", "/z1/f"];
@@ -170,9 +171,13 @@ fn tokens_reach_only_their_directories(site: &mut Site) {
 }
 
 fn snapshots_come_back_in_their_zone(site: &mut Site) {
-    assert_eq!(site.json("snapshot create demo:/z2 one")["location"], "/.snapshots/zone-2/one");
+    let (created, mut outputs) = (site.json("snapshot create demo:/z2 one"), Outputs::default());
+    assert_eq!(created["location"], "/.snapshots/zone-2/one");
     assert_eq!(site.sh("cat .snapshots/zone-2/one/*/sub/f"), "old");
     let listed = site.json("snapshot list demo");
+    outputs.record("snapshot create", &json!({ "copy": created.get("copy").unwrap() }));
+    outputs.record("snapshot list", &json!({ "snapshots": [{ "copy": listed["snapshots"][0]["copy"] }] }));
+    outputs.check("json-zones-snapshots.txt");
     let copy = Vec::from_iter(column(&listed["snapshots"], "copy")[0].split('/').skip(1).map(hex::encode)).join("/");
     assert!(crate::lag::console(&site.world, &format!("/api/v1/tree?path={copy}")).contains(r#""name":"sub""#));
     site.refused("snapshot create demo:/z1/own one", "already");
