@@ -8,7 +8,6 @@ use farshore_primary::handover::steps::{self, Promotion, Step, StepInputs};
 use farshore_primary::handover::{FailoverRequest, unfinished_recovery};
 use farshore_primary::raft::types::Response;
 use farshore_primary::{Node, Proposal, ProposeError, newest_lineage};
-use farshore_types::loss::LossRecord;
 use farshore_types::{EpochId, LocalTime, LogIndex, LogTime, Role, SharedEntry};
 use farshore_wire::handover::Failover;
 use std::sync::{Arc, Weak};
@@ -229,7 +228,7 @@ async fn record(node: &Node, after: LogIndex) -> Result<(), ProposeError> {
                 let entries = entries(node, wanted).await?;
                 node.state.read(|kv| recorder.read(kv, &entries))?
             }
-            None => vec![LossRecord::Tail(recorder.finish())],
+            None => node.state.read(|kv| recorder.last_records(kv))?,
         };
         if node.state.header()?.chain != header.chain || node.consensus.progress().vote != vote {
             return Ok(());

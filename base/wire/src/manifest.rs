@@ -6,6 +6,7 @@
 use crate::handover::Standing;
 use crate::recovery::is_recovery;
 use farshore_types::loss::{LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail, LostXattrs};
+use farshore_types::zone::{FOUNDED, ZoneId};
 use farshore_types::{ClusterId, EpochId, Ino, Lineage, LogIndex, Rank, Sequence, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +45,11 @@ pub struct Manifest {
 impl Manifest {
     /// `primary` is its leader's standing, and `last_sequences` its answer after all parts were read. `parts` has the primary's too.
     pub fn merge(primary: &Standing, last_sequences: &[(SessionId, Sequence)], parts: &[Part]) -> Manifest {
+        Manifest::merge_in(ZoneId::FIRST, primary, last_sequences, parts)
+    }
+
+    /// As [`Manifest::merge`], for the answers of any zone.
+    pub fn merge_in(zone: ZoneId, primary: &Standing, last_sequences: &[(SessionId, Sequence)], parts: &[Part]) -> Manifest {
         let records = || parts.iter().flat_map(|part| &part.records);
         let tails = records().filter_map(|record| if let LossRecord::Tail(tail) = record { Some(tail) } else { None });
         let tails: Vec<&LostTail> = tails.filter(|tail| tail.lineage.rank() >= primary.dismissed).collect();
@@ -72,7 +78,7 @@ impl Manifest {
                         changes.insert((change.epoch, change.index, change.time), change.clone());
                     }
                     LossRecord::Chunk(chunk) if is_lost(chunk.end.0.epoch, chunk.end.1) => chunks.push(chunk),
-                    LossRecord::Xattrs(of) if is_lost(of.end.0.epoch, of.end.1) => xattrs.push(of),
+                    LossRecord::Xattrs(of) if !of.xattrs.is_empty() && is_lost(of.end.0.epoch, of.end.1) => xattrs.push(of),
                     _ => {}
                 }
             }
@@ -90,7 +96,7 @@ impl Manifest {
             operations,
             changes: changes.into_values().collect(),
             unread_entries: unread_entries(&primary.lineage, &others) + unread_of_branches,
-            unread_clusters: unread_clusters(primary, &tails, parts),
+            unread_clusters: unread_clusters(zone, primary, &tails, parts),
         }
     }
 
@@ -136,7 +142,7 @@ fn unread_entries(kept: &Lineage, tails: &[&LostTail]) -> u64 {
 
 /// Any cluster that does not follow the primary's lineage yet may have been a primary meanwhile. A leader's answer covers every entry
 /// that its cluster has committed. A cluster that was removed since, or has lost all its disks, stays unread.
-fn unread_clusters(primary: &Standing, tails: &[&LostTail], parts: &[Part]) -> Vec<ClusterId> {
+fn unread_clusters(zone: ZoneId, primary: &Standing, tails: &[&LostTail], parts: &[Part]) -> Vec<ClusterId> {
     let Some(last_failover) = primary.lineage.0.iter().rfind(|epoch| !epoch.planned).filter(|epoch| epoch.failovers > 0) else {
         return vec![];
     };
@@ -146,8 +152,8 @@ fn unread_clusters(primary: &Standing, tails: &[&LostTail], parts: &[Part]) -> V
     let failovers = primary.lineage.0.iter().skip(1).filter(|epoch| !epoch.planned && epoch.rank() > primary.dismissed);
     let ends =
         failovers.map(|epoch| (epoch.parent, epoch.start)).chain(tails.iter().map(|tail| (tail.lineage.head_id(), tail.through)));
-    // The first entries of a zone belong to the volume's first epoch, although a later primary may have made them.
-    let ended: Vec<EpochId> = ends.filter(|(_, last)| *last != farshore_types::zone::FOUNDED).map(|(epoch, _)| epoch).collect();
+    // The first entries of a further zone belong to the volume's first epoch, although a later primary may have made them.
+    let ended: Vec<EpochId> = ends.filter(|(_, last)| zone.is_first() || *last != FOUNDED).map(|(epoch, _)| epoch).collect();
     let is_read = |standing: &&Standing| {
         let mut own = ended.iter().filter(|epoch| epoch.cluster == standing.cluster);
         let remembers = own.all(|epoch| standing.first_start.is_some_and(|first| first <= epoch.number));

@@ -1,9 +1,10 @@
 //! Shows the changes of regions, tokens and settings that a failover undoes.
 
 use super::bounded;
+use super::zones::Renames;
 use crate::zones::paths::{AskZone, PathNames};
 use farshore_types::loss::LostChange;
-use farshore_types::name::printable;
+use farshore_types::name::{printable, text};
 use farshore_types::zone::ZoneId;
 use farshore_types::{LogIndex, rfc3339};
 use serde::Serialize;
@@ -30,12 +31,17 @@ impl From<&LostChange> for Change {
 }
 
 /// Puts the volume's paths into the changes that a zone has described. Several zones may have the same change, so each names its own.
-pub(super) async fn translate(names: &mut PathNames<impl AskZone>, zone: ZoneId, changes: &mut [LostChange]) {
-    for LostChange { detail, .. } in changes {
+pub(super) async fn translate(
+    names: &mut PathNames<impl AskZone>,
+    renames: &mut Renames,
+    zone: ZoneId,
+    changes: &mut [LostChange],
+) {
+    for LostChange { epoch, time, detail, .. } in changes {
         if let Some(start) = detail.find(" /@").map(|space| space + 1) {
             let end = detail.len() - detail[start + 2..].trim_start_matches(|it: char| it.is_ascii_digit() || it == '-').len();
-            let path = names.of_text(zone, &detail[start..end]).await;
-            detail.replace_range(start..end, &path);
+            let path = renames.path_at(names, zone, &detail.as_bytes()[start..end], (*epoch, *time)).await;
+            detail.replace_range(start..end, &text(&path));
         }
         if !zone.is_first() {
             *detail += &format!(" (zone {zone})");

@@ -191,7 +191,7 @@ pub(super) async fn merge(
     parts: &[Part],
 ) -> Result<Manifest, AdminError> {
     match clusters.ask_with_retry(primary, &step(HandoverCall::LastSequences), NEEDED).await? {
-        AdminAnswer::LastSequences { sessions } => Ok(Manifest::merge(standing, &sessions, parts)),
+        AdminAnswer::LastSequences { sessions } => Ok(Manifest::merge_in(clusters.deployment.zone(), standing, &sessions, parts)),
         other => Err(unexpected(&primary.name, &other)),
     }
 }
@@ -214,6 +214,19 @@ pub(super) async fn part(clusters: &Clusters, region: &RegionSpec, standing: Sta
 mod tests {
     use super::*;
     use crate::handover::lines::BEGINNING;
+    use farshore_types::zone::FOUNDED;
+    use farshore_types::{Epoch, EpochId};
+
+    #[test]
+    fn law_22_only_a_further_zone_may_have_first_entries_that_their_cluster_does_not_remember() {
+        let survey = Survey::sample([Some(9); 3]);
+        let (mut lineage, id) = (survey.newest.clone(), EpochId { number: 2, cluster: ClusterId(1) });
+        lineage.0.push(Epoch { id, parent: survey.newest.head_id(), start: FOUNDED, failovers: 1, ..Epoch::default() });
+        let follow = |it: &Standing| Standing { lineage: lineage.clone(), newest: lineage.clone(), ..it.clone() };
+        let parts = Vec::from_iter(survey.standings().map(|it| Part { standing: follow(it), records: vec![] }));
+        let unread = |zone| Manifest::merge_in(ZoneId(zone), &parts[1].standing, &[], &parts).unread_clusters;
+        assert_eq!([0, 1].map(unread), [vec![ClusterId(0)], vec![]]);
+    }
 
     #[test]
     fn law_22_a_manifest_with_an_unread_region_never_says_that_nothing_is_lost() {

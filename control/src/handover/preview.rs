@@ -6,6 +6,7 @@ use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
 use super::failover::{FailoverOptions, objection, rivals};
 use super::kept;
 use super::survey::Survey;
+use super::zones::Renames;
 use crate::buckets::Buckets;
 use crate::text::{Table, bytes, known, seconds};
 use crate::{Deployment, Error};
@@ -110,7 +111,8 @@ async fn count(
     if target.recoverable.is_some() {
         match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await {
             Ok(AdminAnswer::Preview(mut lost)) => {
-                changes::translate(&mut clusters.observer.path_names(to), clusters.deployment.zone(), &mut lost.changes).await;
+                let mut names = clusters.observer.path_names(to);
+                changes::translate(&mut names, &mut Renames::default(), clusters.deployment.zone(), &mut lost.changes).await;
                 (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
                 report.data.lost_at_least = lost.at_least;
                 report.data.changes_undone = Some(lost.changes.iter().map(Change::from).collect());

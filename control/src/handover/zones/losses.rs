@@ -1,6 +1,6 @@
 //! Makes one loss manifest of those of all zones (law 22). Indexes and sequences count within a zone, so each is merged by itself first.
 
-use super::renames::Renames;
+use super::renames::{Junctions, Renames};
 use crate::Error;
 use crate::handover::changes;
 use crate::handover::clusters::{Clusters, NEEDED};
@@ -68,24 +68,27 @@ impl Losses {
         let read: Vec<_> =
             (1..count).map(|zone| read(clusters.in_zone(ZoneId(zone)), &sources, region, primary, announces)).collect();
         let mut manifests = vec![std::mem::take(&mut self.manifest)];
-        for (manifest, silent) in try_join_all(read).await? {
+        let mut renames = Renames::default();
+        renames.add(ZoneId::FIRST, Junctions::new(ZoneId::FIRST, parts.iter().flat_map(|part| &part.records)));
+        for ((manifest, junctions, silent), zone) in try_join_all(read).await?.into_iter().zip(1..) {
+            renames.add(ZoneId(zone), junctions);
             self.answered.retain(|cluster| !silent.contains(cluster));
             manifests.push(manifest);
         }
-        translate(clusters, region, &mut manifests).await?;
+        translate(clusters, region, renames, &mut manifests).await?;
         (self.manifest, self.zones) = union(manifests);
         Ok(())
     }
 }
 
-/// The manifest of a further zone, and the clusters that have not given their records of it.
+/// The manifest and the junctions of a further zone, and the clusters that have not given their records of it.
 async fn read(
     zone: Clusters,
     sources: &[Source<'_>],
     primary: &RegionSpec,
     first: &Standing,
     announces: bool,
-) -> Result<(Manifest, Vec<ClusterId>), Error> {
+) -> Result<(Manifest, Junctions, Vec<ClusterId>), Error> {
     let unread = |why: &str| {
         let what = format!("the loss manifest cannot be read without {}: {why}", zone.title(primary));
         Error::unavailable(what, "see `farshore status`, and repeat the command")
@@ -111,21 +114,25 @@ async fn read(
     let mut manifest = match &standing {
         Some(standing) => merge(&zone, primary, standing, &parts).await?,
         // The primary has no such group, so its history has none of those entries.
-        None => Manifest::merge(&Standing { lineage: Lineage::default(), ..first.clone() }, &[], &parts),
+        None => {
+            Manifest::merge_in(zone.deployment.zone(), &Standing { lineage: Lineage::default(), ..first.clone() }, &[], &parts)
+        }
     };
     manifest.unread_clusters.retain(|cluster| !lacks_zone(*cluster));
-    Ok((manifest, silent))
+    Ok((manifest, Junctions::new(zone.deployment.zone(), parts.iter().flat_map(|part| &part.records)), silent))
 }
 
 /// Gives the records the volume's paths.
 #[boxed]
-async fn translate(clusters: &Clusters, primary: &RegionSpec, manifests: &mut [Manifest]) -> Result<(), Error> {
-    let (mut names, mut renames) = (clusters.observer.path_names(primary), Renames::default());
-    for (zone, manifest) in (0..).map(ZoneId).zip(&*manifests) {
-        renames.add(&mut names, zone, &manifest.operations);
-    }
+async fn translate(
+    clusters: &Clusters,
+    primary: &RegionSpec,
+    mut renames: Renames,
+    manifests: &mut [Manifest],
+) -> Result<(), Error> {
+    let mut names = clusters.observer.path_names(primary);
     for (zone, manifest) in (0..).map(ZoneId).zip(manifests) {
-        changes::translate(&mut names, zone, &mut manifest.changes).await;
+        changes::translate(&mut names, &mut renames, zone, &mut manifest.changes).await;
         for (path, moment) in paths_in(manifest) {
             *path = renames.path_at(&mut names, zone, path, moment).await;
         }

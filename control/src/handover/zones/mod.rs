@@ -6,6 +6,8 @@
 mod losses;
 mod renames;
 
+pub(super) use renames::Renames;
+
 use super::clusters::{Clusters, NEEDED, step};
 use crate::Error;
 use crate::observe::zones::named;

@@ -131,7 +131,7 @@ pub(crate) fn forget(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
     dismissed_keys(kv, FORGOTTEN_MAX)?.iter().try_for_each(|key| kv.delete(Space::Local, key))
 }
 
-/// Builds the records of one tail. The caller passes it the entries that [`Recorder::wants`] names, and then calls [`Recorder::finish`].
+/// Builds the records of one tail. The caller passes it the entries that [`Recorder::wants`] names, and then calls [`Recorder::last_records`].
 pub struct Recorder {
     tail: LostTail,
     retrace: ReverseReplay,
@@ -146,16 +146,11 @@ impl Recorder {
     pub fn new(kv: &dyn KvRead, after: LogIndex, heard: Option<LogIndex>) -> Result<Recorder, StorageError> {
         let header = farshore_meta::header(kv)?;
         let (retrace, through) = (ReverseReplay::new(&header), header.index);
-        let heard = heard.unwrap_or_default().max(through);
-        let tail = LostTail {
-            lineage: header.lineage,
-            after,
-            through,
-            read_after: through,
-            heard,
-            files: 0,
-            roster: crate::replicate::dispatch::roster(kv)?,
-        };
+        let roster = crate::replicate::dispatch::roster(kv)?;
+        // An older copy has lost at least one entry of some zone. Without a mirror, no cluster can list it.
+        let has_forgotten = roster.len() == 1 && header.zone().is_first() && history::halted(kv)?.is_some();
+        let heard = heard.unwrap_or_default().max(if has_forgotten { through.next() } else { through });
+        let tail = LostTail { lineage: header.lineage, after, through, read_after: through, heard, files: 0, roster };
         Ok(Recorder { tail, retrace, is_cut: false, version: header.version })
     }
 
@@ -184,6 +179,13 @@ impl Recorder {
                 older::add_older(kv, &mut chunk.extents)?;
             }
         }
+        Ok(records)
+    }
+
+    /// The records that follow those of the entries.
+    pub fn last_records(&mut self, kv: &dyn KvRead) -> Result<Vec<LossRecord>, StorageError> {
+        let mut records = self.retrace.junctions(kv)?;
+        records.push(LossRecord::Tail(self.finish()));
         Ok(records)
     }
 

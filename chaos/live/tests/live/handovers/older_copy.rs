@@ -231,4 +231,6 @@ fn law_42_an_older_copy_of_a_further_zone_is_found_while_the_floor_stands_still(
     });
     run(&world, PRIMARY, "failover demo --to us-east --accept-divergence --force");
     assert!(!world.operate(PRIMARY, "ls demo:/").done().text().contains("effect"));
+    let manifest = run(&world, PRIMARY, "manifest show demo");
+    assert!(manifest["complete"] == false && manifest["unread_entries_at_least"] == 1, "{manifest}");
 }

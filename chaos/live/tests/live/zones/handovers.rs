@@ -2,9 +2,11 @@
 
 use super::{SMALL, pin, start, start_from, with_zones, zone_of};
 use crate::handovers::{complete_manifest, mount_near, paths, run, wait_follows, wait_until, wait_writable};
+use farshore_live::interface::Outputs;
 use farshore_live::load::{Load, write_durably};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, World, WorldOptions, from_env, fuse, topology, wait_for};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -53,11 +55,24 @@ fn unbroken_prefix(mount: &Mount, names: &[String]) -> usize {
     whole
 }
 
-fn assert_exported(world: &World, epoch: &serde_json::Value, names: &[String]) {
+fn assert_exported(world: &World, epoch: &Value, names: &[String]) {
     world.operate(MIRROR, "manifest export demo --manifest lost.jsonl --export lost").done();
     for name in names {
         assert_eq!(fs::read_to_string(world.scratch("lost").join(format!("epoch-{epoch}/{name}"))).ok().as_ref(), Some(name));
     }
+}
+
+/// Checks the keys that only the manifest of a volume with several zones has, after [`assert_exported`].
+fn check_keys(world: &World) {
+    let (mut outputs, added) = (Outputs::default(), |line: &Value| json!({ "zone": line.get("zone").unwrap() }));
+    for command in ["manifest show", "manifest export"] {
+        let line = added(&run(world, MIRROR, &format!("{command} demo"))["lines"][0]);
+        outputs.record(command, &json!({ "lines": [line] }));
+    }
+    let file = fs::read_to_string(world.scratch("").join("lost.jsonl")).unwrap();
+    let line: Value = serde_json::from_str(file.lines().find(|line| line.contains(r#""zone":2"#)).unwrap()).unwrap();
+    outputs.record("the file of --manifest", &added(&line));
+    outputs.check("json-zones-losses.txt");
 }
 
 fn fail_over_and_back(world: &World, mounts: [&Mount; 2], round: u64) {
@@ -155,7 +170,7 @@ fn law_22_a_block_that_one_zone_lacks_takes_all_zones_back_even_one_that_was_add
         assert!(report.contains("directory /z2") && !report.contains("/@"), "{report}");
     }
     assert_exported(&world, &1.into(), &["z1/cause".into(), "z2/late".into()]);
-    assert!(fs::read_to_string(world.scratch("").join("lost.jsonl")).unwrap().contains(r#""zone":2"#));
+    check_keys(&world);
 
     run(&world, PRIMARY, "replication resume demo");
     run(&world, PRIMARY, "failback demo --to us-east --timeout 60s");
@@ -191,6 +206,10 @@ fn law_22_the_manifest_and_its_export_follow_lost_renames_of_placed_directories(
     let manifest = complete_manifest(&world);
     let written = manifest["lines"].as_array().unwrap().iter().filter(|line| line["operation"] == "write");
     assert_eq!(Vec::from_iter(written.map(|line| line["path"].clone())), ["/z1/f", "/z1/f", "/moved/old/g"], "{manifest}");
+    let survivor = mount_near(&world, "survivor");
+    fs::rename(survivor.join("z1"), survivor.join("later")).unwrap();
+    assert_eq!(complete_manifest(&world)["lines"], manifest["lines"]);
+    fs::remove_dir(survivor.join("later")).unwrap();
     assert_exported(&world, &1.into(), &["moved/old/f", "moved/old/g", "z1/f"].map(String::from));
 }
 
