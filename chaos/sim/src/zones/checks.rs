@@ -239,7 +239,7 @@ async fn manifest(world: &World, zone: ZoneId) -> Result<Manifest, String> {
         }
         parts.push(Part { standing, records });
     }
-    Ok(Manifest::merge(&parts[usize::from(primary.0)].standing, &last_sequences, &parts))
+    Ok(Manifest::merge_in(zone, &parts[usize::from(primary.0)].standing, &last_sequences, &parts))
 }
 
 /// Law 22 in a converged world: only a failover loses anything, and a zone's manifest names exactly that.
