@@ -3,12 +3,13 @@
 
 use crate::connect::{self, ClientOptions};
 use crate::deployment::secrets;
+use crate::keys::KEY_VARIABLE;
 use crate::observe::zones::sum::add_full_sync;
 use crate::observe::{Observer, halt};
 use crate::progress::{Task, Unit};
 use crate::replication::check_unpaused;
 use crate::text::bytes;
-use crate::{Context, Deployment, Error};
+use crate::{Deployment, Error};
 use farshore_client::{ClientConfig, Worker, WorkerError, WorkerOptions};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
@@ -108,7 +109,7 @@ impl Heal {
         self.stop_workers(HELPER_MAX).await;
         // A lost region fails its own sync, and a salvage is needed most then.
         if !dry_run && regions.iter().any(|report| report.region == self.writer.region) {
-            errors.extend(upkeep(&self.deployment.context, self.writer.clone()).await.err());
+            errors.extend(upkeep(&self.deployment, self.writer.clone()).await.err());
         }
         Healed { volume: self.observer.volume().to_owned(), regions, errors }
     }
@@ -150,8 +151,21 @@ fn helpers(deployment: &Deployment, config: &ClientConfig) -> Vec<ClientConfig> 
 }
 
 /// Salvages the slices that no bucket has (law 32), and merges the chunks that are crowded or wasteful.
-async fn upkeep(context: &Context, config: ClientConfig) -> Result<(), Error> {
-    let volume = connect::connect(context, ClientConfig { background_jobs: false, ..config }).await?;
+async fn upkeep(deployment: &Deployment, config: ClientConfig) -> Result<(), Error> {
+    let (context, encryption_key) = (&deployment.context, deployment.key_of(&config.volume));
+    let config = ClientConfig { background_jobs: false, ..config };
+    let mut volume = connect::connect(context, config.clone()).await?;
+    // Only this step of a heal reads and writes content, so a missing key must not fail the others.
+    if volume.record().encrypted {
+        let _ = volume.shutdown().await;
+        match connect::connect(context, ClientConfig { encryption_key, key_is_optional: false, ..config }).await {
+            Ok(unlocked) => volume = unlocked,
+            Err(error) => {
+                context.note(&format!("nothing was salvaged or merged: {}; set ${KEY_VARIABLE} to the key's path", error.what));
+                return Ok(());
+            }
+        }
+    }
     let wait = context.wait("the salvage and the merges", context.limit(Duration::MAX));
     wait.set_reason("slices that no bucket has are written again from older blocks");
     let saved = wait.attempt(volume.salvage_slices()).await;

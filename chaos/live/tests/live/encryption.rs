@@ -9,6 +9,7 @@ use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, World, fuse, process, topology, wait_for};
 use farshore_types::topology::bucket_process;
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -38,6 +39,16 @@ fn assert_refused(world: &World, line: &str, words: &str) {
     assert!(!output.status.success() && (output.text() + &output.stderr).contains(words), "{}", output.stderr);
 }
 
+fn heal_merges_with_the_key(world: &World) {
+    let writer = world.mount(MountSpec { name: "crowding", flags: &["--no-bgjob"], ..MountSpec::default() });
+    let file = fs::File::create(writer.join("crowded")).unwrap();
+    (0..40).rev().try_for_each(|at| file.write_all_at(b"x", at).and_then(|()| file.sync_data())).unwrap();
+    drop((file, writer));
+    let healed = world.operate(PRIMARY, "heal demo").done();
+    assert!(healed.stderr.contains("chunks that were merged"), "{}", healed.stderr);
+    assert_eq!(world.operate(PRIMARY, "cat demo:/crowded").done().text(), "x".repeat(40));
+}
+
 #[test]
 fn only_the_key_opens_a_volume_whose_blocks_are_copied_without_it_and_a_changed_byte_is_eio() {
     fuse::require_fuse();
@@ -62,7 +73,7 @@ fn only_the_key_opens_a_volume_whose_blocks_are_copied_without_it_and_a_changed_
     world.wait_recoverable();
     let (name, lost) = world.blocks(MIRROR).pop_first().unwrap();
     fs::remove_file(lost).unwrap();
-    world.operate(PRIMARY, "heal demo");
+    assert!(world.operate(PRIMARY, "heal demo").stderr.contains("nothing was salvaged or merged"));
     wait_for("the block to be back", SOON, || world.blocks(MIRROR).remove(&name));
     for line in ["heal demo", "fsck demo", "ls demo:/", "clone demo:/small demo:/twin", "warmup demo:/ --cache-dir cache-warm"] {
         world.operate(PRIMARY, line).done();
@@ -102,6 +113,7 @@ fn only_the_key_opens_a_volume_whose_blocks_are_copied_without_it_and_a_changed_
     outputs.check("json-keys.txt");
     fs::rename(&hidden, &key).unwrap();
 
+    heal_merges_with_the_key(&world);
     world.stop_workers();
     let blocks = world.blocks(PRIMARY);
     let changed = blocks.keys().rfind(|name| name.ends_with("_4194304")).unwrap();
