@@ -14,6 +14,8 @@
 mod answers;
 mod board;
 pub(crate) mod boundaries;
+#[cfg(test)]
+mod golden;
 mod governor;
 mod held;
 pub(crate) mod link;

@@ -17,18 +17,18 @@ const THROTTLED_WEIGHT: u64 = 16;
 /// How the zones copy into one region's bucket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Steering {
-    region: RegionId,
+    pub region: RegionId,
     /// With the microseconds that are left of it, since each ledger has its own time (law 6).
-    pause: Option<(Pause, u64)>,
-    limit: Option<SharedLimit>,
+    pub pause: Option<(Pause, u64)>,
+    pub limit: Option<SharedLimit>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct SharedLimit {
-    bytes_per_second: u64,
-    zones: u16,
+pub(crate) struct SharedLimit {
+    pub bytes_per_second: u64,
+    pub zones: u16,
     /// The zones that have lately used up their shares.
-    throttled: Vec<ZoneId>,
+    pub throttled: Vec<ZoneId>,
 }
 
 impl SharedLimit {

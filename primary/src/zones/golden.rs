@@ -1,0 +1,97 @@
+//! The bytes of the messages between zones, whose leaders run different releases during an upgrade (law 26).
+
+use super::messages::{Answer, Call, Directive, Marks, Opening, Position, Report};
+use super::steering::{SharedLimit, Steering};
+use crate::handover::history::Evidence;
+use farshore_types::zone::{Cut, NumberedOrder, Order, ZoneId};
+use farshore_types::{ClusterId, Freeze, Ino, Lineage, LogIndex, Rank, RegionId, Role, SessionId, Slot, TokenId};
+use serde::{Serialize, de::DeserializeOwned};
+
+fn rank(failovers: u32) -> Rank {
+    Rank { failovers, ..Rank::default() }
+}
+
+fn cut(index: u64) -> Cut {
+    Cut { rank: rank(1), index: LogIndex(index) }
+}
+
+fn check<T: Serialize + DeserializeOwned>(messages: &[T], golden: &[&str]) {
+    let encoded: Vec<_> = messages.iter().map(farshore_wire::encode).collect();
+    assert_eq!(encoded.iter().map(|bytes| farshore_mutate::hex(bytes)).collect::<Vec<_>>(), golden);
+    for bytes in &encoded {
+        farshore_mutate::some(farshore_mutate::count() / golden.len(), bytes, |bytes| farshore_wire::decode::<T>(bytes).is_ok());
+    }
+}
+
+#[test]
+fn law_26_calls_have_golden_bytes() {
+    let (zone, session) = (ZoneId(2), SessionId([3; 16]));
+    let report = Report {
+        zone,
+        stamp: (4, 5),
+        under: rank(6),
+        position: Position { received: cut(7), closed: cut(8), forgotten: cut(9), complete: vec![(cut(10), Some(cut(11)))] },
+        epoch: rank(12),
+        entered: cut(13),
+        newest: rank(14),
+        has_changes: true,
+        orders: 15,
+        halted: Some(Evidence::Zone),
+        generation: 16,
+        standstill: Some(17),
+        has_damage: false,
+        throttled: vec![RegionId(18)],
+        needs_volume: true,
+        nodes: vec!["a:1".to_owned()],
+    };
+    let calls = [
+        Call::Question { zone, orders: 1 },
+        Call::Report { report: Box::new(report), tag: 19, patience_us: 20 },
+        Call::Join { session, zone },
+        Call::Expire { session },
+        Call::HasJunction { top: Ino(21), epoch: rank(22) },
+        Call::Revoke { id: TokenId(Default::default()) },
+    ];
+    let golden = [
+        "000201",
+        "01020405060000010000070100000801000009010100000a010100000b0c00000100000d0e0000010f0105100111000112010103613a311314",
+        "020303030303030303030303030303030302",
+        "0303030303030303030303030303030303",
+        "0415160000",
+        "050000000000000000",
+    ];
+    check(&calls, &golden);
+}
+
+#[test]
+fn law_26_answers_have_golden_bytes() {
+    let orders = vec![NumberedOrder { number: 2, cut: cut(3), order: Order::Count(4) }];
+    let freeze = Some(Freeze { to: ClusterId(5), allow_behind: true });
+    let limit = Some(SharedLimit { bytes_per_second: 6, zones: 7, throttled: vec![ZoneId(8)] });
+    let directive = Directive {
+        role: Role::Frozen,
+        lineage: Lineage::default(),
+        slots: (Slot(9), Slot(10)),
+        opening: None,
+        marks: Marks { received: cut(11), closed: cut(12), recoverable: Some(cut(13)), probe: None, floor: Some(cut(14)) },
+        standstill: Some(15),
+        volume: None,
+        steering: vec![Steering { region: RegionId(16), pause: None, limit }],
+        nodes: vec!["a:1".to_owned()],
+    };
+    let answers = [
+        Answer::NotLeader(Some("b:2".to_owned())),
+        Answer::Refused("no".to_owned()),
+        Answer::Whether(true),
+        Answer::Open(Opening { cut: cut(17), freeze, orders, has_more: false, known: cut(18) }),
+        Answer::Directive { directive: Box::new(directive), tag: 19, lease_us: 20 },
+    ];
+    let golden = [
+        "000103623a32",
+        "01026e6f",
+        "0201",
+        "030100001101050101020100000301040001000012",
+        "040200090a000100000b0100000c010100000d00010100000e010f0001100001060701080103613a311314",
+    ];
+    check(&answers, &golden);
+}
