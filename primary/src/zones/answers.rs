@@ -84,6 +84,7 @@ impl Node {
         }
         loop {
             self.check_writing()?;
+            self.observations.zones.lock().was_asked = true;
             let (is_unchanged, opening) = self.state.read(|kv| {
                 let header = farshore_meta::header(kv)?;
                 Ok((header.is_at_boundary(), self.opening(kv, &header, zone, orders)?))

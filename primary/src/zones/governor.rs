@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// The shortest time between two cuts, in microseconds.
 const CUT_US: u64 = 200_000;
+/// Zone 0 has a backlog if one of its entries takes longer than so many microseconds.
+const SLOW_CUT_US: u64 = 20_000;
 /// The pause between two rounds while something is under way.
 const BUSY_ROUND: Duration = Duration::from_millis(20);
 /// The same for a node that has nothing to govern. A report ends it.
@@ -36,6 +38,8 @@ enum Next {
 #[derive(Default)]
 struct Governor {
     cut_us: LocalTime,
+    /// Whether the last cut took longer than [`SLOW_CUT_US`] to be applied.
+    is_slow: bool,
     told: Option<News>,
     settler: member::Settler,
 }
@@ -103,14 +107,31 @@ impl Governor {
             Ok(())
         })?;
         let change = if !header.is_at_boundary() && node.host.boot_us() >= self.cut_us + CUT_US {
-            self.cut_us = node.host.boot_us();
-            ZoneChange::Cut
+            return self.begin_cut(node, header).await;
         } else if !acknowledged.is_empty() {
             ZoneChange::Acknowledge(acknowledged)
         } else {
             return if is_changed && header.is_at_boundary() { node.mark_changed().await } else { Ok(()) };
         };
         node.shared_log.submit_after(header, SharedBody::Control(Control::Zone(change))).await?.await?;
+        zones.wake.notify_one();
+        Ok(())
+    }
+
+    /// No other zone can write between a cut and zone 0's next entry. If these would wait behind a backlog, that entry follows at once. It
+    /// may then cause one cut more than the changes need.
+    async fn begin_cut(&mut self, node: &Node, header: &Header) -> Result<(), ProposeError> {
+        let (zones, log) = (&node.observations.zones, &node.shared_log);
+        let submit = |change| log.submit_after(header, SharedBody::Control(Control::Zone(change)));
+        let _turn = log.link.turn.lock().await;
+        let was_asked = std::mem::take(&mut zones.lock().was_asked);
+        self.cut_us = node.host.boot_us();
+        let cut = submit(ZoneChange::Cut).await?;
+        if was_asked && self.is_slow {
+            submit(ZoneChange::Changed).await?.await?;
+        }
+        cut.await?;
+        self.is_slow = node.host.boot_us() > self.cut_us + SLOW_CUT_US;
         zones.wake.notify_one();
         Ok(())
     }

@@ -35,6 +35,8 @@ pub(super) struct OfTerm {
     pub term: Option<u64>,
     /// In zone 0.
     pub board: Board,
+    /// Whether zone 0 has named a cut to another zone, or made one wait for it, since it has proposed its last cut.
+    pub was_asked: bool,
     /// What zone 0 tells the others, or what this zone has last followed.
     pub steering: Vec<super::steering::Steering>,
     /// The failover for which zone 0 has asked the others to stop, or for which this zone has stopped.
