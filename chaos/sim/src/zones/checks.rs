@@ -204,10 +204,7 @@ pub fn check_tidy(world: &World) -> Result<(), String> {
         }
     }
     CLUSTERS.into_iter().try_for_each(|region| check_blocks("copies", world, region, &volume))?;
-    // A halt resets the ledger of a zone on older disks, which then no longer knows its dropped blocks.
-    let reverted = world.record().reverted;
-    let blocks =
-        ZONES.iter().zip(&volume).filter(|(zone, _)| Some(**zone) != reverted).flat_map(|(_, state)| &state.branch.model.blocks);
+    let blocks = volume.iter().flat_map(|state| &state.branch.model.blocks);
     for (block, _) in blocks.filter(|(_, interval)| interval.dropped.is_some()) {
         if let Some(region) = CLUSTERS.into_iter().find(|region| world.common.buckets.get(*region, *block).is_some()) {
             return Err(format!("region {region} keeps the dropped block {block}"));
