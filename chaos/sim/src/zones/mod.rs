@@ -167,7 +167,7 @@ async fn finish(world: &Arc<World>, script: &Script) -> Result<(), String> {
     for session in or_unreadable(sessions)? {
         nodes::ask(common, epoch.cluster, AdminCall::SessionEvict { session }).await?;
     }
-    sync_restarted_ledgers(world).await?;
+    sync_incomplete_ledgers(world).await?;
     let is_idle = async || {
         checks::check_tidy(world)?;
         let ends = || ZONES.map(|zone| world.truth().winner(zone).index);
@@ -178,12 +178,13 @@ async fn finish(world: &Arc<World>, script: &Script) -> Result<(), String> {
     until(world, "the volume is tidy and idle", is_idle).await
 }
 
-/// A group that has had to doubt its history restarts its ledger, and leaves the blocks that were dropped before to its next full sync. No
-/// world lives until that is due.
-async fn sync_restarted_ledgers(world: &Arc<World>) -> Result<(), String> {
+/// A group that has had to doubt its history forgets its dropped blocks. One that has taken a snapshot never hears of those that came and went
+/// in the skipped entries. Both leave them to the next full sync, and no world lives until that is due.
+async fn sync_incomplete_ledgers(world: &Arc<World>) -> Result<(), String> {
     for group in groups() {
         let Some(life) = world.leader(group) else { continue };
-        if or_unreadable(life.node.state.read(farshore_syncer::history))?.unverified {
+        let has_skipped = or_unreadable(life.node.state.read(farshore_meta::lowest_reachable))?.0 > 0;
+        if has_skipped || or_unreadable(life.node.state.read(farshore_syncer::history))?.unverified {
             world.take(Step::Converge).await?;
             nodes::ask(&world.common, group, AdminCall::FullSyncStart { dry_run: false, region: None }).await?;
         }
