@@ -106,16 +106,17 @@ impl Governor {
             }
             Ok(())
         })?;
-        let change = if !header.is_at_boundary() && node.host.boot_us() >= self.cut_us + CUT_US {
-            return self.begin_cut(node, header).await;
-        } else if !acknowledged.is_empty() {
-            ZoneChange::Acknowledge(acknowledged)
-        } else {
-            return if is_changed && header.is_at_boundary() { node.mark_changed().await } else { Ok(()) };
-        };
-        node.shared_log.submit_after(header, SharedBody::Control(Control::Zone(change))).await?.await?;
-        zones.wake.notify_one();
-        Ok(())
+        // Under a backlog both are due in every round, so neither may displace the other.
+        if !acknowledged.is_empty() {
+            let body = SharedBody::Control(Control::Zone(ZoneChange::Acknowledge(acknowledged)));
+            node.shared_log.submit_after(header, body).await?.await?;
+            zones.wake.notify_one();
+        }
+        match header.is_at_boundary() {
+            true if is_changed => node.mark_changed().await,
+            false if node.host.boot_us() >= self.cut_us + CUT_US => self.begin_cut(node, header).await,
+            _ => Ok(()),
+        }
     }
 
     /// No other zone can write between a cut and zone 0's next entry. If these would wait behind a backlog, that entry follows at once. It

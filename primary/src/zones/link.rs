@@ -188,7 +188,9 @@ impl Link {
 
     /// Opens a session of zone 0 in this further zone, unless it has ended.
     pub(crate) async fn join(&self, log: &SharedLog, session: SessionId) -> Result<(), ProposeError> {
-        if self.ask_whether(ZoneId::FIRST, &Call::Join { session, zone: self.zone }).await? {
+        // Under a backlog zone 0 answers every call too late, but its order arrives all the same.
+        let has_joined = self.state.read(|kv| farshore_meta::session(kv, session))?.is_some();
+        if !has_joined && self.ask_whether(ZoneId::FIRST, &Call::Join { session, zone: self.zone }).await? {
             let _turn = self.turn.lock().await;
             self.enter_open_cut(log).await?;
         }
