@@ -141,20 +141,21 @@ impl Driver {
         if nodes.is_empty() {
             return std::future::pending().boxed();
         }
-        let (volume, group, tried) = (self.config.volume.clone(), self.config.group, self.tried.subscribe());
+        Discovery { min_rank, accepts_mirror: false, ..self.any_leader(nodes, self.tried.subscribe()) }.run().boxed()
+    }
+
+    fn any_leader(&self, nodes: BTreeSet<String>, tried: watch::Receiver<String>) -> Discovery {
         Discovery {
             identity: self.config.identity.clone(),
-            volume,
-            group,
+            volume: self.config.volume.clone(),
+            group: self.config.group,
             nodes,
             newest_rank: self.rank,
-            min_rank,
-            accepts_mirror: false,
+            min_rank: Rank::default(),
+            accepts_mirror: true,
             tried,
             leaders: Mutex::default(),
         }
-        .run()
-        .boxed()
     }
 
     /// Resolves to another member of the group of `silent`, once that has proved its lead by a welcome. So a leader that is only slow keeps
@@ -164,17 +165,7 @@ impl Driver {
         if !self.members.contains(silent) {
             return std::future::pending().boxed();
         }
-        let discovery = Discovery {
-            identity: self.config.identity.clone(),
-            volume: self.config.volume.clone(),
-            group: self.config.group,
-            nodes: self.members.clone(),
-            newest_rank: self.rank,
-            min_rank: Rank::default(),
-            accepts_mirror: true,
-            tried: watch::channel(silent.to_owned()).1,
-            leaders: Mutex::default(),
-        };
+        let discovery = self.any_leader(self.members.clone(), watch::channel(silent.to_owned()).1);
         Box::pin(async move {
             tokio::time::sleep(SUCCESSOR_AFTER).await;
             discovery.run().await.node

@@ -329,7 +329,11 @@ impl Journal {
 
     /// Waits until a journal that is ending is gone.
     pub async fn finished(&self, patience: Duration) -> Result<(), FsError> {
-        self.wait(patience, |state| self.is_gone() && state.is_finished()).await
+        self.wait(patience, |state| self.is_finished(state)).await
+    }
+
+    pub fn is_finished(&self, state: &WriteBackState) -> bool {
+        self.is_gone() && state.is_finished()
     }
 
     pub fn check_conflict(&self) -> Result<(), FsError> {

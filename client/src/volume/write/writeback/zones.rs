@@ -36,7 +36,7 @@ impl WriteBack {
         if let Some(journal) = self.current().filter(|journal| journal.zone != zone) {
             moves.then(|| journal.change(WriteBackState::end))?;
             // A journal cannot end while its zone is down. The change is then written through, after the journal's own.
-            let is_over = |state: &WriteBackState| (journal.is_gone() && state.is_finished()) || session.is_silent(journal.zone);
+            let is_over = |state: &WriteBackState| journal.is_finished(state) || session.is_silent(journal.zone);
             Box::pin(journal.wait(self.journals.stalled_after, is_over)).await.ok()?;
         }
         Some(zone)
