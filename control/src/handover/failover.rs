@@ -118,10 +118,8 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
     }
     let mut survey = clusters.survey(Some(target), patience).await?;
     let (from, at) = (survey.primary(), continues_at(&survey, order));
-    let changed = match promotes(&survey, order) {
-        Ok(changed) => changed,
-        Err(refusal) => return Err(with_dead_zone(clusters, &survey, order, refusal).await),
-    };
+    check_partly_dead(clusters, &survey, order).await?;
+    let changed = promotes(&survey, order)?;
     outputs.check()?;
     let journals = Box::pin(kept::before_promotion(clusters, target)).await;
     if changed {
@@ -217,9 +215,10 @@ fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
             let what = format!("--confirm-dead {dead}: the region that must be dead is {}", rivals.join(" or "));
             return Err(Error::refused(what, format!("the primary is {}; see `farshore status`", survey.primary())));
         }
-        // A primary that has halted answers, and serves nobody.
-        if survey.is_alive(dead) && !survey.leader(dead).is_some_and(|standing| standing.halted) {
-            return Err(not_dead(volume, to, dead));
+        if may_serve(survey, dead) {
+            let fix =
+                format!("`farshore switchover {volume} --to {to}` loses nothing; --accept-divergence fails over all the same");
+            return Err(Error::refused(format!("--confirm-dead {dead}: it is not dead, most of its nodes answer"), fix));
         }
     }
     let unnamed = rivals.iter().find(|rival| !survey.is_alive(rival) && !order.confirm_dead.contains(rival));
@@ -233,25 +232,25 @@ fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
     }
 }
 
-fn not_dead(volume: &str, to: &str, dead: &str) -> Error {
-    let fix = format!("`farshore switchover {volume} --to {to}` loses nothing; --accept-divergence fails over all the same");
-    Error::refused(format!("--confirm-dead {dead}: it is not dead, most of its nodes answer"), fix)
+/// A primary that has halted answers, and serves nobody.
+fn may_serve(survey: &Survey, region: &str) -> bool {
+    survey.is_alive(region) && !survey.leader(region).is_some_and(|standing| standing.halted)
 }
 
-/// Replaces the advice of [`not_dead`] if a further zone of that region has no leader, because a switchover needs all zones.
+/// Refuses to take a region for dead of which only a further zone is. [`promotes`] would advise a switchover, which needs all zones.
 #[boxed]
-async fn with_dead_zone(clusters: &Clusters, survey: &Survey, order: &FailoverOptions, refusal: Error) -> Error {
-    for dead in &order.confirm_dead {
-        if refusal == not_dead(&survey.record.name, &order.to, dead)
+async fn check_partly_dead(clusters: &Clusters, survey: &Survey, order: &FailoverOptions) -> Result<(), Error> {
+    for dead in rivals(survey, &order.to).iter().filter(|rival| order.confirm_dead.contains(rival)) {
+        if may_serve(survey, dead)
             && survey.leader(dead).is_some()
             && let Ok(region) = clusters.region(dead)
             && let Ok(Some(zone)) = clusters.leaderless_zone(region, USUAL).await
         {
             let what = format!("--confirm-dead {dead}: {zone} has no leader, but its other zones may still take writes");
-            return Error::refused(what, format!("{IS_SET_LOST}; --accept-divergence fails over all the same"));
+            return Err(Error::refused(what, format!("{IS_SET_LOST}; --accept-divergence fails over all the same")));
         }
     }
-    refusal
+    Ok(())
 }
 
 /// The other regions that may be writing: the primary, and the target of its switchover.

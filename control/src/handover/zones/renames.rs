@@ -87,13 +87,12 @@ impl Renames {
     ) -> Vec<u8> {
         let mut climb = Climb::new(zone, path.to_vec());
         while let Some((above, top)) = climb.junction() {
-            let (junctions, course) = (self.zones.entry(above).or_default(), self.courses.entry((epoch, top)).or_default());
-            if course.is_empty() {
-                *course = junctions.course(top, epoch, None);
-            }
-            if course.is_empty() {
-                let present = names.of_junction(above, top).await;
-                *course = junctions.course(top, epoch, present);
+            let junctions = self.zones.entry(above).or_default();
+            let course = self.courses.entry((epoch, top)).or_insert_with(|| junctions.course(top, epoch, None));
+            if course.is_empty()
+                && let Some(present) = names.of_junction(above, top).await
+            {
+                *course = junctions.course(top, epoch, Some(present));
             }
             let Some((_, path)) = course.get(course.partition_point(|(from, _)| *from <= time).saturating_sub(1)) else { break };
             climb.cross(path);

@@ -137,6 +137,21 @@ fn law_19_a_client_that_has_seen_more_halts_an_older_copy() {
 }
 
 #[test]
+fn law_22_without_a_mirror_the_manifest_of_an_older_copy_is_incomplete() {
+    farshore_live::fuse::require_fuse();
+    let world = World::start_from(|| topology::without_mirror(SINGLE));
+    world.copy_disks(PRIMARY);
+    put(&world, PRIMARY, "old1");
+    let _mount = mount_near(&world, "near");
+    world.restore_disks(PRIMARY);
+    wait_halted(&world, "a client has seen");
+    run(&world, PRIMARY, "failover demo --to us-east --accept-divergence --force");
+    assert_eq!(run(&world, PRIMARY, "manifest show demo")["complete"], false);
+    assert!(refused(&world, "manifest dismiss demo", 1).contains("--force"));
+    run(&world, PRIMARY, "manifest dismiss demo --force");
+}
+
+#[test]
 fn law_19_the_witness_halts_an_older_copy() {
     let witness = tempfile::tempdir().unwrap();
     let url = format!("file://{}", witness.path().display());
