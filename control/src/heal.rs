@@ -9,7 +9,7 @@ use crate::observe::{Observer, halt};
 use crate::progress::{Task, Unit};
 use crate::replication::check_unpaused;
 use crate::text::bytes;
-use crate::{Deployment, Error};
+use crate::{Deployment, Error, ErrorKind};
 use farshore_client::{ClientConfig, Worker, WorkerError, WorkerOptions};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
@@ -160,10 +160,11 @@ async fn upkeep(deployment: &Deployment, config: ClientConfig) -> Result<(), Err
         let _ = volume.shutdown().await;
         match connect::connect(context, ClientConfig { encryption_key, key_is_optional: false, ..config }).await {
             Ok(unlocked) => volume = unlocked,
-            Err(error) => {
+            Err(error) if error.kind == ErrorKind::Invalid => {
                 context.note(&format!("nothing was salvaged or merged: {}; set ${KEY_VARIABLE} to the key's path", error.what));
                 return Ok(());
             }
+            Err(error) => return Err(error),
         }
     }
     let wait = context.wait("the salvage and the merges", context.limit(Duration::MAX));
