@@ -1,10 +1,11 @@
 //! An operator sees and steers all zones as one volume (law 28).
 
 use super::{SMALL, pin, start, start_from};
-use crate::console::{address, console_metrics, scrape};
+use crate::console::{address, console_metrics, log_in, scrape};
 use crate::handovers::{mount_near, paths, refused, run, wait_until};
 use crate::interface::metrics::series;
 use crate::lag::console;
+use farshore_live::browser::Browser;
 use farshore_live::interface::{self, Difference, Entries};
 use farshore_live::load::write_durably;
 use farshore_live::topology::{self, DATA};
@@ -89,6 +90,10 @@ fn a_zone_without_a_leader_is_named(world: &World) {
     assert!(world.leads("use-x"));
     world.operate(PRIMARY, "node logs use-x").done();
     pin(world, "/z2/inner", 1);
+    let token = run(world, PRIMARY, "token create demo --read-only --out app.token");
+    let revoke = format!("token revoke demo {}", token["id"].as_str().unwrap());
+    let mut page = Browser::start();
+    log_in(&mut page, world, &[]);
     world.kill_node("use-x");
     let source = world.scratch("sources").join("file");
     fs::write(&source, "").unwrap();
@@ -106,6 +111,7 @@ fn a_zone_without_a_leader_is_named(world: &World) {
             ("fsck demo --timeout 5s", "zone 2 of the primary"),
             ("trash list demo --timeout 5s", "zone 2 of the primary"),
             ("zone list demo", "its path is not known"),
+            (&revoke, "eu-west has not confirmed"),
         ] {
             scope.spawn(move || {
                 let output = world.operate(PRIMARY, line);
@@ -116,6 +122,8 @@ fn a_zone_without_a_leader_is_named(world: &World) {
     });
     let is_told = |text: &String| text.contains(r#"concern="no_leader""#) && text.contains(r#"role="down",set="more""#);
     wait_until("the metrics to tell", || console_metrics(world), is_told);
+    page.shows("#banner", &["The primary us-east has no leader in zone 2"]);
+    drop(page);
     assert!(world.operate(PRIMARY, "replication pause demo --target us-east").done().stderr.contains("zone 2 has not confirmed"));
     world.up();
     wait_until("zone 2 to follow the pause", || is_paused(world, "use-x", 2), |is_paused| *is_paused);
@@ -162,7 +170,7 @@ fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
     run(&world, PRIMARY, "replication pause demo");
     run(&world, PRIMARY, "replication limit demo --bandwidth 1KiB/s");
     assert_eq!(refusal_of_an_old_program(&world, &AdminCall::Lag), None);
-    run(&world, PRIMARY, "zone add demo --to 5");
+    run(&world, PRIMARY, "zone add demo --to 24");
     assert!(refusal_of_an_old_program(&world, &AdminCall::Lag).unwrap().contains("several zones"));
     assert_eq!(refusal_of_an_old_program(&world, &AdminCall::Tokens), None);
 
@@ -176,6 +184,7 @@ fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
     wait_until("the first block", || world.blocks(MIRROR).len(), |copied| *copied > 0);
     assert!(!world.operate(PRIMARY, "wait demo --region eu-west --data --timeout 2s").status.success());
     assert!(world.blocks(MIRROR).len() < 20);
-    run(&world, PRIMARY, "replication limit demo --bandwidth 1GiB/s");
-    world.wait_recoverable();
+    // The rest takes five seconds if the share follows the load. An even share would need more than the timeout.
+    run(&world, PRIMARY, "replication limit demo --bandwidth 256KiB/s");
+    world.operate(PRIMARY, "wait demo --region eu-west --data --timeout 60s").done();
 }
