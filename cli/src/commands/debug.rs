@@ -38,9 +38,13 @@ pub async fn run(Action::Bundle { volume, output, world }: Action) -> Done {
     let world = world.location().running()?;
     let observer = world.observer(volume.as_deref())?;
     let status = observer.status(|name| process::alive(&world.dir, name).map(|file| file.pid));
-    let (status, replication, sessions) = tokio::join!(status, observer.replication(BLOCKS_MAX), observer.sessions());
-    let sessions: Vec<_> =
-        sessions.into_iter().map(|(region, found)| (&region.name, found.map_err(|error| error.to_string()))).collect();
+    let (status, replication, known) = tokio::join!(status, observer.replication(BLOCKS_MAX), observer.known_sessions());
+    // A cluster with a silent zone has two entries: its sessions and the error.
+    let mut sessions = vec![];
+    for (region, found) in known {
+        let entries = [found.sessions.map(Ok), found.error.map(|error| Err(error.to_string()))];
+        sessions.extend(entries.into_iter().flatten().map(|entry| (&region.name, entry)));
+    }
     let kernel = std::fs::read_to_string("/proc/version").unwrap_or_default();
     let texts = [
         ("version.txt", format!("farshore {}\n{kernel}", env!("CARGO_PKG_VERSION"))),

@@ -48,13 +48,16 @@ pub struct OneArgs {
 /// A session, with the region of the cluster that has it.
 pub type RegionSession<'a> = (&'a RegionSpec, SessionView);
 
-/// Returns the sessions of all clusters that answer, and whether all have answered. Names the silent clusters on stderr.
+/// Returns the sessions of all clusters and zones that answer, and whether all have answered. Says what is missing on stderr.
 pub async fn all(observer: &Observer) -> (Vec<RegionSession<'_>>, bool) {
     let (mut all, mut is_complete) = (vec![], true);
-    for (region, sessions) in observer.sessions().await {
-        is_complete &=
-            sessions.as_ref().inspect_err(|error| note(&format!("the sessions of {} are missing: {error}", region.name))).is_ok();
-        all.extend(sessions.into_iter().flatten().map(|session| (region, session)));
+    for (region, found) in observer.known_sessions().await {
+        if let Some(error) = &found.error {
+            let state = if found.sessions.is_some() { "incomplete" } else { "missing" };
+            note(&format!("the sessions of {} are {state}: {error}", region.name));
+            is_complete = false;
+        }
+        all.extend(found.sessions.into_iter().flatten().map(|session| (region, session)));
     }
     (all, is_complete)
 }
@@ -138,11 +141,14 @@ fn print_locks(all: &[RegionSession<'_>]) {
 
 async fn evict(args: OneArgs) -> Done {
     let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
-    let (all, _) = all(&observer).await;
+    let (all, is_complete) = all(&observer).await;
     for (cluster, found) in named(&all, &args.name, "farshore session list")? {
         let session = id(found)?;
         observer.ask_keeper(cluster, |_| AdminCall::SessionEvict { session }).await?;
         print(&format!("{}  evicted: {} of {} in {}\n", short_id(found), found.kind, found.host, cluster.name));
+    }
+    if !is_complete {
+        note("if the client has used a cluster or a zone that does not answer, it may still have its locks");
     }
     Ok(EXIT_DONE)
 }

@@ -48,7 +48,7 @@ function clients({ value = [], error }) {
   const versions = Object.entries(Object.groupBy(all, it => it.version || "unknown")).map(([version, some]) => `${count(some.length)} of ${version}`);
   const pages = [from > 0 && link({ from: from - CLIENTS }, "Previous"), from + CLIENTS < all.length && link({ from: from + CLIENTS }, "Next")];
   return section("clients", "Clients", all.length > CLIENTS && h("nav", { "aria-label": "More clients" }, pages),
-    h("div", null, [{ region: "console", error }, ...value].filter(it => it.error).map(it => note(`Unknown in ${it.region}: ${it.error}`))),
+    h("div", null, [{ region: "console", error }, ...value].filter(it => it.error).map(it => note(`${it.sessions ? "Incomplete" : "Unknown"} in ${it.region}: ${it.error}`))),
     h("p", null, `${plural(all.length, "client")}${all.length ? ": " + versions.join(", ") : "."}`),
     table(["Client", "Region", "Kind", "Mount", "Version", "Options", "Seen", "Trouble"], all.slice(from, from + CLIENTS).map(row), ""));
 }

@@ -315,9 +315,12 @@ async fn events(State(console): Shared, Query(asked): Query<QueryParams>) -> Ans
 async fn sessions(State(console): Shared) -> Answer {
     let _turn = console.asking.acquire().await;
     let poller = console.poller();
-    let clusters = poller.observer.sessions().await.into_iter().map(|(region, sessions)| match sessions {
-        Ok(sessions) => json!({ "region": region.name, "sessions": sessions }),
-        Err(error) => json!({ "region": region.name, "error": error.to_string() }),
+    let clusters = poller.observer.known_sessions().await.into_iter().map(|(region, found)| {
+        match (found.sessions, found.error.map(|error| error.to_string())) {
+            (sessions, None) => json!({ "region": region.name, "sessions": sessions }),
+            (None, error) => json!({ "region": region.name, "error": error }),
+            (sessions, error) => json!({ "region": region.name, "sessions": sessions, "error": error }),
+        }
     });
     Ok(Json(clusters.collect()))
 }

@@ -22,7 +22,7 @@ pub use summary::{VolumeSummary, VolumeVerdict};
 pub use verdict::has_only_time;
 pub use verdict::{is_broken, overall, region_verdicts, why_not_serving};
 #[doc(hidden)]
-pub use zones::leaderless_zones;
+pub use zones::{leaderless_zones, sessions::KnownSessions};
 
 use farshore_macros::boxed;
 use farshore_types::Locked;

@@ -166,6 +166,11 @@ impl<C: AskZone> PathNames<C> {
         self.supplied.insert(junction, path);
     }
 
+    /// Leaves out a zone that has just failed another call, so that no path waits for it.
+    pub(crate) fn skip(&mut self, zone: ZoneId, error: Error) {
+        self.silent.insert(zone, error);
+    }
+
     /// Whether every zone that was asked has answered.
     pub fn is_complete(&self) -> bool {
         self.silent.is_empty()

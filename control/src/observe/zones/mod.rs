@@ -3,6 +3,7 @@
 //! Each cluster says itself how many zones it has, so this needs neither the primary nor a current topology. If a zone does not answer,
 //! the cluster's figures are unknown, and the error names the zone (law 28).
 
+pub(super) mod sessions;
 pub(crate) mod sum;
 #[cfg(test)]
 mod tests;

@@ -145,7 +145,7 @@ fn new_files_hold_up_no_other_zone(world: &World, shell: &mut Shell) {
 fn a_dead_zone_holds_up_neither_statfs_nor_listings_nor_the_changes_of_others() {
     fuse::require_fuse();
     let world = start_from(2, || topology::without_mirror(SMALL) + &set(PRIMARY, "use-s", 1));
-    let user = mount(&world, "user", PRIMARY, &["--max-uploads", "1", "--durable", "close"]);
+    let user = mount(&world, "user", PRIMARY, &["--durable", "close"]);
     let (mut shell, mut watcher) = (Shell::start(user.path()), mount(&world, "watcher", PRIMARY, &[]));
     let blocks = |mount: &Mount| writeback::shell(mount, "echo $(( $(timeout 10 stat -f -c '%b - %f' .) ))");
     // While zone 1 is stopped, the first block of `f` waits for its slice id, and `g` needs the only slot for uploads.
@@ -156,7 +156,9 @@ fn a_dead_zone_holds_up_neither_statfs_nor_listings_nor_the_changes_of_others() 
         libc::SIGSTOP,
         libc::SIGCONT
     );
-    run(&mut shell, &format!("python3 -c \"{script}\""));
+    let uploader = mount(&world, "uploader", PRIMARY, &["--max-uploads", "1"]);
+    run(&mut Shell::start(uploader.path()), &format!("python3 -c \"{script}\""));
+    drop(uploader);
     new_files_hold_up_no_other_zone(&world, &mut shell);
     wait_for("both mounts to count zone 1", SOON, || ([blocks(&user), blocks(&watcher)] == ["20\n"; 2]).then_some(()));
 
@@ -175,6 +177,17 @@ fn a_dead_zone_holds_up_neither_statfs_nor_listings_nor_the_changes_of_others() 
     assert_eq!([blocks(&user), blocks(&watcher)], ["21\n"; 2]);
     watcher.take_over(&world, MountSpec { name: "watcher", region: Some(PRIMARY), ..MountSpec::default() });
     assert_eq!(blocks(&watcher), "1\n", "the new process has never heard zone 1");
+
+    run(&mut shell, "touch lock");
+    let [held, wanted] = [&watcher, &user].map(|mount| fs::File::open(mount.join("lock")).unwrap());
+    held.lock().unwrap();
+    let listed = world.operate(PRIMARY, "session list demo --json");
+    assert!(listed.status.code() == Some(1) && listed.stderr.contains("are incomplete: zone 1"), "{}", listed.stderr);
+    let listed = listed.json();
+    let holder = listed.as_array().unwrap().iter().find(|it| it["locks"][0]["path"] == "/lock").unwrap();
+    world.operate(PRIMARY, &format!("session evict demo {}", holder["id"].as_str().unwrap())).done();
+    wait_for("the lock of the evicted session", SOON, || wanted.try_lock().ok());
+    drop(held);
     world.up();
     wait_for("zone 1 to count again", SOON, || (blocks(&watcher) == "21\n").then_some(()));
 }

@@ -86,7 +86,12 @@ fn clients_and_files_are_shown_once(world: &World, mount: &Mount) {
     assert!(console(world, "/api/v1/tree?path=7a32").contains(r#""name":"b""#));
 }
 
-fn a_zone_without_a_leader_is_named(world: &World) {
+fn the_console_lists_the_locks_of_the_other_zones(world: &World) {
+    let listed = console(world, "/api/v1/sessions");
+    assert!(listed.contains(r#""path":"/z1/a""#) && listed.contains("zone 2: "), "{listed}");
+}
+
+fn a_zone_without_a_leader_is_named(world: &World, mount: &Mount) {
     assert!(world.leads("use-x"));
     world.operate(PRIMARY, "node logs use-x").done();
     pin(world, "/z2/inner", 1);
@@ -94,7 +99,10 @@ fn a_zone_without_a_leader_is_named(world: &World) {
     let revoke = format!("token revoke demo {}", token["id"].as_str().unwrap());
     let mut page = Browser::start();
     log_in(&mut page, world, &[]);
+    let locked = File::open(mount.join("z1/a")).unwrap();
+    locked.lock().unwrap();
     world.kill_node("use-x");
+    the_console_lists_the_locks_of_the_other_zones(world);
     let source = world.scratch("sources").join("file");
     fs::write(&source, "").unwrap();
     // With this timeout, a call to the dead zone would outlast the scenario.
@@ -147,7 +155,7 @@ fn law_28_figures_lists_and_verdicts_cover_all_zones() {
     let report = healed["regions"].as_array().unwrap().iter().find(|report| report["region"] == MIRROR).unwrap();
     assert!(report["repaired"] == 2 && report["unknown"] == 0 && world.blocks(MIRROR).len() == 2, "{healed}");
 
-    a_zone_without_a_leader_is_named(&world);
+    a_zone_without_a_leader_is_named(&world, &mount);
     world.operate(PRIMARY, &format!("replication disable demo --target {DATA} --timeout 60s")).done();
     world.operate(PRIMARY, "mirror remove demo --region eu-west --timeout 60s").done();
     wait_until("the volume to be well", || world.operate(PRIMARY, "status demo --check"), |status| status.status.success());
