@@ -74,7 +74,8 @@ function factOfConcern(region, it, regions, notices) {
   const advice = { ...ADVICE[it.concern], ...inZone && { says: inZone[0] } }, kind = kindOf(region, it);
   const [, text, named] = it.text.match(/^(.*?)(?:(?:: |; if it is lost, )see (\S+\.md))?$/s);
   // A text that begins with a verb has the region as its subject.
-  const cause = advice.repeats ? sentence(text.slice(text.indexOf(": ") + 2))
+  const cause = inZone ? sentence(text.slice(text.indexOf("in zone")))
+    : advice.repeats ? sentence(text.slice(text.indexOf(": ") + 2))
     : /^(was|has|is|takes|does|runs|refuses) /.test(text) ? `It ${text}.` : sentence(text);
   return {
     kind, tone: ["outage", "silence"].includes(kind) && it.concern !== "frozen" ? "bad" : toneOfConcern(it),
@@ -125,8 +126,10 @@ function allIsWell(view, regions) {
 export function factsOf(view, stale) {
   if (stale) return [{ tone: "grey", headline: "These figures are not of now", cause: `${sentence(stale)} \`farshore status\` asks the clusters itself.` }];
   const regions = regionsOf(view).toSorted((one, other) => other.isPrimary - one.isPrimary);
-  // A graver concern says why a region is not heard.
-  const concerns = region => region.verdict.concerns.filter(it => it.concern !== "unheard" || !has(region, "no_leader", "untrusted"));
+  // A graver concern says why a region is not heard. A region with only a bucket is heard through the primary, which keeps its ledger.
+  const lacksLeader = regions.some(region => region.isPrimary && has(region, "no_leader"));
+  const isExplained = region => has(region, "no_leader", "untrusted") || (lacksLeader && region.line.role === "data");
+  const concerns = region => region.verdict.concerns.filter(it => it.concern !== "unheard" || !isExplained(region));
   const facts = [...regions.flatMap(region => concerns(region).map(it => factOfConcern(region, it, regions, view.notices))), ...factsOfNodes(view, regions), ...factsOfOtherVolumes(view)];
   return facts.length ? facts.sort((one, other) => ORDER.indexOf(one.kind) - ORDER.indexOf(other.kind)) : [allIsWell(view, regions)];
 }

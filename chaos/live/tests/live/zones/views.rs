@@ -130,7 +130,9 @@ fn a_zone_without_a_leader_is_named(world: &World, mount: &Mount) {
     });
     let is_told = |text: &String| text.contains(r#"concern="no_leader""#) && text.contains(r#"role="down",set="more""#);
     wait_until("the metrics to tell", || console_metrics(world), is_told);
-    page.shows("#banner", &["The primary us-east has no leader in zone 2"]);
+    page.shows("#banner", &["The primary us-east has no leader in zone 2", "In zone 2: use-x"]);
+    let banner = page.text("#banner");
+    assert!(!banner.contains(&format!("{DATA} does not answer")), "{banner}");
     drop(page);
     assert!(world.operate(PRIMARY, "replication pause demo --target us-east").done().stderr.contains("zone 2 has not confirmed"));
     world.up();
