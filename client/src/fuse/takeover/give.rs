@@ -8,6 +8,7 @@ use super::{FORMAT, POLL_EVERY, STEP_WITHIN, TakeoverError, readers};
 use crate::fuse::adapter::Adapter;
 use crate::fuse::shared::Shared;
 use crate::fuse::{Mounted, atime, kernel};
+use crate::session::Session;
 use farshore_macros::boxed;
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -29,9 +30,13 @@ fn refused(why: impl Into<String>) -> TakeoverError {
     TakeoverError::Refused(why.into())
 }
 
-fn not_committed() -> TakeoverError {
+fn not_committed(session: &Session) -> TakeoverError {
     let seconds = COMMIT_WITHIN.as_secs();
-    refused(format!("its cluster and its bucket have not taken its changes within {seconds} s; see `farshore status`"))
+    let why = match session.used_zones().into_iter().find(|zone| session.is_silent(*zone)) {
+        Some(zone) => format!("it has used zone {zone}, which does not answer"),
+        None => format!("its cluster and its bucket have not taken its changes within {seconds} s"),
+    };
+    refused(format!("{why}; see `farshore status`"))
 }
 
 impl Mounted {
@@ -70,7 +75,10 @@ impl Mounted {
             volume.commit_for_writers().await;
             volume.hear_zones().await
         };
-        timeout(COMMIT_WITHIN, prepare).await.map_err(|_| not_committed())?.map_err(|error| refused(error.to_string()))?;
+        timeout(COMMIT_WITHIN, prepare)
+            .await
+            .map_err(|_| not_committed(volume.session()))?
+            .map_err(|error| refused(error.to_string()))?;
         for patience in PATIENCE_MS {
             if self.attempt(channel, Instant::now() + Duration::from_millis(patience)).await? {
                 return Ok(());
@@ -99,7 +107,8 @@ impl Mounted {
             return Err(refused("`farshore warmup` runs on it; wait for its end"));
         }
         let _ = timeout(atime::LAST_WITHIN, shared.send_accesses()).await;
-        let paused = timeout(COMMIT_WITHIN, shared.volume.pause(&handles)).await.map_err(|_| not_committed())?;
+        let paused =
+            timeout(COMMIT_WITHIN, shared.volume.pause(&handles)).await.map_err(|_| not_committed(shared.volume.session()))?;
         let (session, volume) = paused.map_err(refused)?;
         let nowhere = File::options().write(true).open("/dev/null")?;
         channel.send(&Ok::<State, ()>(shared.state(volume, waiters).await)).await?;
