@@ -81,6 +81,10 @@ tests:
       - { series: 'farshore_node_role_info{volume="v",region="r",node="b",role="follower"}', values: 1x20 }
       - { series: 'farshore_node_role_info{volume="v",region="r",node="c",role="follower"}', values: 1x5 stale }
       - { series: 'farshore_node_role_info{volume="v",region="r",node="c",role="down"}', values: _x6 1x14 }
+      # The nodes of another set are no reserve.
+      - { series: 'farshore_node_role_info{volume="v",region="r",set="more",node="x",role="follower"}', values: 1x20 }
+      - { series: 'farshore_node_role_info{volume="v",region="r",set="more",node="y",role="follower"}', values: 1x20 }
+      - { series: 'farshore_node_role_info{volume="v",region="r",set="more",node="z",role="follower"}', values: 1x20 }
     promql_expr_test:
       - { eval_time: 10m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreQuorumThin"})', exp_samples: [] }
       - { eval_time: 12m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreQuorumThin"}', value: 1 }] }
@@ -145,6 +149,14 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'farshore_backup_last_success_timestamp_seconds{volume="v",region="r"}', values: 0+60x5 300x25 }
+    promql_expr_test:
+      - { eval_time: 19m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreBackupIsOld"})', exp_samples: [] }
+      - { eval_time: 21m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreBackupIsOld"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      # A recent backup of zone 0 does not hide an old one of zone 1.
+      - { series: 'farshore_backup_last_success_timestamp_seconds{volume="v",region="r"}', values: 0+60x30 }
+      - { series: 'farshore_backup_last_success_timestamp_seconds{volume="v",region="r",zone="1"}', values: 0+60x5 300x25 }
     promql_expr_test:
       - { eval_time: 19m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreBackupIsOld"})', exp_samples: [] }
       - { eval_time: 21m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreBackupIsOld"}', value: 1 }] }
