@@ -200,12 +200,11 @@ fn repack_uncopied(world: &World, before_the_repack: impl FnOnce(&World)) {
     assert!(collected.stderr.contains("repacked") && dead_bytes(world) == 0, "{}", collected.stderr);
 }
 
-#[test]
-fn law_32_a_further_zone_repacks_and_salvages_its_packs() {
-    fuse::require_fuse();
-    let world = World::start_with(LARGE_BLOCKS, &format!("{PACKING}zones = 2\n[clients]\nsession_lease = \"3s\"\n"));
-    crate::zones::pin(&world, "/old", 1);
-    repack_uncopied(&world, |_| ());
+const TWO_ZONES: &str = "zones = 2\n[clients]\nsession_lease = \"3s\"\n";
+
+fn assert_a_further_zone_repacks_and_salvages(world: &World) {
+    crate::zones::pin(world, "/old", 1);
+    repack_uncopied(world, |_| ());
     world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
     world.kill_region(PRIMARY);
     let done = world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east --json").done().json();
@@ -214,7 +213,20 @@ fn law_32_a_further_zone_repacks_and_salvages_its_packs() {
     let healed = world.operate(MIRROR, "heal demo");
     assert!(healed.stderr.contains("salvaged"), "{}", healed.stderr);
     wait_for("the new primary to lack no block", SOON, || (world.lag_of(MIRROR)["blocks_behind"] == 0).then_some(()));
-    tree::assert_equal(&expected(&world, "old"), &quiet(&world, "reader", MIRROR).join("old"));
+    tree::assert_equal(&expected(world, "old"), &quiet(world, "reader", MIRROR).join("old"));
+}
+
+#[test]
+fn law_32_a_further_zone_repacks_and_salvages_its_packs() {
+    fuse::require_fuse();
+    assert_a_further_zone_repacks_and_salvages(&World::start_with(LARGE_BLOCKS, &format!("{PACKING}{TWO_ZONES}")));
+}
+
+#[test]
+fn law_32_a_further_zone_repacks_and_salvages_its_encrypted_packs() {
+    fuse::require_fuse();
+    let (world, _keys) = encrypted_world(&format!("{PACKING}{TWO_ZONES}"));
+    assert_a_further_zone_repacks_and_salvages(&world);
 }
 
 #[test]
