@@ -237,7 +237,9 @@ fn may_serve(survey: &Survey, region: &str) -> bool {
     survey.is_alive(region) && !survey.leader(region).is_some_and(|standing| standing.halted)
 }
 
-/// Refuses to take a region for dead of which only a further zone is. [`promotes`] would advise a switchover, which needs all zones.
+/// Refuses `--confirm-dead` for a region in which zone 0 serves and a further zone has no leader.
+///
+/// This runs before [`promotes`], which would advise a switchover. That cannot work, because a switchover needs all zones.
 #[boxed]
 async fn check_partly_dead(clusters: &Clusters, survey: &Survey, order: &FailoverOptions) -> Result<(), Error> {
     for dead in rivals(survey, &order.to).iter().filter(|rival| order.confirm_dead.contains(rival)) {
