@@ -32,11 +32,10 @@ fn refused(why: impl Into<String>) -> TakeoverError {
 
 fn not_committed(session: &Session) -> TakeoverError {
     let seconds = COMMIT_WITHIN.as_secs();
-    let why = match session.used_zones().into_iter().find(|zone| session.is_silent(*zone)) {
-        Some(zone) => format!("it has used zone {zone}, which does not answer"),
-        None => format!("its cluster and its bucket have not taken its changes within {seconds} s"),
-    };
-    refused(format!("{why}; see `farshore status`"))
+    // A further zone also counts as silent while it waits for zone 0, so it may not be the only cause.
+    let silent = session.used_zones().into_iter().find(|zone| session.is_silent(*zone));
+    let zone = silent.map(|zone| format!(", and it has no contact with zone {zone}")).unwrap_or_default();
+    refused(format!("its cluster and its bucket have not taken its changes within {seconds} s{zone}; see `farshore status`"))
 }
 
 impl Mounted {
