@@ -125,7 +125,7 @@ async fn create(args: &CreateArgs) -> Result<(), CliError> {
     let place = Place::of(Some(&args.volume), ("--subdir", args.subdir.as_ref()), args.world.clone()).await?;
     let created = place.world.location().running()?.create_token(&options(args, &place)?).await?;
     for region in &created.unconfirmed {
-        note(&format!("{region} does not know the token yet, and denies it until it has caught up"));
+        note(&format!("{region} has not confirmed the token yet, and may deny it until it has caught up"));
     }
     if args.json {
         print_json(&created.token);
