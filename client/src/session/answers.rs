@@ -61,6 +61,9 @@ impl Driver {
         if outcome == Err(ErrorKind::SessionLost) {
             self.window.came_late(reply.sequence);
         }
+        if self.window.is_known_gap(reply.sequence, outcome.as_ref().err().copied()) {
+            return None;
+        }
         if let Err(kind) = outcome
             && let Some(end) = self.handle_retryable(kind)
         {

@@ -8,7 +8,7 @@
 //! sent, and those that arrived after the end. The cluster applies sequences in order, so it has applied no sequence after an
 //! unapplied one.
 
-use farshore_types::AnyOp;
+use farshore_types::{AnyOp, ErrorKind};
 use std::collections::BTreeMap;
 
 /// Sequences that may lie above the acknowledged one; beyond it operations wait in their queue.
@@ -38,6 +38,8 @@ pub(super) struct Window<W> {
     unanswered: BTreeMap<u64, Unanswered<W>>,
     /// The cluster has certainly not applied this sequence, nor any later one.
     unapplied: Option<u64>,
+    /// The sequence that the cluster has last answered with `Busy`, until another answer to it comes.
+    put_off: Option<u64>,
 }
 
 impl<W> Window<W> {
@@ -47,7 +49,7 @@ impl<W> Window<W> {
 
     /// The window of a session whose sequences up to `last` are all answered.
     pub fn after(last: u64) -> Window<W> {
-        Window { next: last + 1, unanswered: BTreeMap::new(), unapplied: None }
+        Window { next: last + 1, unanswered: BTreeMap::new(), unapplied: None, put_off: None }
     }
 
     /// All sequences up to this one (inclusive) are answered.
@@ -96,6 +98,16 @@ impl<W> Window<W> {
         }
     }
 
+    /// Takes note of a reply, and returns whether it only reports the gap behind an operation that was put off. That one has caused a
+    /// resend already, and a second would bring applied operations into the audit log twice.
+    pub fn is_known_gap(&mut self, sequence: u64, error: Option<ErrorKind>) -> bool {
+        self.put_off.take_if(|put_off| *put_off >= sequence);
+        if error == Some(ErrorKind::Busy) && self.unanswered.contains_key(&sequence) {
+            self.put_off = Some(sequence);
+        }
+        error == Some(ErrorKind::SequenceGap) && self.put_off.is_some()
+    }
+
     /// The sequence that was taken last; 0 before the first.
     pub fn last(&self) -> u64 {
         self.next - 1
@@ -113,7 +125,7 @@ impl<W> Window<W> {
 
     /// Ends the session. Returns the operations without an answer, lowest sequence first. The next session starts from 1.
     pub fn abandon(&mut self) -> Vec<Abandoned<W>> {
-        self.next = 1;
+        (self.next, self.put_off) = (1, None);
         let from = self.unapplied.take().unwrap_or(u64::MAX);
         let abandoned = |(sequence, Unanswered { op, waiter, sent })| {
             let unapplied = sent == 0 || sequence >= from;
@@ -171,6 +183,17 @@ mod tests {
         window.send(1);
         window.unsent(1);
         assert!(window.abandon()[0].unapplied, "its frame did not leave");
+    }
+
+    #[test]
+    fn law_10_a_gap_needs_a_resend_of_its_own_unless_an_earlier_operation_is_put_off() {
+        let (mut window, busy, gap) = (Window::new(), Some(ErrorKind::Busy), Some(ErrorKind::SequenceGap));
+        assert_eq!([1, 2, 3].map(|n| window.take(op(n), ())), [1, 2, 3]);
+        let replies = [(3, gap), (1, busy), (2, gap), (3, gap), (1, None), (3, gap)];
+        assert_eq!(
+            replies.map(|(sequence, error)| window.is_known_gap(sequence, error)),
+            [false, false, true, true, false, false]
+        );
     }
 
     #[test]
