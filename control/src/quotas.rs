@@ -1,8 +1,8 @@
 //! Sets, lists and deletes quotas, and adds up trees (decision 0124).
 
 use crate::deployment::running::call_primary;
+use crate::zones::anchors::{are_announced, exchange_usage, is_announced};
 use crate::zones::paths::{PathNames, Primary};
-use crate::zones::trees::{IN_ONE_ZONE, locate_in_one_zone};
 use crate::{Deployment, Error, connect};
 use farshore_client::paths::resolve;
 use farshore_client::{FsError, Volume};
@@ -14,12 +14,15 @@ use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 pub use farshore_wire::quota::{NEARLY_FULL, QuotaList, QuotaView};
 use futures::StreamExt;
+use futures::future::try_join_all;
 use serde::Serialize;
 use std::time::Duration;
 
 /// How long the count of a volume's usage may usually take.
 const COUNT_WITHIN: Duration = Duration::from_secs(24 * 3600);
 const POLL_EVERY: Duration = Duration::from_millis(250);
+/// After this wait, the operator is told that a quota is set already.
+const NOTE_AFTER: Duration = Duration::from_secs(3);
 
 /// What a quota limits, as an operator names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +57,7 @@ impl Deployment {
     #[boxed]
     pub async fn quotas(&self, volume: Option<&str>) -> Result<QuotaList, Error> {
         let zones = self.for_volume(volume)?.zones().await?;
+        exchange_usage(&zones).await?;
         let (mut all, mut names) = (QuotaList::default(), PathNames::asking(Primary(&zones)));
         for zone in &zones {
             let mut list = zone.quota_list().await?;
@@ -77,7 +81,9 @@ impl Deployment {
     #[doc(hidden)]
     #[boxed]
     pub async fn quota_of(&self, volume: Option<&str>, subject: &ExactSubject) -> Result<QuotaView, Error> {
-        let (deployment, target) = self.for_volume(volume)?.quota_target(subject).await?;
+        let whole = self.for_volume(volume)?;
+        let (deployment, target) = whole.quota_target(subject).await?;
+        exchange_usage(&whole.zones().await?).await?;
         deployment.pick_quota(deployment.quota_list().await?, target).await
     }
 
@@ -103,28 +109,21 @@ impl Deployment {
     ) -> Result<QuotaView, Error> {
         check_limits((bytes, inodes))?;
         let whole = self.for_volume(volume)?;
-        let (deployment, target) = whole.new_quota_target(subject).await?;
+        let ((deployment, target), zones) = (whole.quota_target(subject).await?, whole.zones().await?);
         let set = AdminCall::Quota { change: QuotaChange::Set { target, bytes, inodes } };
-        call_primary(&deployment, &set).await?;
+        call_primary(&zones[0], &set).await?;
         if let ExactSubject::Path(path) = subject {
             whole.keep_anchor(path).await;
         }
-        let wait = self.context.wait("the quota to be exact", self.context.limit(COUNT_WITHIN));
-        loop {
-            let list = deployment.quota_list().await?;
-            if list.recalled_journals > 0 {
-                let reason = format!("{} with write-back must commit first", counted(list.recalled_journals, "client"));
-                wait.pause(reason, POLL_EVERY).await?;
-                // A client may have missed the recall. This repeats it, and changes no limit.
-                pick(list, target)?;
-                let change = QuotaChange::Set { target, bytes: None, inodes: None };
-                call_primary(&deployment, &AdminCall::Quota { change }).await?;
-            } else if list.is_counting {
-                wait.pause("the cluster is counting usage", POLL_EVERY).await?;
-            } else {
-                return deployment.pick_quota(list, target).await;
+        let mut exact = std::pin::pin!(await_exact(&zones, &deployment, target));
+        match tokio::time::timeout(NOTE_AFTER, &mut exact).await {
+            Ok(done) => done?,
+            Err(_) => {
+                self.context.note("the new limits are stored, and stay if this command ends before the quota is exact");
+                exact.await?
             }
         }
+        deployment.pick_quota(deployment.quota_list().await?, target).await
     }
 
     /// Makes the checks of [`Deployment::set_quota`], and changes nothing. Returns the quota that would be changed, if there is one.
@@ -136,7 +135,7 @@ impl Deployment {
         limits: (Option<u64>, Option<u64>),
     ) -> Result<Option<QuotaView>, Error> {
         check_limits(limits)?;
-        let (deployment, target) = self.for_volume(volume)?.new_quota_target(&subject.exact()).await?;
+        let (deployment, target) = self.for_volume(volume)?.quota_target(&subject.exact()).await?;
         Ok(deployment.pick_quota(deployment.quota_list().await?, target).await.ok())
     }
 
@@ -160,7 +159,10 @@ impl Deployment {
     pub async fn delete_quota_of(&self, volume: Option<&str>, subject: &ExactSubject) -> Result<QuotaView, Error> {
         let (deployment, target) = self.for_volume(volume)?.quota_target(subject).await?;
         let quota = deployment.pick_quota(deployment.quota_list().await?, target).await?;
-        call_primary(&deployment, &AdminCall::Quota { change: QuotaChange::Delete { target } }).await?;
+        let zones = self.for_volume(volume)?.zones().await?;
+        call_primary(&zones[0], &AdminCall::Quota { change: QuotaChange::Delete { target } }).await?;
+        // Only the quota's own zone lists it, also in a manifest, so that one must have the change.
+        is_announced(&zones, deployment.zone(), Ino::ROOT).await?;
         Ok(quota)
     }
 
@@ -181,22 +183,7 @@ impl Deployment {
         Ok(quota)
     }
 
-    /// As [`Deployment::quota_target`], but refuses a quota that would span zones.
-    async fn new_quota_target(&self, subject: &ExactSubject) -> Result<(Deployment, QuotaTarget), Error> {
-        let (found, zones) = (self.quota_target(subject).await?, self.zones().await?);
-        match (subject, found.1) {
-            _ if zones.len() == 1 => Ok(found),
-            (ExactSubject::Path(path), QuotaTarget::Directory(_)) => {
-                locate_in_one_zone(&zones, path, "a quota").await.map(|_| found)
-            }
-            (_, target) => {
-                let what = format!("a quota cannot span zones: one of {target} would count in all {}", zones.len());
-                Err(Error::refused(what, IN_ONE_ZONE))
-            }
-        }
-    }
-
-    /// The zone that keeps the subject's quota, and the subject's name there.
+    /// The zone that lists the subject's quota, and the subject's name there.
     #[boxed]
     async fn quota_target(&self, subject: &ExactSubject) -> Result<(Deployment, QuotaTarget), Error> {
         let path = match subject {
@@ -225,6 +212,32 @@ impl Deployment {
             attr if attr.kind != NodeKind::Directory => Err(refused(format!("{} is no directory", quoted(path)))),
             attr if attr.ino == Ino::ROOT => Ok(QuotaTarget::Volume),
             attr => Ok(QuotaTarget::Directory(attr.ino)),
+        }
+    }
+}
+
+/// Waits for a quota that the zone `home` lists. That needs all zones, because a new directory below it may be placed in any of them.
+#[boxed]
+pub(crate) async fn await_exact(zones: &[Deployment], home: &Deployment, target: QuotaTarget) -> Result<(), Error> {
+    let wait = home.context.wait("the quota to be exact", home.context.limit(COUNT_WITHIN));
+    let directory = if let QuotaTarget::Directory(ino) = target { ino } else { Ino::ROOT };
+    while !are_announced(zones, directory).await? {
+        wait.pause("the parts of its tree are learning of it", POLL_EVERY).await?;
+    }
+    loop {
+        let lists = try_join_all(zones.iter().map(Deployment::quota_list).collect::<Vec<_>>()).await?;
+        let recalled: u64 = lists.iter().map(|list| list.recalled_journals).sum();
+        if recalled > 0 {
+            wait.pause(format!("{} with write-back must commit first", counted(recalled, "client")), POLL_EVERY).await?;
+            // A client may have missed the recall. This repeats it, and changes no limit.
+            pick(home.quota_list().await?, target)?;
+            call_primary(&zones[0], &AdminCall::Quota { change: QuotaChange::Set { target, bytes: None, inodes: None } }).await?;
+        } else if lists.iter().any(|list| list.is_counting) {
+            wait.pause("the cluster is counting usage", POLL_EVERY).await?;
+        } else if exchange_usage(zones).await? {
+            return Ok(());
+        } else {
+            wait.pause("zone 0 lacks the usage of some zones", POLL_EVERY).await?;
         }
     }
 }

@@ -3,12 +3,13 @@
 use crate::deployment::running::call_primary;
 use crate::deployment::{secrets, tls};
 use crate::observe::{CALL_DEADLINE, all_addresses, member_addresses};
-use crate::zones::trees::locate_in_one_zone;
-use crate::{Deployment, Error, ErrorKind, io_error};
+use crate::zones::anchors::is_announced;
+use crate::{Deployment, Error, io_error};
 use farshore_macros::boxed;
 use farshore_objects::Credentials;
 use farshore_types::name::names_of;
 use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
@@ -25,7 +26,7 @@ const CERTIFICATE_SPARE: Duration = Duration::from_secs(7 * 86_400);
 /// How long an operation waits for the mirrors to apply its change, and the pause between two queries.
 const MIRROR_WAIT: Duration = Duration::from_secs(5);
 const MIRROR_POLL: Duration = Duration::from_millis(50);
-/// How long it waits for the zone of a token's directory, which allows for an election.
+/// How long it waits for the zones of a token's directory, which allows for an election.
 const ZONE_WAIT: Duration = Duration::from_secs(20);
 
 /// The options of [`Deployment::create_token`]. [`TokenOptions::new`] gives the defaults.
@@ -170,7 +171,6 @@ impl Deployment {
         self.token_template(options)?;
         let part = &self.for_volume(Some(&options.volume))?;
         part.directory_at(&options.subdir).await?;
-        check_in_one_zone(part, &token).await?;
         Ok(TokenInfo { id: String::new(), ..TokenInfo::of(token) })
     }
 
@@ -226,42 +226,26 @@ impl Deployment {
     }
 }
 
-/// Zone 0 takes all tokens, but cannot look into another zone. So a directory that lies in a part is found here. Its zone refuses the token
-/// if a junction lies below it by then, and the token is then taken back.
+/// Zone 0 takes all tokens, but cannot look into another zone. So a directory that lies in a part is found here.
 #[boxed]
 async fn add(deployment: &Deployment, mut token: Token) -> Result<Token, Error> {
-    let mut keeper = None;
-    if names_of(token.subdir.as_bytes()).count() > 0 {
-        let (zone, within) = deployment.locate_path(token.subdir.as_bytes()).await?;
-        if within != token.subdir.as_bytes() {
-            (token.grant.root, keeper) = (deployment.directory_at(&token.subdir).await?, Some(zone));
-        }
+    let zones = if names_of(token.subdir.as_bytes()).count() > 0 { deployment.zones().await? } else { Vec::new() };
+    if zones.len() > 1 {
+        token.grant.root = deployment.directory_at(&token.subdir).await?;
     }
     call_primary(deployment, &AdminCall::TokenAdd { token: token.clone() }).await?;
-    let Some(zone) = keeper else { return Ok(token) };
-    let taken = async {
-        while !tokens(&zone, None).await?.0.iter().any(|known| known.id == token.id) {
-            check_in_one_zone(deployment, &token).await?;
-            deployment.directory_at(&token.subdir).await?;
+    let announced = async {
+        while zones.len() > 1 && !is_announced(&zones, ZoneId::of_id(token.grant.root.0), token.grant.root).await? {
             tokio::time::sleep(MIRROR_POLL).await;
         }
         Ok::<(), Error>(())
     };
-    let taken = tokio::time::timeout(ZONE_WAIT, taken).await;
-    match taken {
-        Ok(Err(refusal)) if refusal.kind == ErrorKind::Refused => {
-            call_primary(deployment, &AdminCall::TokenRevoke { id: token.id }).await.and(Err(refusal))
-        }
-        // If the zone is silent, the caller names its region as unconfirmed.
-        _ => Ok(token),
+    if !matches!(tokio::time::timeout(ZONE_WAIT, announced).await, Ok(Ok(()))) {
+        deployment
+            .context
+            .note("the token reaches all of its directory only when each zone has a leader; see `farshore zone list`");
     }
-}
-
-async fn check_in_one_zone(deployment: &Deployment, token: &Token) -> Result<(), Error> {
-    if names_of(token.subdir.as_bytes()).count() > 0 {
-        locate_in_one_zone(&deployment.zones().await?, token.subdir.as_bytes(), "--subdir: a token's directory").await?;
-    }
-    Ok(())
+    Ok(token)
 }
 
 async fn added(deployment: &Deployment, token: Token) -> TokenChange {

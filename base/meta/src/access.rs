@@ -1,5 +1,6 @@
 //! Reads tokens, and decides which inodes lie in a token's subdirectory.
 
+use crate::anchors;
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
@@ -44,7 +45,7 @@ pub(crate) fn within(state: &impl SharedRead, ino: Ino, root: Ino) -> Result<boo
     Ok(root == Ino::ROOT || parent_within(state, ino, root)?.is_some())
 }
 
-/// A directory at or below `root` that names the inode. The root is its own parent.
+/// A directory at or below `root` that names the inode. The root is its own parent, and that of a top is its zone's root.
 pub(crate) fn parent_within(state: &impl SharedRead, ino: Ino, root: Ino) -> Result<Option<Ino>, StorageError> {
     if ino == root {
         return Ok(Some(root));
@@ -53,7 +54,8 @@ pub(crate) fn parent_within(state: &impl SharedRead, ino: Ino, root: Ino) -> Res
     let steps = &mut (0..MAX_STEPS);
     if inode.is_directory() || inode.nlink <= 1 {
         let parent = home(state, ino, &inode)?;
-        return Ok(descends_from(state, parent, root, steps)?.then_some(parent));
+        let nearest = if parent == Ino::ROOT { ino } else { parent };
+        return Ok(descends_from(state, nearest, root, steps)?.then_some(parent));
     }
     let links = key::links(ino);
     for row in state.rows(&links, &links.end())? {
@@ -73,8 +75,11 @@ fn descends_from(state: &impl SharedRead, mut directory: Ino, root: Ino, steps: 
         if directory == root || directory == Ino::ROOT {
             return Ok(directory == root);
         }
-        let Some(inode) = state.row::<Inode>(&key::inode(directory))? else { return Ok(false) };
-        directory = home(state, directory, &inode)?;
+        let inode = state.row::<Inode>(&key::inode(directory))?;
+        match inode.map(|inode| home(state, directory, &inode)).transpose()? {
+            Some(parent) if parent != Ino::ROOT => directory = parent,
+            _ => return Ok(anchors::of_top(state, directory)?.contains(&root)),
+        }
     }
     Ok(false)
 }

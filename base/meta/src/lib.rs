@@ -6,6 +6,7 @@
 
 mod access;
 mod admit;
+mod anchors;
 mod apply;
 mod change;
 mod clones;
@@ -48,6 +49,7 @@ mod trash;
 mod txn;
 mod undo;
 mod unnamed;
+mod waiting;
 mod xattrs;
 mod zones;
 
@@ -55,6 +57,7 @@ pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{
     MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, control_of_entry, decode_entry, encode_entry, epoch_of_entry,
 };
+pub use anchors::{anchors_above, junctions_below, unannounced};
 pub use apply::CLONE_SILENCE_US;
 pub use apply::MAX_JOURNALS;
 pub use apply::MAX_QUOTAS;
@@ -88,6 +91,7 @@ pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,
     session, session_ids, sessions, staged_reports,
 };
+pub use quotas::shares::{Statements, counts_usage, news_from_elsewhere, statements, tally};
 pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quotas};
 pub use recount::{MAX_FAULTS, recount, recount_within};
 #[cfg(feature = "test-support")]
@@ -104,4 +108,5 @@ pub use subtree::{covering_directory, covering_directory_of_entry, deciding_dire
 pub use trash::{MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, trash_page, trash_within};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
 pub use unnamed::awaits_its_creator;
+pub use waiting::{WaitingRequest, premise_holds, waiting_requests};
 pub use zones::{is_ending, zone_births, zone_orders};

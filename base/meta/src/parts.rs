@@ -6,13 +6,11 @@
 
 use crate::key::{self, Key};
 use crate::kv::{KvRead, Space, StorageError};
-use crate::quotas::{Phase, records};
 use crate::row::{decode, key_id};
 use crate::snapshots::{SCHEDULES, all};
 use crate::trash::Origin;
 use crate::txn::SharedRead;
 use farshore_types::name::names_of;
-use farshore_types::quota::QuotaTarget;
 use farshore_types::snapshot::SnapshotSchedule;
 use farshore_types::zone::{ZoneId, parse_top_name, top_name};
 use farshore_types::{Ino, SessionId};
@@ -24,6 +22,8 @@ pub(crate) const JUNCTIONS: u8 = 1;
 pub(crate) const SPREADING: u8 = 2;
 pub(crate) const COUNTS: u8 = 3;
 const HOLDS: u8 = 4;
+pub(crate) const ANCHORS: u8 = 5;
+pub(crate) const UNANNOUNCED: u8 = 6;
 
 /// What stands for one junction in [`farshore_types::Correction::Subdirectories`].
 pub(crate) const CORRECTED_JUNCTION: i64 = 1 << 32;
@@ -141,9 +141,6 @@ pub fn obstacle_to_zones(kv: &dyn KvRead) -> Result<Option<&'static str>, Storag
 }
 
 pub(crate) fn obstacle(shared: &impl SharedRead) -> Result<Option<&'static str>, StorageError> {
-    if records(shared, Phase::Clearing)?.iter().any(|quota| !matches!(quota.target, QuotaTarget::Directory(_))) {
-        return Ok(Some("a quota of the volume, a user or a group cannot span zones; remove it with `farshore quota delete`"));
-    }
     let schedules: Vec<SnapshotSchedule> = all(shared, SCHEDULES)?;
     let covers_all = schedules.iter().any(|schedule| names_of(schedule.rule.path.as_bytes()).next().is_none());
     Ok(covers_all.then_some("a schedule of snapshots of / cannot span zones; remove it with `farshore snapshot unschedule`"))

@@ -1,6 +1,6 @@
 //! Planted faults of journals, packs and zones, for the tests that must find them. Without the feature `planted-faults` nothing can be planted.
 
-/// A broken rule of law 10, 14, 29 or 33.
+/// A broken rule of law 10, 14, 29, 33 or 43.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetaFault {
     /// An open does not wait for the lease on its file, as if a lookup always came first.
@@ -15,6 +15,16 @@ pub enum MetaFault {
     PackRevived,
     /// Zone 0 frees the locks of a session that other zones still serve.
     EndedInOneZone,
+    /// Zone 0 counts a share as free when it recalls it.
+    FreedAtRecall,
+    /// Zone 0 believes the share in a tally from before its last grant.
+    TallyBeforeGrant,
+    /// Zone 0 refuses room before the other zones have given theirs back.
+    RefusedUncollected,
+    /// A new top gets its junction without its anchors.
+    UnanchoredTop,
+    /// A rename takes a junction past an anchor.
+    RenamedPastAnchor,
 }
 
 /// Whether this build has planted faults. It takes debug assertions too, because a release that is built together with the simulator gets

@@ -73,7 +73,7 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
         Query::Parent { ino } => match inode(kv, *ino)? {
             inode if has_no_name(&inode, root) && !inode.is_directory() => Err(ErrorKind::Stale.into()),
             inode => Ok(QueryReply::Parent(match crate::parts::top_row(&kv, *ino)? {
-                Some(top) if root == Ino::ROOT => farshore_types::zone::parent_in(top.above),
+                Some(top) if *ino != root => farshore_types::zone::parent_in(top.above),
                 _ => a_parent_within(kv, *ino, &inode, root)?,
             })),
         },
@@ -209,11 +209,11 @@ pub fn path_of(kv: &dyn KvRead, ino: Ino, names_left: &mut usize) -> Result<Opti
     path_within(kv, ino, Ino::ROOT, names_left)
 }
 
-/// Like [`path_of`], but relative to `root`. The inode must be within `root`.
+/// Like [`path_of`], but relative to `root`. The inode must be within `root`. In a part below that, the path begins at the top.
 fn path_within(kv: &dyn KvRead, ino: Ino, root: Ino, names_left: &mut usize) -> Result<Option<String>, StorageError> {
     let mut names = Vec::new();
     let mut at = ino;
-    while at != root {
+    while at != root && at != Ino::ROOT {
         let Some(inode) = kv.row::<Inode>(&key::inode(at))? else { return Ok(None) };
         if has_no_name(&inode, root) || names.len() >= MAX_PATH_DEPTH {
             return Ok(None);

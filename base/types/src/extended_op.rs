@@ -120,8 +120,7 @@ impl AnyOp {
             }
             // These name only files, which have the same numbers for every token.
             AnyOp::Extended(ExtendedOp::Apply { .. } | ExtendedOp::Repack(_) | ExtendedOp::WritePacked(_)) => self,
-            // Apply refuses these to every token that has a root of its own.
-            AnyOp::Extended(ExtendedOp::Part(_)) => self,
+            AnyOp::Extended(ExtendedOp::Part(op)) => ExtendedOp::Part(op.translated(grant)).into(),
         }
     }
 }

@@ -176,7 +176,6 @@ fn explained(path: &Remote, error: &FsError) -> CliError {
         let context = if error.is_general() { error.context.clone() } else { "cannot pin it".to_owned() };
         return files::failed(&path.shown(), &FsError { context, ..error.clone() });
     }
-    let what =
-        format!("{}: a quota, a confined token or a snapshot schedule covers it, and none of them can span zones", path.shown());
+    let what = format!("{}: a snapshot schedule covers it, which cannot span zones", path.shown());
     CliError::failed(what, "remove that, or choose a place outside of it")
 }

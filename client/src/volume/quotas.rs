@@ -7,9 +7,8 @@ use super::Volume;
 use crate::error::FsError;
 use farshore_macros::boxed;
 use farshore_types::quota::{QUOTAS_SINCE, SPACE_UNIT, UsageView};
-use farshore_types::zone::ZoneId;
 use farshore_types::{ErrorKind, Ino, Locked, Query, QueryReply};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -23,9 +22,9 @@ const QUIET_FOR: Duration = Duration::from_secs(10);
 /// Most files whose answers are kept. At this bound all are forgotten.
 const FILES_MAX: usize = 4096;
 
-/// What the client knows about the quotas of each zone.
+/// What the client knows about the quotas.
 #[derive(Default)]
-pub(super) struct KnownQuotas(Arc<Mutex<BTreeMap<ZoneId, Known>>>);
+pub(super) struct KnownQuotas(Arc<Mutex<Known>>);
 
 #[derive(Default)]
 struct Known {
@@ -44,7 +43,7 @@ impl Volume {
         }
         match self.ask(Query::Usage { ino }, || format!("usage of {ino}")).await? {
             QueryReply::Usage(view) => {
-                self.quotas.0.locked().entry(self.session.zone_of(ino.0)).or_default().has_quotas = view.has_quotas;
+                self.quotas.0.locked().has_quotas = view.has_quotas;
                 Ok(view)
             }
             other => Err(FsError::io(format!("usage of {ino}: unexpected answer {other:?}"))),
@@ -57,20 +56,19 @@ impl Volume {
         if end <= SPACE_UNIT {
             return true;
         }
-        let (zone, mut zones) = (self.session.zone_of(ino.0), self.quotas.0.locked());
-        let (known, now) = (zones.entry(zone).or_default(), Instant::now());
+        let (mut known, now) = (self.quotas.0.locked(), Instant::now());
         if known.has_quotas {
             let fits = known.files.get(&ino).is_some_and(|(length, until)| end <= *length && now < *until);
-            drop(zones);
+            drop(known);
             return fits || self.has_reserved(ino, end);
         }
         if known.quiet_until.is_none_or(|until| until <= now) && self.session.knows(QUOTAS_SINCE) {
             known.quiet_until = Some(now + QUIET_FOR);
             let (session, shared) = (self.session.clone(), self.quotas.0.clone());
             tokio::spawn(async move {
-                let answer = timeout(ANSWER_WITHIN, session.query_zone(zone, Query::Usage { ino: Ino::ROOT })).await;
+                let answer = timeout(ANSWER_WITHIN, session.query(Query::Usage { ino: Ino::ROOT })).await;
                 if let Ok(Ok(QueryReply::Usage(view))) = answer {
-                    shared.locked().entry(zone).or_default().has_quotas = view.has_quotas;
+                    shared.locked().has_quotas = view.has_quotas;
                 }
             });
         }
@@ -91,8 +89,7 @@ impl Volume {
         };
         // The future of every write would otherwise contain this large one.
         let answer = Box::pin(timeout(ANSWER_WITHIN, ask)).await;
-        let (zone, mut zones) = (self.session.zone_of(ino.0), self.quotas.0.locked());
-        let (known, now) = (zones.entry(zone).or_default(), Instant::now());
+        let (mut known, now) = (self.quotas.0.locked(), Instant::now());
         let Ok(answer) = answer else {
             (known.has_quotas, known.quiet_until) = (false, Some(now + QUIET_FOR));
             return Ok(());

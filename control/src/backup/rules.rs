@@ -15,11 +15,6 @@ use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, InodeFlags};
 use farshore_wire::admin::AdminCall;
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-/// How long the count of the new volume's usage may usually take.
-const COUNT_WITHIN: Duration = Duration::from_secs(24 * 3600);
-const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Sets the backup's `trash_days`, unless the topology declares its own. Returns whether the volume has a trash.
 #[boxed]
@@ -70,17 +65,12 @@ pub async fn set_quotas(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), 
     for path in left_out {
         tree.context.note(&format!("the quota of the removed directory {} is left out", quoted(&path)));
     }
-    if found.is_empty() {
-        return Ok(());
-    }
+    let Some(&(last, _)) = found.last() else { return Ok(()) };
     for (quota, Limits { bytes, inodes }) in found {
         call_primary(target, &AdminCall::Quota { change: QuotaChange::Set { target: quota, bytes, inodes } }).await?;
     }
-    let wait = tree.context.wait("the quotas to be exact", tree.context.limit(COUNT_WITHIN));
-    while target.quotas(None).await?.is_counting {
-        wait.pause("the cluster is counting usage", POLL_EVERY).await?;
-    }
-    Ok(())
+    // A restore fills only zone 0, so the other quotas need nothing more than the last one.
+    crate::quotas::await_exact(&target.zones().await?, target, last).await
 }
 
 pub async fn set_schedules(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {

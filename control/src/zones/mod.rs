@@ -3,6 +3,7 @@
 //! An operation that covers all zones gets one [`Deployment`] for each, and works on it as on a volume with one zone.
 
 pub(crate) mod add;
+pub(crate) mod anchors;
 mod cuts;
 pub(crate) mod groups;
 mod list;

@@ -78,7 +78,7 @@ pub(crate) async fn subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u
     Ok(found)
 }
 
-/// As [`locate`], for something that cannot span zones. `what` names it, as in "a quota".
+/// As [`locate`], for something that cannot span zones. `what` names it, as in "a snapshot".
 #[boxed]
 pub(crate) async fn locate_in_one_zone<'z>(
     zones: &'z [Deployment],
@@ -97,8 +97,7 @@ pub(crate) async fn locate_in_one_zone<'z>(
 }
 
 /// The fix for what would span zones.
-pub(crate) const IN_ONE_ZONE: &str =
-    "name a directory whose whole tree lies in one zone; `farshore zone list` shows where zones begin";
+const IN_ONE_ZONE: &str = "name a directory whose whole tree lies in one zone; `farshore zone list` shows where zones begin";
 
 /// The junctions of one zone, by their paths within it.
 struct Junctions(BTreeMap<Vec<u8>, Ino>);

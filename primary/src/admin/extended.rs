@@ -41,6 +41,8 @@ impl Admin {
             ExtendedCall::Parts { after } => self.parts(after),
             ExtendedCall::Paths { inos } => self.paths(inos),
             ExtendedCall::Resolve { path } => self.resolve(path),
+            ExtendedCall::Announced { directory } => self.announced(directory).await,
+            ExtendedCall::Tally => Box::pin(self.tally()).await,
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
     }

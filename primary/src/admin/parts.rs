@@ -31,9 +31,9 @@ impl Admin {
         self.reach(&path).map(|(found, rest)| ExtendedAnswer::Resolved { ino: found.ino, rest })
     }
 
-    /// Refuses `what` for a directory whose tree has a junction.
-    pub(super) fn check_in_one_zone(&self, directory: Ino, what: &str) -> Result<(), Failure> {
-        if self.state.read(|kv| farshore_meta::spans_zones(kv, directory))? { Err(spanning(what)) } else { Ok(()) }
+    pub(super) async fn announced(&self, directory: Ino) -> Result<ExtendedAnswer, Failure> {
+        self.shared_log.link.catch_up(&self.shared_log).await?;
+        Ok(ExtendedAnswer::Whether { is_done: !self.state.read(farshore_meta::unannounced)?.contains_key(&directory) })
     }
 }
 

@@ -1,11 +1,13 @@
 //! Answers the calls about quotas.
 
 use super::{Admin, Failure, accepted};
+use crate::raft::types::Response;
+use crate::zones::errand::Errand;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_meta::{MAX_PATH_NAMES, MAX_QUOTAS, QuotaRecord};
 use farshore_types::quota::{QUOTAS_SINCE, QuotaChange, QuotaTarget};
-use farshore_types::{Control, Ino, SharedBody};
-use farshore_wire::admin::AdminAnswer;
+use farshore_types::{Control, ErrorKind, Ino, SharedBody};
+use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 use farshore_wire::quota::{QuotaList, QuotaView};
 
 /// Most names that the search for the paths of a listing reads.
@@ -31,20 +33,21 @@ impl Admin {
             let what = format!("quotas need version {QUOTAS_SINCE}, and the volume is at version {version}");
             return Err(Failure::Message(format!("{what}; raise it with `farshore upgrade`")));
         }
+        self.check_first_zone()?;
+        let response = self.shared_log.propose(SharedBody::Control(Control::Quota(change))).await?;
+        let has_failed = |kind| matches!(&response, Response::Shared { outcomes, .. } if outcomes[..] == [Err(kind)]);
         match change {
-            QuotaChange::Set { target: QuotaTarget::Directory(ino), .. } => self.check_in_one_zone(ino, "a quota")?,
-            QuotaChange::Set { target, .. } => self.check_in_one_zone(Ino::ROOT, &format!("the quota of {target}"))?,
-            QuotaChange::Delete { .. } | QuotaChange::Recount => {}
-        }
-        let known = self.state.read(farshore_meta::quotas)?.quotas;
-        let has = |target: QuotaTarget| known.iter().any(|quota| quota.target == target);
-        match change {
-            QuotaChange::Delete { target } if !has(target) && self.state.role()?.is_primary() => Ok(AdminAnswer::Done),
-            QuotaChange::Set { target, .. } if !has(target) && known.len() >= MAX_QUOTAS => {
+            QuotaChange::Delete { .. } if has_failed(ErrorKind::NotFound) => Ok(AdminAnswer::Done),
+            _ if has_failed(ErrorKind::NoSpace) => {
                 Err(Failure::Message(format!("a volume has at most {MAX_QUOTAS} quotas; delete one first")))
             }
-            _ => accepted(self.shared_log.propose(SharedBody::Control(Control::Quota(change))).await?),
+            _ => accepted(response),
         }
+    }
+
+    pub(super) async fn tally(&self) -> Result<ExtendedAnswer, Failure> {
+        let is_done = self.state.header()?.zones.is_none() || Errand::new(self.shared_log.clone())?.tally().await.is_ok();
+        Ok(ExtendedAnswer::Whether { is_done })
     }
 }
 

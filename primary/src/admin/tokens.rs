@@ -10,12 +10,8 @@ impl Admin {
         if self.token(token.id)?.is_some_and(|known| known.hash == token.hash) {
             return Ok(AdminAnswer::Done);
         }
-        let header = self.state.header()?;
-        if header.zones.is_none() || !token.grant.is_confined() {
+        if self.state.header()?.zones.is_none() || !token.grant.is_confined() {
             token.grant.root = self.directory_at("--subdir", &token.subdir, "make the directory first")?;
-        }
-        if token.grant.is_confined() && header.owns(token.grant.root.0) {
-            self.check_in_one_zone(token.grant.root, "a token's --subdir")?;
         }
         accepted(self.shared_log.propose(SharedBody::Control(Control::AddToken(token))).await?)
     }

@@ -1,5 +1,6 @@
 //! Answers the calls of other zones. Each answer comes from a state that was read after a proof of lead, which began after the call came.
 
+use super::errand::Errand;
 use super::memory::kept_lineage;
 use super::messages::{Answer, Call, Directive, Marks, Opening, Report};
 use super::{LEASE_US, POLL, boundaries};
@@ -17,7 +18,7 @@ use std::time::Duration;
 /// Most orders in one answer.
 const ORDERS_MAX: usize = 64;
 
-fn refused(why: &str) -> ProposeError {
+pub(super) fn refused(why: &str) -> ProposeError {
     ProposeError::Unknown(why.to_owned())
 }
 
@@ -41,13 +42,12 @@ impl Node {
 
     async fn lead_zones(&self, call: Call) -> Result<Answer, ProposeError> {
         let control = match call {
-            Call::HasJunction { top, epoch } => {
-                self.prove_to_zones().await?;
-                let found = self.state.read(|kv| {
-                    let is_current = farshore_meta::header(kv)?.lineage.rank() == epoch;
-                    is_current.then(|| farshore_meta::has_junction(kv, top)).transpose()
-                })?;
-                return found.map(Answer::Whether).ok_or_else(|| refused("it is in another epoch"));
+            Call::InEpoch(epoch, request) => {
+                let errand = Errand::new(self.shared_log.clone())?;
+                if errand.epoch() != epoch {
+                    return Err(refused("it is in another epoch"));
+                }
+                return errand.serve(request).await;
             }
             Call::Question { zone, orders } => return self.open_cut(zone, orders).await.map(Answer::Open),
             Call::Report { report, tag, patience_us } => return self.direct(&report, tag, patience_us).await,
@@ -60,10 +60,6 @@ impl Node {
             Response::Shared { outcomes, .. } => Ok(Answer::Whether(outcomes.iter().all(Result::is_ok))),
             _ => Err(refused("its epoch has ended")),
         }
-    }
-
-    async fn prove_to_zones(&self) -> Result<(), ProposeError> {
-        self.observations.zones.proofs.share(self.consensus.prove_lead()).await
     }
 
     /// Returns the epoch in which this node may write now.
@@ -80,7 +76,7 @@ impl Node {
     /// whether a failover has lost anything.
     async fn open_cut(&self, zone: ZoneId, orders: u64) -> Result<Opening, ProposeError> {
         if !has_zone_fault(ZoneFault::UnprovenCut) {
-            self.prove_to_zones().await?;
+            self.shared_log.link.prove_lead().await?;
         }
         loop {
             self.check_writing()?;
@@ -147,7 +143,7 @@ impl Node {
             return Err(refused("it has a later report"));
         }
         let proven = self.host.boot_us();
-        self.prove_to_zones().await?;
+        self.shared_log.link.prove_lead().await?;
         let directive = self.directive(report)?;
         let until = self.observations.handover().gate.leased_until().min(proven + LEASE_US);
         Ok(Answer::Directive { tag: tag_of(&directive), directive: Box::new(directive), lease_us: until.saturating_sub(came) })

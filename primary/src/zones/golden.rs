@@ -1,9 +1,10 @@
 //! The bytes of the messages between zones, whose leaders run different releases during an upgrade (law 26).
 
-use super::messages::{Answer, Call, Directive, Marks, Opening, Position, Report};
+use super::messages::{Answer, Call, Directive, Marks, Opening, Position, Report, Request};
 use super::steering::{SharedLimit, Steering};
 use crate::handover::history::Evidence;
-use farshore_types::zone::{Cut, NumberedOrder, Order, ZoneId};
+use farshore_types::quota::{Amount, QuotaTarget};
+use farshore_types::zone::{Cut, Holding, NumberedOrder, Order, Premise, Statement, ZoneChange, ZoneId};
 use farshore_types::{ClusterId, Freeze, Ino, Lineage, LogIndex, Rank, RegionId, Role, SessionId, Slot, TokenId};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -44,12 +45,19 @@ fn law_26_calls_have_golden_bytes() {
         needs_volume: true,
         nodes: vec!["a:1".to_owned()],
     };
+    let in_epoch = |request| Call::InEpoch(rank(22), request);
     let calls = [
         Call::Question { zone, orders: 1 },
         Call::Report { report: Box::new(report), tag: 19, patience_us: 20 },
         Call::Join { session, zone },
         Call::Expire { session },
-        Call::HasJunction { top: Ino(21), epoch: rank(22) },
+        in_epoch(Request::Commit(ZoneChange::Cut)),
+        in_epoch(Request::HasJunction(Ino(21))),
+        in_epoch(Request::Holds { session, top: Ino(21), premise: Premise::Sealed { parent: Ino(23) } }),
+        in_epoch(Request::Holds { session, top: Ino(21), premise: Premise::Junction { above: zone, exists: true } }),
+        in_epoch(Request::Index),
+        in_epoch(Request::AreAnnounced(vec![Ino(21)])),
+        in_epoch(Request::Statements(zone)),
         Call::Revoke { id: TokenId(Default::default()) },
     ];
     let golden = [
@@ -57,7 +65,13 @@ fn law_26_calls_have_golden_bytes() {
         "01020405060000010000070100000801000009010100000a010100000b0c00000100000d0e0000010f0105100111000112010103613a311314",
         "020303030303030303030303030303030302",
         "0303030303030303030303030303030303",
-        "0415160000",
+        "041600000001",
+        "041600000115",
+        "041600000203030303030303030303030303030303150117",
+        "04160000020303030303030303030303030303030315020201",
+        "0416000003",
+        "04160000040115",
+        "041600000502",
         "050000000000000000",
     ];
     check(&calls, &golden);
@@ -79,12 +93,17 @@ fn law_26_answers_have_golden_bytes() {
         steering: vec![Steering { region: RegionId(16), pause: None, limit }],
         nodes: vec!["a:1".to_owned()],
     };
+    let [share, used, reserved, elsewhere] = [1, 3, 5, 7].map(|bytes| Amount { bytes, inodes: bytes + 1 });
+    let holding = Holding { share, used, reserved };
+    let statement = Statement { holding, demand: Some(LogIndex(9)), order: 10, is_awaited: true, elsewhere };
     let answers = [
         Answer::NotLeader(Some("b:2".to_owned())),
         Answer::Refused("no".to_owned()),
         Answer::Whether(true),
         Answer::Open(Opening { cut: cut(17), freeze, orders, has_more: false, known: cut(18) }),
         Answer::Directive { directive: Box::new(directive), tag: 19, lease_us: 20 },
+        Answer::Index(LogIndex(21)),
+        Answer::Statements([(QuotaTarget::User(22), statement)].into()),
     ];
     let golden = [
         "000103623a32",
@@ -92,6 +111,8 @@ fn law_26_answers_have_golden_bytes() {
         "0201",
         "030100001101050101020100000301040001000012",
         "040200090a000100000b0100000c010100000d00010100000e010f0001100001060701080103613a311314",
+        "0515",
+        "0601021601020304050601090a010708",
     ];
     check(&answers, &golden);
 }

@@ -1,10 +1,10 @@
 //! The task of zone 0's leader: it begins the cuts, keeps the volume's watermarks, and stops the other zones for a failover.
 
+use super::POLL;
 use super::board::Own;
 use super::boundaries::{complete_until, cut_at};
 use super::memory::{Whole, kept_lineage};
 use super::messages::Marks;
-use super::{POLL, member};
 use crate::handover::unfinished_recovery;
 use crate::plant::{ZoneFault, has_zone_fault};
 use crate::{Node, ProposeError, Stopped};
@@ -41,7 +41,6 @@ struct Governor {
     /// Whether the last cut took longer than [`SLOW_CUT_US`] to be applied.
     is_slow: bool,
     told: Option<News>,
-    settler: member::Settler,
 }
 
 pub(super) async fn run(node: Weak<Node>) {
@@ -87,7 +86,7 @@ impl Governor {
             return Ok(Next::After(POLL / 10));
         }
         if writes {
-            self.settler.settle(node)?;
+            node.start_errands()?;
             self.keep_time(node, &header).await?;
         }
         let rests = header.is_at_boundary() && zones.marks().recoverable == Some(zones.marks().closed);

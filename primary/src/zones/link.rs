@@ -33,11 +33,11 @@ pub trait ZoneLinks: Send + Sync {
 pub(crate) struct Link {
     zone: ZoneId,
     consensus: Arc<dyn Consensus>,
-    state: State,
-    host: SharedHost,
+    pub(super) state: State,
+    pub(super) host: SharedHost,
     registry: Arc<ClientRegistry>,
     peers: Arc<Peers>,
-    observations: Arc<Observations>,
+    pub(super) observations: Arc<Observations>,
     pub(super) links: OnceLock<Arc<dyn ZoneLinks>>,
     /// The node of each zone that is asked next.
     leaders: Mutex<BTreeMap<ZoneId, String>>,
@@ -118,7 +118,7 @@ impl Link {
         Err(silent())
     }
 
-    pub(super) async fn ask_whether(&self, zone: ZoneId, call: &Call) -> Result<bool, ProposeError> {
+    async fn ask_whether(&self, zone: ZoneId, call: &Call) -> Result<bool, ProposeError> {
         match self.call(zone, call).await? {
             Answer::Whether(answer) => Ok(answer),
             other => Err(unexpected(&other)),
@@ -138,6 +138,27 @@ impl Link {
         let _turn = self.turn.lock().await;
         Box::pin(self.enter_open_cut(log)).await?;
         log.submit_after(header, body).await
+    }
+
+    /// Carries out all orders that zone 0 has given so far.
+    pub(crate) async fn catch_up(&self, log: &SharedLog) -> Result<(), ProposeError> {
+        if self.zone.is_first() {
+            return Ok(());
+        }
+        let _turn = self.turn.lock().await;
+        self.enter_open_cut(log).await
+    }
+
+    pub(super) async fn prove_lead(&self) -> Result<(), ProposeError> {
+        self.observations.zones.proofs.share(self.consensus.prove_lead()).await
+    }
+
+    /// Fails unless this is the primary, and its own gates let it write.
+    pub(super) fn check_open(&self) -> Result<(), ProposeError> {
+        let (tenure, now) = (self.state.tenure()?, self.host.boot_us());
+        let closed = self.peers.closed(now, tenure.rank).or_else(|| self.observations.handover().gate.closed(now, tenure.rank));
+        let closed = closed.or((tenure.role != Role::Primary).then_some("its cluster may not write"));
+        closed.map_or(Ok(()), |why| Err(ProposeError::Unknown(format!("zone {} does not serve: {why}", self.zone))))
     }
 
     /// The caller has the turn.
@@ -160,15 +181,14 @@ impl Link {
 
     /// Commits what zone 0 has named. The caller has the turn. A zone that may have lost entries of its open cut must not close it.
     pub(super) async fn enter(&self, log: &SharedLog, opening: &Opening) -> Result<(), ProposeError> {
-        let (header, tenure, now) = (self.state.header()?, self.state.tenure()?, self.host.boot_us());
+        let (header, tenure) = (self.state.header()?, self.state.tenure()?);
         let refused = |why: &str| Err(ProposeError::Unknown(format!("zone {} does not serve: {why}", self.zone)));
         let own = match header.zones.filter(|_| tenure.role.is_primary() && header.lineage.rank() == opening.cut.rank) {
             Some(own) if own.entered.cut >= opening.known => own,
             _ => return refused("it has not caught up with zone 0"),
         };
-        let closed = self.peers.closed(now, tenure.rank).or_else(|| self.observations.handover().gate.closed(now, tenure.rank));
-        if let Some(why) = closed.filter(|_| tenure.role == Role::Primary) {
-            return refused(why);
+        if tenure.role == Role::Primary {
+            self.check_open()?;
         }
         let changes = steps::entering(own, opening);
         let is_news = !changes.is_empty();
@@ -191,8 +211,7 @@ impl Link {
         // Under a backlog zone 0 answers every call too late, but its order arrives all the same.
         let has_joined = self.state.read(|kv| farshore_meta::session(kv, session))?.is_some();
         if !has_joined && self.ask_whether(ZoneId::FIRST, &Call::Join { session, zone: self.zone }).await? {
-            let _turn = self.turn.lock().await;
-            self.enter_open_cut(log).await?;
+            self.catch_up(log).await?;
         }
         Ok(())
     }

@@ -6,25 +6,23 @@ use super::{POLL, steps};
 use crate::handover::history::{self, Evidence};
 use crate::handover::steps::Step;
 use crate::{Node, Proposal, ProposeError, Stopped};
-use farshore_types::zone::{ZoneChange, ZoneId};
-use farshore_types::{Control, LocalTime, LogIndex, LogTime, Rank, SharedBody};
+use farshore_types::zone::ZoneId;
+use farshore_types::{LocalTime, LogIndex, LogTime, Rank};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The pause after a failed round, and between the reports of a zone that waits for blocks or for a handover.
 const BUSY_ROUND: Duration = Duration::from_millis(100);
-/// Most abandoned holds that one round settles.
-const SETTLED_MAX: usize = 64;
 
 pub(super) async fn run(node: Weak<Node>) {
-    let (mut tag, mut settler) = (0, Settler::default());
+    let mut tag = 0;
     while let Some(node) = node.upgrade().filter(|node| node.registry.stop_reason().is_none()) {
         let term = node.term();
         if node.observations.zones.in_term(term).directive.is_none() {
             tag = 0;
         }
         if let Some(term) = term {
-            match round(&node, term, &mut tag).await.and_then(|()| Ok(settler.settle(&node)?)) {
+            match round(&node, term, &mut tag).await.and_then(|()| node.start_errands()) {
                 Ok(()) => continue,
                 Err(error) => tracing::debug!(%error, "a round of a zone failed; the next one retries"),
             }
@@ -167,41 +165,5 @@ impl Node {
         let Some(directive) = self.observations.zones.in_term(self.term()).directive.clone() else { return Ok(None) };
         let (own, time, is_in_doubt) = (self.config.cluster, LogTime(self.host.wall_us()), self.awaits_comparison()?);
         self.state.read(|kv| steps::due(kv, (self.config.zone(), own), &directive, time, is_in_doubt))
-    }
-}
-
-/// Ends the holds of ended sessions on tops. All zones refuse such a session, so whether the top has its junction no longer changes.
-#[derive(Default)]
-pub(super) struct Settler {
-    /// The task that is under way has a clone.
-    running: Arc<()>,
-}
-
-impl Settler {
-    pub fn settle(&mut self, node: &Arc<Node>) -> Result<(), Stopped> {
-        if Arc::strong_count(&self.running) > 1 {
-            return Ok(());
-        }
-        let (header, holds) =
-            node.state.read(|kv| Ok((farshore_meta::header(kv)?, farshore_meta::abandoned_holds(kv, SETTLED_MAX)?)))?;
-        if holds.is_empty() || node.check_writing() != Ok(header.lineage.rank()) {
-            return Ok(());
-        }
-        let (log, running) = (node.shared_log.clone(), self.running.clone());
-        node.host.spawn(async move {
-            for (top, session, above) in holds {
-                let settle = async {
-                    let has_junction =
-                        log.link.ask_whether(above, &Call::HasJunction { top, epoch: header.lineage.rank() }).await?;
-                    let settled = Control::Zone(ZoneChange::Settle { top, session, has_junction });
-                    log.link.submit_in_cut(&log, &header, SharedBody::Control(settled)).await?.await
-                };
-                if let Err(error) = settle.await {
-                    tracing::debug!(%error, %top, "an abandoned hold stays for now");
-                }
-            }
-            drop(running);
-        });
-        Ok(())
     }
 }

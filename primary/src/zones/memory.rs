@@ -33,6 +33,7 @@ pub struct ZoneMemory {
 #[derive(Debug, Default)]
 pub(super) struct OfTerm {
     pub term: Option<u64>,
+    pub errands: super::errands::Errands,
     /// In zone 0.
     pub board: Board,
     /// Whether zone 0 has named a cut to another zone, or made one wait for it, since it has proposed its last cut.

@@ -1,8 +1,9 @@
 //! What the leaders of one cluster's zones tell each other. The order of the variants is part of the wire format.
 
 use crate::handover::history::Evidence;
-use farshore_types::zone::{Cut, NumberedOrder, ZoneId};
-use farshore_types::{Freeze, Ino, Lineage, LocalTime, Rank, Role, SessionId, Slot, TokenId, VolumeRecord};
+use farshore_meta::Statements;
+use farshore_types::zone::{Cut, NumberedOrder, Premise, ZoneChange, ZoneId};
+use farshore_types::{Freeze, Ino, Lineage, LocalTime, LogIndex, Rank, Role, SessionId, Slot, TokenId, VolumeRecord};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,13 +27,27 @@ pub(crate) enum Call {
     Expire {
         session: SessionId,
     },
-    HasJunction {
-        top: Ino,
-        epoch: Rank,
-    },
+    /// Is refused in any other epoch.
+    InEpoch(Rank, Request),
     Revoke {
         id: TokenId,
     },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Answers whether the change has succeeded.
+    Commit(ZoneChange),
+    HasJunction(Ino),
+    Holds {
+        session: SessionId,
+        top: Ino,
+        premise: Premise,
+    },
+    /// Asks for the index of the zone's state.
+    Index,
+    AreAnnounced(Vec<Ino>),
+    Statements(ZoneId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,6 +62,8 @@ pub(crate) enum Answer {
         tag: u64,
         lease_us: u64,
     },
+    Index(LogIndex),
+    Statements(Statements),
 }
 
 /// What a zone of the primary must commit before its next entry.

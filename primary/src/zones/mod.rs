@@ -9,11 +9,14 @@
 //! | `steering`: each zone's pause, and its share of a limit | `governor`, and `member` |
 //! | `held`: which entries a mirror may apply | the tail in `farshore-mirror` |
 //! | `window`: how much a mirror may have to hold | the feed |
+//! | `farshore-meta`: holds, anchors and the shares of quotas | `errands` |
 //! | `boundaries`: a zone's index at a cut | apply |
 
 mod answers;
 mod board;
 pub(crate) mod boundaries;
+pub(crate) mod errand;
+mod errands;
 #[cfg(test)]
 mod golden;
 mod governor;

@@ -115,7 +115,9 @@ impl Apply<'_> {
             Record::Name { ino, parent, name } => self.load_name(ino, parent, &name),
             Record::Removed { ino, parent, name, time } => self.load_removed(ino, parent, name, time),
             Record::Quota { target, limits } => {
-                self.change_quota(&QuotaChange::Set { target, bytes: limits.bytes, inodes: limits.inodes })
+                let set = QuotaChange::Set { target, bytes: limits.bytes, inodes: limits.inodes };
+                self.change_quota(&set)?;
+                Ok(self.order_copies(&Control::Quota(set))?)
             }
         }
     }

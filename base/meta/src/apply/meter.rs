@@ -6,15 +6,16 @@
 
 use super::{Apply, Fail};
 use crate::kv::StorageError;
+use crate::quotas::book::larger;
 use crate::quotas::delta::Deltas;
-use crate::quotas::{ACCOUNTING, Accounting, Phase, Used, quota_key, used, used_key};
+use crate::quotas::shares::Room;
+use crate::quotas::{ACCOUNTING, Accounting, Phase, Used, charged, parts_key, quota_key, used_key};
 use crate::row::{Window, encode};
 use crate::txn::{Recent, SharedRead, SharedTxn};
 use farshore_types::quota::{Amount, Limits, QuotaTarget};
+use farshore_types::zone::PartOp;
 use farshore_types::{AnyOp, ExtendedOp, JournalAction, Op, Reply, SessionId, Uuid};
-
-/// The journals are recalled when a quota's free room is less than this many times what they have reserved.
-const RECALL_FACTOR: u64 = 2;
+use std::collections::BTreeMap;
 
 /// What an entry knows about the quotas.
 pub(crate) struct Meter {
@@ -39,11 +40,20 @@ struct Check {
     journal: Option<Uuid>,
 }
 
+/// A change that does not fit.
+struct Excess {
+    /// The first of the quotas with the least `room`.
+    target: QuotaTarget,
+    room: Room,
+    growth: BTreeMap<QuotaTarget, Amount>,
+}
+
 /// `None` for an operation that no quota refuses. A full quota never prevents a removal.
 fn check_of(op: &AnyOp) -> Option<Check> {
     let journal = match op {
         AnyOp::Basic(Op::Journal { journal, action: JournalAction::Apply { .. } })
         | AnyOp::Extended(ExtendedOp::Apply { journal, .. }) => Some(*journal),
+        AnyOp::Extended(ExtendedOp::Part(PartOp::MakeTop { .. })) => return Some(Check { journal: None }),
         _ => None,
     };
     match *op.effective()? {
@@ -71,10 +81,13 @@ impl Apply<'_> {
         self.meter.is_checking = false;
         let value = done?;
         let recent = self.txn.take_recent();
-        let deltas = Deltas::of(&self.txn, &recent, phase)?;
-        if let Some(target) = self.exceeded(&deltas, check)? {
+        let deltas = Deltas::of(&self.txn, &self.header, &recent, phase)?;
+        if let Some(Excess { target, room, growth }) = self.exceeded(&deltas, check)? {
             self.take_back(recent)?;
             self.roll_back(savepoint);
+            if room == Room::Elsewhere {
+                self.wait_for_room(target, growth)?;
+            }
             // The room that is missing may be reserved, and then the next attempt can have it.
             self.recall_reservations(target)?;
             return Err(target.refusal().into());
@@ -94,37 +107,32 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// The first quota that has no room for these changes. If there is none, it takes them from the journal's reservation, or recalls
-    /// the reservations if room gets short.
-    fn exceeded(&mut self, deltas: &Deltas, check: Check) -> Result<Option<QuotaTarget>, StorageError> {
-        let (mut most, mut exceeded, mut short) = (Amount::ZERO, None, Vec::new());
-        for (target, delta) in deltas.changed() {
-            let growth = delta.growth();
-            if growth == Amount::ZERO {
-                continue;
-            }
+    /// If all quotas have room for these changes, it takes them from the journal's reservation, or recalls the reservations if room gets
+    /// short.
+    fn exceeded(&mut self, deltas: &Deltas, check: Check) -> Result<Option<Excess>, Fail> {
+        let (mut all, mut exceeded, mut short) = (BTreeMap::new(), None, Vec::new());
+        let since = self.waiting_request()?.since;
+        for (target, growth) in deltas.growth() {
             let Some(limits) = self.txn.row::<Limits>(&quota_key(target))? else { continue };
-            most = Amount { bytes: most.bytes.max(growth.bytes), inodes: most.inodes.max(growth.inodes) };
-            let (after, reserved) = (used(&self.txn, target)?.amount().plus(growth), self.reserved(target)?);
-            let parts = [
-                (limits.bytes, growth.bytes, after.bytes, reserved.bytes),
-                (limits.inodes, growth.inodes, after.inodes, reserved.inodes),
-            ];
-            for (limit, growth, after, reserved) in parts {
-                let Some(limit) = limit.filter(|_| growth > 0) else { continue };
-                exceeded = exceeded.or((after.saturating_add(reserved) > limit).then_some(target));
-                short.extend((after.saturating_add(reserved.saturating_mul(RECALL_FACTOR)) > limit).then_some(target));
+            let (row, reserved) = (self.share(target)?, self.reserved(target)?);
+            let taken = charged(&self.txn, target)?.plus(reserved);
+            let room = row.room(limits, taken, growth, since);
+            if room > exceeded.map_or(Room::Free, |(_, worst)| worst) {
+                exceeded = Some((target, room));
             }
+            // The journals are recalled when the free room is less than twice what they have reserved.
+            short.extend((row.room(limits, taken.plus(reserved), growth, since) != Room::Free).then_some(target));
+            all.insert(target, growth);
         }
         if let Some(journal) = check.journal
-            && self.use_reservation(journal, most)?
+            && self.use_reservation(journal, all.values().copied().fold(Amount::ZERO, larger))?
         {
             return Ok(None);
         }
         for target in short.into_iter().filter(|_| exceeded.is_none()) {
             self.recall_reservations(target)?;
         }
-        Ok(exceeded)
+        Ok(exceeded.map(|(target, room)| Excess { target, room, growth: all }))
     }
 
     fn counted_phase(&self) -> Option<Phase> {
@@ -138,23 +146,26 @@ impl Apply<'_> {
         }
         let recent = self.txn.take_recent();
         let Some(Accounting { phase, .. }) = self.meter.accounting.filter(|_| !recent.is_empty()) else { return Ok(()) };
-        let deltas = Deltas::of(&self.txn, &recent, phase)?;
+        let deltas = Deltas::of(&self.txn, &self.header, &recent, phase)?;
         self.store_usage(&deltas)
     }
 
     /// No inode may have been written since the deltas were derived.
     pub(super) fn store_usage(&mut self, deltas: &Deltas) -> Result<(), StorageError> {
         let is_counted = self.counted_phase().is_some();
-        for (target, delta) in deltas.changed().filter(|_| is_counted) {
-            let now = delta.applied_to(used(&self.txn, target)?);
+        let of_targets = deltas.changed().map(|(target, delta)| (used_key(target), delta));
+        let of_parts = deltas.changed_parts().map(|(anchor, delta)| (parts_key(anchor), delta));
+        for (key, delta) in of_targets.chain(of_parts).filter(|_| is_counted) {
+            let now = delta.applied_to(self.txn.row(&key)?.unwrap_or_default());
             if now == Used::default() {
-                self.txn.delete(&used_key(target))?;
+                self.txn.delete(&key)?;
             } else {
-                self.txn.put(&used_key(target), encode(&now))?;
+                self.txn.put(&key, encode(&now))?;
             }
         }
-        for directory in &deltas.purged {
-            self.delete_quota(QuotaTarget::Directory(*directory))?;
+        // With several zones, the next tally ends such a quota in all of them.
+        if self.header.zones.is_none() {
+            deltas.purged.iter().try_for_each(|directory| self.delete_quota(QuotaTarget::Directory(*directory)).map(drop))?;
         }
         self.txn.take_recent();
         Ok(())

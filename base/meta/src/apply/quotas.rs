@@ -7,11 +7,14 @@ use super::{Apply, Fail};
 use crate::inode::Inode;
 use crate::key::{self, Key};
 use crate::kv::StorageError;
+use crate::quotas::book::Division;
 use crate::quotas::delta::Deltas;
+use crate::quotas::shares::{book_key, share_key};
 use crate::quotas::{ACCOUNTING, Accounting, Phase, journal_ids, quota_key};
 use crate::row::{decode, encode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::quota::{Amount, Limits, QuotaChange, QuotaTarget};
+use farshore_types::zone::ZoneId;
 use farshore_types::{ErrorKind, Ino, JobId};
 
 /// Most quotas of one volume, inclusive. At this bound, a new one fails with `NoSpace`.
@@ -32,14 +35,17 @@ impl Apply<'_> {
 
     fn set_quota(&mut self, target: QuotaTarget, bytes: Option<u64>, inodes: Option<u64>) -> Result<(), Fail> {
         self.volume.as_ref().ok_or(ErrorKind::NotFound)?;
-        if let QuotaTarget::Directory(ino) = target {
+        // A further zone takes every quota, and reports one whose directory it lacks.
+        if let QuotaTarget::Directory(ino) = target
+            && self.header.zone().is_first()
+            && !(1..self.header.zone_count()).contains(&ZoneId::of_id(ino.0).0)
+        {
             let directory = self.inode(ino)?;
             directory.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
             (directory.nlink > 0).then_some(()).ok_or(ErrorKind::NotFound)?;
             // The root's quota is the volume's.
             (ino != Ino::ROOT).then_some(()).ok_or(ErrorKind::InvalidArgument)?;
         }
-        self.check_in_one_zone(if let QuotaTarget::Directory(ino) = target { ino } else { Ino::ROOT })?;
         let (row, all) = (quota_key(target), Key::tag(key::QUOTA_TAG));
         let known: Option<Limits> = self.txn.row(&row)?;
         if known.is_none() && self.txn.keys(&all, &all.end())?.len() >= MAX_QUOTAS {
@@ -56,6 +62,10 @@ impl Apply<'_> {
         }
         if limits != former {
             self.recall_all_reservations()?;
+            self.divide(target, Division::revoke_all)?;
+        }
+        if let (QuotaTarget::Directory(ino), None) = (target, known) {
+            self.anchor_changed(ino)?;
         }
         Ok(self.notify_recalled()?)
     }
@@ -66,6 +76,10 @@ impl Apply<'_> {
             return Ok(false);
         }
         self.txn.delete(&quota_key(target))?;
+        [share_key(target), book_key(target)].into_iter().try_for_each(|key| self.delete_all(key))?;
+        if let QuotaTarget::Directory(ino) = target {
+            self.anchor_changed(ino)?;
+        }
         if !self.has_quotas()? {
             for journal in journal_ids(&self.txn)? {
                 self.release_reservation(journal)?;
@@ -135,7 +149,7 @@ impl Apply<'_> {
             inodes.push((ino, decode::<Inode>(key, value)?));
         }
         self.spend(inodes.len());
-        let mut deltas = Deltas::default();
+        let mut deltas = Deltas::new(&self.header);
         deltas.include(&self.txn, &inodes)?;
         self.store_usage(&deltas)?;
         self.enter_phase(phase)

@@ -65,6 +65,7 @@ impl Apply<'_> {
         }
         let inode = self.named_inode(ino)?;
         assert_eq!(inode.nlink, 0, "an orphan has no name");
+        self.forget_anchors(ino, &inode)?;
         self.purge_xattrs(ino, inode.flags)?;
         if let Body::File { mut inline, .. } = inode.body {
             self.cut(ino, (0, None), &mut inline, &mut Vec::new())?;

@@ -167,7 +167,9 @@ impl Apply<'_> {
         if inode.nlink == 0 {
             return Err(StorageError::damaged(Space::Shared, &crate::key::inode(ino), "it has a name and 0 links"));
         }
-        self.leave_trash(ino, &mut inode)?;
+        if self.leave_trash(ino, &mut inode)?.is_some() {
+            self.forget_anchors(ino, &inode)?;
+        }
         if inode.is_directory() || inode.nlink == 1 {
             self.reparent(ino, &mut inode, to);
         } else if from != to {

@@ -12,7 +12,8 @@ use crate::journals::{JournalRow, holder};
 use crate::key::{self, Key};
 use crate::kv::StorageError;
 use crate::quotas::scopes::{Scope, reserved_from, reserved_key, scope_key, wanted_key};
-use crate::quotas::{Accounting, Phase, Reservation, counting, delta, journal_ids, quota_key, records, reservation_key, used};
+use crate::quotas::shares::capped;
+use crate::quotas::{Accounting, Phase, Reservation, counting, delta, journal_ids, quota_key, records, reservation_key};
 use crate::row::{Dentry, encode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::quota::{Amount, Limits, QuotaTarget, SCOPES_SINCE, WHOLE_JOURNAL};
@@ -69,7 +70,7 @@ impl Apply<'_> {
     /// The most that one journal may reserve from a quota now; `None` if there is no such quota.
     fn share_of(&self, target: QuotaTarget) -> Result<Option<Amount>, StorageError> {
         let Some(limits) = self.txn.row::<Limits>(&quota_key(target))? else { return Ok(None) };
-        let taken = used(&self.txn, target)?.amount().plus(self.reserved(target)?);
+        let (limits, taken) = (capped(limits, self.share(target)?.share), self.taken(target)?);
         let part = |limit: Option<u64>, taken: u64| limit.map_or(u64::MAX, |limit| limit.saturating_sub(taken) / RESERVED_PART);
         Ok(Some(Amount { bytes: part(limits.bytes, taken.bytes), inodes: part(limits.inodes, taken.inodes) }))
     }

@@ -9,6 +9,7 @@ use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::row::{Window, decode, encode, key_number};
 use crate::txn::SharedRead;
+use crate::waiting::waiting_key;
 use farshore_types::{ErrorKind, Grant, Outcome, Sequence, SessionId, SessionRequest, Timestamp};
 
 /// Most replies kept for one session. At this bound a new request is not applied, and is answered `Busy`.
@@ -26,6 +27,8 @@ pub(crate) struct SessionBatch {
     grant: Option<Grant>,
     /// Whether `window.acknowledged` has advanced, so that rows of replies may be deleted.
     acknowledged: bool,
+    /// Whether the next request has a row in [`crate::waiting`].
+    is_waiting: bool,
     /// The replies of this entry; the last one is that of `window.high`.
     replies: Vec<Outcome>,
 }
@@ -37,7 +40,14 @@ impl Apply<'_> {
             Some(batch) => batch,
             None => match self.txn.row::<Window>(&key::window(request.session))? {
                 Some(window) if !self.is_fenced(request.session)? => {
-                    SessionBatch { window, grant: self.grant_of(request.session)?, acknowledged: false, replies: Vec::new() }
+                    let is_waiting = self.header.zones.is_some() && self.txn.bytes(&waiting_key(request.session))?.is_some();
+                    SessionBatch {
+                        window,
+                        grant: self.grant_of(request.session)?,
+                        acknowledged: false,
+                        is_waiting,
+                        replies: Vec::new(),
+                    }
                 }
                 _ => return Ok(Err(ErrorKind::SessionLost)),
             },
@@ -53,6 +63,9 @@ impl Apply<'_> {
             return self.kept_reply(request, batch);
         }
         if request.sequence.0 != window.high.0 + 1 {
+            if batch.is_waiting {
+                self.queue_behind(request.session, request.sequence)?;
+            }
             return Ok(Err(ErrorKind::SequenceGap));
         }
         if request.acknowledged > window.high {
@@ -68,6 +81,11 @@ impl Apply<'_> {
         self.now = Timestamp::from_log_time(request.at.filter(|at| at.0 <= latest).unwrap_or(self.header.time));
         let reply = outcome(self.metered_op(request.session, &request.op, window))?;
         (self.session, self.grant) = (None, None);
+        if reply == Err(ErrorKind::Busy) && self.txn.bytes(&waiting_key(request.session))?.is_some() {
+            batch.is_waiting = true;
+            return Ok(reply);
+        }
+        batch.is_waiting = batch.is_waiting && self.end_waiting(request.session, request.sequence)?;
         let is_final = !reply.as_ref().is_err_and(|kind| kind.is_retryable());
         assert!(is_final, "every retry gets the kept reply, so an operation must not fail with a retryable error");
         batch.acknowledged |= acknowledged > window.acknowledged;

@@ -28,12 +28,9 @@ impl Apply<'_> {
         if row.len() > MAX_TOKEN_BYTES {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        // Only the zone of its root can check a token, and only there does it allow anything.
+        // Only the zone of its root can look at that.
         if self.header.owns(token.grant.root.0) {
             self.inode(token.grant.root)?.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
-            if token.grant.is_confined() {
-                self.check_in_one_zone(token.grant.root)?;
-            }
         }
         match self.txn.row::<Token>(&key)? {
             // The operator repeated the call.
@@ -49,17 +46,19 @@ impl Apply<'_> {
             return Err(ErrorKind::Busy.into());
         }
         let has_room = self.header.version >= SET_TIME_SINCE && valid.len() + expired.len() < MAX_TOKENS;
-        for Token { id, .. } in expired.into_iter().filter(|_| !has_room) {
+        for Token { id, grant, .. } in expired.into_iter().filter(|_| !has_room) {
             self.txn.delete(&key::token(id))?;
+            self.anchor_changed(grant.root)?;
         }
-        Ok(self.txn.put(&key, row)?)
+        self.txn.put(&key, row)?;
+        Ok(self.anchor_changed(token.grant.root)?)
     }
 
     pub(super) fn revoke_token(&mut self, id: TokenId) -> Result<(), Fail> {
-        self.txn.bytes(&key::token(id))?.ok_or(ErrorKind::NotFound)?;
+        let token: Token = self.txn.row(&key::token(id))?.ok_or(ErrorKind::NotFound)?;
         self.txn.delete(&key::token(id))?;
         self.event(Event::TokenRevoked);
-        Ok(())
+        Ok(self.anchor_changed(token.grant.root)?)
     }
 
     /// Opens a session with a token. An open session switches to the new token if its old token is still valid and has the same rights.

@@ -3,14 +3,20 @@
 //!
 //! An inode counts once for the volume, its owner and its group, until it is purged. Each of its names counts for the directory that has
 //! the name, and for all directories above that. A directory that moves takes its totals along, so a move costs the same for any tree.
+//!
+//! Of a directory in another zone than its parent, the top counts as the inode and the junction as the name. What a part has below its top
+//! also counts for the top's [`crate::anchors`].
 
 use super::{Phase, Used, used};
+use crate::anchors;
+use crate::header::Header;
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::row::{decode, key_id};
 use crate::txn::{Recent, SharedRead};
 use farshore_types::quota::{Amount, QuotaTarget, space_of};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, InodeFlags};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +33,12 @@ type Parents = BTreeMap<Ino, Option<Ino>>;
 pub(crate) struct Delta {
     bytes: i128,
     inodes: i128,
+}
+
+impl From<Used> for Delta {
+    fn from(Used { bytes, inodes }: Used) -> Delta {
+        Delta { bytes: bytes as i128, inodes: inodes as i128 }
+    }
 }
 
 impl Delta {
@@ -118,18 +130,35 @@ pub(crate) struct Deltas {
     targets: BTreeMap<QuotaTarget, Delta>,
     /// Changes in directories that have not been passed up yet. Many inodes of one directory need one walk to the root.
     direct: BTreeMap<Ino, Delta>,
+    /// For each anchor, the changes in this zone's parts below it.
+    parts: BTreeMap<Ino, Delta>,
+    /// `None` if the volume has one zone.
+    zone: Option<ZoneId>,
     /// Directories whose rows are gone.
     pub purged: Vec<Ino>,
 }
 
 impl Deltas {
+    pub fn new(header: &Header) -> Deltas {
+        Deltas { zone: header.zones.map(|own| own.zone), ..Deltas::default() }
+    }
+
+    /// Takes the totals of a top from its former anchors, and adds them to its new ones.
+    pub fn of_anchoring(shared: &impl SharedRead, top: Ino, former: &[Ino], new: &[Ino]) -> Result<Deltas, StorageError> {
+        let (mut deltas, totals) = (Deltas::default(), used(shared, QuotaTarget::Directory(top))?.into());
+        for (anchors, sign) in [(former, -1), (new, 1)] {
+            anchors.iter().for_each(|anchor| deltas.parts.entry(*anchor).or_default().add(totals, sign));
+        }
+        Ok(deltas)
+    }
+
     /// Compares the inodes that were written with what they were before.
-    pub fn of(shared: &impl SharedRead, recent: &Recent, phase: Phase) -> Result<Deltas, StorageError> {
+    pub fn of(shared: &impl SharedRead, header: &Header, recent: &Recent, phase: Phase) -> Result<Deltas, StorageError> {
         let mut inos = BTreeSet::new();
         for key in recent.keys().filter(|key| matches!(key.first(), Some(&(key::INODE_TAG | key::LINK_TAG)))) {
             inos.insert(Ino(key_id(key, 1)?));
         }
-        let (mut deltas, mut parents) = (Deltas::default(), Parents::new());
+        let (mut deltas, mut parents) = (Deltas::new(header), Parents::new());
         let (mut moves, mut added) = (Vec::new(), Vec::new());
         for ino in inos {
             let row = key::inode(ino);
@@ -183,12 +212,25 @@ impl Deltas {
         self.targets.iter().map(|(target, delta)| (*target, *delta)).filter(|(_, delta)| *delta != Delta::default())
     }
 
+    /// The anchors for which the usage of parts changes.
+    pub fn changed_parts(&self) -> impl Iterator<Item = (Ino, Delta)> {
+        self.parts.iter().map(|(anchor, delta)| (*anchor, *delta)).filter(|(_, delta)| *delta != Delta::default())
+    }
+
+    /// The targets that grow in this zone, with their parts.
+    pub fn growth(&self) -> impl Iterator<Item = (QuotaTarget, Amount)> + use<> {
+        let mut all = self.targets.clone();
+        self.changed_parts().for_each(|(anchor, delta)| all.entry(QuotaTarget::Directory(anchor)).or_default().add(delta, 1));
+        all.into_iter().map(|(target, delta)| (target, delta.growth())).filter(|(_, growth)| *growth != Amount::ZERO)
+    }
+
     fn count(&mut self, ino: Ino, inode: &Inode, names: &Names, sign: i128) {
         if !is_charged(ino, inode) {
             return;
         }
         let one = Delta { bytes: i128::from(space_of(inode.size())), inodes: 1 };
-        for target in owners(inode) {
+        let is_junction = self.zone.is_some_and(|own| own != ZoneId::of_id(ino.0));
+        for target in owners(inode).into_iter().filter(|_| !is_junction) {
             self.targets.entry(target).or_default().add(one, sign);
         }
         for (directory, count) in names {
@@ -198,7 +240,11 @@ impl Deltas {
 
     fn pass_up(&mut self, shared: &impl SharedRead, parents: &Parents) -> Result<(), StorageError> {
         for (directory, delta) in std::mem::take(&mut self.direct) {
-            for above in ancestry(shared, parents, directory)? {
+            let way = ancestry(shared, parents, directory)?;
+            if let (Some(_), [.., top, Ino::ROOT]) = (self.zone, &way[..]) {
+                anchors::of_top(shared, *top)?.into_iter().for_each(|anchor| self.parts.entry(anchor).or_default().add(delta, 1));
+            }
+            for above in way {
                 self.targets.entry(QuotaTarget::Directory(above)).or_default().add(delta, 1);
             }
         }
@@ -214,9 +260,9 @@ impl Deltas {
         sign: i128,
     ) -> Result<(), StorageError> {
         let target = QuotaTarget::Directory(directory);
-        let Used { bytes, inodes } = self.targets.get(&target).copied().unwrap_or_default().applied_to(used(shared, target)?);
-        if let Some(parent) = parent.filter(|_| inodes > 0) {
-            self.direct.entry(parent).or_default().add(Delta { bytes: bytes as i128, inodes: inodes as i128 }, sign);
+        let totals = self.targets.get(&target).copied().unwrap_or_default().applied_to(used(shared, target)?);
+        if let Some(parent) = parent.filter(|_| totals.inodes > 0) {
+            self.direct.entry(parent).or_default().add(totals.into(), sign);
         }
         self.pass_up(shared, parents)
     }

@@ -3,9 +3,11 @@
 //! While a volume has any quota, it keeps the usage of every [`QuotaTarget`]: of itself, of each owner and group, and of the tree below
 //! each directory. A target that uses nothing has no row. A volume without a quota has none of these rows.
 
+pub(crate) mod book;
 pub(crate) mod delta;
 mod recount;
 pub(crate) mod scopes;
+pub(crate) mod shares;
 
 pub use recount::{Miscount, miscounts};
 
@@ -22,6 +24,9 @@ use std::collections::BTreeMap;
 
 /// The key of [`Accounting`].
 pub(crate) const ACCOUNTING: &[u8] = &[key::ACCOUNTING_TAG];
+
+/// The second byte of a [`parts_key`], which follows those of the targets.
+const PARTS: u8 = 4;
 
 /// How far usage is counted. The order of the variants is part of the persisted format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +99,11 @@ pub(crate) fn used_key(target: QuotaTarget) -> Key {
     with_target(Key::tag(key::USED_TAG), target)
 }
 
+/// The key of what this zone's parts below an anchor use. The directories above the anchor do not count that, so it has a row of its own.
+pub(crate) fn parts_key(anchor: Ino) -> Key {
+    Key::tag(key::USED_TAG).with(&[PARTS]).with(&crate::packed::id(anchor.0))
+}
+
 pub(crate) fn reservation_key(journal: Uuid) -> Key {
     Key::tag(key::ACCOUNTING_TAG).with(&journal.0)
 }
@@ -103,7 +113,7 @@ fn target_of(key: &[u8]) -> Result<QuotaTarget, StorageError> {
     let id = key_id(key, 2)?;
     let target = match key.get(1) {
         Some(0) => Some(QuotaTarget::Volume),
-        Some(1) => Some(QuotaTarget::Directory(Ino(id))),
+        Some(1 | &PARTS) => Some(QuotaTarget::Directory(Ino(id))),
         Some(2) => u32::try_from(id).ok().map(QuotaTarget::User),
         Some(3) => u32::try_from(id).ok().map(QuotaTarget::Group),
         _ => None,
@@ -115,6 +125,12 @@ pub(crate) fn used(shared: &impl SharedRead, target: QuotaTarget) -> Result<Used
     Ok(shared.row::<Used>(&used_key(target))?.unwrap_or_default())
 }
 
+/// All that counts for a quota in this zone.
+pub(crate) fn charged(shared: &impl SharedRead, target: QuotaTarget) -> Result<Amount, StorageError> {
+    let in_parts = if let QuotaTarget::Directory(anchor) = target { shared.row::<Used>(&parts_key(anchor))? } else { None };
+    Ok(used(shared, target)?.amount().plus(in_parts.unwrap_or_default().amount()))
+}
+
 /// A quota, and its usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuotaRecord {
@@ -123,7 +139,7 @@ pub struct QuotaRecord {
     pub used: Amount,
 }
 
-/// All quotas of a volume.
+/// All quotas of a volume, or those that one of its zones lists. Their usage includes what that has last heard of the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quotas {
     /// In order of their targets.
@@ -153,7 +169,13 @@ pub fn quotas(kv: &dyn KvRead) -> Result<Quotas, StorageError> {
         most = Amount { bytes: most.bytes.max(bytes), inodes: most.inodes.max(inodes) };
     }
     let reserved = accounting.reserved.plus(most);
-    Ok(Quotas { quotas, is_counting: accounting.phase != Phase::Complete, reserved, recalled_journals })
+    let (header, mut listed) = (crate::header(kv)?, Vec::new());
+    for quota in quotas {
+        if shares::is_listed(&kv, &header, quota.target)? {
+            listed.push(QuotaRecord { used: quota.used.plus(shares::share_row(&kv, quota.target)?.elsewhere), ..quota });
+        }
+    }
+    Ok(Quotas { quotas: listed, is_counting: accounting.phase != Phase::Complete, reserved, recalled_journals })
 }
 
 pub(crate) fn records(shared: &impl SharedRead, phase: Phase) -> Result<Vec<QuotaRecord>, StorageError> {
@@ -161,7 +183,7 @@ pub(crate) fn records(shared: &impl SharedRead, phase: Phase) -> Result<Vec<Quot
     for row in shared.rows(&all, &all.end())? {
         let (key, value) = row?;
         let target = target_of(key)?;
-        let used = if phase == Phase::Clearing { Amount::ZERO } else { used(shared, target)?.amount() };
+        let used = if phase == Phase::Clearing { Amount::ZERO } else { charged(shared, target)? };
         found.push(QuotaRecord { target, limits: decode(key, value)?, used });
     }
     Ok(found)
@@ -182,7 +204,11 @@ pub(crate) fn counting(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> Res
     let mut targets: BTreeMap<QuotaTarget, u64> = delta::owners(inode).into_iter().map(|target| (target, 1)).collect();
     let directories = if inode.is_directory() { BTreeMap::from([(ino, 1)]) } else { delta::names(shared, ino, inode)? };
     for (directory, names) in directories {
-        for above in delta::ancestry(shared, &BTreeMap::new(), directory)? {
+        let mut way = delta::ancestry(shared, &BTreeMap::new(), directory)?;
+        if let [.., top, Ino::ROOT] = way[..] {
+            way.extend(crate::anchors::of_top(shared, top)?);
+        }
+        for above in way {
             *targets.entry(QuotaTarget::Directory(above)).or_default() += u64::from(names);
         }
     }
@@ -201,16 +227,18 @@ pub(crate) fn usage_view(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> R
     }
     for (target, times) in counting(shared, ino, inode)? {
         let Some(limits) = shared.row::<Limits>(&quota_key(target))? else { continue };
-        let used = used(shared, target)?.amount();
-        let space = limits.bytes.map(|limit| Gauge { limit, used: used.bytes });
-        if let Some(space) = space.filter(|_| inode.kind() == NodeKind::File) {
-            let length = space_of(inode.size()).saturating_add(space.free() / times / SPACE_UNIT * SPACE_UNIT);
+        let here = charged(shared, target)?;
+        // The figure of the other zones may be outdated, so no write is refused for it.
+        if let Some(limit) = limits.bytes.filter(|_| inode.kind() == NodeKind::File) {
+            let length =
+                space_of(inode.size()).saturating_add(limit.saturating_sub(here.bytes) / times / SPACE_UNIT * SPACE_UNIT);
             if view.max_length.is_none_or(|(least, _)| length < least) {
                 view.max_length = Some((length, target.refusal()));
             }
         }
         if matches!(target, QuotaTarget::Volume | QuotaTarget::Directory(_)) {
-            view.space = fuller(view.space, space);
+            let used = here.plus(shares::share_row(shared, target)?.elsewhere);
+            view.space = fuller(view.space, limits.bytes.map(|limit| Gauge { limit, used: used.bytes }));
             view.inodes = fuller(view.inodes, limits.inodes.map(|limit| Gauge { limit, used: used.inodes }));
         }
     }

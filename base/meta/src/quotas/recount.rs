@@ -1,7 +1,7 @@
 //! Counts usage afresh from the inodes of one state, and compares it with the rows of usage.
 
 use super::delta::Deltas;
-use super::{ACCOUNTING, Accounting, Phase, Used, target_of};
+use super::{ACCOUNTING, Accounting, PARTS, Phase, Used, target_of};
 use crate::inode::Inode;
 use crate::key::{self, Key};
 use crate::kv::{KvRead, StorageError};
@@ -28,7 +28,7 @@ pub fn miscounts(kv: &dyn KvRead) -> Result<Vec<Miscount>, StorageError> {
     if phase == Phase::Clearing {
         return Ok(Vec::new());
     }
-    let (inodes, mut deltas, mut page) = (Key::tag(key::INODE_TAG), Deltas::default(), Vec::new());
+    let (inodes, mut deltas, mut page) = (Key::tag(key::INODE_TAG), Deltas::new(&crate::header(kv)?), Vec::new());
     for row in SharedRead::rows(&kv, &inodes, &inodes.end())? {
         let (key, value) = row?;
         let ino = Ino(key_id(key, 1)?);
@@ -41,14 +41,16 @@ pub fn miscounts(kv: &dyn KvRead) -> Result<Vec<Miscount>, StorageError> {
         }
     }
     deltas.include(&kv, &page)?;
-    let mut counts: BTreeMap<QuotaTarget, Amount> = deltas.changed().map(|(target, delta)| (target, delta.growth())).collect();
+    let of_targets = deltas.changed().map(|(target, delta)| ((target, false), delta.growth()));
+    let of_parts = deltas.changed_parts().map(|(anchor, delta)| ((QuotaTarget::Directory(anchor), true), delta.growth()));
+    let mut counts = BTreeMap::from_iter(of_targets.chain(of_parts));
     let (all, mut found) = (Key::tag(key::USED_TAG), Vec::new());
     for row in SharedRead::rows(&kv, &all, &all.end())? {
         let (key, value) = row?;
         let (target, recorded) = (target_of(key)?, decode::<Used>(key, value)?.amount());
-        let counted = counts.remove(&target).unwrap_or_default();
+        let counted = counts.remove(&(target, key[1] == PARTS)).unwrap_or_default();
         found.extend((recorded != counted).then_some(Miscount { target, recorded, counted }));
     }
-    found.extend(counts.into_iter().map(|(target, counted)| Miscount { target, recorded: Amount::ZERO, counted }));
+    found.extend(counts.into_iter().map(|((target, _), counted)| Miscount { target, recorded: Amount::ZERO, counted }));
     Ok(found)
 }

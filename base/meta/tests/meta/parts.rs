@@ -2,6 +2,9 @@
 
 mod anchors;
 mod golden;
+mod leaders;
+mod schedules;
+mod shares;
 
 use crate::retrace::{tail, text};
 use crate::support::*;
@@ -9,6 +12,7 @@ use farshore_meta::kv::{KvRead, Memory, StorageError, Store};
 use farshore_meta::{Event, PartRole, PlantedFault, ReverseReplay};
 use farshore_types::ErrorKind::*;
 use farshore_types::loss::{LossRecord, LostXattrs, Verb};
+use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::trash::{TrashCursor, name_in_trash};
 use farshore_types::zone::*;
 use farshore_types::*;
@@ -40,13 +44,37 @@ fn seal(parent: Ino, name: &str, top: Ino) -> PartOp {
     PartOp::Seal { top, parent, name: name.into() }
 }
 
+/// Draws numbers below a bound.
+fn dice() -> impl FnMut(usize) -> usize {
+    let mut seed = 1u64;
+    move |below| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (seed >> 33) as usize % below
+    }
+}
+
+fn quota(target: QuotaTarget, inodes: u64) -> Control {
+    Control::Quota(QuotaChange::Set { target, bytes: None, inodes: Some(inodes) })
+}
+
+fn token(id: u8, root: Ino) -> Control {
+    let (grant, name, subdir) = (Grant { root, ..Grant::ALL }, String::new(), String::new());
+    Control::AddToken(Token { id: TokenId([id; 8]), hash: [id; 32], name, grant, subdir, from: vec![], expires: None })
+}
+
 impl Zones {
     fn new() -> Zones {
+        Zones::after(|_| ())
+    }
+
+    /// Adds the second zone after `prepare` has used the first.
+    fn after(prepare: impl FnOnce(&mut History<Memory>)) -> Zones {
         let mut z = Zones([History::in_memory(), History::empty(Memory::new())]);
         z.0[1].start(US, 0);
         for zone in &mut z.0 {
             zone.control(Control::Version(ZONES_SINCE)).unwrap();
         }
+        prepare(&mut z.0[0]);
         z.0[1].control(Control::Zone(ZoneChange::Found(ZoneId(1)))).unwrap();
         z.govern(Control::Zone(ZoneChange::Add(ZoneId(1)))).unwrap();
         z.0[0].open(BOB);
@@ -59,18 +87,6 @@ impl Zones {
         self.govern(Control::Zone(ZoneChange::Join { session, zone: ZoneId(1) })).unwrap();
     }
 
-    /// Applies an entry in zone 0, and its orders in zone 1. Returns the first refusal.
-    fn govern(&mut self, control: Control) -> Outcome {
-        let mut outcome = self.0[0].control(control);
-        loop {
-            let after = self.0[1].header().zones.unwrap().orders;
-            let next = self.read(0, |kv| farshore_meta::zone_orders(kv, ZoneId(1), after, 1)).pop();
-            let Some(NumberedOrder { number, order, .. }) = next else { return outcome };
-            outcome = outcome.and(self.0[1].control(Control::Zone(ZoneChange::Obey { after, number, order })));
-            self.0[0].control(Control::Zone(ZoneChange::Acknowledge(vec![(ZoneId(1), number)]))).unwrap();
-        }
-    }
-
     fn read<T>(&self, zone: usize, read: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> T {
         read(&*self.0[zone].store.read().unwrap()).unwrap()
     }
@@ -81,19 +97,19 @@ impl Zones {
 
     fn op(&mut self, op: Op) -> Outcome {
         let ino = op.subjects().next().unwrap();
-        self.at(ino).op(op)
+        self.ask(zone_of(ino), ALICE, op)
     }
 
     fn step(&mut self, at: Ino, op: PartOp) -> Outcome {
-        self.at(at).op(ExtendedOp::Part(op))
+        self.ask(zone_of(at), ALICE, ExtendedOp::Part(op))
     }
 
     fn mkdir(&mut self, parent: Ino, name: &str) -> Ino {
-        self.at(parent).make(parent, name, NewNode::Directory)
+        attr(self.op(make(parent, name, NewNode::Directory))).ino
     }
 
     fn new_top(&mut self, parent: Ino) -> Ino {
-        attr(self.0[1 - zone_of(parent)].op(ExtendedOp::Part(make_top(parent)))).ino
+        attr(self.ask(1 - zone_of(parent), ALICE, ExtendedOp::Part(make_top(parent)))).ino
     }
 
     fn attach(&mut self, parent: Ino, name: &str, top: Ino) -> Result<Ino, ErrorKind> {
@@ -320,11 +336,7 @@ fn law_22_a_tree_over_two_zones_is_listed_as_programs_saw_it_and_comes_back_from
 
 #[test]
 fn random_changes_keep_one_tree_with_exact_counts() {
-    let (mut z, mut seed, mut detached) = (Zones::new(), 1u64, 0);
-    let mut draw = |below: usize| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (seed >> 33) as usize % below
-    };
+    let (mut z, mut draw, mut detached) = (Zones::new(), dice(), 0);
     z.govern(Control::TrashDays(1)).unwrap();
     for _ in 0..400 {
         let (mut all, mut next) = (vec![ROOT], 0);

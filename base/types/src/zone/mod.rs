@@ -3,9 +3,12 @@
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 
 mod part;
+mod share;
 
 pub use part::*;
+pub use share::*;
 
+use crate::quota::{Amount, QuotaTarget};
 use crate::{BucketId, COUNTER_BITS, Control, Freeze, Ino, LogIndex, RESERVED_SLOT, Rank, SessionId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -110,6 +113,7 @@ pub enum Order {
     Fence(SessionId),
     /// The session uploads to this bucket from now on (law 12).
     UseBucket(SessionId, BucketId),
+    Share(QuotaTarget, ShareOrder),
 }
 
 /// An order, with its place among all that zone 0 has given.
@@ -142,6 +146,16 @@ pub enum ZoneChange {
     Obey { after: u64, number: u64, order: Order },
     /// Ends the hold that an ended session had on a top, which stays only if it has its junction.
     Settle { top: Ino, session: SessionId, has_junction: bool },
+    /// In zone 0: books what a zone has of some quotas, and divides these anew.
+    Tally(Tally),
+    /// Records what the other zones use of some quotas.
+    Elsewhere(Vec<(QuotaTarget, Amount)>),
+    /// Gives tops the anchors above them, the nearest first. Fails with `Changed` if one has got others after the entry `after`.
+    Anchor { after: LogIndex, tops: Vec<(Ino, Vec<Ino>)> },
+    /// All tops below the directory have learned of the change of anchors in the entry `since`.
+    Announced { directory: Ino, since: LogIndex },
+    /// Says whether the [`Premise`] holds for which a session's request has waited since this entry.
+    Confirm { session: SessionId, since: LogIndex, holds: bool },
 }
 
 impl Control {
@@ -156,6 +170,7 @@ impl Control {
             Control::Region(change) => !matches!(change, crate::RegionChange::Sweep { .. }),
             Control::Format(_) | Control::Version(_) | Control::Set(_) | Control::Compression(_) | Control::TrashDays(_) => true,
             Control::AddToken(_) | Control::RevokeToken { .. } | Control::EmptyTrash | Control::DismissLosses => true,
+            Control::Quota(_) => true,
             Control::ReplaceBucket { .. } | Control::RosterAdd { .. } | Control::RosterRemove { .. } => true,
             _ => false,
         }

@@ -4,7 +4,7 @@
 //! releases the hold. The second step decides. So every junction has its top at every cut, and a top without one is empty and unseen.
 
 use super::ZoneId;
-use crate::{Ino, NewNode, Op};
+use crate::{Grant, Ino, NewNode, Op};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -29,6 +29,16 @@ pub enum PartOp {
 }
 
 impl PartOp {
+    /// As [`Op::translated`].
+    pub fn translated(self, grant: &Grant) -> PartOp {
+        match self {
+            PartOp::Seal { top, parent, name } => PartOp::Seal { top, parent: grant.translate(parent), name },
+            PartOp::Detach { top, op } => PartOp::Detach { top, op: op.translated(grant) },
+            // A token with a root of its own may only remove tops below that.
+            other => other,
+        }
+    }
+
     /// The operation that programs see in this step, if it is the one that decides.
     pub fn effective(&self) -> Option<Cow<'_, Op>> {
         match self {
@@ -43,6 +53,21 @@ impl PartOp {
             | PartOp::Revive { .. } => None,
         }
     }
+}
+
+/// What must be true of a top in another zone before a step is applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Premise {
+    /// It has these anchors.
+    Anchored(Vec<Ino>),
+    /// The session has sealed it for a junction in this directory.
+    Sealed {
+        parent: Ino,
+    },
+    Junction {
+        above: ZoneId,
+        exists: bool,
+    },
 }
 
 /// What a new directory takes from its parent.
@@ -120,6 +145,11 @@ impl Climb {
         if let Some((zone, _, rest)) = split_top(self.zone, &self.path) {
             *self = Climb { zone, path: [junction, rest].concat(), crossed: self.crossed + 1 };
         }
+    }
+
+    /// The path from a token's directory, in which no name is reserved; `None` if a junction was not crossed.
+    pub fn finish_confined(self) -> Option<Vec<u8>> {
+        split_top(self.zone, &self.path).is_none().then_some(self.path)
     }
 
     /// The volume's path. If a junction was not crossed, the error has the path that begins with its top's hidden name.

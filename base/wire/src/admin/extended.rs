@@ -49,6 +49,10 @@ pub enum ExtendedCall {
     Resolve { path: Vec<u8> },
     /// As [`super::AdminCall::Dump`], for the called zone at a cut. The answer also has no bytes if the zone has forgotten that cut.
     DumpAt { run: Uuid, cut: Cut, offset: u64 },
+    /// Lets the called zone carry out its orders, and answers whether all parts below a directory of it know their quotas and tokens.
+    Announced { directory: Ino },
+    /// Lets the called zone exchange its usage of quotas with zone 0 now, and answers whether it could.
+    Tally,
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -98,5 +102,8 @@ pub enum ExtendedAnswer {
     DumpAt {
         bytes: Option<Base64>,
         length: Option<u64>,
+    },
+    Whether {
+        is_done: bool,
     },
 }

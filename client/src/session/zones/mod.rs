@@ -54,9 +54,12 @@ impl Session {
         self.common.zone_count()
     }
 
-    /// Whether the client's tree may span zones. That of a confined token never does.
     pub(crate) fn sees_zones(&self) -> bool {
-        self.zone_count() > 1 && self.common.root.load(Ordering::Acquire) == Ino::ROOT.0
+        self.zone_count() > 1
+    }
+
+    fn is_confined(&self) -> bool {
+        self.common.root.load(Ordering::Acquire) != Ino::ROOT.0
     }
 
     /// The zone of an inode or a slice.
@@ -133,7 +136,7 @@ impl Session {
         Ok(self.query_stream(self.router.stream(zone), query, class, QueryOptions::default()).await?.0)
     }
 
-    /// Turns a path that a zone has reported into the volume's.
+    /// Turns a path that a zone has reported into one from the client's root.
     pub(super) async fn complete_path(&self, zone: ZoneId, path: String) -> Result<Option<String>, OpError> {
         let mut climb = Climb::new(zone, path.into());
         while let Some((above, top)) = climb.junction().filter(|(above, _)| above.0 < self.zone_count()) {
@@ -143,7 +146,8 @@ impl Session {
                 Err(error) => return Err(error),
             }
         }
-        Ok(climb.finish().ok().and_then(|path| String::from_utf8(path).ok()))
+        let path = if self.is_confined() { climb.finish_confined() } else { climb.finish().ok() };
+        Ok(path.and_then(|path| String::from_utf8(path).ok()))
     }
 
     /// Asks for the number of zones, with a new connection.

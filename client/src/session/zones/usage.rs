@@ -35,9 +35,9 @@ struct Question {
 pub(in crate::session) struct Usage(Mutex<BTreeMap<ZoneId, Question>>);
 
 impl Session {
-    /// The bytes and inodes of all zones but the first, if the client sees them. It takes at most [`PATIENCE`].
+    /// The bytes and inodes of all zones but the first, if the client sees the whole volume. It takes at most [`PATIENCE`].
     pub(crate) async fn further_usage(&self) -> (u64, u64) {
-        let count = if self.sees_zones() { self.zone_count() } else { 1 };
+        let count = if self.is_confined() { 1 } else { self.zone_count() };
         let questions: Vec<Question> = (1..count).map(|zone| self.ask_usage(ZoneId(zone))).collect();
         let mut sum: Used = (0, 0);
         for Question { began, mut used } in questions {

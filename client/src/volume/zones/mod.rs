@@ -30,10 +30,12 @@ impl Volume {
         self.session.zone_of(ino.0).0
     }
 
-    /// The zones that this client's tree can reach.
+    /// The zones that this client's tree is known to reach. Most confined tokens have only one, and must not depend on the others.
     pub(super) fn visible_zones(&self) -> impl Iterator<Item = ZoneId> + use<> {
-        let own = self.zone_of(Ino::ROOT);
-        if self.is_confined() { own..own + 1 } else { 0..self.zone_count() }.map(ZoneId)
+        let (own, used) = (self.zone_of(Ino::ROOT), self.is_confined().then(|| self.session.used_zones()));
+        (0..self.zone_count())
+            .map(ZoneId)
+            .filter(move |zone| zone.0 == own || used.as_ref().is_none_or(|used| used.contains(zone)))
     }
 
     pub(super) fn check_one_zone(&self, op: &Op, context: impl Fn() -> String) -> Result<(), FsError> {

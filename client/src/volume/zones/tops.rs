@@ -5,7 +5,7 @@
 //! the steps, the top's zone settles the hold.
 
 use super::ATTEMPTS_MAX;
-use crate::error::{ANCHORED, FsError, OpError};
+use crate::error::{FsError, OpError, SCHEDULED};
 use crate::invalidation::Invalidation;
 use crate::session::{Observer, Session, while_awake};
 use crate::volume::Volume;
@@ -53,8 +53,10 @@ impl Steps {
             return outcome;
         }
         let release = PartOp::Release { top, has_junction: outcome.is_ok() == attaches };
-        // Only a queue that stays full gives this error. It empties at the latest when the session ends.
-        while let Err(OpError::Unknown) = self.take(self.session.zone_of(top.0), release.clone()).await {}
+        // The queue stays full, or the other zone does not confirm the step. Both end with the session at the latest.
+        while let Err(OpError::Unknown | OpError::Refused(ErrorKind::Leased)) =
+            self.take(self.session.zone_of(top.0), release.clone()).await
+        {}
         outcome
     }
 
@@ -102,7 +104,7 @@ impl Volume {
         }
         match self.place(ZoneId(zone), parent, name, (mode, uid, gid)).await {
             Err(error) if error.is(ErrorKind::Unsupported) => {
-                Err(FsError::refused(ErrorKind::Unsupported, format!("{context}: {ANCHORED}")))
+                Err(FsError::refused(ErrorKind::Unsupported, format!("{context}: {SCHEDULED}")))
             }
             made => made,
         }
@@ -129,7 +131,7 @@ impl Volume {
     #[boxed]
     pub(in crate::volume) async fn spreads_away(&self, parent: Ino, name: &[u8]) -> Result<bool, FsError> {
         let would_leave = name != UPLOADS_NAME && spread(name, self.zone_count()).0 != self.zone_of(parent);
-        Ok(would_leave && self.getattr(parent).await?.flags.has_any(InodeFlags::SPREADS))
+        Ok(would_leave && !self.is_confined() && self.getattr(parent).await?.flags.has_any(InodeFlags::SPREADS))
     }
 
     /// Makes a directory that its spreading parent sends to another zone.
@@ -140,7 +142,7 @@ impl Volume {
             zone = spread(name, self.recount_zones().await?);
         }
         match self.place(zone, parent, name, ownership).await {
-            // The parent lies below a quota or the like, and keeps its subdirectories.
+            // The parent lies below a schedule of snapshots, and keeps its subdirectories.
             Err(error) if error.is(ErrorKind::Unsupported) => {
                 self.place(self.session.zone_of(parent.0), parent, name, ownership).await
             }
@@ -155,7 +157,10 @@ impl Volume {
         }
         let context = || format!("make {} in {parent}", quoted(name));
         if self.is_confined() {
-            return Err(FsError::refused(ErrorKind::Denied, format!("{}: {ANCHORED}", context())));
+            return Err(FsError::refused(
+                ErrorKind::Denied,
+                format!("{}: a token for a subdirectory cannot choose a zone", context()),
+            ));
         }
         let history = self.session.history();
         self.wait_for_kept().await?;

@@ -15,6 +15,19 @@ type Description = (&'static str, String);
 /// The change that the entry at `index` has made. The state must still have the entry, because it has the names of the regions.
 pub(super) fn of(kv: &dyn KvRead, index: LogIndex, entry: &SharedEntry) -> Result<Option<LostChange>, StorageError> {
     let SharedBody::Control(control) = &entry.body else { return Ok(None) };
+    // The quota of a directory is listed by the zone that knows its path.
+    let control = match control.original() {
+        original @ Control::Quota(
+            QuotaChange::Set { target: QuotaTarget::Directory(ino), .. }
+            | QuotaChange::Delete { target: QuotaTarget::Directory(ino) },
+        ) => {
+            if !farshore_meta::header(kv)?.owns(ino.0) {
+                return Ok(None);
+            }
+            original
+        }
+        _ => control,
+    };
     let Some(volume) = farshore_meta::volume(kv)? else { return Ok(None) };
     let Some((action, detail)) = by_name(kv, index, control)?.or_else(|| describe(control, &volume)) else { return Ok(None) };
     let rows = farshore_meta::changed_rows(kv, index)?;

@@ -7,6 +7,7 @@ mod reads;
 
 use crate::machine::state::State;
 use crate::replicate::observe::Observations;
+use crate::serve::ingress::is_put_off;
 use events::Intent;
 use farshore_meta::Paths;
 use farshore_types::counted_with;
@@ -102,6 +103,7 @@ impl AuditLog {
         let mut paths = self.paths.locked();
         let events = state.read(|kv| {
             let numbered = all.into_iter().enumerate().filter_map(|(at, intent)| Some((at, intent?)));
+            let numbered = numbered.filter(|(at, _)| !outcomes.is_ok_and(|all| is_put_off(&all[*at])));
             let ended =
                 numbered.map(|(at, (actor, intent))| Ok((actor, intent.ended(kv, &mut paths, outcomes.map(|all| &all[at]))?)));
             ended.collect::<Result<(Vec<_>, Vec<_>), _>>()

@@ -10,7 +10,8 @@ use crate::node::Node;
 use crate::telemetry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    Grant, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId, SessionRequest, SharedBody,
+    ErrorKind, Grant, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId, SessionRequest,
+    SharedBody,
 };
 use farshore_wire::audit::Actor;
 use farshore_wire::encode;
@@ -273,6 +274,10 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
     assert_eq!(waiters.len(), outcomes.len(), "apply answers every request of a batch");
     // A node that is stopping has closed all connections.
     let Ok(()) = node.check_grace() else { return };
+    // A request may have begun to wait for another zone.
+    if outcomes.contains(&Err(ErrorKind::Busy)) {
+        node.observations.zones.wake.notify_one();
+    }
     // The batch is sorted by session.
     let mut rest = outcomes;
     for waiters in waiters.chunk_by(|one, next| one.session == next.session) {
@@ -309,7 +314,7 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
         };
         let made: Vec<(usize, Ino)> = waiters.iter().zip(outcomes).enumerate().filter_map(made).collect();
         for (waiter, outcome) in waiters.iter().zip(outcomes) {
-            if let Some(ino) = waiter.number.filter(|ino| attr(outcome) != Some(*ino)) {
+            if let Some(ino) = waiter.number.filter(|ino| attr(outcome) != Some(*ino) && !is_put_off(outcome)) {
                 node.registry.close(session, ino);
             }
         }
@@ -334,6 +339,11 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
         // is not among them.
         node.registry.send_replies(session, Some(connection), index, replies);
     }
+}
+
+/// Whether a request was not applied yet, and its client sends it again.
+pub(crate) fn is_put_off(outcome: &Outcome) -> bool {
+    matches!(outcome, Err(ErrorKind::Busy | ErrorKind::SequenceGap))
 }
 
 /// Whether an inode that was just made still has a name, or never had one.

@@ -25,6 +25,7 @@ mod ticker;
 
 pub(crate) use admission::STILL_LOADING;
 pub use batcher::Queued;
+pub(crate) use batcher::is_put_off;
 pub use client::Client;
 pub(crate) use features::shut_out;
 pub(crate) use grace::end_promises;

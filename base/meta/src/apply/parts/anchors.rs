@@ -1,69 +1,120 @@
-//! Keeps inside one zone what covers a whole tree. An *anchor* is a directory with a quota, a confined token or a schedule of snapshots.
-//! No junction lies below one, and whichever of the two comes second fails with `Unsupported`.
+//! Keeps each top's list of [`crate::anchors`] true (law 43).
 
-use super::junctions::Place;
+use crate::anchors::{Anchors, AnchorsRow, of_top};
 use crate::apply::{Apply, Fail};
-use crate::key::{self, Key};
+use crate::inode::Inode;
 use crate::kv::StorageError;
-use crate::parts::{junctions_at, top_named};
+use crate::parts::{ANCHORS, UNANNOUNCED, junctions_at, part_key, top_row};
+use crate::plant::{self, MetaFault};
+use crate::quotas::delta::Deltas;
 use crate::quotas::quota_key;
-use crate::row::decode;
-use crate::snapshots::{SCHEDULES, all};
+use crate::row::encode;
 use crate::txn::SharedRead;
-use farshore_types::name::names_of;
+use crate::waiting::anchored_key;
 use farshore_types::quota::QuotaTarget;
-use farshore_types::snapshot::SnapshotSchedule;
-use farshore_types::{ErrorKind, Ino, Token};
+use farshore_types::zone::Premise;
+use farshore_types::{ErrorKind, Ino, LogIndex};
 use std::collections::BTreeSet;
 
 impl Apply<'_> {
-    /// Refuses a tree that [`crate::spans_zones`].
-    pub(in crate::apply) fn check_in_one_zone(&self, ino: Ino) -> Result<(), Fail> {
-        if self.spans_zones(ino)? { Err(ErrorKind::Unsupported.into()) } else { Ok(()) }
+    /// To be called when a directory has got or lost a quota or a token.
+    pub(in crate::apply) fn anchor_changed(&mut self, directory: Ino) -> Result<(), StorageError> {
+        let row = part_key(ANCHORS, directory);
+        if self.header.owns(directory.0) {
+            self.announce(directory)?;
+        } else if self.txn.bytes(&row)?.is_some() && !Anchors::read(&self.txn)?.contain(&self.txn, directory)? {
+            self.txn.delete(&row)?;
+        }
+        Ok(())
     }
 
-    fn spans_zones(&self, ino: Ino) -> Result<bool, StorageError> {
-        Ok(self.header.zones.is_some() && (ino == Ino::ROOT || !self.header.owns(ino.0) || junctions_at(&self.txn, ino)? > 0))
+    fn announce(&mut self, directory: Ino) -> Result<(), StorageError> {
+        if junctions_at(&self.txn, directory)? > 0 {
+            self.txn.put(&part_key(UNANNOUNCED, directory), encode(&self.index))?;
+        }
+        Ok(())
     }
 
-    /// Whether a directory of the way is an anchor. A schedule has a path, so it may also come to cover the junctions of a tree that is
-    /// `placed` at a name. The work is bounded by the way, and by the most tokens and schedules of a volume.
-    pub(super) fn is_anchored(&self, way: &[Ino], placed: Option<(Place, Ino)>) -> Result<bool, StorageError> {
-        let (way, tokens) = (BTreeSet::from_iter(way.iter().copied()), Key::tag(key::TOKEN_TAG));
-        for ino in &way {
-            if self.txn.bytes(&quota_key(QuotaTarget::Directory(*ino)))?.is_some() {
-                return Ok(true);
-            }
-        }
-        for row in self.txn.rows(&tokens, &tokens.end())? {
-            let token: Token = row.and_then(|(key, value)| decode(key, value))?;
-            if way.contains(&token.grant.root) && !token.has_expired(self.header.time) {
-                return Ok(true);
-            }
-        }
-        for SnapshotSchedule { rule, .. } in all(&self.txn, SCHEDULES)? {
-            if let Some(end) = self.follow(&rule.path, placed)?
-                && (way.contains(&end) || self.spans_zones(end)?)
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+    pub(in crate::apply) fn announced(&mut self, directory: Ino, since: LogIndex) -> Result<(), Fail> {
+        let row = part_key(UNANNOUNCED, directory);
+        (self.txn.row(&row)? == Some(since)).then_some(()).ok_or(ErrorKind::Changed)?;
+        Ok(self.txn.delete(&row)?)
     }
 
-    /// The inode at which a checked path would end or leave the zone, with an inode `placed` at a name.
-    fn follow(&self, path: &str, placed: Option<(Place, Ino)>) -> Result<Option<Ino>, StorageError> {
-        let mut at = Ino::ROOT;
-        for name in names_of(path.as_bytes()) {
-            let next = match placed {
-                Some((place, ino)) if place == (at, name) => Some(ino),
-                _ => self.dentry(at, name)?.map(|dentry| dentry.ino).or(top_named(&self.txn, at, name)?),
-            };
-            match next {
-                Some(ino) if ino != Ino::ROOT && self.header.owns(ino.0) => at = ino,
-                end => return Ok(end),
+    pub(in crate::apply) fn anchor_tops(&mut self, after: LogIndex, tops: &[(Ino, Vec<Ino>)]) -> Result<(), Fail> {
+        for (top, _) in tops {
+            if self.txn.row::<AnchorsRow>(&part_key(ANCHORS, *top))?.is_some_and(|row| row.index > after) {
+                return Err(ErrorKind::Changed.into());
             }
         }
-        Ok(Some(at))
+        let (known, mut adds_quota) = (Anchors::read(&self.txn)?, false);
+        for (top, anchors) in tops {
+            if top_row(&self.txn, *top)?.is_none() {
+                continue;
+            }
+            let former = self.set_anchors(*top, anchors)?;
+            let is_in_use = !self.has_none(&crate::key::entries(*top))? || !self.has_none(&crate::key::journal_lease(*top))?;
+            for (at, anchor) in anchors.iter().enumerate() {
+                let has_quota = self.txn.bytes(&quota_key(QuotaTarget::Directory(*anchor)))?.is_some();
+                adds_quota |= is_in_use && has_quota && !former.contains(anchor);
+                if !self.header.owns(anchor.0) && known.contain(&self.txn, *anchor)? {
+                    self.put_anchors(*anchor, &anchors[at + 1..])?;
+                }
+            }
+        }
+        // A journal may have a lease in such a part, and has reserved nothing from that quota.
+        if adds_quota {
+            self.recall_all_reservations()?;
+            self.notify_recalled()?;
+        }
+        Ok(())
+    }
+
+    /// Returns those that the top had before.
+    pub(super) fn set_anchors(&mut self, top: Ino, anchors: &[Ino]) -> Result<Vec<Ino>, StorageError> {
+        self.settle_usage()?;
+        let former = of_top(&self.txn, top)?;
+        self.put_anchors(top, anchors)?;
+        if former != anchors {
+            self.store_usage(&Deltas::of_anchoring(&self.txn, top, &former, anchors)?)?;
+            self.announce(top)?;
+        }
+        Ok(former)
+    }
+
+    /// A removed top keeps its anchors for what was removed from it, until it is purged or comes back as a plain directory.
+    pub(in crate::apply) fn forget_anchors(&mut self, ino: Ino, inode: &Inode) -> Result<(), StorageError> {
+        if self.header.zones.is_some() && inode.is_directory() { self.delete_all(part_key(ANCHORS, ino)) } else { Ok(()) }
+    }
+
+    fn put_anchors(&mut self, ino: Ino, anchors: &[Ino]) -> Result<(), StorageError> {
+        self.txn.put(&part_key(ANCHORS, ino), encode(&AnchorsRow { index: self.index, anchors: anchors.to_vec() }))
+    }
+
+    /// Lets the request wait until a top has the anchors of the way up from its future junction.
+    pub(super) fn await_anchors(&mut self, top: Ino, way: &[Ino]) -> Result<(), Fail> {
+        let anchors = Anchors::read(&self.txn)?.along(&self.txn, way)?;
+        // An earlier attempt may have given the top an anchor that it must not keep.
+        let attempted = anchored_key(self.waiting_request()?.session).with(&crate::packed::id(top.0));
+        if (anchors.is_empty() && self.txn.bytes(&attempted)?.is_none()) || plant::has(MetaFault::UnanchoredTop) {
+            return Ok(());
+        }
+        self.txn.put(&attempted, encode(&()))?;
+        self.await_premise(top, Premise::Anchored(anchors))?;
+        Ok(self.txn.delete(&attempted)?)
+    }
+
+    /// Refuses to take junctions from one way up to another if their tops would need other anchors.
+    pub(super) fn check_same_anchors(&self, left: &[Ino], entered: &[Ino]) -> Result<(), Fail> {
+        let (anchors, [left, entered]) = (Anchors::read(&self.txn)?, [left, entered].map(BTreeSet::from_iter));
+        for passed in left.symmetric_difference(&entered).filter(|_| !plant::has(MetaFault::RenamedPastAnchor)) {
+            if anchors.contain(&self.txn, **passed)? {
+                return Err(ErrorKind::Unsupported.into());
+            }
+            if self.txn.bytes(&part_key(UNANNOUNCED, **passed))?.is_some() {
+                return Err(ErrorKind::Leased.into());
+            }
+        }
+        Ok(())
     }
 }

@@ -33,9 +33,10 @@ impl Apply<'_> {
         if directory.nlink >= MAX_LINKS {
             return Err(ErrorKind::TooManyLinks.into());
         }
-        if self.is_anchored(&way, Some(((parent, name), top)))? {
+        if self.is_scheduled(&way, Some(((parent, name), top)))? {
             return Err(ErrorKind::Unsupported.into());
         }
+        self.await_anchors(top, &way)?;
         let new = NewInode { node: &NewNode::Directory, mode: 0, uid, gid: 0, number: None, holder: None };
         let junction = self.new_inode((parent, &directory), &new, Body::Directory { lease: None });
         // Only the top counts as a used inode.
@@ -99,15 +100,17 @@ impl Apply<'_> {
         Ok(reply)
     }
 
-    /// Fails with `Changed` if a new directory belongs in another zone. Where no junction may be, it stays with its parent.
+    /// Fails with `Changed` if a new directory belongs in another zone. It stays with its parent where no junction may be, and if
+    /// the session may make none.
     fn check_placement(&self, (parent, name): Place) -> Result<(), Fail> {
         check_name(name)?;
         let zone = spread(name, self.header.zone_count());
         let belongs_elsewhere = self.inode(parent)?.flags.has_any(InodeFlags::SPREADS)
             && zone != self.header.zone()
             && name != UPLOADS_NAME
+            && self.grant.is_some_and(|grant| !grant.is_confined())
             && self.dentry(parent, name)?.is_none()
-            && !self.is_anchored(&self.way_up(parent)?, Some(((parent, name), zone.root())))?;
+            && !self.is_scheduled(&self.way_up(parent)?, Some(((parent, name), zone.root())))?;
         if belongs_elsewhere { Err(ErrorKind::Changed.into()) } else { Ok(()) }
     }
 
@@ -149,10 +152,14 @@ impl Apply<'_> {
             return Ok(Vec::new());
         }
         let (left, entered) = (self.way_up(from)?, self.way_up(to.0)?);
-        if self.part_of(&left)? != self.part_of(&entered)? || (carried > 0 && self.is_anchored(&entered, Some((to, moved)))?) {
+        if self.part_of(&left)? != self.part_of(&entered)? || (carried > 0 && self.is_scheduled(&entered, Some((to, moved)))?) {
             return Err(ErrorKind::Unsupported.into());
         }
-        Ok(if carried == 0 { Vec::new() } else { vec![(entered, carried), (left, -carried)] })
+        if carried == 0 {
+            return Ok(Vec::new());
+        }
+        self.check_same_anchors(&left, &entered)?;
+        Ok(vec![(entered, carried), (left, -carried)])
     }
 
     /// The top at which a way up ends; `None` if it leads to the volume's root.

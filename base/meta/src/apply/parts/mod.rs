@@ -1,25 +1,30 @@
 //! Makes and removes directories that lie in another zone than their parents. [`crate::parts`] describes the rows.
 //!
-//! A zone cannot read another's state, so it trusts a session to say what it has done there. Only sessions that may write everywhere in
-//! the volume get that trust. Whatever they say, a top that has content is never removed.
+//! A zone cannot read another's state, so it trusts a session that may write everywhere to say what it has done there. Whatever that says, a
+//! top that has content is never removed. The session of a confined token may only remove tops, and the other zone confirms each step.
 
 mod anchors;
 mod junctions;
+mod schedules;
 mod tops;
 
 use super::{Apply, Fail};
+use crate::access::within;
 use crate::change::Touched;
-use crate::parts::{SPREADING, obstacle, part_key};
+use crate::parts::{SPREADING, TopRow, obstacle, part_key, top_row};
 use crate::row::{Window, encode};
-use farshore_types::zone::{PartOp, ZoneId};
+use farshore_types::zone::{PartOp, Premise, ZoneId};
 use farshore_types::{Access, ErrorKind, Ino, InodeFlags, Op, Reply, SessionId};
 
 impl Apply<'_> {
     pub(super) fn part_op(&mut self, session: SessionId, op: &PartOp, window: &mut Window) -> Result<Reply, Fail> {
-        let only_adds = matches!(op, PartOp::MakeTop { .. } | PartOp::Attach { .. } | PartOp::Release { .. });
-        let access = self.grant.filter(|grant| !grant.is_confined()).map(|grant| grant.access);
-        if !matches!((access, only_adds), (Some(Access::ReadWrite), _) | (Some(Access::Append), true)) {
-            return Err(ErrorKind::Denied.into());
+        let grant = self.grant.ok_or(ErrorKind::Denied)?;
+        let adds = matches!(op, PartOp::MakeTop { .. } | PartOp::Attach { .. } | PartOp::Release { .. });
+        match (grant.access, grant.is_confined()) {
+            (Access::ReadWrite, false) => {}
+            (Access::Append, false) if adds => {}
+            (Access::ReadWrite, true) => self.check_confined_step(session, grant.root, op)?,
+            _ => return Err(ErrorKind::Denied.into()),
         }
         if self.header.zone_count() < 2 {
             return Err(ErrorKind::InvalidArgument.into());
@@ -43,11 +48,31 @@ impl Apply<'_> {
         }
     }
 
+    fn check_confined_step(&mut self, session: SessionId, root: Ino, step: &PartOp) -> Result<(), Fail> {
+        match *step {
+            PartOp::Seal { top, .. } if top != root && within(&self.txn, top, root)? => Ok(()),
+            PartOp::Seal { .. } => Err(ErrorKind::NotFound.into()),
+            PartOp::Detach { top, ref op } => {
+                self.authorize(op)?;
+                self.other_zone(top)?;
+                let (parent, _) = op.names().pop().ok_or(ErrorKind::InvalidArgument)?;
+                self.await_premise(top, Premise::Sealed { parent })
+            }
+            PartOp::Release { top, has_junction } => match top_row(&self.txn, top)? {
+                Some(TopRow { above, hold: Some(hold) }) if hold.session == session => {
+                    self.await_premise(top, Premise::Junction { above, exists: has_junction })
+                }
+                _ => Ok(()),
+            },
+            _ => Err(ErrorKind::Denied.into()),
+        }
+    }
+
     fn set_spread(&mut self, ino: Ino, on: bool) -> Result<Reply, Fail> {
         self.check_own(ino)?;
         self.check_unleased(ino, self.session)?;
         let mut directory = self.directory(ino)?;
-        if on && self.is_anchored(&self.way_up(ino)?, None)? {
+        if on && self.is_scheduled(&self.way_up(ino)?, None)? {
             return Err(ErrorKind::Unsupported.into());
         }
         let key = part_key(SPREADING, ino);

@@ -64,6 +64,7 @@ impl Apply<'_> {
             return Err(ErrorKind::NotFound.into());
         }
         inode.check_change(false)?;
+        self.set_anchors(top, &[])?;
         let (seal, mut bin) = (origin(&self.txn, top)?, self.named_inode(inode.parent)?);
         self.delete_entry(inode.parent, &name_in_trash(seal.parent, top, &seal.name))?;
         bin.nlink -= 1;

@@ -2,8 +2,11 @@
 
 mod orders;
 mod sessions;
+mod shares;
+mod waiting;
 
 use super::{Apply, Fail, SharedLedgers};
+use crate::quotas::shares::{Statements, tally_of};
 use crate::row::encode;
 use crate::txn::SharedRead;
 use crate::zones::BIRTHS;
@@ -18,6 +21,11 @@ impl Apply<'_> {
             ZoneChange::Add(zone) if is_first => self.add_zone(*zone),
             _ if self.header.zones.is_none() => Err(ErrorKind::InvalidArgument.into()),
             ZoneChange::Settle { top, session, has_junction } => self.settle_top(*top, *session, *has_junction),
+            ZoneChange::Elsewhere(news) => self.record_elsewhere(news),
+            ZoneChange::Anchor { after, tops } => self.anchor_tops(*after, tops),
+            ZoneChange::Announced { directory, since } => self.announced(*directory, *since),
+            ZoneChange::Confirm { session, since, holds } => self.confirm(*session, *since, *holds),
+            ZoneChange::Tally(tally) if is_first => self.book_tally(tally),
             ZoneChange::Changed if is_first => Ok(()),
             ZoneChange::Cut if is_first => {
                 self.begin_cut();
@@ -61,6 +69,10 @@ impl Apply<'_> {
         self.txn.put(BIRTHS, encode(&births))?;
         for control in self.volume_as_entries()? {
             self.order([zone], Order::Copy(Box::new(control)))?;
+        }
+        // What zone 0 has used alone is in the books before any other zone gets a share.
+        if births.len() == 1 {
+            self.book_tally(&tally_of(&self.txn, &self.header, &Statements::new())?)?;
         }
         // The last of a new zone's first orders, so a zone that knows the count is ready.
         Ok(self.order(self.further_zones(), Order::Count(zone.0 + 1))?)

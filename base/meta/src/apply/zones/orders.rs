@@ -3,9 +3,11 @@
 use crate::apply::{Apply, Fail, SharedLedgers};
 use crate::key::{self, Key};
 use crate::kv::StorageError;
+use crate::quotas::{Phase, QuotaRecord, records};
 use crate::row::{decode, encode};
 use crate::txn::SharedRead;
 use crate::zones::{order_key, orders_key};
+use farshore_types::quota::QuotaChange;
 use farshore_types::zone::{NumberedOrder, Order, ZONES_SINCE, ZoneId};
 use farshore_types::{ClusterId, Control, ErrorKind, Features, LogIndex, RegionChange, Setting};
 
@@ -32,10 +34,13 @@ impl Apply<'_> {
             return Err(ErrorKind::NotPermitted.into());
         }
         self.perform(control, ledgers)?;
-        if let Some(copy) = self.copy_of(control) {
-            self.order(self.further_zones(), Order::Copy(Box::new(copy)))?;
-        }
-        Ok(())
+        Ok(self.order_copies(control)?)
+    }
+
+    /// Tells the other zones, if there are any, of a change of the whole volume.
+    pub(in crate::apply) fn order_copies(&mut self, control: &Control) -> Result<(), StorageError> {
+        let copy = self.copy_of(control).filter(|_| self.header.zones.is_some());
+        copy.map_or(Ok(()), |copy| self.order(self.further_zones(), Order::Copy(Box::new(copy))))
     }
 
     /// What the other zones commit after zone 0 has applied an entry. The indexes of zone 0 mean nothing to them.
@@ -71,6 +76,9 @@ impl Apply<'_> {
         for row in self.txn.rows(&tokens, &tokens.end())? {
             all.push(Control::AddToken(row.and_then(|(key, value)| decode(key, value))?));
         }
+        for QuotaRecord { target, limits, .. } in records(&self.txn, Phase::Clearing)? {
+            all.push(Control::Quota(QuotaChange::Set { target, bytes: limits.bytes, inodes: limits.inodes }));
+        }
         Ok(all)
     }
 
@@ -104,6 +112,7 @@ impl Apply<'_> {
             Order::Count(count) => self.zoning().count = *count,
             Order::Fence(session) => self.fence(*session, false)?,
             Order::UseBucket(session, bucket) => self.follow_bucket(*session, *bucket)?,
+            Order::Share(target, order) => self.change_share(*target, *order)?,
             Order::Copy(control) => {
                 if let Control::Region(RegionChange::RetireCluster { cluster }) = **control {
                     self.finish_sweep(cluster)?;

@@ -5,6 +5,7 @@ use crate::key;
 use crate::kv::StorageError;
 use crate::row::{SessionRow, Window, decode, encode};
 use crate::txn::SharedRead;
+use crate::waiting::{anchored_key, waiting_key};
 use crate::zones::{Ending, ending_key, endings_key, joined_key, order_key};
 use farshore_types::zone::{Order, ZoneId};
 use farshore_types::{BucketId, Control, ErrorKind, RegionState, SessionId};
@@ -92,6 +93,8 @@ impl Apply<'_> {
         if self.header.zones.is_some() {
             self.txn.delete(&joined_key(session))?;
             self.txn.delete(&ending_key(session))?;
+            self.txn.delete(&waiting_key(session))?;
+            self.delete_all(anchored_key(session))?;
         }
         Ok(())
     }

@@ -1,115 +1,134 @@
-//! Quotas, tokens, snapshots and clones work inside a zone, and never come to span zones.
+//! A token reaches its whole tree in all zones, and nothing else (law 43).
 
 use super::*;
-use farshore_types::quota::{QuotaChange, QuotaTarget};
-use farshore_types::snapshot::{SnapshotChange, SnapshotRule};
 
-fn quota(target: QuotaTarget) -> Control {
-    Control::Quota(QuotaChange::Set { target, bytes: None, inodes: Some(9) })
-}
+impl Zones {
+    /// Makes a token, and a session of it in both zones.
+    pub(super) fn confined(&mut self, id: u8, root: Ino) -> SessionId {
+        let session = SessionId([10 + id; 16]);
+        self.govern(token(id, root)).unwrap();
+        self.govern(Control::OpenSessionBy { session, info: info(), token: TokenId([id; 8]) }).unwrap();
+        self.join(session);
+        session
+    }
 
-fn token(id: u8, root: Ino) -> Control {
-    let grant = Grant { root, ..Grant::ALL };
-    Control::AddToken(Token {
-        id: TokenId([id; 8]),
-        hash: [id; 32],
-        name: String::new(),
-        grant,
-        subdir: String::new(),
-        from: vec![],
-        expires: None,
-    })
-}
-
-fn schedule(path: &str) -> Control {
-    Control::Snapshot(SnapshotChange::Schedule(SnapshotRule {
-        name: "daily".into(),
-        path: path.into(),
-        every_seconds: 60,
-        keep: 1,
-    }))
-}
-
-fn snapshot(path: &str) -> Control {
-    Control::Snapshot(SnapshotChange::Create { name: "s".into(), path: path.into(), nonce: 0 })
-}
-
-#[test]
-fn of_an_anchor_and_a_junction_below_it_the_second_is_refused() {
-    for kind in 0..3 {
-        let mut z = Zones::new();
-        let d = z.mkdir(ROOT, "d");
-        let (inner, carrier) = (z.mkdir(d, "inner"), z.mkdir(d, "carrier"));
-        let anchor = [quota(QuotaTarget::Directory(d)), token(1, d), schedule("/d")][kind].clone();
-        z.place(carrier, "a").unwrap();
-        assert_eq!(z.govern(anchor.clone()), Err(Unsupported));
-        z.op(moving(d, "carrier", ROOT, "carrier")).unwrap();
-        z.step(inner, PartOp::Spread { directory: inner, on: true }).unwrap();
-        assert_eq!([b"0", b"1"].map(|name| spread(name, 2).0), [0, 1]);
-        z.mkdir(inner, "0");
-        assert_eq!(z.op(make(inner, "1", NewNode::Directory)), Err(Changed));
-
-        z.govern(anchor).unwrap();
-        assert_eq!(z.place(inner, "1"), Err(Unsupported));
-        z.mkdir(inner, "1");
-        assert_eq!(z.step(d, PartOp::Spread { directory: d, on: true }), Err(Unsupported));
-        for op in [
-            moving(ROOT, "carrier", inner, "x"),
-            moving(carrier, "a", d, "x"),
-            rename(d, "inner", ROOT, "carrier", RenameMode::Exchange),
-        ] {
-            assert_eq!(z.op(op), Err(Unsupported));
-        }
-        // Only a schedule stays with the path.
-        z.op(moving(ROOT, "d", ROOT, "e")).unwrap();
-        assert_eq!(z.op(moving(ROOT, "carrier", ROOT, "d")).err(), (kind == 2).then_some(Unsupported));
-        assert_eq!(z.place(ROOT, "d"), Err(if kind == 2 { Unsupported } else { Exists }));
-        z.check();
+    fn reaches(&self, root: Ino, ino: Ino) -> bool {
+        self.read(zone_of(ino), |kv| farshore_meta::is_within(kv, ino, root))
     }
 }
 
 #[test]
-fn what_covers_the_whole_volume_excludes_zones() {
-    for control in [quota(QuotaTarget::Volume), quota(QuotaTarget::User(1)), quota(QuotaTarget::Group(1)), schedule("/")] {
-        assert_eq!(Zones::new().0.map(|mut zone| zone.control(control.clone())), [Err(Unsupported), Err(Unsupported)]);
-        let mut h = History::newest();
-        h.control(control).unwrap();
-        assert_eq!(h.control(Control::Zone(ZoneChange::Add(ZoneId(1)))), Err(Unsupported));
-    }
-}
-
-#[test]
-fn a_part_has_its_own_quotas_tokens_snapshots_and_clones() {
+fn law_43_a_token_reaches_the_parts_below_its_directory_and_no_others() {
     let mut z = Zones::new();
     let d = z.mkdir(ROOT, "d");
-    let a = z.place(d, "a").unwrap();
-    let inner = z.mkdir(a, "inner");
-    for path in ["/", "/d", "/d/a", "/d/a/inner"] {
-        assert_eq!(z.govern(snapshot(path)), Err(Unsupported));
+    let (early, outside) = (z.place(d, "early").unwrap(), z.place(ROOT, "outside").unwrap());
+    let back = z.place(early, "back").unwrap();
+    let (outer, inner) = (z.confined(1, d), z.confined(2, early));
+    let late = z.place(back, "late").unwrap();
+    for (session, reached) in [(outer, 4), (inner, 3)] {
+        for (at, directory) in [late, back, early, d, outside, ROOT].into_iter().enumerate() {
+            let made = z.ask(zone_of(directory), session, make(directory, &reached.to_string(), NewNode::File));
+            assert_eq!(made.err(), (at >= reached).then_some(Stale));
+        }
     }
-    z.at(a).control(snapshot(&format!("/@0-{a}"))).unwrap();
-    while z.at(a).run_jobs().is_some() {}
-    let copy = |path: &str| z.read(1, |kv| farshore_meta::resolve(kv, path.as_bytes())).map(|it| (it.mode, it.uid));
-    assert_eq!([copy("/.snapshots/s"), copy(&format!("/.snapshots/s/@0-{a}/inner"))], [Ok((0o500, 10)), Ok((0o644, 10))]);
+    let ask = |query| z.read(0, |kv| farshore_meta::query_within(kv, &query, d)).unwrap();
+    assert_eq!(ask(Query::PathOf { ino: back }), QueryReply::Path(Some(format!("/@1-{back}"))));
+    assert_eq!(ask(Query::Parent { ino: back }), QueryReply::Parent(parent_in(ZoneId(1))));
 
-    z.at(a).control(quota(QuotaTarget::Directory(a))).unwrap();
-    assert_eq!((0..20).filter(|n| z.op(make(a, &n.to_string(), NewNode::File)).is_ok()).count(), 8);
+    z.step(d, PartOp::Spread { directory: d, on: true }).unwrap();
+    assert_eq!(z.op(make(d, "1", NewNode::Directory)), Err(Changed));
+    z.ask(0, outer, make(d, "1", NewNode::Directory)).unwrap();
+    assert_eq!(z.ask(1, outer, ExtendedOp::Part(make_top(d))), Err(Denied));
+    z.check();
+}
 
-    let cloner = Cloner { uid: 0, gid: 0, groups: vec![], umask: 0, preserve: true };
-    let begin = |source, parent| Op::CloneTree(CloneAction::Begin { source, parent, cloner: cloner.clone() });
-    assert_eq!(z.op(begin(d, ROOT)), Err(Unsupported));
-    let b = z.place(ROOT, "b").unwrap();
-    let Ok(Reply::Cloning(CloneProgress { clone, .. })) = z.op(begin(b, inner)) else { panic!("a top has no clone") };
-    z.place(b, "late").unwrap();
-    assert_eq!(z.at(b).op(Op::CloneTree(CloneAction::Step { clone })), Err(Unsupported));
+#[test]
+fn law_43_an_open_file_stays_within_an_outer_token_when_an_inner_one_removes_it() {
+    let mut z = Zones::new();
+    let (outer, other) = (z.mkdir(ROOT, "outer"), z.mkdir(ROOT, "other"));
+    let inner = z.mkdir(outer, "inner");
+    let top = z.place(inner, "top").unwrap();
+    let file = z.at(top).make(top, "f", NewNode::File);
+    let [session, ..] = [(1, inner), (2, outer), (3, other)].map(|(id, root)| z.confined(id, root));
+    z.ask(1, session, unlink(top, "f")).unwrap();
+    assert_eq!([inner, outer, other].map(|root| z.reaches(root, file)), [true, true, false]);
+    z.check();
+}
 
-    let session = SessionId([3; 16]);
-    assert_eq!(z.govern(token(2, b)), Err(Unsupported));
-    z.govern(token(1, a)).unwrap();
-    z.govern(Control::OpenSessionBy { session, info: info(), token: TokenId([1; 8]) }).unwrap();
-    z.join(session);
-    assert!(z.0[1].apply_op(session, unlink(a, "0")).outcomes[0].is_ok());
-    assert_eq!(z.0[0].apply_op(session, make(d, "f", NewNode::File)).outcomes, [Err(Stale)]);
-    assert_eq!(z.0[0].apply_op(session, ExtendedOp::Part(make_top(a))).outcomes, [Err(Denied)]);
+#[test]
+fn law_43_a_part_leaves_a_directory_only_after_it_has_lost_that_anchor() {
+    let mut z = Zones::new();
+    let d = z.mkdir(ROOT, "d");
+    let (inner, top) = (z.mkdir(d, "inner"), z.place(d, "top").unwrap());
+    z.place(ROOT, "outside").unwrap();
+    z.govern(token(1, d)).unwrap();
+    let (late, leave) = (z.announcement(d), moving(inner, "top", ROOT, "top"));
+    z.op(moving(d, "top", inner, "top")).and(z.op(moving(ROOT, "d", ROOT, "e"))).unwrap();
+    assert_eq!([z.op(leave.clone()), z.op(moving(ROOT, "outside", d, "x"))], [Err(Unsupported), Err(Unsupported)]);
+
+    z.0[0].control(Control::RevokeToken { id: TokenId([1; 8]) }).unwrap();
+    assert_eq!(z.op(leave.clone()), Err(Leased));
+    z.settle();
+    z.op(leave).unwrap();
+    assert_eq!(z.change(1, late), Err(Changed));
+    assert!(!z.reaches(d, top));
+    z.check();
+}
+
+#[test]
+fn law_43_a_top_has_the_anchors_of_the_moment_at_which_it_gets_its_junction() {
+    let mut z = Zones::new();
+    let d = z.mkdir(ROOT, "d");
+    z.govern(Control::TrashDays(1)).and(z.govern(token(1, d))).unwrap();
+    let revived = z.place(d, "revived").unwrap();
+    z.detach(revived, rmdir(d, "revived")).unwrap();
+    z.step(revived, PartOp::Revive { top: revived, parent: ROOT }).unwrap();
+    z.attach(ROOT, "revived", revived).unwrap();
+    assert!(!z.reaches(d, revived));
+
+    let top = z.new_top(d);
+    assert_eq!(z.attempt(0, ALICE, ExtendedOp::Part(PartOp::Attach { parent: d, name: "top".into(), top, uid: 10 })), Err(Busy));
+    z.govern(Control::RevokeToken { id: TokenId([1; 8]) }).unwrap();
+    assert!(z.reaches(d, top));
+    let taken = PartOp::Attach { parent: ROOT, name: "d".into(), top, uid: 10 };
+    assert_eq!(z.step(ROOT, taken), Err(Exists), "a refusal ends the request, and the next one must still know");
+    z.attach(d, "top", top).unwrap();
+    assert!(!z.reaches(d, top));
+    z.check();
+}
+
+#[test]
+fn law_43_a_top_that_comes_back_as_a_plain_directory_has_no_anchors() {
+    let mut z = Zones::new();
+    let outer = z.place(ROOT, "outer").unwrap();
+    z.govern(Control::TrashDays(1)).and(z.govern(token(1, outer))).unwrap();
+    let top = z.place(outer, "top").unwrap();
+    z.detach(top, rmdir(outer, "top")).unwrap();
+    let bin = z.read(0, |kv| farshore_meta::trash_page(kv, TrashCursor::default(), 9)).entries[0].bin;
+    z.op(moving(bin, text(&Some(name_in_trash(outer, top, b"top"))), ROOT, "plain")).unwrap();
+    assert!(!z.reaches(outer, top));
+}
+
+#[test]
+fn law_43_a_confined_session_removes_a_top_only_by_steps_that_the_other_zone_confirms() {
+    let mut z = Zones::new();
+    let d = z.mkdir(ROOT, "d");
+    let (top, outside) = (z.place(d, "top").unwrap(), z.place(ROOT, "outside").unwrap());
+    let session = z.confined(1, d);
+    let step = |z: &mut Zones, zone, step| z.ask(zone, session, ExtendedOp::Part(step)).map(drop);
+    let (detach, release) =
+        (|| PartOp::Detach { top, op: rmdir(d, "top") }, |has_junction| PartOp::Release { top, has_junction });
+    assert_eq!(step(&mut z, 1, seal(ROOT, "outside", outside)), Err(NotFound));
+    assert_eq!(step(&mut z, 0, detach()), Err(Denied));
+    step(&mut z, 1, seal(ROOT, "top", top)).unwrap();
+    assert_eq!([step(&mut z, 0, detach()), step(&mut z, 1, release(false))], [Err(Denied); 2]);
+    step(&mut z, 1, release(true)).and(step(&mut z, 1, seal(d, "top", top))).unwrap();
+
+    // The seal is confirmed, so it must stay until the junction's fate is decided.
+    assert_eq!(z.attempt(0, session, ExtendedOp::Part(detach())), Err(Busy));
+    z.settle();
+    assert_eq!(step(&mut z, 1, release(true)), Err(Denied));
+    step(&mut z, 0, detach()).and(step(&mut z, 1, release(false))).unwrap();
+    assert!(z.0[1].attr(top).is_orphan());
     z.check();
 }

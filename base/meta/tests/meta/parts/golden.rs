@@ -16,7 +16,10 @@ fn every_row() -> Zones {
     z.0[0].op(Op::UseBucket { bucket: EU_BUCKET }).unwrap();
     z.govern(Control::TrashDays(1)).unwrap();
     let [kept, revived] = ["kept", "revived"].map(|name| z.place(ROOT, name).unwrap());
+    let carrier = z.mkdir(ROOT, "carrier");
+    z.place(carrier, "carried").unwrap();
     z.step(kept, PartOp::Spread { directory: kept, on: true }).unwrap();
+    every_row_of_quotas(&mut z, kept);
     z.detach(revived, rmdir(ROOT, "revived")).unwrap();
     z.step(revived, PartOp::Revive { top: revived, parent: ROOT }).unwrap();
     let inherited = Inherited { gid: Some(7), default_acl: None };
@@ -27,11 +30,25 @@ fn every_row() -> Zones {
     for control in [Control::RosterAdd { cluster: EU }, Control::Zone(ZoneChange::Cut), Control::Zone(ZoneChange::Changed)] {
         z.govern(control).unwrap();
     }
+    assert_eq!(z.attempt(1, ALICE, make(kept, "waits", NewNode::File)), Err(Busy));
+    z.0[0].control(token(1, carrier)).unwrap();
+    let attach = PartOp::Attach { parent: carrier, name: "waits".into(), top: revived, uid: 10 };
+    assert_eq!(z.attempt(0, ALICE, ExtendedOp::Part(attach)), Err(Busy));
     z.0[0].control(Control::Expire { session: ALICE }).unwrap();
     z.0[0].control(freeze(EU)).unwrap();
     let first = z.0[0].header();
     z.0[1].control(Control::Zone(ZoneChange::Enter { cut: first.zones.unwrap().entered.cut, freeze: first.frozen })).unwrap();
     z
+}
+
+/// Leaves a full quota on a directory of zone 1, with a part below it.
+fn every_row_of_quotas(z: &mut Zones, directory: Ino) {
+    let early = z.place(directory, "early").unwrap();
+    z.govern(quota(QuotaTarget::Directory(directory), 3)).unwrap();
+    z.place(directory, "late").unwrap();
+    z.govern(quota(QuotaTarget::Directory(directory), 4)).unwrap();
+    assert_eq!([early, directory].map(|directory| z.fill(directory, "f")), [2, 0]);
+    z.govern(quota(QuotaTarget::Directory(Ino(directory.0 + 99)), 1)).unwrap();
 }
 
 fn is_of_zones(entry: &&SharedEntry) -> bool {
@@ -47,11 +64,11 @@ fn law_26_the_rows_and_entries_of_zones_have_golden_bytes() {
     for zone in every_row().0 {
         let mut rows = zone.rows(Space::Shared);
         kinds.extend(rows.iter().filter(|(key, _)| TAGS.contains(&key[0])).map(|(key, _)| (key[0], key[1])));
-        rows.retain(|(key, _)| TAGS.contains(&key[0]) || b"hi".contains(&key[0]));
+        rows.retain(|(key, _)| TAGS.contains(&key[0]) || b"hiU".contains(&key[0]));
         text += &golden::text(&rows);
         text.extend(zone.log.iter().filter(is_of_zones).map(|entry| hex(&encode_entry(entry)) + "\n"));
     }
-    assert_eq!(kinds.len(), 9, "a kind of row is missing: {kinds:?}");
+    assert_eq!(kinds.len(), 15, "a kind of row is missing: {kinds:?}");
     assert!(text == include_str!("../golden/zones.txt"), "rows or entries changed:\n{text}");
 }
 

@@ -1,4 +1,4 @@
-//! The operator's features. Each works inside any one zone, and is refused where it would span zones.
+//! The operator's features. Each works inside any one zone. Snapshots and clones are refused where they would span zones.
 //!
 //! `/z1` lies in zone 1, `/z1/d/deep` in zone 2, and `/z1/d/deep/back` in zone 0 again.
 
@@ -17,14 +17,14 @@ use std::collections::BTreeSet;
 
 const FILES: [&str; 3] = ["/z1/d/deep/back/f", "/z1/d/deep/f", "/z1/f"];
 
-struct Site {
-    shell: Shell,
+pub(super) struct Site {
+    pub shell: Shell,
     mount: Mount,
-    world: World,
+    pub world: World,
 }
 
 impl Site {
-    fn start(more: &str) -> Site {
+    pub fn start(more: &str) -> Site {
         fuse::require_fuse();
         let world = start_from(3, || topology::with_trash(SMALL) + "audit = { keep = \"1d\" }\n" + more);
         [("/z1/d", 1), ("/z1/d/deep", 2), ("/z1/d/deep/back", 0)].into_iter().for_each(|(path, zone)| pin(&world, path, zone));
@@ -36,17 +36,17 @@ impl Site {
     }
 
     #[track_caller]
-    fn sh(&mut self, command: &str) -> String {
+    pub fn sh(&mut self, command: &str) -> String {
         sh(&mut self.shell, command)
     }
 
     #[track_caller]
-    fn run(&self, line: &str) -> String {
+    pub fn run(&self, line: &str) -> String {
         self.world.operate(PRIMARY, line).done().text()
     }
 
     #[track_caller]
-    fn json(&self, line: &str) -> Value {
+    pub fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.run(&format!("{line} --json"))).unwrap()
     }
 
@@ -113,14 +113,10 @@ fn walks_cover_all_zones(site: &mut Site) {
 }
 
 #[test]
-fn quotas_tokens_snapshots_and_clones_work_inside_each_zone_and_are_refused_across_zones() {
+fn quotas_tokens_snapshots_and_clones_work_inside_each_zone() {
     let mut site = Site::start("");
     site.sh("mkdir z1/own z2/sub; echo old > z2/sub/f; ln z2/sub/f z2/link; chmod 751 z2");
     for line in [
-        "quota set demo:/z1 --inodes 9",
-        "quota set demo:/ --inodes 9",
-        "quota set demo --uid 7 --inodes 9",
-        "token create demo --read-write --subdir /z1/d --out none.token",
         "snapshot create demo",
         "snapshot schedule demo:/z1 daily --every 1d --keep 1",
         "clone demo:/z1/d demo:/z1/copy",
@@ -128,8 +124,6 @@ fn quotas_tokens_snapshots_and_clones_work_inside_each_zone_and_are_refused_acro
     ] {
         site.refused(line, "cannot span zones");
     }
-    // Zone 0 had taken the token before its own zone refused it, as after a pin that races it.
-    assert!(!site.run("token list demo").contains("/z1/d"));
     site.run("clone demo:/z2/sub demo:/z1/d/deep/copy");
     assert_eq!(site.sh("cat z1/d/deep/copy/f"), "old");
     quotas_hold_in_each_zone(&mut site);

@@ -6,6 +6,7 @@ mod doors;
 mod features;
 mod handovers;
 mod mounts;
+mod tenants;
 mod upkeep;
 mod views;
 mod writeback;

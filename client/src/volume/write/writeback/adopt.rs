@@ -307,7 +307,7 @@ impl Volume {
     /// conflict directory.
     #[boxed]
     pub async fn dismiss_journal(&self, journal: Uuid) -> Result<(), FsError> {
-        for zone in self.visible_zones() {
+        for zone in (0..self.zone_count()).map(ZoneId) {
             let closed = self.journals.close(zone, journal, rand::random(), true).await;
             closed.map_err(|error| FsError::of_op(error, format!("dismiss the journal {journal}")))?;
         }

@@ -1,0 +1,173 @@
+//! What a leader gets done in other zones because its own state asks for it. `errands` starts each.
+//!
+//! An errand may fail, be repeated, or be run by a deposed leader at any step. It reads and commits only in the epoch in which it began.
+
+use super::answers::refused;
+use super::link::unexpected;
+use super::messages::{Answer, Call, Request};
+use crate::ProposeError;
+use crate::consensus::shared_log::SharedLog;
+use crate::raft::types::Response;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_meta::{Header, WaitingRequest};
+use farshore_types::zone::{Premise, Tally, ZoneChange, ZoneId};
+use farshore_types::{Control, Ino, LogIndex, Rank, SessionId, SharedBody};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Most quotas or tops in one entry.
+const PAGE: usize = 128;
+/// The pause between two questions whether some tops have passed their anchors on.
+const ASK_AGAIN: Duration = Duration::from_millis(50);
+
+type Done<T = ()> = Result<T, ProposeError>;
+
+#[derive(Clone)]
+pub(crate) struct Errand {
+    log: Arc<SharedLog>,
+    header: Header,
+}
+
+/// The errands.
+impl Errand {
+    /// Ends the hold of an ended session. All zones refuse such a session, so whether the top has its junction no longer changes.
+    pub(super) async fn settle(self, top: Ino, session: SessionId, above: ZoneId) -> Done {
+        let has_junction = self.whether(above, Request::HasJunction(top)).await?;
+        self.commit(self.header.zone(), ZoneChange::Settle { top, session, has_junction }).await
+    }
+
+    /// Establishes or checks the premise of a waiting request.
+    pub(super) async fn confirm(self, request: WaitingRequest) -> Done {
+        let WaitingRequest { session, since, premise: Some((top, premise)), .. } = request else { return Ok(()) };
+        let zone = if let Premise::Junction { above, .. } = premise { above } else { ZoneId::of_id(top.0) };
+        let holds = if let Premise::Anchored(anchors) = premise {
+            let is_same = |request: &WaitingRequest| (request.session, request.since) == (session, since);
+            let tops = |kv: &dyn KvRead| {
+                Ok(Vec::from_iter(farshore_meta::waiting_requests(kv)?.iter().any(is_same).then_some((top, anchors))))
+            };
+            self.anchor(zone, tops).await.map(|()| true)?
+        } else {
+            self.whether(zone, Request::Holds { session, top, premise }).await?
+        };
+        self.commit(self.header.zone(), ZoneChange::Confirm { session, since, holds }).await
+    }
+
+    /// Gives the tops below a directory their anchors, and waits until those below them have them too.
+    pub(super) async fn announce(self, directory: Ino, since: LogIndex) -> Done {
+        let (mut tops, zone_of) =
+            (self.read(|kv| farshore_meta::junctions_below(kv, directory))?, |top: &Ino| ZoneId::of_id(top.0));
+        tops.sort_by_key(zone_of);
+        // Each zone is told by itself, so a dead one keeps no token out of the others.
+        let mut zones = Vec::new();
+        for tops in tops.chunk_by(|one, next| zone_of(one) == zone_of(next)) {
+            zones.push(self.announce_in(zone_of(&tops[0]), tops));
+        }
+        futures::future::join_all(zones).await.into_iter().collect::<Done>()?;
+        self.commit(self.header.zone(), ZoneChange::Announced { directory, since }).await
+    }
+
+    async fn announce_in(&self, zone: ZoneId, tops: &[Ino]) -> Done {
+        for page in tops.chunks(PAGE) {
+            self.anchor(zone, |kv| farshore_meta::anchors_above(kv, page)).await?;
+        }
+        for page in tops.chunks(PAGE) {
+            while !self.whether(zone, Request::AreAnnounced(page.to_vec())).await? {
+                self.log.link.host.sleep(ASK_AGAIN).await;
+                self.log.link.prove_lead().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The anchors are read after the other zone has named its index. So they are at least as new as any that it had by then.
+    async fn anchor(&self, zone: ZoneId, tops: impl FnOnce(&dyn KvRead) -> Result<Vec<(Ino, Vec<Ino>)>, StorageError>) -> Done {
+        let after = match self.ask(zone, Request::Index).await? {
+            Answer::Index(index) => index,
+            other => return Err(unexpected(&other)),
+        };
+        self.log.link.prove_lead().await?;
+        self.commit(zone, ZoneChange::Anchor { after, tops: self.read(tops)? }).await
+    }
+
+    /// Tells zone 0 what it does not know about this zone's quotas, and records what the other zones use.
+    pub(crate) async fn tally(self) -> Done {
+        let statements = match self.ask(ZoneId::FIRST, Request::Statements(self.header.zone())).await? {
+            Answer::Statements(statements) => statements,
+            other => return Err(unexpected(&other)),
+        };
+        let tally = self.read(|kv| farshore_meta::tally(kv, &statements))?;
+        for page in tally.lines.chunks(PAGE) {
+            self.commit(ZoneId::FIRST, ZoneChange::Tally(Tally { lines: page.to_vec(), ..tally })).await?;
+        }
+        for page in self.read(|kv| farshore_meta::news_from_elsewhere(kv, &statements))?.chunks(PAGE) {
+            self.commit(self.header.zone(), ZoneChange::Elsewhere(page.to_vec())).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Their requests.
+impl Errand {
+    pub(crate) fn new(log: Arc<SharedLog>) -> Result<Errand, crate::Stopped> {
+        Ok(Errand { header: log.link.state.header()?, log })
+    }
+
+    pub(super) fn epoch(&self) -> Rank {
+        self.header.lineage.rank()
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Done<T> {
+        let in_epoch =
+            |kv: &dyn KvRead| (farshore_meta::header(kv)?.lineage.rank() == self.epoch()).then(|| read(kv)).transpose();
+        self.log.link.state.read(in_epoch)?.ok_or_else(|| refused("its epoch has ended"))
+    }
+
+    async fn ask(&self, zone: ZoneId, request: Request) -> Done<Answer> {
+        if zone == self.header.zone() {
+            Box::pin(self.serve(request)).await
+        } else {
+            Box::pin(self.log.link.call(zone, &Call::InEpoch(self.epoch(), request))).await
+        }
+    }
+
+    async fn whether(&self, zone: ZoneId, request: Request) -> Done<bool> {
+        match self.ask(zone, request).await? {
+            Answer::Whether(answer) => Ok(answer),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn commit(&self, zone: ZoneId, change: ZoneChange) -> Done {
+        self.whether(zone, Request::Commit(change)).await?.then_some(()).ok_or_else(|| refused("another change has come first"))
+    }
+
+    /// Answers for this zone.
+    pub(super) async fn serve(&self, request: Request) -> Done<Answer> {
+        match request {
+            Request::Commit(change) => self.commit_here(change).await.map(Answer::Whether),
+            Request::HasJunction(top) => self.read_proven(|kv| farshore_meta::has_junction(kv, top)).await.map(Answer::Whether),
+            Request::Holds { session, top, premise } => {
+                self.read_proven(|kv| farshore_meta::premise_holds(kv, session, top, &premise)).await.map(Answer::Whether)
+            }
+            Request::Index => Ok(Answer::Index(self.header.index)),
+            Request::AreAnnounced(tops) => {
+                let open = self.read_proven(farshore_meta::unannounced).await?;
+                Ok(Answer::Whether(!tops.iter().any(|top| open.contains_key(top))))
+            }
+            Request::Statements(zone) => self.read_proven(|kv| farshore_meta::statements(kv, zone)).await.map(Answer::Statements),
+        }
+    }
+
+    async fn read_proven<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Done<T> {
+        self.log.link.prove_lead().await?;
+        self.read(read)
+    }
+
+    async fn commit_here(&self, change: ZoneChange) -> Done<bool> {
+        let link = &self.log.link;
+        link.check_open()?;
+        let response = link.submit_in_cut(&self.log, &self.header, SharedBody::Control(Control::Zone(change))).await?.await?;
+        link.observations.zones.wake.notify_one();
+        Ok(matches!(response, Response::Shared { outcomes, .. } if outcomes.iter().all(Result::is_ok)))
+    }
+}
