@@ -1,5 +1,6 @@
 //! Judges the volume at each cut, at each `recoverable` and floor, in each failover, and at the end.
 
+use super::census::Census;
 use super::truth::{State, Truth};
 use super::world::{Record, World, ZONES, groups};
 use crate::net::Group;
@@ -95,6 +96,7 @@ fn check_cut(world: &World, volume: &[State]) -> Result<(), String> {
             return Err(format!("junction: {junction} has no top at {}", describe(volume)));
         }
     }
+    check_site(world, volume).map_err(|what| format!("{what} at {}", describe(volume)))?;
     let (rank, before) = (volume[0].facts().rank, volume[0].before().facts());
     let is_drained = before.frozen == Some(Freeze { to: rank.epoch.cluster, allow_behind: false });
     let automatic =
@@ -106,6 +108,18 @@ fn check_cut(world: &World, volume: &[State]) -> Result<(), String> {
         check_blocks("start", world, rank.epoch.cluster, volume)?;
     }
     Ok(())
+}
+
+/// Law 43.
+fn check_site(world: &World, volume: &[State]) -> Result<(), String> {
+    let Some((site, census)) = world.site.get().zip(Census::of_volume(volume)) else { return Ok(()) };
+    census.check_anchors()?;
+    let before = volume_at(volume, volume[0].before().facts().cut.index).filter(|it| it[0].has_exact_quotas(&world.record()));
+    let Some(before) = before.and_then(|before| Census::of_volume(&before)) else { return Ok(()) };
+    if volume[0].is_failover() {
+        world.note("failover with exact quotas");
+    }
+    census.check_quotas(&before, site)
 }
 
 /// Law 42: a request that had succeeded before another was sent may be its cause. Only a failover between the two can part them, and
@@ -203,6 +217,7 @@ pub fn check_tidy(world: &World) -> Result<(), String> {
             return Err(format!("the top {top} of zone {zone} has no junction"));
         }
     }
+    Census::of_volume(&volume).iter().try_for_each(Census::check_settled)?;
     CLUSTERS.into_iter().try_for_each(|region| check_blocks("copies", world, region, &volume))?;
     let blocks = volume.iter().flat_map(|state| &state.branch.model.blocks);
     for (block, _) in blocks.filter(|(_, interval)| interval.dropped.is_some()) {

@@ -1,13 +1,15 @@
-//! A volume with three zones in three clusters, each group on real nodes (law 42).
+//! A volume with three zones in three clusters, each group on real nodes (laws 42 and 43).
 //!
 //! A [`Script`] names the programs, the faults and the handovers, and the seed draws all times and choices. An oracle replays every
 //! history of every zone from the nodes' disks, and judges each cut by what the programs have sent and heard. At the end all faults are
 //! healed: every program must work again, the manifests must be exact, and all logs must come to rest.
 
+mod census;
 mod checks;
 mod programs;
 mod script;
 mod session;
+mod tenants;
 mod troubles;
 mod truth;
 mod world;
@@ -91,6 +93,11 @@ async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<BTreeSet<
     for step in [Step::Converge, Step::AddZones(script.zones), Step::Revoke, Step::Converge] {
         world.take(step).await?;
     }
+    if let Some(zone) = script.site {
+        let site = tenants::Site::make(&world, zone).await.ok_or("liveness: the tenants' site cannot be made")?;
+        world.say(format!("{:?}", world.site.get_or_init(|| site)));
+        world.take(Step::Converge).await?;
+    }
     for (program, region) in &script.programs {
         drop(SimRuntime::spawn(programs::run(world.clone(), *program, *region)));
     }
@@ -168,6 +175,10 @@ async fn finish(world: &Arc<World>, script: &Script) -> Result<(), String> {
         nodes::ask(common, epoch.cluster, AdminCall::SessionEvict { session }).await?;
     }
     sync_incomplete_ledgers(world).await?;
+    if script.site.is_some() {
+        until(world, "the volume is tidy", async || checks::check_tidy(world)).await?;
+        tenants::check_room(world).await?;
+    }
     let is_idle = async || {
         checks::check_tidy(world)?;
         let ends = || ZONES.map(|zone| world.truth().winner(zone).index);

@@ -34,6 +34,12 @@ pub enum Program {
     Guest,
     /// Only reads in this zone, but at the primary.
     Watcher(u16),
+    /// Makes and removes files in this zone, under tight quotas.
+    Tenant(u16),
+    /// Makes and removes parts under those quotas, and tries to rename their junctions past an anchor.
+    Placer,
+    /// Sets those quotas, and lets a second anchor come and go.
+    Operator,
 }
 
 /// Runs a program until the world stops writing.
@@ -54,16 +60,16 @@ pub async fn run(world: Arc<World>, program: Program, region: ClusterId) {
 
 /// One session of a program. `None` from any of its methods ends it.
 pub struct Run {
-    world: Arc<World>,
+    pub(super) world: Arc<World>,
     region: ClusterId,
-    session: Session,
+    pub(super) session: Session,
     secret: String,
     homes: BTreeMap<ZoneId, Ino>,
     /// The newest turn that a reader has seen.
     seen: usize,
 }
 
-fn zone_of(ino: Ino) -> ZoneId {
+pub fn zone_of(ino: Ino) -> ZoneId {
     ZoneId::of_id(ino.0)
 }
 
@@ -76,7 +82,7 @@ fn turn_name(number: usize) -> Vec<u8> {
     format!("t{number:06}").into_bytes()
 }
 
-fn ino_of(reply: Reply) -> Option<Ino> {
+pub fn ino_of(reply: Reply) -> Option<Ino> {
     if let Reply::Attr(attr) = reply { Some(attr.ino) } else { None }
 }
 
@@ -103,6 +109,9 @@ impl Run {
             Program::Builder => self.build().await,
             Program::Guest => self.write_with_token().await,
             Program::Watcher(zone) => self.watch(ZoneId(zone)).await,
+            Program::Tenant(zone) => self.use_room(ZoneId(zone)).await,
+            Program::Placer => self.place().await,
+            Program::Operator => self.world.manage_site().await,
         }
     }
 
@@ -110,16 +119,16 @@ impl Run {
         &ZONES[..self.world.truth().winner(ZoneId::FIRST).facts().zones()]
     }
 
-    fn new_name(&self) -> Vec<u8> {
+    pub(super) fn new_name(&self) -> Vec<u8> {
         format!("n{:x}", self.world.common.dice.next()).into_bytes()
     }
 
     /// Makes a change in the zone of this inode.
-    async fn change(&mut self, at: Ino, op: AnyOp) -> Option<Reply> {
+    pub(super) async fn change(&mut self, at: Ino, op: AnyOp) -> Option<Reply> {
         self.session.change(zone_of(at), op).await?.result.ok()
     }
 
-    async fn look_up(&mut self, parent: Ino, name: &[u8]) -> Option<Option<Ino>> {
+    pub(super) async fn look_up(&mut self, parent: Ino, name: &[u8]) -> Option<Option<Ino>> {
         match self.session.query(zone_of(parent), Query::Lookup { parent, name: name.to_vec() }).await?.result {
             Ok(QueryReply::Attr(attr)) => Some(Some(attr.ino)),
             other => (other == Err(ErrorKind::NotFound)).then_some(None),
@@ -127,7 +136,7 @@ impl Run {
     }
 
     /// The directory that all programs use in a zone. A failover may have taken it.
-    async fn home(&mut self, zone: ZoneId) -> Option<Ino> {
+    pub(super) async fn home(&mut self, zone: ZoneId) -> Option<Ino> {
         if !self.homes.contains_key(&zone) && self.zones().contains(&zone) {
             let name = format!("home-{zone}").into_bytes();
             let home = match self.look_up(Ino::ROOT, &name).await? {
@@ -266,15 +275,19 @@ impl Run {
     }
 
     /// One of the three steps on a junction. In `deaths` of 1000 cases the client ends before it, or while it is under way.
-    async fn step(&mut self, zone: ZoneId, op: PartOp, deaths: u64) -> Option<Reply> {
+    pub(super) async fn try_step(&mut self, zone: ZoneId, op: PartOp, deaths: u64) -> Option<Result<Reply, ErrorKind>> {
         let (dice, call) = (&self.world.common.dice, self.session.change(zone, ExtendedOp::Part(op).into()));
         if !dice.chance(deaths) {
-            return call.await?.result.ok();
+            return Some(call.await?.result);
         }
         if dice.chance(600) {
             drop(SimRuntime::timeout(Duration::from_millis(1), call).await);
         }
         None
+    }
+
+    pub(super) async fn step(&mut self, zone: ZoneId, op: PartOp, deaths: u64) -> Option<Reply> {
+        self.try_step(zone, op, deaths).await?.ok()
     }
 
     async fn make_part(&mut self, zone: ZoneId, parent: Ino, name: Vec<u8>, deaths: u64) -> Option<Ino> {
@@ -291,6 +304,11 @@ impl Run {
         let zone = self.world.common.dice.pick(&others)?;
         let top = self.make_part(zone, parent, name.clone(), DEATHS_PERMILLE).await?;
         self.world.dawdle(0, 400).await;
+        self.remove_part(top, parent, name, DEATHS_PERMILLE).await
+    }
+
+    pub(super) async fn remove_part(&mut self, top: Ino, parent: Ino, name: Vec<u8>, deaths: u64) -> Option<()> {
+        let zone = zone_of(top);
         let mut steps = [
             (zone, PartOp::Seal { top, parent, name: name.clone() }),
             (zone_of(parent), PartOp::Detach { top, op: Op::Rmdir { parent, name } }),
@@ -300,7 +318,7 @@ impl Run {
             steps.swap(1, 2);
         }
         for (zone, op) in steps {
-            self.step(zone, op, DEATHS_PERMILLE).await?;
+            self.step(zone, op, deaths).await?;
         }
         Some(())
     }

@@ -1,6 +1,6 @@
 //! The scripts of worlds with zones: scenes that each aim at one rule, and drawn ones.
 
-use super::programs::Program::{self, Builder, Guest, Locker, Reader, Relay, Rewriter, Watcher};
+use super::programs::Program::{self, Builder, Guest, Locker, Operator, Placer, Reader, Relay, Rewriter, Tenant, Watcher};
 use crate::dice::Dice;
 use crate::net::Group;
 use crate::nodes::{AP, EU, US};
@@ -78,6 +78,8 @@ pub struct Script {
     pub(super) witness: Option<At>,
     /// Whether idle groups rest.
     pub(super) rests: bool,
+    /// The zone in which the tenants' site begins; `None` without tenants.
+    pub(super) site: Option<u16>,
     pub(super) programs: Vec<(Program, ClusterId)>,
     pub(super) steps: Vec<Step>,
 }
@@ -89,7 +91,7 @@ fn group(cluster: ClusterId, zone: u16) -> Group {
 /// Every scene has two relays and a reader at a mirror.
 fn scene(name: &'static str, programs: &[(Program, ClusterId)], steps: &[&[Step]]) -> Script {
     let programs = [&[(Relay, US), (Relay, US), (Reader, EU)], programs].concat();
-    Script { name, replicated: None, zones: 3, witness: None, rests: false, programs, steps: steps.concat() }
+    Script { name, replicated: None, zones: 3, witness: None, rests: false, site: None, programs, steps: steps.concat() }
 }
 
 /// The primary's region goes on alone, while another is promoted.
@@ -98,14 +100,15 @@ fn lose(primary: ClusterId, to: ClusterId, at: At) -> [Step; 5] {
 }
 
 const REWRITERS: &[(Program, ClusterId)] = &[(Rewriter(0), US), (Rewriter(1), US), (Rewriter(2), US)];
+const TENANTS: &[Program] = &[Tenant(0), Tenant(1), Tenant(1), Tenant(2), Tenant(2), Placer, Operator];
 const RECOVERED: [&[u16]; 5] = [&[1], &[0], &[0, 1, 2], &[1, 2], &[0, 2]];
 
 impl Script {
     /// The scene of this name. The seed chooses among its variants.
     pub fn named(name: &str, seed: u64) -> Option<Script> {
-        let mut all = [Script::of_cuts(seed), Script::of_handovers(seed), Script::of_takeovers(seed), vec![Script::drawn(seed)]]
-            .into_iter()
-            .flatten();
+        let others = vec![Script::of_quotas(seed), Script::of_late_tallies(seed), Script::drawn(seed)];
+        let mut all =
+            [Script::of_cuts(seed), Script::of_handovers(seed), Script::of_takeovers(seed), others].into_iter().flatten();
         all.find(|script| script.name == name)
     }
 
@@ -231,7 +234,26 @@ impl Script {
         ]
     }
 
-    /// All programs, and rounds of drawn faults of which most end with a handover. One seed in five has a witness.
+    fn of_quotas(seed: u64) -> Script {
+        let (late, killed) = (1 + seed as u16 % 2, (seed / 3 % 3) as u16);
+        let faults = [Wait(1500), SlowAnswers(group(US, late), 100), Wait(2500), KillLeader(group(US, killed)), Wait(300), Heal];
+        let switch = [AwaitZones, Wait(1000), Freeze(EU, Metadata), AwaitPrimary(EU), Late(group(US, late), 500), Wait(1500)];
+        Script {
+            site: Some((seed % 3) as u16),
+            programs: TENANTS.iter().map(|program| (*program, US)).collect(),
+            ..scene("quotas", &[], &[&faults, &switch, &lose(EU, US, Metadata)])
+        }
+    }
+
+    /// Zone 0 grants room while tallies are on their way to it.
+    fn of_late_tallies(seed: u64) -> Script {
+        let steps = vec![Wait(500), SlowAnswers(group(US, 0), 60), Wait(8000)];
+        let programs = [Tenant(0), Tenant(1), Tenant(2)].repeat(3).into_iter().chain([Operator]).map(|it| (it, US)).collect();
+        Script { name: "late_tallies", programs, steps, ..Script::of_quotas(seed + 1) }
+    }
+
+    /// All programs, and rounds of drawn faults of which most end with a handover. One seed in five has a witness, and one in four
+    /// has tenants.
     pub fn drawn(seed: u64) -> Script {
         let dice = Dice::new(!seed);
         let (cluster, zone) = (|| ClusterId(dice.below(3) as u8), || dice.below(3) as u16);
@@ -266,13 +288,16 @@ impl Script {
         }
         let all =
             [Relay, Relay, Reader, Reader, Rewriter(0), Rewriter(1), Rewriter(2), Locker(locked), Locker(locked), Builder, Guest];
+        let site = (zones == 3 && seed % 3 == 1).then_some((seed / 3 % 3) as u16);
+        let all = all.iter().chain(TENANTS.iter().filter(|_| site.is_some()));
         Script {
             name: "drawn",
             replicated: Some(cluster()),
             zones,
             witness,
             rests: seed % 2 == 1,
-            programs: all.map(|program| (program, cluster())).to_vec(),
+            site,
+            programs: all.map(|program| (*program, cluster())).collect(),
             steps,
         }
     }

@@ -27,6 +27,8 @@ use tokio::sync::{mpsc, oneshot};
 const PATIENCE: Duration = Duration::from_secs(6);
 /// The pause between two attempts to connect, and between two looks at the session's other streams.
 const PAUSE: Duration = Duration::from_millis(150);
+/// The pause before a request that waits for another zone is sent again.
+const RESEND: Duration = Duration::from_millis(80);
 /// A stream renews its session after so many microseconds, and connects again after a silence of so many.
 const RENEWAL_US: u64 = 500_000;
 const SILENCE_US: u64 = 1_500_000;
@@ -137,12 +139,15 @@ struct Stream {
     rank: Rank,
     calls: mpsc::Receiver<Call>,
     unanswered: Option<Call>,
+    /// Whether that call has just been answered with `Busy`.
+    is_put_off: bool,
 }
 
 impl Stream {
     fn start(client: Arc<Client>, zone: ZoneId) -> mpsc::Sender<Call> {
         let ((sender, calls), identity) = (mpsc::channel(1), Identity::new(client.id.0, client.kind));
-        drop(SimRuntime::spawn(Stream { client, zone, identity, rank: Rank::default(), calls, unanswered: None }.run()));
+        let stream = Stream { client, zone, identity, rank: Rank::default(), calls, unanswered: None, is_put_off: false };
+        drop(SimRuntime::spawn(stream.run()));
         sender
     }
 
@@ -195,6 +200,10 @@ impl Stream {
         self.hear(first.ok()??.frame?)?;
         let (mut is_sent, mut heard_us, mut renewed_us) = (false, now_us(), 0);
         while now_us() < heard_us + SILENCE_US {
+            if std::mem::take(&mut self.is_put_off) {
+                SimRuntime::sleep(RESEND).await;
+                is_sent = false;
+            }
             if self.may_call()?
                 && !is_sent
                 && let Some(call) = &self.unanswered
@@ -235,10 +244,11 @@ impl Stream {
             }
             Out::Replies(replies) => {
                 for reply in replies.replies {
-                    if decode::<Result<Reply, ErrorKind>>(&reply.outcome).ok()?.is_err_and(ErrorKind::is_retryable) {
-                        return None;
+                    match decode::<Result<Reply, ErrorKind>>(&reply.outcome).ok()? {
+                        Err(ErrorKind::Busy) => self.is_put_off = true,
+                        Err(error) if error.is_retryable() => return None,
+                        _ => self.answer(reply.sequence, reply.outcome, reply.log_index),
                     }
-                    self.answer(reply.sequence, reply.outcome, reply.log_index);
                 }
             }
             Out::Answers(answers) => answers.answers.into_iter().for_each(|it| self.answer(it.id, it.result, it.log_index)),

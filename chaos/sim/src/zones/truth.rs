@@ -2,7 +2,9 @@
 //!
 //! It knows a state only by its chain, and uses no watermark, before-image or stored boundary.
 
-use super::world::{History, RequestId, World, ZONES};
+use super::census::Census;
+use super::tenants::Site;
+use super::world::{History, Record, RequestId, World, ZONES};
 use crate::model::Model;
 use crate::net::Group;
 use crate::oracle::{NodeStorage, Place, canonical_at, or_unreadable};
@@ -13,6 +15,7 @@ use farshore_types::{
     AnyOp, Chain, Control, Digest, ExtendedOp, Freeze, Ino, LogIndex, Query, QueryReply, Rank, Reply, SharedBody,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The most characters of an entry in the trace.
 const SHOWN: usize = 240;
@@ -26,6 +29,7 @@ pub struct Facts {
     count: u16,
     pub tops: BTreeSet<Ino>,
     pub junctions: BTreeSet<Ino>,
+    pub census: Option<Arc<Census>>,
 }
 
 impl Facts {
@@ -54,7 +58,7 @@ impl Branch {
     }
 
     /// Applies the next entry. Returns it, with only the requests that have succeeded in it.
-    fn take(&mut self, canonical: Vec<u8>) -> Result<SharedBody, String> {
+    fn take(&mut self, canonical: Vec<u8>, site: Option<&Site>) -> Result<SharedBody, String> {
         let (mut body, mut facts) = (or_unreadable(farshore_meta::decode_entry(&canonical))?.body, self.end().facts().clone());
         self.model.take(canonical)?;
         if let SharedBody::Batch(requests) = &mut body {
@@ -75,6 +79,8 @@ impl Branch {
         let zones = header.zones.unwrap_or_default();
         let attr = |ino| farshore_meta::query(&*kv, &Query::GetAttr { ino });
         facts.tops.retain(|top| matches!(attr(*top), Ok(Ok(QueryReply::Attr(attr))) if attr.nlink > 0));
+        let census = site.map(|site| Census::of_zone(&*kv, zones.zone, &facts.tops, site).map(Arc::new));
+        facts.census = or_unreadable(census.transpose())?;
         self.facts.push(Facts {
             rank: header.lineage.rank(),
             cut: zones.entered.cut,
@@ -123,6 +129,11 @@ impl<'a> State<'a> {
     /// The zone at a cut, if it has closed the earlier ones.
     pub fn at_cut(self, cut: Cut) -> Option<State<'a>> {
         self.first(|facts| facts.cut >= cut)
+    }
+
+    /// Whether zone 0 has begun a cut after the quotas were exact, in the same epoch. A failover to an earlier one can undo that.
+    pub fn has_exact_quotas(self, record: &Record) -> bool {
+        self.first(|facts| record.exact.get(&facts.cut.rank).is_some_and(|exact| facts.cut.index > *exact)).is_some()
     }
 
     /// The earliest state up to this one that passes a test.
@@ -231,7 +242,7 @@ impl Truth {
         if !unknown.is_empty() {
             let branch = self.branch_ending(zone, index, chain)?;
             for canonical in unknown.into_iter().rev() {
-                let body = branch.take(canonical)?;
+                let body = branch.take(canonical, world.site.get())?;
                 check_entry(world, zone, branch.end(), &body)?;
             }
         }
@@ -244,8 +255,12 @@ impl Truth {
         let at = self.of(zone).iter().position(|branch| branch.end().chain() == chain).unwrap_or(count);
         if at == count {
             let mut fork = Branch::empty();
-            for known in self.find(zone, index, chain).iter().flat_map(|state| &state.branch.model.history[..index.0 as usize]) {
-                fork.take(known.canonical.clone())?;
+            if let Some(State { branch, .. }) = self.find(zone, index, chain) {
+                for known in &branch.model.history[..index.0 as usize] {
+                    fork.take(known.canonical.clone(), None)?;
+                }
+                // That saves walking the trees again.
+                fork.facts = branch.facts[..=index.0 as usize].to_vec();
             }
             self.branches[usize::from(zone.0)].push(fork);
         }

@@ -1,18 +1,19 @@
 //! What the tasks of a world with zones share: the record of its programs, and the histories of its zones.
 
 use super::programs::{Program, Run};
+use super::tenants::Site;
 use super::truth::Truth;
 use crate::common::Common;
 use crate::net::{Group, Life};
 use crate::regions::CLUSTERS;
 use farshore_types::zone::ZoneId;
-use farshore_types::{AnyOp, ClusterId, Ino, Locked, Rank, Sequence, SessionId};
+use farshore_types::{AnyOp, ClusterId, Ino, Locked, LogIndex, Rank, Sequence, SessionId};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::handover::{At, HandoverCall, Standing};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -65,6 +66,8 @@ pub struct Record {
     pub has_lost_logs: bool,
     /// The zone that went back to older disks. No log may be left to tell what it has lost.
     pub reverted: Option<ZoneId>,
+    /// The index of zone 0 at which the operator has heard that the quotas are exact, by its epoch.
+    pub exact: BTreeMap<Rank, LogIndex>,
     /// The kinds of events that have occurred.
     pub events: BTreeSet<&'static str>,
 }
@@ -89,6 +92,8 @@ pub struct World {
     pub scripted: Mutex<BTreeMap<ClusterId, Run>>,
     /// Whether the workers run.
     pub has_workers: watch::Sender<bool>,
+    /// Empty in a world without tenants.
+    pub site: OnceLock<Site>,
     record: Mutex<Record>,
     truth: Mutex<Truth>,
 }
@@ -104,6 +109,7 @@ impl World {
             baton: Default::default(),
             scripted: Mutex::default(),
             has_workers: watch::Sender::new(true),
+            site: OnceLock::new(),
             record: Mutex::default(),
             truth: Mutex::default(),
         })

@@ -139,6 +139,15 @@ fn script_of_resting_groups_holds() {
 }
 
 #[test]
+fn script_of_quotas_holds() {
+    holds("quotas", 1, &["quota full", "junction kept below its anchor", "failover with exact quotas"]);
+    // This variant exists for a planted fault, and only the long check has the time to run it without.
+    if worlds::seeds(0) > 0 {
+        holds("late_tallies", 1, &["quota full"]);
+    }
+}
+
+#[test]
 fn law_42_a_cut_that_a_deposed_leader_names_is_found() {
     is_found(Fault::Zones(ZoneFault::UnprovenCut), "deposed_leader", "cause:");
 }
@@ -206,6 +215,31 @@ fn law_42_a_zone_that_serves_without_a_lease_is_found() {
 #[test]
 fn law_42_a_token_that_only_zone_0_revokes_is_found() {
     is_found(Fault::Zones(ZoneFault::RevokedInOneZone), "slow_answers", "revocation:");
+}
+
+#[test]
+fn law_43_a_share_that_counts_as_free_at_its_recall_is_found() {
+    is_found(Fault::Meta(MetaFault::FreedAtRecall), "quotas", "quota:");
+}
+
+#[test]
+fn law_43_a_tally_that_undoes_a_grant_is_found() {
+    is_found(Fault::Meta(MetaFault::TallyBeforeGrant), "late_tallies", "quota:");
+}
+
+#[test]
+fn law_43_a_refusal_while_another_zone_has_room_is_found() {
+    is_found(Fault::Meta(MetaFault::RefusedUncollected), "quotas", "room:");
+}
+
+#[test]
+fn law_43_a_new_top_without_its_anchors_is_found() {
+    is_found(Fault::Meta(MetaFault::UnanchoredTop), "quotas", "anchor:");
+}
+
+#[test]
+fn law_43_a_junction_that_is_renamed_past_an_anchor_is_found() {
+    is_found(Fault::Meta(MetaFault::RenamedPastAnchor), "quotas", "anchor:");
 }
 
 #[test]
