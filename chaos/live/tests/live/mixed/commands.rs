@@ -98,6 +98,9 @@ fn change_quota(stage: &mut Stage) {
         stage.past.quotas.remove(name);
         stage.site.run(&format!("quota delete demo --path /tenants/{name}"));
     }
+    // With zones these span several, and each change of a limit takes all their shares away.
+    let (path, inodes) = (*stage.random.pick(&["/", "/tenants"]), *stage.random.pick(&[100_000, 200_000]));
+    stage.site.run(&format!("quota set demo --path {path} --inodes {inodes}"));
     stage.site.expect("quota check demo");
 }
 
