@@ -172,10 +172,10 @@ fn is_paused(world: &World, node: &str, zone: u16) -> bool {
 fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
     fuse::require_fuse();
     let world = start(1);
-    run(&world, PRIMARY, "snapshot schedule demo daily --every 1d --keep 1");
+    world.operate(PRIMARY, "snapshot schedule demo daily --every 1d --keep 1").done();
     assert!(refused(&world, "zone add demo", 1).contains("snapshot unschedule"));
     assert_eq!(run(&world, PRIMARY, "plan")["interrupted"], false);
-    run(&world, PRIMARY, "snapshot unschedule demo daily");
+    world.operate(PRIMARY, "snapshot unschedule demo daily").done();
 
     run(&world, PRIMARY, "replication pause demo");
     run(&world, PRIMARY, "replication limit demo --bandwidth 1KiB/s");
