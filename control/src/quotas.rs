@@ -140,10 +140,12 @@ impl Deployment {
     }
 
     /// The inode of a directory of the deployment's only volume.
-    pub(crate) async fn directory_at(&self, path: &str) -> Result<Ino, Error> {
+    pub(crate) async fn directory_at(&self, path: &[u8]) -> Result<Ino, Error> {
         let inode = |(_, target)| if let QuotaTarget::Directory(ino) = target { ino } else { Ino::ROOT };
         self.quota_target(&ExactSubject::Path(path.into())).await.map(inode).map_err(|error| match error.kind {
-            crate::ErrorKind::Refused => Error::refused(format!("the volume has no directory {path:?}"), "name one that exists"),
+            crate::ErrorKind::Refused => {
+                Error::refused(format!("the volume has no directory {:?}", String::from_utf8_lossy(path)), "name one that exists")
+            }
             _ => error,
         })
     }

@@ -228,7 +228,7 @@ impl Deployment {
             Catalogs::read(&zones).await?.check_free(name)?;
         }
         locate_in_one_zone(&zones, path.as_bytes(), "a snapshot").await?;
-        zones[0].directory_at(path).await.map(drop)
+        zones[0].directory_at(path.as_bytes()).await.map(drop)
     }
 
     async fn restore_or_preview(

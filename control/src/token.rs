@@ -170,7 +170,7 @@ impl Deployment {
         let token = describe(options, TokenId([0; 8]), "")?;
         self.token_template(options)?;
         let part = &self.for_volume(Some(&options.volume))?;
-        part.directory_at(&options.subdir).await?;
+        part.directory_at(options.subdir.as_bytes()).await?;
         Ok(TokenInfo { id: String::new(), ..TokenInfo::of(token) })
     }
 
@@ -231,7 +231,7 @@ impl Deployment {
 async fn add(deployment: &Deployment, mut token: Token) -> Result<Token, Error> {
     let zones = if names_of(token.subdir.as_bytes()).count() > 0 { deployment.zones().await? } else { Vec::new() };
     if zones.len() > 1 {
-        token.grant.root = deployment.directory_at(&token.subdir).await?;
+        token.grant.root = deployment.directory_at(token.subdir.as_bytes()).await?;
     }
     call_primary(deployment, &AdminCall::TokenAdd { token: token.clone() }).await?;
     let announced = async {

@@ -62,9 +62,9 @@ pub fn unannounced(kv: &dyn KvRead) -> Result<BTreeMap<Ino, LogIndex>, StorageEr
     rows.map(|row| row.and_then(|(key, value)| Ok((Ino(key_id(key, 2)?), decode(key, value)?)))).collect()
 }
 
-/// The directories above a junction, without the zone's root.
-fn way_above(kv: &dyn KvRead, junction: Ino) -> Result<Vec<Ino>, StorageError> {
-    Ok(ancestry(&kv, &BTreeMap::new(), junction)?.into_iter().skip(1).filter(|ino| *ino != Ino::ROOT).collect())
+/// The directories above a directory, without the zone's root.
+pub(crate) fn way_above(shared: &impl SharedRead, directory: Ino) -> Result<Vec<Ino>, StorageError> {
+    Ok(ancestry(shared, &BTreeMap::new(), directory)?.into_iter().skip(1).filter(|ino| *ino != Ino::ROOT).collect())
 }
 
 /// It looks at all junctions of the zone.
@@ -72,7 +72,7 @@ pub fn junctions_below(kv: &dyn KvRead, directory: Ino) -> Result<Vec<Ino>, Stor
     let mut found = Vec::new();
     for row in SharedRead::rows(&kv, &prefix(JUNCTIONS), &prefix(JUNCTIONS).end())? {
         let junction = Ino(key_id(row?.0, 2)?);
-        found.extend(way_above(kv, junction)?.contains(&directory).then_some(junction));
+        found.extend(way_above(&kv, junction)?.contains(&directory).then_some(junction));
     }
     Ok(found)
 }
@@ -82,7 +82,7 @@ pub fn anchors_above(kv: &dyn KvRead, junctions: &[Ino]) -> Result<Vec<(Ino, Vec
     let (anchors, mut found) = (Anchors::read(&kv)?, Vec::new());
     for junction in junctions {
         if crate::has_junction(kv, *junction)? {
-            found.push((*junction, anchors.along(&kv, &way_above(kv, *junction)?)?));
+            found.push((*junction, anchors.along(&kv, &way_above(&kv, *junction)?)?));
         }
     }
     Ok(found)

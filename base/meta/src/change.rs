@@ -83,6 +83,8 @@ pub enum Event {
     LedgerMoved(farshore_types::RegionId),
     BucketReplaced(farshore_types::RegionId),
     TokenRevoked,
+    /// The inode has gone to another zone.
+    Departed(Ino),
     /// A lock of this session, or its place in a queue, was in the way of another session.
     LockContended {
         holder: SessionId,

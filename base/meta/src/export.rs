@@ -155,7 +155,7 @@ pub fn export(kv: &dyn KvRead, out: &mut dyn Write) -> Result<(), DumpError> {
         inode.flags.has_any(InodeFlags::SNAPSHOT.with(InodeFlags::TRASH_DIRECTORY))
             || inode.nlink == 0
             || Some(ino) == snapshots
-            || !at.owns(ino.0)
+            || inode.is_junction()
             || (ino == Ino::ROOT && !at.zone().is_first())
     };
     let (inodes, entries, walk) = (Key::tag(key::INODE_TAG), Key::tag(key::ENTRY_TAG), Walk::new(kv));

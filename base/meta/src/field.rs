@@ -41,6 +41,8 @@ pub(crate) enum Field {
     BornAfterCtime(u64),
     /// Of the header.
     Zones(Box<farshore_types::zone::ZoneHeader>),
+    /// Of an inode.
+    Moved(Box<crate::moves::places::Moved>),
 }
 
 impl Field {
@@ -50,7 +52,7 @@ impl Field {
             Field::Flags(_) | Field::Cuts(_) | Field::StoredLengths(_) | Field::Reference(_) | Field::Sharing(..) => 2,
             Field::Holes(_) | Field::Unnamed(_) => 2,
             Field::Ranges(_) => 2,
-            Field::Zones(_) => farshore_types::zone::ZONES_SINCE,
+            Field::Zones(_) | Field::Moved(_) => farshore_types::zone::ZONES_SINCE,
             Field::Session(field) => field.since(),
             Field::BornAtAtime | Field::BornBeforeCtime(_) => farshore_types::xattr::XATTRS_SINCE,
             Field::BornAfterCtime(_) => farshore_types::SET_TIME_SINCE,

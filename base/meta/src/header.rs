@@ -122,11 +122,6 @@ impl Header {
         self.zones.map_or(1, |own| own.count)
     }
 
-    /// Whether an inode number is one of this zone's. Each zone has a root of its own.
-    pub fn owns(&self, id: u64) -> bool {
-        self.zones.is_none_or(|own| ZoneId::of_id(id) == own.zone || id == farshore_types::Ino::ROOT.0)
-    }
-
     /// Whether the last entry has entered a cut, so that nothing has changed in it (law 42).
     pub fn is_at_boundary(&self) -> bool {
         self.zones.is_some_and(|own| own.entered.index == self.index)
@@ -137,7 +132,7 @@ impl Header {
         self.next_ino.max(self.next_slice) <= ZoneId::FIRST.counters().end
     }
 
-    /// Like [`Header::owns`], for a slice, whose id may equal the root's number.
+    /// Whether a slice id is one of this zone's. A slice with any other is borrowed.
     pub fn owns_slice(&self, id: SliceId) -> bool {
         self.zones.is_none_or(|own| ZoneId::of_id(id.0) == own.zone)
     }

@@ -2,9 +2,12 @@
 
 use crate::cut::Cut;
 use crate::field::Field;
+use crate::kv::{Space, StorageError};
+use crate::moves::places::Moved;
 use crate::packed::{self, BASE, Unpack, put_number, put_time};
 use crate::row::{Extent, KINDS, StoredSlice, Value, kind_number, put_checksums, put_origin, read_checksums, read_origin};
 use crate::slice_index::ExtentKey;
+use crate::txn::SharedRead;
 use crate::unnamed::Unnamed;
 use farshore_types::{Attr, Ino, InodeFlags, LogIndex, LogTime, NodeKind, SessionId, SliceId, Timestamp};
 
@@ -67,6 +70,13 @@ pub(crate) struct Inode {
     pub holes: u64,
     /// Set until a file that was created without a name gets one.
     pub unnamed: Option<Unnamed>,
+    pub moved: Option<Box<Moved>>,
+}
+
+/// Reads an inode that another row refers to. Its absence is damage.
+pub(crate) fn named(shared: &impl SharedRead, ino: Ino) -> Result<Inode, StorageError> {
+    let key = crate::key::inode(ino);
+    shared.row(&key)?.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "a name refers to no inode"))
 }
 
 /// When a change is made, and by which entry.
@@ -104,6 +114,15 @@ impl Inode {
 
     pub fn is_directory(&self) -> bool {
         matches!(self.body, Body::Directory { .. })
+    }
+
+    pub fn is_junction(&self) -> bool {
+        self.flags.has_any(InodeFlags::JUNCTION)
+    }
+
+    /// The version that clients see.
+    pub fn shown_version(&self) -> LogIndex {
+        self.moved.as_ref().map_or(self.version, |moved| LogIndex(moved.version.0 + (self.version.0 - moved.arrived.0)))
     }
 
     pub fn atime(&self) -> Timestamp {
@@ -164,8 +183,8 @@ impl Inode {
             atime: self.atime(),
             mtime: self.mtime(),
             ctime: self.ctime,
-            version: self.version,
-            flags: self.flags,
+            version: self.shown_version(),
+            flags: if self.moved.is_some() { self.flags.with(InodeFlags::MOVED) } else { self.flags },
             btime: self.btime,
         }
     }
@@ -273,12 +292,20 @@ impl Value for Inode {
         let cuts = (!self.cuts.is_empty()).then(|| Field::Cuts(self.cuts.clone()));
         let of_slice = if let Body::File { inline: Some(inline), .. } = &self.body { inline.slice.field() } else { None };
         let of_space = (self.holes > 0).then_some(Field::Holes(self.holes)).into_iter().chain(self.unnamed.map(Field::Unnamed));
-        flags.into_iter().chain(cuts).chain(of_space).chain(of_slice).chain(self.birth_field()).collect()
+        flags
+            .into_iter()
+            .chain(cuts)
+            .chain(of_space)
+            .chain(of_slice)
+            .chain(self.birth_field())
+            .chain(self.moved.clone().map(Field::Moved))
+            .collect()
     }
 
     fn set(&mut self, field: Field) -> Option<()> {
         match (field, &mut self.body) {
             (Field::Flags(flags), _) => self.flags = flags,
+            (Field::Moved(moved), _) if moved.arrived <= self.version => self.moved = Some(moved),
             (Field::BornAtAtime, _) => self.btime = Some(self.atime()),
             (Field::BornBeforeCtime(micros), _) => {
                 self.btime = Some(Timestamp::from_log_time(LogTime(self.ctime.to_log_time()?.0.checked_sub(micros)?)));
@@ -390,6 +417,7 @@ impl Value for Inode {
             cuts: Vec::new(),
             holes: 0,
             unnamed: None,
+            moved: None,
         })
     }
 }

@@ -72,10 +72,11 @@
 //! | `@` 2 session | the further zones that it has joined |
 //! | `@` 3 session | a session that is fenced, and still has its locks |
 //! | `/` 0 ino | a top: the zone of its junction, and the hold on it |
-//! | `/` 1 ino | a junction |
+//! | `/` 1 ino | a junction: the zone of its top |
 //! | `/` 2 ino | a directory that spreads its subdirectories |
 //! | `/` 3 ino | the number of junctions at and below a directory |
 //! | `/` 4 session ino | a top that the session holds |
+//! | `>` | the rows of [`crate::moves`] |
 //! | `B` region ledger key | row of the ledger of a region that has only a bucket; `farshore-syncer` gives `key` and value |
 
 use crate::kv::{Space, StorageError};
@@ -148,6 +149,7 @@ pub(crate) const WITHHELD_TAG: u8 = b'?';
 pub(crate) const SCOPE_TAG: u8 = b'%';
 pub(crate) const ZONE_TAG: u8 = b'@';
 pub(crate) const PART_TAG: u8 = b'/';
+pub(crate) const MOVE_TAG: u8 = b'>';
 pub(crate) const PACK_TAG: u8 = b'+';
 pub(crate) const SPARSE_PACK_TAG: u8 = b'-';
 
@@ -180,7 +182,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&(SNAPSHOT_TAG | KEPT_TAG | SNAPSHOT_WORK_TAG)) => farshore_types::snapshot::SNAPSHOTS_SINCE,
         Some(&(XATTR_TAG | IMPORTED_TAG)) => XATTRS_SINCE,
         Some(&REPAIRED_TAG) => 2,
-        Some(&(ZONE_TAG | PART_TAG)) => farshore_types::zone::ZONES_SINCE,
+        Some(&(ZONE_TAG | PART_TAG | MOVE_TAG)) => farshore_types::zone::ZONES_SINCE,
         Some(&LOAD_TAG) => farshore_types::load::LOADS_SINCE,
         Some(&REMOVED_LINK_TAG) => farshore_types::trash::REMOVED_LINKS_SINCE,
         Some(&WITHHELD_TAG) => farshore_types::WITHHELD_SINCE,

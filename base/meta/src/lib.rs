@@ -26,6 +26,7 @@ mod journals;
 mod key;
 pub mod kv;
 mod locks;
+mod moves;
 mod packed;
 mod packs;
 mod parts;
@@ -82,6 +83,12 @@ pub use holes::MAX_SCANNED;
 pub use jobs::next_job;
 pub use journals::{JournalRecord, LeaseInTheWay, journals, lease_holder, leases_in_the_way};
 pub use locks::{locked_files, locks_of};
+pub use moves::cargo::{CargoCursor, CargoPage, MAX_CARGO_BYTES, cargo_page};
+pub use moves::loans::{borrowers, notices, notified_zones};
+pub use moves::places::{
+    Place, Subdirectories, arrived_at, changed_at, elsewhere, forward_of, place_of, subdirectories, top_above,
+};
+pub use moves::{Prepared, Visit, last_transfer, moves, open_transfer, prepared, visits};
 pub use packs::{is_pack_within, pack_page, packs_to_repack, sparse_pack};
 pub use parts::{PartRole, abandoned_holds, has_junction, obstacle_to_zones, parts, spans_zones};
 pub use paths::{Paths, paths_of, resolve, resolve_in_zone};

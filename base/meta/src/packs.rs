@@ -125,7 +125,7 @@ pub(crate) fn whole(shared: &impl SharedRead, id: SliceId) -> Result<Option<Spar
 }
 
 fn to_repack(shared: &impl SharedRead, id: SliceId, live: Vec<ChunkRange>) -> Result<Option<SparsePack>, StorageError> {
-    if shared.bytes(&key::job(JobId::Repack(id)))?.is_some() {
+    if live.is_empty() || shared.bytes(&key::job(JobId::Repack(id)))?.is_some() {
         return Ok(None);
     }
     let (stored, size, _) = slice_index::detached(shared, id)?;

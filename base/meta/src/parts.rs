@@ -13,7 +13,7 @@ use crate::txn::SharedRead;
 use farshore_types::name::names_of;
 use farshore_types::snapshot::SnapshotSchedule;
 use farshore_types::zone::{ZoneId, parse_top_name, top_name};
-use farshore_types::{Ino, SessionId};
+use farshore_types::{Ino, LogIndex, SessionId};
 use serde::{Deserialize, Serialize};
 
 /// The kinds of rows, each the second byte of their keys.
@@ -32,6 +32,8 @@ pub(crate) const CORRECTED_JUNCTION: i64 = 1 << 32;
 pub(crate) struct TopRow {
     /// The zone of its junction.
     pub above: ZoneId,
+    /// The entry that has written this row.
+    pub since: LogIndex,
     pub hold: Option<Hold>,
 }
 
@@ -71,10 +73,10 @@ pub(crate) fn name_of_top(shared: &impl SharedRead, ino: Ino) -> Result<Option<V
     Ok(top_row(shared, ino)?.map(|row| top_name(row.above, ino)))
 }
 
-/// The top that a path means by a name which no entry of `parent` has.
+/// The top that a path means by a name which no entry of `parent` has. Its junction may have changed its zone since the path was made.
 pub(crate) fn top_named(shared: &impl SharedRead, parent: Ino, name: &[u8]) -> Result<Option<Ino>, StorageError> {
-    let Some((above, top)) = parse_top_name(name).filter(|_| parent == Ino::ROOT) else { return Ok(None) };
-    Ok(top_row(shared, top)?.filter(|row| row.above == above).map(|_| top))
+    let Some((_, top)) = parse_top_name(name).filter(|_| parent == Ino::ROOT) else { return Ok(None) };
+    Ok(top_row(shared, top)?.map(|_| top))
 }
 
 /// The number of junctions at and below an inode other than the root.
@@ -101,7 +103,7 @@ pub fn parts(kv: &dyn KvRead, after: Option<Ino>, limit: usize) -> Result<Vec<(I
         for row in SharedRead::rows(&kv, &from, &prefix(kind).end())?.take(limit) {
             let (key, value) = row?;
             let role = match kind {
-                TOPS => decode(key, value).map(|TopRow { above, hold }| PartRole::Top { above, is_held: hold.is_some() })?,
+                TOPS => decode(key, value).map(|TopRow { above, hold, .. }| PartRole::Top { above, is_held: hold.is_some() })?,
                 JUNCTIONS => PartRole::Junction,
                 _ => PartRole::Spreading,
             };

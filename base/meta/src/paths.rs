@@ -4,6 +4,7 @@
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
+use crate::moves::places::name_elsewhere;
 use crate::parts::{has_junction, top_named};
 use crate::query::{MAX_PATH_DEPTH, a_parent, query};
 use crate::row::{Dentry, decode};
@@ -84,7 +85,9 @@ impl Paths {
     }
 
     fn search(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
-        let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0) else { return Ok(None) };
+        let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0) else {
+            return Ok(name_elsewhere(kv, ino)?.map(|name| (Ino::ROOT, name)));
+        };
         let parent = a_parent(kv, ino, &inode)?;
         if let Some(name) = crate::reserved::name_of(&kv, parent, ino)? {
             return Ok(Some((parent, name)));
@@ -112,7 +115,10 @@ pub fn paths_of(kv: &dyn KvRead, inos: &BTreeSet<Ino>, mut names_left: usize) ->
     let mut names = Names::new();
     for mut at in inos.iter().copied() {
         while at != Ino::ROOT {
-            let Some(inode) = kv.row::<Inode>(&key::inode(at))?.filter(|inode| inode.nlink > 0) else { break };
+            let Some(inode) = kv.row::<Inode>(&key::inode(at))?.filter(|inode| inode.nlink > 0) else {
+                names.extend(name_elsewhere(kv, at)?.map(|name| (at, (Ino::ROOT, name))));
+                break;
+            };
             let parent = a_parent(kv, at, &inode)?;
             if let Some(name) = crate::reserved::name_of(&kv, parent, at)? {
                 names.insert(at, (parent, name));

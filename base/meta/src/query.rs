@@ -7,6 +7,7 @@ use crate::header::volume;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
+use crate::moves::places::name_elsewhere;
 use crate::row::{Dentry, Extent, Reference, SessionRow, StagedRow, StoredSlice, Usage, Window, decode, extent_key, key_id};
 use crate::slice_index::{ExtentKey, SliceRecord, find, not_indexed, slice_record};
 use crate::txn::SharedRead;
@@ -70,7 +71,7 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
             let usage: Usage = kv.row(key::USAGE)?.unwrap_or_default();
             Ok(QueryReply::StatFs { used_bytes: usage.bytes, used_inodes: usage.inodes, block_size: volume.block_size })
         }
-        Query::Parent { ino } => match inode(kv, *ino)? {
+        Query::Parent { ino } => match kv.row::<Inode>(&key::inode(*ino))?.ok_or(ErrorKind::Stale)? {
             inode if has_no_name(&inode, root) && !inode.is_directory() => Err(ErrorKind::Stale.into()),
             inode => Ok(QueryReply::Parent(match crate::parts::top_row(&kv, *ino)? {
                 Some(top) if *ino != root => farshore_types::zone::parent_in(top.above),
@@ -79,6 +80,7 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
         },
         Query::PathOf { ino } => Ok(QueryReply::Path(path_within(kv, *ino, root, &mut { MAX_PATH_NAMES })?)),
         Query::NextMerge => Ok(QueryReply::Merge(crowded_chunks(kv, None, 1)?.pop())),
+        Query::Sources { ino, .. } if crate::forward_of(kv, *ino)?.is_some() => Err(ErrorKind::Stale.into()),
         Query::Sources { ino, slice, added } => {
             let added = if added.is_some() { *added } else { slice_record(kv, *slice)?.map(|record| record.added) };
             Ok(QueryReply::Sources(match added.map(|added| crate::sources(kv, *slice, added)).transpose()?.flatten() {
@@ -99,8 +101,9 @@ fn refers_to(kv: &dyn KvRead, ino: Ino, slice: SliceId) -> Result<bool, StorageE
     Ok(SharedRead::rows(&kv, &all, &all.end())?.next().transpose()?.is_some())
 }
 
+/// A junction answers only for its name.
 fn inode(kv: &dyn KvRead, ino: Ino) -> Result<Inode, Fail> {
-    Ok(kv.row(&key::inode(ino))?.ok_or(ErrorKind::Stale)?)
+    Ok(kv.row::<Inode>(&key::inode(ino))?.filter(|inode| !inode.is_junction()).ok_or(ErrorKind::Stale)?)
 }
 
 fn directory(kv: &dyn KvRead, ino: Ino) -> Result<Inode, Fail> {
@@ -109,10 +112,7 @@ fn directory(kv: &dyn KvRead, ino: Ino) -> Result<Inode, Fail> {
 }
 
 fn named(kv: &dyn KvRead, dentry: &Dentry) -> Result<Attr, StorageError> {
-    let key = key::inode(dentry.ino);
-    let inode: Option<Inode> = kv.row(&key)?;
-    let inode = inode.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "a name refers to no inode"))?;
-    Ok(inode.attr(dentry.ino))
+    Ok(crate::inode::named(&kv, dentry.ino)?.attr(dentry.ino))
 }
 
 fn lookup(kv: &dyn KvRead, parent: Ino, name: &[u8]) -> Result<Attr, Fail> {
@@ -214,7 +214,11 @@ fn path_within(kv: &dyn KvRead, ino: Ino, root: Ino, names_left: &mut usize) -> 
     let mut names = Vec::new();
     let mut at = ino;
     while at != root && at != Ino::ROOT {
-        let Some(inode) = kv.row::<Inode>(&key::inode(at))? else { return Ok(None) };
+        let Some(inode) = kv.row::<Inode>(&key::inode(at))? else {
+            let Some(name) = name_elsewhere(kv, at)? else { return Ok(None) };
+            names.push(name);
+            break;
+        };
         if has_no_name(&inode, root) || names.len() >= MAX_PATH_DEPTH {
             return Ok(None);
         }

@@ -26,7 +26,8 @@ pub enum RewindError {
 /// Undoes every entry above `to`. The returned changes have the slices that are live again, the slices whose commit was undone,
 /// and events. All caches of this volume become invalid.
 pub fn rewind(kv: &mut dyn KvWrite, to: LogIndex) -> Result<Changes, RewindError> {
-    let applied = header(kv)?.index;
+    let present = header(kv)?;
+    let applied = present.index;
     if to > applied {
         return Err(RewindError::Ahead { to, applied });
     }
@@ -38,6 +39,7 @@ pub fn rewind(kv: &mut dyn KvWrite, to: LogIndex) -> Result<Changes, RewindError
         undo_one(kv, LogIndex(index), &mut hasher, &mut watched)?;
     }
     put_digest_of(kv, to, hasher.digest())?;
+    watched.slices.retain(|id, _| present.owns_slice(*id));
     let mut changes = compare(kv, watched, old_volume)?;
     let back = header(kv)?;
     if back.index != to {

@@ -36,7 +36,7 @@ pub struct SliceRecord {
     pub checksums: Vec<u32>,
     /// The length of each block's object; empty if the objects are as long as the blocks.
     pub stored_lengths: Vec<u32>,
-    /// A file that has the slice, and its chunk. [`slice_owners`] lists all of them.
+    /// A file that has the slice, and its chunk. [`slice_owners`] lists all of them. If the slice is only lent, a file that has had it.
     pub ino: Ino,
     pub chunk: u32,
 }
@@ -257,8 +257,12 @@ pub(crate) fn at_location(
     match location.row {
         _ if location.sharing.is_detached => {
             let ((slice, size, added), all) = (detached(shared, id)?, key::references(id));
-            let (first, _) = shared.rows(&all, &all.end())?.next().ok_or_else(|| lost(&all))??;
-            Ok((record(slice, size, added, key::referrer_of(first)?), None))
+            let owner = match shared.rows(&all, &all.end())?.next().transpose()? {
+                Some((first, _)) => key::referrer_of(first)?,
+                None if crate::moves::loans::is_lent(shared, id)? => (location.ino, 0),
+                None => return Err(lost(&all)),
+            };
+            Ok((record(slice, size, added, owner), None))
         }
         None => {
             let key = key::inode(location.ino);
@@ -313,7 +317,7 @@ pub fn slice_record(kv: &dyn KvRead, id: SliceId) -> Result<Option<SliceRecord>,
     Ok(find(&kv, id)?.map(|(record, _)| record))
 }
 
-/// The live slices from `from` (inclusive) to `to` (exclusive; `None`: to the last), in order of ids.
+/// The live slices from `from` (inclusive) to `to` (exclusive; `None`: to the last), in order of ids. It leaves out the borrowed ones.
 pub fn live_slices<'a>(
     kv: &'a dyn KvRead,
     from: SliceId,
@@ -330,8 +334,9 @@ pub fn live_slices<'a>(
         }
         Err(error) => vec![Err(error)],
     });
+    let header = crate::header(kv)?;
     let wanted = slices.filter(move |slice| match slice {
-        Ok((id, _)) => *id >= from && to.is_none_or(|to| *id < to),
+        Ok((id, _)) => *id >= from && to.is_none_or(|to| *id < to) && header.owns_slice(*id),
         Err(_) => true,
     });
     Ok(wanted.map(move |slice| {

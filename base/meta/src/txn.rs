@@ -112,6 +112,8 @@ pub(crate) type Recent = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// A scan sorts new rows into [`SharedTxn::order`] only if there are at most this many.
 const FEW: usize = 16;
+/// It also does so if there are at least this many, as in a transfer, which scans too often to search them each time.
+const MANY: usize = 4096;
 
 /// One entry's changes to the shared space.
 pub(crate) struct SharedTxn<'a> {
@@ -180,6 +182,10 @@ impl<'a> SharedTxn<'a> {
                 let at = order.partition_point(|before| key(before) < key(&position));
                 order.insert(at, position);
             }
+        } else if self.slots.len() - order.len() >= MANY {
+            let sorted = order.len() as u32;
+            order.extend(sorted..self.slots.len() as u32);
+            order.sort_by_key(key);
         }
         let first = order.partition_point(|position| key(position) < Some(from));
         let mut found: Vec<_> = order[first..].iter().filter_map(slot).take_while(|(key, _)| is_before_end(key)).collect();

@@ -97,6 +97,12 @@ impl InodeFlags {
     pub const SNAPSHOT: InodeFlags = InodeFlags(1 << 16);
     /// New subdirectories of this directory are spread over the zones.
     pub const SPREADS: InodeFlags = InodeFlags(1 << 17);
+    /// The directory only has the name of one that lies in another zone.
+    pub const JUNCTION: InodeFlags = InodeFlags(1 << 18);
+    /// The directory has its name in another zone.
+    pub const TOP: InodeFlags = InodeFlags(1 << 19);
+    /// The inode has changed its zone. So its number does not say where it lies, and its version is no index.
+    pub const MOVED: InodeFlags = InodeFlags(1 << 20);
     /// The flags that programs can set.
     pub const PROTECTIONS: InodeFlags = InodeFlags::IMMUTABLE.with(InodeFlags::APPEND_ONLY);
     /// The flags of all extended attributes.
@@ -167,7 +173,8 @@ pub struct Attr {
     pub atime: Timestamp,
     pub mtime: Timestamp,
     pub ctime: Timestamp,
-    /// Index of the last entry that changed this inode: equal versions mean equal content and attributes.
+    /// Index of the last entry that changed this inode: equal versions mean equal content and attributes. An inode that has
+    /// [moved](InodeFlags::MOVED) counts on from the version that it had, so only its own versions can be compared with it.
     pub version: LogIndex,
     #[serde(default, skip_serializing_if = "InodeFlags::is_empty")]
     pub flags: InodeFlags,

@@ -230,6 +230,17 @@ impl Reply {
 }
 
 impl QueryReply {
+    /// The attributes that it shows.
+    #[doc(hidden)]
+    pub fn attrs(&self) -> impl Iterator<Item = &crate::Attr> {
+        let (attr, entries) = match self {
+            QueryReply::Attr(attr) => (Some(attr), &[][..]),
+            QueryReply::Entries { entries, .. } => (None, entries.as_slice()),
+            _ => (None, &[][..]),
+        };
+        attr.into_iter().chain(entries.iter().map(|entry| &entry.attr))
+    }
+
     /// Applies [`Grant::translate`] to the inode that may be the client's root.
     pub fn translated(mut self, grant: &Grant) -> QueryReply {
         match &mut self {

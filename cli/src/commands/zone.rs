@@ -1,7 +1,7 @@
-//! `farshore zone`: lists and adds the zones of a volume, and places directories in them.
+//! `farshore zone`: lists and adds the zones of a volume, places directories in them, and moves trees between them.
 
 use super::paths::{Where, connect_in_deployment, with_client};
-use crate::deployment_args::VolumeArgs;
+use crate::deployment_args::{DeploymentArgs, VolumeArgs};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::files::{self, Drafts, Remote};
 use crate::mounting::path::{LastLink, resolve_as};
@@ -10,6 +10,7 @@ use crate::{prompt, render};
 use farshore_client::fs::Caller;
 use farshore_client::paths::{self, PathError};
 use farshore_client::{FsError, Volume};
+use farshore_control::zones::MoveState;
 use farshore_types::name::text;
 use farshore_types::{Attr, ErrorKind, InodeFlags, NodeKind, counted};
 use serde_json::json;
@@ -18,7 +19,11 @@ use std::sync::Arc;
 
 pub const HELP: &str = "\
 Each zone is a Raft group with some of the volume's directories. A new directory lies in its parent's zone, unless `zone pin` says otherwise. \
-Between zones, rename and link fail with EXDEV, so `mv` copies.";
+`zone move` takes an existing tree to another zone.";
+
+const MOVE_HELP: &str = "\
+Programs can go on using the tree, and no block is copied. The cluster does the work, so the move goes on if this command is interrupted. \
+The exit code is 1 if a directory has to stay, or if somebody cancels the move.";
 const ADD_HELP: &str = "It writes `zones` to the topology, and applies that. Mounts go on. A zone cannot be removed.";
 const LIST_HELP: &str = "The exit code is 1 if a zone has no leader in some region.";
 
@@ -32,6 +37,30 @@ pub enum Action {
     Add(AddArgs),
     /// Make a directory in a zone, or spread the new subdirectories of one over all zones
     Pin(PinArgs),
+    /// Move a directory and all below it to a zone
+    #[command(after_help = MOVE_HELP)]
+    Move(MoveArgs),
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("aim").required(true))]
+pub struct MoveArgs {
+    /// VOLUME:/PATH, or a path in a mount
+    path: OsString,
+    /// The zone in which the tree is to lie
+    #[arg(long, value_name = "ZONE", group = "aim")]
+    to: Option<u16>,
+    /// End the directory's move; what has moved stays in its new zone
+    #[arg(long, group = "aim")]
+    cancel: bool,
+    /// Return at once; `zone list` shows the progress
+    #[arg(long, conflicts_with = "cancel")]
+    no_wait: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    world: DeploymentArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -72,6 +101,7 @@ pub async fn run(action: Action) -> Done {
         Action::List(args) => list(args).await,
         Action::Add(args) => add(args).await,
         Action::Pin(args) => pin(args).await,
+        Action::Move(args) => move_tree(args).await,
     }
 }
 
@@ -102,6 +132,18 @@ async fn add(AddArgs { to, yes, of }: AddArgs) -> Done {
         print(&format!("{volume} has {}; `farshore zone pin` places new directories\n", counted(u64::from(zones), "zone")));
     }
     Ok(EXIT_DONE)
+}
+
+async fn move_tree(args: MoveArgs) -> Done {
+    let (path, world) = resolve_as(&args.path, LastLink::Followed, args.world).await?;
+    let (deployment, volume) = (world.location_for(args.json).running()?, Some(path.volume.as_str()));
+    let moved = match args.to {
+        Some(zone) => deployment.move_tree(volume, &path.inside(), zone, !args.no_wait).await?,
+        None => deployment.cancel_move(volume, &path.inside()).await?,
+    };
+    print_outcome(&moved, args.json);
+    let has_failed = !args.cancel && (moved.state == MoveState::Cancelled || !moved.stayed.is_empty());
+    Ok(if has_failed { EXIT_FAILED } else { EXIT_DONE })
 }
 
 async fn pin(args: PinArgs) -> Done {
@@ -145,7 +187,7 @@ async fn make_in(volume: &Volume, path: &Remote, zone: u16) -> Result<Attr, CliE
         return Ok(found);
     }
     let what = format!("{} exists in zone {}, and only a new directory can be placed", path.shown(), volume.zone_of(found.ino));
-    Err(CliError::failed(what, "name a path that does not exist yet, and copy the files there"))
+    Err(CliError::failed(what, "`farshore zone move` moves an existing directory"))
 }
 
 async fn set_spread(volume: &Volume, path: &Remote, on: bool) -> Result<Attr, CliError> {

@@ -6,7 +6,7 @@ use super::cursor::{At, Cursor, DOTS, PageRequest};
 use super::shared::{Answer, Shared, errno_of_names};
 use crate::Volume;
 use crate::fs::Need;
-use farshore_types::{Attr, DirEntry, Ino, NodeKind};
+use farshore_types::{Attr, DirEntry, Ino, InodeFlags, NodeKind};
 use fuser::{Errno, FileAttr, FileHandle, FopenFlags, INodeNo, ReplyDirectory, ReplyDirectoryPlus, ReplyOpen, Request};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -139,7 +139,7 @@ impl Shared {
             let wanted = match cursor.at(position) {
                 At::End => return Ok(()),
                 At::Entry(entry, next) => {
-                    let is_beside = self.volume.zone_of(entry.attr.ino) == self.volume.zone_of(ino);
+                    let is_beside = !entry.attr.flags.has_any(InodeFlags::JUNCTION);
                     let is_full = if is_beside { reply.add(self, entry, next) } else { reply.add_name(entry, next) };
                     if is_full {
                         return Ok(());

@@ -1,8 +1,8 @@
 //! Handles the frames that arrive on a session's stream: answers to requests, invalidations and refusals.
 
+use super::Done;
 use super::driver::{Driver, End};
-use super::zones::OUTDATED;
-use super::{Done, OpError};
+use super::zones::{OUTDATED, refusal};
 use crate::invalidation::Invalidation;
 use farshore_types::{ErrorKind, Grant, Ino, Locked, LogIndex, Outcome, QueryReply, Reply};
 use farshore_wire::decode;
@@ -87,7 +87,9 @@ impl Driver {
             _ => None,
         };
         let index = LogIndex(reply.log_index);
-        let delivery = waiter.answer.send(outcome.map(|reply| Done { reply, index, opened }).map_err(OpError::Refused));
+        self.learn_places(std::iter::empty(), &reply.places);
+        let delivery =
+            waiter.answer.send(outcome.map(|reply| Done { reply, index, opened }).map_err(|kind| refusal(kind, &reply.places)));
         if let Err(Ok(Done { reply: Reply::Attr(attr), opened: Some(history), .. })) = delivery {
             self.shared.end_open(attr.ino, history);
         }
@@ -110,10 +112,13 @@ impl Driver {
         if let Some(waiter) = self.asked.remove(&answer.id)
             && self.may_answer(waiter.class, LogIndex(answer.log_index))
         {
+            self.learn_places(result.iter().flat_map(QueryReply::attrs), &answer.places);
             if let Some(ticket) = waiter.options.ticket {
                 self.shared.promises.keep((&waiter.query, ticket), (&result, &answer), &self.grant, &*self.observer);
             }
-            let _ = waiter.answer.send(result.map(|reply| (reply, LogIndex(answer.log_index))).map_err(OpError::Refused));
+            let _ = waiter
+                .answer
+                .send(result.map(|reply| (reply, LogIndex(answer.log_index))).map_err(|kind| refusal(kind, &answer.places)));
         }
         None
     }
@@ -135,6 +140,7 @@ impl Driver {
     fn invalidate(&mut self, message: v1::Invalidations) {
         self.observe_index(message.log_index);
         self.take_recalls(&message);
+        message.departed.iter().for_each(|ino| self.shared.common.reopen_soon(self.grant.translate(Ino(*ino))));
         if message.reset {
             return self.observer.reset();
         }

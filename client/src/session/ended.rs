@@ -7,7 +7,7 @@ use super::link;
 use super::streams::Streams;
 use super::window::Abandoned;
 use super::zones::Appeal;
-use farshore_types::{EpochId, Op};
+use farshore_types::{EpochId, Locked, Op};
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::atomic::Ordering;
 
@@ -73,6 +73,7 @@ impl Driver {
         {
             let mut opens = self.shared.common.opens();
             opens.clear();
+            *self.shared.common.places.locked() = Default::default();
             self.shared.common.history.fetch_add(1, Ordering::AcqRel);
         }
         self.observer.history_left();

@@ -5,6 +5,7 @@
 use super::{OpAnswer, OpError, OpRequest, OpWaiter, Session, within};
 use crate::backoff;
 use farshore_types::{AnyOp, ErrorKind, Ino, LogTime, Op};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -75,9 +76,15 @@ impl Session {
 
     async fn call_once(&self, op: AnyOp, (open, at): (bool, Option<LogTime>), of_session: Option<u64>) -> OpAnswer {
         self.check_version(op.since())?;
-        let (answer, receiver) = oneshot::channel();
-        let waiter = OpWaiter { answer, open, at, of_session, of_history: self.history() };
-        self.ask(&self.stream_for(&op).ops, OpRequest { op, waiter }, receiver).await
+        let (of_history, generation, is_repeated) = (self.history(), self.generation(), AtomicBool::new(false));
+        let attempt = || {
+            // The locks under which the operation was made end with the session.
+            let of_session = of_session.or(is_repeated.swap(true, Ordering::Relaxed).then_some(generation));
+            let (answer, receiver) = oneshot::channel();
+            let waiter = OpWaiter { answer, open, at, of_session, of_history };
+            self.ask(&self.stream_for(&op).ops, OpRequest { op: op.clone(), waiter }, receiver)
+        };
+        self.following(op.residents(), attempt).await
     }
 }
 

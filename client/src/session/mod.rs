@@ -135,6 +135,10 @@ pub(crate) struct QueryOptions {
     pub ticket: Option<promises::Ticket>,
     /// The answer may lack what other clients keep back.
     pub is_guess: bool,
+    /// The client has held the inode open in another zone.
+    pub reopens: bool,
+    /// Is sent in place of the query.
+    pub meeting: Option<farshore_types::zone::Meeting>,
 }
 
 impl QueryOptions {
@@ -172,8 +176,10 @@ impl Session {
         call_timeout: Duration,
     ) -> Session {
         let common = Arc::new(Common::new(&config, known));
-        let router = Arc::new(zones::Router::start(config, observer, common.clone()));
-        Session { zone: ZoneId::FIRST, router, common, call_timeout, calls: Arc::default() }
+        let router = Arc::new(zones::Router::start(config, observer.clone(), common.clone()));
+        let session = Session { zone: ZoneId::FIRST, router, common, call_timeout, calls: Arc::default() };
+        session.keep_open(observer);
+        session
     }
 
     /// Executes an operation exactly once, and waits for its answer.
@@ -224,8 +230,11 @@ impl Session {
     }
 
     async fn send_query(&self, query: Query, class: QueryClass, options: QueryOptions) -> QueryAnswer {
-        let zone = self.zone_of_query(&query);
-        let answer = self.query_stream(self.router.stream(zone), query, class, options).await?;
+        let attempt = || async {
+            let zone = self.zone_of_query(&query);
+            Ok((zone, self.query_stream(self.router.stream(zone), query.clone(), class, options).await?))
+        };
+        let (zone, answer) = self.following([query.subject(), None], attempt).await?;
         match answer {
             (QueryReply::Path(Some(path)), index) if self.sees_zones() => {
                 Ok((QueryReply::Path(Box::pin(self.complete_path(zone, path)).await?), index))
@@ -262,7 +271,7 @@ impl Session {
     /// Reports that a reader had to fetch a block from another region. Drops the report if too many wait, since it is
     /// only a hint.
     pub(crate) fn report_fallback(&self, block: BlockKey) {
-        let _ = self.stream_of(block.slice.0).fallbacks_queue().try_send(block);
+        let _ = self.router.stream(self.issuer_of(block.slice)).fallbacks_queue().try_send(block);
     }
 
     /// The bucket to which this client uploads; `None` for a reader.

@@ -83,7 +83,7 @@ impl Session {
     /// Asks the cluster, and keeps what promises cover of the answer. `barrier` is as in [`QueryOptions`].
     pub(crate) async fn query_and_keep(&self, query: Query, barrier: bool) -> QueryAnswer {
         let ticket = self.first().promises.with(|holder, _| holder.ticket(&query));
-        self.query_in(query, QueryOptions { barrier, ticket, is_guess: false }).await
+        self.query_in(query, QueryOptions { barrier, ticket, ..QueryOptions::default() }).await
     }
 
     /// Answers by a promise, or else by the cluster.

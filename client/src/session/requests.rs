@@ -117,12 +117,20 @@ impl Driver {
 
     fn ask_ids(&mut self, ids: &[u64]) {
         for ids in ids.chunks(BATCH_MAX) {
-            let query = |id| encode(&self.asked[id].query.clone().translated(&self.grant));
-            let caching = |id| self.asked[id].options.caching();
-            let queries = ids
-                .iter()
-                .map(|id| v1::QueryRequest { id: *id, query: query(id), caching: caching(id), ..Default::default() })
-                .collect();
+            let request = |id: &u64| {
+                let QueryWaiter { query, options, .. } = &self.asked[id];
+                let (query, meeting) =
+                    (encode(&query.clone().translated(&self.grant)), options.meeting.as_ref().map(encode).unwrap_or_default());
+                v1::QueryRequest {
+                    id: *id,
+                    query,
+                    caching: options.caching(),
+                    reopens: options.reopens,
+                    meeting,
+                    ..Default::default()
+                }
+            };
+            let queries = ids.iter().map(request).collect();
             self.outbox.push_back(frame(Send::Queries(v1::Queries { queries })));
         }
     }

@@ -6,7 +6,7 @@ use super::opens::Opens;
 use super::promised::Promises;
 use super::region::Region;
 use super::takeover::Orders;
-use super::zones::{Lead, Usage, count_of};
+use super::zones::{Lead, Places, Usage, count_of};
 use super::{SessionConfig, link};
 use farshore_types::pack::SparsePack;
 use farshore_types::zone::ZoneId;
@@ -43,8 +43,12 @@ pub(super) struct Common {
     /// The volume's number of the directory that is this client's root.
     pub root: AtomicU64,
     pub zone_count: AtomicU16,
-    /// The history in which zone 0 was found to use the other zones' ids itself. The volume can get no zones then.
-    pub single_in: AtomicU64,
+    /// Is locked after `opens`. The flag spares most clients the lock.
+    pub places: Mutex<Places>,
+    pub has_places: AtomicBool,
+    /// The open inodes that are to be opened again in another zone.
+    pub departed: Mutex<BTreeSet<Ino>>,
+    pub has_departed: Notify,
     /// The further zones that do not answer.
     pub silent_zones: Mutex<BTreeSet<ZoneId>>,
     pub usage: Usage,
@@ -67,7 +71,10 @@ impl Common {
             grant: Mutex::new(Grant::ALL),
             root: AtomicU64::new(link::grant(known).map_or(Ino::ROOT, |grant| grant.root).0),
             zone_count: AtomicU16::new(count_of(&known.zones)),
-            single_in: AtomicU64::new(0),
+            places: Mutex::default(),
+            has_places: AtomicBool::new(false),
+            departed: Mutex::default(),
+            has_departed: Notify::new(),
             silent_zones: Mutex::default(),
             usage: Usage::default(),
             lead: watch::Sender::new(Lead::new()),

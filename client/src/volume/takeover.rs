@@ -10,6 +10,7 @@ use super::names::attributes::commit_in_background;
 use super::table::OpenInode;
 use crate::error::FsError;
 use crate::session::{PausedSession, SessionState, Vacancy};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, Ino, Query};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -27,6 +28,9 @@ pub(crate) struct VolumeState {
     /// The directories that show the further zones' trash and snapshots.
     #[serde(default, skip_serializing_if = "has_none")]
     grafts: [Option<Ino>; 2],
+    /// The zones of the open inodes that have moved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    places: Vec<(Ino, ZoneId)>,
 }
 
 fn has_none(grafts: &[Option<Ino>; 2]) -> bool {
@@ -124,8 +128,10 @@ impl Volume {
                 });
             }
         }
+        let zones = inodes.keys().map(|ino| (*ino, self.session.zone_of(ino.0)));
+        let places = zones.filter(|(ino, zone)| self.session.sees_zones() && *zone != ZoneId::of_id(ino.0)).collect();
         let grafts = self.grafts.known_in(self.session.history());
-        Ok((paused, VolumeState { session, handles: states, inodes: inodes.into_values().collect(), grafts }))
+        Ok((paused, VolumeState { session, handles: states, inodes: inodes.into_values().collect(), grafts, places }))
     }
 
     /// Ends this volume's own session, and opens the handles of another process, which it returns by their numbers. Nothing may be open
@@ -134,6 +140,7 @@ impl Volume {
         let vacancy =
             self.session.vacate(&state.session).await.map_err(|error| FsError::of_op(error, "end this process's own session"))?;
         self.grafts.adopt(self.session.history(), state.grafts);
+        state.places.iter().for_each(|(ino, zone)| self.session.adopt_place(*ino, *zone));
         let open = |state: &HandleState| {
             let HandleState { number, ino, read, write, append, keep_set_id, is_stale } = *state;
             let history = if is_stale { NO_HISTORY } else { self.session.count_open(ino) };

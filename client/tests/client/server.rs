@@ -448,8 +448,12 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
         return false;
     }
     state.faults.batches.fetch_add(1, Ordering::Relaxed);
-    let reply =
-        |sequence, index, outcome: &Outcome| v1::Reply { sequence, log_index: index, outcome: encode(outcome), opened: false };
+    let reply = |sequence, index, outcome: &Outcome| v1::Reply {
+        sequence,
+        log_index: index,
+        outcome: encode(outcome),
+        ..Default::default()
+    };
     let mut replies = Vec::new();
     if ordered(&state.faults.busy) {
         replies = requests.requests.iter().map(|r| reply(r.sequence, 0, &Err(ErrorKind::Busy))).collect();

@@ -1,5 +1,6 @@
 //! Lists a volume's zones, with their nodes and the directories that were placed in them.
 
+use super::moves::{Queue, ZoneMove};
 use super::paths::{AskZone, Cluster, PathNames, is_unnamed, wrong_answer};
 use super::trees;
 use crate::deployment::running::{patiently, primary};
@@ -29,6 +30,8 @@ pub struct Zones {
     pub volume: String,
     pub primary: String,
     pub zones: Vec<ZoneLine>,
+    /// Those that have not ended.
+    pub moves: Vec<ZoneMove>,
 }
 
 /// One zone. Its figures are `None`, and its directories are missing, if it has no leader in the primary.
@@ -72,7 +75,11 @@ impl Deployment {
                 line.name_directories(&cluster, &mut names).await?;
             }
         }
-        Ok(Zones { volume: part.volume(None)?.name.clone(), primary, zones })
+        let mut moves = Vec::new();
+        if groups.len() > 1 && zones[0].used_inodes.is_some() {
+            moves = Queue::ask(&cluster, ExtendedCall::Moves).await?.unfinished(&mut names).await;
+        }
+        Ok(Zones { volume: part.volume(None)?.name.clone(), primary, zones, moves })
     }
 }
 
@@ -158,6 +165,6 @@ impl fmt::Display for Zones {
                 }
             }
         }
-        Ok(())
+        self.moves.iter().try_for_each(|known| known.fmt(f))
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod anchors;
 mod cuts;
 pub(crate) mod groups;
 mod list;
+mod moves;
 #[doc(hidden)]
 pub mod paths;
 #[doc(hidden)]
@@ -14,6 +15,7 @@ pub mod trees;
 
 pub use add::ZonesChange;
 pub use list::{ZoneCluster, ZoneLine, Zones};
+pub use moves::{MoveState, StayedDirectory, ZoneMove};
 
 use crate::deployment::record::Record;
 use crate::deployment::running::primary;

@@ -100,8 +100,8 @@ pub(crate) async fn locate_with(cluster: &dyn AskZone, count: usize, path: &[u8]
     let junctions = if count > 1 { names_of(path).count() } else { 0 };
     for _ in 0..junctions {
         match cluster.ask_zone(zone, ExtendedCall::Resolve { path: within.clone() }).await {
-            Ok(ExtendedAnswer::Resolved { ino, rest }) if ino != Ino::ROOT && ZoneId::of_id(ino.0) != zone => {
-                (zone, within) = (ZoneId::of_id(ino.0), joined(&top_name(zone, ino), &rest));
+            Ok(ExtendedAnswer::Resolved { ino, zone: Some(next), rest }) => {
+                (zone, within) = (next, joined(&top_name(zone, ino), &rest));
             }
             Err(error) if error.kind != ErrorKind::Refused => return Err(error),
             _ => break,
@@ -138,7 +138,7 @@ pub struct PathNames<C = Cluster> {
     cluster: C,
     /// Each junction's path within its own zone.
     supplied: BTreeMap<Ino, Vec<u8>>,
-    answers: BTreeMap<Ino, Option<Vec<u8>>>,
+    answers: BTreeMap<(ZoneId, Ino), Option<Vec<u8>>>,
     /// The zones that have failed to answer. They are not asked again.
     silent: BTreeMap<ZoneId, Error>,
 }
@@ -195,7 +195,7 @@ impl<C: AskZone> PathNames<C> {
     /// The path of a junction within its zone.
     pub async fn of_junction(&mut self, zone: ZoneId, junction: Ino) -> Option<&[u8]> {
         self.learn(zone, &[junction]).await;
-        self.supplied.get(&junction).or_else(|| self.answers.get(&junction)?.as_ref()).map(Vec::as_slice)
+        self.supplied.get(&junction).or_else(|| self.answers.get(&(zone, junction))?.as_ref()).map(Vec::as_slice)
     }
 
     /// As [`PathNames::of`], for a path that [`text`] has written.
@@ -210,12 +210,12 @@ impl<C: AskZone> PathNames<C> {
             self.answers.clear();
         }
         let mut unknown = junctions.to_vec();
-        unknown.retain(|ino| !self.supplied.contains_key(ino) && !self.answers.contains_key(ino));
+        unknown.retain(|ino| !self.supplied.contains_key(ino) && !self.answers.contains_key(&(zone, *ino)));
         if self.silent.contains_key(&zone) {
             return;
         }
         match paths_in(&self.cluster, zone, &unknown).await {
-            Ok(paths) => self.answers.extend(unknown.into_iter().map(|ino| (ino, paths.get(&ino).cloned()))),
+            Ok(paths) => self.answers.extend(unknown.into_iter().map(|ino| ((zone, ino), paths.get(&ino).cloned()))),
             Err(error) => drop(self.silent.insert(zone, error)),
         }
     }

@@ -3,6 +3,7 @@
 use super::{Admin, Failure, accepted};
 use crate::replicate::handover::lacking;
 use farshore_types::pack::PACKS_SINCE;
+use farshore_types::zone::{MoveChange, MoveEnd};
 use farshore_types::{Control, Grant, Setting, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::UNKNOWN_CALL;
@@ -16,6 +17,9 @@ impl Admin {
 
     async fn lead_extended(&self, call: ExtendedCall, grant: Grant) -> Result<ExtendedAnswer, Failure> {
         self.consensus.confirm_lead().await?;
+        if let ExtendedCall::Parts { .. } | ExtendedCall::Paths { .. } | ExtendedCall::Resolve { .. } = call {
+            self.shared_log.link.learn_decision(&self.shared_log).await?;
+        }
         match call {
             ExtendedCall::RemovedLinks { from } => self.removed_links(from),
             ExtendedCall::TrashEvict { from } => self.evict_trash(from, grant.root).await,
@@ -43,6 +47,9 @@ impl Admin {
             ExtendedCall::Resolve { path } => self.resolve(path),
             ExtendedCall::Announced { directory } => self.announced(directory).await,
             ExtendedCall::Tally => Box::pin(self.tally()).await,
+            ExtendedCall::Move { directory, to } => self.change_moves(MoveChange::Request { directory, to }).await,
+            ExtendedCall::MoveCancel { number } => self.change_moves(MoveChange::End { number, end: MoveEnd::Cancelled }).await,
+            ExtendedCall::Moves => self.moves(),
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
     }

@@ -7,7 +7,7 @@ use crate::machine::local;
 use crate::replicate::ledgers;
 use farshore_meta::kv::KvRead;
 use farshore_types::name::quoted;
-use farshore_types::zone::ZoneId;
+
 use farshore_types::{Attr, BlockKey, ErrorKind, Ino, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::NO_SUCH_PATH;
@@ -28,10 +28,8 @@ impl Admin {
 
     /// Refuses a junction, which stands for a tree that this zone does not have.
     fn own(&self, found: Attr, path: &[u8]) -> Result<Attr, Failure> {
-        if self.state.header()?.owns(found.ino.0) {
-            return Ok(found);
-        }
-        let what = format!("{} lies in zone {}", quoted(path), ZoneId::of_id(found.ino.0));
+        let Some(zone) = self.state.read(|kv| farshore_meta::forward_of(kv, found.ino))? else { return Ok(found) };
+        let what = format!("{} lies in zone {zone}", quoted(path));
         Err(Failure::Message(format!("{what}; use a farshore program that knows zones")))
     }
 

@@ -28,7 +28,12 @@ impl Admin {
     }
 
     pub(super) fn resolve(&self, path: Vec<u8>) -> Result<ExtendedAnswer, Failure> {
-        self.reach(&path).map(|(found, rest)| ExtendedAnswer::Resolved { ino: found.ino, rest })
+        let (found, rest) = self.reach(&path)?;
+        Ok(ExtendedAnswer::Resolved {
+            ino: found.ino,
+            zone: self.state.read(|kv| farshore_meta::forward_of(kv, found.ino))?,
+            rest,
+        })
     }
 
     pub(super) async fn announced(&self, directory: Ino) -> Result<ExtendedAnswer, Failure> {

@@ -1,8 +1,9 @@
-//! Answers the calls that describe and add zones.
+//! Answers the calls that describe and add zones, and that move trees between them.
 
 use super::{Admin, Failure, accepted};
-use farshore_types::zone::{MAX_ZONES, ZoneChange, ZoneId};
-use farshore_types::{Control, Role, SharedBody};
+use crate::raft::types::Response;
+use farshore_types::zone::{MAX_ZONES, MoveChange, ZoneChange, ZoneId};
+use farshore_types::{Control, ErrorKind, Role, SharedBody};
 use farshore_wire::admin::ExtendedAnswer;
 use farshore_wire::zone::ZoneView;
 
@@ -47,6 +48,27 @@ impl Admin {
         }
         self.observations.zones.wake.notify_one();
         self.zone_view()
+    }
+
+    pub(super) fn moves(&self) -> Result<ExtendedAnswer, Failure> {
+        let moves = self.state.read(farshore_meta::moves)?;
+        let delay =
+            moves.iter().find(|known| known.end.is_none()).and_then(|it| self.observations.zones.mover.delay_of(it.number));
+        Ok(ExtendedAnswer::Moves { moves, delay })
+    }
+
+    pub(super) async fn change_moves(&self, change: MoveChange) -> Result<ExtendedAnswer, Failure> {
+        self.check_first_zone()?;
+        match self.shared_log.propose(SharedBody::Control(Control::Zone(ZoneChange::Move(change)))).await? {
+            Response::Shared { outcomes, .. } if outcomes == [Err(ErrorKind::NoSpace)] => {
+                return Err(Failure::Message("256 moves are waiting; let some end first (see `farshore zone list`)".to_owned()));
+            }
+            // The move has ended already.
+            Response::Shared { outcomes, .. } if outcomes == [Err(ErrorKind::Changed)] => {}
+            response => drop(accepted(response)?),
+        }
+        self.observations.zones.wake.notify_one();
+        self.moves()
     }
 
     /// Refuses a call that only zone 0 takes.

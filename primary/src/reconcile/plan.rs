@@ -7,7 +7,7 @@ use crate::machine::local;
 use crate::replicate::dispatch;
 use crate::replicate::ledgers;
 use crate::replicate::observe::MirrorStatus;
-use crate::serve::orphans::{AwaitedMirrors, MirrorOpens, PINNED_MAX, PURGE_GRACE_US, Verdict};
+use crate::serve::orphans::{Arrivals, AwaitedMirrors, MirrorOpens, PINNED_MAX, PURGE_GRACE_US, Verdict};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::fullsync::{self, Report};
 use farshore_syncer::plant::{self, Plant};
@@ -106,6 +106,7 @@ pub struct PlanState {
     purged_us: LocalTime,
     /// The next search for unlinked inodes begins after this one.
     searched: Option<Ino>,
+    arrivals: Arrivals,
     /// The job with which the last round began.
     job: Option<JobId>,
     pub(super) pace: super::pace::Pace,
@@ -128,6 +129,7 @@ impl PlanState {
     pub fn reopen(&mut self, now: LocalTime) {
         self.leads_since = now;
         self.heard.clear();
+        self.arrivals = Arrivals::default();
     }
 
     /// Whether the leader finishes a change of the voters itself. This needs no volume, so it is not among the reconcilers.
@@ -143,6 +145,7 @@ impl PlanState {
             ticked_us: now,
             purged_us: 0,
             searched: None,
+            arrivals: Arrivals::default(),
             job: None,
             pace: Default::default(),
             deletion_delay: DeletionDelay::default(),
@@ -378,6 +381,8 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
     };
     let lead = (memory.leads_since, observed.now);
     let mirrors = AwaitedMirrors::of(kv, observed.cluster, &observed.mirror_opens, lead, observed.session_lease)?;
+    let followed =
+        memory.arrivals.advance(mirrors.applied(farshore_meta::header(kv)?.index), observed.now, observed.session_lease);
     let (mut free, mut pinned, mut awaits_report) = (vec![], vec![], false);
     // The session of a reader is not in the state. Its open inodes are kept until it has been silent for a lease.
     let last_of = |holders: &BTreeMap<Ino, Vec<SessionId>>, ino: &Ino| {
@@ -390,7 +395,7 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
     for ino in page {
         let presumed = last_of(&presumed, &ino).filter(|(heard, _)| has_room || !observed.is_silent(*heard));
         match last_of(&holders, &ino).max(presumed) {
-            None if farshore_meta::awaits_its_creator(kv, ino)? => {}
+            None if farshore_meta::awaits_its_creator(kv, ino)? || farshore_meta::arrived_at(kv, ino)? > Some(followed) => {}
             None => match mirrors.verdict(kv, ino)? {
                 Verdict::Closed => free.push(ino),
                 Verdict::Unknown => awaits_report = true,

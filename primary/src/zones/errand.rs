@@ -10,8 +10,9 @@ use crate::consensus::shared_log::SharedLog;
 use crate::raft::types::Response;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_meta::{Header, WaitingRequest};
-use farshore_types::zone::{Premise, Tally, ZoneChange, ZoneId};
+use farshore_types::zone::{MoveChange, Premise, Tally, ZoneChange, ZoneId};
 use farshore_types::{Control, Ino, LogIndex, Rank, SessionId, SharedBody};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,12 +21,12 @@ const PAGE: usize = 128;
 /// The pause between two questions whether some tops have passed their anchors on.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-type Done<T = ()> = Result<T, ProposeError>;
+pub(super) type Done<T = ()> = Result<T, ProposeError>;
 
 #[derive(Clone)]
 pub(crate) struct Errand {
-    log: Arc<SharedLog>,
-    header: Header,
+    pub(super) log: Arc<SharedLog>,
+    pub(super) header: Header,
 }
 
 /// The errands.
@@ -33,13 +34,16 @@ impl Errand {
     /// Ends the hold of an ended session. All zones refuse such a session, so whether the top has its junction no longer changes.
     pub(super) async fn settle(self, top: Ino, session: SessionId, above: ZoneId) -> Done {
         let has_junction = self.whether(above, Request::HasJunction(top)).await?;
-        self.commit(self.header.zone(), ZoneChange::Settle { top, session, has_junction }).await
+        self.commit(self.header.zone(), ZoneChange::Settle { top, session, has_junction, after: self.header.index }).await
     }
 
     /// Establishes or checks the premise of a waiting request.
     pub(super) async fn confirm(self, request: WaitingRequest) -> Done {
         let WaitingRequest { session, since, premise: Some((top, premise)), .. } = request else { return Ok(()) };
-        let zone = if let Premise::Junction { above, .. } = premise { above } else { ZoneId::of_id(top.0) };
+        let zone = match premise {
+            Premise::Junction { above, .. } => above,
+            _ => self.locate(self.header.zone(), top, Ino::ROOT).await?.map_or(self.header.zone(), |found| found.zone),
+        };
         let holds = if let Premise::Anchored(anchors) = premise {
             let is_same = |request: &WaitingRequest| (request.session, request.since) == (session, since);
             let tops = |kv: &dyn KvRead| {
@@ -54,14 +58,15 @@ impl Errand {
 
     /// Gives the tops below a directory their anchors, and waits until those below them have them too.
     pub(super) async fn announce(self, directory: Ino, since: LogIndex) -> Done {
-        let (mut tops, zone_of) =
-            (self.read(|kv| farshore_meta::junctions_below(kv, directory))?, |top: &Ino| ZoneId::of_id(top.0));
-        tops.sort_by_key(zone_of);
+        let mut by_zone = BTreeMap::<ZoneId, Vec<Ino>>::new();
+        self.read(|kv| {
+            for top in farshore_meta::junctions_below(kv, directory)? {
+                by_zone.entry(farshore_meta::forward_of(kv, top)?.unwrap_or_default()).or_default().push(top);
+            }
+            Ok(())
+        })?;
         // Each zone is told by itself, so a dead one keeps no token out of the others.
-        let mut zones = Vec::new();
-        for tops in tops.chunk_by(|one, next| zone_of(one) == zone_of(next)) {
-            zones.push(self.announce_in(zone_of(&tops[0]), tops));
-        }
+        let zones = Vec::from_iter(by_zone.iter().map(|(zone, tops)| self.announce_in(*zone, tops)));
         futures::future::join_all(zones).await.into_iter().collect::<Done>()?;
         self.commit(self.header.zone(), ZoneChange::Announced { directory, since }).await
     }
@@ -87,6 +92,17 @@ impl Errand {
         };
         self.log.link.prove_lead().await?;
         self.commit(zone, ZoneChange::Anchor { after, tops: self.read(tops)? }).await
+    }
+
+    /// Hands a zone a page of the notices that the entries up to `through` have made.
+    pub(super) async fn deliver(self, to: ZoneId, through: LogIndex) -> Done {
+        let (from, notices) = (self.header.zone(), self.read(|kv| farshore_meta::notices(kv, to, through))?);
+        let Some(&(through, _)) = notices.last() else { return Ok(()) };
+        self.commit(to, ZoneChange::Move(MoveChange::Notices { from, notices })).await?;
+        self.commit(from, ZoneChange::Move(MoveChange::Delivered { to, through })).await?;
+        // Further ones gather meanwhile.
+        self.log.link.host.sleep(ASK_AGAIN).await;
+        Ok(())
     }
 
     /// Tells zone 0 what it does not know about this zone's quotas, and records what the other zones use.
@@ -122,7 +138,7 @@ impl Errand {
         self.log.link.state.read(in_epoch)?.ok_or_else(|| refused("its epoch has ended"))
     }
 
-    async fn ask(&self, zone: ZoneId, request: Request) -> Done<Answer> {
+    pub(super) async fn ask(&self, zone: ZoneId, request: Request) -> Done<Answer> {
         if zone == self.header.zone() {
             Box::pin(self.serve(request)).await
         } else {
@@ -137,7 +153,7 @@ impl Errand {
         }
     }
 
-    async fn commit(&self, zone: ZoneId, change: ZoneChange) -> Done {
+    pub(super) async fn commit(&self, zone: ZoneId, change: ZoneChange) -> Done {
         self.whether(zone, Request::Commit(change)).await?.then_some(()).ok_or_else(|| refused("another change has come first"))
     }
 
@@ -155,15 +171,30 @@ impl Errand {
                 Ok(Answer::Whether(!tops.iter().any(|top| open.contains_key(top))))
             }
             Request::Statements(zone) => self.read_proven(|kv| farshore_meta::statements(kv, zone)).await.map(Answer::Statements),
+            Request::Place { ino, root } => {
+                self.read_proven(|kv| farshore_meta::place_of(kv, ino, root)).await.map(Answer::Place)
+            }
+            Request::TopAbove(ino) => {
+                // A third zone takes no part in a transfer, and may not have heard yet where its junction has gone.
+                self.log.link.catch_up(&self.log).await?;
+                self.read_proven(|kv| farshore_meta::top_above(kv, ino)).await.map(Answer::Top)
+            }
+            Request::Subdirectories { directory, from, outside } => self
+                .read_proven(|kv| farshore_meta::subdirectories(kv, directory, &from, outside))
+                .await
+                .map(Answer::Subdirectories),
+            Request::Step { number, change } => self.serve_step(number, change).await,
+            Request::Cargo { number, from } => self.serve_cargo(number, &from).await,
         }
     }
 
-    async fn read_proven<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Done<T> {
+    pub(super) async fn read_proven<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Done<T> {
         self.log.link.prove_lead().await?;
+        self.log.link.learn_decision(&self.log).await?;
         self.read(read)
     }
 
-    async fn commit_here(&self, change: ZoneChange) -> Done<bool> {
+    pub(super) async fn commit_here(&self, change: ZoneChange) -> Done<bool> {
         let link = &self.log.link;
         link.check_open()?;
         let response = link.submit_in_cut(&self.log, &self.header, SharedBody::Control(Control::Zone(change))).await?.await?;

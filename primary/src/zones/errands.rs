@@ -1,9 +1,12 @@
 //! Starts each [`Errand`] that a zone's state asks for. Each has a task of its own, so one that waits for a dead zone holds up no other.
 
 use super::errand::Errand;
+use crate::replicate::handover::losses;
+use crate::replicate::sources;
 use crate::{Node, ProposeError};
 use farshore_meta::Header;
-use farshore_types::{Ino, LocalTime, LogIndex, SessionId};
+use farshore_types::zone::{MoveChange, Transfer, ZoneId};
+use farshore_types::{Ino, LocalTime, LogIndex, LogTime, SessionId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -21,6 +24,10 @@ enum Subject {
     Premise(SessionId, LogIndex),
     Anchors(Ino, LogIndex),
     Quotas,
+    Notices(ZoneId),
+    Transfer(u64),
+    Move(u64),
+    Return((ZoneId, ZoneId)),
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +59,7 @@ impl Node {
         if self.check_writing() != Ok(errand.epoch()) {
             return Ok(());
         }
+        self.start_moves(&errand)?;
         errand.read(|kv| {
             for (top, session, above) in farshore_meta::abandoned_holds(kv, SETTLED_MAX)? {
                 self.start_errand(Subject::Hold(top), errand.clone().settle(top, session, above));
@@ -75,6 +83,36 @@ impl Node {
             }
             Ok(())
         })
+    }
+
+    fn start_moves(&self, errand: &Errand) -> Result<(), ProposeError> {
+        for (to, first) in errand.read(farshore_meta::notified_zones)? {
+            // The lender may delete what is repaid, so that waits for whatever only this zone holds its deletions for (laws 22 and 32).
+            let limit = errand.read(|kv| Ok(losses::deletion_limit(kv)?.min(sources::deletion_limit(kv)?)))?;
+            if first <= limit {
+                self.start_errand(Subject::Notices(to), errand.clone().deliver(to, limit));
+            }
+        }
+        if !self.config.zone().is_first() {
+            return Ok(());
+        }
+        if let Ok(_turn) = self.observations.zones.mover.turn.try_lock()
+            && let Some((Transfer { number, .. }, true)) = errand.read(farshore_meta::last_transfer)?
+        {
+            let errand = errand.clone();
+            self.start_errand(Subject::Transfer(number), async move { errand.decide(MoveChange::Abort { number }).await });
+        }
+        let running = errand.read(farshore_meta::moves)?.into_iter().find(|known| known.end.is_none());
+        let (wanted, now) = (running.as_ref().map(|running| running.to), LogTime(self.host.wall_us()));
+        for (way, visits) in super::moves::due_returns(errand.read(farshore_meta::visits)?, wanted, now) {
+            self.start_errand(Subject::Return(way), errand.clone().bring_back(way, visits));
+        }
+        if let Some(running) = running
+            && self.junction_delay(errand.epoch())?.is_zero()
+        {
+            self.start_errand(Subject::Move(running.number), errand.clone().move_tree(running));
+        }
+        Ok(())
     }
 
     /// Does nothing while another errand has this subject.

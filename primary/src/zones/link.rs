@@ -149,6 +149,13 @@ impl Link {
         self.enter_open_cut(log).await
     }
 
+    /// Carries out the decision about this zone's open transfer, if zone 0 has made it. Until then the zone may show inodes that their new zone
+    /// has changed, or lack some that their old zone has given up (law 44). So this follows each proof of lead for a read.
+    pub(crate) async fn learn_decision(&self, log: &SharedLog) -> Result<(), ProposeError> {
+        let is_open = !self.zone.is_first() && self.state.read(farshore_meta::open_transfer)?.is_some();
+        if is_open && self.state.role()? == Role::Primary { Box::pin(self.catch_up(log)).await } else { Ok(()) }
+    }
+
     pub(super) async fn prove_lead(&self) -> Result<(), ProposeError> {
         self.observations.zones.proofs.share(self.consensus.prove_lead()).await
     }

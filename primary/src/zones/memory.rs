@@ -21,6 +21,7 @@ pub struct ZoneMemory {
     /// The last cut that the tail has received; `None` while the node does not follow.
     received: Mutex<Option<Cut>>,
     pub(super) proofs: super::proofs::Proofs,
+    pub(crate) mover: super::moves::Mover,
     /// Each query that waits for its cut has a clone.
     pub(crate) readers: Arc<()>,
     /// Wakes the task that reports, or in zone 0 the one that reads the reports.

@@ -1,8 +1,8 @@
 //! What the leaders of one cluster's zones tell each other. The order of the variants is part of the wire format.
 
 use crate::handover::history::Evidence;
-use farshore_meta::Statements;
-use farshore_types::zone::{Cut, NumberedOrder, Premise, ZoneChange, ZoneId};
+use farshore_meta::{CargoCursor, CargoPage, Place, Prepared, Statements, Subdirectories};
+use farshore_types::zone::{Cut, MoveChange, NumberedOrder, Premise, ZoneChange, ZoneId};
 use farshore_types::{Freeze, Ino, Lineage, LocalTime, LogIndex, Rank, Role, SessionId, Slot, TokenId, VolumeRecord};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,25 @@ pub(crate) enum Request {
     Index,
     AreAnnounced(Vec<Ino>),
     Statements(ZoneId),
+    Place {
+        ino: Ino,
+        root: Ino,
+    },
+    TopAbove(Ino),
+    Subdirectories {
+        directory: Ino,
+        from: Vec<u8>,
+        outside: ZoneId,
+    },
+    /// Commits a step of the transfer with this number, and answers what the zone has prepared by then.
+    Step {
+        number: u64,
+        change: MoveChange,
+    },
+    Cargo {
+        number: u64,
+        from: CargoCursor,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -64,6 +83,12 @@ pub(crate) enum Answer {
     },
     Index(LogIndex),
     Statements(Statements),
+    Place(Place),
+    Top(Option<(Ino, ZoneId)>),
+    Subdirectories(Subdirectories),
+    Prepared(Box<Prepared>),
+    /// `None` if the page would not fit into an entry.
+    Cargo(Option<CargoPage>),
 }
 
 /// What a zone of the primary must commit before its next entry.

@@ -10,6 +10,7 @@
 //! | `held`: which entries a mirror may apply | the tail in `farshore-mirror` |
 //! | `window`: how much a mirror may have to hold | the feed |
 //! | `farshore-meta`: holds, anchors and the shares of quotas | `errands` |
+//! | `farshore-meta`: what a transfer takes along | `moves`, in zone 0 |
 //! | `boundaries`: a zone's index at a cut | apply |
 
 mod answers;
@@ -25,6 +26,7 @@ pub(crate) mod link;
 mod member;
 mod memory;
 mod messages;
+mod moves;
 mod proofs;
 mod steering;
 mod steps;

@@ -11,6 +11,7 @@ use crate::change::{SliceAdded, SliceDropped, Touched};
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{Space, StorageError};
+use crate::moves::loans::is_lent;
 use crate::row::{Extent, SessionRow, StoredSlice, Window, decode, encode, extent_key};
 use crate::slice_index::{self, ExtentKey, Sharing, SliceIndexRow, SliceLocation, SliceRecord};
 use crate::txn::SharedRead;
@@ -91,7 +92,7 @@ impl Apply<'_> {
         }
         let holds = match condition {
             Precondition::Always => true,
-            Precondition::Version(version) => version == inode.version,
+            Precondition::Version(version) => version == inode.shown_version(),
             // The newest extents may be cut off, and the append would bring their bytes back.
             Precondition::Newest(_) if !inode.cuts.is_empty() => false,
             Precondition::Newest(replaced) => self.are_newest(ino, new[0], replaced, inline.as_ref())?,
@@ -169,11 +170,15 @@ impl Apply<'_> {
             ids.push(slice.id);
             match slice_index::find(&self.txn, slice.id)? {
                 Some(known) if is_same(ino, slice, &known) => {}
+                // A move has made the extent a reference.
+                Some(_) if self.inode(ino)?.moved.is_some() && !self.has_none(&key::references_in(slice.id, ino))? => {}
                 Some(_) => return Err(ErrorKind::SliceConflict.into()),
                 None if !self.header.slot_is_open(slice.id.slot()) => return Err(ErrorKind::SliceOfOlderEpoch.into()),
                 None if self.issued_range(session, slice.id)?.is_some() => new.push(slice),
-                // The session has lost the id, for example because it uploads to another bucket now.
-                None if self.header.has_issued(slice.id) => return Err(ErrorKind::SliceConflict.into()),
+                // The session has lost the id, for example because it uploads to another bucket now, or the file has left the zone of the id.
+                None if self.header.has_issued(slice.id) || !self.header.owns_slice(slice.id) => {
+                    return Err(ErrorKind::SliceConflict.into());
+                }
                 None => return Err(ErrorKind::InvalidArgument.into()),
             }
         }
@@ -221,7 +226,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    fn change_slice_index<T>(
+    pub(super) fn change_slice_index<T>(
         &mut self,
         id: SliceId,
         change: impl FnOnce(&mut SliceIndexRow, u8) -> T,
@@ -336,12 +341,12 @@ impl Apply<'_> {
         extent.slice.map_or(Ok(()), |slice| self.drop_slice(slice, size, added))
     }
 
-    /// Drops a slice whose row or inline extent is gone, or detaches it if other extents refer to it.
+    /// Drops a slice whose row or inline extent is gone, or detaches it if other extents refer to it or it is lent.
     pub(super) fn drop_slice(&mut self, slice: StoredSlice, size: u32, added: LogIndex) -> Result<(), StorageError> {
         let StoredSlice { id, origin, .. } = slice;
         self.hold_for_snapshot(id, size, added)?;
         let location = self.change_slice_index(id, SliceIndexRow::remove)?.ok_or_else(|| slice_index::not_indexed(id))?;
-        if location.sharing.references > 0 {
+        if location.sharing.references > 0 || (self.header.zones.is_some() && is_lent(&self.txn, id)?) {
             let sharing = Sharing { is_detached: true, ..location.sharing };
             self.change_slice_index(id, |row, at| row.put(at, SliceLocation { row: None, sharing, ..location }))?;
             return self.txn.put_new(&key::detached(id), encode(&Extent::moved(slice, size, added)));
@@ -350,6 +355,9 @@ impl Apply<'_> {
             self.forget_pack(id)?;
         }
         self.spend(slice.checksums.len());
+        if !self.header.owns_slice(id) {
+            return self.repay(id);
+        }
         self.charge(-i64::from(size), 0)?;
         self.changes.dropped.push(SliceDropped { id, size, added, dropped: self.index, origin });
         Ok(())

@@ -127,6 +127,7 @@ impl Apply<'_> {
             cuts: Vec::new(),
             holes: 0,
             unnamed: None,
+            moved: None,
         };
         self.put_inode(Ino::ROOT, &root)?;
         self.charge(0, 1)?;

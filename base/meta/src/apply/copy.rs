@@ -40,7 +40,7 @@ impl Apply<'_> {
         }
         copy.nlink = if source.is_directory() { 2 } else { 1 };
         (copy.parent, copy.version) = (parent, self.index);
-        (copy.cuts, copy.unnamed) = (Vec::new(), None);
+        (copy.cuts, copy.unnamed, copy.moved) = (Vec::new(), None, None);
         copy.flags = InodeFlags(source.flags.0 & InodeFlags::PARTIAL_SLICES.0);
         copy
     }

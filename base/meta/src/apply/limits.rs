@@ -34,6 +34,7 @@ fn inode(body: Body, nlink: u32) -> Inode {
         cuts: Vec::new(),
         holes: 0,
         unnamed: None,
+        moved: None,
     }
 }
 

@@ -151,6 +151,7 @@ impl Apply<'_> {
             cuts: Vec::new(),
             holes,
             unnamed: None,
+            moved: None,
         };
         inode.set_times(atime, mtime, ctime);
         if ino == Ino::ROOT {

@@ -30,6 +30,9 @@ impl Apply<'_> {
         let mut table = before.clone();
         let against = table.apply(SessionLock { session, lock }, action)?;
         if table.involves(session) != before.involves(session) {
+            if table.involves(session) && self.txn.row::<u32>(&key::locked_files(session))? >= Some(MAX_LOCKED_FILES) {
+                return Err(ErrorKind::TooManyLocks.into());
+            }
             self.list_locked_file(session, ino, table.involves(session))?;
         }
         self.put_locks(ino, &before, &table)?;
@@ -44,20 +47,27 @@ impl Apply<'_> {
         })
     }
 
-    /// Adds a file to those of a session, or removes it. Fails at [`MAX_LOCKED_FILES`], and has then changed nothing.
-    fn list_locked_file(&mut self, session: SessionId, ino: Ino, is_listed: bool) -> Result<(), Fail> {
+    /// Adds a file to those of a session, or removes it.
+    fn list_locked_file(&mut self, session: SessionId, ino: Ino, is_listed: bool) -> Result<(), StorageError> {
         let (of_count, of_file) = (key::locked_files(session), key::locked_file(session, ino));
         let count: u32 = self.txn.row(&of_count)?.unwrap_or_default();
-        if is_listed && count >= MAX_LOCKED_FILES {
-            return Err(ErrorKind::TooManyLocks.into());
-        }
         if is_listed {
             self.txn.put(&of_file, encode(&()))?;
         } else {
             self.txn.delete(&of_file)?;
         }
         let count = if is_listed { count + 1 } else { count.saturating_sub(1) };
-        Ok(if count == 0 { self.txn.delete(&of_count) } else { self.txn.put(&of_count, encode(&count)) }?)
+        if count == 0 { self.txn.delete(&of_count) } else { self.txn.put(&of_count, encode(&count)) }
+    }
+
+    /// Gives a file that changes its zone these locks, also beyond [`MAX_LOCKED_FILES`].
+    pub(super) fn replace_locks(&mut self, ino: Ino, table: &LockTable) -> Result<(), StorageError> {
+        let before: LockTable = self.txn.row(&key::locks(ino))?.unwrap_or_default();
+        for (locks, is_listed) in [(&before, false), (table, true)] {
+            let sessions = BTreeSet::from_iter(locks.held.iter().chain(&locks.waiting).map(|lock| lock.session));
+            sessions.into_iter().try_for_each(|session| self.list_locked_file(session, ino, is_listed))?;
+        }
+        self.put_locks(ino, &before, table)
     }
 
     /// Stores a file's locks, and notifies the sessions whose turn has come.

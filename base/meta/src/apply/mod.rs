@@ -25,6 +25,7 @@ mod load;
 mod locks;
 mod merge;
 mod meter;
+mod moves;
 mod op;
 mod packs;
 mod parts;
@@ -297,8 +298,7 @@ impl<'a> Apply<'a> {
 
     /// Reads an inode that another row refers to. Its absence is damage.
     pub fn named_inode(&self, ino: Ino) -> Result<Inode, StorageError> {
-        let key = key::inode(ino);
-        self.txn.row(&key)?.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "a name refers to no inode"))
+        crate::inode::named(&self.txn, ino)
     }
 
     /// Reads an inode that a client names by number. Fails with `Stale` if it does not exist any more.

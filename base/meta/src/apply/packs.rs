@@ -119,7 +119,12 @@ impl Apply<'_> {
         row.count(part, by);
         self.txn.put(&key::pack(id), encode(&row))?;
         let mark = key::sparse_pack(id);
-        if row.dead_bytes() > row.size / 2 { self.txn.put(&mark, encode(&self.index)) } else { self.delete_present(&mark) }
+        // A pack without parts is about to be dropped, or is only lent.
+        if row.dead_bytes() > row.size / 2 && !row.parts.is_empty() {
+            self.txn.put(&mark, encode(&self.index))
+        } else {
+            self.delete_present(&mark)
+        }
     }
 
     /// Deletes the rows that a dropped slice has if it is a pack.
@@ -127,7 +132,7 @@ impl Apply<'_> {
         [key::pack(id), key::sparse_pack(id)].iter().try_for_each(|key| self.delete_present(key))
     }
 
-    fn delete_present(&mut self, key: &[u8]) -> Result<(), StorageError> {
+    pub(super) fn delete_present(&mut self, key: &[u8]) -> Result<(), StorageError> {
         if self.txn.bytes(key)?.is_some() { self.txn.delete(key) } else { Ok(()) }
     }
 }
@@ -163,7 +168,7 @@ impl Apply<'_> {
     }
 
     /// Goes on with the job until the budget is spent. It ends early if the new pack has lost all its files, or lacks the bytes of a
-    /// reference that was added meanwhile. What is left of the old pack can then be repacked again.
+    /// reference that was added meanwhile, or if a file is leaving the zone. What is left of the old pack can then be repacked again.
     pub(super) fn go_on_repacking(&mut self, old: SliceId) -> Result<(), StorageError> {
         let job = key::job(JobId::Repack(old));
         let Some(replacement) = self.txn.row::<Replacement>(&job)? else { return Ok(()) };
@@ -180,6 +185,11 @@ impl Apply<'_> {
     /// The first extent that refers to the old pack, and its offset in the new one.
     fn next_to_move(&self, old: SliceId, replacement: &Replacement) -> Result<Option<(Referrer, u32)>, StorageError> {
         let first = referrers(&self.txn, &key::references(old), 1)?.pop();
+        if let Some(first) = &first
+            && self.is_frozen(first.ino)?
+        {
+            return Ok(None);
+        }
         Ok(first.and_then(|first| replacement.offset_of(first.part).map(|offset| (first, offset))))
     }
 

@@ -38,7 +38,7 @@ impl Apply<'_> {
         // A further zone takes every quota, and reports one whose directory it lacks.
         if let QuotaTarget::Directory(ino) = target
             && self.header.zone().is_first()
-            && !(1..self.header.zone_count()).contains(&ZoneId::of_id(ino.0).0)
+            && (self.is_local(ino)? || ZoneId::of_id(ino.0).0 >= self.header.zone_count())
         {
             let directory = self.inode(ino)?;
             directory.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;

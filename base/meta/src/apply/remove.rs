@@ -9,6 +9,7 @@ use crate::kv::StorageError;
 use crate::parts::{SPREADING, part_key};
 use crate::row::{Dentry, encode};
 use crate::txn::SharedRead;
+use farshore_types::zone::Notice;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 
 impl Apply<'_> {
@@ -60,12 +61,13 @@ impl Apply<'_> {
     /// session has the inode open.
     pub(super) fn purge(&mut self, ino: Ino) -> Result<(), StorageError> {
         let orphan = key::orphan(ino);
-        if self.txn.bytes(&orphan)?.is_none() {
+        if self.txn.bytes(&orphan)?.is_none() || self.is_frozen(ino)? {
             return Ok(());
         }
         let inode = self.named_inode(ino)?;
         assert_eq!(inode.nlink, 0, "an orphan has no name");
         self.forget_anchors(ino, &inode)?;
+        inode.moved.iter().flat_map(|moved| &moved.trail).try_for_each(|zone| self.notify(*zone, Notice::Purged(ino)))?;
         self.purge_xattrs(ino, inode.flags)?;
         if let Body::File { mut inline, .. } = inode.body {
             self.cut(ino, (0, None), &mut inline, &mut Vec::new())?;

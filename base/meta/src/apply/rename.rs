@@ -42,7 +42,7 @@ impl Apply<'_> {
         self.check_not_below(source, old.0, new.0)?;
         let target = self.dentry(new.0, new.1)?;
         if let RenameMode::ReplaceVersion { ino, version } = mode
-            && (target.map(|target| target.ino) != Some(ino) || self.named_inode(ino)?.version != version)
+            && (target.map(|target| target.ino) != Some(ino) || self.named_inode(ino)?.shown_version() != version)
         {
             return Err(ErrorKind::Changed.into());
         }

@@ -28,7 +28,7 @@ impl Apply<'_> {
         }
         let last: LogIndex = self.txn.row(key::REPAIRED)?.unwrap_or_default();
         // After a failover the same index may name another state.
-        if repair.epoch != self.header.lineage.head_id() || repair.index < last {
+        if repair.epoch != self.header.lineage.head_id() || repair.index < last || self.transfer()?.is_some() {
             return Err(ErrorKind::Changed.into());
         }
         self.txn.put(key::REPAIRED, encode(&self.index))?;
@@ -65,7 +65,7 @@ impl Apply<'_> {
     }
 
     /// Stores an inode with a new version, so that clients drop what they have cached. Its times stay.
-    fn put_corrected(&mut self, ino: Ino, mut inode: Inode) -> Result<(), StorageError> {
+    pub(super) fn put_corrected(&mut self, ino: Ino, mut inode: Inode) -> Result<(), StorageError> {
         inode.version = self.index;
         self.touch(Touched::Inode(ino));
         self.put_inode(ino, &inode)
@@ -134,9 +134,7 @@ impl Apply<'_> {
         }
         self.change_location(id, |location| location.sharing.references = references)?;
         if references == 0 && location.sharing.is_detached {
-            let (slice, size, added) = slice_index::detached(&self.txn, id)?;
-            self.txn.delete(&key::detached(id))?;
-            self.drop_slice(slice, size, added)?;
+            self.drop_detached(id)?;
         }
         Ok(())
     }

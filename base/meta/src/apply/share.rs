@@ -186,10 +186,15 @@ impl Apply<'_> {
             self.count_part(id, part, -1)?;
         }
         if sharing.references == 0 && sharing.is_detached {
-            let (slice, size, added) = slice_index::detached(&self.txn, id)?;
-            self.txn.delete(&key::detached(id))?;
-            self.drop_slice(slice, size, added)?;
+            self.drop_detached(id)?;
         }
         Ok(())
+    }
+
+    /// As [`Apply::drop_slice`], for one that has a row of its own.
+    pub(super) fn drop_detached(&mut self, id: SliceId) -> Result<(), StorageError> {
+        let (slice, size, added) = slice_index::detached(&self.txn, id)?;
+        self.txn.delete(&key::detached(id))?;
+        self.drop_slice(slice, size, added)
     }
 }

@@ -52,6 +52,7 @@ impl Apply<'_> {
             }
             SnapshotChange::Create { name, path, nonce } => self.begin_snapshot(name, path, *nonce, None),
             SnapshotChange::Delete { index } => Ok(self.begin_deleting_snapshot(*index)?),
+            SnapshotChange::Schedule(_) if self.transfer()?.is_some() => Err(ErrorKind::Busy.into()),
             SnapshotChange::Schedule(rule) => self.set_schedule(rule),
             SnapshotChange::Unschedule { name } => Ok(self.txn.delete(&schedule_key(name))?),
             SnapshotChange::Run { name } => self.run_schedule(name),
@@ -68,7 +69,7 @@ impl Apply<'_> {
         self.inode(at)?;
         for name in names_of(path.as_bytes()) {
             super::op::check_name(name)?;
-            if !self.header.owns(at.0) {
+            if !self.is_local(at)? {
                 break;
             }
             let Some(dentry) = self.dentry(at, name)? else {

@@ -29,7 +29,7 @@ impl Apply<'_> {
             return Err(ErrorKind::InvalidArgument.into());
         }
         // Only the zone of its root can look at that.
-        if self.header.owns(token.grant.root.0) {
+        if self.is_local(token.grant.root)? {
             self.inode(token.grant.root)?.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
         }
         match self.txn.row::<Token>(&key)? {

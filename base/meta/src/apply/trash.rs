@@ -46,7 +46,7 @@ impl Apply<'_> {
 
     /// Like [`Apply::drop_name`], but an inode that loses its last name goes to the trash, if the volume has one.
     pub(super) fn remove_name(&mut self, dentry: Dentry, parent: Ino, name: &[u8]) -> Result<Attr, StorageError> {
-        if !self.header.owns(dentry.ino.0) {
+        if dentry.kind == NodeKind::Directory && !self.is_local(dentry.ino)? {
             return self.drop_junction(dentry.ino);
         }
         if !self.has_trash() || self.holds_uploads(parent)? {
@@ -168,6 +168,7 @@ impl Apply<'_> {
             cuts: Vec::new(),
             holes: 0,
             unnamed: None,
+            moved: None,
         };
         self.put_new_inode(ino, &inode)?;
         self.charge(0, 1)?;

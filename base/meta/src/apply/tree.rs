@@ -109,6 +109,7 @@ impl Apply<'_> {
             cuts: Vec::new(),
             holes: 0,
             unnamed: None,
+            moved: None,
         }
     }
 

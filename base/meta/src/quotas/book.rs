@@ -19,6 +19,8 @@ struct Account {
     /// The numbers of the last order that has granted or refused room, and of the last that has taken it away.
     answered: u64,
     recalled: u64,
+    /// The same for the last transfer. A tally from before it has usage in the wrong zone.
+    shifted: u64,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -90,12 +92,25 @@ impl Division {
         self.take_away(ShareOrder::Revoke, |_, _| true);
     }
 
+    /// Books the usage that the last order has moved, together with its share. The source may not have reported that usage yet.
+    pub fn shift(&mut self, from: ZoneId, to: ZoneId, amount: Amount) {
+        self.book.demands.retain(|open| ![from, to].contains(&open.zone));
+        for zone in [from, to] {
+            let account = self.book.accounts.entry(zone).or_default();
+            for part in [&mut account.holding.share, &mut account.holding.used] {
+                *part = if zone == to { part.plus(amount) } else { part.minus(amount) };
+            }
+            (account.shifted, account.answered, account.is_alone) = (self.after, self.after, false);
+        }
+        self.revoke_if_overbooked();
+    }
+
     /// Books one line of a tally.
     pub fn hear(&mut self, tally: &Tally, holding: Holding, demand: Option<Demand>, is_alone: bool) {
         let (zone, index) = (tally.zone, tally.index);
         let account = self.book.accounts.entry(zone).or_default();
         let is_current = tally.orders >= account.answered || plant::has(MetaFault::TallyBeforeGrant);
-        if index < account.index {
+        if index < account.index || tally.orders < account.shifted {
             return;
         }
         let (share, heard) = if is_current {

@@ -16,7 +16,7 @@ use crate::kv::{Space, StorageError};
 use crate::row::{decode, key_id};
 use crate::txn::{Recent, SharedRead};
 use farshore_types::quota::{Amount, QuotaTarget, space_of};
-use farshore_types::zone::ZoneId;
+
 use farshore_types::{Ino, InodeFlags};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -132,15 +132,14 @@ pub(crate) struct Deltas {
     direct: BTreeMap<Ino, Delta>,
     /// For each anchor, the changes in this zone's parts below it.
     parts: BTreeMap<Ino, Delta>,
-    /// `None` if the volume has one zone.
-    zone: Option<ZoneId>,
+    has_zones: bool,
     /// Directories whose rows are gone.
     pub purged: Vec<Ino>,
 }
 
 impl Deltas {
     pub fn new(header: &Header) -> Deltas {
-        Deltas { zone: header.zones.map(|own| own.zone), ..Deltas::default() }
+        Deltas { has_zones: header.zones.is_some(), ..Deltas::default() }
     }
 
     /// Takes the totals of a top from its former anchors, and adds them to its new ones.
@@ -229,8 +228,8 @@ impl Deltas {
             return;
         }
         let one = Delta { bytes: i128::from(space_of(inode.size())), inodes: 1 };
-        let is_junction = self.zone.is_some_and(|own| own != ZoneId::of_id(ino.0));
-        for target in owners(inode).into_iter().filter(|_| !is_junction) {
+
+        for target in owners(inode).into_iter().filter(|_| !inode.is_junction()) {
             self.targets.entry(target).or_default().add(one, sign);
         }
         for (directory, count) in names {
@@ -241,7 +240,7 @@ impl Deltas {
     fn pass_up(&mut self, shared: &impl SharedRead, parents: &Parents) -> Result<(), StorageError> {
         for (directory, delta) in std::mem::take(&mut self.direct) {
             let way = ancestry(shared, parents, directory)?;
-            if let (Some(_), [.., top, Ino::ROOT]) = (self.zone, &way[..]) {
+            if let (true, [.., top, Ino::ROOT]) = (self.has_zones, &way[..]) {
                 anchors::of_top(shared, *top)?.into_iter().for_each(|anchor| self.parts.entry(anchor).or_default().add(delta, 1));
             }
             for above in way {
@@ -270,6 +269,8 @@ impl Deltas {
 
 /// Whether two rows of an inode with at most one name count for the same.
 fn counts_alike(ino: Ino, former: &Inode, now: &Inode) -> bool {
-    let facts = |inode: &Inode| (is_charged(ino, inode), owners(inode), space_of(inode.size()), only_parent(ino, inode));
+    let facts = |inode: &Inode| {
+        (is_charged(ino, inode), inode.is_junction(), owners(inode), space_of(inode.size()), only_parent(ino, inode))
+    };
     !has_link_rows(former) && !has_link_rows(now) && facts(former) == facts(now)
 }

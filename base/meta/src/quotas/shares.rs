@@ -7,6 +7,7 @@ use super::{ACCOUNTING, Accounting, QuotaRecord, records, scopes, target_of, wit
 use crate::header::Header;
 use crate::key::{self, Key, ZONE_TAG};
 use crate::kv::{KvRead, StorageError};
+use crate::moves::places::next_zone;
 use crate::parts::{ANCHORS, junctions_at, part_key};
 use crate::row::decode;
 use crate::txn::SharedRead;
@@ -78,7 +79,7 @@ pub(crate) fn share_row(shared: &impl SharedRead, target: QuotaTarget) -> Result
 /// Whether this zone lists a quota.
 pub(crate) fn is_listed(shared: &impl SharedRead, header: &Header, target: QuotaTarget) -> Result<bool, StorageError> {
     let QuotaTarget::Directory(ino) = target else { return Ok(header.zone().is_first()) };
-    Ok(header.zones.is_none() || (header.owns(ino.0) && shared.bytes(&key::inode(ino))?.is_some()))
+    Ok(header.zones.is_none() || (next_zone(shared, header, ino)?.is_none() && shared.bytes(&key::inode(ino))?.is_some()))
 }
 
 /// Whether the volume has quotas, or has had some until lately.
@@ -122,7 +123,7 @@ pub(crate) fn tally_of(shared: &impl SharedRead, header: &Header, statements: &S
         // `statfs` shows some quotas also in zones that use nothing of them.
         let (is_shown, is_alone) = match target {
             QuotaTarget::Directory(ino) if is_listed => (true, junctions_at(shared, ino)? == 0),
-            QuotaTarget::Directory(ino) if header.owns(ino.0) => {
+            QuotaTarget::Directory(ino) if next_zone(shared, header, ino)?.is_none() => {
                 tally.lines.push((target, TallyLine::Gone));
                 continue;
             }

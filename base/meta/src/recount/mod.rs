@@ -45,6 +45,7 @@ pub fn recount_within(kv: &dyn KvRead, progress: &dyn Fn(u64), other_names_max: 
     let places = Places::default();
     let mut counter = Counter {
         kv,
+        header,
         progress,
         rows: 0,
         found,
@@ -66,6 +67,7 @@ pub fn recount_within(kv: &dyn KvRead, progress: &dyn Fn(u64), other_names_max: 
 /// A recount in progress.
 struct Counter<'a> {
     kv: &'a dyn KvRead,
+    header: crate::Header,
     progress: &'a dyn Fn(u64),
     /// The rows that were read so far.
     rows: u64,

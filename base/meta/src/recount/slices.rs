@@ -8,6 +8,7 @@ use super::{Counter, difference};
 use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::StorageError;
+use crate::moves::loans::is_lent;
 use crate::row::{Extent, Reference, decode, extent_key, key_id};
 use crate::slice_index::{self, ExtentKey, SliceIndexRow, SliceLocation};
 use crate::txn::SharedRead;
@@ -106,13 +107,20 @@ impl Counter<'_> {
         stored: Option<(Ino, Option<ExtentKey>)>,
         mut place: Place,
     ) -> Result<(), StorageError> {
-        self.found.slices += 1;
-        self.found.bytes += u64::from(size);
         let location = slice_index::location(&self.kv, id)?;
         let indexed = location.map(|location| (!location.sharing.is_detached).then_some((location.ino, location.row)));
         if indexed != Some(stored) {
             let what = format!("slice {id} is not stored where the index says, or the index lacks it");
             self.fault(FaultKind::Slices, stored.map(|(ino, _)| ino), what, None);
+        }
+        // A slice counts in its issuing zone, which does not know what keeps it elsewhere.
+        if !self.header.owns_slice(id) {
+            return Ok(());
+        }
+        self.found.slices += 1;
+        self.found.bytes += u64::from(size);
+        if place != Place::Files && is_lent(&self.kv, id)? {
+            place = Place::Files;
         }
         if place != Place::Files && location.is_some_and(|location| location.sharing.references > 0) {
             for (ino, at, extent) in self.referrers(id)? {
@@ -165,7 +173,7 @@ impl Counter<'_> {
         self.found.index_is_broken |= is_detached && slice_index::at_location(&self.kv, id, location).is_err();
         let references = self.referrers(id)?.len() as u64 + unlisted.get(&id).copied().unwrap_or(0);
         let recorded = u64::from(location.sharing.references);
-        let is_leaked = is_detached && references == 0;
+        let is_leaked = is_detached && references == 0 && !is_lent(&self.kv, id)?;
         if references != recorded || is_leaked {
             let what = format!("slice {id} records {}, and has {references}", counted(recorded, "reference"));
             let correction = Correction::References { slice: id, by: difference(references, recorded) };

@@ -37,7 +37,11 @@ fn moving(from: Ino, name: &str, to: Ino, new_name: &str) -> Op {
 }
 
 fn make_top(parent: Ino) -> PartOp {
-    PartOp::MakeTop { parent, inherited: Inherited::default(), mode: 0o755, uid: 10, gid: 20 }
+    PartOp::MakeTop { above: ZoneId::of_id(parent.0), inherited: Inherited::default(), mode: 0o755, uid: 10, gid: 20 }
+}
+
+fn attach(parent: Ino, name: &str, top: Ino) -> PartOp {
+    PartOp::Attach { parent, name: name.into(), top, zone: ZoneId::of_id(top.0), uid: 10 }
 }
 
 fn seal(parent: Ino, name: &str, top: Ino) -> PartOp {
@@ -113,7 +117,7 @@ impl Zones {
     }
 
     fn attach(&mut self, parent: Ino, name: &str, top: Ino) -> Result<Ino, ErrorKind> {
-        let outcome = self.step(parent, PartOp::Attach { parent, name: name.into(), top, uid: 10 });
+        let outcome = self.step(parent, attach(parent, name, top));
         self.step(top, PartOp::Release { top, has_junction: outcome.is_ok() }).unwrap();
         outcome.map(|_| top)
     }
@@ -187,7 +191,7 @@ fn a_top_inherits_what_any_directory_does() {
     let plain = attr(z.op(make(ROOT, "d", NewNode::Directory)));
     let with = |acl| {
         ExtendedOp::Part(PartOp::MakeTop {
-            parent: ROOT,
+            above: ZoneId::FIRST,
             inherited: Inherited { gid: Some(7), default_acl: Some(acl) },
             mode: 0o644,
             uid: 10,
@@ -223,7 +227,7 @@ fn no_plain_operation_changes_a_junction_or_makes_a_loop() {
     }
     assert_eq!(z.0[1].op(make(ROOT, "x", NewNode::File)), Err(Protected));
     for top in [a, e, ZoneId(1).root(), Ino(ZoneId(2).root().0 + 1)] {
-        assert_eq!(z.step(e, PartOp::Attach { parent: e, name: "x".into(), top, uid: 0 }), Err(InvalidArgument));
+        assert_eq!(z.step(e, attach(e, "x", top)), Err(InvalidArgument));
     }
     assert_eq!(z.detach(b, rmdir(a, "b")), Err(NotEmpty));
     z.op(moving(b, "f", e, "f")).unwrap();
@@ -245,7 +249,7 @@ fn law_33_a_hold_has_one_holder_and_is_settled_after_its_session() {
     });
     z.step(ROOT, PartOp::Detach { top: detached, op: rmdir(ROOT, "detached") }).unwrap();
     let (attached, unattached) = (z.new_top(ROOT), z.new_top(ROOT));
-    z.step(ROOT, PartOp::Attach { parent: ROOT, name: "attached".into(), top: attached, uid: 10 }).unwrap();
+    z.step(ROOT, attach(ROOT, "attached", attached)).unwrap();
     z.0[1].apply_op(BOB, ExtendedOp::Part(PartOp::Release { top: sealed, has_junction: false }));
     let lease = Op::Journal { journal: Uuid([1; 16]), action: JournalAction::Lease { ino: sealed } };
     for op in
@@ -260,7 +264,7 @@ fn law_33_a_hold_has_one_holder_and_is_settled_after_its_session() {
     z.govern(Control::Expire { session: ALICE }).unwrap();
     for (top, session, above) in abandoned(&z) {
         let has_junction = z.read(above.0.into(), |kv| farshore_meta::has_junction(kv, top));
-        z.0[1].control(Control::Zone(ZoneChange::Settle { top, session, has_junction })).unwrap();
+        z.0[1].control(Control::Zone(ZoneChange::Settle { top, session, has_junction, after: LogIndex(u64::MAX) })).unwrap();
     }
     assert_eq!(abandoned(&z), []);
     assert!(z.0[1].attr(unattached).is_orphan() && z.0[1].attr(detached).flags.has_any(InodeFlags::TRASHED));
@@ -277,7 +281,7 @@ fn the_steps_recall_the_leases_of_journals() {
             z.at(ino).apply_op(BOB, Op::Journal { journal: Uuid([1; 16]), action }).outcomes.remove(0).unwrap();
         }
     }
-    let attach = PartOp::Attach { parent: ROOT, name: "b".into(), top: z.new_top(ROOT), uid: 10 };
+    let attach = attach(ROOT, "b", z.new_top(ROOT));
     let (detach, spread) = (PartOp::Detach { top, op: rmdir(ROOT, "a") }, PartOp::Spread { directory: top, on: true });
     for (directory, op) in [(ROOT, attach), (ROOT, detach), (top, seal(ROOT, "a", top)), (top, spread)] {
         let applied = z.at(directory).apply_op(ALICE, ExtendedOp::Part(op));
@@ -322,11 +326,11 @@ fn law_22_a_tree_over_two_zones_is_listed_as_programs_saw_it_and_comes_back_from
         Vec::from_iter(removed.iter().map(|it| (it.parent, it.name[0], text(&it.path).to_owned()))),
         [(b, b'c', of_c), (a, b'b', format!("/@1-{b}")), (ROOT, b'a', format!("/@0-{a}"))]
     );
-    z.step(b, PartOp::Revive { top: b, parent: a }).unwrap();
+    z.step(b, PartOp::Revive { top: b, above: ZoneId::of_id(a.0) }).unwrap();
     assert_eq!(z.attach(a, "b", b), Err(NotFound));
     assert_eq!(trash(&z), removed);
     for (parent, name, top) in [(ROOT, "a", a), (a, "b", b)] {
-        z.step(top, PartOp::Revive { top, parent }).unwrap();
+        z.step(top, PartOp::Revive { top, above: ZoneId::of_id(parent.0) }).unwrap();
         z.attach(parent, name, top).unwrap();
     }
     z.op(moving(removed[0].bin, text(&Some(name_in_trash(b, c, b"c"))), b, "c")).unwrap();

@@ -2,9 +2,11 @@
 //!
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 
+mod moves;
 mod part;
 mod share;
 
+pub use moves::*;
 pub use part::*;
 pub use share::*;
 
@@ -114,6 +116,7 @@ pub enum Order {
     /// The session uploads to this bucket from now on (law 12).
     UseBucket(SessionId, BucketId),
     Share(QuotaTarget, ShareOrder),
+    Transfer(TransferOrder),
 }
 
 /// An order, with its place among all that zone 0 has given.
@@ -135,27 +138,54 @@ pub enum ZoneChange {
     /// In zone 0: stands for the changes that other zones make in the open cut, if zone 0 has none of its own there.
     Changed,
     /// In zone 0: lets a session write in another zone too.
-    Join { session: SessionId, zone: ZoneId },
+    Join {
+        session: SessionId,
+        zone: ZoneId,
+    },
     /// In zone 0: these zones have carried out their orders up to these numbers (inclusive).
     Acknowledge(Vec<(ZoneId, u64)>),
     /// Makes a new group this zone.
     Found(ZoneId),
     /// In a further zone: closes the earlier cuts, and freezes the zone if a freeze has begun this one.
-    Enter { cut: Cut, freeze: Option<Freeze> },
+    Enter {
+        cut: Cut,
+        freeze: Option<Freeze>,
+    },
     /// In a further zone: carries out the order that follows the one with the number `after`.
-    Obey { after: u64, number: u64, order: Order },
-    /// Ends the hold that an ended session had on a top, which stays only if it has its junction.
-    Settle { top: Ino, session: SessionId, has_junction: bool },
+    Obey {
+        after: u64,
+        number: u64,
+        order: Order,
+    },
+    /// Ends the hold that an ended session had on a top, which stays only if it has its junction. Fails with `Changed` if that has
+    /// changed its zone after the entry `after`.
+    Settle {
+        top: Ino,
+        session: SessionId,
+        has_junction: bool,
+        after: LogIndex,
+    },
     /// In zone 0: books what a zone has of some quotas, and divides these anew.
     Tally(Tally),
     /// Records what the other zones use of some quotas.
     Elsewhere(Vec<(QuotaTarget, Amount)>),
     /// Gives tops the anchors above them, the nearest first. Fails with `Changed` if one has got others after the entry `after`.
-    Anchor { after: LogIndex, tops: Vec<(Ino, Vec<Ino>)> },
+    Anchor {
+        after: LogIndex,
+        tops: Vec<(Ino, Vec<Ino>)>,
+    },
     /// All tops below the directory have learned of the change of anchors in the entry `since`.
-    Announced { directory: Ino, since: LogIndex },
+    Announced {
+        directory: Ino,
+        since: LogIndex,
+    },
     /// Says whether the [`Premise`] holds for which a session's request has waited since this entry.
-    Confirm { session: SessionId, since: LogIndex, holds: bool },
+    Confirm {
+        session: SessionId,
+        since: LogIndex,
+        holds: bool,
+    },
+    Move(MoveChange),
 }
 
 impl Control {

@@ -7,13 +7,14 @@ use super::ZoneId;
 use crate::{Grant, Ino, NewNode, Op};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartOp {
-    /// In the top's zone: makes a directory as if in `parent`, and holds it. Answers with its attributes.
-    MakeTop { parent: Ino, inherited: Inherited, mode: u16, uid: u32, gid: u32 },
-    /// In the parent's zone: gives a held top its name. `uid` is the top's owner, for the audit log.
-    Attach { parent: Ino, name: Vec<u8>, top: Ino, uid: u32 },
+    /// In the top's zone: makes a directory for a junction in the zone `above`, and holds it. Answers with its attributes.
+    MakeTop { above: ZoneId, inherited: Inherited, mode: u16, uid: u32, gid: u32 },
+    /// In the parent's zone: gives a held top of `zone` its name. `uid` is the top's owner, for the audit log.
+    Attach { parent: Ino, name: Vec<u8>, top: Ino, zone: ZoneId, uid: u32 },
     /// In the top's zone: checks that the top may be removed, and holds it. Until the release, adding a name fails with `Leased`.
     /// The trash remembers `parent` and `name`, which are the junction's.
     Seal { top: Ino, parent: Ino, name: Vec<u8> },
@@ -24,8 +25,8 @@ pub enum PartOp {
     Release { top: Ino, has_junction: bool },
     /// Sets or clears [`crate::InodeFlags::SPREADS`], and answers with the directory.
     Spread { directory: Ino, on: bool },
-    /// In the top's zone: takes a directory out of the trash as a sealed top, for a junction in `parent`. Without one it goes back.
-    Revive { top: Ino, parent: Ino },
+    /// In the top's zone: takes a directory out of the trash as a sealed top, for a junction in the zone `above`. Without one it goes back.
+    Revive { top: Ino, above: ZoneId },
 }
 
 impl PartOp {
@@ -91,6 +92,7 @@ pub fn spread(name: &[u8], count: u16) -> ZoneId {
 }
 
 /// The first name of the paths in a part, as its own zone knows them. No program sees it. `above` is the zone of its junction.
+/// A zone names an inode that has left it in the same way, so the name always means the path that the inode has in `above`.
 pub fn top_name(above: ZoneId, top: Ino) -> Vec<u8> {
     format!("@{above}-{top}").into_bytes()
 }
@@ -116,7 +118,7 @@ pub fn split_first(path: &[u8]) -> Option<(&[u8], &[u8])> {
 pub fn split_top(zone: ZoneId, path: &[u8]) -> Option<(ZoneId, Ino, &[u8])> {
     let (first, rest) = split_first(path)?;
     let (above, top) = parse_top_name(first)?;
-    (above != zone && ZoneId::of_id(top.0) == zone).then_some((above, top, rest))
+    (above != zone).then_some((above, top, rest))
 }
 
 /// Turns a path within a zone into the volume's. The caller finds the path of each junction on the way up.
@@ -124,26 +126,25 @@ pub fn split_top(zone: ZoneId, path: &[u8]) -> Option<(ZoneId, Ino, &[u8])> {
 pub struct Climb {
     zone: ZoneId,
     path: Vec<u8>,
-    crossed: usize,
+    /// Names of different moments can form a loop.
+    crossed: BTreeSet<(ZoneId, Ino)>,
 }
 
 impl Climb {
-    /// Most junctions on one path. Names of different moments can form a loop.
-    const JUNCTIONS_MAX: usize = 2048;
-
     pub fn new(zone: ZoneId, path: Vec<u8>) -> Climb {
-        Climb { zone, path, crossed: 0 }
+        Climb { zone, path, crossed: BTreeSet::new() }
     }
 
     /// The junction whose path is needed next, after its zone.
     pub fn junction(&self) -> Option<(ZoneId, Ino)> {
-        split_top(self.zone, &self.path).filter(|_| self.crossed < Self::JUNCTIONS_MAX).map(|(above, top, _)| (above, top))
+        split_top(self.zone, &self.path).map(|(above, top, _)| (above, top)).filter(|next| !self.crossed.contains(next))
     }
 
     /// Takes the path that this junction has within its zone.
     pub fn cross(&mut self, junction: &[u8]) {
-        if let Some((zone, _, rest)) = split_top(self.zone, &self.path) {
-            *self = Climb { zone, path: [junction, rest].concat(), crossed: self.crossed + 1 };
+        if let Some((zone, top, rest)) = split_top(self.zone, &self.path) {
+            (self.zone, self.path) = (zone, [junction, rest].concat());
+            self.crossed.insert((zone, top));
         }
     }
 

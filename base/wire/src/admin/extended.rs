@@ -7,7 +7,7 @@ use crate::handover::{LackingBlock, LackingCursor};
 use crate::zone::{PartPage, ZoneView};
 use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
-use farshore_types::zone::Cut;
+use farshore_types::zone::{Cut, Move, ZoneId};
 use farshore_types::{BlockKey, Ino, LogIndex, SliceId, Uuid, Withheld};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -53,6 +53,12 @@ pub enum ExtendedCall {
     Announced { directory: Ino },
     /// Lets the called zone exchange its usage of quotas with zone 0 now, and answers whether it could.
     Tally,
+    /// Lets the primary's zone 0 queue a move, which is then the last one of its answer.
+    Move { directory: Ino, to: ZoneId },
+    /// Ends a move where it is.
+    MoveCancel { number: u64 },
+    /// Asks zone 0 for the last moves.
+    Moves,
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -94,9 +100,10 @@ pub enum ExtendedAnswer {
     Paths {
         paths: Vec<(Ino, Vec<u8>)>,
     },
-    /// `ino` is a junction if it belongs to another zone, and `rest` is then the path below it.
+    /// If `ino` is a junction, `zone` is that of its top, and `rest` is the path below it.
     Resolved {
         ino: Ino,
+        zone: Option<ZoneId>,
         rest: Vec<u8>,
     },
     DumpAt {
@@ -105,5 +112,10 @@ pub enum ExtendedAnswer {
     },
     Whether {
         is_done: bool,
+    },
+    /// `delay` says why the first move that has not ended makes no progress.
+    Moves {
+        moves: Vec<Move>,
+        delay: Option<String>,
     },
 }

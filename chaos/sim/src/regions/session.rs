@@ -327,7 +327,7 @@ impl Session {
     fn send_query(&mut self, source: Source, query: &Query, fresh: bool, ticket: Option<Ticket>) {
         let caching = ticket.map(|ticket| ticket.caching).unwrap_or_default().into();
         self.last_query += 1;
-        let queries = vec![v1::QueryRequest { id: self.last_query, query: encode(query), fresh, barrier: false, caching }];
+        let queries = vec![v1::QueryRequest { id: self.last_query, query: encode(query), fresh, caching, ..Default::default() }];
         self.send(source, In::Queries(v1::Queries { queries }));
     }
 }

@@ -291,9 +291,9 @@ impl Run {
     }
 
     async fn make_part(&mut self, zone: ZoneId, parent: Ino, name: Vec<u8>, deaths: u64) -> Option<Ino> {
-        let make = PartOp::MakeTop { parent, inherited: Inherited::default(), mode: 0o755, uid: 0, gid: 0 };
+        let make = PartOp::MakeTop { above: zone_of(parent), inherited: Inherited::default(), mode: 0o755, uid: 0, gid: 0 };
         let top = ino_of(self.step(zone, make, deaths).await?)?;
-        self.step(zone_of(parent), PartOp::Attach { parent, name, top, uid: 0 }, deaths).await?;
+        self.step(zone_of(parent), PartOp::Attach { parent, name, top, zone: zone_of(top), uid: 0 }, deaths).await?;
         self.step(zone, PartOp::Release { top, has_junction: true }, deaths).await?;
         Some(top)
     }

@@ -100,11 +100,11 @@ impl Run {
             let make = Op::Make { parent, name, node: NewNode::Directory, mode, uid, gid };
             return self.change(parent, make.into()).await.map(ino_of);
         }
-        let make = ExtendedOp::Part(PartOp::MakeTop { parent, inherited: Inherited::default(), mode, uid, gid });
+        let make = ExtendedOp::Part(PartOp::MakeTop { above: zone_of(parent), inherited: Inherited::default(), mode, uid, gid });
         let Some(top) = unless_full(self.session.change(zone, make.into()).await?.result)?.and_then(ino_of) else {
             return Some(None);
         };
-        let attach = PartOp::Attach { parent, name, top, uid };
+        let attach = PartOp::Attach { parent, name, top, zone, uid };
         let has_junction = unless_full(self.try_step(zone_of(parent), attach, deaths).await?)?.is_some();
         self.step(zone, PartOp::Release { top, has_junction }, deaths).await?;
         Some(has_junction.then_some(top))

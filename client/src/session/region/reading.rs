@@ -223,7 +223,14 @@ impl<'a> Connection<'a> {
     fn request(&mut self, query: Query, fresh: bool, options: QueryOptions) -> v1::QueryRequest {
         let (barrier, caching) = (options.barrier && fresh, options.caching());
         self.last_query += 1;
-        v1::QueryRequest { id: self.last_query, query: encode(&query.translated(&self.grant)), fresh, barrier, caching }
+        v1::QueryRequest {
+            id: self.last_query,
+            query: encode(&query.translated(&self.grant)),
+            fresh,
+            barrier,
+            caching,
+            ..Default::default()
+        }
     }
 
     fn push_queries(&mut self, queries: &[v1::QueryRequest]) {

@@ -105,7 +105,7 @@ impl Driver {
     pub(in crate::session) fn health_report(&mut self) -> v1::Renew {
         let mut report = self.config.reports.renewal();
         for blocks in [&mut report.absent, &mut report.damaged, &mut report.conflicts] {
-            blocks.retain(|block| self.shared.common.zone_of(block.slice) == self.shared.zone);
+            blocks.retain(|block| self.shared.common.issuer_of(block.slice) == self.shared.zone);
         }
         if self.is_first() {
             return report;

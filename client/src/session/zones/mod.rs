@@ -6,18 +6,23 @@
 mod follow;
 pub mod histories;
 mod lead;
+mod moved;
+mod places;
 mod router;
 mod usage;
 
 pub(super) use follow::{OUTDATED, Ties};
 pub(super) use lead::{Appeal, Lead};
+use moved::MOVED;
+pub(super) use moved::refusal;
+pub(super) use places::Places;
 pub(super) use router::{Router, Stream};
 pub(super) use usage::Usage;
 
 use super::streams::QueryClass;
 use super::{Common, OpError, QueryOptions, Session, Shared, within};
-use farshore_types::zone::{Climb, MAX_ZONES, ZONES_SINCE, ZoneId};
-use farshore_types::{AnyOp, CloneAction, ExtendedOp, Ino, Locked, LogIndex, Op, Query, QueryReply};
+use farshore_types::zone::{Climb, MAX_ZONES, ZoneId, top_name};
+use farshore_types::{AnyOp, CloneAction, ExtendedOp, Ino, Locked, LogIndex, Op, Query, QueryReply, SliceId};
 use farshore_wire::{boot_us, v1};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -40,12 +45,13 @@ impl Common {
         self.zone_count.load(Ordering::Acquire)
     }
 
-    fn zone_of(&self, id: u64) -> ZoneId {
-        match self.zone_count() {
-            1 => ZoneId::FIRST,
-            _ if id == Ino::ROOT.0 => ZoneId::of_id(self.root.load(Ordering::Acquire)),
-            _ => ZoneId::of_id(id),
-        }
+    fn issuer_of(&self, id: u64) -> ZoneId {
+        if self.zone_count() == 1 { ZoneId::FIRST } else { ZoneId::of_id(id) }
+    }
+
+    fn zone_of(&self, ino: u64) -> ZoneId {
+        let known = if self.has_places.load(Ordering::Acquire) { self.places.locked().get(Ino(ino)) } else { None };
+        known.unwrap_or_else(|| self.issuer_of(if ino == Ino::ROOT.0 { self.root.load(Ordering::Acquire) } else { ino }))
     }
 }
 
@@ -62,9 +68,14 @@ impl Session {
         self.common.root.load(Ordering::Acquire) != Ino::ROOT.0
     }
 
-    /// The zone of an inode or a slice.
-    pub(crate) fn zone_of(&self, id: u64) -> ZoneId {
-        self.common.zone_of(id)
+    /// The zone in which an inode was last heard of.
+    pub(crate) fn zone_of(&self, ino: u64) -> ZoneId {
+        self.common.zone_of(ino)
+    }
+
+    /// The zone whose ledger has a slice.
+    pub(crate) fn issuer_of(&self, slice: SliceId) -> ZoneId {
+        self.common.issuer_of(slice.0)
     }
 
     /// The same session. It sends to `zone` the requests of journals and those that name no inode, and has that zone's indexes.
@@ -142,6 +153,8 @@ impl Session {
         while let Some((above, top)) = climb.junction().filter(|(above, _)| above.0 < self.zone_count()) {
             match self.query_zone(above, Query::PathOf { ino: top }).await {
                 Ok(QueryReply::Path(Some(junction))) => climb.cross(junction.as_bytes()),
+                // The junction has left that zone.
+                Err(MOVED) => climb.cross(&[b"/", &top_name(self.zone_of(top.0), top)[..]].concat()),
                 Ok(_) | Err(OpError::Refused(_)) => break,
                 Err(error) => return Err(error),
             }
@@ -156,18 +169,5 @@ impl Session {
         self.common.lead.send_modify(|lead| lead.raise(Appeal::Recount));
         let welcomed = async { lead.wait_for(Lead::is_settled).await.map(drop).map_err(|_| OpError::Closed) };
         within(self.call_timeout, welcomed).await.map(|()| self.zone_count())
-    }
-
-    /// Whether a directory that was found in `parent` is a junction. An answer can show one before the news of its zone has arrived.
-    pub(crate) async fn is_junction(&self, parent: Ino, directory: Ino) -> Result<bool, OpError> {
-        let history = self.history();
-        if ZoneId::of_id(directory.0).0 >= self.zone_count()
-            && self.knows(ZONES_SINCE)
-            && self.common.single_in.load(Ordering::Acquire) != history
-            && Box::pin(self.recount_zones()).await? == 1
-        {
-            self.common.single_in.store(history, Ordering::Release);
-        }
-        Ok(self.zone_of(parent.0) != self.zone_of(directory.0))
     }
 }

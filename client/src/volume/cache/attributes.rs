@@ -1,8 +1,13 @@
 //! Attributes of one inode, as the cluster has answered them, and how long they may be used.
 
 use super::changes::ChangeSeq;
-use farshore_types::{Attr, LogIndex};
+use farshore_types::{Attr, InodeFlags, LogIndex};
 use std::time::Instant;
+
+/// A lower bound for the index of the entry that has last changed an inode, in its present zone.
+pub(crate) fn changed_at(attr: &Attr) -> LogIndex {
+    if attr.flags.has_any(InodeFlags::MOVED) { LogIndex(1) } else { attr.version }
+}
 
 /// How long attributes may be used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

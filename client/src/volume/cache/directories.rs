@@ -8,9 +8,9 @@
 //! was created or removed there. So only the first of these questions goes to the cluster, and others after a pause.
 
 use super::AGE_MAX;
-use super::attributes::{Attributes, Validity};
+use super::attributes::{Attributes, Validity, changed_at};
 use super::changes::ChangeSeq;
-use farshore_types::{Attr, Ino};
+use farshore_types::{Attr, Ino, InodeFlags};
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;
 
@@ -100,8 +100,12 @@ impl Directories {
         if let Some(directory) = self.known.get_mut(&dir) {
             directory.changing = directory.changing.saturating_sub(1);
             directory.attributes.changed(at);
-            // Answers may arrive out of order.
-            if let Some(attr) = directory.attributes.get().filter(|attr| file.version > attr.version) {
+            let Some(attr) = directory.attributes.get() else { return };
+            if attr.flags.with(file.flags).has_any(InodeFlags::MOVED) {
+                let as_of = directory.attributes.as_of().max(changed_at(file));
+                directory.attributes.set(with_times(attr, file), as_of, directory.validity(now));
+            } else if file.version > attr.version {
+                // Answers may arrive out of order.
                 let (attr, validity) = (Attr { version: file.version, ..with_times(attr, file) }, directory.validity(now));
                 directory.attributes.set(attr, file.version, validity);
             }
@@ -113,7 +117,7 @@ impl Directories {
         if let Some(directory) = self.known.get_mut(&dir)
             && let Some(attr) = directory.attributes.get()
         {
-            let (attr, as_of) = (with_times(attr, file), attr.version);
+            let (attr, as_of) = (with_times(attr, file), changed_at(attr));
             directory.attributes.update(attr, as_of);
         }
     }
@@ -149,7 +153,7 @@ impl Directories {
         });
         if directory.attributes.is_unchanged_since(since) && directory.changing == 0 {
             let validity = directory.validity(now);
-            directory.attributes.set(attr.clone(), attr.version, validity);
+            directory.attributes.set(attr.clone(), changed_at(attr), validity);
         }
     }
 

@@ -53,6 +53,7 @@ mod lists;
 mod tests;
 mod time;
 
+pub(crate) use attributes::changed_at;
 pub(crate) use changes::ChangeSeq;
 pub(crate) use time::CacheTime;
 
@@ -431,7 +432,7 @@ impl State {
             _ => {}
         }
         if let Outcome::Done(Reply::Attr(attr) | Reply::Removed(attr)) = outcome {
-            self.changed_inode(attr, attr.version, at);
+            self.changed_inode(attr, changed_at(attr), at);
             if attr.nlink == 0 {
                 self.directories.forget(attr.ino);
             }

@@ -208,8 +208,8 @@ impl LockRequest {
     async fn send(&self, lock: FileLock, action: LockAction, generation: u64) -> LockAnswer {
         let failed = |error| FsError::of_op(error, self.context());
         let op = Op::Lock { ino: self.inode.ino, lock, action };
-        let answer = self.session.begin(op, (false, None), generation).await.map_err(failed)?;
-        let (outcome, recorded) = match answer.await.unwrap_or(Err(OpError::Closed)).map_err(failed)?.reply {
+
+        let (outcome, recorded) = match self.session.call_in(op.into(), generation).await.map_err(failed)?.reply {
             Reply::Attr(attr) => {
                 self.revalidate(&attr);
                 (LockOutcome::Done(Some(attr.version)), Some(LockAction::Try))

@@ -32,7 +32,7 @@ impl Volume {
         if !self.session.knows(begin.since()) {
             return Err(FsError::refused(ErrorKind::Unsupported, context));
         }
-        self.check_one_zone(&begin, || context.clone())?;
+
         // The name is taken only at the end, and nobody should wait so long to hear that it cannot be.
         match self.lookup(parent, name).await {
             Ok(_) => return Err(FsError::refused(ErrorKind::Exists, context)),
@@ -41,7 +41,7 @@ impl Volume {
         }
         self.wait_for_kept().await?;
         self.vouch_for_tree(source).await?;
-        let begun = self.clone_step(&begin, &context).await?;
+        let begun = self.together(&begin, || context.clone(), || self.clone_step(&begin, &context)).await?;
         let clone = begun.clone;
         let done = match self.complete_clone(begun, &mut report, &context).await {
             Ok(()) => {

@@ -9,9 +9,10 @@ use crate::session::{Done, OpError};
 use crate::volume::Volume;
 use crate::volume::cache::Outcome;
 use crate::volume::write::writeback::Way;
+use crate::volume::zones::is_beside;
 use farshore_macros::boxed;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Reply};
-use futures::{Stream, TryStreamExt};
+use futures::{Stream, TryFutureExt, TryStreamExt};
 use std::fmt;
 use std::ops::Deref;
 use std::time::Duration;
@@ -82,11 +83,7 @@ impl Volume {
             None => {
                 let since = self.cache().seq();
                 let (attr, as_of) = attr_in(self.session.query_and_keep(query, false).await, context)?;
-                self.cache().found(
-                    Some(&attr).filter(|attr| self.is_beside(parent, attr)),
-                    (since, as_of),
-                    self.cache_time(parent),
-                );
+                self.cache().found(Some(&attr).filter(|attr| is_beside(attr)), (since, as_of), self.cache_time(parent));
                 attr
             }
         };
@@ -348,8 +345,8 @@ impl Volume {
             Some(page) => page,
             None => self.list(ino, after.clone(), limit).await?,
         };
-        if self.session.sees_zones() || entries.iter().any(|entry| !self.is_beside(ino, &entry.attr)) {
-            self.show_tops(ino, &mut entries, asks_tops).await?;
+        if self.session.sees_zones() || entries.iter().any(|entry| !is_beside(&entry.attr)) {
+            self.show_tops(&mut entries, asks_tops).await?;
             more = self.list_grafts(ino, (after, limit), &mut entries, more).await?;
         }
         for entry in &mut entries {
@@ -368,7 +365,7 @@ impl Volume {
         match answer.map_err(|error| FsError::of_op(error, context()))? {
             (QueryReply::Entries { entries, more }, as_of) => {
                 self.cache().entries_answered(ino, &entries, (since, as_of), self.cache_time(ino));
-                let found = entries.iter().map(|entry| &entry.attr).filter(|attr| self.is_beside(ino, attr));
+                let found = entries.iter().map(|entry| &entry.attr).filter(|attr| is_beside(attr));
                 self.cache().found(found, (since, as_of), self.cache_time(ino));
                 Ok((entries, more))
             }
@@ -402,7 +399,7 @@ impl Volume {
             return Ok(parent);
         }
         match self.read_metadata(Query::Parent { ino }).await.map_err(|error| FsError::of_op(error, context()))?.0 {
-            QueryReply::Parent(above) if self.zone_of(above) != self.zone_of(ino) => self.parent_of_top(ino, above).await,
+            QueryReply::Parent(parent) if self.session.sees_zones() => self.parent_across_zones(ino, parent).await,
             QueryReply::Parent(parent) => Ok(parent),
             other => Err(unexpected(&other, context())),
         }
@@ -421,20 +418,18 @@ impl Volume {
     /// Sends an operation on names, or on attributes of an inode that is not open. With `expects_junction` it first looks what the
     /// operation would remove, because a refused attempt takes a commit and shows in the audit log.
     async fn change(&self, op: &Op, expects_junction: bool, context: impl Fn() -> String) -> Result<Reply, FsError> {
-        self.check_one_zone(op, &context)?;
         let _direct = match self.way_of(op, &context).await? {
             Way::Kept(reply) => return Ok(reply),
             Way::Direct(direct) => direct,
         };
         let since = self.cache().begin(op);
-        let done = match self.creations.wait_for_names(op).await {
-            Ok(()) if expects_junction => self.remove_junction(op, context()).await,
-            Ok(()) => match self.call(op, false).await {
+        let attempt = || async {
+            match if expects_junction { Err(OpError::Refused(ErrorKind::Changed)) } else { self.call(op, false).await } {
                 Err(OpError::Refused(ErrorKind::Changed)) if may_remove_junction(op) => self.remove_junction(op, context()).await,
                 done => done.map(|done| done.reply).map_err(|error| self.error_of(op, error, context())),
-            },
-            Err(error) => Err(error),
+            }
         };
+        let done = self.creations.wait_for_names(op).and_then(|()| self.together(op, &context, attempt)).await;
         self.cache().end(op, since, outcome(done.as_ref()), self.cache_time(subject_of(op)));
         if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rename { .. }) && done.is_ok() {
             self.stall_monitor.name_removed();

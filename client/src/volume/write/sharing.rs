@@ -6,6 +6,7 @@ use crate::volume::Volume;
 use crate::volume::files::FileHandle;
 use crate::volume::names::attributes::commit_in_background;
 use farshore_macros::boxed;
+use farshore_types::zone::NEEDS_MEETING;
 use farshore_types::{CHUNK_SIZE, ChunkRange, ErrorKind, ExtentView, InodeFlags, Op, SharedRange, SliceId, visible_spans};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -64,7 +65,9 @@ impl Volume {
                 }
                 // The next call meets the error again.
                 Err(_) if done > 0 => break,
-                Err(error) if error.is(ErrorKind::Changed) || error.is(ErrorKind::TooManyLinks) => return Ok(None),
+                Err(error) if [ErrorKind::Changed, ErrorKind::TooManyLinks, NEEDS_MEETING].iter().any(|kind| error.is(*kind)) => {
+                    return Ok(None);
+                }
                 Err(error) => return Err(error),
             }
         }

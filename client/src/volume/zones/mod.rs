@@ -1,23 +1,30 @@
 //! Shows the parts of all zones as one tree (decision 0145).
 //!
-//! The session routes each request by its inode. This module does what needs two zones: it shows a top in place of its junction, and refuses
-//! what would span zones. `tops` makes and removes tops, and `grafts` shows the further zones' trash and snapshots.
+//! The session routes each request by its inode. This module does what needs two zones: it shows a top in place of its junction, and brings
+//! the inodes of an operation together. `tops` makes and removes tops, and `grafts` shows the further zones' trash and snapshots.
 
 mod grafts;
 mod tops;
 
 pub(super) use grafts::Grafts;
 
+use std::time::Instant;
+
 use super::Volume;
 use super::names::entries::unexpected;
 use crate::error::{FsError, OpError};
 use farshore_macros::boxed;
-use farshore_types::zone::ZoneId;
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NodeKind, Op, Query, QueryReply};
+use farshore_types::zone::{MeetingKind, NEEDS_MEETING, ZoneId, parent_in};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, Op, Query, QueryReply};
 use futures::future::try_join_all;
 
 /// How often a call begins again because another client has changed its name meanwhile. It then fails with `ESTALE`.
 const ATTEMPTS_MAX: usize = 8;
+
+/// Whether an entry lies in the zone of its directory.
+pub(super) fn is_beside(entry: &Attr) -> bool {
+    !entry.flags.has_any(InodeFlags::JUNCTION.with(InodeFlags::TOP))
+}
 
 impl Volume {
     /// The number of the volume's zones, as far as this client has heard.
@@ -25,7 +32,7 @@ impl Volume {
         self.session.zone_count()
     }
 
-    /// The zone that has an inode. A directory's files lie in its own zone.
+    /// The zone that has an inode, as far as this client has heard. A directory's files lie in its own zone.
     pub fn zone_of(&self, ino: Ino) -> u16 {
         self.session.zone_of(ino.0).0
     }
@@ -38,38 +45,52 @@ impl Volume {
             .filter(move |zone| zone.0 == own || used.as_ref().is_none_or(|used| used.contains(zone)))
     }
 
-    pub(super) fn check_one_zone(&self, op: &Op, context: impl Fn() -> String) -> Result<(), FsError> {
-        let mut zones = op.subjects().map(|ino| self.zone_of(ino));
-        let first = zones.next();
-        if zones.all(|zone| Some(zone) == first) { Ok(()) } else { Err(FsError::across_zones(context())) }
+    /// Runs an operation, after a meeting of its inodes if it needs one.
+    pub(super) async fn together<T, F: Future<Output = Result<T, FsError>>>(
+        &self,
+        op: &Op,
+        context: impl Fn() -> String,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, FsError> {
+        let (mut subjects, began, history) = (op.subjects(), Instant::now(), self.session.history());
+        let pair = subjects.next().zip(subjects.next());
+        let is_apart = || pair.is_some_and(|(first, second)| self.zone_of(first) != self.zone_of(second));
+        let (mut kind, mut met) = (if let Op::CloneTree(_) = op { MeetingKind::AtFirst } else { MeetingKind::Anywhere }, None);
+        loop {
+            if !is_apart() {
+                match attempt().await {
+                    Err(error) if error.is(NEEDS_MEETING) && pair.is_some() && self.session.sees_zones() => {}
+                    done => return done,
+                }
+                if !is_apart() && matches!(op, Op::Rename { .. }) {
+                    kind = MeetingKind::WithPermit;
+                }
+            }
+            drop(met.take());
+            let Some(inos) = pair.filter(|_| began.elapsed() < self.config.call_timeout) else {
+                return Err(FsError::across_zones(context()));
+            };
+            met =
+                Some(Box::pin(self.session.meet(inos.into(), kind)).await.map_err(|error| self.error_of(op, error, context()))?);
+            if self.session.history() != history {
+                return Err(FsError::of_op(OpError::SessionLost, context()));
+            }
+        }
     }
 
-    /// A zone refuses as unsupported the renames and clones that would span parts.
+    /// The zones refuse as unsupported what they cannot do together.
     pub(super) fn error_of(&self, op: &Op, error: OpError, context: String) -> FsError {
-        let may_span = self.zone_count() > 1 && matches!(op, Op::Rename { .. } | Op::CloneTree(_));
+        let may_span = self.zone_count() > 1 && matches!(op, Op::Rename { .. } | Op::Link { .. } | Op::CloneTree(_));
         match error {
             OpError::Refused(ErrorKind::Unsupported) if may_span => FsError::across_zones(context),
             error => FsError::of_op(error, context),
         }
     }
 
-    /// Whether an entry of a directory is certainly no junction.
-    pub(super) fn is_beside(&self, parent: Ino, entry: &Attr) -> bool {
-        entry.kind != NodeKind::Directory || ZoneId::of_id(entry.ino.0).0 == self.zone_of(parent)
-    }
-
-    async fn is_junction(&self, parent: Ino, entry: &Attr) -> Result<bool, FsError> {
-        if self.is_beside(parent, entry) {
-            return Ok(false);
-        }
-        let found = self.session.is_junction(parent, entry.ino).await;
-        found.map_err(|error| FsError::of_op(error, format!("find the zone of {}", entry.ino)))
-    }
-
     /// Whether the result of a lookup needs [`Volume::leave_zone`].
     pub(super) fn may_leave_zone(&self, found: &Result<Attr, FsError>) -> bool {
         let is_special = |attr: &Attr| attr.flags.has_any(InodeFlags::TRASH_DIRECTORY.with(InodeFlags::SNAPSHOT));
-        self.session.sees_zones() || found.as_ref().is_ok_and(|attr| is_special(attr) || !self.is_beside(Ino::ROOT, attr))
+        self.session.sees_zones() || found.as_ref().is_ok_and(|attr| is_special(attr) || !is_beside(attr))
     }
 
     /// Completes a lookup that the zone of `parent` has answered.
@@ -84,7 +105,7 @@ impl Volume {
         let context = || format!("look up {} in {parent}", farshore_types::name::quoted(name));
         for _ in 0..ATTEMPTS_MAX {
             let ino = match &found {
-                Ok(attr) if self.is_junction(parent, attr).await? => attr.ino,
+                Ok(attr) if attr.flags.has_any(InodeFlags::JUNCTION) => attr.ino,
                 _ => return self.lookup_graft(parent, name, found).await,
             };
             let top = if is_current { self.ask_attr(Query::GetAttr { ino }, context).await } else { self.getattr(ino).await };
@@ -98,12 +119,12 @@ impl Volume {
 
     /// Gives the junctions of a listing the attributes of their tops. Without `asks` they keep only their numbers and kinds.
     #[boxed]
-    pub(super) async fn show_tops(&self, directory: Ino, entries: &mut [DirEntry], asks: bool) -> Result<(), FsError> {
+    pub(super) async fn show_tops(&self, entries: &mut [DirEntry], asks: bool) -> Result<(), FsError> {
         let mut shown = Vec::new();
         for DirEntry { attr, .. } in entries {
-            match self.is_junction(directory, attr).await? {
+            match attr.flags.has_any(InodeFlags::JUNCTION) {
                 true if asks => shown.push(self.show_top(attr)),
-                true => *attr = Attr::zero(attr.ino, attr.kind),
+                true => *attr = Attr { flags: InodeFlags::JUNCTION, ..Attr::zero(attr.ino, attr.kind) },
                 false => {}
             }
         }
@@ -118,17 +139,28 @@ impl Volume {
         }
     }
 
-    /// A top knows only the zone of its junction, which is that of `above`.
+    /// Completes the answer that the zone of an inode has given about its parent. A top knows only the zone of its junction.
     #[boxed]
-    pub(super) async fn parent_of_top(&self, top: Ino, above: Ino) -> Result<Ino, FsError> {
-        let context = format!("parent of {top}");
-        if let Some(parent) = self.parent_of_graft(top).await? {
-            return Ok(parent);
+    pub(super) async fn parent_across_zones(&self, ino: Ino, mut parent: Ino) -> Result<Ino, FsError> {
+        let context = format!("parent of {ino}");
+        if parent == Ino::ROOT && !self.is_confined() && self.zone_of(ino) != 0 {
+            return Ok(self.parent_of_graft(ino).await?.unwrap_or(parent));
         }
-        match self.session.query_zone(self.session.zone_of(above.0), Query::Parent { ino: top }).await {
-            Ok(QueryReply::Parent(parent)) => Ok(parent),
-            Ok(other) => Err(unexpected(&other, context)),
-            Err(error) => Err(FsError::of_op(error, context)),
+        for _ in 0..ATTEMPTS_MAX {
+            let above = ZoneId::of_id(parent.0);
+            if parent != parent_in(above) {
+                return Ok(parent);
+            }
+            let answer = match self.session.query_zone(above, Query::Parent { ino }).await {
+                // The junction has left that zone.
+                Err(OpError::Refused(_)) => self.session.query(Query::Parent { ino }).await,
+                answer => answer,
+            };
+            parent = match answer.map_err(|error| FsError::of_op(error, context.clone()))? {
+                QueryReply::Parent(parent) => parent,
+                other => return Err(unexpected(&other, context)),
+            };
         }
+        Err(FsError::refused(ErrorKind::Stale, context))
     }
 }

@@ -4,19 +4,21 @@
 //! each answer without a limit. So the release says what has really happened, also if the caller has given up. If the session ends between
 //! the steps, the top's zone settles the hold.
 
-use super::ATTEMPTS_MAX;
+use super::{ATTEMPTS_MAX, is_beside};
 use crate::error::{FsError, OpError, SCHEDULED};
 use crate::invalidation::Invalidation;
 use crate::session::{Observer, Session, while_awake};
 use crate::volume::Volume;
-use crate::volume::cache::Outcome;
+use crate::volume::cache::{Outcome, changed_at};
 use crate::volume::names::entries::{subject_of, unexpected};
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::trash::UPLOADS_NAME;
 use farshore_types::xattr::DEFAULT_ACL;
 use farshore_types::zone::{Inherited, PartOp, ZoneId, spread};
-use farshore_types::{Attr, ErrorKind, ExtendedOp, Ino, InodeFlags, NewNode, Op, Query, RenameMode, Reply, SET_GID};
+use farshore_types::{
+    AnyOp, Attr, ErrorKind, ExtendedOp, Ino, InodeFlags, NewNode, NodeKind, Op, Query, RenameMode, Reply, SET_GID,
+};
 use futures::FutureExt;
 use std::sync::Arc;
 
@@ -45,30 +47,56 @@ impl Steps {
         Ok(session.recalling(&names, attempt).await?.reply)
     }
 
-    /// Attaches or detaches the junction in `parent`, and releases the top.
-    async fn decide(&self, (parent, top): (Ino, Ino), step: PartOp) -> Result<Reply, OpError> {
+    /// Takes a step in whatever zone has its inode.
+    async fn follow(&self, ino: Ino, step: PartOp) -> Result<(ZoneId, Reply), OpError> {
+        let attempt = || async {
+            let zone = self.session.zone_of(ino.0);
+            Ok((zone, self.take(zone, step.clone()).await?))
+        };
+        self.session.following([Some(ino), None], attempt).await
+    }
+
+    /// Attaches or detaches the junction in the zone `above`, and releases the top. A top that is held stays in its `zone`.
+    async fn decide(&self, above: ZoneId, (zone, top): (ZoneId, Ino), step: PartOp) -> Result<Reply, OpError> {
         let attaches = matches!(step, PartOp::Attach { .. });
-        let outcome = self.take(self.session.zone_of(parent.0), step).await;
+        let outcome = self.take(above, step).await;
         if matches!(outcome, Err(OpError::Closed)) {
             return outcome;
         }
         let release = PartOp::Release { top, has_junction: outcome.is_ok() == attaches };
         // The queue stays full, or the other zone does not confirm the step. Both end with the session at the latest.
-        while let Err(OpError::Unknown | OpError::Refused(ErrorKind::Leased)) =
-            self.take(self.session.zone_of(top.0), release.clone()).await
-        {}
+        while let Err(OpError::Unknown | OpError::Refused(ErrorKind::Leased)) = self.take(zone, release.clone()).await {}
         outcome
     }
 
-    async fn make(self, zone: ZoneId, hold: PartOp, parent: Ino, name: Vec<u8>) -> Result<Attr, OpError> {
-        let Reply::Attr(top) = self.take(zone, hold).await? else { return Err(OpError::Refused(ErrorKind::Io)) };
-        let attach = PartOp::Attach { parent, name, top: top.ino, uid: top.uid };
-        self.decide((parent, top.ino), attach).await.map(|_| top)
+    /// `hold` gets the zone of the junction. Returns `None` if `parent` has come to lie in `zone`, so that it needs no top.
+    async fn make(
+        self,
+        zone: ZoneId,
+        hold: impl Fn(ZoneId) -> PartOp,
+        parent: Ino,
+        name: Vec<u8>,
+    ) -> Result<Option<Attr>, OpError> {
+        let attempt = || async {
+            let above = self.session.zone_of(parent.0);
+            if above == zone {
+                return Ok(None);
+            }
+            let Reply::Attr(top) = self.take(zone, hold(above)).await? else { return Err(OpError::Refused(ErrorKind::Io)) };
+            let attach = PartOp::Attach { parent, name: name.clone(), top: top.ino, zone, uid: top.uid };
+            self.decide(above, (zone, top.ino), attach).await.map(|_| Some(top))
+        };
+        self.session.following([Some(parent), None], attempt).await
     }
 
     async fn remove(self, top: Ino, op: Op, parent: Ino, name: Vec<u8>) -> Result<Reply, OpError> {
-        self.take(self.session.zone_of(top.0), PartOp::Seal { top, parent, name }).await?;
-        self.decide((parent, top), PartOp::Detach { top, op }).await
+        let detach = PartOp::Detach { top, op };
+        let attempt = || async {
+            let above = self.session.zone_of(parent.0);
+            let (zone, _) = self.follow(top, PartOp::Seal { top, parent, name: name.clone() }).await?;
+            self.decide(above, (zone, top), detach.clone()).await
+        };
+        self.session.following(AnyOp::from(ExtendedOp::Part(detach.clone())).residents(), attempt).await
     }
 }
 
@@ -116,11 +144,11 @@ impl Volume {
         let context = || format!("change how {ino} spreads its subdirectories");
         self.writable(context)?;
         let steps = self.steps();
-        let (zone, like) = (self.session.zone_of(ino.0), Op::SetFlags { ino, flags: Default::default() });
-        let step = async move { steps.take(zone, PartOp::Spread { directory: ino, on }).await };
+        let like = Op::SetFlags { ino, flags: Default::default() };
+        let step = async move { Ok(steps.follow(ino, PartOp::Spread { directory: ino, on }).await?.1) };
         match self.change_like(&like, step, context()).await? {
             Reply::Attr(attr) => {
-                self.cache().committed(&attr, attr.version);
+                self.cache().committed(&attr, changed_at(&attr));
                 Ok(attr)
             }
             other => Err(unexpected(&other, context())),
@@ -137,6 +165,17 @@ impl Volume {
     /// Makes a directory that its spreading parent sends to another zone.
     #[boxed]
     pub(in crate::volume) async fn make_spread(&self, parent: Ino, name: &[u8], ownership: Ownership) -> Result<Attr, FsError> {
+        let mut attempts = 0..ATTEMPTS_MAX;
+        loop {
+            match self.try_spread(parent, name, ownership).await {
+                // The parent has changed its zone meanwhile.
+                Err(error) if error.is(ErrorKind::Changed) && attempts.next().is_some() => {}
+                made => return made,
+            }
+        }
+    }
+
+    async fn try_spread(&self, parent: Ino, name: &[u8], ownership: Ownership) -> Result<Attr, FsError> {
         let mut zone = spread(name, self.zone_count());
         if zone.0 == self.zone_of(parent) {
             zone = spread(name, self.recount_zones().await?);
@@ -167,10 +206,13 @@ impl Volume {
         let above = self.ask_attr(Query::GetAttr { ino: parent }, context).await?;
         let default_acl = self.xattr(&above, DEFAULT_ACL).await?;
         let inherited = Inherited { gid: (above.mode & SET_GID != 0).then_some(above.gid), default_acl };
-        let make_top = PartOp::MakeTop { parent, inherited, mode, uid, gid };
+        let make_top = move |above| PartOp::MakeTop { above, inherited: inherited.clone(), mode, uid, gid };
         let steps = self.steps_in(history, context())?.make(zone, make_top, parent, name.to_vec());
         self.removals.created_in(parent);
-        self.change_like(&Op::Make { parent, name: name.to_vec(), node, mode, uid, gid }, steps, context()).await
+        match self.change_like(&Op::Make { parent, name: name.to_vec(), node, mode, uid, gid }, steps, context()).await? {
+            Some(top) => Ok(top),
+            None => Ok(self.make_node(parent, name, (NewNode::Directory, mode, uid, gid), false).await?.attr),
+        }
     }
 
     /// Carries out an `Rmdir` or a `Rename` that may remove a junction.
@@ -181,7 +223,7 @@ impl Volume {
             let found = self.lookup_current(parent, name).await;
             let steps = self.steps_in(history, context.clone())?;
             let done = match found {
-                Ok(top) if !self.is_beside(parent, &top) => {
+                Ok(top) if !is_beside(&top) => {
                     match self.run(steps.remove(top.ino, op.clone(), parent, name.to_vec())).await {
                         Ok(Reply::Removed(Attr { nlink, ctime, .. })) => Ok(Reply::Removed(Attr { nlink, ctime, ..top })),
                         // Another client has removed this top.
@@ -213,22 +255,25 @@ impl Volume {
         (history, moved): (u64, &Attr),
         context: String,
     ) -> Result<bool, FsError> {
-        let &Op::Rename { parent, new_parent, ref new_name, mode, .. } = op else { return Ok(false) };
-        let is_protected = |parent, attr: &Attr| !self.is_beside(parent, attr) && attr.flags.has_any(InodeFlags::PROTECTIONS);
-        if is_protected(parent, moved)
-            || (mode == RenameMode::Exchange && is_protected(new_parent, &self.lookup(new_parent, new_name).await?))
-        {
+        let &Op::Rename { new_parent, ref new_name, mode, .. } = op else { return Ok(false) };
+        let is_protected = |attr: &Attr| attr.kind == NodeKind::Directory && attr.flags.has_any(InodeFlags::PROTECTIONS);
+        if is_protected(moved) || (mode == RenameMode::Exchange && is_protected(&self.lookup(new_parent, new_name).await?)) {
             return Err(FsError::refused(ErrorKind::Protected, context));
         }
         let is_plain = matches!(mode, RenameMode::Replace | RenameMode::NoReplace);
-        if !is_plain || !moved.flags.has_any(InodeFlags::TRASHED) || self.is_beside(new_parent, moved) {
+        if !is_plain
+            || !moved.flags.has_any(InodeFlags::TRASHED)
+            || moved.kind != NodeKind::Directory
+            || self.zone_of(new_parent) == self.zone_of(moved.ino)
+        {
             return Ok(false);
         }
-        let (zone, revive) = (self.session.zone_of(moved.ino.0), PartOp::Revive { top: moved.ino, parent: new_parent });
+        let (zone, top) = (self.session.zone_of(moved.ino.0), moved.ino);
+        let revive = move |above| PartOp::Revive { top, above };
         let steps = self.steps_in(history, context.clone())?.make(zone, revive, new_parent, new_name.clone());
         match self.change_like(op, steps, context.clone()).await {
             Err(error) if error.is(ErrorKind::Unsupported) => Err(FsError::across_zones(context)),
-            done => done.map(|top| self.caches.invalidated(vec![Invalidation::Inode(top.ino)])).map(|()| true),
+            done => Ok(done?.inspect(|_| self.caches.invalidated(vec![Invalidation::Inode(top)])).is_some()),
         }
     }
 

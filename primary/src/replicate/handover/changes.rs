@@ -21,7 +21,7 @@ pub(super) fn of(kv: &dyn KvRead, index: LogIndex, entry: &SharedEntry) -> Resul
             QuotaChange::Set { target: QuotaTarget::Directory(ino), .. }
             | QuotaChange::Delete { target: QuotaTarget::Directory(ino) },
         ) => {
-            if !farshore_meta::header(kv)?.owns(ino.0) {
+            if farshore_meta::elsewhere(kv, *ino)?.is_some() {
                 return Ok(None);
             }
             original

@@ -90,6 +90,8 @@ pub fn of_extended_call(call: &ExtendedCall, answer: &ExtendedAnswer) -> Option<
     Some(match (call, answer) {
         (_, ExtendedAnswer::Evicted { count: count @ 1.., .. }) => ("trash empty", counted(*count, "entry")),
         (ExtendedCall::Packing { set: Some(on) }, _) => ("config", format!("packing {}", if *on { "on" } else { "off" })),
+        (ExtendedCall::Move { directory, to }, _) => ("zone move", format!("inode {directory} to zone {to}")),
+        (ExtendedCall::MoveCancel { number }, _) => ("zone move", format!("cancel move {number}")),
         (ExtendedCall::ZonesAdd { count }, _) => ("zone add", counted(u64::from(*count), "zone")),
         (ExtendedCall::DumpAt { offset: 0, .. }, _) => ("dump", String::new()),
         _ => return None,

@@ -165,6 +165,7 @@ struct Waiter {
     number: Option<Ino>,
     /// Parent of the created directory, if the request creates one.
     parent: Option<Ino>,
+    residents: [Option<Ino>; 2],
 }
 
 /// Returns the time on the boot clock if the log has flushed all its entries.
@@ -249,7 +250,8 @@ fn batch_of(batch: Vec<Queued>) -> (Vec<Waiter>, Vec<SessionRequest>) {
             Some(Op::Make { parent, node, .. } | Op::MakeAs { parent, node, .. }) if *node == NewNode::Directory => Some(*parent),
             _ => None,
         };
-        (Waiter { session: request.session, sequence: request.sequence, tenure, grant, open, number, parent }, request)
+        let (session, sequence, residents) = (request.session, request.sequence, request.op.residents());
+        (Waiter { session, sequence, tenure, grant, open, number, parent, residents }, request)
     };
     batch.into_iter().map(of).unzip()
 }
@@ -305,9 +307,16 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
             sequence: waiter.sequence.0,
             log_index: index.0,
             outcome: encode(&capabilities.downgrade_outcome(outcome.clone())),
-            opened: false,
+            ..Default::default()
         });
         let mut replies: Vec<v1::Reply> = replies.collect();
+        for at in (0..replies.len()).filter(|at| outcomes[*at] == Err(ErrorKind::Stale)) {
+            let Ok(places) = node.state.read(|kv| super::places::of_request(kv, waiters[at].residents, node.config.zone()))
+            else {
+                return;
+            };
+            replies[at].places = places;
+        }
         let made = |(at, (waiter, outcome)): (usize, (&Waiter, &Outcome))| match outcome {
             Ok(Reply::Attr(attr)) if waiter.open => Some((at, attr.ino)),
             _ => None,

@@ -23,6 +23,8 @@ pub(super) struct PendingInvalidations {
     /// The directories whose promises are recalled, which the client's table bounds, and the last serial.
     recalled: Vec<u64>,
     recall_serial: u64,
+    /// The inodes that it held open, and that have left the zone. No reset covers these.
+    pub departed: Vec<u64>,
 }
 
 /// A connected client.
@@ -77,12 +79,13 @@ impl Client {
 
     /// Takes the pending invalidations, if there are any.
     pub(super) fn take_invalidations(&mut self) -> Option<v1::Invalidations> {
-        if self.closed || (self.pending.touched.is_empty() && self.pending.recalled.is_empty() && !self.pending.reset) {
+        let PendingInvalidations { touched, recalled, departed, reset, .. } = &self.pending;
+        if self.closed || (touched.is_empty() && recalled.is_empty() && departed.is_empty() && !reset) {
             return None;
         }
         let pending = std::mem::take(&mut self.pending);
         let mut message = v1::Invalidations { log_index: pending.index.0, reset: pending.reset, ..Default::default() };
-        (message.recalled, message.recall_serial) = (pending.recalled, pending.recall_serial);
+        (message.recalled, message.recall_serial, message.departed) = (pending.recalled, pending.recall_serial, pending.departed);
         // A reset covers them all.
         for touched in pending.touched.into_iter().filter(|_| !(pending.reset && self.is_confined)) {
             match touched {

@@ -4,7 +4,7 @@ use super::QueuedQuery;
 use super::postponed::postpone;
 use crate::Node;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ErrorKind, LogIndex, Query, QueryReply};
+use farshore_types::{ErrorKind, InodeFlags, LogIndex, Query, QueryReply};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,12 +19,14 @@ fn is_shown(
     result: &Result<QueryReply, ErrorKind>,
 ) -> Result<bool, StorageError> {
     let Some(ino) = query.subject().filter(|_| !matches!(query, Query::Close { .. })) else { return Ok(true) };
-    let is_old = |result: &Result<QueryReply, ErrorKind>| match result {
-        Ok(QueryReply::Attr(attr)) => attr.version <= shown,
-        Ok(QueryReply::Entries { entries, .. }) => entries.iter().all(|entry| entry.attr.version <= shown),
-        other => *other != Err(ErrorKind::Stale),
-    };
-    Ok(is_old(result) && is_old(&farshore_meta::query(kv, &Query::GetAttr { ino })?))
+    let is_old = |ino| Ok::<_, StorageError>(farshore_meta::changed_at(kv, ino)?.is_some_and(|changed| changed <= shown));
+    for attr in result.iter().flat_map(QueryReply::attrs) {
+        let is_new = if attr.flags.has_any(InodeFlags::MOVED) { !is_old(attr.ino)? } else { attr.version > shown };
+        if is_new {
+            return Ok(false);
+        }
+    }
+    Ok(*result != Err(ErrorKind::Stale) && is_old(ino)?)
 }
 
 /// Returns the query if it can be answered now, for which `result` may have been replaced. Otherwise it comes into the queue again later.

@@ -190,6 +190,7 @@ mod tests {
                 id: 1,
                 query,
                 first: false,
+                reopens: false,
                 has_waited: false,
                 fresh,
                 barrier,

@@ -41,7 +41,7 @@ impl Node {
     /// How long a new junction must still wait for the promises from before the volume's zones (laws 29, 34). Holding replies is not
     /// enough, because another leader answers the writes below the junction. No promise is renewed in a state that has zones, so the time
     /// counts from the first call in such a state.
-    pub(super) fn junction_delay(&self, rank: Rank) -> Result<Duration, Stopped> {
+    pub(crate) fn junction_delay(&self, rank: Rank) -> Result<Duration, Stopped> {
         if !self.config.zone().is_first() || crate::zones::allows_promises(&self.state.header()?) {
             return Ok(Duration::ZERO);
         }

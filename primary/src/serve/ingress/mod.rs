@@ -12,6 +12,7 @@ mod far_reader;
 mod features;
 mod grace;
 mod history;
+pub(crate) mod places;
 mod postponed;
 mod reader;
 mod recalls;

@@ -9,7 +9,7 @@ use crate::machine::state::Stopped;
 use crate::node::Node;
 use crate::serve::audit::AnsweredRead;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, LogIndex, Query, QueryReply, Role, SessionId};
+use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, InodeFlags, LogIndex, Query, QueryReply, Role, SessionId};
 use farshore_wire::audit::Actor;
 use farshore_wire::v1::{self, query_request::Caching};
 use std::collections::BTreeMap;
@@ -28,6 +28,8 @@ pub struct QueuedQuery {
     pub query: Query,
     /// Whether this opens an inode that the session did not hold open before.
     pub first: bool,
+    /// Whether it has held the inode open in another zone.
+    pub(super) reopens: bool,
     /// Whether it has waited for the leases of other clients already.
     pub(super) has_waited: bool,
     /// Whether it came on a reading stream, and must see every completed change (law 34).
@@ -76,7 +78,11 @@ async fn confirm(node: &Node) -> Result<(), ProposeError> {
     if crate::plant::reads_unproven() {
         return Ok(());
     }
-    if node.state.role()? == Role::Mirror { Ok(()) } else { node.consensus.prove_lead().await }
+    if node.state.role()? == Role::Mirror {
+        return Ok(());
+    }
+    node.consensus.prove_lead().await?;
+    node.shared_log.link.learn_decision(&node.shared_log).await
 }
 
 /// Registers opens before the state is read: from then on the purger keeps the inodes.
@@ -88,16 +94,6 @@ pub(super) fn register_opens(node: &Node, batch: &mut [QueuedQuery]) {
             _ => {}
         }
     }
-}
-
-/// The inodes whose attributes are in a reply.
-fn inodes_in(reply: &QueryReply) -> impl Iterator<Item = Ino> {
-    let (attr, entries) = match reply {
-        QueryReply::Attr(attr) => (Some(attr.ino), &[][..]),
-        QueryReply::Entries { entries, .. } => (None, entries.as_slice()),
-        _ => (None, &[][..]),
-    };
-    attr.into_iter().chain(entries.iter().map(|entry| entry.attr.ino))
 }
 
 /// Answers to one client, and the inodes whose attributes are in them.
@@ -144,10 +140,13 @@ pub(super) fn answer_unless(
             let mut answer =
                 v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result), ..Default::default() };
             super::covers::add(kv, &asked, &result, &mut answer)?;
+            answer.places = super::places::of_answer(kv, &asked.query, &result)?;
             let of_session = by_session.entry(asked.session).or_default();
             of_session.answers.push(answer);
             // The client keeps such a listing only under a promise, which brings its invalidations.
-            of_session.inos.extend(result.iter().filter(|_| asked.caching != Caching::Ahead).flat_map(inodes_in));
+            of_session.inos.extend(
+                result.iter().filter(|_| asked.caching != Caching::Ahead).flat_map(QueryReply::attrs).map(|attr| attr.ino),
+            );
         }
         Ok((index, by_session))
     })?;
@@ -186,7 +185,9 @@ fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<Qu
     if let Query::Open { ino } = asked.query {
         let refused = match &result {
             // Only a session that holds an unlinked inode open may open it again, because the purger may be deleting it.
-            Ok(QueryReply::Attr(attr)) => attr.is_orphan() && asked.first,
+            Ok(QueryReply::Attr(attr)) => {
+                attr.is_orphan() && asked.first && !(asked.reopens && attr.flags.has_any(InodeFlags::MOVED))
+            }
             _ => true,
         };
         if refused {

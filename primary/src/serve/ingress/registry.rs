@@ -118,6 +118,7 @@ impl Inner {
                     }
                 }
                 Event::Orphaned(ino) => self.unpin_unlinked(*ino),
+                Event::Departed(ino) => self.departed(*ino),
                 _ => {}
             }
         }

@@ -50,6 +50,22 @@ pub fn reaches(node: &Node, grant: &Grant, ino: Ino) -> Result<bool, Refused> {
     Ok(!grant.is_confined() || node.state.read(|kv| farshore_meta::is_within(kv, ino, grant.root))?)
 }
 
+/// As [`reaches`]. A client may also ask for an inode that has left the zone, and is then told where it has gone.
+pub async fn may_ask(node: &Node, grant: &Grant, ino: Ino) -> Result<bool, Refused> {
+    if reaches(node, grant, ino)? {
+        return Ok(true);
+    }
+    learn_decision(node).await?;
+    Ok(node
+        .state
+        .read(|kv| Ok(farshore_meta::forward_of(kv, ino)?.is_some() || farshore_meta::is_within(kv, ino, grant.root)?))?)
+}
+
+/// Lets the inodes arrive that another zone has given up.
+pub async fn learn_decision(node: &Node) -> Result<(), Refused> {
+    node.shared_log.link.learn_decision(&node.shared_log).await.map_err(|error| refused(Why::NotReady, error.to_string()))
+}
+
 /// Those of the inodes that a client may reach.
 pub fn reached(node: &Node, grant: &Grant, inos: &[u64]) -> Result<Vec<u64>, Refused> {
     inos.iter().filter_map(|ino| reaches(node, grant, Ino(*ino)).map(|reaches| reaches.then_some(*ino)).transpose()).collect()

@@ -16,8 +16,8 @@ use crate::node::Node;
 use crate::replicate::scheduler::WorkerOffer;
 use crate::serve::access::Principal;
 use farshore_types::{
-    Capabilities, Control, Grant, LogIndex, Rank, RegionId, RegionRecord, RegionState, Role, Sequence, SessionField, SessionId,
-    SessionInfo, SharedBody, TokenId, VolumeRecord,
+    Capabilities, Control, Grant, Ino, LogIndex, Rank, RegionId, RegionRecord, RegionState, Role, Sequence, SessionField,
+    SessionId, SessionInfo, SharedBody, TokenId, VolumeRecord,
 };
 use farshore_wire::accept::Caller;
 use farshore_wire::audit::{Actor, AuditEvent};
@@ -156,6 +156,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         _ => Sequence(0),
     };
     let RegionRecord { id: region, name, .. } = region_of(&volume, &info, &hello, node)?;
+    rights::learn_decision(node).await?;
     let opens = rights::reached(node, &principal.grant, &hello.open)?;
     // Only a connection that begins in the grace period can end the wait for its client.
     node.check_grace()?;
@@ -200,6 +201,11 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     };
     node.registry.send(session, Out::Welcome(welcome));
     route::begin(node, session, connection, route)?;
+    for ino in hello.open.iter().map(|ino| Ino(*ino)).filter(|_| header.zones.is_some()) {
+        if node.state.read(|kv| farshore_meta::forward_of(kv, ino))?.is_some() {
+            node.registry.send_on(session, ino);
+        }
+    }
     Ok(Admitted { session, region: *region, kind, principal, capabilities, actor: None, tenure, route, connection, wake })
 }
 

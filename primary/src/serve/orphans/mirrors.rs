@@ -8,7 +8,7 @@ use crate::plant::{self, PurgeFault};
 use crate::replicate::observe::MirrorStatus;
 use farshore_meta::Header;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ClusterId, Ino, LocalTime, LogIndex, Query, QueryReply};
+use farshore_types::{ClusterId, Ino, LocalTime, LogIndex};
 use farshore_wire::v1::{InoRange, OpenOrphans};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -82,15 +82,17 @@ impl<'a> AwaitedMirrors<'a> {
         Ok(AwaitedMirrors(awaited))
     }
 
-    /// The verdict of all mirrors on an orphan. The orphan's version is the index of its unlink or of a later change.
+    /// The index that all of them have applied, up to `own`.
+    pub fn applied(&self, own: LogIndex) -> LogIndex {
+        self.0.iter().map(|report| report.map_or(LogIndex(0), |report| report.applied)).fold(own, LogIndex::min)
+    }
+
+    /// The verdict of all mirrors on an orphan. Its last change is its unlink or a later one.
     pub fn verdict(&self, kv: &dyn KvRead, ino: Ino) -> Result<Verdict, StorageError> {
         if self.0.is_empty() {
             return Ok(Verdict::Closed);
         }
-        let version = match farshore_meta::query(kv, &Query::GetAttr { ino })? {
-            Ok(QueryReply::Attr(attr)) => attr.version,
-            _ => farshore_meta::header(kv)?.index,
-        };
+        let version = farshore_meta::changed_at(kv, ino)?.map_or_else(|| farshore_meta::header(kv).map(|it| it.index), Ok)?;
         let verdicts = self.0.iter().map(|report| report.map_or(Verdict::Unknown, |report| report.verdict(ino, version)));
         Ok(verdicts.fold(Verdict::Closed, Verdict::max))
     }

@@ -4,11 +4,13 @@
 //! acknowledgement ([`report`]), and the primary purges an orphan only after every mirror has applied the unlink and has not listed it
 //! ([`mirrors`]). Such a report stays true, because a mirror lets no further client open an orphan.
 
+mod arrivals;
 mod mirrors;
 mod report;
 #[cfg(test)]
 mod tests;
 
+pub use arrivals::Arrivals;
 pub use mirrors::{AwaitedMirrors, MirrorOpens, Verdict};
 pub use report::Grace;
 

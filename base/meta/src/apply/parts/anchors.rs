@@ -4,6 +4,7 @@ use crate::anchors::{Anchors, AnchorsRow, of_top};
 use crate::apply::{Apply, Fail};
 use crate::inode::Inode;
 use crate::kv::StorageError;
+use crate::moves::places::onward;
 use crate::parts::{ANCHORS, UNANNOUNCED, junctions_at, part_key, top_row};
 use crate::plant::{self, MetaFault};
 use crate::quotas::delta::Deltas;
@@ -20,7 +21,7 @@ impl Apply<'_> {
     /// To be called when a directory has got or lost a quota or a token.
     pub(in crate::apply) fn anchor_changed(&mut self, directory: Ino) -> Result<(), StorageError> {
         let row = part_key(ANCHORS, directory);
-        if self.header.owns(directory.0) {
+        if self.is_local(directory)? {
             self.announce(directory)?;
         } else if self.txn.bytes(&row)?.is_some() && !Anchors::read(&self.txn)?.contain(&self.txn, directory)? {
             self.txn.delete(&row)?;
@@ -43,7 +44,8 @@ impl Apply<'_> {
 
     pub(in crate::apply) fn anchor_tops(&mut self, after: LogIndex, tops: &[(Ino, Vec<Ino>)]) -> Result<(), Fail> {
         for (top, _) in tops {
-            if self.txn.row::<AnchorsRow>(&part_key(ANCHORS, *top))?.is_some_and(|row| row.index > after) {
+            let may_have_moved = self.transfer()?.is_some() || onward(&self.txn, *top)?.is_some();
+            if may_have_moved || self.txn.row::<AnchorsRow>(&part_key(ANCHORS, *top))?.is_some_and(|row| row.index > after) {
                 return Err(ErrorKind::Changed.into());
             }
         }
@@ -54,13 +56,11 @@ impl Apply<'_> {
             }
             let former = self.set_anchors(*top, anchors)?;
             let is_in_use = !self.has_none(&crate::key::entries(*top))? || !self.has_none(&crate::key::journal_lease(*top))?;
-            for (at, anchor) in anchors.iter().enumerate() {
+            for anchor in anchors {
                 let has_quota = self.txn.bytes(&quota_key(QuotaTarget::Directory(*anchor)))?.is_some();
                 adds_quota |= is_in_use && has_quota && !former.contains(anchor);
-                if !self.header.owns(anchor.0) && known.contain(&self.txn, *anchor)? {
-                    self.put_anchors(*anchor, &anchors[at + 1..])?;
-                }
             }
+            self.note_foreign_anchors(&known, anchors)?;
         }
         // A journal may have a lease in such a part, and has reserved nothing from that quota.
         if adds_quota {
@@ -70,14 +70,41 @@ impl Apply<'_> {
         Ok(())
     }
 
+    /// Gives each of these anchors that lies in another zone the list of those above it.
+    pub(in crate::apply) fn note_foreign_anchors(&mut self, known: &Anchors, anchors: &[Ino]) -> Result<(), StorageError> {
+        for (at, anchor) in anchors.iter().enumerate() {
+            if !self.is_local(*anchor)? && known.contain(&self.txn, *anchor)? {
+                self.put_anchors(*anchor, &anchors[at + 1..])?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns those that the top had before.
     pub(super) fn set_anchors(&mut self, top: Ino, anchors: &[Ino]) -> Result<Vec<Ino>, StorageError> {
+        let former = self.replace_anchors(top, anchors)?;
+        if former != anchors {
+            self.announce(top)?;
+        }
+        Ok(former)
+    }
+
+    /// Deletes the list of a directory that is about to be neither a top nor an anchor of another zone.
+    pub(in crate::apply) fn clear_anchors(&mut self, ino: Ino) -> Result<(), StorageError> {
+        if self.txn.bytes(&part_key(ANCHORS, ino))?.is_some() {
+            self.replace_anchors(ino, &[])?;
+            self.txn.delete(&part_key(ANCHORS, ino))?;
+        }
+        Ok(())
+    }
+
+    /// As [`Apply::set_anchors`], if the parts below the top have the right ones already.
+    pub(in crate::apply) fn replace_anchors(&mut self, top: Ino, anchors: &[Ino]) -> Result<Vec<Ino>, StorageError> {
         self.settle_usage()?;
         let former = of_top(&self.txn, top)?;
         self.put_anchors(top, anchors)?;
         if former != anchors {
             self.store_usage(&Deltas::of_anchoring(&self.txn, top, &former, anchors)?)?;
-            self.announce(top)?;
         }
         Ok(former)
     }
@@ -106,11 +133,14 @@ impl Apply<'_> {
 
     /// Refuses to take junctions from one way up to another if their tops would need other anchors.
     pub(super) fn check_same_anchors(&self, left: &[Ino], entered: &[Ino]) -> Result<(), Fail> {
-        let (anchors, [left, entered]) = (Anchors::read(&self.txn)?, [left, entered].map(BTreeSet::from_iter));
-        for passed in left.symmetric_difference(&entered).filter(|_| !plant::has(MetaFault::RenamedPastAnchor)) {
-            if anchors.contain(&self.txn, **passed)? {
-                return Err(ErrorKind::Unsupported.into());
-            }
+        let anchors = Anchors::read(&self.txn)?;
+        if plant::has(MetaFault::RenamedPastAnchor) {
+            return Ok(());
+        }
+        if anchors.along(&self.txn, left)? != anchors.along(&self.txn, entered)? {
+            return Err(ErrorKind::Unsupported.into());
+        }
+        for passed in BTreeSet::from_iter(left).symmetric_difference(&BTreeSet::from_iter(entered)) {
             if self.txn.bytes(&part_key(UNANNOUNCED, **passed))?.is_some() {
                 return Err(ErrorKind::Leased.into());
             }

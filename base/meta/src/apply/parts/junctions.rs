@@ -1,5 +1,6 @@
 //! The steps in the zone of a junction, and the checks that every operation needs in a volume with several zones.
 
+use crate::anchors::way_above;
 use crate::apply::op::check_name;
 use crate::apply::rename::MAX_DEPTH;
 use crate::apply::tree::NewInode;
@@ -8,11 +9,12 @@ use crate::change::Touched;
 use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::StorageError;
+use crate::moves::Row;
 use crate::parts::{COUNTS, JUNCTIONS, junctions_at, part_key, top_row};
 use crate::row::{Dentry, encode};
 use crate::txn::SharedRead;
 use farshore_types::trash::UPLOADS_NAME;
-use farshore_types::zone::{parse_top_name, spread};
+use farshore_types::zone::{NEEDS_MEETING, ZoneId, parse_top_name, spread};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JournalAction, NewNode, NodeKind, Op, RenameMode, Reply};
 
 /// A name in a directory.
@@ -21,9 +23,10 @@ pub(super) type Place<'a> = (Ino, &'a [u8]);
 type Gain = (Vec<Ino>, i64);
 
 impl Apply<'_> {
-    pub(super) fn attach(&mut self, parent: Ino, name: &[u8], top: Ino, uid: u32) -> Result<Reply, Fail> {
+    pub(super) fn attach(&mut self, parent: Ino, name: &[u8], top: Ino, zone: ZoneId) -> Result<Reply, Fail> {
         check_name(name)?;
-        if top <= self.other_zone(top)?.root() || self.txn.bytes(&key::inode(top))?.is_some() {
+        self.check_other_zone(zone)?;
+        if top <= ZoneId::of_id(top.0).root() || self.is_local(top)? || self.txn.bytes(&key::inode(top))?.is_some() {
             return Err(ErrorKind::InvalidArgument.into());
         }
         let (mut directory, way) = (self.directory(parent)?, self.way_up(parent)?);
@@ -37,16 +40,21 @@ impl Apply<'_> {
             return Err(ErrorKind::Unsupported.into());
         }
         self.await_anchors(top, &way)?;
-        let new = NewInode { node: &NewNode::Directory, mode: 0, uid, gid: 0, number: None, holder: None };
-        let junction = self.new_inode((parent, &directory), &new, Body::Directory { lease: None });
-        // Only the top counts as a used inode.
-        self.put_new_inode(top, &junction)?;
         self.put_entry(parent, name, Dentry { ino: top, kind: NodeKind::Directory })?;
         directory.nlink += 1;
         self.put_modified(parent, directory)?;
-        self.txn.put(&part_key(JUNCTIONS, top), encode(&()))?;
-        self.count_junctions(([vec![top], way].concat(), 1))?;
-        Ok(Reply::Attr(junction.attr(top)))
+        Ok(Reply::Attr(self.put_junction(top, parent, zone)?))
+    }
+
+    /// Stores the junction of a top in `zone`, without its name. Only the top counts as a used inode.
+    pub(in crate::apply) fn put_junction(&mut self, top: Ino, parent: Ino, zone: ZoneId) -> Result<Attr, StorageError> {
+        let new = NewInode { node: &NewNode::Directory, mode: 0, uid: 0, gid: 0, number: None, holder: None };
+        let mut junction = self.new_inode((parent, &self.named_inode(parent)?), &new, Body::Directory { lease: None });
+        junction.flags = InodeFlags::JUNCTION;
+        self.put_new_inode(top, &junction)?;
+        self.txn.put(&part_key(JUNCTIONS, top), encode(&zone))?;
+        self.count_junctions(([vec![top], way_above(&self.txn, top)?].concat(), 1))?;
+        Ok(junction.attr(top))
     }
 
     /// Deletes a junction that has lost its name. Programs hold its top open, and the trash takes that.
@@ -65,7 +73,7 @@ impl Apply<'_> {
         junction: Option<Ino>,
         perform: impl FnOnce(&mut Self) -> Result<Reply, Fail>,
     ) -> Result<Reply, Fail> {
-        op.subjects().try_for_each(|ino| self.check_own(ino))?;
+        self.check_residents(op)?;
         match op {
             Op::Journal { action: JournalAction::Lease { ino }, .. } => self.check_unsealed(*ino)?,
             // A client has already shown a directory that has a number to its program, so that one is made here.
@@ -78,8 +86,13 @@ impl Apply<'_> {
             _ => {}
         }
         let effective = op.effective();
-        for (parent, _) in effective.names() {
+        for (parent, name) in effective.names() {
             self.check_unsealed(parent)?;
+            if matches!(*effective, Op::Rmdir { .. } | Op::Rename { .. })
+                && let Some(named) = self.subdirectory((parent, name))?
+            {
+                self.check_tree_stays(named)?;
+            }
         }
         let gains = match &*effective {
             Op::Rmdir { parent, name } => self.plan_removal(*parent, self.subdirectory((*parent, name))?, junction)?,
@@ -96,6 +109,10 @@ impl Apply<'_> {
             return Err(ErrorKind::InvalidArgument.into());
         }
         let reply = perform(self)?;
+        // The parts may lie below others now than a permit says.
+        if !gains.is_empty() && self.txn.bytes(&Row::Permit.key())?.is_some() {
+            self.txn.put(&Row::Permit.key(), encode(&Vec::<Vec<Ino>>::new()))?;
+        }
         gains.into_iter().try_for_each(|gain| self.count_junctions(gain))?;
         Ok(reply)
     }
@@ -121,9 +138,11 @@ impl Apply<'_> {
 
     /// Fails with `Changed` unless an operation removes exactly the junction that it may, so its success says that the junction is gone.
     fn plan_removal(&self, parent: Ino, removed: Option<Ino>, junction: Option<Ino>) -> Result<Vec<Gain>, Fail> {
-        if removed.filter(|ino| !self.header.owns(ino.0)) != junction {
+        let is_junction = removed.map_or(Ok(false), |ino| self.is_local(ino).map(|is_local| !is_local))?;
+        if removed.filter(|_| is_junction) != junction {
             return Err(ErrorKind::Changed.into());
         }
+
         junction.iter().map(|_| Ok((self.way_up(parent)?, -1))).collect()
     }
 
@@ -145,21 +164,37 @@ impl Apply<'_> {
         Ok(gains)
     }
 
-    /// A directory stays in its part, because no zone can tell whether another part lies below it. One in the trash is empty.
+    /// Only a directory with junctions at or below it concerns other zones.
     fn plan_move(&self, moved: Ino, from: Ino, to: Place) -> Result<Vec<Gain>, Fail> {
         let carried = junctions_at(&self.txn, moved)?.cast_signed();
-        if (carried == 0 && from == to.0) || self.named_inode(from)?.is_trash_directory() {
-            return Ok(Vec::new());
-        }
-        let (left, entered) = (self.way_up(from)?, self.way_up(to.0)?);
-        if self.part_of(&left)? != self.part_of(&entered)? || (carried > 0 && self.is_scheduled(&entered, Some((to, moved)))?) {
-            return Err(ErrorKind::Unsupported.into());
-        }
         if carried == 0 {
             return Ok(Vec::new());
         }
+        let (left, entered) = (self.way_up(from)?, self.way_up(to.0)?);
+        if let part = self.part_of(&entered)?
+            && part != self.part_of(&left)?
+        {
+            self.check_permit(moved, part)?;
+        }
+        if entered.contains(&moved) {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        if self.is_scheduled(&entered, Some((to, moved)))? {
+            return Err(ErrorKind::Unsupported.into());
+        }
         self.check_same_anchors(&left, &entered)?;
         Ok(vec![(entered, carried), (left, -carried)])
+    }
+
+    /// Refuses to put a directory into a part that lies below it. This zone cannot see that, so it needs a permit.
+    fn check_permit(&self, moved: Ino, part: Option<Ino>) -> Result<(), Fail> {
+        let ways: Vec<Vec<Ino>> = self.txn.row(&Row::Permit.key())?.unwrap_or_default();
+        for top in ways.into_iter().find(|way| way.first() == part.as_ref()).ok_or(NEEDS_MEETING)? {
+            if self.txn.bytes(&part_key(JUNCTIONS, top))?.is_some() && self.way_up(top)?.contains(&moved) {
+                return Err(ErrorKind::InvalidArgument.into());
+            }
+        }
+        Ok(())
     }
 
     /// The top at which a way up ends; `None` if it leads to the volume's root.

@@ -30,12 +30,12 @@ impl Apply<'_> {
             return Err(ErrorKind::InvalidArgument.into());
         }
         match op {
-            PartOp::MakeTop { parent, inherited, mode, uid, gid } => {
-                self.make_top(session, *parent, inherited, (*mode, *uid, *gid))
+            PartOp::MakeTop { above, inherited, mode, uid, gid } => {
+                self.make_top(session, *above, inherited, (*mode, *uid, *gid))
             }
-            PartOp::Attach { parent, name, top, uid } => {
+            PartOp::Attach { parent, name, top, zone, .. } => {
                 let mkdir = op.effective().ok_or(ErrorKind::InvalidArgument)?;
-                self.guarded(session, &mkdir, Some(*top), |apply| apply.attach(*parent, name, *top, *uid))
+                self.guarded(session, &mkdir, Some(*top), |apply| apply.attach(*parent, name, *top, *zone))
             }
             PartOp::Seal { top, parent, name } => self.seal(session, *top, *parent, name),
             PartOp::Detach { top, op: op @ (Op::Rmdir { .. } | Op::Rename { .. }) } => {
@@ -44,22 +44,25 @@ impl Apply<'_> {
             PartOp::Detach { .. } => Err(ErrorKind::InvalidArgument.into()),
             PartOp::Release { top, has_junction } => self.release_top(*top, session, *has_junction),
             PartOp::Spread { directory, on } => self.set_spread(*directory, *on),
-            PartOp::Revive { top, parent } => self.revive(session, *top, *parent),
+            PartOp::Revive { top, above } => self.revive(session, *top, *above),
         }
     }
 
     fn check_confined_step(&mut self, session: SessionId, root: Ino, step: &PartOp) -> Result<(), Fail> {
         match *step {
             PartOp::Seal { top, .. } if top != root && within(&self.txn, top, root)? => Ok(()),
-            PartOp::Seal { .. } => Err(ErrorKind::NotFound.into()),
+            PartOp::Seal { top, .. } => self.check_resident(top).and(Err(ErrorKind::NotFound.into())),
             PartOp::Detach { top, ref op } => {
                 self.authorize(op)?;
-                self.other_zone(top)?;
+                self.check_residents(op)?;
+                if self.is_local(top)? {
+                    return Err(ErrorKind::Changed.into());
+                }
                 let (parent, _) = op.names().pop().ok_or(ErrorKind::InvalidArgument)?;
                 self.await_premise(top, Premise::Sealed { parent })
             }
             PartOp::Release { top, has_junction } => match top_row(&self.txn, top)? {
-                Some(TopRow { above, hold: Some(hold) }) if hold.session == session => {
+                Some(TopRow { above, hold: Some(hold), .. }) if hold.session == session => {
                     self.await_premise(top, Premise::Junction { above, exists: has_junction })
                 }
                 _ => Ok(()),
@@ -69,7 +72,7 @@ impl Apply<'_> {
     }
 
     fn set_spread(&mut self, ino: Ino, on: bool) -> Result<Reply, Fail> {
-        self.check_own(ino)?;
+        self.check_resident(ino)?;
         self.check_unleased(ino, self.session)?;
         let mut directory = self.directory(ino)?;
         if on && self.is_scheduled(&self.way_up(ino)?, None)? {
@@ -85,15 +88,8 @@ impl Apply<'_> {
         Ok(Reply::Attr(directory.attr(ino)))
     }
 
-    /// Refuses to change a junction, or the root of a further zone.
-    fn check_own(&self, ino: Ino) -> Result<(), ErrorKind> {
-        if ZoneId::of_id(ino.0) == self.header.zone() { Ok(()) } else { Err(ErrorKind::Protected) }
-    }
-
-    /// The zone of an inode that must lie in another one. [`Ino::ROOT`] means the volume's root here.
-    fn other_zone(&self, ino: Ino) -> Result<ZoneId, ErrorKind> {
-        let zone = ZoneId::of_id(ino.0);
-        if zone != self.header.zone() && zone.0 < self.header.zone_count() { Ok(zone) } else { Err(ErrorKind::InvalidArgument) }
+    fn check_other_zone(&self, zone: ZoneId) -> Result<(), ErrorKind> {
+        if zone != self.header.zone() && zone.0 < self.header.zone_count() { Ok(()) } else { Err(ErrorKind::InvalidArgument) }
     }
 
     pub(super) fn check_zones_possible(&self) -> Result<(), Fail> {
@@ -101,7 +97,7 @@ impl Apply<'_> {
     }
 
     /// Makes the directories in which clients show the trash and the snapshots of the further zones. That waits for the first session
-    /// that joins one, because a load needs a volume that has issued no number.
+    /// that joins one, or the first transfer, because a load needs a volume that has issued no number.
     pub(super) fn make_reserved_directories(&mut self) -> Result<(), Fail> {
         let root = self.inode(Ino::ROOT)?;
         if self.first_id(self.header.next_ino, 2, 2).is_ok() {

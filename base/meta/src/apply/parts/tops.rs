@@ -6,22 +6,24 @@ use crate::apply::{Apply, Fail};
 use crate::change::{Event, Touched};
 use crate::inode::{Body, Inode};
 use crate::key;
+use crate::kv::StorageError;
 use crate::parts::{Hold, TOPS, TopRow, hold_key, part_key, top_row};
 use crate::row::{Dentry, encode};
 use crate::trash::{Origin, origin};
+use crate::txn::SharedRead;
 use farshore_types::trash::name_in_trash;
 use farshore_types::zone::{Inherited, ZoneId};
-use farshore_types::{Acl, ErrorKind, Ino, MAX_ACL_BYTES, NewNode, NodeKind, Reply, SET_GID, SessionId};
+use farshore_types::{Acl, ErrorKind, Ino, InodeFlags, LogIndex, MAX_ACL_BYTES, NewNode, NodeKind, Reply, SET_GID, SessionId};
 
 impl Apply<'_> {
     pub(super) fn make_top(
         &mut self,
         session: SessionId,
-        parent: Ino,
+        above: ZoneId,
         inherited: &Inherited,
         (mode, uid, gid): (u16, u32, u32),
     ) -> Result<Reply, Fail> {
-        let above = self.other_zone(parent)?;
+        self.check_other_zone(above)?;
         let parse = |value: &[u8]| Acl::parse(value).filter(|_| value.len() <= MAX_ACL_BYTES).ok_or(ErrorKind::InvalidArgument);
         let acl = inherited.default_acl.as_deref().map(parse).transpose()?;
         let like_parent =
@@ -36,15 +38,19 @@ impl Apply<'_> {
         }
         self.put_new_inode(top, &inode)?;
         self.charge(0, 1)?;
-        self.hold((top, &inode), above, Hold { session, seal: None })
+        self.hold((top, inode), above, Hold { session, seal: None })
     }
 
     pub(super) fn seal(&mut self, session: SessionId, top: Ino, parent: Ino, name: &[u8]) -> Result<Reply, Fail> {
         check_name(name)?;
-        let TopRow { above, hold } = top_row(&self.txn, top)?.ok_or(ErrorKind::NotFound)?;
-        if above != self.other_zone(parent)? {
-            return Err(ErrorKind::NotFound.into());
+        self.check_resident(top)?;
+        // Its junction may be about to arrive, or may have done so.
+        if self.transfer()?.is_some_and(|open| open.to == self.header.zone()) {
+            self.await_transfer()?;
         }
+        let is_plain = self.txn.row::<Inode>(&key::inode(top))?.is_some_and(|inode| !inode.is_removed());
+        let TopRow { above, hold, .. } =
+            top_row(&self.txn, top)?.ok_or(if is_plain { ErrorKind::Changed } else { ErrorKind::NotFound })?;
         self.check_unheld(hold)?;
         let inode = self.named_inode(top)?;
         inode.check_change(false)?;
@@ -52,11 +58,12 @@ impl Apply<'_> {
         self.check_droppable(top)?;
         self.tell_holder(top)?;
         let seal = Origin { time: self.header.time, parent, name: name.to_vec(), home: Ino::ROOT };
-        self.hold((top, &inode), above, Hold { session, seal: Some(seal) })
+        self.hold((top, inode), above, Hold { session, seal: Some(seal) })
     }
 
-    pub(super) fn revive(&mut self, session: SessionId, top: Ino, parent: Ino) -> Result<Reply, Fail> {
-        let (above, mut inode) = (self.other_zone(parent)?, self.inode(top)?);
+    pub(super) fn revive(&mut self, session: SessionId, top: Ino, above: ZoneId) -> Result<Reply, Fail> {
+        self.check_other_zone(above)?;
+        let mut inode = self.inode(top)?;
         if !inode.is_directory() {
             return Err(ErrorKind::NotDirectory.into());
         }
@@ -74,13 +81,25 @@ impl Apply<'_> {
         inode.changed(self.stamp());
         self.put_inode(top, &inode)?;
         self.touch(Touched::Inode(top));
-        self.hold((top, &inode), above, Hold { session, seal: Some(seal) })
+        self.hold((top, inode), above, Hold { session, seal: Some(seal) })
     }
 
-    fn hold(&mut self, (top, inode): (Ino, &Inode), above: ZoneId, hold: Hold) -> Result<Reply, Fail> {
+    fn hold(&mut self, (top, mut inode): (Ino, Inode), above: ZoneId, hold: Hold) -> Result<Reply, Fail> {
         self.txn.put(&hold_key(hold.session, top), encode(&()))?;
-        self.txn.put(&part_key(TOPS, top), encode(&TopRow { above, hold: Some(hold) }))?;
+        self.put_top((top, &mut inode), above, Some(hold))?;
+        self.put_inode(top, &inode)?;
         Ok(Reply::Attr(inode.attr(top)))
+    }
+
+    /// The caller stores the inode.
+    pub(in crate::apply) fn put_top(
+        &mut self,
+        (top, inode): (Ino, &mut Inode),
+        above: ZoneId,
+        hold: Option<Hold>,
+    ) -> Result<(), StorageError> {
+        inode.flags.set(InodeFlags::TOP, true);
+        self.txn.put(&part_key(TOPS, top), encode(&TopRow { above, since: self.index, hold }))
     }
 
     /// Fails with `Leased` if there is a hold. As with a lock, the leader then expires a holder that is silent (law 33).
@@ -97,7 +116,16 @@ impl Apply<'_> {
     }
 
     /// Ends the hold of a session that has ended. It may be repeated.
-    pub(in crate::apply) fn settle_top(&mut self, top: Ino, session: SessionId, has_junction: bool) -> Result<(), Fail> {
+    pub(in crate::apply) fn settle_top(
+        &mut self,
+        top: Ino,
+        session: SessionId,
+        has_junction: bool,
+        after: LogIndex,
+    ) -> Result<(), Fail> {
+        if top_row(&self.txn, top)?.is_some_and(|row| row.since > after) {
+            return Err(ErrorKind::Changed.into());
+        }
         if self.is_open(session)? {
             return Err(ErrorKind::InvalidArgument.into());
         }
@@ -107,16 +135,18 @@ impl Apply<'_> {
     /// Does nothing unless the session holds the top.
     pub(super) fn release_top(&mut self, top: Ino, session: SessionId, has_junction: bool) -> Result<Reply, Fail> {
         let (above, seal) = match top_row(&self.txn, top)? {
-            Some(TopRow { above, hold: Some(hold) }) if hold.session == session => (above, hold.seal),
+            Some(TopRow { above, hold: Some(hold), .. }) if hold.session == session => (above, hold.seal),
             _ => return Ok(Reply::Done),
         };
-        let inode = self.named_inode(top)?;
+        let mut inode = self.named_inode(top)?;
         self.txn.delete(&hold_key(session, top))?;
         if has_junction || !self.has_none(&key::entries(top))? {
-            self.txn.put(&part_key(TOPS, top), encode(&TopRow { above, hold: None }))?;
+            self.put_top((top, &mut inode), above, None)?;
             return Ok(Reply::Attr(inode.attr(top)));
         }
         self.txn.delete(&part_key(TOPS, top))?;
+        inode.flags.set(InodeFlags::TOP, false);
+        self.put_inode(top, &inode)?;
         Ok(Reply::Removed(match seal {
             Some(origin) if self.has_trash() && self.has_numbers_for_trash()? => self.move_to_trash(top, inode, &origin)?,
             _ => self.drop_name(Dentry { ino: top, kind: NodeKind::Directory }, Ino::ROOT)?,

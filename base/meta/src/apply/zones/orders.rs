@@ -34,6 +34,10 @@ impl Apply<'_> {
             return Err(ErrorKind::NotPermitted.into());
         }
         self.perform(control, ledgers)?;
+        // The anchors and the usage that an open transfer carries may be outdated now.
+        if let Control::Quota(_) | Control::AddToken(_) | Control::RevokeToken { .. } = control {
+            self.abort_transfer()?;
+        }
         Ok(self.order_copies(control)?)
     }
 
@@ -86,7 +90,7 @@ impl Apply<'_> {
         (1..self.header.zone_count()).map(ZoneId)
     }
 
-    pub(super) fn order(&mut self, zones: impl IntoIterator<Item = ZoneId>, order: Order) -> Result<(), StorageError> {
+    pub(in crate::apply) fn order(&mut self, zones: impl IntoIterator<Item = ZoneId>, order: Order) -> Result<(), StorageError> {
         let own = self.zoning();
         own.orders += 1;
         let numbered = NumberedOrder { number: own.orders, cut: own.entered.cut, order };
@@ -113,6 +117,7 @@ impl Apply<'_> {
             Order::Fence(session) => self.fence(*session, false)?,
             Order::UseBucket(session, bucket) => self.follow_bucket(*session, *bucket)?,
             Order::Share(target, order) => self.change_share(*target, *order)?,
+            Order::Transfer(order) => self.follow_transfer(order)?,
             Order::Copy(control) => {
                 if let Control::Region(RegionChange::RetireCluster { cluster }) = **control {
                     self.finish_sweep(cluster)?;

@@ -19,7 +19,7 @@ impl Apply<'_> {
         Ok(self.txn.row(&joined_key(session))?.unwrap_or_default())
     }
 
-    pub(super) fn join(&mut self, session: SessionId, zone: ZoneId) -> Result<(), Fail> {
+    pub(in crate::apply) fn join(&mut self, session: SessionId, zone: ZoneId) -> Result<(), Fail> {
         let row = self.txn.row(&key::session(session))?;
         let (Some(SessionRow { mut info, fields }), false) = (row, self.is_fenced(session)?) else {
             return Err(ErrorKind::SessionLost.into());

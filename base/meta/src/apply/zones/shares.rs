@@ -76,6 +76,22 @@ impl Apply<'_> {
         self.txn.put(&share_key(target), encode(&row))
     }
 
+    /// Lets the shares follow the usage that a transfer brings or takes away.
+    pub(in crate::apply) fn shift_shares(&mut self, usage: &[(QuotaTarget, Amount)], arrives: bool) -> Result<(), StorageError> {
+        for &(target, amount) in usage {
+            if self.txn.bytes(&quota_key(target))?.is_some() {
+                let ShareRow { share, elsewhere, .. } = self.share(target)?;
+                let (share, elsewhere) = if arrives {
+                    (share.plus(amount), elsewhere.minus(amount))
+                } else {
+                    (share.minus(amount), elsewhere.plus(amount))
+                };
+                self.txn.put(&share_key(target), encode(&ShareRow { share, shortage: None, elsewhere }))?;
+            }
+        }
+        Ok(())
+    }
+
     /// A request has waited in vain for this growth. Those that have come meanwhile and need as much do not wait again.
     pub(super) fn give_up_on(&mut self, target: QuotaTarget, growth: Amount) -> Result<(), StorageError> {
         let (total, share) = (self.taken(target)?.plus(growth), self.share(target)?.share);

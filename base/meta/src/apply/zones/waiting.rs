@@ -64,6 +64,11 @@ impl Apply<'_> {
         Ok(self.give_up_on(short, missing)?)
     }
 
+    /// Always fails. The request is applied or sent on once the open transfer is decided.
+    pub(in crate::apply) fn await_transfer(&mut self) -> Result<(), Fail> {
+        self.wait(self.waiting_request()?).and(Err(ErrorKind::Leased.into()))
+    }
+
     /// Succeeds once the other zone has confirmed the premise. If that stays silent, `Leased` lets the client begin the step anew.
     pub(in crate::apply) fn await_premise(&mut self, top: Ino, premise: Premise) -> Result<(), Fail> {
         let (mut request, premise) = (self.waiting_request()?, Some((top, premise)));

@@ -82,15 +82,15 @@ fn law_43_a_top_has_the_anchors_of_the_moment_at_which_it_gets_its_junction() {
     z.govern(Control::TrashDays(1)).and(z.govern(token(1, d))).unwrap();
     let revived = z.place(d, "revived").unwrap();
     z.detach(revived, rmdir(d, "revived")).unwrap();
-    z.step(revived, PartOp::Revive { top: revived, parent: ROOT }).unwrap();
+    z.step(revived, PartOp::Revive { top: revived, above: ZoneId::FIRST }).unwrap();
     z.attach(ROOT, "revived", revived).unwrap();
     assert!(!z.reaches(d, revived));
 
     let top = z.new_top(d);
-    assert_eq!(z.attempt(0, ALICE, ExtendedOp::Part(PartOp::Attach { parent: d, name: "top".into(), top, uid: 10 })), Err(Busy));
+    assert_eq!(z.attempt(0, ALICE, ExtendedOp::Part(attach(d, "top", top))), Err(Busy));
     z.govern(Control::RevokeToken { id: TokenId([1; 8]) }).unwrap();
     assert!(z.reaches(d, top));
-    let taken = PartOp::Attach { parent: ROOT, name: "d".into(), top, uid: 10 };
+    let taken = attach(ROOT, "d", top);
     assert_eq!(z.step(ROOT, taken), Err(Exists), "a refusal ends the request, and the next one must still know");
     z.attach(d, "top", top).unwrap();
     assert!(!z.reaches(d, top));

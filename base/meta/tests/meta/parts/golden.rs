@@ -21,18 +21,20 @@ fn every_row() -> Zones {
     z.step(kept, PartOp::Spread { directory: kept, on: true }).unwrap();
     every_row_of_quotas(&mut z, kept);
     z.detach(revived, rmdir(ROOT, "revived")).unwrap();
-    z.step(revived, PartOp::Revive { top: revived, parent: ROOT }).unwrap();
+    z.step(revived, PartOp::Revive { top: revived, above: ZoneId::FIRST }).unwrap();
     let inherited = Inherited { gid: Some(7), default_acl: None };
-    let abandoned = ExtendedOp::Part(PartOp::MakeTop { parent: ROOT, inherited, mode: 0o700, uid: 10, gid: 20 });
+    let abandoned = ExtendedOp::Part(PartOp::MakeTop { above: ZoneId::FIRST, inherited, mode: 0o700, uid: 10, gid: 20 });
     let top = attr(z.0[1].apply_op(BOB, abandoned).outcomes.remove(0)).ino;
     z.govern(Control::CloseSession { session: BOB }).unwrap();
-    z.0[1].control(Control::Zone(ZoneChange::Settle { top, session: BOB, has_junction: false })).unwrap();
+    z.0[1]
+        .control(Control::Zone(ZoneChange::Settle { top, session: BOB, has_junction: false, after: LogIndex(u64::MAX) }))
+        .unwrap();
     for control in [Control::RosterAdd { cluster: EU }, Control::Zone(ZoneChange::Cut), Control::Zone(ZoneChange::Changed)] {
         z.govern(control).unwrap();
     }
     assert_eq!(z.attempt(1, ALICE, make(kept, "waits", NewNode::File)), Err(Busy));
     z.0[0].control(token(1, carrier)).unwrap();
-    let attach = PartOp::Attach { parent: carrier, name: "waits".into(), top: revived, uid: 10 };
+    let attach = attach(carrier, "waits", revived);
     assert_eq!(z.attempt(0, ALICE, ExtendedOp::Part(attach)), Err(Busy));
     z.0[0].control(Control::Expire { session: ALICE }).unwrap();
     z.0[0].control(freeze(EU)).unwrap();

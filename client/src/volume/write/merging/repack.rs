@@ -34,7 +34,7 @@ impl Volume {
     /// Commits the live bytes of a pack as a new one. Returns false if the pack has changed meanwhile.
     pub(super) async fn replace_pack(&self, from: SparsePack, live: Bytes, uploads: Arc<Uploads>) -> Result<bool, FsError> {
         let (context, generation) = (format!("repack slice {}", from.pack.id), self.session.generation());
-        let session = self.session.in_zone(self.session.zone_of(from.pack.id.0));
+        let session = self.session.in_zone(self.session.issuer_of(from.pack.id));
         let (size, mut stream) = (live.len() as u32, SliceStream::new(session.zone(), uploads.clone()));
         stream.push(live).await?;
         let (issued, checksums) = stream.finish().expect("the slice has a block");

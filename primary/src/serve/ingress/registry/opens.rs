@@ -15,7 +15,29 @@ pub struct OpenInodes {
     pub is_presumed: bool,
 }
 
+impl super::Inner {
+    /// Tells the clients that hold an inode open that it has left the zone.
+    pub(super) fn departed(&mut self, ino: Ino) {
+        self.unpin_unlinked(ino);
+        let holders = self.clients.iter().filter(|(_, client)| client.opens.contains(&ino));
+        Vec::from_iter(holders.map(|(session, _)| *session)).into_iter().for_each(|session| self.send_on(session, ino));
+    }
+
+    fn send_on(&mut self, session: SessionId, ino: Ino) {
+        self.close_inode(session, ino);
+        if let Some(client) = self.clients.get_mut(&session) {
+            client.pending.departed.push(ino.0);
+            client.wake.notify_one();
+        }
+    }
+}
+
 impl ClientRegistry {
+    /// Tells a client to open an inode again in the zone to which it has gone.
+    pub(in crate::serve::ingress) fn send_on(&self, session: SessionId, ino: Ino) {
+        self.inner().send_on(session, ino);
+    }
+
     /// Records that the session has closed the inode.
     pub fn close(&self, session: SessionId, ino: Ino) {
         self.close_by(session, ino, u64::MAX);

@@ -6,8 +6,9 @@ use crate::serve::audit::AnsweredRead;
 use crate::serve::ingress::reader::QueuedQuery;
 use crate::serve::ingress::refuse::refused;
 use crate::serve::ingress::renewals::QueuedRenewal;
-use crate::serve::ingress::{Route, rights};
+use crate::serve::ingress::{Route, places, rights};
 use crate::serve::promises::{DIRECTORIES_MAX, Terms};
+use farshore_types::zone::Meeting;
 use farshore_types::{ErrorKind, Query, QueryReply, Role};
 use farshore_wire::v1::{self, Refused, hello::Kind, query_request::Caching, refused::Kind as Why, server_frame::Frame as Out};
 use farshore_wire::{decode, encode};
@@ -19,10 +20,16 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, queries: v1::Quer
         client.last_query = queries.queries.iter().map(|asked| asked.id).fold(client.last_query, u64::max);
     });
     for asked in queries.queries {
+        if !asked.meeting.is_empty() {
+            meet(node, client, asked.id, decode(&asked.meeting).map_err(invalid)?)?;
+            continue;
+        }
         let query: Query = decode(&asked.query).map_err(invalid)?;
         let grant = client.principal.grant;
         let actor = node.audit_log().and_then(|log| log.reader(client.actor.as_ref(), &query));
-        if !query.subject().map_or(Ok(true), |ino| rights::reaches(node, &grant, ino))? {
+        if let Some(ino) = query.subject()
+            && !rights::may_ask(node, &grant, ino).await?
+        {
             let refusal = Err::<QueryReply, _>(ErrorKind::Stale);
             if let Some((log, read)) = node.audit_log().zip(actor.and_then(|actor| AnsweredRead::of(&actor, &query, &refusal))) {
                 log.record_reads(&node.state, node.host.wall_us(), vec![read]);
@@ -41,6 +48,7 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, queries: v1::Quer
             id,
             query,
             first,
+            reopens: asked.reopens,
             has_waited: matches!(asked.caching(), Caching::Ahead | Caching::Guess),
             fresh,
             barrier: fresh && asked.barrier,
@@ -53,6 +61,25 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, queries: v1::Quer
         };
         queue.send(queued).await.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }
+    Ok(())
+}
+
+fn meet(node: &Arc<Node>, client: &Admitted, id: u64, meeting: Meeting) -> Result<(), Refused> {
+    if client.kind != Kind::Writer || !node.config.zone().is_first() || node.state.header()?.zones.is_none() {
+        return Err(refused(Why::Invalid, "only zone 0 of several arranges meetings, and only for writers"));
+    }
+    let (session, connection, answering) = (client.session, client.connection, node.clone());
+    node.meet((connection, client.principal.grant.root), meeting, move |met| {
+        let places = match (meeting, met) {
+            (Meeting::Arrange { inos, .. }, Ok(Some(zone))) => inos.map(|ino| places::place(ino, zone)).into(),
+            _ => Vec::new(),
+        };
+        if let (Ok(header), true) = (answering.state.header(), answering.registry.is_current(session, connection)) {
+            let result = encode(&met.map(|_| QueryReply::Done));
+            let answers = vec![v1::Answer { id, log_index: header.index.0, result, places, ..Default::default() }];
+            answering.registry.send(session, Out::Answers(v1::Answers { answers }));
+        }
+    });
     Ok(())
 }
 

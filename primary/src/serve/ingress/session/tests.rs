@@ -50,7 +50,13 @@ async fn law_29_the_first_junction_waits_for_the_promises_of_clients_and_mirrors
             connection: 1,
             wake: Arc::default(),
         };
-        let attach = PartOp::Attach { parent: Ino::ROOT, name: b"top".to_vec(), top: Ino(9), uid: 0 };
+        let attach = PartOp::Attach {
+            parent: Ino::ROOT,
+            name: b"top".to_vec(),
+            top: Ino(9),
+            zone: farshore_types::zone::ZoneId(1),
+            uid: 0,
+        };
         let requests = vec![v1::Request::new(1, &AnyOp::Extended(ExtendedOp::Part(attach)))];
         let (expiry, node) = (node.host.boot_us() + KEPT_US, Arc::new(node));
         handle(&node, &client, In::Requests(v1::Requests { acknowledged: 0, requests })).await.unwrap();

@@ -1,0 +1,114 @@
+//! Zone 0 keeps the moves and the visits, and opens and decides each transfer.
+
+use crate::apply::{Apply, Fail};
+use crate::kv::StorageError;
+use crate::moves::{Row, Visit};
+use crate::row::encode;
+use crate::txn::SharedRead;
+use farshore_types::zone::{Move, MoveEnd, Order, Purpose, Transfer, TransferOrder, Waybill, ZoneId};
+use farshore_types::{ErrorKind, Ino};
+use std::collections::BTreeSet;
+
+/// Most moves that are kept, inclusive. If none of them has ended, a request fails with `NoSpace`.
+const MOVES_MAX: usize = 256;
+
+/// Moves.
+impl Apply<'_> {
+    pub(super) fn request_move(&mut self, directory: Ino, to: ZoneId) -> Result<(), Fail> {
+        let all: Vec<Move> = Row::Move.all(&self.txn)?;
+        if to.0 >= self.header.zone_count() {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        if all.last().is_some_and(|last| (last.directory, last.to, &last.end) == (directory, to, &None)) {
+            return Ok(());
+        }
+        if all.len() >= MOVES_MAX {
+            let oldest = all.iter().find(|known| known.end.is_some()).ok_or(ErrorKind::NoSpace)?;
+            self.txn.delete(&Row::Move.of(oldest.number))?;
+        }
+        let number = all.last().map_or(1, |last| last.number + 1);
+        Ok(self.txn.put(&Row::Move.of(number), encode(&Move { number, directory, to, inodes: 0, end: None }))?)
+    }
+
+    fn running_move(&self, number: u64) -> Result<Move, Fail> {
+        Ok(self.txn.row::<Move>(&Row::Move.of(number))?.filter(|known| known.end.is_none()).ok_or(ErrorKind::Changed)?)
+    }
+
+    pub(super) fn end_move(&mut self, number: u64, end: &MoveEnd) -> Result<(), Fail> {
+        Ok(self.txn.put(&Row::Move.of(number), encode(&Move { end: Some(end.clone()), ..self.running_move(number)? }))?)
+    }
+}
+
+/// Transfers.
+impl Apply<'_> {
+    fn last_transfer(&self) -> Result<Option<(Transfer, bool)>, StorageError> {
+        self.txn.row(&Row::Last.key())
+    }
+
+    pub(super) fn undecided(&self, number: u64) -> Result<Transfer, Fail> {
+        Ok(self.last_transfer()?.filter(|(last, is_open)| *is_open && last.number == number).ok_or(ErrorKind::Changed)?.0)
+    }
+
+    pub(super) fn begin_transfer(&mut self, transfer: Transfer) -> Result<(), Fail> {
+        if transfer.from.max(transfer.to).0 >= self.header.zone_count() {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        if transfer.number != self.last_transfer()?.map_or(1, |(last, _)| last.number + 1) {
+            return Err(ErrorKind::Changed.into());
+        }
+        self.abort_transfer()?;
+        self.make_reserved_directories()?;
+        self.txn.put(&Row::Last.key(), encode(&(transfer, true)))?;
+        Ok(self.tell([transfer.from, transfer.to], TransferOrder::Open(transfer))?)
+    }
+
+    /// Does nothing unless one is open.
+    pub(in crate::apply) fn abort_transfer(&mut self) -> Result<(), Fail> {
+        let Some((transfer, true)) = self.last_transfer()? else { return Ok(()) };
+        Ok(self.close_transfer(transfer, TransferOrder::Abort)?)
+    }
+
+    pub(super) fn commit_transfer(&mut self, transfer: Transfer, purpose: Purpose, waybill: &Waybill) -> Result<(), Fail> {
+        let (Transfer { from, to, .. }, mut holders) = (transfer, Vec::new());
+        for session in &waybill.sessions {
+            // Such a session keeps its locks for now, but can join no further zone (law 33).
+            if self.is_fenced(*session)? {
+                return Err(ErrorKind::Changed.into());
+            }
+            holders.extend((self.is_open(*session)? && !to.is_first()).then_some(*session));
+        }
+        if let Purpose::Move(number) = purpose {
+            let running = self.running_move(number)?;
+            self.txn.put(&Row::Move.of(number), encode(&Move { inodes: running.inodes + waybill.inodes, ..running }))?;
+        }
+        holders.into_iter().try_for_each(|session| self.join(session, to))?;
+        for &directory in &waybill.members {
+            let key = Row::Visit.of(directory.0);
+            let (home, since) = self.txn.row::<Visit>(&key)?.map_or((from, self.header.time), |visit| (visit.home, visit.since));
+            if purpose == Purpose::Visit && home != to {
+                self.txn.put(&key, encode(&Visit { directory, home, host: to, since, inodes: waybill.inodes }))?;
+            } else {
+                self.txn.delete(&key)?;
+            }
+        }
+        self.close_transfer(transfer, TransferOrder::Commit(waybill.usage.clone()))?;
+        for (target, amount) in &waybill.usage {
+            self.divide(*target, |division| division.shift(from, to, *amount))?;
+        }
+        Ok(waybill.neighbours.iter().try_for_each(|(zone, inos)| self.tell([*zone], TransferOrder::Repoint(inos.clone(), to)))?)
+    }
+
+    fn close_transfer(&mut self, transfer: Transfer, decision: TransferOrder) -> Result<(), StorageError> {
+        self.txn.put(&Row::Last.key(), encode(&(transfer, false)))?;
+        self.tell([transfer.from, transfer.to], decision)
+    }
+
+    /// Zone 0 carries its own orders out at once.
+    fn tell(&mut self, zones: impl IntoIterator<Item = ZoneId>, order: TransferOrder) -> Result<(), StorageError> {
+        let mut zones = BTreeSet::from_iter(zones);
+        if zones.remove(&ZoneId::FIRST) {
+            self.follow_transfer(&order)?;
+        }
+        self.order(zones, Order::Transfer(order))
+    }
+}

@@ -1,0 +1,200 @@
+//! Directories change their zone by *transfers* (law 44, decision 0147). A transfer takes some directories with all their files from one zone
+//! to another. Zone 0 decides it, and both zones carry that out as an order, so no cut divides it. A volume has one transfer at a time.
+//!
+//! A *move* takes a tree to a zone by many transfers. A *meeting* brings two inodes into one zone for a rename, a link or a clone: the
+//! directory of one *visits* the zone of the other, and returns a little later.
+
+use super::ZoneId;
+use crate::quota::{Amount, QuotaTarget};
+use crate::{AnyOp, ErrorKind, ExtendedOp, Ino, LogTime, Op, SessionId, SliceId};
+use serde::{Deserialize, Serialize};
+
+/// The greatest weight of the directories that must move together, inclusive. Each name, each row of an extent and each 256 bytes of
+/// extended attributes count 1. One entry applies a whole transfer, so this bounds how long it holds up a zone.
+pub const MAX_TRANSFER_WEIGHT: usize = 32_768;
+
+/// Refuses an operation until its client has arranged a [`Meeting`]. [`ErrorKind`] can gain no variant, and apply has no other use for this one.
+pub const NEEDS_MEETING: ErrorKind = ErrorKind::ReadOnly;
+
+/// One from a zone to itself moves nothing. It only keeps others away, for a [`MoveChange::Permit`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    /// Counts the volume's transfers, from 1.
+    pub number: u64,
+    pub from: ZoneId,
+    pub to: ZoneId,
+}
+
+/// Why some directories are transferred, which decides what goes with them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Purpose {
+    /// The move with this number. Subdirectories go along while there is room.
+    Move(u64),
+    /// All subdirectories stay.
+    Visit,
+    /// Those go along that were made since the visit began.
+    Return { since: LogTime },
+}
+
+/// What keeps a directory in its zone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    #[error("it has left its zone meanwhile, or was removed")]
+    Gone,
+    #[error("a clone, a truncation, a new quota or token, or the placing of a directory is under way")]
+    Busy,
+    #[error("a client keeps changes of it back")]
+    Leased,
+    #[error("a client that is gone or stalled has kept changes of it back; see `farshore journal list`")]
+    Stranded,
+    #[error("it has more than 32,768 names and extents, together with the directories that share its hard links")]
+    TooLarge,
+    #[error("it is the root, shares a hard link with the root, or lies in the trash or in a snapshot")]
+    Fixed,
+    #[error("a schedule of snapshots covers it, or a directory below it")]
+    Scheduled,
+    #[error("it shares a hard link with a directory that stays")]
+    Linked,
+}
+
+impl Obstacle {
+    /// Whether it ends by itself.
+    pub fn is_passing(self) -> bool {
+        matches!(self, Obstacle::Busy | Obstacle::Leased)
+    }
+}
+
+/// What zone 0 must know of the inodes that a source has frozen.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Waybill {
+    /// The directories in ascending order, or one file without a name.
+    pub members: Vec<Ino>,
+    pub inodes: u64,
+    /// What they count for each quota.
+    pub usage: Vec<(QuotaTarget, Amount)>,
+    /// Those that hold or await locks on the files.
+    pub sessions: Vec<SessionId>,
+    /// The junctions and tops in third zones whose other halves move.
+    pub neighbours: Vec<(ZoneId, Vec<Ino>)>,
+}
+
+/// A tree that is to lie in a zone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    pub number: u64,
+    pub directory: Ino,
+    pub to: ZoneId,
+    /// How many have changed their zone so far.
+    pub inodes: u64,
+    pub end: Option<MoveEnd>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MoveEnd {
+    /// Names the first directories that have stayed in other zones, and counts the rest.
+    Done {
+        stayed: Vec<(Ino, ZoneId, Obstacle)>,
+        more: u64,
+    },
+    Cancelled,
+}
+
+/// What a zone tells another one about something that it has got by a transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Notice {
+    /// Ends one loan of a slice.
+    Repaid(SliceId),
+    /// The inode needs its forward no longer.
+    Purged(Ino),
+}
+
+/// The entries of moves and transfers. Each may be repeated, and fails with `Changed` if its transfer is not open.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MoveChange {
+    /// In zone 0: queues a move, unless the last one is the same and has not ended.
+    Request { directory: Ino, to: ZoneId },
+    /// In zone 0.
+    End { number: u64, end: MoveEnd },
+    /// In zone 0: these directories stay in the zones that they visit.
+    Stay(Vec<Ino>),
+    /// In zone 0: opens the next transfer, and aborts one that is still open.
+    Begin(Transfer),
+    /// In zone 0.
+    Commit { number: u64, purpose: Purpose, waybill: Waybill },
+    /// In zone 0.
+    Abort { number: u64 },
+    /// In the source: freezes as many of these directories as it can, and recalls the leases that are in the way of others.
+    Freeze { number: u64, purpose: Purpose, directories: Vec<Ino> },
+    /// In the target: keeps a page of the frozen inodes, where nobody sees them.
+    Stage {
+        number: u64,
+        page: u32,
+        #[serde(with = "serde_bytes")]
+        cargo: Vec<u8>,
+    },
+    /// Allows one rename that takes junctions into another part. Each list has the top of a part, and then all tops above that.
+    Permit { number: u64, ways: Vec<Vec<Ino>> },
+    /// Takes another zone's notices, each after its number.
+    Notices { from: ZoneId, notices: Vec<(u64, Notice)> },
+    /// Forgets the notices that a zone has taken.
+    Delivered { to: ZoneId, through: u64 },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransferOrder {
+    Open(Transfer),
+    Abort,
+    /// The source gives the frozen inodes up, and the target shows them. The shares of the quotas follow this usage.
+    Commit(Vec<(QuotaTarget, Amount)>),
+    /// The other halves of these junctions and tops lie in this zone now.
+    Repoint(Vec<Ino>, ZoneId),
+}
+
+/// What a client asks of zone 0's leader. `id` tells the meetings of one session apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Meeting {
+    /// Brings both inodes into one zone, and keeps them there for a moment. Fails with `Unsupported` if neither can move.
+    Arrange { id: u64, inos: [Ino; 2], kind: MeetingKind },
+    /// The operation is done.
+    Leave { id: u64 },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MeetingKind {
+    Anywhere,
+    /// Only the second inode may move.
+    AtFirst,
+    /// The zone also gets a [`MoveChange::Permit`] for the two directories.
+    WithPermit,
+}
+
+impl Op {
+    /// The inodes that must lie in the zone which applies the operation.
+    #[doc(hidden)]
+    pub fn residents(&self) -> impl Iterator<Item = Ino> {
+        let locked = if let Op::Lock { ino, .. } = self { Some(*ino) } else { None };
+        self.subjects().filter(move |_| locked.is_none()).chain(locked)
+    }
+}
+
+impl AnyOp {
+    /// As [`Op::residents`].
+    #[doc(hidden)]
+    pub fn residents(&self) -> [Option<Ino>; 2] {
+        use super::PartOp::{Attach, Detach, Seal, Spread};
+        match self {
+            AnyOp::Basic(op) | AnyOp::Extended(ExtendedOp::Part(Detach { op, .. })) => {
+                let mut inos = op.residents();
+                [inos.next(), inos.next()]
+            }
+            AnyOp::Extended(
+                ExtendedOp::LeaseAhead { ino, .. }
+                | ExtendedOp::WritePacked(crate::pack::PackedWrite { ino, .. })
+                | ExtendedOp::Part(Attach { parent: ino, .. } | Seal { top: ino, .. } | Spread { directory: ino, .. }),
+            ) => [Some(*ino), None],
+            AnyOp::Extended(_) => [None, None],
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Moves a tree from its top down, and brings visiting directories back.
+
+use crate::zones::errand::{Done, Errand};
+use crate::zones::link::unexpected;
+use crate::zones::messages::{Answer, Request};
+use farshore_meta::{Prepared, Visit};
+use farshore_types::zone::{Move, MoveChange, MoveEnd, Obstacle, Purpose, ZoneId};
+use farshore_types::{Ino, Locked, LogTime};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// Most directories that one transfer is asked for.
+const ASKED_MAX: usize = 256;
+/// Programs can take directories past a move, so it passes over its tree until nothing is left, but at most so often.
+const PASSES_MAX: usize = 8;
+/// Most directories that a finished move names as having stayed.
+const NAMED_MAX: usize = 16;
+/// The pause before a directory is tried again.
+const AGAIN: Duration = Duration::from_millis(500);
+/// A visit lasts so many microseconds, and so many more for each of its inodes. So a directory whose files are renamed into another zone
+/// all the time is frozen only for a small part of it.
+const VISIT_US: u64 = 2_000_000;
+const VISIT_US_PER_INODE: u64 = 5_000;
+
+/// The visits that are over, by their hosts and homes. None lasts in the zone `wanted` by a move, which would take it for arrived.
+pub(in crate::zones) fn due_returns(
+    visits: Vec<Visit>,
+    wanted: Option<ZoneId>,
+    now: LogTime,
+) -> BTreeMap<(ZoneId, ZoneId), Vec<Visit>> {
+    let mut due = BTreeMap::<_, Vec<Visit>>::new();
+    for visit in visits {
+        let usual = if Some(visit.host) == wanted { 0 } else { VISIT_US_PER_INODE * visit.inodes };
+        if now.0.abs_diff(visit.since.0) >= VISIT_US + usual {
+            due.entry((visit.host, visit.home)).or_default().push(visit);
+        }
+    }
+    due
+}
+
+/// One pass over a tree.
+#[derive(Default)]
+struct Pass {
+    /// The directories to look at, each with the zone in which it was seen.
+    open: VecDeque<(Ino, ZoneId)>,
+    stayed: BTreeMap<Ino, (ZoneId, Obstacle)>,
+    /// Whether anything has changed its zone meanwhile.
+    has_moved: bool,
+}
+
+impl Errand {
+    pub(in crate::zones) async fn bring_back(self, way: (ZoneId, ZoneId), visits: Vec<Visit>) -> Done {
+        let (zones, since) =
+            (&self.log.link.observations.zones, visits.iter().map(|visit| visit.since).min().unwrap_or_default());
+        self.reach(way).await?;
+        let turn = zones.mover.turn.lock().await;
+        let present = self.read(farshore_meta::visits)?.into_iter().filter(|visit| visits.contains(visit));
+        let directories = Vec::from_iter(present.map(|visit| visit.directory));
+        let Prepared { waybill, obstacles, .. } = self.transfer(way, Purpose::Return { since }, &directories).await?;
+        let staying = Vec::from_iter(obstacles.iter().filter(|(_, why)| !why.is_passing()).map(|(ino, _)| *ino));
+        if !staying.is_empty() {
+            return self.decide(MoveChange::Stay(staying)).await;
+        }
+        drop(turn);
+        if waybill.members.is_empty() {
+            self.log.link.host.sleep(4 * AGAIN).await;
+        }
+        Ok(())
+    }
+
+    /// Fails unless both zones answer. A transfer for a dead one would take the turn, and freeze directories, for nothing.
+    async fn reach(&self, (from, to): (ZoneId, ZoneId)) -> Done {
+        futures::future::try_join(self.ask(from, Request::Index), self.ask(to, Request::Index)).await.map(drop)
+    }
+
+    pub(in crate::zones) async fn move_tree(self, order: Move) -> Done {
+        let done = self.pass_until_done(&order).await;
+        self.note_delay(&order, done.as_ref().err().map(ToString::to_string));
+        done
+    }
+
+    fn note_delay(&self, order: &Move, why: Option<String>) {
+        *self.log.link.observations.zones.mover.delay.locked() = why.map(|why| (order.number, why));
+    }
+
+    async fn pass_until_done(&self, order: &Move) -> Done {
+        let mut pass = Pass::default();
+        for _ in 0..PASSES_MAX {
+            let top = self.locate(ZoneId::FIRST, order.directory, Ino::ROOT).await?;
+            pass = Pass { open: top.map(|top| (order.directory, top.zone)).into_iter().collect(), ..Pass::default() };
+            let first = self.read(farshore_meta::last_transfer)?;
+            while !pass.open.is_empty() {
+                if !self.read(farshore_meta::moves)?.iter().any(|known| known.number == order.number && known.end.is_none()) {
+                    return Ok(());
+                }
+                self.advance(order, &mut pass).await?;
+            }
+            let is_undisturbed = first == self.read(farshore_meta::last_transfer)? || !pass.stayed.is_empty();
+            if !self.outlast_guests(order.to).await? && !pass.has_moved && is_undisturbed {
+                break;
+            }
+        }
+        let more = pass.stayed.len().saturating_sub(NAMED_MAX) as u64;
+        let stayed = pass.stayed.into_iter().take(NAMED_MAX).map(|(ino, (zone, why))| (ino, zone, why)).collect();
+        self.decide(MoveChange::End { number: order.number, end: MoveEnd::Done { stayed, more } }).await
+    }
+
+    /// Gives the directories that visit a zone the time to leave it. Returns whether there were any.
+    async fn outlast_guests(&self, zone: ZoneId) -> Done<bool> {
+        let (host, mut guests) = (&self.log.link.host, self.read(farshore_meta::visits)?);
+        guests.retain(|visit| visit.host == zone);
+        let end = host.boot_us() + 2 * VISIT_US;
+        while host.boot_us() < end && self.read(farshore_meta::visits)?.iter().any(|visit| guests.contains(visit)) {
+            host.sleep(AGAIN / 5).await;
+        }
+        Ok(!guests.is_empty())
+    }
+
+    /// Transfers the next directories that lie in one zone, or looks below the next one if that is the move's.
+    async fn advance(&self, order: &Move, pass: &mut Pass) -> Done {
+        let (link, (first, from)) = (&self.log.link, pass.open[0]);
+        if from == order.to {
+            pass.open.pop_front();
+            return self.look_below((first, from), order.to, pass).await;
+        }
+        let count = pass.open.iter().take(ASKED_MAX).take_while(|(_, zone)| *zone == from).count();
+        let asked = Vec::from_iter(pass.open.drain(..count).map(|(ino, _)| ino));
+        self.reach((from, order.to)).await?;
+        let (turn, began) = (link.observations.zones.mover.turn.lock().await, link.host.boot_us());
+        let Prepared { waybill, left, obstacles } = self.transfer((from, order.to), Purpose::Move(order.number), &asked).await?;
+        drop(turn);
+        let (took, obstacles) = (Duration::from_micros(link.host.boot_us() - began), BTreeMap::from_iter(obstacles));
+        pass.has_moved |= !waybill.members.is_empty();
+        pass.open.extend(left);
+        for ino in asked.into_iter().filter(|ino| waybill.members.binary_search(ino).is_err()) {
+            match obstacles.get(&ino) {
+                None => pass.open.push_front((ino, from)),
+                Some(Obstacle::Busy | Obstacle::Leased) => pass.open.push_back((ino, from)),
+                Some(Obstacle::Gone) => pass.has_moved = true,
+                Some(obstacle) => {
+                    pass.stayed.insert(ino, (from, *obstacle));
+                    self.look_below((ino, from), order.to, pass).await?;
+                }
+            }
+        }
+        let delay = obstacles.values().find(|why| why.is_passing() && waybill.members.is_empty());
+        self.note_delay(order, delay.map(|why| format!("a directory in zone {from} cannot move yet: {why}")));
+        // Requests that wait for any transfer of a zone get at least half of the time.
+        link.host.sleep(if delay.is_some() { took.max(AGAIN) } else { took }).await;
+        Ok(())
+    }
+
+    async fn look_below(&self, (directory, zone): (Ino, ZoneId), outside: ZoneId, pass: &mut Pass) -> Done {
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            let mut page = match self.ask(zone, Request::Subdirectories { directory, from, outside }).await? {
+                Answer::Subdirectories(page) => page,
+                other => return Err(unexpected(&other)),
+            };
+            page.found.sort_by_key(|(_, zone)| *zone);
+            pass.open.extend(page.found);
+            next = page.next;
+        }
+        Ok(())
+    }
+}
