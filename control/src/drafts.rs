@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock};
 
 /// How the names of all drafts begin.
-pub const DRAFT: &str = ".farshore-cp-";
+pub const DRAFT: &str = farshore_types::trash::DRAFT_PREFIX;
 /// After so long without a change a draft of another machine is abandoned. The clocks of two machines may differ by hours.
 const ABANDONED_SECONDS: i64 = 24 * 3600;
 

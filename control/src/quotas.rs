@@ -9,6 +9,7 @@ use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::name::{quoted, text};
 use farshore_types::quota::{Amount, QuotaChange, QuotaTarget, SPACE_UNIT};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, Ino, NodeKind, counted};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
@@ -16,6 +17,7 @@ pub use farshore_wire::quota::{NEARLY_FULL, QuotaList, QuotaView};
 use futures::StreamExt;
 use futures::future::try_join_all;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long the count of a volume's usage may usually take.
@@ -23,6 +25,8 @@ const COUNT_WITHIN: Duration = Duration::from_secs(24 * 3600);
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// After this wait, the operator is told that a quota is set already.
 const NOTE_AFTER: Duration = Duration::from_secs(3);
+/// How often the zones are asked for a directory, which may move from one that is asked later to one that has answered.
+const READINGS: usize = 2;
 
 /// What a quota limits, as an operator names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,8 +63,10 @@ impl Deployment {
         let zones = self.for_volume(volume)?.zones().await?;
         exchange_usage(&zones).await?;
         let (mut all, mut names) = (QuotaList::default(), PathNames::asking(Primary(&zones)));
-        for zone in &zones {
+        let (readings, mut seen) = (if zones.len() > 1 { READINGS } else { 1 }, BTreeSet::new());
+        for (at, zone) in zones.iter().cycle().take(readings * zones.len()).enumerate() {
             let mut list = zone.quota_list().await?;
+            list.quotas.retain(|quota| seen.insert((quota.kind.clone(), quota.id)));
             for path in list.quotas.iter_mut().filter_map(|quota| quota.path.as_mut()) {
                 *path = names.of_text(zone.zone(), path).await;
             }
@@ -68,7 +74,7 @@ impl Deployment {
             all.is_counting |= list.is_counting;
             all.reserved_bytes = all.reserved_bytes.max(list.reserved_bytes);
             all.reserved_inodes = all.reserved_inodes.max(list.reserved_inodes);
-            all.recalled_journals += list.recalled_journals;
+            all.recalled_journals += if at < zones.len() { list.recalled_journals } else { 0 };
         }
         names.check().map(|()| all)
     }
@@ -84,7 +90,7 @@ impl Deployment {
         let whole = self.for_volume(volume)?;
         let (deployment, target) = whole.quota_target(subject).await?;
         exchange_usage(&whole.zones().await?).await?;
-        deployment.pick_quota(deployment.quota_list().await?, target).await
+        whole.find_quota(&deployment, target).await?.map(|(_, quota)| quota).ok_or_else(|| no_quota(target))
     }
 
     /// Creates or changes a quota. `None` leaves a limit as it is, and 0 lifts it. Returns when the quota is exact: usage is counted, and
@@ -123,7 +129,7 @@ impl Deployment {
                 exact.await?
             }
         }
-        deployment.pick_quota(deployment.quota_list().await?, target).await
+        whole.find_quota(&deployment, target).await?.map(|(_, quota)| quota).ok_or_else(|| no_quota(target))
     }
 
     /// Makes the checks of [`Deployment::set_quota`], and changes nothing. Returns the quota that would be changed, if there is one.
@@ -135,8 +141,9 @@ impl Deployment {
         limits: (Option<u64>, Option<u64>),
     ) -> Result<Option<QuotaView>, Error> {
         check_limits(limits)?;
-        let (deployment, target) = self.for_volume(volume)?.quota_target(&subject.exact()).await?;
-        Ok(deployment.pick_quota(deployment.quota_list().await?, target).await.ok())
+        let whole = self.for_volume(volume)?;
+        let (deployment, target) = whole.quota_target(&subject.exact()).await?;
+        Ok(whole.find_quota(&deployment, target).await?.map(|(_, quota)| quota))
     }
 
     /// The inode of a directory of the deployment's only volume.
@@ -159,12 +166,13 @@ impl Deployment {
     #[doc(hidden)]
     #[boxed]
     pub async fn delete_quota_of(&self, volume: Option<&str>, subject: &ExactSubject) -> Result<QuotaView, Error> {
-        let (deployment, target) = self.for_volume(volume)?.quota_target(subject).await?;
-        let quota = deployment.pick_quota(deployment.quota_list().await?, target).await?;
-        let zones = self.for_volume(volume)?.zones().await?;
+        let whole = self.for_volume(volume)?;
+        let (deployment, target) = whole.quota_target(subject).await?;
+        let (home, quota) = whole.find_quota(&deployment, target).await?.ok_or_else(|| no_quota(target))?;
+        let zones = whole.zones().await?;
         call_primary(&zones[0], &AdminCall::Quota { change: QuotaChange::Delete { target } }).await?;
         // Only the quota's own zone lists it, also in a manifest, so that one must have the change.
-        is_announced(&zones, deployment.zone(), Ino::ROOT).await?;
+        is_announced(&zones, home, Ino::ROOT).await?;
         Ok(quota)
     }
 
@@ -176,13 +184,18 @@ impl Deployment {
         }
     }
 
-    /// One of this zone's quotas, with its path in the volume.
-    async fn pick_quota(&self, list: QuotaList, target: QuotaTarget) -> Result<QuotaView, Error> {
-        let mut quota = pick(list, target)?;
-        if let Some(path) = &mut quota.path {
-            *path = PathNames::new(self).of_text(self.zone(), path).await;
+    /// A quota with its path in the volume, after the zone that lists it. That is `home`, unless its directory has just moved.
+    #[boxed]
+    async fn find_quota(&self, home: &Deployment, target: QuotaTarget) -> Result<Option<(ZoneId, QuotaView)>, Error> {
+        let zones = if matches!(target, QuotaTarget::Directory(_)) { self.zones().await? } else { Vec::new() };
+        for zone in [home].into_iter().chain(zones.iter().cycle().take(READINGS * zones.len())) {
+            let Some(mut quota) = zone.quota_list().await?.quotas.into_iter().find(|quota| quota.is_of(target)) else { continue };
+            if let Some(path) = &mut quota.path {
+                *path = PathNames::new(zone).of_text(zone.zone(), path).await;
+            }
+            return Ok(Some((zone.zone(), quota)));
         }
-        Ok(quota)
+        Ok(None)
     }
 
     /// The zone that lists the subject's quota, and the subject's name there.
@@ -198,6 +211,10 @@ impl Deployment {
         match call_primary(&zone, &AdminCall::QuotaTarget { path: within.clone() }).await {
             Ok(AdminAnswer::QuotaTarget { target }) => Ok((zone, target)),
             Ok(other) => Err(unexpected("the primary", &other).into()),
+            // A directory on the way has moved meanwhile, which a client follows.
+            Err(error) if error.kind == crate::ErrorKind::Refused && self.locate_path(path).await?.1 != within.as_bytes() => {
+                Ok((zone, self.quota_target_by_client(path).await?))
+            }
             Err(error) => Err(Error { what: error.what.replace(&within, &text(path)), ..error }),
         }
     }
@@ -232,7 +249,7 @@ pub(crate) async fn await_exact(zones: &[Deployment], home: &Deployment, target:
         if recalled > 0 {
             wait.pause(format!("{} with write-back must commit first", counted(recalled, "client")), POLL_EVERY).await?;
             // A client may have missed the recall. This repeats it, and changes no limit.
-            pick(home.quota_list().await?, target)?;
+            zones[0].find_quota(home, target).await?.ok_or_else(|| no_quota(target))?;
             call_primary(&zones[0], &AdminCall::Quota { change: QuotaChange::Set { target, bytes: None, inodes: None } }).await?;
         } else if lists.iter().any(|list| list.is_counting) {
             wait.pause("the cluster is counting usage", POLL_EVERY).await?;
@@ -264,9 +281,8 @@ pub fn parse_capacity(text: &str) -> Result<u64, &'static str> {
     size.ok_or("write a size such as 500MiB or 2TiB")
 }
 
-fn pick(list: QuotaList, target: QuotaTarget) -> Result<QuotaView, Error> {
-    let found = list.quotas.into_iter().find(|quota| quota.is_of(target));
-    found.ok_or_else(|| Error::refused(format!("{target} has no quota"), "`farshore quota list` shows those that exist"))
+fn no_quota(target: QuotaTarget) -> Error {
+    Error::refused(format!("{target} has no quota"), "`farshore quota list` shows those that exist")
 }
 
 /// The totals of a tree, as a quota counts them: every name below a directory, or a file itself.

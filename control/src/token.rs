@@ -9,7 +9,6 @@ use farshore_macros::boxed;
 use farshore_objects::Credentials;
 use farshore_types::name::names_of;
 use farshore_types::topology::RegionSpec;
-use farshore_types::zone::ZoneId;
 use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
@@ -235,7 +234,12 @@ async fn add(deployment: &Deployment, mut token: Token) -> Result<Token, Error> 
     }
     call_primary(deployment, &AdminCall::TokenAdd { token: token.clone() }).await?;
     let announced = async {
-        while zones.len() > 1 && !is_announced(&zones, ZoneId::of_id(token.grant.root.0), token.grant.root).await? {
+        if zones.len() < 2 {
+            return Ok(());
+        }
+        // The directory does not leave the zone in which it lies now before that has announced the token.
+        let (home, _) = deployment.locate_path(token.subdir.as_bytes()).await?;
+        while !is_announced(&zones, home.zone(), token.grant.root).await? {
             tokio::time::sleep(MIRROR_POLL).await;
         }
         Ok::<(), Error>(())

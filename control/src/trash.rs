@@ -4,6 +4,7 @@ mod earlier;
 mod plan;
 pub(crate) mod reader;
 mod restore;
+mod room;
 
 use crate::deployment::running::{call_primary, call_primary_extended};
 use crate::zones::paths::reserved_path;
@@ -97,7 +98,7 @@ impl Deployment {
         let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
         let mut list = TrashList { trash_days: deployment.trash_days().await?, ..TrashList::default() };
         let zones = deployment.zones().await?;
-        let (mut reader, mut newest, mut top) = (TrashReader::new(&zones, selection.first()), BTreeMap::new(), None);
+        let (mut reader, mut newest, mut top) = (TrashReader::new(&zones), BTreeMap::new(), None);
         for zone in &zones {
             let mut next = Some(selection.first());
             while let Some(from) = next {
@@ -142,18 +143,18 @@ impl Deployment {
                 wait.pause("the cluster is still removing its entries", POLL_EVERY).await?;
             }
         }
-        Ok(())
+        room::await_room(&zones).await
     }
 
     /// Removes for good what was removed from the directory of the caller's token, which must be one for reading and writing. Returns
     /// the number of those entries, and the sum of their lengths.
     #[boxed]
     pub async fn empty_own_trash(&self, volume: Option<&str>) -> Result<(u64, u64), Error> {
-        let mut total = (0, 0_u64);
-        for zone in self.for_volume(volume)?.zones().await? {
+        let (mut total, zones) = ((0, 0_u64), self.for_volume(volume)?.zones().await?);
+        for zone in &zones {
             let mut next = Some(TrashCursor::default());
             while let Some(from) = next {
-                let answer = call_primary_extended(&zone, &ExtendedCall::TrashEvict { from }).await?;
+                let answer = call_primary_extended(zone, &ExtendedCall::TrashEvict { from }).await?;
                 let Some(ExtendedAnswer::Evicted { count, bytes, next: rest }) = answer else {
                     let what = "the primary's release lets only operators empty the trash";
                     return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
@@ -161,7 +162,7 @@ impl Deployment {
                 (total, next) = ((total.0 + count, total.1.saturating_add(bytes)), rest);
             }
         }
-        Ok(total)
+        room::await_room(&zones).await.map(|()| total)
     }
 
     /// Sets `trash_days` of a volume whose topology leaves it open. It also applies to what is in the trash already.

@@ -1,5 +1,6 @@
 //! Answers the calls of operators' tools. Every call can be repeated.
 
+mod blocks;
 mod cache;
 mod codecs;
 mod extended;
@@ -260,20 +261,20 @@ impl Admin {
             AdminCall::RosterAdd { cluster } => self.roster_add(ClusterId(cluster)).await,
             AdminCall::Status => Ok(AdminAnswer::Status(self.status().await?)),
             AdminCall::Lag => Ok(AdminAnswer::Lag(self.lag().await?)),
-            AdminCall::ReplicationStatus { limit, region } => self.replication(region, limit as usize),
+            AdminCall::ReplicationStatus { limit, region } => self.replication(region, limit as usize).await,
             AdminCall::ReplicationPause { seconds, reason, by, region } => self.pause(region, seconds, reason, by).await,
             AdminCall::ReplicationResume { region } => self.resume(region).await,
             AdminCall::ReplicationLimit { bytes_per_second, seconds, reason, by, region } => {
                 self.limit(region, bytes_per_second, seconds, (reason, by)).await
             }
             AdminCall::ReplicationRetry { reason, region } => self.retry(region, reason),
-            AdminCall::ReplicationFailing { limit, region } => self.failing(region, limit as usize),
+            AdminCall::ReplicationFailing { limit, region } => self.failing(region, limit as usize).await,
             AdminCall::WriteOff { path, undo, reason, by, region } => self.write_off(region, &path, undo, (reason, by)).await,
             AdminCall::Sessions => self.sessions(),
             AdminCall::SessionEvict { session } => self.evict(session).await,
             AdminCall::WorkerDrain { session } => Ok(self.drain(session)),
             AdminCall::Files { path, after } => Ok(AdminAnswer::Files(self.files(&path, after)?)),
-            AdminCall::Presence { region, index, blocks } => self.presence(&region, index, &blocks),
+            AdminCall::Presence { region, index, blocks } => self.presence(&region, index, &blocks).await,
             AdminCall::Tree { path } => self.tree(&path).await,
             AdminCall::Recount { run } => self.recount(run),
             AdminCall::Repair { run, leaks_only } => self.repair(run, leaks_only).await,
@@ -306,7 +307,7 @@ impl Admin {
             AdminCall::Trash { from } => self.trash(from),
             AdminCall::TrashDays { days } => self.set_trash_days(days).await,
             AdminCall::TrashEmpty => self.empty_trash().await,
-            AdminCall::Quotas => self.quotas(),
+            AdminCall::Quotas => self.quotas().await,
             AdminCall::QuotaTarget { path } => self.quota_target(&path),
             AdminCall::Quota { change } => self.change_quota(change).await,
             AdminCall::Topology => Ok(AdminAnswer::Topology { text: self.state.read(farshore_meta::applied_topology)? }),

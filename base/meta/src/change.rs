@@ -104,6 +104,15 @@ pub struct Passage {
     pub subdirectory: Option<Ino>,
 }
 
+/// A quota has refused a request. Its outcome cannot say which one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QuotaRefusal {
+    pub session: SessionId,
+    pub target: farshore_types::quota::QuotaTarget,
+    /// Whether other zones may have the room, and the request has waited for it in vain.
+    pub has_given_up: bool,
+}
+
 /// Everything that one entry changed. After a rewind, `added` has the slices that are live again, and `removed` those whose
 /// commit was undone. After an ordinary entry, `removed` is empty and `rewound` is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -121,6 +130,7 @@ pub struct Changes {
     pub made: Vec<(Ino, Ino)>,
     pub passages: Vec<Passage>,
     pub events: Vec<Event>,
+    pub refusals: Vec<QuotaRefusal>,
     /// Set by a rewind: the index that is now the last one.
     pub rewound: Option<LogIndex>,
 }

@@ -70,7 +70,7 @@ pub use apply::{
     SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, is_loading, last_sequences,
     load_state,
 };
-pub use change::{Applied, Changes, Event, Passage, Scope, SliceAdded, SliceDropped, Touched};
+pub use change::{Applied, Changes, Event, Passage, QuotaRefusal, Scope, SliceAdded, SliceDropped, Touched};
 pub use clones::is_clone_holder;
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;
@@ -99,7 +99,8 @@ pub use query::{
     session, session_ids, sessions, staged_reports,
 };
 pub use quotas::shares::{Statements, counts_usage, news_from_elsewhere, statements, tally};
-pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quotas};
+pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quotas, quotas_count_orphans, tightest_quota};
+pub use recount::loans::{BorrowedPage, borrowed_slices};
 pub use recount::{MAX_FAULTS, recount, recount_within};
 #[cfg(feature = "test-support")]
 pub use recount::{PlantedFault, plant_fault};
@@ -112,7 +113,7 @@ pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_owners_after
 pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_catalog, withheld};
 pub use sources::{first_with_sources, sources};
 pub use subtree::{covering_directory, covering_directory_of_entry, deciding_directory, directories_above, directories_below};
-pub use trash::{MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, trash_page, trash_within};
+pub use trash::{MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, paths_before_removal, trash_page, trash_within};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
 pub use unnamed::awaits_its_creator;
 pub use waiting::{WaitingRequest, premise_holds, waiting_requests};

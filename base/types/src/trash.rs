@@ -16,6 +16,9 @@ pub fn is_reserved_name(name: &[u8]) -> bool {
 pub const UPLOADS_NAME: &[u8] = b".farshore-uploads";
 /// The version from which on uploads and their parts do not go to the trash.
 pub const UPLOADS_SKIP_SINCE: u32 = 3;
+/// How the name of an unfinished copy begins. From the same version on, such a file does not go to the trash either.
+#[doc(hidden)]
+pub const DRAFT_PREFIX: &str = ".farshore-cp-";
 
 /// The version that introduced the trash.
 pub const TRASH_SINCE: u32 = 2;

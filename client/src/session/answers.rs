@@ -86,6 +86,9 @@ impl Driver {
             Ok(Reply::Attr(attr)) if reply.opened && waiter.open => self.opened(reply.sequence, attr.ino),
             _ => None,
         };
+        if !reply.quota.is_empty() {
+            self.shared.common.quotas.locked().refused(&reply.quota);
+        }
         let index = LogIndex(reply.log_index);
         self.learn_places(std::iter::empty(), &reply.places);
         let delivery =
@@ -113,6 +116,9 @@ impl Driver {
             && self.may_answer(waiter.class, LogIndex(answer.log_index))
         {
             self.learn_places(result.iter().flat_map(QueryReply::attrs), &answer.places);
+            if let Some(file) = waiter.query.subject().filter(|_| !answer.quota.is_empty()) {
+                self.shared.common.quotas.locked().limits(file, &answer.quota);
+            }
             if let Some(ticket) = waiter.options.ticket {
                 self.shared.promises.keep((&waiter.query, ticket), (&result, &answer), &self.grant, &*self.observer);
             }

@@ -27,6 +27,7 @@ mod opens;
 mod pipelined;
 mod promised;
 pub mod promises;
+mod quotas;
 mod region;
 mod requests;
 mod shared;

@@ -4,6 +4,7 @@ use super::clock::ClusterClock;
 use super::contact::Contact;
 use super::opens::Opens;
 use super::promised::Promises;
+use super::quotas::QuotaReasons;
 use super::region::Region;
 use super::takeover::Orders;
 use super::zones::{Lead, Places, Usage, count_of};
@@ -52,6 +53,7 @@ pub(super) struct Common {
     /// The further zones that do not answer.
     pub silent_zones: Mutex<BTreeSet<ZoneId>>,
     pub usage: Usage,
+    pub quotas: Mutex<QuotaReasons>,
     pub lead: watch::Sender<Lead>,
 }
 
@@ -77,6 +79,7 @@ impl Common {
             has_departed: Notify::new(),
             silent_zones: Mutex::default(),
             usage: Usage::default(),
+            quotas: Mutex::default(),
             lead: watch::Sender::new(Lead::new()),
         }
     }

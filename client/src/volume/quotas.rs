@@ -99,6 +99,10 @@ impl Volume {
             known.files.clear();
         }
         known.files.insert(ino, (length, now + FRESH_FOR));
-        if end <= length { Ok(()) } else { Err(FsError::refused(kind, format!("write to {ino} beyond {length} bytes"))) }
+        if end <= length {
+            return Ok(());
+        }
+        self.session.refused_length(ino);
+        Err(FsError::refused(kind, format!("write to {ino} beyond {length} bytes")))
     }
 }

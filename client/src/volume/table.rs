@@ -187,6 +187,10 @@ impl Committed for OpenInode {
         begin.boxed()
     }
 
+    fn created(&self) -> BoxFuture<'_, Result<(), FsError>> {
+        self.wait_created().boxed()
+    }
+
     fn keep(&self, op: Op, at: LogTime, blocks: Vec<Bytes>) -> BoxFuture<'_, Result<bool, FsError>> {
         let keep = async move {
             // Data that is written under a lock must not outlive the lock (law 33).

@@ -2,6 +2,7 @@
 //!
 //! The primary's leader recounts the metadata, and proposes the corrections. The blocks are checked by the full syncs of [`crate::heal`].
 
+mod borders;
 mod gc;
 mod juicefs;
 mod packs;
@@ -28,6 +29,9 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 const SILENT_MAX: Duration = Duration::from_secs(60);
 /// Most repairs of one operation, each with the recount after it. What is left then is reported.
 const REPAIRS_MAX: usize = 8;
+/// A transfer between zones voids a repair. Such a one does not count for so long, and is repeated after this pause.
+const VOID_FOR: Duration = Duration::from_secs(600);
+const VOID_PAUSE: Duration = Duration::from_millis(500);
 
 /// What [`Deployment::fsck`] does.
 #[derive(Clone, Debug, Default)]
@@ -159,12 +163,17 @@ async fn repair(
     repairs: Repairs,
 ) -> Result<Option<Recount>, Error> {
     let (mut latest, leaks_only) = (None::<Recount>, repairs == Repairs::Leaks);
-    for _ in 0..REPAIRS_MAX {
+    let (wait, mut made) = (context.wait("the repair", context.limit(VOID_FOR)), 0);
+    while made < REPAIRS_MAX {
         let faults = &latest.as_ref().unwrap_or(first).faults;
         if !faults.iter().any(|fault| fault.repairable && (!leaks_only || fault.kind == FaultKind::Leak)) {
             break;
         }
-        ask_primary(context, observer, &AdminCall::Repair { run, leaks_only }).await?;
+        let answer = ask_primary(context, observer, &AdminCall::Repair { run, leaks_only }).await?;
+        let why = "a move between zones, or another repair, has outdated the recount";
+        if !matches!(answer, AdminAnswer::Count { count: 0 }) || wait.pause(why, VOID_PAUSE).await.is_err() {
+            made += 1;
+        }
         let (next, counted) = recount(context, observer).await?;
         (run, latest) = (next, Some(counted));
     }

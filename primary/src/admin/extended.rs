@@ -17,16 +17,20 @@ impl Admin {
 
     async fn lead_extended(&self, call: ExtendedCall, grant: Grant) -> Result<ExtendedAnswer, Failure> {
         self.consensus.confirm_lead().await?;
-        if let ExtendedCall::Parts { .. } | ExtendedCall::Paths { .. } | ExtendedCall::Resolve { .. } = call {
+        if let ExtendedCall::Parts { .. }
+        | ExtendedCall::Paths { .. }
+        | ExtendedCall::Resolve { .. }
+        | ExtendedCall::PathsBeforeRemoval { .. }
+        | ExtendedCall::Walk { .. } = call
+        {
             self.shared_log.link.learn_decision(&self.shared_log).await?;
         }
         match call {
             ExtendedCall::RemovedLinks { from } => self.removed_links(from),
             ExtendedCall::TrashEvict { from } => self.evict_trash(from, grant.root).await,
+            ExtendedCall::Unpurged { from, through } => self.unpurged(from, through),
             ExtendedCall::Withheld => Ok(ExtendedAnswer::Withheld { snapshots: self.state.read(farshore_meta::withheld)? }),
-            ExtendedCall::Lacking { blocks, found, after } => {
-                Ok(self.state.read(|kv| lacking::again(kv, &blocks, &found, after))?)
-            }
+            ExtendedCall::Lacking { blocks, found, after } => Ok(lacking::again(self, &blocks, &found, after).await?),
             ExtendedCall::LackingPage { from } => {
                 let lacking::Page { blocks, undescribed, next } = self.lacking(from, lacking::OWNERS_PAGE)?;
                 Ok(ExtendedAnswer::LackingPage { blocks, undescribed, next })
@@ -43,7 +47,14 @@ impl Admin {
             ExtendedCall::ZonesCheck => self.check_zones_possible().and_then(|()| self.zone_view()),
             ExtendedCall::ZonesAdd { count } => self.add_zones(count).await,
             ExtendedCall::Parts { after } => self.parts(after),
-            ExtendedCall::Paths { inos } => self.paths(inos),
+            ExtendedCall::Paths { inos } => self.paths(inos, farshore_meta::paths_of),
+            ExtendedCall::PathsBeforeRemoval { inos } => self.paths(inos, farshore_meta::paths_before_removal),
+            ExtendedCall::Walk { path, after } => self.walk(&path, after),
+            ExtendedCall::VisitsEnded => {
+                Ok(ExtendedAnswer::Whether { is_done: self.state.read(farshore_meta::visits)?.is_empty() })
+            }
+            ExtendedCall::Loans { from } => self.loans(from),
+            ExtendedCall::UnknownLoans { borrower, loans } => self.unknown_loans(borrower, loans),
             ExtendedCall::Resolve { path } => self.resolve(path),
             ExtendedCall::Announced { directory } => self.announced(directory).await,
             ExtendedCall::Tally => Box::pin(self.tally()).await,

@@ -17,7 +17,8 @@ const FULLEST: usize = 50;
 const FULLEST_NAMES: usize = 4096;
 
 impl Admin {
-    pub(super) fn quotas(&self) -> Result<AdminAnswer, Failure> {
+    pub(super) async fn quotas(&self) -> Result<AdminAnswer, Failure> {
+        self.shared_log.link.learn_decision(&self.shared_log).await?;
         Ok(AdminAnswer::Quotas(self.state.read(list)?))
     }
 

@@ -1,10 +1,15 @@
 //! Answers the calls about the trash. A restore needs none of its own: it renames, as any client does.
 
 use super::{Admin, Failure, accepted};
+use crate::serve::orphans::{AwaitedMirrors, Verdict};
+use crate::zones::errand::Errand;
 use farshore_meta::TrashWithin;
 use farshore_types::trash::{EVICTIONS_SINCE, MAX_TRASH_DAYS, TRASH_SINCE, TrashCursor};
-use farshore_types::{Control, Ino, SharedBody};
+use farshore_types::{Control, Ino, LogIndex, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
+
+/// Most orphans that one call looks at.
+const ORPHANS_PAGE: usize = 1024;
 
 impl Admin {
     pub(super) fn trash(&self, from: TrashCursor) -> Result<AdminAnswer, Failure> {
@@ -38,12 +43,39 @@ impl Admin {
             let what = format!("a token for a directory can empty its trash from version {EVICTIONS_SINCE} of the volume on");
             return Err(Failure::Message(format!("{what}; an operator raises it with `farshore upgrade`")));
         }
-        let TrashWithin { entries, bytes, next } = self.state.read(|kv| farshore_meta::trash_within(kv, from, root))?;
+        let TrashWithin { mut entries, mut bytes, undecided, next } =
+            self.state.read(|kv| farshore_meta::trash_within(kv, from, root))?;
+        for (directory, removed) in undecided {
+            if Box::pin(Errand::new(self.shared_log.clone())?.is_within(directory, root)).await? {
+                bytes = removed.iter().fold(bytes, |sum, (_, size)| sum.saturating_add(*size));
+                entries.extend(removed.into_iter().map(|(cursor, _)| cursor));
+            }
+        }
         let count = entries.len() as u64;
         if count > 0 {
             accepted(self.shared_log.propose(SharedBody::Control(Control::EvictTrash(entries))).await?)?;
         }
         Ok(ExtendedAnswer::Evicted { count, bytes, next })
+    }
+
+    pub(super) fn unpurged(&self, from: Ino, through: Option<LogIndex>) -> Result<ExtendedAnswer, Failure> {
+        let (through, reports) = (through.unwrap_or(self.state.header()?.index), self.observations.mirror_opens().clone());
+        let next = self.state.read(|kv| {
+            if !farshore_meta::quotas_count_orphans(kv)? {
+                return Ok(None);
+            }
+            let mirrors =
+                AwaitedMirrors::of(kv, self.config.cluster, &reports, (0, self.host.boot_us()), self.config.session_lease)?;
+            let page = farshore_meta::orphans(kv, from.0.checked_sub(1).map(Ino), ORPHANS_PAGE)?;
+            let held = self.registry.holders(&page);
+            for &ino in page.iter().filter(|ino| !held.contains_key(ino)) {
+                if farshore_meta::changed_at(kv, ino)? <= Some(through) && mirrors.verdict(kv, ino)? != Verdict::Open {
+                    return Ok(Some(ino));
+                }
+            }
+            Ok(page.get(ORPHANS_PAGE - 1).copied())
+        })?;
+        Ok(ExtendedAnswer::Unpurged { next, through })
     }
 
     /// Refuses a value that the volume cannot honour at its present version.

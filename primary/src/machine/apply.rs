@@ -195,7 +195,8 @@ fn apply_entry(
         history::verify_bucket_if_due(kv)?;
     }
     let ledger = ledgers.outcome.map(|outcome| Box::new(local_answer(outcome)));
-    let response = Response::Shared { index, outcomes: std::mem::take(&mut applied.outcomes), ledger };
+    let refusals = std::mem::take(&mut applied.changes.refusals);
+    let response = Response::Shared { index, outcomes: std::mem::take(&mut applied.outcomes), ledger, refusals };
     Ok(Effect { response, applied: Some(applied) })
 }
 
@@ -250,7 +251,7 @@ fn apply_rewind(kv: &mut dyn KvWrite, to: LogIndex, lineage: &Lineage) -> Result
     syncer::apply_changes(&mut LocalTxn::new(kv), &changes, to)?;
     changes.events.push(Event::Lineage(after.lineage));
     Ok(Effect {
-        response: Response::Shared { index: to, outcomes: vec![], ledger: None },
+        response: Response::Shared { index: to, outcomes: vec![], ledger: None, refusals: vec![] },
         applied: Some(Applied { index: to, outcomes: vec![], changes }),
     })
 }
@@ -293,7 +294,7 @@ fn apply_reset(
     let lineage = farshore_meta::header(kv)?.lineage;
     let changes = Changes { events: vec![Event::Lineage(lineage)], rewound: Some(announced.index), ..Changes::default() };
     Ok(Effect {
-        response: Response::Shared { index: announced.index, outcomes: vec![], ledger: None },
+        response: Response::Shared { index: announced.index, outcomes: vec![], ledger: None, refusals: vec![] },
         applied: Some(Applied { index: announced.index, outcomes: vec![], changes }),
     })
 }

@@ -73,7 +73,9 @@ pub fn objection(principal: Result<Principal, String>, call: &AdminCall) -> Opti
 /// The rights with which a caller may make a call, or why it may not.
 pub fn permit(principal: Result<Principal, String>, call: &ExtendedCall) -> Result<Grant, String> {
     let Principal { grant, .. } = principal?;
-    let is_its_own = matches!(call, ExtendedCall::TrashEvict { .. }) && grant.is_confined() && grant.access == Access::ReadWrite;
+    let is_its_own = matches!(call, ExtendedCall::TrashEvict { .. } | ExtendedCall::Unpurged { .. })
+        && grant.is_confined()
+        && grant.access == Access::ReadWrite;
     // Every client gets the zones in its welcome anyway.
     if grant.is_operator || is_its_own || matches!(call, ExtendedCall::Zone) { Ok(grant) } else { Err(for_operators()) }
 }

@@ -111,6 +111,8 @@ impl Errand {
             Answer::Statements(statements) => statements,
             other => return Err(unexpected(&other)),
         };
+        let debtors = statements.iter().filter_map(|(target, statement)| Some((*target, statement.debtor?)));
+        self.log.link.observations.zones.lock().errands.debtors = debtors.collect();
         let tally = self.read(|kv| farshore_meta::tally(kv, &statements))?;
         for page in tally.lines.chunks(PAGE) {
             self.commit(ZoneId::FIRST, ZoneChange::Tally(Tally { lines: page.to_vec(), ..tally })).await?;
@@ -126,6 +128,11 @@ impl Errand {
 impl Errand {
     pub(crate) fn new(log: Arc<SharedLog>) -> Result<Errand, crate::Stopped> {
         Ok(Errand { header: log.link.state.header()?, log })
+    }
+
+    /// Whether an inode of any zone lies at or below the directory `root`.
+    pub(crate) async fn is_within(self, ino: Ino, root: Ino) -> Done<bool> {
+        Ok(self.locate(self.header.zone(), ino, root).await?.is_some())
     }
 
     pub(super) fn epoch(&self) -> Rank {

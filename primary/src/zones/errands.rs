@@ -1,13 +1,13 @@
 //! Starts each [`Errand`] that a zone's state asks for. Each has a task of its own, so one that waits for a dead zone holds up no other.
 
 use super::errand::Errand;
-use crate::replicate::handover::losses;
 use crate::replicate::sources;
 use crate::{Node, ProposeError};
 use farshore_meta::Header;
+use farshore_types::quota::QuotaTarget;
 use farshore_types::zone::{MoveChange, Transfer, ZoneId};
 use farshore_types::{Ino, LocalTime, LogIndex, LogTime, SessionId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Most abandoned holds that are settled at a time.
@@ -35,6 +35,8 @@ pub(super) struct Errands {
     running: BTreeSet<Subject>,
     /// The state's index and orders when the last tally began, and that time; `None` if it has failed.
     tallied: Option<(LogIndex, u64, LocalTime)>,
+    /// For some quotas, the zone whose share zone 0 awaited at the last tally.
+    pub(super) debtors: BTreeMap<QuotaTarget, ZoneId>,
 }
 
 impl Errands {
@@ -87,8 +89,8 @@ impl Node {
 
     fn start_moves(&self, errand: &Errand) -> Result<(), ProposeError> {
         for (to, first) in errand.read(farshore_meta::notified_zones)? {
-            // The lender may delete what is repaid, so that waits for whatever only this zone holds its deletions for (laws 22 and 32).
-            let limit = errand.read(|kv| Ok(losses::deletion_limit(kv)?.min(sources::deletion_limit(kv)?)))?;
+            // The lender may delete what is repaid, and only this zone knows that it is the source of a copy (law 32).
+            let limit = errand.read(sources::deletion_limit)?;
             if first <= limit {
                 self.start_errand(Subject::Notices(to), errand.clone().deliver(to, limit));
             }

@@ -3,8 +3,11 @@
 use super::messages::{Answer, Call, Directive, Marks, Opening, Position, Report, Request};
 use super::steering::{SharedLimit, Steering};
 use crate::handover::history::Evidence;
+use farshore_meta::{CargoPage, Place, Prepared, Subdirectories};
 use farshore_types::quota::{Amount, QuotaTarget};
-use farshore_types::zone::{Cut, Holding, NumberedOrder, Order, Premise, Statement, ZoneChange, ZoneId};
+use farshore_types::zone::{
+    Cut, Holding, Meeting, MeetingKind, MoveChange, NumberedOrder, Obstacle, Order, Premise, Statement, ZoneChange, ZoneId,
+};
 use farshore_types::{ClusterId, Freeze, Ino, Lineage, LogIndex, Rank, RegionId, Role, SessionId, Slot, TokenId};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -41,6 +44,7 @@ fn law_26_calls_have_golden_bytes() {
         generation: 16,
         standstill: Some(17),
         has_damage: false,
+        may_lack_blocks: true,
         throttled: vec![RegionId(18)],
         needs_volume: true,
         nodes: vec!["a:1".to_owned()],
@@ -62,7 +66,7 @@ fn law_26_calls_have_golden_bytes() {
     ];
     let golden = [
         "000201",
-        "01020405060000010000070100000801000009010100000a010100000b0c00000100000d0e0000010f0105100111000112010103613a311314",
+        "01020405060000010000070100000801000009010100000a010100000b0c00000100000d0e0000010f010510011100010112010103613a311314",
         "020303030303030303030303030303030302",
         "0303030303030303030303030303030303",
         "041600000001",
@@ -95,7 +99,8 @@ fn law_26_answers_have_golden_bytes() {
     };
     let [share, used, reserved, elsewhere] = [1, 3, 5, 7].map(|bytes| Amount { bytes, inodes: bytes + 1 });
     let holding = Holding { share, used, reserved };
-    let statement = Statement { holding, demand: Some(LogIndex(9)), order: 10, is_awaited: true, elsewhere };
+    let statement =
+        Statement { holding, demand: Some(LogIndex(9)), order: 10, is_awaited: true, elsewhere, debtor: Some(ZoneId(11)) };
     let answers = [
         Answer::NotLeader(Some("b:2".to_owned())),
         Answer::Refused("no".to_owned()),
@@ -112,7 +117,34 @@ fn law_26_answers_have_golden_bytes() {
         "030100001101050101020100000301040001000012",
         "040200090a000100000b0100000c010100000d00010100000e010f0001100001060701080103613a311314",
         "0515",
-        "0601021601020304050601090a010708",
+        "0601021601020304050601090a010708010b",
     ];
     check(&answers, &golden);
+}
+
+#[test]
+fn law_26_the_messages_of_transfers_have_golden_bytes() {
+    let (ino, zone) = (Ino(1), ZoneId(2));
+    let requests = [
+        Request::Place { ino, root: Ino(3) },
+        Request::TopAbove(ino),
+        Request::Subdirectories { directory: ino, from: vec![4], outside: zone },
+        Request::Step { number: 5, change: MoveChange::Abort { number: 6 } },
+        Request::Cargo { number: 5, from: (ino, vec![4]) },
+    ];
+    check(&requests, &["060103", "0701", "0801010402", "09050506", "0a05010104"]);
+    let prepared = Prepared { left: vec![(ino, zone)], obstacles: vec![(ino, Obstacle::Linked)], ..Prepared::default() };
+    let answers = [
+        Answer::Place(Place::Here { member: ino, names: 3 }),
+        Answer::Place(Place::Elsewhere(zone)),
+        Answer::Top(Some((ino, zone))),
+        Answer::Subdirectories(Subdirectories { found: vec![(ino, zone)], next: Some(vec![4]) }),
+        Answer::Prepared(Box::new(prepared)),
+        Answer::Cargo(Some(CargoPage { bytes: vec![7], next: None })),
+    ];
+    check(&answers, &["07000103", "070102", "08010102", "09010102010104", "0a0000000000010102010107", "0b01010700"]);
+    check(
+        &[Meeting::Arrange { id: 7, inos: [ino, Ino(3)], kind: MeetingKind::WithPermit }, Meeting::Leave { id: 7 }],
+        &["0007010302", "0107"],
+    );
 }

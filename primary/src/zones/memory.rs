@@ -9,6 +9,7 @@ use crate::handover::history::awaits_comparison;
 use crate::plant::{ZoneFault, has_zone_fault};
 use farshore_meta::Header;
 use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::quota::QuotaTarget;
 use farshore_types::zone::{Cut, ZoneId};
 use farshore_types::{ClusterId, Lineage, LocalTime, Locked, LogIndex, Rank};
 use farshore_wire::handover::Standing;
@@ -135,10 +136,23 @@ impl ZoneMemory {
         (!zone.is_first() && !is_leased(self.lock().lease)).then_some("zone 0 does not serve, or has not added this zone")
     }
 
+    /// A zone that has not given back its share of a quota.
+    pub(crate) fn debtor_of(&self, target: QuotaTarget) -> Option<ZoneId> {
+        self.lock().errands.debtors.get(&target).copied()
+    }
+
     /// In zone 0: the further zones that are silent, or whose report does not pass the test.
     pub(crate) fn zones_unless(&self, header: &Header, now: LocalTime, test: impl Fn(&Report) -> bool) -> Vec<ZoneId> {
         let known = self.lock();
         (1..header.zone_count()).map(ZoneId).filter(|zone| !known.board.heard(*zone, now).is_some_and(&test)).collect()
+    }
+
+    /// In zone 0: whether another zone may lack blocks. After a failover each counts until it has reported.
+    pub(crate) fn any_may_lack_blocks(&self, header: &Header) -> bool {
+        let (known, failovers) = (self.lock(), header.lineage.rank().failovers);
+        let reports =
+            || known.board.reports().filter(|report| report.zone.0 < header.zone_count() && report.epoch.failovers == failovers);
+        reports().any(|report| report.may_lack_blocks) || (failovers > 0 && reports().count() + 1 < header.zone_count().into())
     }
 
     /// In zone 0: the highest generation in which another zone was recovered.

@@ -5,6 +5,7 @@
 //! [`Apply::metered_op`], which takes all its effects back if it has exceeded a limit.
 
 use super::{Apply, Fail};
+use crate::QuotaRefusal;
 use crate::kv::StorageError;
 use crate::quotas::book::larger;
 use crate::quotas::delta::Deltas;
@@ -90,6 +91,8 @@ impl Apply<'_> {
             }
             // The room that is missing may be reserved, and then the next attempt can have it.
             self.recall_reservations(target)?;
+            let has_given_up = room == Room::Elsewhere;
+            self.changes.refusals.extend(self.session.map(|session| QuotaRefusal { session, target, has_given_up }));
             return Err(target.refusal().into());
         }
         self.store_usage(&deltas)?;

@@ -36,7 +36,8 @@ struct Lengths {
 
 impl Apply<'_> {
     pub(super) fn savepoint(&self) -> Savepoint {
-        let Changes { added, dropped, removed, touched, scopes, unawaited, made, passages, events, rewound: _ } = &self.changes;
+        let Changes { added, dropped, removed, touched, scopes, unawaited, made, passages, events, refusals: _, rewound: _ } =
+            &self.changes;
         Savepoint {
             header: Header { lineage: Lineage::default(), slots: Vec::new(), ..self.header },
             usage: self.usage,
@@ -65,7 +66,9 @@ impl Apply<'_> {
             sub,
             changed_chunks,
             overwritten_chunks,
-            changes: Changes { added, dropped, removed, touched, scopes, unawaited, made, passages, events, rewound: _ },
+            // A refusal is recorded after this.
+            changes:
+                Changes { added, dropped, removed, touched, scopes, unawaited, made, passages, events, refusals: _, rewound: _ },
             // The transaction remembers what its writes have replaced, and the meter counts from that.
             txn: _,
             meter: _,

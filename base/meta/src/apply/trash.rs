@@ -15,7 +15,7 @@ use crate::row::{Dentry, encode};
 use crate::trash::{HOUR_AFTER_BINS_US, MAX_EVICTED, Origin, origin, origin_key, queue, queue_key};
 use crate::txn::SharedRead;
 use farshore_types::trash::{
-    HOUR_US, MAX_TRASH_DAYS, TrashCursor, UPLOADS_NAME, UPLOADS_SKIP_SINCE, hour_name, hour_of, name_in_trash,
+    DRAFT_PREFIX, HOUR_US, MAX_TRASH_DAYS, TrashCursor, UPLOADS_NAME, UPLOADS_SKIP_SINCE, hour_name, hour_of, name_in_trash,
 };
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JobId, LogTime, NodeKind, SET_TIME_SINCE};
 
@@ -49,7 +49,10 @@ impl Apply<'_> {
         if dentry.kind == NodeKind::Directory && !self.is_local(dentry.ino)? {
             return self.drop_junction(dentry.ino);
         }
-        if !self.has_trash() || self.holds_uploads(parent)? {
+        let is_draft = self.header.version >= UPLOADS_SKIP_SINCE
+            && dentry.kind != NodeKind::Directory
+            && name.starts_with(DRAFT_PREFIX.as_bytes());
+        if !self.has_trash() || is_draft || self.holds_uploads(parent)? {
             return self.drop_name(dentry, parent);
         }
         let (ino, time) = (dentry.ino, self.header.time);

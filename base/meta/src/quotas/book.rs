@@ -60,12 +60,14 @@ pub(crate) fn exceeds(limits: Limits, total: Amount, growth: Amount) -> bool {
 impl Book {
     pub fn statement(&self, zone: ZoneId) -> Option<Statement> {
         let own = self.accounts.get(&zone)?;
+        let debtors = self.accounts.iter().filter(|(other, account)| **other != zone && account.heard < account.recalled);
         Some(Statement {
             holding: own.holding,
             demand: self.demands.iter().find(|open| open.zone == zone).map(|open| open.demand.since),
             order: own.answered.max(own.recalled),
             is_awaited: own.heard < own.recalled,
             elsewhere: self.others(zone).map(|other| other.holding.used).fold(Amount::ZERO, Amount::plus),
+            debtor: debtors.min_by_key(|(_, account)| account.heard).map(|(other, _)| *other),
         })
     }
 

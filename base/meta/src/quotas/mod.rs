@@ -230,8 +230,7 @@ pub(crate) fn usage_view(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> R
         let here = charged(shared, target)?;
         // The figure of the other zones may be outdated, so no write is refused for it.
         if let Some(limit) = limits.bytes.filter(|_| inode.kind() == NodeKind::File) {
-            let length =
-                space_of(inode.size()).saturating_add(limit.saturating_sub(here.bytes) / times / SPACE_UNIT * SPACE_UNIT);
+            let length = space_of(inode.size()).saturating_add(room_to_grow(limit, here, times));
             if view.max_length.is_none_or(|(least, _)| length < least) {
                 view.max_length = Some((length, target.refusal()));
             }
@@ -243,6 +242,29 @@ pub(crate) fn usage_view(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> R
         }
     }
     Ok(view)
+}
+
+/// For a file that a quota counts so many `times`.
+fn room_to_grow(limit: u64, used: Amount, times: u64) -> u64 {
+    limit.saturating_sub(used.bytes) / times / SPACE_UNIT * SPACE_UNIT
+}
+
+/// The quota that sets a file's [`UsageView::max_length`].
+pub fn tightest_quota(kv: &dyn KvRead, ino: Ino) -> Result<Option<QuotaTarget>, StorageError> {
+    let Some(inode) = kv.row::<Inode>(&key::inode(ino))? else { return Ok(None) };
+    let mut rooms = Vec::new();
+    for (target, times) in counting(&kv, ino, &inode)? {
+        if let Some(Limits { bytes: Some(limit), .. }) = kv.row(&quota_key(target))? {
+            rooms.push((room_to_grow(limit, charged(&kv, target)?, times), target));
+        }
+    }
+    Ok(rooms.into_iter().min().map(|(_, target)| target))
+}
+
+/// Whether the volume, a user or a group has a quota. These count an inode until it is purged.
+pub fn quotas_count_orphans(kv: &dyn KvRead) -> Result<bool, StorageError> {
+    let mut of_owners = SharedRead::rows(&kv, &quota_key(QuotaTarget::User(0)), &Key::tag(key::QUOTA_TAG).end())?;
+    Ok(of_owners.next().transpose()?.is_some() || kv.bytes(&quota_key(QuotaTarget::Volume))?.is_some())
 }
 
 fn fuller(one: Option<Gauge>, other: Option<Gauge>) -> Option<Gauge> {

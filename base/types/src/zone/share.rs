@@ -77,4 +77,6 @@ pub struct Statement {
     pub is_awaited: bool,
     /// What the other zones use.
     pub elsewhere: Amount,
+    /// Of the other zones that have not given their shares back, the one whose last tally is the oldest.
+    pub debtor: Option<ZoneId>,
 }

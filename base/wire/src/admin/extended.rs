@@ -4,7 +4,8 @@
 use crate::base64::Base64;
 use crate::garbage::{GarbageCursor, GarbagePage};
 use crate::handover::{LackingBlock, LackingCursor};
-use crate::zone::{PartPage, ZoneView};
+use crate::inventory::{FilePage, WalkCursor};
+use crate::zone::{Crossing, Loan, PartPage, ZoneView};
 use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
 use farshore_types::zone::{Cut, Move, ZoneId};
@@ -22,6 +23,9 @@ pub enum ExtendedCall {
     /// Evicts what was removed from the directory of the caller's token, among a page of the trash. A read-write token for a subdirectory
     /// may make this call, at the primary; repeating it is no error.
     TrashEvict { from: TrashCursor },
+    /// Looks from an inode on for one that still counts in a quota, although it has lost its last name by the entry `through` and
+    /// nobody holds it open. `None` means the last entry. Who may evict may also make this call.
+    Unpurged { from: Ino, through: Option<LogIndex> },
     /// Lists the clients whose changes the snapshots lack.
     Withheld,
     /// Describes some blocks of a page of lacking ones again, for a page of their files and chunks. The caller has `found` these blocks of
@@ -47,6 +51,16 @@ pub enum ExtendedCall {
     Paths { inos: Vec<Ino> },
     /// Follows a path within the called zone, up to its end or to the first junction.
     Resolve { path: Vec<u8> },
+    /// As `Paths`, but an inode in the trash has the path that it was removed from.
+    PathsBeforeRemoval { inos: Vec<Ino> },
+    /// As [`super::AdminCall::Files`], and also returns the junctions that the page has met.
+    Walk { path: Vec<u8>, after: Option<WalkCursor> },
+    /// Asks zone 0 whether all directories are back from their visits to other zones.
+    VisitsEnded,
+    /// Returns a page of the slices that the called zone has borrowed. The first one begins at 0.
+    Loans { from: u64 },
+    /// Returns those of a zone's loans that the called zone, which is their lender, does not know.
+    UnknownLoans { borrower: ZoneId, loans: Vec<Loan> },
     /// As [`super::AdminCall::Dump`], for the called zone at a cut. The answer also has no bytes if the zone has forgotten that cut.
     DumpAt { run: Uuid, cut: Cut, offset: u64 },
     /// Lets the called zone carry out its orders, and answers whether all parts below a directory of it know their quotas and tokens.
@@ -75,6 +89,11 @@ pub enum ExtendedAnswer {
         bytes: u64,
         next: Option<TrashCursor>,
     },
+    /// No such inode lies before `next`, and none at all without it.
+    Unpurged {
+        next: Option<Ino>,
+        through: LogIndex,
+    },
     /// By the index of the snapshot.
     Withheld {
         snapshots: Vec<(LogIndex, Vec<Withheld>)>,
@@ -97,6 +116,15 @@ pub enum ExtendedAnswer {
     OwnGarbage(GarbagePage),
     Zone(Box<ZoneView>),
     Parts(PartPage),
+    /// There is no page if the path itself leads into another zone.
+    Walked {
+        page: Option<FilePage>,
+        crossings: Vec<Crossing>,
+    },
+    Loans {
+        loans: Vec<Loan>,
+        next: Option<u64>,
+    },
     Paths {
         paths: Vec<(Ino, Vec<u8>)>,
     },

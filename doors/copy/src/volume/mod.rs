@@ -124,7 +124,11 @@ impl VolumeDirectory {
         } else {
             ErrorKind::Entry
         };
-        Error::of(kind, volume_error(&self.shown(key), error))
+        let mut failure = volume_error(&self.shown(key), error);
+        if let Some(reason) = self.volume.session().last_quota_refusal().filter(|_| error.is(Refusal::QuotaExceeded)) {
+            failure.fix = reason;
+        }
+        Error::of(kind, failure)
     }
 
     /// A new file without a name ends with its session, as in a failover. Another attempt makes another one.

@@ -105,7 +105,7 @@ pub fn server() -> Named {
         ..Default::default()
     };
     let touched = v1::TouchedEntry { parent: 1, name: b"n".to_vec().into() };
-    let reply = v1::Reply { sequence: 1, log_index: 5, outcome: vec![0, 1].into(), opened: false, places: vec![] };
+    let reply = v1::Reply { sequence: 1, log_index: 5, outcome: vec![0, 1].into(), ..Default::default() };
     let answer = v1::Answer { id: 9, log_index: 5, result: vec![0, 1].into(), ..Default::default() };
     let refused = v1::Refused { kind: v1::refused::Kind::NotLeader.into(), text: "t".into(), leader: "h:2".into() };
     use server_frame::Frame;

@@ -265,7 +265,17 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
     }
 
     async fn is_initialized(&self) -> Result<bool, String> {
-        self.raft.is_initialized().await.map_err(|fatal| fatal.to_string())
+        // openraft's own call logs an error if its caller has gone, as one who probes the health may. So that only says why the core
+        // has stopped. Every log begins with a membership.
+        let (sender, answer) = tokio::sync::oneshot::channel();
+        let asked = self.raft.external_request(|state| {
+            let _ = sender.send(state.membership_state.effective().log_id().is_some() || state.vote_ref().leader_id.term > 0);
+        });
+        asked.await.map_err(|fatal| fatal.to_string())?;
+        match answer.await {
+            Ok(is_initialized) => Ok(is_initialized),
+            Err(_) => self.raft.is_initialized().await.map_err(|fatal| fatal.to_string()),
+        }
     }
 
     async fn answer(&self, call: PeerCall, body: &[u8]) -> Result<Vec<u8>, PeerError> {

@@ -118,7 +118,13 @@ pub enum Response {
     Nothing,
     /// A shared entry took this index; one outcome for each request. `ledger` says what a [`farshore_types::Control::Ledger`]
     /// did.
-    Shared { index: LogIndex, outcomes: Vec<Outcome>, ledger: Option<Box<LocalAnswer>> },
+    Shared {
+        index: LogIndex,
+        outcomes: Vec<Outcome>,
+        ledger: Option<Box<LocalAnswer>>,
+        #[serde(skip)]
+        refusals: Vec<farshore_meta::QuotaRefusal>,
+    },
     /// Nothing changed: the judge made a mirrored entry a no-op, or apply refused a shared one.
     Refused { why: Refusal, applied: LogIndex },
     /// A local entry was applied.

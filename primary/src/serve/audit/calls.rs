@@ -85,17 +85,23 @@ pub fn of_call_in(state: &State, call: &AdminCall) -> Option<AuditEvent> {
     describe(call, names.unwrap_or_default())
 }
 
-/// The action and the detail of an extended call that has succeeded; `None` if it has changed nothing, and is no dump.
-pub fn of_extended_call(call: &ExtendedCall, answer: &ExtendedAnswer) -> Option<(&'static str, String)> {
-    Some(match (call, answer) {
+/// For an extended call that has succeeded; `None` if it has changed nothing, and is no dump.
+pub fn of_extended_call(state: &State, call: &ExtendedCall, answer: &ExtendedAnswer) -> Option<AuditEvent> {
+    let mut path = None;
+    let (action, detail) = match (call, answer) {
         (_, ExtendedAnswer::Evicted { count: count @ 1.., .. }) => ("trash empty", counted(*count, "entry")),
         (ExtendedCall::Packing { set: Some(on) }, _) => ("config", format!("packing {}", if *on { "on" } else { "off" })),
-        (ExtendedCall::Move { directory, to }, _) => ("zone move", format!("inode {directory} to zone {to}")),
+        (ExtendedCall::Move { directory, to }, _) => {
+            let found = state.read(|kv| Paths::default().of(kv, *directory)).ok().flatten();
+            path = Some(found.map_or_else(|| format!("inode {directory}"), |path| text(&path[..path.len().min(PATH_BYTES_MAX)])));
+            ("zone move", format!("to zone {to}"))
+        }
         (ExtendedCall::MoveCancel { number }, _) => ("zone move", format!("cancel move {number}")),
         (ExtendedCall::ZonesAdd { count }, _) => ("zone add", counted(u64::from(*count), "zone")),
         (ExtendedCall::DumpAt { offset: 0, .. }, _) => ("dump", String::new()),
         _ => return None,
-    })
+    };
+    Some(AuditEvent { action: action.to_owned(), path, detail, ..AuditEvent::default() })
 }
 
 fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {

@@ -3,8 +3,8 @@
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
-use farshore_types::zone::PartOp;
-use farshore_types::{AnyOp, ExtendedOp, Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
+use farshore_types::zone::{NEEDS_MEETING, PartOp};
+use farshore_types::{AnyOp, ErrorKind, ExtendedOp, Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
 use farshore_wire::audit::AuditEvent;
 
 /// A record has only the beginning of a longer path.
@@ -38,25 +38,27 @@ pub struct Intent {
     subject: Subject,
     to: Option<Subject>,
     detail: String,
+    residents: [Option<Ino>; 2],
 }
 
 impl Intent {
     /// `None` for an operation that changes nothing which a program can see, or only an access time.
     pub fn of(op: &AnyOp) -> Option<Intent> {
+        let residents = op.residents();
         // The cluster cannot check that a repack keeps the files' bytes.
         if let AnyOp::Extended(ExtendedOp::Repack(repack)) = op {
             let (subject, detail) =
                 (Subject { ino: Ino::ROOT, name: None, path: None }, format!("repack of slice {}", repack.from.pack.id));
-            return Some(Intent { action: "write", subject, to: None, detail });
+            return Some(Intent { action: "write", subject, to: None, detail, residents });
         }
         if let AnyOp::Extended(ExtendedOp::Part(PartOp::Spread { directory, on })) = *op {
             let (subject, detail) = (Subject { ino: directory, name: None, path: None }, if on { "spread" } else { "no spread" });
-            return Some(Intent { action: "setflags", subject, to: None, detail: detail.to_owned() });
+            return Some(Intent { action: "setflags", subject, to: None, detail: detail.to_owned(), residents });
         }
-        Intent::of_effective(&*op.effective()?)
+        Intent::of_effective(&*op.effective()?, residents)
     }
 
-    fn of_effective(op: &Op) -> Option<Intent> {
+    fn of_effective(op: &Op, residents: [Option<Ino>; 2]) -> Option<Intent> {
         let inode = |ino: &Ino| Subject { ino: *ino, name: None, path: None };
         let entry = |parent, name: &[u8]| Subject { name: Some(name[..name.len().min(MAX_NAME + 1)].to_vec()), ..inode(parent) };
         let (action, subject, to, detail) = match op {
@@ -122,13 +124,25 @@ impl Intent {
             | Op::Journal { .. }
             | Op::UseBucket { .. } => return None,
         };
-        Some(Intent { action, subject, to, detail })
+        Some(Intent { action, subject, to, detail, residents })
     }
 
     /// Resolves the paths that are still unknown. Called before the operation, which may remove them, and after it, for paths that
     /// concurrent operations created.
     pub fn find(&mut self, kv: &dyn KvRead, paths: &mut Paths) -> Result<(), StorageError> {
         std::iter::once(&mut self.subject).chain(&mut self.to).try_for_each(|subject| subject.find(kv, paths))
+    }
+
+    /// Whether the client repeats the operation in another zone or after a meeting, and it is recorded then.
+    pub fn is_sent_on(&self, kv: &dyn KvRead, outcome: &Outcome) -> Result<bool, StorageError> {
+        if *outcome == Err(ErrorKind::Stale) {
+            for ino in self.residents.into_iter().flatten() {
+                if farshore_meta::forward_of(kv, ino)?.is_some() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(*outcome == Err(NEEDS_MEETING))
     }
 
     pub fn ended(

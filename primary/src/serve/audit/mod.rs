@@ -102,11 +102,18 @@ impl AuditLog {
     pub(crate) fn end(&self, state: &State, now_us: u64, Intents(all): Intents, outcomes: Result<&[Outcome], &str>) {
         let mut paths = self.paths.locked();
         let events = state.read(|kv| {
-            let numbered = all.into_iter().enumerate().filter_map(|(at, intent)| Some((at, intent?)));
-            let numbered = numbered.filter(|(at, _)| !outcomes.is_ok_and(|all| is_put_off(&all[*at])));
-            let ended =
-                numbered.map(|(at, (actor, intent))| Ok((actor, intent.ended(kv, &mut paths, outcomes.map(|all| &all[at]))?)));
-            ended.collect::<Result<(Vec<_>, Vec<_>), _>>()
+            let (mut actors, mut events) = (vec![], vec![]);
+            for (at, (actor, intent)) in all.into_iter().enumerate().filter_map(|(at, intent)| Some((at, intent?))) {
+                let outcome = outcomes.map(|all| &all[at]);
+                if let Ok(outcome) = outcome
+                    && (is_put_off(outcome) || intent.is_sent_on(kv, outcome)?)
+                {
+                    continue;
+                }
+                actors.push(actor);
+                events.push(intent.ended(kv, &mut paths, outcome)?);
+            }
+            Ok((actors, events))
         });
         let (actors, events) = events.unwrap_or_default();
         self.record(now_us, actors.iter().map(|actor| &**actor).zip(events));

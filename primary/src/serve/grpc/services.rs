@@ -419,13 +419,10 @@ impl NodeService {
         // In a task of its own, so that a caller who hangs up does not prevent the record.
         let task = tokio::spawn(async move {
             let answer = node.admin.answer_extended(call.clone(), grant).await;
-            let event = answer.as_ref().ok().and_then(|answer| audit::of_extended_call(&call, answer));
-            if let (Some(log), Some((action, detail))) = (node.audit_log(), event) {
+            let event = answer.as_ref().ok().and_then(|answer| audit::of_extended_call(&node.state, &call, answer));
+            if let (Some(log), Some(event)) = (node.audit_log(), event) {
                 let actor = audit::actor(caller, &header.unwrap_or_default().token, None);
-                log.record(
-                    node.host.wall_us(),
-                    [(&actor, AuditEvent { action: action.to_owned(), detail, ..AuditEvent::default() })],
-                );
+                log.record(node.host.wall_us(), [(&actor, event)]);
             }
             answer
         });

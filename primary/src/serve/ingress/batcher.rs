@@ -8,6 +8,7 @@ use crate::consensus::raft::types::{Refusal, Response};
 use crate::machine::role::Tenure;
 use crate::node::Node;
 use crate::telemetry;
+use farshore_meta::QuotaRefusal;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
     ErrorKind, Grant, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId, SessionRequest,
@@ -258,7 +259,7 @@ fn batch_of(batch: Vec<Queued>) -> (Vec<Waiter>, Vec<SessionRequest>) {
 
 fn answer(node: &Arc<Node>, waiters: &[Waiter], result: Result<Response, ProposeError>) {
     let refusal = match result {
-        Ok(Response::Shared { index, outcomes, .. }) => return reply(node, waiters, index, &outcomes),
+        Ok(Response::Shared { index, outcomes, refusals, .. }) => return reply(node, waiters, index, &outcomes, &refusals),
         Ok(Response::Refused { why: Refusal::Frozen | Refusal::WrongEpoch, .. }) => {
             refused(Kind::Fenced, "this cluster may not write in the present epoch; ask the primary")
         }
@@ -272,7 +273,7 @@ fn answer(node: &Arc<Node>, waiters: &[Waiter], result: Result<Response, Propose
     sessions.into_iter().for_each(|session| node.registry.refuse(session, refusal.clone()));
 }
 
-fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outcome]) {
+fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outcome], refusals: &[QuotaRefusal]) {
     assert_eq!(waiters.len(), outcomes.len(), "apply answers every request of a batch");
     // A node that is stopping has closed all connections.
     let Ok(()) = node.check_grace() else { return };
@@ -310,13 +311,7 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
             ..Default::default()
         });
         let mut replies: Vec<v1::Reply> = replies.collect();
-        for at in (0..replies.len()).filter(|at| outcomes[*at] == Err(ErrorKind::Stale)) {
-            let Ok(places) = node.state.read(|kv| super::places::of_request(kv, waiters[at].residents, node.config.zone()))
-            else {
-                return;
-            };
-            replies[at].places = places;
-        }
+        let Ok(()) = explain(node, (waiters, outcomes), refusals, &mut replies) else { return };
         let made = |(at, (waiter, outcome)): (usize, (&Waiter, &Outcome))| match outcome {
             Ok(Reply::Attr(attr)) if waiter.open => Some((at, attr.ino)),
             _ => None,
@@ -348,6 +343,24 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
         // is not among them.
         node.registry.send_replies(session, Some(connection), index, replies);
     }
+}
+
+/// Adds to the replies for one session what their outcomes cannot say.
+fn explain(
+    node: &Node,
+    (waiters, outcomes): (&[Waiter], &[Outcome]),
+    refusals: &[QuotaRefusal],
+    replies: &mut [v1::Reply],
+) -> Result<(), crate::Stopped> {
+    let mut refusal = refusals.iter().find(|refusal| refusal.session == waiters[0].session);
+    for ((waiter, outcome), reply) in waiters.iter().zip(outcomes).zip(replies) {
+        if *outcome == Err(ErrorKind::Stale) {
+            reply.places = node.state.read(|kv| super::places::of_request(kv, waiter.residents, node.config.zone()))?;
+        } else if let Some(refusal) = refusal.take_if(|refusal| *outcome == Err(refusal.target.refusal())) {
+            reply.quota = node.state.read(|kv| super::quotas::of_refusal(node, kv, refusal, &waiter.grant))?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether a request was not applied yet, and its client sends it again.

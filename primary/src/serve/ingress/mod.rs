@@ -14,6 +14,7 @@ mod grace;
 mod history;
 pub(crate) mod places;
 mod postponed;
+mod quotas;
 mod reader;
 mod recalls;
 mod refuse;

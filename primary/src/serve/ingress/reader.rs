@@ -7,6 +7,7 @@ use crate::consensus::raft::ProposeError;
 use crate::machine::role::{self, Tenure};
 use crate::machine::state::Stopped;
 use crate::node::Node;
+use crate::replicate::sources::EndangeredPage;
 use crate::serve::audit::AnsweredRead;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, InodeFlags, LogIndex, Query, QueryReply, Role, SessionId};
@@ -133,14 +134,18 @@ pub(super) fn answer_unless(
                 waiting.push(asked);
                 continue;
             }
-            let mut result = answer(node, kv, &asked)?;
+            let Some(mut result) = answer(node, kv, &asked)? else { continue };
             let Some(asked) = super::cuts::hold_back(node, (kv, shown), asked, &mut result)? else { continue };
             let Some(asked) = super::recalls::hold_back(node, kv, asked, &mut result)? else { continue };
-            reads.extend(asked.actor.as_ref().and_then(|actor| AnsweredRead::of(actor, &asked.query, &result)));
             let mut answer =
                 v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result), ..Default::default() };
             super::covers::add(kv, &asked, &result, &mut answer)?;
             answer.places = super::places::of_answer(kv, &asked.query, &result)?;
+            answer.quota = super::quotas::of_answer(kv, &asked.query, &result, &asked.grant)?;
+            // A read that is only sent on is recorded by the zone that answers it.
+            if result.is_ok() || answer.places.is_empty() {
+                reads.extend(asked.actor.as_ref().and_then(|actor| AnsweredRead::of(actor, &asked.query, &result)));
+            }
             let of_session = by_session.entry(asked.session).or_default();
             of_session.answers.push(answer);
             // The client keeps such a listing only under a promise, which brings its invalidations.
@@ -169,16 +174,39 @@ pub(super) fn answer_unless(
     Ok(waiting)
 }
 
-fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
+/// Answers with the files that all zones have of some endangered slices, without holding up other queries.
+async fn answer_with_borrowers(node: Arc<Node>, (session, connection, id): (SessionId, u64, u64), page: EndangeredPage) {
+    let found = node.shared_log.find_owners(&page.search).await.or_else(|error| {
+        tracing::warn!(%error, "moved files are not salvaged yet, because their zone does not answer");
+        node.state.read(|kv| Ok(page.search.run(kv)?.0))
+    });
+    if let (Ok(owners), Ok(header), true) = (found, node.state.header(), node.registry.is_current(session, connection)) {
+        let (slices, next) = page.with(&owners);
+        let result = farshore_wire::encode(&Ok::<_, ErrorKind>(QueryReply::Endangered { slices, next }));
+        node.registry.send_answers(
+            session,
+            header.index,
+            vec![v1::Answer { id, log_index: header.index.0, result, ..Default::default() }],
+        );
+    }
+}
+
+/// `None` if a task of its own sends the answer.
+fn answer(node: &Arc<Node>, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Option<Result<QueryReply, ErrorKind>>, StorageError> {
     if asked.query == Query::NextMerge {
-        return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities)?)));
+        return Ok(Some(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities)?))));
     }
     if let Query::Endangered { from } = asked.query
         && asked.grant.background_jobs
         && asked.grant.access == Access::ReadWrite
     {
-        let (slices, next) = crate::replicate::sources::endangered(kv, from, asked.grant.root)?;
-        return Ok(Ok(QueryReply::Endangered { slices, next }));
+        let page = EndangeredPage::read(kv, from, asked.grant.root)?;
+        if page.is_any_lent(kv)? {
+            node.host.spawn(answer_with_borrowers(node.clone(), (asked.session, asked.connection, asked.id), page));
+            return Ok(None);
+        }
+        let (slices, next) = page.with(&page.search.run(kv)?.0);
+        return Ok(Some(Ok(QueryReply::Endangered { slices, next })));
     }
     let result = farshore_meta::query_within(kv, &asked.query, asked.grant.root)?;
     let result = asked.capabilities.downgrade_answer(&asked.query, result);
@@ -194,8 +222,8 @@ fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<Qu
             if asked.first {
                 node.registry.close_by(asked.session, ino, asked.id);
             }
-            return Ok(Err(result.err().unwrap_or(ErrorKind::Stale)));
+            return Ok(Some(Err(result.err().unwrap_or(ErrorKind::Stale))));
         }
     }
-    Ok(result)
+    Ok(Some(result))
 }

@@ -1,10 +1,10 @@
-//! A quota and a token on `/z1`, whose tree lies in three zones (law 43).
+//! Quotas and tokens whose trees lie in several zones (law 43).
 
 use super::features::Site;
-use super::{pin, zone_of};
+use super::{SMALL, pin, set, start_from, zone_of};
 use crate::locks::{fails, run as sh};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{MountSpec, Shell, wait_for};
+use farshore_live::{MountSpec, Shell, fuse, topology, wait_for};
 
 /// Makes files in a directory until that fails, and prints the error.
 const FILL: &str = "fill() { n=0; while e=$(mkfifo $1/$2$n 2>&1); do n=$((n + 1)); done; echo ${e##*: }; }";
@@ -73,4 +73,95 @@ fn write_back_keeps_within_the_volumes_quota(site: &mut Site) {
     });
     assert!(fails(&mut shell, "touch z2/more"));
     assert_eq!(site.sh("cat z2/* | wc -l"), "9");
+}
+
+#[test]
+fn refusals_name_the_quota_and_the_dead_zone() {
+    fuse::require_fuse();
+    let world = start_from(3, || topology::without_mirror(SMALL) + &set(PRIMARY, "use-s", 2));
+    let [user, stuck] =
+        ["user", "stuck"].map(|name| world.mount(MountSpec { name, flags: &["--durable", "close"], ..MountSpec::default() }));
+    let mut shell = Shell::start(user.path());
+    sh(&mut shell, "mkdir few small; touch small/f z1/f; chown 7 z1/f");
+    sh(&mut Shell::start(stuck.path()), "touch z2/f; chown 7 z2/f");
+    for quota in ["demo:/few --inodes 1", "demo:/small --capacity 8KiB", "demo --uid 7 --capacity 1MiB"] {
+        world.operate(PRIMARY, &format!("quota set {quota}")).done();
+    }
+    // `stat` tells the mount of the quotas, so that it refuses the write itself. It creates the other file before the cluster does.
+    assert!(fails(&mut shell, "stat -f small; dd if=/dev/zero of=small/f bs=64K count=1"));
+    assert!(fails(&mut shell, "mkdir few/d; dd if=/dev/zero of=few/d/f count=1 conv=fsync"));
+    assert!(fails(&mut shell, "cp /etc/passwd few/d/g"));
+    let log = world.client_logs();
+    assert_eq!(
+        ["(/small) has too little", "(/few) has too little", "rewound"].map(|it| log.matches(it).count()),
+        [1, 1, 0],
+        "{log}"
+    );
+    assert!(log.lines().any(|line| line.contains("refused written data") && line.contains("make ")), "{log}");
+
+    world.kill_node("use-s");
+    let takeover = format!(
+        "mount demo {} --cache-dir {} --durable close --takeover",
+        stuck.path().display(),
+        world.scratch("cache").display()
+    );
+    std::thread::scope(|scope| {
+        let grown = scope.spawn(|| std::fs::File::options().write(true).open(user.join("z1/f"))?.set_len(1000 << 10));
+        for (line, words) in
+            [(&*takeover, "no contact with zone 2"), ("quota set demo --gid 9 --inodes 5 --timeout 5s", "limits are stored")]
+        {
+            let output = world.operate(PRIMARY, line);
+            assert!(!output.status.success() && output.stderr.contains(words), "{line}: {}", output.stderr);
+        }
+        assert_eq!(grown.join().unwrap().unwrap_err().raw_os_error(), Some(libc::EDQUOT));
+    });
+    let log = world.client_logs();
+    assert!(log.contains("zone 2 has not given back its share of the quota of user 7"), "{log}");
+    world.up();
+}
+
+#[test]
+fn quotas_tokens_locks_and_the_audit_log_follow_a_moved_directory() {
+    fuse::require_fuse();
+    let more = "audit = { keep = \"1d\", reads = true }\n[clients]\nsession_lease = \"10s\"\n";
+    let world = start_from(3, || topology::with_trash(SMALL) + more);
+    let (mount, run) = (world.mount(MountSpec::default()), |line: &str| world.operate(PRIMARY, line).done());
+    let mut shell = Shell::start(mount.path());
+    sh(&mut shell, "mkdir -p z1/t/d; echo old > z1/t/d/f; exec 3> z1/t/lock; flock 3");
+    run("quota set demo:/z1/t --inodes 9");
+    let (listed, changed) = (std::fs::read_dir(mount.join("z1/t")).unwrap(), std::fs::File::open(mount.join("z1/t/d")).unwrap());
+    run("zone move demo:/z1/t --to 2");
+    // These calls look no name up, so they first go to the former zone.
+    changed.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(listed.count(), 2);
+    sh(&mut shell, "cat z1/t/d/f; touch z1/t/d/g; mv z1/t/d/g g");
+    let audited = run("audit demo --path /z1/t --json").text();
+    let records = Vec::from_iter(audited.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()));
+    let count = |(action, path): (&str, &str)| records.iter().filter(|it| it["action"] == action && it["path"] == path).count();
+    let expected = [("zone move", "/z1/t"), ("create", "/z1/t/d/f"), ("setattr", "/z1/t/d"), ("rename", "/z1/t/d/g")];
+    assert_eq!(expected.map(count), [1; 4], "{audited}");
+    assert!(records.iter().all(|it| it["error"].is_null()), "{audited}");
+
+    let quota = run("quota set demo:/z1/t --capacity 64KiB --json").json();
+    assert!(quota["path"] == "/z1/t" && quota["used_inodes"] == 3 && quota["max_inodes"] == 9, "{quota}");
+    assert!(run("session list demo --json").text().contains("\"/z1/t/lock\""));
+    run("token create demo --read-write --subdir /z1/t/d --out d.token");
+    assert_eq!(run("cat demo:/f --token d.token").text(), "old\n");
+    std::fs::write(world.scratch("source").join("large"), [1; 100 << 10]).unwrap();
+    for (target, words) in
+        [("/z1/t/large", format!("directory {}", quota["id"])), ("/large --token d.token", "a directory further up".into())]
+    {
+        let refused = world.operate(PRIMARY, &format!("cp source/large demo:{target}")).stderr;
+        assert!(refused.contains(&format!("the quota of {words} has")), "{refused}");
+    }
+    assert_eq!(run("trash list demo --json").json()["count"], 0, "a draft is not kept");
+    run("quota delete demo:/z1/t");
+
+    // A file that has just arrived is purged late, and one that is open not at all.
+    sh(&mut shell, "chown 7 z1/t/lock z1/t/d/f");
+    run("quota set demo --uid 7 --inodes 2");
+    run("zone move demo:/z1/t --to 0");
+    sh(&mut shell, "rm z1/t/lock z1/t/d/f");
+    assert!(!run("trash empty demo --yes").stderr.contains("still count"));
+    assert_eq!(run("quota get demo --uid 7 --json").json()["used_inodes"], 1);
 }

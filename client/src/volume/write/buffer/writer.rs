@@ -47,6 +47,8 @@ pub(crate) trait Committed: Sync {
     fn size(&self) -> u64;
     /// Called before every commit: sends the operations that must precede it, such as the inode's creation.
     fn begin(&self) -> BoxFuture<'_, Result<(), FsError>>;
+    /// Fails if the cluster has not created the inode.
+    fn created(&self) -> BoxFuture<'_, Result<(), FsError>>;
     /// Offers a commit, with its time and its blocks, to the client's journal. Returns whether that has taken it.
     fn keep(&self, op: Op, at: LogTime, blocks: Vec<Bytes>) -> BoxFuture<'_, Result<bool, FsError>>;
 }
@@ -413,7 +415,7 @@ impl Writer {
             Ok((other, _)) => Err(FsError::io(format!("{}: unexpected answer {other:?}", context()))),
             Err(OpError::Refused(ErrorKind::Unsupported)) if has_older_form => Ok(Attempt::Again),
             Err(OpError::Refused(_)) if uploads.iter().any(|upload| self.uploads.is_too_new(upload)) => Ok(Attempt::Again),
-            Err(error) => self.failed(&serials, error, context()).await,
+            Err(error) => self.failed(&serials, error, context(), inode).await,
         };
         Ok((attempt?, behind))
     }
