@@ -142,19 +142,18 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
         Ok(())
     }
 
-    /// Goes into a subdirectory, or moves it up to the first level of its part if it is too deep. No directory can leave its part.
+    /// Goes into a subdirectory, or moves it up to the first level if it is too deep and the zones allow that.
     async fn enter(&mut self, name: Vec<u8>, ino: Ino) -> Result<(), PathError> {
-        let zone = self.volume.zone_of(ino);
-        let first = self.levels.iter().rposition(|level| self.volume.zone_of(level.ino) != zone).map_or(0, |above| above + 1);
         let here = self.here().ino;
-        if self.levels.len() - first < DEPTH_MAX {
+        if self.levels.len() < DEPTH_MAX {
             self.levels.push(Level::new(here, name, ino));
             return Ok(());
         }
         // The name is unique, because inode numbers are never reused (law 7).
         let moved = format!(".farshore-rm-{ino}").into_bytes();
-        match self.volume.rename(here, &name, self.levels[first].ino, &moved, RenameMode::Replace).await {
-            Ok(()) => self.levels[first].directories.push((moved, ino)),
+        match self.volume.rename(here, &name, self.levels[0].ino, &moved, RenameMode::Replace).await {
+            Ok(()) => self.levels[0].directories.push((moved, ino)),
+            Err(error) if error.crosses_zones() => self.levels.push(Level::new(here, name, ino)),
             Err(error) => self.failed(Some(&name), error)?,
         }
         Ok(())

@@ -6,9 +6,8 @@ use crate::trash::reader::TrashReader;
 use crate::{Context, Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::{is_at_or_below, text};
-use farshore_types::trash::TrashCursor;
+use farshore_types::rfc3339;
 use farshore_types::zone::ZoneId;
-use farshore_types::{LogTime, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
 use farshore_wire::audit::{AuditCursor, AuditRecord};
@@ -82,8 +81,7 @@ impl AuditReader {
     pub async fn next(&mut self) -> Option<AuditEntry> {
         if self.names.is_none() {
             self.find_zones().await;
-            let first = TrashCursor { time: LogTime(self.options.since_us), ..TrashCursor::default() };
-            self.names = Some(TrashReader::new(&self.zones, first));
+            self.names = Some(TrashReader::new(&self.zones));
         }
         while let Some((zone, mut entry)) = self.next_of_any_zone().await {
             if self.zones.len() == 1 {

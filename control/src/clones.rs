@@ -45,7 +45,7 @@ pub async fn clone_tree(
 
 fn explained(from: &str, to: &str, error: &FsError) -> Error {
     if error.crosses_zones() {
-        let fix = "clone a tree that lies in one zone to a place in that zone (see `farshore zone list`), or copy it with `farshore cp`";
+        let fix = "bring the whole source into the zone of the destination with `farshore zone move`, or use `farshore cp`";
         return Error::refused(format!("{from} was not cloned to {to}: a clone cannot span zones"), fix);
     }
     let known = [

@@ -7,7 +7,7 @@ mod in_place;
 mod restore;
 
 use crate::deployment::running::{call_primary, call_primary_extended};
-use crate::zones::paths::{PathNames, Primary};
+use crate::zones::paths::{BeforeRemoval, PathNames, Primary};
 use crate::zones::trees::locate_in_one_zone;
 use crate::{Deployment, Error, connect, journals, volume_error};
 use catalogs::Catalogs;
@@ -103,7 +103,7 @@ impl Deployment {
     pub async fn snapshots(&self, volume: Option<&str>) -> Result<SnapshotList, Error> {
         let zones = self.for_volume(volume)?.zones().await?;
         let (catalogs, mut list) = (Catalogs::read(&zones).await?, SnapshotList { snapshots: vec![], schedules: vec![] });
-        let mut names = PathNames::asking(Primary(&zones));
+        let mut names = PathNames::asking(BeforeRemoval(Primary(&zones)));
         for (zone, catalog) in &catalogs.0 {
             let (directory, mut lacks) = (catalogs.directory_of(zone), lacks(zone).await?);
             for snapshot in catalog.snapshots.clone() {
@@ -240,7 +240,7 @@ impl Deployment {
         let zones = self.for_volume(volume)?.zones().await?;
         let found = Catalogs::read(&zones).await?.snapshot(&restore.name)?.filter(|(_, it)| it.state == SnapshotState::Ready);
         let (deployment, snapshot) = found.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
-        let mut names = PathNames::asking(Primary(&zones));
+        let mut names = PathNames::asking(BeforeRemoval(Primary(&zones)));
         let covered = names.of_text(deployment.zone(), &snapshot.path).await;
         names.check()?;
         let lacks = lacks(deployment).await?.remove(&snapshot.index).unwrap_or_default();

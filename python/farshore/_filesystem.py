@@ -303,7 +303,7 @@ class FarshoreFileSystem(Base):
             self._rename(source, target)
 
     def cp_file(self, path1: Path, path2: Path, **kwargs: Any) -> None:
-        """Copies a file. The copy appears in one step. Within a zone, it shares its blocks with the original."""
+        """Copies a file. The copy appears in one step. It usually shares its blocks with the original."""
         volume, source, target = self._locate_both(path1, path2)
         kind = volume.stat(source, False).kind
         if kind == "link":
@@ -319,7 +319,7 @@ class FarshoreFileSystem(Base):
             shutil.copyfileobj(reader, writer, _files.WRITE_BUFFER)
 
     def _clone(self, volume: _native.Connection, inside: tuple[str, str], path1: Path, path2: Path) -> bool:
-        """Returns False if the volume or the token allows no clones. Between zones it copies the bytes."""
+        """Returns False if the volume or the token allows no clones. Where zones rule a clone out, it copies the bytes."""
         source, target = inside
         try:
             self._with_parents(path2, lambda: volume.clone_file(source, target))

@@ -8,7 +8,7 @@ use crate::row::{decode, key_id, key_number};
 use crate::trash::find_paths;
 use crate::txn::SharedRead;
 use farshore_types::trash::{RemovedLink, TrashCursor, TrashEntry};
-use farshore_types::{Ino, LogTime, Timestamp};
+use farshore_types::{Ino, LogTime, NodeKind, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// A page ends with the next inode after so many rows.
@@ -42,12 +42,13 @@ pub(crate) fn count_key(ino: Ino, parent: Ino) -> Key {
 }
 
 /// Whether a restore could give the inode a name in a directory that is not at or below `root`.
-pub(crate) fn is_remembered_outside(shared: &impl SharedRead, ino: Ino, root: Ino) -> Result<bool, StorageError> {
+/// A directory of which this zone has no row any more may lie anywhere.
+pub(crate) fn is_remembered_outside(kv: &dyn KvRead, ino: Ino, root: Ino) -> Result<bool, StorageError> {
     let all = counts(ino);
-    for row in shared.rows(&all, &all.end())? {
+    for row in SharedRead::rows(&kv, &all, &all.end())? {
         let parent = Ino(key_id(row?.0, all.len())?);
-        let exists = shared.row::<Inode>(&key::inode(parent))?.is_some_and(|inode| inode.nlink > 0);
-        if exists && !crate::trash::is_from(shared, parent, root)? {
+        let is_here = kv.row::<Inode>(&key::inode(parent))?.is_some_and(|inode| inode.nlink > 0);
+        if (is_here || crate::elsewhere(kv, parent)?.is_some()) && !crate::trash::is_from(&kv, parent, root)? {
             return Ok(true);
         }
     }
@@ -63,6 +64,7 @@ pub(crate) fn oldest(shared: &impl SharedRead) -> Result<Option<TrashCursor>, St
 }
 
 /// A page of the links from `from` on (inclusive), and where the next one begins. It leaves out those whose inodes are gone for good.
+/// An inode that has left the zone appears as an empty file, and may be gone.
 pub fn removed_links(kv: &dyn KvRead, from: TrashCursor) -> Result<(Vec<RemovedLink>, Option<TrashCursor>), StorageError> {
     let (mut entries, mut times, mut last, mut next) = (Vec::new(), Vec::new(), None, None);
     for (count, row) in SharedRead::rows(&kv, &rows_at(from), &all().end())?.enumerate() {
@@ -72,9 +74,12 @@ pub fn removed_links(kv: &dyn KvRead, from: TrashCursor) -> Result<(Vec<RemovedL
             next = Some(cursor);
             break;
         }
-        let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0) else { continue };
+        let (kind, size, uid) = match kv.row::<Inode>(&key::inode(ino))? {
+            Some(inode) if inode.nlink > 0 => (inode.kind(), inode.size(), inode.uid),
+            None if crate::elsewhere(kv, ino)?.is_some() => (NodeKind::File, 0, 0),
+            _ => continue,
+        };
         let LinkRow { parent, name, changed } = decode(key, value)?;
-        let (kind, size, uid) = (inode.kind(), inode.size(), inode.uid);
         entries.push(TrashEntry { ino, kind, size, uid, removed, bin: Ino(0), parent, name, path: None });
         times.push(changed);
     }

@@ -15,10 +15,10 @@ use crate::reserved;
 use crate::row::key_number;
 use crate::txn::SharedRead;
 use farshore_types::trash::{HOUR_US, TrashCursor, TrashEntry, TrashPage, hour_of};
-use farshore_types::zone::{ZoneId, top_name};
+
 use farshore_types::{Ino, InodeFlags, JobId, LogTime};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most rows of the queue that one page reads.
 pub const TRASH_PAGE: usize = 1024;
@@ -123,8 +123,7 @@ fn queue_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<(Vec<T
 
 /// Gives the entries their paths. If these are too long for a page, it removes the last entries, and returns where they begin.
 pub(crate) fn find_paths(kv: &dyn KvRead, entries: &mut Vec<TrashEntry>) -> Result<Option<TrashCursor>, StorageError> {
-    let zone = crate::header(kv)?.zones.map(|own| own.zone);
-    let ways = entries.iter().map(|entry| way_from(kv, zone, entry)).collect::<Result<Vec<_>, _>>()?;
+    let ways = entries.iter().map(|entry| way_from(kv, entry.parent, vec![entry.name.clone()])).collect::<Result<Vec<_>, _>>()?;
     let anchors: BTreeSet<Ino> = ways.iter().flatten().map(|(anchor, _)| *anchor).collect();
     let (paths, mut bytes, mut last) = (paths_of(kv, &anchors, PAGE_PATH_NAMES)?, 0, None);
     for (at, way) in ways.into_iter().enumerate() {
@@ -134,10 +133,7 @@ pub(crate) fn find_paths(kv: &dyn KvRead, entries: &mut Vec<TrashEntry>) -> Resu
             entries.truncate(at);
             return Ok(cursor);
         }
-        if let Some((anchor, below)) = way {
-            entry.path =
-                if anchor == Ino::ROOT { Some(below) } else { paths.get(&anchor).map(|at| [&at[..], &below[..]].concat()) };
-        }
+        entry.path = way.and_then(|way| path_along(way, &paths));
         (bytes, last) = (bytes + entry.name.len() + entry.path.as_ref().map_or(0, Vec::len), cursor);
     }
     Ok(None)
@@ -149,6 +145,8 @@ pub struct TrashWithin {
     pub entries: Vec<TrashCursor>,
     /// The sum of the files' lengths.
     pub bytes: u64,
+    /// The entries whose directories lie in other zones, by those directories and with their lengths. Only those zones know their tree.
+    pub undecided: BTreeMap<Ino, Vec<(TrashCursor, u64)>>,
     pub next: Option<TrashCursor>,
 }
 
@@ -165,34 +163,50 @@ pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, root: Ino) -> Result<Tra
     let mut found = TrashWithin { next, ..TrashWithin::default() };
     for cursor in queued {
         let Some(inode) = kv.row::<Inode>(&key::inode(cursor.ino))?.filter(Inode::is_trashed) else { continue };
-        if is_from(&kv, cursor.ino, root)? && !crate::removed_links::is_remembered_outside(&kv, cursor.ino, root)? {
+        if crate::removed_links::is_remembered_outside(kv, cursor.ino, root)? {
+            continue;
+        }
+        if is_from(&kv, cursor.ino, root)? {
             found.entries.push(cursor);
             found.bytes = found.bytes.saturating_add(inode.size());
+        } else if let Some((directory, _)) = way_from(kv, cursor.ino, Vec::new())?
+            && crate::elsewhere(kv, directory)?.is_some()
+        {
+            found.undecided.entry(directory).or_default().push((cursor, inode.size()));
         }
     }
     Ok(found)
 }
 
-/// The nearest directory above an entry that was not removed, and the path from it, with a leading slash. A removed top keeps the name
-/// that it had in the paths of this `zone`.
-fn way_from(kv: &dyn KvRead, zone: Option<ZoneId>, entry: &TrashEntry) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
-    let place = |ino: Ino, parent: Ino, name: Vec<u8>| match ZoneId::of_id(parent.0) {
-        above if zone.is_some_and(|own| own != above) => (Ino::ROOT, top_name(above, ino)),
-        _ => (parent, name),
-    };
-    let (mut parent, name) = place(entry.ino, entry.parent, entry.name.clone());
-    let mut names = vec![name];
+/// As [`paths_of`], but an inode in the trash has the path that it was removed from.
+pub fn paths_before_removal(
+    kv: &dyn KvRead,
+    inos: &BTreeSet<Ino>,
+    names_left: usize,
+) -> Result<BTreeMap<Ino, Vec<u8>>, StorageError> {
+    let ways = inos.iter().map(|ino| way_from(kv, *ino, Vec::new())).collect::<Result<Vec<_>, _>>()?;
+    let paths = paths_of(kv, &ways.iter().flatten().map(|(anchor, _)| *anchor).collect(), names_left)?;
+    Ok(inos.iter().zip(ways).filter_map(|(ino, way)| Some((*ino, path_along(way?, &paths)?))).collect())
+}
+
+/// An inode, and a path from it with a slash before each name.
+type Way = (Ino, Vec<u8>);
+
+/// The way to `names` below an inode, from the nearest one at or above it that is not in this zone's trash. That may lie in another zone.
+fn way_from(kv: &dyn KvRead, mut at: Ino, mut names: Vec<Vec<u8>>) -> Result<Option<Way>, StorageError> {
     while names.len() <= MAX_PATH_DEPTH {
-        let Some(directory) = kv.row::<Inode>(&key::inode(parent))?.filter(|inode| inode.nlink > 0) else { break };
-        if !directory.is_trashed() {
+        if !kv.row::<Inode>(&key::inode(at))?.is_some_and(|inode| inode.is_trashed()) {
             names.push(Vec::new());
             names.reverse();
-            return Ok(Some((parent, names.join(&b'/'))));
+            return Ok(Some((at, names.join(&b'/'))));
         }
-        let above = origin(&kv, parent)?;
-        let (next, name) = place(parent, above.parent, above.name);
+        let Origin { parent, name, .. } = origin(&kv, at)?;
         names.push(name);
-        parent = next;
+        at = parent;
     }
     Ok(None)
+}
+
+fn path_along((anchor, below): Way, paths: &BTreeMap<Ino, Vec<u8>>) -> Option<Vec<u8>> {
+    if anchor == Ino::ROOT { Some(below) } else { paths.get(&anchor).map(|above| [&above[..], &below[..]].concat()) }
 }

@@ -1,7 +1,8 @@
 //! What a zone tells an operator about itself.
 
+use crate::inventory::WalkCursor;
 use farshore_types::zone::{Cut, ZoneId};
-use farshore_types::{Ino, LogIndex};
+use farshore_types::{Ino, LogIndex, SliceId};
 use serde::{Deserialize, Serialize};
 
 /// A zone in one cluster, as its leader sees it.
@@ -22,7 +23,7 @@ pub struct ZoneView {
 /// The directories at which a zone meets others, in the order of their numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartPage {
-    pub junctions: Vec<Ino>,
+    pub junctions: Vec<JunctionView>,
     pub tops: Vec<TopView>,
     /// The directories whose new subdirectories are spread over the zones.
     pub spreading: Vec<Ino>,
@@ -36,4 +37,38 @@ pub struct TopView {
     pub above: ZoneId,
     /// Whether a session is making or removing it, so that it may lack its junction.
     pub is_held: bool,
+    /// The entry that has last changed it.
+    pub changed: LogIndex,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JunctionView {
+    pub ino: Ino,
+    /// The zone of its top.
+    pub below: ZoneId,
+    /// The entry that has last changed it.
+    pub changed: LogIndex,
+}
+
+/// A slice that a zone has borrowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Loan {
+    pub lender: ZoneId,
+    pub slice: SliceId,
+    /// The entry that has brought it.
+    pub arrived: LogIndex,
+    /// A file that has it, or has had it.
+    pub ino: Ino,
+}
+
+/// A tree at which a walk goes on in another zone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Crossing {
+    /// Its path from where the walk began.
+    pub names: Vec<Vec<u8>>,
+    pub zone: ZoneId,
+    /// Its path within that zone.
+    pub within: Vec<u8>,
+    /// How far the walk had come in it when it moved.
+    pub after: Option<WalkCursor>,
 }

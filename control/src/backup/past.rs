@@ -52,6 +52,7 @@ impl Past {
     /// Leaves the trash out if the new volume keeps none.
     pub fn of(store: &State, keeps_trash: bool) -> Result<Past, Error> {
         let (Past { mut snapshots, mut trash }, mut names) = (Past::default(), BTreeSet::new());
+        let mut removed = Vec::new();
         for zone in store.zones() {
             for snapshot in store.read(zone, farshore_meta::snapshot_catalog)?.snapshots {
                 if snapshot.state == SnapshotState::Ready {
@@ -61,11 +62,14 @@ impl Past {
             let mut next = keeps_trash.then(TrashCursor::default);
             while let Some(from) = next {
                 let page = store.read(zone, |kv| farshore_meta::trash_page(kv, from, TRASH_PAGE))?;
-                for entry in page.entries {
-                    trash.entry(entry.parent).or_default().push_back((entry.name, entry.ino));
-                }
+                removed.extend(page.entries.into_iter().map(|entry| (entry.removed, entry.parent, entry.name, entry.ino)));
                 next = page.next;
             }
+        }
+        // A directory that has moved has entries in the trash of several zones.
+        removed.sort_by_key(|(time, ..)| *time);
+        for (_, parent, name, ino) in removed {
+            trash.entry(parent).or_default().push_back((name, ino));
         }
         Ok(Past { snapshots, trash })
     }

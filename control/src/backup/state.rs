@@ -5,7 +5,7 @@ use crate::zones::paths::in_reserved;
 use farshore_meta::kv::{KvRead, Lmdb, StorageError, Store};
 use farshore_types::name::{names_of, quoted};
 use farshore_types::zone::{Climb, ZoneId};
-use farshore_types::{Attr, ErrorKind, Ino, Query, QueryReply};
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, Query, QueryReply};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The store of each zone, from zone 0 on.
@@ -20,8 +20,14 @@ impl State {
         (0..self.0.len() as u16).map(ZoneId)
     }
 
-    fn zone_of(&self, ino: Ino) -> ZoneId {
-        if self.0.len() == 1 { ZoneId::FIRST } else { ZoneId::of_id(ino.0) }
+    /// Follows the forwards. Those of a purged inode may form a loop, and any zone then says that it is gone.
+    fn zone_of(&self, ino: Ino) -> Result<ZoneId, Error> {
+        let mut zone = ZoneId::FIRST;
+        for _ in 1..self.0.len() {
+            let Some(next) = self.read(zone, |kv| farshore_meta::elsewhere(kv, ino))? else { break };
+            zone = next;
+        }
+        Ok(zone)
     }
 
     /// Reads one zone. A transaction belongs to its thread, so none outlives the call.
@@ -36,24 +42,24 @@ impl State {
     }
 
     pub fn query(&self, query: &Query) -> Result<Result<QueryReply, ErrorKind>, Error> {
-        self.query_in(self.zone_of(query.subject().unwrap_or(Ino::ROOT)), query)
+        self.query_in(self.zone_of(query.subject().unwrap_or(Ino::ROOT))?, query)
     }
 
     fn query_in(&self, zone: ZoneId, query: &Query) -> Result<Result<QueryReply, ErrorKind>, Error> {
         let mut answer = self.read(zone, |kv| farshore_meta::query(kv, query))?;
         match (query, &mut answer) {
-            (Query::Lookup { name, .. }, Ok(QueryReply::Attr(attr))) => self.cross(zone, name, attr)?,
+            (Query::Lookup { name, .. }, Ok(QueryReply::Attr(attr))) => self.cross(name, attr)?,
             (_, Ok(QueryReply::Entries { entries, .. })) => {
-                entries.iter_mut().try_for_each(|entry| self.cross(zone, &entry.name, &mut entry.attr))?;
+                entries.iter_mut().try_for_each(|entry| self.cross(&entry.name, &mut entry.attr))?;
             }
             _ => {}
         }
         Ok(answer)
     }
 
-    /// If an entry of `zone` is a junction, replaces its attributes by those of its top.
-    fn cross(&self, zone: ZoneId, name: &[u8], attr: &mut Attr) -> Result<(), Error> {
-        if self.zone_of(attr.ino) != zone {
+    /// If an entry is a junction, replaces its attributes by those of its top.
+    fn cross(&self, name: &[u8], attr: &mut Attr) -> Result<(), Error> {
+        if attr.flags.has_any(InodeFlags::JUNCTION) {
             *attr = self.attr(attr.ino, name)?;
         }
         Ok(())
@@ -75,7 +81,7 @@ impl State {
         for name in names_of(&path) {
             let lookup = Query::Lookup { parent: found.ino, name: name.to_vec() };
             let Ok(QueryReply::Attr(next)) = self.query_in(zone, &lookup)? else { return Ok(None) };
-            (zone, found) = (self.zone_of(next.ino), next);
+            (zone, found) = (self.zone_of(next.ino)?, next);
         }
         Ok(Some(found))
     }
@@ -83,8 +89,11 @@ impl State {
     /// A path in the volume for each of these inodes that has one.
     pub fn paths(&self, inos: &BTreeSet<Ino>) -> Result<BTreeMap<Ino, Vec<u8>>, Error> {
         let (mut all, mut junctions) = (BTreeMap::new(), BTreeMap::new());
-        for zone in self.zones() {
-            let own = inos.iter().copied().filter(|ino| self.zone_of(*ino) == zone).collect();
+        let mut by_zone = BTreeMap::<ZoneId, BTreeSet<Ino>>::new();
+        for ino in inos {
+            by_zone.entry(self.zone_of(*ino)?).or_default().insert(*ino);
+        }
+        for (zone, own) in by_zone {
             for (ino, path) in self.read(zone, |kv| farshore_meta::paths_of(kv, &own, usize::MAX))? {
                 all.extend(self.climb(zone, path, &mut junctions)?.map(|path| (ino, path)));
             }
@@ -92,23 +101,29 @@ impl State {
         Ok(all)
     }
 
-    /// The volume's path for one within a zone. It stays as it is if its part has no junction any more.
+    /// The volume's path for one within a zone. It stays as it is if its top is gone for good.
     pub fn path_in_volume(&self, zone: ZoneId, path: &str) -> Result<String, Error> {
         let found = self.climb(zone, path.into(), &mut BTreeMap::new())?;
         Ok(found.map_or(path.to_owned(), |found| String::from_utf8_lossy(&found).into_owned()))
     }
 
     /// Puts the paths of the junctions above it in front of a zone's path. `junctions` remembers them.
-    fn climb(&self, zone: ZoneId, path: Vec<u8>, junctions: &mut BTreeMap<Ino, Vec<u8>>) -> Result<Option<Vec<u8>>, Error> {
+    fn climb(
+        &self,
+        zone: ZoneId,
+        path: Vec<u8>,
+        junctions: &mut BTreeMap<(ZoneId, Ino), Vec<u8>>,
+    ) -> Result<Option<Vec<u8>>, Error> {
         if self.0.len() == 1 {
             return Ok(Some(path));
         }
         let mut climb = Climb::new(zone, path);
         while let Some((above, top)) = climb.junction() {
-            if !junctions.contains_key(&top) {
-                junctions.extend(self.read(above, |kv| farshore_meta::paths_of(kv, &[top].into(), usize::MAX))?);
+            if !junctions.contains_key(&(above, top)) {
+                let found = self.read(above, |kv| farshore_meta::paths_before_removal(kv, &[top].into(), usize::MAX))?;
+                junctions.extend(found.into_values().map(|path| ((above, top), path)));
             }
-            let Some(junction) = junctions.get(&top) else { break };
+            let Some(junction) = junctions.get(&(above, top)) else { break };
             climb.cross(junction);
         }
         Ok(climb.finish().ok())

@@ -239,8 +239,9 @@ impl Observer {
     }
 
     /// As [`Observer::ask_in`], for a call that nodes of an earlier release may not know.
+    #[doc(hidden)]
     #[boxed]
-    async fn ask_extended_in(
+    pub async fn ask_extended_in(
         &self,
         zone: ZoneId,
         region: &RegionSpec,

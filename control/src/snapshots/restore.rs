@@ -1,12 +1,13 @@
 //! Clones a file or a tree out of a snapshot, and puts the copy in its place.
 //!
-//! A clone stays in its zone, and no directory leaves its part. So if the destination's parent lies in another zone than the snapshot, the
-//! destination is a top: the copy is made inside it, and the two exchange their entries.
+//! The copy comes to lie in the zone of what it replaces, or else in that of its directory. Only the copy of a top stays in the snapshot's
+//! zone. If the destination is a top, the copy is made inside it, and the two exchange their entries.
 
 use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now};
-use crate::clones::clone_tree;
+use crate::clones::{Cloned, clone_tree};
+use crate::zones::paths::is_unnamed;
 use crate::{Deployment, Error, volume_error};
-use farshore_client::paths::Walk;
+use farshore_client::paths::{Walk, remove};
 use farshore_client::{FsError, Volume};
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
 use farshore_types::zone::{ZoneId, split_top};
@@ -25,6 +26,8 @@ struct Plan<'a> {
     name: &'a str,
     /// What is at the destination now.
     present: Option<Ino>,
+    /// The zone of the copy, and whether that is another than the parent's.
+    zone: u16,
     is_top: bool,
 }
 
@@ -36,7 +39,8 @@ pub(super) async fn copy_back(
     restore: &SnapshotRestore,
     is_preview: bool,
 ) -> Result<SnapshotRestored, Error> {
-    let Plan { source, shown, to, parent, above, name, present, is_top } = plan(client, (snapshot, covered), restore).await?;
+    let Plan { source, shown, to, parent, above, name, present, zone, is_top } =
+        plan(client, (snapshot, covered), restore).await?;
     // The copy is made under the name that the present tree gets, and an exchange puts both into their places.
     let (path, suffix, draft) = (format!("{above}/{name}"), timed_name(".replaced", now()), timed_name(".restoring", now()));
     let with = |suffix: &str| name[..name.floor_char_boundary(MAX_NAME - suffix.len())].to_owned() + suffix;
@@ -62,8 +66,7 @@ pub(super) async fn copy_back(
             top.map_err(|error| volume_error(&format!("{to}, which must lie in zone {}", deployment.zone()), &error))?.ino
         }
     };
-    let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
-    let cloned = clone_tree(client, (source, shown), (home, made.as_bytes(), made_path.clone()), cloner, |_| {}).await?;
+    let cloned = clone_into(deployment, client, (source, shown), zone, (home, &made, &made_path)).await?;
     let known = catalog(deployment).await?.snapshots;
     if !known.iter().any(|known| known.index == snapshot.index && known.state == SnapshotState::Ready) {
         let what = format!("the snapshot {} was deleted meanwhile, so {made_path} may lack files", snapshot.name);
@@ -91,6 +94,36 @@ pub(super) async fn copy_back(
     Ok(SnapshotRestored { inodes: cloned.inodes, bytes: cloned.bytes, ..done })
 }
 
+/// Makes the copy as `name` in `home`, which lies in `zone`. A clone begins in the zone of its source, so for another one it is made in a
+/// directory of its own, which then moves. That is in the root, which no schedule covers and which `home` need not visit.
+async fn clone_into(
+    deployment: &Deployment,
+    client: &Volume,
+    source: (Ino, String),
+    zone: u16,
+    (home, name, path): (Ino, &str, &str),
+) -> Result<Cloned, Error> {
+    let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
+    if zone == deployment.zone().0 {
+        return clone_tree(client, source, (home, name.as_bytes(), path.to_owned()), cloner, |_| {}).await;
+    }
+    let carrier = format!("/{}-{:08x}", timed_name(".restoring", now()), rand::random::<u32>());
+    let failed = |error: FsError| volume_error(path, &error);
+    let made =
+        client.make_directory_in(deployment.zone().0, Ino::ROOT, &carrier.as_bytes()[1..], 0o700, 0, 0).await.map_err(failed)?;
+    let carried = async {
+        let cloned = clone_tree(client, source, (made.ino, name.as_bytes(), path.to_owned()), cloner, |_| {}).await?;
+        deployment.move_tree(None, carrier.as_bytes(), zone, true).await?;
+        client.rename(made.ino, name.as_bytes(), home, name.as_bytes(), RenameMode::NoReplace).await.map_err(failed)?;
+        Ok(cloned)
+    };
+    let carried = carried.await;
+    if let Err(error) = remove(client, carrier.as_bytes(), true, |_| {}).await {
+        deployment.context.note(&format!("the directory {carrier} is left over, and can be removed: {error}"));
+    }
+    carried
+}
+
 async fn plan<'a>(
     client: &Volume,
     (snapshot, covered): (&TreeSnapshot, &'a str),
@@ -102,9 +135,9 @@ async fn plan<'a>(
     let Some(below) = inside.strip_prefix(names_of("--path", covered)?.as_slice()) else {
         return Err(Error::invalid(format!("--path: the snapshot covers only {covered}"), "name a path at or below it"));
     };
-    if client.zone_count() > 1 && split_top(ZoneId(zone), to.as_bytes()).is_some() {
+    if client.zone_count() > 1 && is_unnamed(to.as_bytes()) {
         let what =
-            format!("the directory at which the snapshot's tree entered zone {zone} was removed, so its path is not known");
+            format!("the directory at which the snapshot's tree entered zone {zone} is gone for good, so its path is not known");
         return Err(Error::refused(what, "name a place with --to"));
     }
     let Some(name) = way.pop() else {
@@ -121,18 +154,20 @@ async fn plan<'a>(
     if present.is_some() && !restore.replace {
         return Err(Error::refused(format!("{to} exists"), "name another place with --to, or move it aside with --replace"));
     }
+    let was_top = below.is_empty() && split_top(ZoneId(zone), snapshot.path.as_bytes()).is_some_and(|(.., rest)| rest.is_empty());
+    let zone = match present {
+        Some(present) if is_directory(client, source, &shown).await? && is_directory(client, present, to).await? => {
+            client.zone_of(present)
+        }
+        None if was_top && client.zone_count() > 1 => zone,
+        _ => client.zone_of(parent),
+    };
     let is_top = client.zone_of(parent) != zone;
-    let is_file =
-        is_top && client.getattr(source).await.map_err(|error| volume_error(&shown, &error))?.kind != NodeKind::Directory;
-    let needed = present.into_iter().chain(is_file.then_some(parent));
-    if let Some(other) = needed.map(|ino| client.zone_of(ino)).find(|other| *other != zone) {
-        let what = format!("a restore cannot span zones: the snapshot lies in zone {zone}, and {to} in zone {other}");
-        return Err(Error::refused(
-            what,
-            format!("name a place in zone {zone} with --to, and copy from there with `farshore cp`"),
-        ));
-    }
-    Ok(Plan { source, shown, to, parent, above: way.iter().flat_map(|name| ["/", *name]).collect(), name, present, is_top })
+    Ok(Plan { source, shown, to, parent, above: way.iter().flat_map(|name| ["/", *name]).collect(), name, present, zone, is_top })
+}
+
+async fn is_directory(client: &Volume, ino: Ino, shown: &str) -> Result<bool, Error> {
+    Ok(client.getattr(ino).await.map_err(|error| volume_error(shown, &error))?.kind == NodeKind::Directory)
 }
 
 /// A top stays in its place, so its tokens would reach the copy (law 36).

@@ -13,9 +13,9 @@ use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::trash::{RemovedLink, TrashEntry, name_in_trash};
-use farshore_types::{ErrorKind, Ino, LogIndex, NodeKind, RenameMode};
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, LogIndex, NodeKind, RenameMode};
 use futures::future::join_all;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Most entries that one restore considers.
 const RESTORED_MAX: usize = 4 << 20;
@@ -96,16 +96,20 @@ impl Deployment {
         if done.restored + done.failed + done.earlier == 0 { Err(nothing()) } else { Ok(done) }
     }
 
-    /// The former paths of this zone's directories that were removed at or below a path.
+    /// The former paths of the directories that were removed at or below a path.
     pub(crate) async fn removed_directories(&self, path: &str) -> Result<HashMap<Ino, Vec<u8>>, Error> {
         let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() })?;
         let (zones, mut found) = (self.zones().await?, HashMap::new());
-        let (mut reader, mut next) = (TrashReader::new(&zones, selection.first()), Some(selection.first()));
-        while let Some(from) = next {
-            let page = reader.page(self, from).await?;
-            let directories = page.entries.into_iter().filter(|entry| entry.kind == NodeKind::Directory && selection.has(entry));
-            found.extend(directories.filter_map(|entry| Some((entry.ino, entry.path?))));
-            next = page.next;
+        let mut reader = TrashReader::new(&zones);
+        for zone in &zones {
+            let mut next = Some(selection.first());
+            while let Some(from) = next {
+                let page = reader.page(zone, from).await?;
+                let directories =
+                    page.entries.into_iter().filter(|entry| entry.kind == NodeKind::Directory && selection.has(entry));
+                found.extend(directories.filter_map(|entry| Some((entry.ino, entry.path?))));
+                next = page.next;
+            }
         }
         Ok(found)
     }
@@ -113,9 +117,13 @@ impl Deployment {
     /// A directory is removed after its content, and a last name after the others, so nothing that is needed is older than the selection.
     async fn candidates(&self, selection: &Selection) -> Result<Candidates, Error> {
         let (zones, mut found) = (self.zones().await?, Candidates::default());
-        let mut reader = TrashReader::new(&zones, selection.first());
+        let mut reader = TrashReader::new(&zones);
         for zone in &zones {
-            found.add_zone(&mut reader, zone, selection).await?;
+            found.add_links(&mut reader, zone, selection).await?;
+        }
+        // A file may have moved after it lost a link, and lie in the trash of another zone.
+        for zone in &zones {
+            found.add_entries(&mut reader, zone, selection).await?;
         }
         Ok(found)
     }
@@ -139,7 +147,7 @@ impl Deployment {
             let index = times.get(&entry.ino).and_then(|times| times.index_of(&entry)).filter(|index| *index != INCOMPARABLE);
             Removal { zone: volume.zone_of(entry.ino), entry, is_link: false, is_earlier, index }
         });
-        let links = links.into_iter().map(|RemovedLink { entry, changed }| {
+        let links = links.into_iter().filter(|link| times.contains_key(&link.entry.ino)).map(|RemovedLink { entry, changed }| {
             // The version at a link's removal is not known. In doubt, the link stays.
             let is_earlier = !cuts.has(entry.parent) || cuts.is_earlier(&entry, changed, LogIndex(0));
             Removal { zone: volume.zone_of(entry.ino), entry, is_link: true, is_earlier, index: None }
@@ -186,7 +194,7 @@ impl Deployment {
         let (task, mut done) = (self.context.task("restoring", Unit::Steps, Some(total as u64)), TrashRestored::default());
         let mut staying = BTreeSet::new();
         for round in rounds {
-            for steps in round.chunks(AT_ONCE) {
+            for steps in batches(volume, round) {
                 let requests: Vec<_> = steps.iter().map(|step| step.take(volume)).collect();
                 for (Step::Rename { to, .. } | Step::Link(to), outcome) in steps.iter().zip(join_all(requests).await) {
                     match outcome {
@@ -213,7 +221,7 @@ impl Deployment {
 }
 
 impl Candidates {
-    async fn add_zone(&mut self, reader: &mut TrashReader, zone: &Deployment, selection: &Selection) -> Result<(), Error> {
+    async fn add_links(&mut self, reader: &mut TrashReader, zone: &Deployment, selection: &Selection) -> Result<(), Error> {
         let mut next = Some(selection.first());
         while let Some(from) = next {
             let (links, rest) = reader.links(zone, from).await?;
@@ -221,8 +229,12 @@ impl Candidates {
             self.check_size()?;
             next = rest;
         }
+        Ok(())
+    }
+
+    async fn add_entries(&mut self, reader: &mut TrashReader, zone: &Deployment, selection: &Selection) -> Result<(), Error> {
         let linked: BTreeSet<Ino> = self.links.iter().map(|link| link.entry.ino).collect();
-        next = Some(selection.first());
+        let mut next = Some(selection.first());
         while let Some(from) = next {
             let page = reader.page(zone, from).await?;
             self.linked.extend(page.entries.iter().filter(|entry| linked.contains(&entry.ino)).map(|it| (it.ino, it.clone())));
@@ -258,6 +270,22 @@ impl Step<'_> {
     }
 }
 
+/// Divides a round into the steps that are taken at once. The meetings of a volume take turns, so many at once would time out. One step
+/// brings a directory to the zone of its files, and the next ones find it there.
+fn batches<'s, 'a>(volume: &Volume, round: &'s [Step<'a>]) -> Vec<Vec<&'s Step<'a>>> {
+    let (mut by_meeting, mut batches) = (BTreeMap::<Option<(Ino, u16)>, Vec<&Step>>::new(), Vec::new());
+    for step @ (Step::Rename { to, .. } | Step::Link(to)) in round {
+        let zone = volume.zone_of(to.ino);
+        let needs_meeting = to.kind != NodeKind::Directory && zone != volume.zone_of(to.parent);
+        by_meeting.entry(needs_meeting.then_some((to.parent, zone))).or_default().push(step);
+    }
+    for (meeting, steps) in by_meeting {
+        let (first, rest) = steps.split_at(usize::from(meeting.is_some()));
+        batches.extend(first.chunks(1).chain(rest.chunks(AT_ONCE)).map(Vec::from));
+    }
+    batches
+}
+
 /// Only a directory that is not restored itself can have a name that is taken.
 async fn preview(volume: &Volume, rounds: &[Vec<Step<'_>>]) -> Result<TrashRestored, FsError> {
     let places = Vec::from_iter(rounds.iter().flatten().map(|(Step::Rename { to, .. } | Step::Link(to))| *to));
@@ -287,24 +315,28 @@ fn first_doubtful<'a>(levels: &'a [Vec<TrashEntry>], cuts: &Cuts) -> Option<&'a 
     levels.iter().flatten().find(|entry| entries.get(&entry.ino).is_some_and(|count| *count > 1) && !cuts.is_marked(entry.ino))
 }
 
-/// The times of the entries, and of the directories that they and the links were removed from. It leaves out what is gone meanwhile.
+/// The times of the entries and the links, and of the directories that they were removed from. It leaves out what is gone meanwhile.
 async fn times_of(volume: &Volume, entries: &[TrashEntry], links: &[RemovedLink]) -> Result<HashMap<Ino, Times>, FsError> {
     let mut inodes: BTreeSet<Ino> = entries.iter().flat_map(|entry| [entry.ino, entry.parent]).collect();
-    inodes.extend(links.iter().map(|link| link.entry.parent));
+    inodes.extend(links.iter().flat_map(|link| [link.entry.ino, link.entry.parent]));
     let (inodes, mut times) = (Vec::from_iter(inodes), HashMap::new());
     for some in inodes.chunks(AT_ONCE) {
         let requests: Vec<_> = some.iter().map(|ino| volume.getattr(*ino)).collect();
         for outcome in join_all(requests).await {
             match outcome {
+                // The version of an inode that has moved is no index.
+                Ok(attr) if attr.flags.has_any(InodeFlags::MOVED) => {
+                    times.insert(attr.ino, Times::of(&Attr { version: INCOMPARABLE, ..attr }));
+                }
                 Ok(attr) => drop(times.insert(attr.ino, Times::of(&attr))),
                 Err(error) if error.is_gone() => {}
                 Err(error) => return Err(error),
             }
         }
     }
-    // The version of a top counts in another log than those of its siblings, so it must not seem older than any of them.
-    for top in entries.iter().filter(|entry| volume.zone_of(entry.ino) != volume.zone_of(entry.parent)) {
-        times.entry(top.ino).and_modify(|times| times.version = INCOMPARABLE);
+    // The version of an entry in another zone than its directory counts in another log, so it must not seem older than any of its siblings.
+    for apart in entries.iter().filter(|entry| volume.zone_of(entry.ino) != volume.zone_of(entry.parent)) {
+        times.entry(apart.ino).and_modify(|times| times.version = INCOMPARABLE);
     }
     Ok(times)
 }
@@ -314,6 +346,8 @@ fn failure(entry: &TrashEntry, error: &FsError) -> String {
         "the name is taken; move that file away, and repeat the command".to_owned()
     } else if error.is_gone() {
         "its directory is not restored, or it has left the trash meanwhile".to_owned()
+    } else if error.crosses_zones() {
+        "its directory lies in another zone now, and cannot leave that; copy it out of the trash".to_owned()
     } else {
         error.to_string()
     };

@@ -10,7 +10,7 @@ use farshore_macros::boxed;
 use farshore_types::Ino;
 use farshore_types::name::{names_of, text};
 use farshore_types::trash::is_reserved_name;
-use farshore_types::zone::{Climb, ZoneId, parse_top_name, shown_name, split_first, top_name};
+use farshore_types::zone::{Climb, ZoneId, parse_top_name, shown_name, split_first, split_top, top_name};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -20,6 +20,8 @@ use tokio::sync::OnceCell;
 const ASKED_MAX: usize = 1024;
 /// Most answers that are remembered. At the bound all are forgotten.
 const REMEMBERED_MAX: usize = 1 << 20;
+/// How often a path is followed, because a directory on it may have changed its zone between two calls.
+const ATTEMPTS_MAX: usize = 4;
 
 /// Calls the leader of any zone in one cluster.
 pub trait AskZone: Send + Sync {
@@ -65,12 +67,24 @@ impl AskZone for Primary<'_> {
     fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
         Box::pin(async move {
             // With one zone, any directory of the root may have a name like that of a top.
-            if self.0.len() == 1 && matches!(call, ExtendedCall::Paths { .. }) {
+            if self.0.len() == 1 && matches!(call, ExtendedCall::Paths { .. } | ExtendedCall::PathsBeforeRemoval { .. }) {
                 return Ok(ExtendedAnswer::Paths { paths: vec![] });
             }
             let answer = call_primary_extended(numbered(self.0, zone)?, &call).await?;
             answer.ok_or_else(|| Error::failed(format!("the leader of zone {zone} does not know zones"), "upgrade its node"))
         })
+    }
+}
+
+/// A cluster that gives a directory in the trash the path that it was removed from.
+pub(crate) struct BeforeRemoval<C>(pub C);
+
+impl<C: AskZone> AskZone for BeforeRemoval<C> {
+    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
+        match call {
+            ExtendedCall::Paths { inos } => self.0.ask_zone(zone, ExtendedCall::PathsBeforeRemoval { inos }),
+            call => self.0.ask_zone(zone, call),
+        }
     }
 }
 
@@ -95,15 +109,17 @@ pub(crate) async fn locate<'z>(zones: &'z [Deployment], path: &[u8]) -> Result<(
 /// As [`locate`], at any cluster of a volume with `count` zones.
 pub(crate) async fn locate_with(cluster: &dyn AskZone, count: usize, path: &[u8]) -> Result<(ZoneId, Vec<u8>), Error> {
     let exists = |(zone, _): &(ZoneId, Vec<u8>)| usize::from(zone.0) < count;
-    let (mut zone, mut within) = in_reserved(path).filter(exists).unwrap_or((ZoneId::FIRST, path.to_vec()));
+    let first = in_reserved(path).filter(exists).unwrap_or((ZoneId::FIRST, path.to_vec()));
+    let ((mut zone, mut within), mut attempts) = (first.clone(), 1..ATTEMPTS_MAX);
     // Each junction uses up a name of the path.
-    let junctions = if count > 1 { names_of(path).count() } else { 0 };
-    for _ in 0..junctions {
+    let calls = if count > 1 && names_of(path).next().is_some() { ATTEMPTS_MAX * (names_of(path).count() + 1) } else { 0 };
+    for _ in 0..calls {
         match cluster.ask_zone(zone, ExtendedCall::Resolve { path: within.clone() }).await {
             Ok(ExtendedAnswer::Resolved { ino, zone: Some(next), rest }) => {
                 (zone, within) = (next, joined(&top_name(zone, ino), &rest));
             }
             Err(error) if error.kind != ErrorKind::Refused => return Err(error),
+            Err(_) if within != first.1 && attempts.next().is_some() => (zone, within) = first.clone(),
             _ => break,
         }
     }
@@ -122,7 +138,7 @@ pub(crate) async fn paths_in(cluster: &dyn AskZone, zone: ZoneId, inos: &[Ino]) 
     Ok(named)
 }
 
-pub(super) fn wrong_answer(zone: ZoneId) -> Error {
+pub(crate) fn wrong_answer(zone: ZoneId) -> Error {
     Error::failed(format!("the leader of zone {zone} has given the answer to another call"), "`farshore status` shows all nodes")
 }
 
@@ -137,7 +153,6 @@ fn numbered(zones: &[Deployment], zone: ZoneId) -> Result<&Deployment, Error> {
 pub struct PathNames<C = Cluster> {
     cluster: C,
     /// Each junction's path within its own zone.
-    supplied: BTreeMap<Ino, Vec<u8>>,
     answers: BTreeMap<(ZoneId, Ino), Option<Vec<u8>>>,
     /// The zones that have failed to answer. They are not asked again.
     silent: BTreeMap<ZoneId, Error>,
@@ -158,12 +173,7 @@ impl PathNames {
 
 impl<C: AskZone> PathNames<C> {
     pub fn asking(cluster: C) -> PathNames<C> {
-        PathNames { cluster, supplied: BTreeMap::new(), answers: BTreeMap::new(), silent: BTreeMap::new() }
-    }
-
-    /// Gives a junction this path within the junction's zone, whatever the cluster says.
-    pub fn supply(&mut self, junction: Ino, path: Vec<u8>) {
-        self.supplied.insert(junction, path);
+        PathNames { cluster, answers: BTreeMap::new(), silent: BTreeMap::new() }
     }
 
     /// Leaves out a zone that has just failed another call, so that no path waits for it.
@@ -184,23 +194,44 @@ impl<C: AskZone> PathNames<C> {
     /// The volume's path for one that `zone` has reported.
     #[boxed]
     pub async fn of(&mut self, zone: ZoneId, path: &[u8]) -> Vec<u8> {
-        let mut climb = Climb::new(zone, path.to_vec());
-        while let Some((above, top)) = climb.junction() {
-            let Some(junction) = self.of_junction(above, top).await else { break };
-            climb.cross(junction);
+        let mut attempts = 1..ATTEMPTS_MAX;
+        loop {
+            let (mut climb, mut crossed) = (Climb::new(zone, path.to_vec()), vec![]);
+            while let Some((above, top)) = climb.junction() {
+                let Some(junction) = self.of_junction(above, top).await else { break };
+                climb.cross(junction);
+                crossed.push((above, top));
+            }
+            // Answers from before and after a transfer can point at each other.
+            let may_repeat = climb.junction().is_none() && attempts.next().is_some();
+            match climb.finish() {
+                Err(_) if may_repeat => crossed.iter().for_each(|asked| drop(self.answers.remove(asked))),
+                Ok(path) | Err(path) => return path,
+            }
         }
-        climb.finish().unwrap_or_else(|unfinished| unfinished)
     }
 
     /// The path of a junction within its zone.
     pub async fn of_junction(&mut self, zone: ZoneId, junction: Ino) -> Option<&[u8]> {
         self.learn(zone, &[junction]).await;
-        self.supplied.get(&junction).or_else(|| self.answers.get(&(zone, junction))?.as_ref()).map(Vec::as_slice)
+        self.answers.get(&(zone, junction))?.as_deref()
     }
 
     /// As [`PathNames::of`], for a path that [`text`] has written.
     pub async fn of_text(&mut self, zone: ZoneId, path: &str) -> String {
         text(&self.of(zone, path.as_bytes()).await)
+    }
+
+    /// As [`PathNames::learn`], for the hidden names with which these paths of a zone begin. Each moved file has its own.
+    pub(crate) async fn learn_tops(&mut self, zone: ZoneId, paths: Vec<&[u8]>) {
+        let mut tops = BTreeMap::<ZoneId, Vec<Ino>>::new();
+        for (above, top, _) in paths.into_iter().filter_map(|path| split_top(zone, path)) {
+            tops.entry(above).or_default().push(top);
+        }
+        for (above, mut inos) in tops {
+            inos.dedup();
+            self.learn(above, &inos).await;
+        }
     }
 
     /// Asks a zone for many of its junctions at once, which saves [`PathNames::of`] a call for each.
@@ -210,7 +241,7 @@ impl<C: AskZone> PathNames<C> {
             self.answers.clear();
         }
         let mut unknown = junctions.to_vec();
-        unknown.retain(|ino| !self.supplied.contains_key(ino) && !self.answers.contains_key(&(zone, *ino)));
+        unknown.retain(|ino| !self.answers.contains_key(&(zone, *ino)));
         if self.silent.contains_key(&zone) {
             return;
         }

@@ -3,14 +3,14 @@
 use super::paths::{AskZone, Cluster, Primary, joined, locate, locate_with, paths_in, reserved_path, wrong_answer};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::Ino;
 use farshore_types::name::{is_at_or_below, quoted, text};
 use farshore_types::trash::is_reserved_name;
 use farshore_types::zone::{ZoneId, split_top, top_name};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
-use farshore_wire::zone::PartPage;
+use farshore_wire::zone::{JunctionView, PartPage};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::time::{Duration, Instant};
 
 /// A file or a directory, with all below it down to the next junctions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,27 +38,33 @@ impl Subtree {
 }
 
 impl Deployment {
-    /// The volume's zones, and the subtrees that make up the tree at a path, as a region's cluster has it. The first one is at that path.
+    /// The volume's zones, and the subtrees at which a walk of a path begins in a region's cluster. The first one is at that path.
     #[doc(hidden)]
     #[boxed]
-    pub async fn subtrees(&self, region: &str, path: &[u8]) -> Result<(Vec<Deployment>, Vec<Subtree>), Error> {
+    pub async fn first_subtrees(&self, region: &str, path: &[u8]) -> Result<(Vec<Deployment>, Vec<Subtree>), Error> {
         let cluster = Cluster::new(self, Some(region));
         let zones = cluster.zones().await?.to_vec();
-        let found = subtrees_with(&cluster, zones.len(), path).await?;
+        let found = first_subtrees_with(&cluster, zones.len(), path).await?;
         Ok((zones, found))
     }
 }
 
-/// As [`Deployment::subtrees`], at any cluster of a volume with `count` zones.
-pub(crate) async fn subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u8]) -> Result<Vec<Subtree>, Error> {
+/// Only the trash and the snapshots have several.
+async fn first_subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u8]) -> Result<Vec<Subtree>, Error> {
     let (zone, within) = locate_with(cluster, count, path).await?;
     let mut found = vec![Subtree { zone, within, path: path.to_vec(), is_optional: false }];
-    if count == 1 {
-        return Ok(found);
-    }
-    if let Some(name) = joined(b"", path).get(1..).filter(|name| is_reserved_name(name)) {
+    if let Some(name) = joined(b"", path).get(1..).filter(|name| count > 1 && is_reserved_name(name)) {
         found[0].is_optional = true;
         found.extend((1..count as u16).map(|zone| Subtree::reserved(ZoneId(zone), &text(name))));
+    }
+    Ok(found)
+}
+
+/// All subtrees that make up the tree at a path, in a volume with `count` zones. The first one is at that path. Any transfer can outdate them.
+pub(crate) async fn subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u8]) -> Result<Vec<Subtree>, Error> {
+    let mut found = first_subtrees_with(cluster, count, path).await?;
+    if count == 1 {
+        return Ok(found);
     }
     // Each junction is used once, so this ends even if renames meanwhile make them seem to form a loop.
     let (mut unused, mut done) = (BTreeMap::new(), 0);
@@ -67,9 +73,9 @@ pub(crate) async fn subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(Junctions::read(cluster, above.zone).await?),
         };
-        found.extend(junctions.take_below(&above).into_iter().map(|(top, path)| Subtree {
-            zone: ZoneId::of_id(top.0),
-            within: joined(b"", &top_name(above.zone, top)),
+        found.extend(junctions.take_below(&above).into_iter().map(|(junction, path)| Subtree {
+            zone: junction.below,
+            within: joined(b"", &top_name(above.zone, junction.ino)),
             path,
             is_optional: true,
         }));
@@ -85,41 +91,52 @@ pub(crate) async fn locate_in_one_zone<'z>(
     path: &[u8],
     what: &str,
 ) -> Result<(&'z Deployment, Vec<u8>), Error> {
-    let (zone, within) = locate(zones, path).await?;
-    if zones.len() == 1 {
-        return Ok((zone, within));
+    let (cluster, began, mut is_settled) = (Primary(zones), Instant::now(), false);
+    loop {
+        let (zone, within) = locate(zones, path).await?;
+        if zones.len() == 1 {
+            return Ok((zone, within));
+        }
+        let tree = Subtree { zone: zone.zone(), within, path: path.to_vec(), is_optional: false };
+        let mut junctions = Junctions::read(&cluster, tree.zone).await?;
+        let Some((junction, below)) = junctions.take_below(&tree).into_iter().next() else { return Ok((zone, tree.within)) };
+        if is_settled || began.elapsed() > VISITS_END_WITHIN {
+            let why = format!("{} lies in zone {}, and {} in zone {}", quoted(path), tree.zone, quoted(&below), junction.below);
+            return Err(Error::refused(format!("{what} cannot span zones: {why}"), IN_ONE_ZONE));
+        }
+        is_settled =
+            cluster.ask_zone(ZoneId::FIRST, ExtendedCall::VisitsEnded).await? == ExtendedAnswer::Whether { is_done: true };
+        tokio::time::sleep(POLL_EVERY).await;
     }
-    let tree = Subtree { zone: zone.zone(), within, path: path.to_vec(), is_optional: false };
-    let mut junctions = Junctions::read(&Primary(zones), tree.zone).await?;
-    let Some((ino, below)) = junctions.take_below(&tree).into_iter().next() else { return Ok((zone, tree.within)) };
-    let why = format!("{} in zone {}", quoted(&below), ZoneId::of_id(ino.0));
-    Err(Error::refused(format!("{what} cannot span zones: {} lies in zone {}, and {why}", quoted(path), tree.zone), IN_ONE_ZONE))
 }
 
+/// A tree may span zones only because one of its directories visits another zone. A refusal waits so long for that to end.
+const VISITS_END_WITHIN: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 /// The fix for what would span zones.
-const IN_ONE_ZONE: &str = "name a directory whose whole tree lies in one zone; `farshore zone list` shows where zones begin";
+const IN_ONE_ZONE: &str = "name a directory whose whole tree lies in one zone, or bring it into one with `farshore zone move`";
 
 /// The junctions of one zone, by their paths within it.
-struct Junctions(BTreeMap<Vec<u8>, Ino>);
+struct Junctions(BTreeMap<Vec<u8>, JunctionView>);
 
 impl Junctions {
     async fn read(cluster: &dyn AskZone, zone: ZoneId) -> Result<Junctions, Error> {
         let wanted = parts(cluster, zone).await?.junctions;
-        let named = paths_in(cluster, zone, &wanted).await?;
+        let mut named = paths_in(cluster, zone, &Vec::from_iter(wanted.iter().map(|junction| junction.ino))).await?;
         // A directory without a path was usually removed between the two calls.
         if named.len() < wanted.len()
-            && let Some(ino) =
-                parts(cluster, zone).await?.junctions.iter().find(|ino| !named.contains_key(ino) && wanted.contains(ino))
+            && let Some(JunctionView { ino, .. }) =
+                parts(cluster, zone).await?.junctions.iter().find(|it| !named.contains_key(&it.ino) && wanted.contains(it))
         {
             let what =
                 format!("zone {zone} does not find the path of the directory with the inode {ino}, which leads to another zone");
             return Err(Error::failed(what, "run `farshore fsck`"));
         }
-        Ok(Junctions(named.into_iter().map(|(ino, path)| (path, ino)).collect()))
+        Ok(Junctions(wanted.into_iter().filter_map(|junction| Some((named.remove(&junction.ino)?, junction))).collect()))
     }
 
     /// Removes those in a subtree, and returns them with their paths in the volume.
-    fn take_below(&mut self, tree: &Subtree) -> Vec<(Ino, Vec<u8>)> {
+    fn take_below(&mut self, tree: &Subtree) -> Vec<(JunctionView, Vec<u8>)> {
         let top = joined(b"", &tree.within);
         // The root's own tree does not include the zone's parts.
         let is_hidden = |path: &[u8]| top.is_empty() && split_top(tree.zone, path).is_some();

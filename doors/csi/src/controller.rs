@@ -10,7 +10,7 @@ use farshore_control::Deployment;
 use farshore_control::quotas::QuotaSubject;
 use farshore_control::snapshots::{SnapshotInfo, SnapshotRestore};
 use farshore_control::token::TokenInfo;
-use farshore_types::Access;
+use farshore_types::{Access, InodeFlags};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -90,6 +90,10 @@ impl ControllerOptions {
             Some(source::Of::Volume(Id { id: source })) => {
                 self.find(source).await?;
                 fits(self.quota(source).await?.map_or(0, |(_, used)| used))?;
+                let found = paths::resolve(self.files.volume(), source.as_bytes(), false).await;
+                if found.is_ok_and(|attr| attr.flags.has_any(InodeFlags::TOP)) {
+                    return self.clone_by_snapshot(source, id).await;
+                }
                 match self.files.clone_tree(source, id, true).await {
                     Err(error) if error.kind() == ErrorKind::CrossesDevices => self.clone_by_snapshot(source, id).await,
                     cloned => cloned.map_err(internal),
@@ -108,7 +112,8 @@ impl ControllerOptions {
         self.deployment.restore_snapshot(self.volume(), &restore).await.map(drop).map_err(status)
     }
 
-    /// A clone needs a parent in its source's zone, whereas a restore places its copy there. The caller deletes the snapshot.
+    /// For a clone, the directory of all claims would visit the source's zone, whereas a restore places its copy there.
+    /// The caller deletes the snapshot.
     async fn clone_by_snapshot(&self, source: &str, id: &str) -> Result<(), Status> {
         let name = claims::snapshot_for_clone(id);
         self.delete_snapshot(&name).await?;

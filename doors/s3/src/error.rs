@@ -32,7 +32,7 @@ pub(crate) fn own(code: &'static str, status: StatusCode, message: impl Into<Str
 pub(crate) fn of_volume(error: &FsError) -> S3Error {
     use ErrorKind as K;
     let code = match error.kind {
-        // The key's directory was made in another zone during the upload. The next attempt begins there.
+        // The key's directory has come to lie in another zone, and no meeting came about. The next attempt begins there.
         _ if error.crosses_zones() => S3ErrorCode::ServiceUnavailable,
         FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) => S3ErrorCode::AccessDenied,
         FsErrorKind::Refused(K::NotFound) => S3ErrorCode::NoSuchKey,

@@ -125,7 +125,8 @@ impl Multipart {
     /// Returns the id. Ids sort by their age. An id ends with its key, so that every list of lost files says whose part one is (law 35).
     pub async fn create(volume: &Volume, zone: u16, record: &UploadRecord) -> Result<String, FsError> {
         let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-        let named = if zone == volume.zone_of(Ino::ROOT) { String::new() } else { format!("-{zone}") };
+        // A confined token cannot choose a zone, so the completion copies its parts if their key lies in another one.
+        let named = if volume.is_confined() || zone == volume.zone_of(Ino::ROOT) { String::new() } else { format!("-{zone}") };
         let id = format!("{micros:016x}{:032x}{named}~{}", rand::random::<u128>(), in_id(&record.key));
         let home = ensure_home(volume, zone_in_id(&id)).await?;
         let (uid, gid) = farshore_client::process_owner();

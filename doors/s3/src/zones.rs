@@ -1,4 +1,4 @@
-//! An object is written in the zone of its key, because no file gets a name in another zone.
+//! An object is written in the zone of its key, because a name in another zone needs a meeting, and all meetings of a volume take turns.
 
 use crate::error::OrS3;
 use crate::place::{Bucket, Key};

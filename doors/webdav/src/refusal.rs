@@ -26,8 +26,8 @@ impl Refusal {
     }
 
     /// RFC 4918 has this status for a destination in another part of the same server.
-    pub fn between_zones() -> Refusal {
-        Refusal::new(StatusCode::BAD_GATEWAY, "a move cannot cross the border of a zone; copy the source, and then delete it")
+    fn between_zones() -> Refusal {
+        Refusal::new(StatusCode::BAD_GATEWAY, "this move cannot cross the border of a zone; copy the source, and delete it")
     }
 
     pub fn into_answer(self) -> Answer {

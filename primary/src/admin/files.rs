@@ -4,12 +4,13 @@ use super::regions::region_named;
 use super::walk;
 use super::{Admin, Failure};
 use crate::machine::local;
-use crate::replicate::ledgers;
-use farshore_meta::kv::KvRead;
+use crate::zones::loans::BlockRequest;
+use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::quoted;
+use farshore_wire::zone::Crossing;
 
 use farshore_types::{Attr, BlockKey, ErrorKind, Ino, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
-use farshore_wire::admin::AdminAnswer;
+use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 use farshore_wire::admin_client::NO_SUCH_PATH;
 use farshore_wire::inventory::{FileBlocks, FilePage, PAGE_BLOCKS, TreeEntry, TreeView, WalkCursor};
 use std::collections::VecDeque;
@@ -20,6 +21,30 @@ const TREE_NAMES: u32 = 500;
 const TREE_US: u64 = 2_000_000;
 /// The pause after each page of a tree, in which the node serves its clients.
 const TREE_PAUSE: Duration = Duration::from_millis(1);
+
+fn missing(path: &[u8]) -> Failure {
+    Failure::Message(format!("{NO_SUCH_PATH} {}; symbolic links are not followed here", quoted(path)))
+}
+
+fn file_page(
+    kv: &dyn KvRead,
+    (path, top): (&[u8], &Attr),
+    after: Option<WalkCursor>,
+    block_size: u32,
+    crossings: &mut Vec<Crossing>,
+) -> Result<FilePage, StorageError> {
+    let (files, next) = walk::page(kv, top, after, Some(block_size), crossings)?;
+    let file = |(names, attr, blocks): walk::Visit| {
+        let path = [path.strip_suffix(b"/").unwrap_or(path).to_vec()].into_iter().chain(names).collect::<Vec<_>>();
+        FileBlocks {
+            path: path.join(&b'/'),
+            size: attr.size,
+            blocks,
+            is_imported: attr.flags.has_any(farshore_types::InodeFlags::IMPORTED),
+        }
+    };
+    Ok(FilePage { index: farshore_meta::header(kv)?.index, files: files.into_iter().map(file).collect(), next })
+}
 
 impl Admin {
     pub(super) fn inode_at(&self, path: &[u8]) -> Result<Attr, Failure> {
@@ -35,8 +60,7 @@ impl Admin {
 
     /// The inode at a path, or the first junction with the rest of the path.
     pub(super) fn reach(&self, path: &[u8]) -> Result<(Attr, Vec<u8>), Failure> {
-        let missing = || Failure::Message(format!("{NO_SUCH_PATH} {}; symbolic links are not followed here", quoted(path)));
-        self.state.read(|kv| farshore_meta::resolve_in_zone(kv, path))?.map_err(|_| missing())
+        self.state.read(|kv| farshore_meta::resolve_in_zone(kv, path))?.map_err(|_| missing(path))
     }
 
     /// The directory that the operator has named by `flag`. A refusal ends with `fix`.
@@ -48,7 +72,7 @@ impl Admin {
     }
 
     /// Refuses the call if this cluster's state is not a part of the primary's history.
-    fn check_history(&self) -> Result<(), Failure> {
+    pub(super) fn check_history(&self) -> Result<(), Failure> {
         let is_apart = |kv: &dyn KvRead| Ok(local::diverged(kv)?.is_some() || crate::replicate::handover::fork(kv)?.is_some());
         if self.state.read(is_apart)? || matches!(self.state.role()?, Role::Fenced | Role::Retired) {
             return Err(Failure::Message(format!("{} does not follow the primary; see `farshore status`", self.config.region)));
@@ -59,38 +83,40 @@ impl Admin {
     pub(super) fn files(&self, path: &[u8], after: Option<WalkCursor>) -> Result<FilePage, Failure> {
         self.check_history()?;
         let (top, block_size) = (self.inode_at(path)?, self.volume()?.block_size);
-        let (index, (files, next)) =
-            self.state.read(|kv| Ok((farshore_meta::header(kv)?.index, walk::page(kv, &top, after, Some(block_size))?)))?;
-        let file = |(names, attr, blocks): walk::Visit| {
-            let path = [path.strip_suffix(b"/").unwrap_or(path).to_vec()].into_iter().chain(names).collect::<Vec<_>>();
-            FileBlocks {
-                path: path.join(&b'/'),
-                size: attr.size,
-                blocks,
-                is_imported: attr.flags.has_any(farshore_types::InodeFlags::IMPORTED),
+        Ok(self.state.read(|kv| file_page(kv, (path, &top), after, block_size, &mut vec![]))?)
+    }
+
+    /// It finds the path and reads the page in one state, so no transfer comes between them (law 44).
+    pub(super) fn walk(&self, path: &[u8], after: Option<WalkCursor>) -> Result<ExtendedAnswer, Failure> {
+        self.check_history()?;
+        let (block_size, mut crossings) = (self.volume()?.block_size, vec![]);
+        let walked = self.state.read(|kv| {
+            let Ok((top, rest)) = farshore_meta::resolve_in_zone(kv, path)? else { return Ok(None) };
+            if let Some(mut crossing) = walk::crossing(kv, top.ino, vec![], after.clone())? {
+                crossing.within.extend(rest);
+                return Ok(Some(ExtendedAnswer::Walked { page: None, crossings: vec![crossing] }));
             }
-        };
-        Ok(FilePage { index, files: files.into_iter().map(file).collect(), next })
+            let page = Some(file_page(kv, (path, &top), after, block_size, &mut crossings)?);
+            Ok(Some(ExtendedAnswer::Walked { page, crossings }))
+        });
+        walked?.ok_or_else(|| missing(path))
     }
 
     /// A mirror also answers for regions that have only a bucket, as of its last entry.
-    pub(super) fn presence(&self, region: &str, index: LogIndex, blocks: &[BlockKey]) -> Result<AdminAnswer, Failure> {
+    pub(super) async fn presence(&self, region: &str, index: LogIndex, blocks: &[BlockKey]) -> Result<AdminAnswer, Failure> {
         self.check_history()?;
         if blocks.len() > PAGE_BLOCKS {
             return Err(Failure::Message(format!("ask for at most {PAGE_BLOCKS} blocks at once")));
         }
         let id = region_named(&self.volume()?, region)?.id;
-        let of_all = |ledger: &dyn KvRead| {
-            let is_behind = farshore_meta::header(ledger)?.index < index;
-            let of_block = |block: &BlockKey| match farshore_syncer::presence(ledger, *block)? {
-                Presence::Dropped if is_behind => Ok(Presence::Owed),
-                presence => Ok(presence),
-            };
-            blocks.iter().map(of_block).collect()
+        let is_behind = self.state.header()?.index < index;
+        let states = self.ask_ledgers(id, BlockRequest::Presence, blocks.to_vec()).await?;
+        let of_block = |kv: &dyn KvRead, block: &BlockKey| match states.get(block).copied().unwrap_or(Presence::Dropped) {
+            // In a mirror, the zone that has lent a slice may be behind this one.
+            Presence::Dropped if is_behind || farshore_meta::slice_record(kv, block.slice)?.is_some() => Ok(Presence::Owed),
+            presence => Ok(presence),
         };
-        let blocks = self.state.read(|kv| ledgers::read(kv, id, of_all))?;
-        let elsewhere = || Failure::Message(format!("{} does not have the ledger of {region}", self.config.region));
-        Ok(AdminAnswer::Presence { blocks: blocks.ok_or_else(elsewhere)? })
+        Ok(AdminAnswer::Presence { blocks: self.in_ledger(id, |kv| blocks.iter().map(|block| of_block(kv, block)).collect())? })
     }
 
     /// Counts a page of each subtree in turn, so that a large one leaves time for the others.
@@ -106,7 +132,7 @@ impl Admin {
         }
         let end = self.host.boot_us() + TREE_US;
         while let Some((at, attr, after)) = unfinished.pop_front().filter(|_| self.host.boot_us() < end) {
-            let (files, next) = self.state.read(|kv| walk::page(kv, &attr, after, None))?;
+            let (files, next) = self.state.read(|kv| walk::page(kv, &attr, after, None, &mut vec![]))?;
             let entry: &mut TreeEntry = &mut entries[at];
             entry.bytes = files.iter().fold(entry.bytes, |sum, (_, attr, _)| sum.saturating_add(attr.size));
             (entry.files, entry.at_least) = (entry.files + files.len() as u64, next.is_some());

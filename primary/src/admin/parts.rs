@@ -1,11 +1,13 @@
 //! Answers the calls by which tools find their way between zones. Every path here is one within the called zone.
 
 use super::{Admin, Failure};
-use farshore_meta::PartRole;
 use farshore_meta::kv::{KvRead, StorageError};
+use farshore_meta::{BorrowedPage, PartRole};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, Query, QueryReply};
 use farshore_wire::admin::ExtendedAnswer;
-use farshore_wire::zone::{PartPage, TopView};
+use farshore_wire::zone::{JunctionView, Loan, PartPage, TopView};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most directories of a page.
 const PAGE_PARTS: usize = 1024;
@@ -18,13 +20,34 @@ impl Admin {
         Ok(ExtendedAnswer::Parts(self.state.read(|kv| page(kv, after))?))
     }
 
-    pub(super) fn paths(&self, inos: Vec<Ino>) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn paths(
+        &self,
+        inos: Vec<Ino>,
+        find: impl Fn(&dyn KvRead, &BTreeSet<Ino>, usize) -> Result<BTreeMap<Ino, Vec<u8>>, StorageError>,
+    ) -> Result<ExtendedAnswer, Failure> {
         if inos.len() > PATHS_MAX {
             return Err(Failure::Message(format!("ask for at most {PATHS_MAX} paths at once")));
         }
         let inos = inos.into_iter().collect();
-        let paths = self.state.read(|kv| farshore_meta::paths_of(kv, &inos, PATH_NAMES))?;
+        let paths = self.state.read(|kv| find(kv, &inos, PATH_NAMES))?;
         Ok(ExtendedAnswer::Paths { paths: paths.into_iter().collect() })
+    }
+
+    pub(super) fn loans(&self, from: u64) -> Result<ExtendedAnswer, Failure> {
+        let BorrowedPage { slices, next } = self.state.read(|kv| farshore_meta::borrowed_slices(kv, from))?;
+        let loans =
+            slices.into_iter().map(|(slice, lender, record)| Loan { lender, slice, arrived: record.added, ino: record.ino });
+        Ok(ExtendedAnswer::Loans { loans: loans.collect(), next })
+    }
+
+    pub(super) fn unknown_loans(&self, borrower: ZoneId, asked: Vec<Loan>) -> Result<ExtendedAnswer, Failure> {
+        Ok(self.state.read(|kv| {
+            let mut loans = vec![];
+            for loan in asked {
+                loans.extend((!farshore_meta::borrowers(kv, loan.slice)?.contains(&borrower)).then_some(loan));
+            }
+            Ok(ExtendedAnswer::Loans { loans, next: None })
+        })?)
     }
 
     pub(super) fn resolve(&self, path: Vec<u8>) -> Result<ExtendedAnswer, Failure> {
@@ -50,9 +73,12 @@ fn page(kv: &dyn KvRead, after: Option<Ino>) -> Result<PartPage, StorageError> {
     let found = farshore_meta::parts(kv, after, PAGE_PARTS)?;
     let mut page = PartPage { next: found.get(PAGE_PARTS - 1).map(|(ino, _)| *ino), ..PartPage::default() };
     for (ino, role) in found {
+        let changed = farshore_meta::changed_at(kv, ino)?.unwrap_or_default();
         match role {
-            PartRole::Top { above, is_held } => page.tops.push(TopView { ino, above, is_held }),
-            PartRole::Junction => page.junctions.push(ino),
+            PartRole::Top { above, is_held } => page.tops.push(TopView { ino, above, is_held, changed }),
+            PartRole::Junction => {
+                page.junctions.extend(farshore_meta::forward_of(kv, ino)?.map(|below| JunctionView { ino, below, changed }))
+            }
             PartRole::Spreading => {
                 let answer = farshore_meta::query(kv, &Query::GetAttr { ino })?;
                 page.spreading.extend(matches!(answer, Ok(QueryReply::Attr(attr)) if attr.nlink > 0).then_some(ino));

@@ -1,8 +1,10 @@
 //! Walks a tree a page at a time, each page in one state. A cursor is a path, so it stays valid whatever changes between two pages.
 
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Attr, BlockKey, DirEntry, Ino, NodeKind, Query, QueryReply, SliceId, blocks_of};
+use farshore_types::zone::top_name;
+use farshore_types::{Attr, BlockKey, DirEntry, Ino, InodeFlags, NodeKind, Query, QueryReply, SliceId, blocks_of};
 use farshore_wire::inventory::{PAGE_BLOCKS, WalkCursor};
+use farshore_wire::zone::Crossing;
 use std::collections::VecDeque;
 
 /// Most inodes that one page visits, and most chunks that it reads. Clients' requests wait meanwhile.
@@ -52,24 +54,46 @@ fn attributes(kv: &dyn KvRead, query: &Query) -> Result<Option<Attr>, StorageErr
     Ok(if let Ok(QueryReply::Attr(attr)) = farshore_meta::query(kv, query)? { Some(attr) } else { None })
 }
 
+/// The way into the zone of a junction's top. `None` for any other inode.
+pub fn crossing(
+    kv: &dyn KvRead,
+    junction: Ino,
+    names: Vec<Vec<u8>>,
+    after: Option<WalkCursor>,
+) -> Result<Option<Crossing>, StorageError> {
+    let within = [b"/", &top_name(farshore_meta::header(kv)?.zone(), junction)[..]].concat();
+    Ok(farshore_meta::forward_of(kv, junction)?.map(|zone| Crossing { names, zone, within, after }))
+}
+
 /// The next regular files at and below `top`, and where the next page begins. Their blocks are listed if `block_size` is given.
+/// `crossings` gets the trees that lie in other zones, each once in a walk.
 pub fn page(
     kv: &dyn KvRead,
     top: &Attr,
     after: Option<WalkCursor>,
     block_size: Option<u32>,
+    crossings: &mut Vec<Crossing>,
 ) -> Result<(Vec<Visit>, Option<WalkCursor>), StorageError> {
     let WalkCursor { names, mut within } = after.unwrap_or(WalkCursor { names: vec![], within: Some((0, 0)) });
     let (mut levels, mut at) = (vec![], Some(top.clone()));
-    for name in names {
+    for (depth, name) in names.iter().enumerate() {
         let Some(directory) = at.take().filter(|attr| attr.kind == NodeKind::Directory) else { break };
+        if directory.flags.has_any(InodeFlags::JUNCTION) {
+            let rest = WalkCursor { names: names[depth..].to_vec(), within };
+            crossings.extend(crossing(kv, directory.ino, names[..depth].to_vec(), Some(rest))?);
+            break;
+        }
         at = attributes(kv, &Query::Lookup { parent: directory.ino, name: name.clone() })?;
-        levels.push(Level::new(directory.ino, Some(name)));
+        levels.push(Level::new(directory.ino, Some(name.clone())));
     }
     let path = |levels: &[Level]| levels.iter().filter_map(|level| level.after.clone()).collect::<Vec<_>>();
     let (mut files, mut budget) = (vec![], PageBudget { reads: PAGE_INODES, blocks: PAGE_BLOCKS, bytes: PATH_BYTES });
     loop {
         match (at.take(), within.take()) {
+            // If the page ends here, the next one begins with this directory.
+            (Some(attr), _) if attr.flags.has_any(InodeFlags::JUNCTION) && budget.reads > 0 => {
+                crossings.extend(crossing(kv, attr.ino, path(&levels), None)?);
+            }
             (Some(attr), _) if attr.kind == NodeKind::Directory => levels.push(Level::new(attr.ino, None)),
             (Some(attr), Some(from)) if attr.kind == NodeKind::File => {
                 let mut blocks = vec![];

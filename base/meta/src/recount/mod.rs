@@ -5,6 +5,7 @@
 //! itself ends it.
 
 mod imports;
+pub(crate) mod loans;
 mod names;
 mod parts;
 mod places;

@@ -4,12 +4,14 @@ use crate::header::put_digest;
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, KvWrite, Space, StorageError};
-use crate::parts::{COUNTS, part_key};
+use crate::moves::Row;
+use crate::parts::{COUNTS, JUNCTIONS, part_key};
 use crate::quotas::{Used, used_key};
 use crate::row::{Usage, Value, encode};
 use crate::slice_index::{SliceIndexRow, index_row_of};
 use crate::txn::SharedRead;
 use farshore_types::quota::QuotaTarget;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, JobId, SliceId};
 
 /// A fault to plant.
@@ -44,6 +46,10 @@ pub enum PlantedFault<'a> {
     FalseImport(Ino),
     /// Sets the number of junctions at and below any inode.
     Junctions(Ino, u64),
+    /// Sets the zone to which a slice is lent.
+    LentTo(SliceId, ZoneId),
+    /// Sets the zone to which a junction points.
+    JunctionTo(Ino, ZoneId),
 }
 
 /// Plants a fault. It does nothing if the row that it would change is absent.
@@ -65,6 +71,8 @@ pub fn plant_fault(kv: &mut dyn KvWrite, fault: PlantedFault<'_>) -> Result<(), 
             })
         }
         PlantedFault::LostReference(id) => delete_first(kv, key::references(id)),
+        PlantedFault::LentTo(id, to) => change(kv, &Row::Borrowers.of(id.0), |zones: &mut Vec<ZoneId>| zones.fill(to)),
+        PlantedFault::JunctionTo(ino, to) => change(kv, &part_key(JUNCTIONS, ino), |zone: &mut ZoneId| *zone = to),
         PlantedFault::LostExtent(ino) => delete_first(kv, key::extents(ino)),
         PlantedFault::LostEntry(parent, name) => kv.delete(Space::Shared, &key::entry(parent, name.as_bytes())),
         PlantedFault::LostInode(ino) => kv.delete(Space::Shared, &key::inode(ino)),

@@ -7,20 +7,28 @@ use farshore_control::zones::trees::Subtree;
 use farshore_control::{Deployment, Error, silence};
 use farshore_types::name::text;
 use farshore_types::topology::RegionSpec;
-use farshore_types::zone::ZoneId;
+use farshore_types::zone::{ZoneId, split_top};
 use farshore_types::{BlockKey, LogIndex, Presence};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::inventory::{FileBlocks, FilePage, WalkCursor};
+use farshore_wire::zone::Crossing;
 use futures::future::join_all;
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How often a tree is looked for from the root, because its top may have moved. The zones of a mirror apply a transfer a moment apart.
+const SEARCHES_MAX: usize = 5;
+const SEARCH_AGAIN: Duration = Duration::from_millis(100);
 
 /// Where a page begins.
 #[derive(Clone, Default)]
 pub struct Cursor {
-    subtree: usize,
-    after: Option<WalkCursor>,
+    /// How many of the walk's first subtrees were begun.
+    begun: usize,
+    /// The trees that were met and are not finished, the next one last.
+    open: Vec<(Subtree, Option<WalkCursor>)>,
 }
 
 /// Some files of one zone, with their paths in the volume.
@@ -37,7 +45,7 @@ pub struct Walk<'a> {
     /// One for each zone.
     observers: Vec<Observer>,
     source: &'a RegionSpec,
-    /// There is at least one.
+    /// Where it begins. There is at least one.
     pub subtrees: Vec<Subtree>,
     /// Regions that have failed to answer. [`Walk::presences`] does not ask them again.
     silent: RefCell<BTreeSet<String>>,
@@ -48,7 +56,7 @@ pub struct Walk<'a> {
 impl<'a> Walk<'a> {
     /// Reads the deployment's only volume from the cluster of `source`.
     pub async fn at(world: &Deployment, source: &'a RegionSpec, path: &[u8]) -> Result<Walk<'a>, Error> {
-        let (zones, subtrees) = world.subtrees(&source.name, path).await?;
+        let (zones, subtrees) = world.first_subtrees(&source.name, path).await?;
         let observers = zones.iter().map(|zone| zone.observer(None)).collect::<Result<_, _>>()?;
         Ok(Walk { observers, source, subtrees, silent: RefCell::default(), is_encoded: false })
     }
@@ -74,13 +82,21 @@ impl<'a> Walk<'a> {
         observer.ask(observer.topology().region(&region.name).unwrap_or(region), call).await
     }
 
-    pub async fn page(&self, Cursor { subtree, after }: Cursor) -> Result<Page, AdminError> {
-        let tree = &self.subtrees[subtree];
-        let call = AdminCall::Files { path: tree.within.clone(), after };
-        let FilePage { index, mut files, next, .. } = match self.ask(tree.zone, self.source, &call).await {
-            Ok(AdminAnswer::Files(page)) => page,
-            Ok(other) => return Err(unexpected(&self.source.name, &other)),
-            Err(error) if tree.is_optional && error.is_missing_path() => FilePage::default(),
+    async fn ask_source(&self, zone: ZoneId, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
+        let added = || AdminError::Failed { address: String::new(), message: format!("zone {zone} is new; repeat the command") };
+        let observer = self.observers.get(usize::from(zone.0)).ok_or_else(added)?;
+        observer.ask_extended_in(zone, observer.topology().region(&self.source.name).unwrap_or(self.source), call).await
+    }
+
+    /// Each page names the junctions that it has met, so the walk misses no file while directories change their zones (law 44).
+    pub async fn page(&self, Cursor { mut begun, mut open }: Cursor) -> Result<Page, AdminError> {
+        let (mut tree, after) = open.pop().unwrap_or_else(|| {
+            begun += 1;
+            (self.subtrees[begun - 1].clone(), None)
+        });
+        let (FilePage { index, mut files, next, .. }, crossings) = match self.read(&mut tree, after).await {
+            Ok(read) => read,
+            Err(error) if tree.is_optional && error.is_missing_path() => Default::default(),
             Err(mut error) => {
                 if let AdminError::Failed { message, .. } = &mut error {
                     *message = message.replace(&text(&tree.within), &text(&tree.path));
@@ -89,15 +105,73 @@ impl<'a> Walk<'a> {
             }
         };
         files.iter_mut().for_each(|file| file.path = tree.path_of(&file.path));
-        let next = Cursor { subtree: subtree + usize::from(next.is_none()), after: next };
-        Ok(Page { zone: tree.zone, index, files, next: Some(next).filter(|next| next.subtree < self.subtrees.len()) })
+        open.extend(next.map(|next| (tree.clone(), Some(next))));
+        for Crossing { names, zone, within, after } in crossings.into_iter().rev() {
+            let path = [tree.path.strip_suffix(b"/").unwrap_or(&tree.path), &names.join(&b'/')].join(&b'/');
+            open.push((Subtree { zone, within, path, is_optional: true }, after));
+        }
+        let next = (begun < self.subtrees.len() || !open.is_empty()).then_some(Cursor { begun, open });
+        Ok(Page { zone: tree.zone, index, files, next })
+    }
+
+    /// Reads a page of a tree, and corrects the tree's place if it has moved.
+    async fn read(&self, tree: &mut Subtree, after: Option<WalkCursor>) -> Result<(FilePage, Vec<Crossing>), AdminError> {
+        // Nodes of an earlier release know only this call.
+        if self.observers.len() == 1 {
+            return match self.ask(tree.zone, self.source, &AdminCall::Files { path: tree.within.clone(), after }).await? {
+                AdminAnswer::Files(page) => Ok((page, vec![])),
+                other => Err(unexpected(&self.source.name, &other)),
+            };
+        }
+        let mut searches = 0..SEARCHES_MAX;
+        loop {
+            let is_in_part = split_top(tree.zone, &tree.within).is_some();
+            (tree.zone, tree.within) =
+                match self.ask_source(tree.zone, &ExtendedCall::Walk { path: tree.within.clone(), after: after.clone() }).await {
+                    Ok(ExtendedAnswer::Walked { page: Some(page), crossings }) => return Ok((page, crossings)),
+                    Ok(ExtendedAnswer::Walked { crossings, .. }) if !crossings.is_empty() => {
+                        (crossings[0].zone, crossings[0].within.clone())
+                    }
+                    Ok(other) => return Err(unexpected(&self.source.name, &other)),
+                    Err(error) if error.is_missing_path() && is_in_part && searches.next().is_some() => {
+                        tokio::time::sleep(SEARCH_AGAIN).await;
+                        (ZoneId::FIRST, tree.path.clone())
+                    }
+                    Err(error) => return Err(error),
+                };
+        }
     }
 
     /// The presence of each block of the page in one region, in order.
     pub async fn presence(&self, region: &RegionSpec, page: &Page) -> Result<Vec<Presence>, AdminError> {
         let blocks: Vec<BlockKey> = page.files.iter().flat_map(|file| file.blocks.iter().copied()).collect();
-        let (count, call) = (blocks.len(), AdminCall::Presence { region: region.name.clone(), index: page.index, blocks });
-        match self.ask(page.zone, if region.nodes.is_empty() { self.source } else { region }, &call).await? {
+        // Only the ledger of its issuing zone has a block, also if its file has moved.
+        let issuer = |block: &BlockKey| if self.observers.len() == 1 { page.zone } else { ZoneId::of_id(block.slice.0) };
+        let mut found = BTreeMap::new();
+        for zone in BTreeSet::from_iter(blocks.iter().map(issuer).chain([page.zone])) {
+            let index = if zone == page.zone { page.index } else { self.index_of(zone).await? };
+            let own = Vec::from_iter(blocks.iter().copied().filter(|block| issuer(block) == zone));
+            found.extend(own.clone().into_iter().zip(self.ask_ledger(region, (zone, index), own).await?));
+        }
+        Ok(blocks.iter().map(|block| found[block]).collect())
+    }
+
+    async fn index_of(&self, zone: ZoneId) -> Result<LogIndex, AdminError> {
+        match self.ask_source(zone, &ExtendedCall::Zone).await? {
+            ExtendedAnswer::Zone(view) => Ok(view.applied),
+            other => Err(unexpected(&self.source.name, &other)),
+        }
+    }
+
+    /// `index` is one at which the source had these blocks.
+    async fn ask_ledger(
+        &self,
+        region: &RegionSpec,
+        (zone, index): (ZoneId, LogIndex),
+        blocks: Vec<BlockKey>,
+    ) -> Result<Vec<Presence>, AdminError> {
+        let (count, call) = (blocks.len(), AdminCall::Presence { region: region.name.clone(), index, blocks });
+        match self.ask(zone, if region.nodes.is_empty() { self.source } else { region }, &call).await? {
             AdminAnswer::Presence { blocks } if blocks.len() == count => Ok(blocks),
             other => Err(unexpected(&region.name, &other)),
         }

@@ -41,9 +41,13 @@ async fn fetch_zone(zone: &mut Primary, cut: Cut, path: &Path) -> Result<Option<
     Ok(fetch_rest(zone, (run, Some(cut)), &file, path).await?.then_some(file))
 }
 
+fn read_from_start(mut export: &File) -> Result<(ExportReader<&File>, ExportHead)> {
+    export.seek(SeekFrom::Start(RUN_BYTES)).map_err(of_work)?;
+    ExportReader::begin(export).map_err(of_export)
+}
+
 fn join(exports: Vec<File>, mut whole: File) -> Result<File> {
-    let begun = exports.into_iter().map(|export| ExportReader::begin(export).map_err(of_export));
-    let (readers, heads): (Vec<_>, Vec<_>) = begun.collect::<Result<_>>()?;
+    let heads: Vec<ExportHead> = exports.iter().map(|export| Ok(read_from_start(export)?.1)).collect::<Result<_>>()?;
     let inos = Renumbering::new((0..).map(ZoneId).zip(heads.iter().map(|head| head.next_ino)).collect());
     let head = ExportHead {
         next_ino: inos.next,
@@ -52,18 +56,19 @@ fn join(exports: Vec<File>, mut whole: File) -> Result<File> {
         ..heads[0].clone()
     };
     begin_run(&whole).map_err(of_work)?;
-    // A name must follow its inode, so those of the junctions come last.
-    let (mut writer, mut junctions) = (ExportWriter::begin(&whole, &head).map_err(of_work)?, vec![]);
-    for (zone, mut reader) in (0..).map(ZoneId).zip(readers) {
-        while let records @ [_, ..] = &mut reader.records().map_err(of_export)?[..] {
-            for record in records {
-                let is_junction = matches!(record, Record::Name { ino, .. } if ZoneId::of_id(ino.0) != zone);
-                renumber(record, &inos);
-                if is_junction { junctions.push(record.clone()) } else { writer.push(record).map_err(of_work)? }
+    let mut writer = ExportWriter::begin(&whole, &head).map_err(of_work)?;
+    // A name must follow its inode, which may lie in any zone.
+    for wants_names in [false, true] {
+        for export in &exports {
+            let (mut reader, _) = read_from_start(export)?;
+            while let records @ [_, ..] = &mut reader.records().map_err(of_export)?[..] {
+                for record in records.iter_mut().filter(|record| matches!(record, Record::Name { .. }) == wants_names) {
+                    renumber(record, &inos);
+                    writer.push(record).map_err(of_work)?;
+                }
             }
         }
     }
-    junctions.iter().try_for_each(|name| writer.push(name)).map_err(of_work)?;
     writer.finish().map_err(of_work)?;
     whole.seek(SeekFrom::Start(RUN_BYTES)).map(|_| whole).map_err(of_work)
 }

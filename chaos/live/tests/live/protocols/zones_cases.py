@@ -1,6 +1,6 @@
 """Drives a gateway and a WebDAV server on a volume with two zones. `zones/doors.rs` starts them.
 
-The directories `z1` and `beside` lie in zone 1, and `spread` spreads its subdirectories.
+The directories `z1`, `beside` and `fixed` lie in zone 1. A schedule keeps `fixed` there, and `spread` spreads its subdirectories.
 """
 
 import base64
@@ -51,15 +51,17 @@ class Zones(unittest.TestCase):
         self.assertNotIn("Uploads", s3.list_multipart_uploads(**B))
         self.assertEqual([path for path in (MOUNT / ".trash").rglob("*") if path.stat().st_size == len(head)], [])
 
-    def test_a_refused_move_keeps_its_destination(self):
+    def test_moves_cross_zones_unless_both_directories_must_stay(self):
         for directory in ("/dav", "/z1/dav", "/beside/dav"):
             self.assertEqual([dav("MKCOL", directory).status, dav("PUT", f"{directory}/file", directory).status], [201, 201])
-        for source, destination in [("/dav/file", "/z1/dav/file"), ("/dav", "/z1/dav"), ("/beside/dav", "/z1/dav")]:
-            self.assertEqual(dav("MOVE", source, Destination=destination).status, 502)
-            self.assertEqual(dav("GET", "/z1/dav/file").body, b"/z1/dav")
-        self.assertEqual(dav("MOVE", "/beside/dav/file", Destination="/z1/dav/file").status, 204)
-        self.assertEqual(dav("COPY", "/z1/dav", Destination="/dav").status, 204)
-        self.assertEqual(dav("GET", "/dav/file").body, b"/beside/dav")
+        self.assertEqual(dav("MOVE", "/dav/file", Destination="/z1/dav/file").status, 204)
+        self.assertEqual(dav("GET", "/z1/dav/file").body, b"/dav")
+        self.assertEqual(dav("MOVE", "/beside/dav", Destination="/dav").status, 204)
+        self.assertEqual(dav("COPY", "/dav", Destination="/z1/dav").status, 204)
+        self.assertEqual(dav("GET", "/z1/dav/file").body, b"/beside/dav")
+        self.assertEqual([dav("PUT", path, path).status for path in ("/file", "/fixed/file")], [201, 201])
+        self.assertEqual(dav("MOVE", "/file", Destination="/fixed/file").status, 502)
+        self.assertEqual(dav("GET", "/fixed/file").body, b"/fixed/file")
         self.assertEqual([dav("MOVE", "/beside", Destination="/dav/junction").status, dav("DELETE", "/dav").status], [201, 204])
 
 

@@ -12,6 +12,8 @@ fn every_door_sees_one_tree() {
     let world = start_from(2, || topology::with_trash(farshore_live::WorldOptions { block_size: "1MiB", ..SMALL }));
     let mount = world.mount(MountSpec { name: "a", flags: &["--no-bgjob"], ..MountSpec::default() });
     pin(&world, "/beside", 1);
+    pin(&world, "/fixed", 1);
+    world.operate(PRIMARY, "snapshot schedule demo:/fixed daily --every 1d --keep 1").done();
     for directory in ["spread", "copies"] {
         fs::create_dir(mount.join(directory)).unwrap();
         world.operate(PRIMARY, &format!("zone pin demo:/{directory} --spread")).done();

@@ -51,14 +51,14 @@ impl Site {
     }
 
     #[track_caller]
-    fn refused(&self, line: &str, why: &str) {
+    pub fn refused(&self, line: &str, why: &str) {
         let output = self.world.operate(PRIMARY, line);
         assert!(!output.status.success() && output.stderr.contains(why), "{line}: {}{}", output.text(), output.stderr);
     }
 }
 
 /// The different values of a key in a list of objects, in order.
-fn column<'a>(list: &'a Value, key: &str) -> Vec<&'a str> {
+pub(super) fn column<'a>(list: &'a Value, key: &str) -> Vec<&'a str> {
     BTreeSet::from_iter(list.as_array().unwrap().iter().map(|row| row[key].as_str().unwrap())).into_iter().collect()
 }
 
@@ -120,12 +120,13 @@ fn quotas_tokens_snapshots_and_clones_work_inside_each_zone() {
         "snapshot create demo",
         "snapshot schedule demo:/z1 daily --every 1d --keep 1",
         "clone demo:/z1/d demo:/z1/copy",
-        "clone demo:/z1/f demo:/z2/copy",
+        "clone demo:/z1/f demo:/copy",
     ] {
         site.refused(line, "cannot span zones");
     }
     site.run("clone demo:/z2/sub demo:/z1/d/deep/copy");
-    assert_eq!(site.sh("cat z1/d/deep/copy/f"), "old");
+    site.run("clone demo:/z1/f demo:/z1/d/deep/copy/far");
+    assert_eq!(site.sh("cat z1/d/deep/copy/f z1/d/deep/copy/far"), "old\nold");
     quotas_hold_in_each_zone(&mut site);
     tokens_reach_only_their_directories(&mut site);
     snapshots_come_back_in_their_zone(&mut site);
@@ -186,7 +187,8 @@ fn snapshots_come_back_in_their_zone(site: &mut Site) {
     let describe = |path: &str| format!("find {path} -printf '%P %m %n\\n' | sort; cat {path}/link");
     let before = site.sh(&describe("z2"));
     site.sh("echo new > z2/link; touch z2/later; chmod 755 z2");
-    site.refused("snapshot restore demo one --path /z2/link --to /link", "cannot span zones");
+    site.run("snapshot restore demo one --path /z2/link --to /link");
+    assert_eq!(site.sh("cat link"), "old");
     site.run("snapshot restore demo one --path /z2/link --to /z2/earlier");
     let done = site.json("snapshot restore demo one --replace");
     let aside = done["replaced"].as_str().unwrap();
@@ -196,6 +198,8 @@ fn snapshots_come_back_in_their_zone(site: &mut Site) {
     assert_eq!(site.json("quota get demo:/z2")["used_inodes"], 3);
 
     site.sh("rm -r z2");
+    assert_eq!(column(&site.json("snapshot list demo")["snapshots"], "path"), ["/z1/own", "/z2"]);
+    site.run("trash empty demo --yes");
     site.refused("snapshot restore demo one", "--to");
     site.run("snapshot restore demo one --to /again");
     assert_eq!((site.sh(&describe("again")), zone_of(site.mount.join("again"))), (before, 2));

@@ -45,10 +45,6 @@ public class ZonesTest {
       for (String name : names) {
         write(fs, new Path(committer.getWorkPath(), name), name);
       }
-      Path staged = new Path(committer.getWorkPath(), "part");
-      fs.setXAttr(staged, "user.rows", new byte[] {1});
-      fs.modifyAclEntries(staged, AclEntry.parseAclSpec("user:daemon:rw-", true));
-      AclStatus acl = fs.getAclStatus(staged);
       committer.commitTask(task);
       committer.commitJob(task);
 
@@ -56,24 +52,43 @@ public class ZonesTest {
       for (String name : names) {
         assertEquals(name, read(fs, new Path(table, name)));
       }
-      assertArrayEquals(new byte[] {1}, fs.getXAttr(new Path(table, "part"), "user.rows"));
-      assertEquals(acl, fs.getAclStatus(new Path(table, "part")));
     }
   }
 
   @Test
-  public void allButAnOrdinaryRenameCrossesZones() throws Exception {
+  public void onlyAJobsOutputIsCopiedBetweenDirectoriesThatMustStayInTheirZones() throws Exception {
+    FileSystem fs = FileSystem.get(Deployment.VOLUME, configuration());
+    Path top = spreading();
+    for (String name : new String[] {"0", "1"}) {
+      write(fs, new Path(top, name + "/file"), name);
+      shell("farshore snapshot schedule demo:" + new Path(top, name) + " daily" + name + " --every 1d --keep 1");
+    }
+    Path staged = new Path(top, "0/_temporary/day/part");
+    Path done = new Path(top, "1/day/part");
+    write(fs, staged, "rows");
+    fs.setXAttr(staged, "user.rows", new byte[] {1});
+    fs.modifyAclEntries(staged, AclEntry.parseAclSpec("user:daemon:rw-", true));
+    AclStatus acl = fs.getAclStatus(staged);
+    assertTrue(fs.rename(staged.getParent(), done.getParent()));
+    assertEquals("rows", read(fs, done));
+    assertArrayEquals(new byte[] {1}, fs.getXAttr(done, "user.rows"));
+    assertEquals(acl, fs.getAclStatus(done));
+    assertTrue(assertThrows(IOException.class, () -> fs.rename(done, staged.getParent())).getMessage().contains("zone"));
+  }
+
+  @Test
+  public void ordinaryCallsCrossZones() throws Exception {
     FileSystem fs = Deployment.as("hdfs");
     Path top = spreading();
     Path one = new Path(top, "0/file");
     Path other = new Path(top, "1/file");
     write(fs, one, "one ");
     write(fs, other, "other");
-    assertTrue(assertThrows(IOException.class, () -> fs.rename(one, other.suffix("2"))).getMessage().contains("zone"));
     assertEquals(9, fs.getContentSummary(top).getLength());
     assertTrue(fs.getStatus().getUsed() >= 9);
     fs.concat(one, new Path[] {other});
-    assertEquals("one other", read(fs, one));
+    assertTrue(fs.rename(one, other));
+    assertEquals("one other", read(fs, other));
     assertTrue(fs.delete(top, true) && !fs.exists(top));
   }
 }
