@@ -53,7 +53,7 @@ pub use ledger::owed::{OwedRow, owed, owed_from};
 pub use ledger::writeoff::{WriteOffState, WrittenOff, written_off, written_off_after};
 pub use limit::{Limit, limit};
 pub use local::{Completion, LocalOp, LocalOutcome, Pause, apply_local, control_time, pause};
-pub use presence::{is_lost, presence, was_copied};
+pub use presence::{is_lost, presence, was_copied, was_lent_block_copied};
 pub use shared::RegionLedgers;
 pub use txn::LocalTxn;
 pub use watermarks::{Watermarks, data_synced, largest_complete, may_promise, watermarks};

@@ -38,3 +38,10 @@ pub fn was_copied(kv: &dyn KvRead, block: BlockKey, added: LogIndex) -> Result<b
         None => Ok(presence(kv, block)? == Presence::Present),
     }
 }
+
+/// As [`was_copied`] for a block that was lent to another zone, which does not know the entry that has added it.
+pub fn was_lent_block_copied(kv: &dyn KvRead, block: BlockKey) -> Result<bool, StorageError> {
+    let Some(dropped) = deletions::pending_deletion(kv, block)? else { return Ok(presence(kv, block)? == Presence::Present) };
+    let is_unknown = dropped <= history::history(kv)?.until || is_identity_due(kv)?;
+    Ok(!is_unknown && !is_lost(kv, block)? && !uncopied::any_ends_at(kv, dropped)?)
+}

@@ -128,9 +128,13 @@ fn to_repack(shared: &impl SharedRead, id: SliceId, live: Vec<ChunkRange>) -> Re
     if live.is_empty() || shared.bytes(&key::job(JobId::Repack(id)))?.is_some() {
         return Ok(None);
     }
+    with_live(shared, id, live).map(Some)
+}
+
+fn with_live(shared: &impl SharedRead, id: SliceId, live: Vec<ChunkRange>) -> Result<SparsePack, StorageError> {
     let (stored, size, _) = slice_index::detached(shared, id)?;
     let checksums = join_checksums(&stored.checksums, &stored.stored_lengths);
-    Ok(Some(SparsePack { pack: Slice { id, size, checksums }, live }))
+    Ok(SparsePack { pack: Slice { id, size, checksums }, live })
 }
 
 /// See [`SparsePack`]. `None` also while the pack is being repacked.
@@ -148,15 +152,21 @@ pub fn packs_to_repack(kv: &dyn KvRead, after: Option<SliceId>, limit: usize) ->
 /// The page of all packs that begins after this one.
 pub fn pack_page(kv: &dyn KvRead, after: Option<SliceId>) -> Result<PackPage, StorageError> {
     let (all, mut page, mut parts) = (Key::tag(key::PACK_TAG), PackPage::default(), 0);
+    let header = crate::header(kv)?;
     for row in kv.scan(Space::Shared, &after.map_or(all, |id| key::pack(id).end()), Some(&all.end()))? {
         let (key, value) = row?;
         let (id, row) = (SliceId(key_id(key, 1)?), decode::<PackRow>(key, value)?);
-        page.totals.packs += 1;
-        page.totals.bytes += u64::from(row.size);
-        page.totals.dead_bytes += u64::from(row.dead_bytes());
+        if header.owns_slice(id) && !crate::moves::loans::is_lent(&kv, id)? {
+            page.totals.packs += 1;
+            page.totals.bytes += u64::from(row.size);
+            page.totals.dead_bytes += u64::from(row.dead_bytes());
+        } else {
+            page.shared.push(with_live(&kv, id, row.live())?);
+        }
+        page.is_moving |= kv.bytes(&key::job(JobId::Repack(id)))?.is_some();
         page.sparse.extend(sparse(&kv, id)?);
         parts += row.parts.len();
-        if page.totals.packs as usize == PAGE || parts >= PAGE_PARTS {
+        if page.totals.packs as usize + page.shared.len() == PAGE || parts >= PAGE_PARTS {
             page.next = Some(id);
             break;
         }

@@ -50,7 +50,7 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
         },
         Query::Xattrs { ino } => {
             let inode = inode(kv, *ino)?;
-            Ok(QueryReply::Xattrs { version: inode.version, xattrs: crate::xattrs::all(&kv, *ino, &inode)? })
+            Ok(QueryReply::Xattrs { version: inode.shown_version(), xattrs: crate::xattrs::all(&kv, *ino, &inode)? })
         }
         Query::ReadDir { ino, after, limit } => read_dir(kv, *ino, after.as_deref(), *limit),
         Query::Slices { ino, chunk } => slices(kv, *ino, *chunk),

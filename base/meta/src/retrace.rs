@@ -3,6 +3,8 @@
 //! An entry contains requests but not their outcomes. The outcomes are in the row of replies that the entry wrote, which is still
 //! in the state or in a later entry's before-image. The walk uses the outcomes to skip failed and repeated requests.
 
+mod transfers;
+
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
@@ -15,8 +17,8 @@ use crate::undo::{BeforeImage, images_of};
 use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostXattrs, Verb};
 use farshore_types::zone::{PartOp, top_name};
 use farshore_types::{
-    AnyOp, Control, ExtendedOp, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, RenameMode,
-    Reply, Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId, file_offset,
+    AnyOp, Attr, Control, ExtendedOp, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank,
+    RenameMode, Reply, Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId, file_offset,
 };
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +48,8 @@ pub struct ReverseReplay {
     with_xattrs: BTreeSet<Ino>,
     /// The junctions that the entries passed have made or removed, and whether each existed before them.
     junctions: BTreeMap<Ino, bool>,
+    /// What the transfers among them have done to paths.
+    transfers: Vec<LostOperation>,
 }
 
 impl ReverseReplay {
@@ -62,6 +66,7 @@ impl ReverseReplay {
             files: BTreeSet::new(),
             with_xattrs: BTreeSet::new(),
             junctions: BTreeMap::new(),
+            transfers: Vec::new(),
         }
     }
 
@@ -83,11 +88,13 @@ impl ReverseReplay {
         }
         let Some(images) = images_of(kv, self.next)? else { return Ok(None) };
         let Some(mut replies) = self.take_replies(kv, &images)? else { return Ok(None) };
-        self.absorb(&images)?;
+        let mut records = match entry.body {
+            SharedBody::Control(Control::Zone(_)) => self.pass_transfer(kv, entry, &images)?,
+            _ => self.absorb(&images).map(|()| vec![])?,
+        };
         for image in images.iter().filter(|image| image.key.starts_with(&[key::PART_TAG, JUNCTIONS])) {
             self.junctions.insert(Ino(key_id(image.key, 2)?), image.value.is_some());
         }
-        let mut records = vec![];
         match &entry.body {
             SharedBody::Control(Control::CloseSession { session }) => drop(self.closed.insert(*session)),
             SharedBody::Control(_) => {}
@@ -97,6 +104,11 @@ impl ReverseReplay {
                 for (request, op) in &requests {
                     let Some(Ok(reply)) = replies.remove(&(request.session, request.sequence)) else { continue };
                     let Some(mut operation) = self.describe(kv, entry, (request, op), &reply)? else { continue };
+                    if let (Verb::Write | Verb::Truncate, Reply::Attr(attr)) = (operation.verb, &reply)
+                        && !self.has_changed(&images, attr)?
+                    {
+                        continue;
+                    }
                     operation.ranges = ranges(op, &reply, &sizes);
                     if let (Op::AppendSlices { .. }, Reply::Attr(attr)) = (&**op, &reply) {
                         // The cluster has chosen the place: the bytes are the file's last ones.
@@ -121,9 +133,21 @@ impl ReverseReplay {
         Ok(Some(records))
     }
 
-    /// The paths that the junctions had before the entries passed. Another zone may have lost something below any of them.
+    /// Whether the entry with these images has given an inode the version in its attributes.
+    fn has_changed(&self, images: &[BeforeImage<'_>], attr: &Attr) -> Result<bool, StorageError> {
+        if !attr.flags.has_any(farshore_types::InodeFlags::MOVED) {
+            return Ok(attr.version == self.next);
+        }
+        let key = key::inode(attr.ino);
+        let before = images.iter().find(|image| image.key == &*key).and_then(|image| image.value);
+        before.map_or(Ok(false), |row| Ok(decode::<Inode>(&key, row)?.shown_version() < attr.version))
+    }
+
+    /// The paths that the junctions had before the entries passed, and what transfers have made of them. Another zone may have lost something
+    /// below any of them.
     pub fn junctions(&mut self, kv: &dyn KvRead) -> Result<Vec<LossRecord>, StorageError> {
-        let (mut all, mut records) = (self.junctions.clone(), vec![]);
+        let (mut all, mut records) =
+            (self.junctions.clone(), Vec::from_iter(self.transfers.drain(..).map(LossRecord::Operation)));
         for row in SharedRead::rows(&kv, &prefix(JUNCTIONS), &prefix(JUNCTIONS).end())?.take(JUNCTIONS_MAX + all.len()) {
             all.entry(Ino(key_id(row?.0, 2)?)).or_insert(true);
         }
@@ -188,9 +212,6 @@ impl ReverseReplay {
     ) -> Result<Option<LostOperation>, StorageError> {
         let attr = if let Reply::Attr(attr) | Reply::Removed(attr) = reply { Some(attr) } else { None };
         let Some((verb, at, name)) = subject(op) else { return Ok(None) };
-        if matches!(verb, Verb::Write | Verb::Truncate) && attr.is_some_and(|attr| attr.version != self.next) {
-            return Ok(None);
-        }
         let ino = attr.filter(|_| !matches!(verb, Verb::Rename | Verb::Whiteout)).map(|attr| attr.ino);
         if let (Verb::Create | Verb::Mkdir | Verb::Clone, Some(ino)) = (verb, ino) {
             self.name(ino, at, name);

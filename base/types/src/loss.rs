@@ -63,6 +63,13 @@ pub struct LostOperation {
 }
 
 impl LostOperation {
+    /// Whether this is no request, but says what a transfer has done to the paths within a zone. A rename gives a tree another hidden name,
+    /// and a mkdir makes a junction. Its session only tells such records apart, and no manifest lists it.
+    #[doc(hidden)]
+    pub fn is_of_transfer(&self) -> bool {
+        self.sequence == Sequence(0)
+    }
+
     /// Bytes that it wrote.
     pub fn bytes(&self) -> u64 {
         self.ranges.iter().map(|range| range.length).sum()

@@ -73,7 +73,12 @@ pub struct PackTotals {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PackPage {
+    /// Leaves out the `shared` ones.
     pub totals: PackTotals,
+    /// Those that this zone has lent or borrowed, each with the bytes to which its own files refer.
+    pub shared: Vec<SparsePack>,
+    /// Whether a job moves references out of one of the packs.
+    pub is_moving: bool,
     /// Those with dead bytes that are not being repacked.
     pub sparse: Vec<SparsePack>,
     /// The pack after which the next page begins.

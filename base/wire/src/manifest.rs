@@ -5,7 +5,7 @@
 
 use crate::handover::Standing;
 use crate::recovery::is_recovery;
-use farshore_types::loss::{LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail, LostXattrs};
+use farshore_types::loss::{LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail, LostXattrs, Verb};
 use farshore_types::zone::{FOUNDED, ZoneId};
 use farshore_types::{ClusterId, EpochId, Ino, Lineage, LogIndex, Rank, Sequence, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,10 +45,13 @@ pub struct Manifest {
 impl Manifest {
     /// `primary` is its leader's standing, and `last_sequences` its answer after all parts were read. `parts` has the primary's too.
     pub fn merge(primary: &Standing, last_sequences: &[(SessionId, Sequence)], parts: &[Part]) -> Manifest {
-        Manifest::merge_in(ZoneId::FIRST, primary, last_sequences, parts)
+        let mut manifest = Manifest::merge_in(ZoneId::FIRST, primary, last_sequences, parts);
+        manifest.keep_changed_inodes();
+        manifest
     }
 
-    /// As [`Manifest::merge`], for the answers of any zone.
+    /// As [`Manifest::merge`], for the answers of any zone. Another zone may have the operations of an inode that has moved, so the caller
+    /// joins all zones and then calls [`Manifest::keep_changed_inodes`].
     pub fn merge_in(zone: ZoneId, primary: &Standing, last_sequences: &[(SessionId, Sequence)], parts: &[Part]) -> Manifest {
         let records = || parts.iter().flat_map(|part| &part.records);
         let tails = records().filter_map(|record| if let LossRecord::Tail(tail) = record { Some(tail) } else { None });
@@ -68,7 +71,7 @@ impl Manifest {
             let is_repeated = |op: &LostOperation| last.get(&op.session).is_some_and(|last| op.sequence <= *last);
             for record in &part.records {
                 match record {
-                    LossRecord::Operation(op) if is_lost(op.epoch, op.index) && !is_repeated(op) => {
+                    LossRecord::Operation(op) if is_lost(op.epoch, op.index) && !is_repeated(op) && !op.is_of_transfer() => {
                         let known = operations.entry((op.session, op.sequence)).or_insert_with(|| op.clone());
                         if (op.acknowledged, op.epoch) > (known.acknowledged, known.epoch) {
                             known.clone_from(op);
@@ -91,13 +94,25 @@ impl Manifest {
         let (branched, others): (Vec<&LostTail>, Vec<&LostTail>) = tails.iter().copied().partition(is_branch);
         let unread_of_branches = branched.iter().map(|tail| tail.read_after.0 - tail.after.0).max().unwrap_or(0);
         Manifest {
-            chunks: last_of(chunks, |chunk| (chunk.end, chunk.attr.ino, chunk.chunk), (&others, &branched), &operations),
-            xattrs: last_of(xattrs, |of| (of.end, of.ino, 0), (&others, &branched), &operations),
+            chunks: last_of(chunks, |chunk| (chunk.end, chunk.attr.ino, chunk.chunk), (&others, &branched)),
+            xattrs: last_of(xattrs, |of| (of.end, of.ino, 0), (&others, &branched)),
             operations,
             changes: changes.into_values().collect(),
             unread_entries: unread_entries(&primary.lineage, &others) + unread_of_branches,
             unread_clusters: unread_clusters(zone, primary, &tails, parts),
         }
+    }
+
+    /// Drops the contents and attributes of the inodes that no lost operation has changed.
+    #[doc(hidden)]
+    pub fn keep_changed_inodes(&mut self) {
+        let mut is_written = BTreeMap::<Option<Ino>, bool>::new();
+        for op in &self.operations {
+            *is_written.entry(op.ino).or_default() |=
+                matches!(op.verb, Verb::Create | Verb::Write | Verb::Truncate | Verb::Clone | Verb::Link);
+        }
+        self.chunks.retain(|chunk| is_written.get(&Some(chunk.attr.ino)) == Some(&true));
+        self.xattrs.retain(|of| is_written.contains_key(&Some(of.ino)));
     }
 
     /// Whether the manifest lists everything that was lost.
@@ -106,19 +121,17 @@ impl Manifest {
     }
 }
 
-/// The records of inodes with lost operations, from the longest tail of each epoch, and from its longest branch. `key` gives a record's
+/// The records of inodes from the longest tail of each epoch, and from its longest branch. `key` gives a record's
 /// tail, its inode, and its number among the records of that inode.
 fn last_of<T: Clone>(
     all: Vec<&T>,
     key: impl Fn(&T) -> ((Rank, LogIndex), Ino, u32),
     (tails, branches): (&[&LostTail], &[&LostTail]),
-    operations: &[LostOperation],
 ) -> Vec<T> {
-    let files: BTreeSet<_> = operations.iter().filter_map(|op| op.ino).collect();
     let end = |of: &[&LostTail], rank| of.iter().filter(|tail| tail.lineage.rank() == rank).map(|tail| tail.through).max();
     let is_last = |(rank, index): (Rank, LogIndex)| [tails, branches].into_iter().any(|of| end(of, rank) == Some(index));
     let keyed = all.into_iter().map(|record| (key(record), record));
-    let unique: BTreeMap<_, _> = keyed.filter(|((tail, ino, _), _)| files.contains(ino) && is_last(*tail)).collect();
+    let unique: BTreeMap<_, _> = keyed.filter(|((tail, ..), _)| is_last(*tail)).collect();
     unique.into_values().cloned().collect()
 }
 

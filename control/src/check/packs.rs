@@ -7,14 +7,17 @@ use crate::progress::Unit;
 use crate::{Deployment, Error};
 use farshore_client::{ClientConfig, FsError, Volume};
 use farshore_macros::boxed;
-use farshore_types::pack::{PackPage, PackTotals};
+use farshore_types::pack::{PackPage, PackTotals, SparsePack};
 use farshore_types::{SliceId, counted};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
 /// How long the cluster may usually take to move the references of the repacked files.
 const MOVES_WITHIN: Duration = Duration::from_secs(600);
+/// How long a zone may take to repay a pack that it has replaced. After that the pack is left to a later collection.
+const REPAID_WITHIN: Duration = Duration::from_secs(5);
 /// Most passes over the packs. Dead bytes that writers keep making are then left to the mounts.
 const PASSES_MAX: usize = 3;
 /// The number of packs between two reports of progress.
@@ -24,6 +27,8 @@ const PACKS_PER_STEP: usize = 64;
 #[derive(Default)]
 struct Survey {
     totals: PackTotals,
+    /// The packs that other zones have too, which the totals leave out.
+    shared: Vec<SparsePack>,
     /// The number of packs that can be repacked now, and the last of them.
     sparse: u64,
     last_sparse: Option<SliceId>,
@@ -43,27 +48,31 @@ impl Deployment {
     /// Adds up the packs of a volume; `None` means the first volume.
     #[boxed]
     pub async fn packs(&self, volume: Option<&str>) -> Result<PackTotals, Error> {
-        let mut totals = PackTotals::default();
-        for zone in self.for_volume(volume)?.zones().await? {
-            add(&mut totals, survey(&zone).await?.totals);
-        }
-        Ok(totals)
+        Ok(add_up(&self.for_volume(volume)?.zones().await?).await?.0)
     }
 
     /// Returns the totals when the replaced packs are dropped. It needs the key of an encrypted volume only if a pack has dead bytes.
     #[boxed]
     pub(super) async fn repack(&self, volume: Option<&str>) -> Result<PackTotals, Error> {
-        let (part, mut totals) = (self.for_volume(volume)?, PackTotals::default());
-        for zone in part.zones().await? {
-            add(&mut totals, part.repack_zone(&zone).await?);
+        let part = self.for_volume(volume)?;
+        let zones = part.zones().await?;
+        for zone in &zones {
+            part.repack_zone(zone).await?;
         }
-        Ok(totals)
+        let began = Instant::now();
+        loop {
+            let (totals, is_repaid) = add_up(&zones).await?;
+            if is_repaid || began.elapsed() >= REPAID_WITHIN {
+                return Ok(totals);
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
     }
 
-    async fn repack_zone(&self, zone: &Deployment) -> Result<PackTotals, Error> {
+    async fn repack_zone(&self, zone: &Deployment) -> Result<(), Error> {
         let found = settled(zone).await?;
         if found.sparse == 0 {
-            return Ok(found.totals);
+            return Ok(());
         }
         let config = connect::config(self, self.volume(None)?, &ClientOptions::default()).await?;
         let client = connect::connect(&self.context, ClientConfig { background_jobs: false, ..config })
@@ -77,6 +86,25 @@ impl Deployment {
     }
 }
 
+/// Counts each pack once, with the bytes that are dead in all zones. Also returns whether no loan alone keeps a pack.
+async fn add_up(zones: &[Deployment]) -> Result<(PackTotals, bool), Error> {
+    let (mut totals, mut shared) = (PackTotals::default(), BTreeMap::<_, Vec<_>>::new());
+    for zone in zones {
+        let found = survey(zone).await?;
+        add(&mut totals, found.totals);
+        found.shared.into_iter().for_each(|own| shared.entry((own.pack.id, own.pack.size)).or_default().extend(own.live));
+    }
+    for ((_, size), live) in shared.iter_mut().filter(|(_, live)| !live.is_empty()) {
+        live.sort_unstable_by_key(|range| range.position);
+        let (end, gaps) =
+            live.iter().fold((0, 0), |(end, gaps), range| (range.end().max(end), gaps + range.position.saturating_sub(end)));
+        totals.packs += 1;
+        totals.bytes += u64::from(*size);
+        totals.dead_bytes += u64::from(gaps + size.saturating_sub(end));
+    }
+    Ok((totals, !shared.values().any(Vec::is_empty)))
+}
+
 fn add(sum: &mut PackTotals, more: PackTotals) {
     sum.packs += more.packs;
     sum.bytes += more.bytes;
@@ -84,7 +112,7 @@ fn add(sum: &mut PackTotals, more: PackTotals) {
 }
 
 /// Only the failures of the last pass count, because each pass tries the packs that are left.
-async fn repack_all(part: &Deployment, client: &Volume, mut found: Survey) -> Result<PackTotals, Error> {
+async fn repack_all(part: &Deployment, client: &Volume, mut found: Survey) -> Result<(), Error> {
     let (mut replaced, mut last) = (0, Pass::default());
     for _ in 0..PASSES_MAX {
         last = pass(part, client, &found).await?;
@@ -98,7 +126,7 @@ async fn repack_all(part: &Deployment, client: &Volume, mut found: Survey) -> Re
     if replaced > 0 {
         part.context.note(&format!("repacked {}", counted(replaced, "pack")));
     }
-    last.last_error.map_or(Ok(found.totals), |error| {
+    last.last_error.map_or(Ok(()), |error| {
         let what = format!("{} could not be repacked: {error}", counted(last.failed, "pack"));
         Err(Error::failed(what, "`farshore fsck` checks the blocks, and `farshore doctor` the buckets"))
     })
@@ -114,7 +142,7 @@ async fn pass(part: &Deployment, client: &Volume, found: &Survey) -> Result<Pass
         let mut page = page(part, after).await?;
         page.sparse.retain(|sparse| Some(sparse.pack.id) <= found.last_sparse);
         for packs in page.sparse.chunks(PACKS_PER_STEP) {
-            let outcomes = wait.attempt(client.repack(packs.to_vec())).await?;
+            let outcomes = wait.attempt(client.repack(part.zone(), packs.to_vec())).await?;
             let refused = |error| Error::failed(format!("cannot repack: {error}"), "`farshore doctor` examines the buckets");
             for outcome in outcomes.map_err(refused)? {
                 match outcome {
@@ -146,12 +174,12 @@ async fn settled(part: &Deployment) -> Result<Survey, Error> {
 async fn survey(part: &Deployment) -> Result<Survey, Error> {
     let (mut found, mut after) = (Survey::default(), None);
     loop {
-        let PackPage { totals, sparse, next, .. } = page(part, after).await?;
+        let PackPage { totals, shared, is_moving, sparse, next, .. } = page(part, after).await?;
         add(&mut found.totals, totals);
         found.sparse += sparse.len() as u64;
         found.last_sparse = sparse.last().map(|last| last.pack.id).or(found.last_sparse);
-        // A page counts the dead bytes of a pack that is being repacked, but does not list it.
-        found.is_moving |= totals.dead_bytes > sparse.iter().map(|pack| u64::from(pack.dead_bytes())).sum::<u64>();
+        found.shared.extend(shared);
+        found.is_moving |= is_moving;
         after = next;
         if after.is_none() {
             return Ok(found);

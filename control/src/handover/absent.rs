@@ -82,6 +82,7 @@ pub async fn blocks(
 ) -> Option<Vec<LackingBlock>> {
     let mut found = or_remark(clusters, Box::pin(search(clusters, region, through, elsewhere)).await)?;
     let mut names = clusters.observer.path_names(region);
+    names.learn_tops(clusters.deployment.zone(), found.iter().filter_map(|block| block.path.as_deref()).collect()).await;
     for block in &mut found {
         if let Some(path) = &mut block.path {
             *path = names.of(clusters.deployment.zone(), path).await;
@@ -195,11 +196,22 @@ async fn without_found_sources(
 }
 
 pub fn by_file(blocks: Vec<LackingBlock>) -> Vec<Gaps> {
+    let gaps = |block: LackingBlock| Gaps {
+        path: block.path.as_deref().map(name::text),
+        inode: block.ino,
+        bytes: 0,
+        ranges: block.ranges,
+    };
+    united(blocks.into_iter().map(gaps))
+}
+
+/// Lists each file once. Several zones may have issued the slices of one that has moved.
+pub fn united(all: impl IntoIterator<Item = Gaps>) -> Vec<Gaps> {
     let mut files: BTreeMap<Ino, Gaps> = BTreeMap::new();
-    for block in blocks {
-        let file = files.entry(block.ino).or_default();
-        (file.inode, file.path) = (block.ino, block.path.as_deref().map(name::text));
-        file.ranges.extend(block.ranges);
+    for gaps in all {
+        let file = files.entry(gaps.inode).or_default();
+        (file.inode, file.path) = (gaps.inode, gaps.path);
+        file.ranges.extend(gaps.ranges);
     }
     let finish = |file: Gaps| {
         let ranges = joined(file.ranges);

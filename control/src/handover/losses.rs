@@ -67,13 +67,14 @@ impl Losses {
         let manifest = merge(clusters, primary, standing, &parts).await?;
         let failover = survey.newest.0.iter().skip(1).rfind(|epoch| !epoch.planned && epoch.rank() > standing.dismissed);
         let answered = parts.iter().map(|part| part.standing.cluster).collect();
-        let is_open = failover.is_some() || manifest != Manifest::default();
+        let is_open = failover.is_some();
         let mut losses = Losses { survey: survey.clone(), is_open, manifest, zones: vec![], answered, absent: Some(vec![]) };
         // No zone loses anything unless zone 0 leaves a tail.
         if is_open || parts.iter().any(|part| !part.records.is_empty()) {
             losses.add_zones(clusters, &parts, standing, how.announces_lineage).await?;
-            losses.is_open |= losses.manifest != Manifest::default();
         }
+        losses.manifest.keep_changed_inodes();
+        losses.is_open |= losses.manifest != Manifest::default();
         drop(progress);
         if failover.is_some() {
             losses.absent = absent::list(clusters, primary, failover, Some(buckets)).await;

@@ -140,7 +140,7 @@ impl Choice {
         self.lost_at_least |= own.lost_at_least;
         let heard = standing.leader.as_ref().and_then(|leader| leader.heard).filter(|_| !standing.role.is_primary());
         self.unread_entries_at_least += heard.map_or(0, |heard| heard.0.saturating_sub(standing.applied.0));
-        self.absent = self.absent.take().zip(own.absent).map(|(all, own)| all.into_iter().chain(own).collect());
+        self.absent = self.absent.take().zip(own.absent).map(|(all, own)| absent::united(all.into_iter().chain(own)));
         self.changes_undone =
             self.changes_undone.take().zip(own.changes_undone).map(|(all, own)| all.into_iter().chain(own).collect());
     }

@@ -3,6 +3,7 @@
 use super::regions::not_formatted;
 use super::{Admin, Failure};
 use crate::machine::local;
+use crate::replicate::owners::Search;
 use crate::replicate::scheduler::{Scheduler, WorkerTally};
 use crate::replicate::{dispatch, ledgers};
 use farshore_meta::MAX_PATH_NAMES;
@@ -21,6 +22,9 @@ const OWED_MAX: usize = 10_000;
 const WORKERS_MAX: usize = 1000;
 /// Most names that are read to find the paths of one answer. Files beyond them are shown by their inode numbers.
 const NAMES_MAX: usize = 1 << 21;
+
+/// The files that other zones have of each lent slice, with their paths.
+type MovedFiles = BTreeMap<SliceId, BTreeMap<Ino, Vec<u8>>>;
 
 impl Admin {
     /// The region that a call names, whose ledger this cluster must keep.
@@ -44,12 +48,12 @@ impl Admin {
         }))
     }
 
-    pub(super) fn replication(&self, region: Option<String>, limit: usize) -> Result<AdminAnswer, Failure> {
+    pub(super) async fn replication(&self, region: Option<String>, limit: usize) -> Result<AdminAnswer, Failure> {
         let region = self.kept(region)?;
         let owed = self.state.read(|kv| ledgers::read(kv, region.id, |ledger| owed_blocks(ledger, limit.min(OWED_MAX))))?;
         let (mut owed, more) = owed.unwrap_or_default();
         self.add_failures(region.id, &mut owed);
-        let (owed, more) = self.state.read(|kv| with_files(kv, owed, more, limit.min(OWED_MAX)))?;
+        let (owed, more) = self.add_files(owed, more, limit.min(OWED_MAX)).await?;
         let figures = self.figures.of(&region)?;
         let mut workers = if limit > 0 { self.workers(region.id) } else { vec![] };
         let mut full_sync = self.full_sync.view(&region)?;
@@ -75,15 +79,31 @@ impl Admin {
     }
 
     /// Lists the blocks that are damaged, or whose last copy failed.
-    pub(super) fn failing(&self, region: Option<String>, limit: usize) -> Result<AdminAnswer, Failure> {
+    pub(super) async fn failing(&self, region: Option<String>, limit: usize) -> Result<AdminAnswer, Failure> {
         let (region, limit) = (self.kept(region)?.id, limit.min(OWED_MAX));
         let failed = |scheduler: &mut Scheduler| scheduler.dispatcher.failing_blocks().take(OWED_MAX).collect();
         let failed: Vec<BlockKey> = self.dispatch.inner().open_scheduler(region).map(failed).unwrap_or_default();
         let found = self.state.read(|kv| ledgers::read(kv, region, |ledger| failing_blocks(ledger, &failed, limit)))?;
         let (mut blocks, more) = found.unwrap_or_default();
         self.add_failures(region, &mut blocks);
-        let (blocks, more) = self.state.read(|kv| with_files(kv, blocks, more, limit))?;
+        let (blocks, more) = self.add_files(blocks, more, limit).await?;
         Ok(AdminAnswer::Blocks { blocks, more })
+    }
+
+    /// As [`with_files`], after it has asked the zones that have borrowed some of the slices.
+    async fn add_files(&self, blocks: Vec<OwedBlock>, more: bool, limit: usize) -> Result<(Vec<OwedBlock>, bool), Failure> {
+        let (mut search, mut moved) = (Search::new([], OWED_MAX), MovedFiles::new());
+        for block in blocks.iter().filter_map(|view| BlockKey::parse(&view.block).ok()) {
+            if !moved.contains_key(&block.slice) && !self.state.read(|kv| farshore_meta::borrowers(kv, block.slice))?.is_empty() {
+                moved.insert(block.slice, BTreeMap::new());
+                search.blocks.insert(block);
+            }
+        }
+        let owners = self.shared_log.find_owners(&search).await?;
+        for (&(block, (ino, _)), owner) in &owners {
+            moved.entry(block.slice).or_default().extend(owner.path_from(self.config.zone(), ino).map(|path| (ino, path)));
+        }
+        Ok(self.state.read(|kv| with_files(kv, (blocks, moved), more || search.next(&owners).is_some(), limit))?)
     }
 
     /// Adds the failures in the leader's memory. A local ledger stores only some failures, and a shared ledger stores none.
@@ -221,7 +241,7 @@ fn views(kv: &dyn KvRead, rows: Vec<(LogIndex, BlockKey, OwedRow)>, limit: usize
 /// Gives each block its file. One that fails or is damaged is listed for each file that has it. Also returns whether there are more than `limit` lines.
 fn with_files(
     kv: &dyn KvRead,
-    blocks: Vec<OwedBlock>,
+    (blocks, moved): (Vec<OwedBlock>, MovedFiles),
     mut more: bool,
     limit: usize,
 ) -> Result<(Vec<OwedBlock>, bool), StorageError> {
@@ -236,15 +256,18 @@ fn with_files(
             None => vec![],
         };
         files.dedup();
+        let elsewhere = moved.get(&slice).into_iter().flat_map(BTreeMap::keys);
+        files.extend(elsewhere.take(if view.reason.is_some() { usize::MAX } else { 1 }).map(|ino| Some(ino.0)));
         if files.is_empty() {
-            files.push(farshore_meta::slice_record(kv, slice)?.map(|record| record.ino.0));
+            files.push(farshore_meta::slice_record(kv, slice)?.map(|record| record.ino.0).filter(|ino| *ino != Ino::ROOT.0));
         }
         owed.extend(files.into_iter().map(|inode| OwedBlock { inode, ..view.clone() }));
     }
     more |= owed.len() > limit;
     owed.truncate(limit);
     let files: BTreeSet<Ino> = owed.iter().filter_map(|view| view.inode.map(Ino)).collect();
-    let paths = farshore_meta::paths_of(kv, &files, (files.len() * MAX_PATH_NAMES).min(NAMES_MAX))?;
+    let mut paths = farshore_meta::paths_of(kv, &files, (files.len() * MAX_PATH_NAMES).min(NAMES_MAX))?;
+    paths.extend(moved.into_values().flatten());
     for view in &mut owed {
         view.path = view.inode.and_then(|ino| paths.get(&Ino(ino))).map(|path| farshore_types::name::text(path));
     }

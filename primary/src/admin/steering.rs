@@ -2,6 +2,7 @@
 
 use super::{Admin, Failure};
 use crate::replicate::ledgers;
+use crate::zones::loans::BlockRequest;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Limit, LocalOp};
 use farshore_types::name::quoted;
@@ -13,8 +14,6 @@ use futures::future::try_join_all;
 pub(super) const PAUSE_MAX_SECONDS: u64 = 7 * 86_400;
 /// Default length of a pause or limit, in seconds.
 const PAUSE_SECONDS: u64 = 3600;
-/// Entries of one write-off that are under way at once.
-const AT_ONCE: usize = 256;
 
 impl Admin {
     /// The control time of a region's ledger `seconds` from now. `what` names the pause or limit in the error.
@@ -92,28 +91,36 @@ impl Admin {
             return Err(Failure::Message(format!("{} is no regular file; write off one file at a time", quoted(path))));
         }
         if !undo {
-            self.check_salvaged(region, path)?;
+            self.check_salvaged(region, path).await?;
         }
-        let mut count = 0;
+        let (request, mut count) = (BlockRequest::WriteOff { undo, reason, by }, 0);
         for page in self.pages_of_blocks(path) {
-            let blocks = page?;
-            let meant = self.state.read(|kv| ledgers::read(kv, region, |ledger| self.meant(ledger, region, &blocks, undo)))?;
-            for part in meant.unwrap_or_default().chunks(AT_ONCE) {
-                let propose = |&block: &BlockKey| {
-                    let (reason, by) = (reason.clone(), by.clone());
-                    self.ledgers.propose(
-                        region,
-                        if undo { LocalOp::UndoWriteOff { block, by } } else { LocalOp::WriteOff { block, reason, by } },
-                    )
-                };
-                for (block, answer) in part.iter().zip(try_join_all(part.iter().map(propose)).await?) {
-                    count += u64::from(answer.done);
-                    self.dispatch.inner().open_scheduler(region).into_iter().for_each(|it| it.dispatcher.release(*block));
-                    answer.lowest_owed.into_iter().for_each(|lowest| self.dispatch.owed_again(region, lowest));
-                }
-            }
+            count += self.ask_ledgers(region, request.clone(), page?).await?.len() as u64;
         }
         Ok(AdminAnswer::Count { count })
+    }
+
+    /// Returns the blocks that it has changed.
+    pub(super) async fn write_off_blocks(
+        &self,
+        region: RegionId,
+        blocks: &[BlockKey],
+        undo: bool,
+        (reason, by): (&str, &str),
+    ) -> Result<Vec<BlockKey>, Failure> {
+        let (meant, mut changed) =
+            (self.select(region, blocks, |ledger, block| self.is_meant(ledger, region, block, undo))?, vec![]);
+        let propose = |&block: &BlockKey| {
+            let (reason, by) = (reason.to_owned(), by.to_owned());
+            self.ledgers
+                .propose(region, if undo { LocalOp::UndoWriteOff { block, by } } else { LocalOp::WriteOff { block, reason, by } })
+        };
+        for (block, answer) in meant.iter().zip(try_join_all(meant.iter().map(propose)).await?) {
+            changed.extend(answer.done.then_some(*block));
+            self.dispatch.inner().open_scheduler(region).into_iter().for_each(|it| it.dispatcher.release(*block));
+            answer.lowest_owed.into_iter().for_each(|lowest| self.dispatch.owed_again(region, lowest));
+        }
+        Ok(changed)
     }
 
     /// The blocks of the files at a path. Each page is read only when it is needed, and an error is the last item.
@@ -128,46 +135,32 @@ impl Admin {
     }
 
     /// Refuses a write-off in the primary's bucket that would give up bytes which the bucket has in older slices (law 32).
-    fn check_salvaged(&self, region: RegionId, path: &[u8]) -> Result<(), Failure> {
+    async fn check_salvaged(&self, region: RegionId, path: &[u8]) -> Result<(), Failure> {
         let is_own = self.state.read(farshore_syncer::home)?.is_some_and(|home| home.region == region);
         if !is_own || !self.state.role()?.is_primary() {
             return Ok(());
         }
         for page in self.pages_of_blocks(path) {
-            for block in page? {
-                if self.state.read(|kv| crate::replicate::sources::can_be_salvaged(kv, block))? {
-                    return Err(Failure::Message(format!(
-                        "a write-off would lose bytes of {} that older blocks still have; `farshore heal` salvages them",
-                        quoted(path)
-                    )));
-                }
+            if !self.ask_ledgers(region, BlockRequest::Salvageable, page?).await?.is_empty() {
+                return Err(Failure::Message(format!(
+                    "a write-off would lose bytes of {} that older blocks still have; `farshore heal` salvages them",
+                    quoted(path)
+                )));
             }
         }
         Ok(())
     }
 
-    /// Returns those of `blocks` that can be written off, or with `undo`, those that are written off.
-    fn meant(
-        &self,
-        ledger: &dyn KvRead,
-        region: RegionId,
-        blocks: &[BlockKey],
-        undo: bool,
-    ) -> Result<Vec<BlockKey>, StorageError> {
-        let has_failed =
-            |block| self.dispatch.inner().open_scheduler(region).and_then(|it| it.dispatcher.failure(block)).is_some();
-        let mut meant = vec![];
-        for &block in blocks {
-            let is_meant = match farshore_syncer::presence(ledger, block)? {
-                Presence::WrittenOff => undo,
-                Presence::Damaged => !undo,
-                Presence::Owed if !undo => {
-                    has_failed(block) || farshore_syncer::owed(ledger, block)?.is_some_and(|(_, row)| row.reason.is_some())
-                }
-                _ => false,
-            };
-            meant.extend(is_meant.then_some(block));
-        }
-        Ok(meant)
+    /// Whether a block can be written off, or with `undo`, whether it is written off.
+    fn is_meant(&self, ledger: &dyn KvRead, region: RegionId, block: BlockKey, undo: bool) -> Result<bool, StorageError> {
+        let has_failed = || self.dispatch.inner().open_scheduler(region).and_then(|it| it.dispatcher.failure(block)).is_some();
+        Ok(match farshore_syncer::presence(ledger, block)? {
+            Presence::WrittenOff => undo,
+            Presence::Damaged => !undo,
+            Presence::Owed if !undo => {
+                has_failed() || farshore_syncer::owed(ledger, block)?.is_some_and(|(_, row)| row.reason.is_some())
+            }
+            _ => false,
+        })
     }
 }

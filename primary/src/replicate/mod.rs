@@ -7,6 +7,7 @@ pub mod handover;
 pub(crate) mod ledgers;
 pub(crate) mod listing;
 pub(crate) mod observe;
+pub(crate) mod owners;
 pub(crate) mod scheduler;
 pub(crate) mod snapshot_feed;
 pub mod sources;

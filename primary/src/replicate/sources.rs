@@ -3,6 +3,7 @@
 //! A cluster's floor holds the sources of every slice that its bucket lacks (law 14). A region that has only a bucket reports no floor,
 //! so its ledger holds them here.
 
+use super::owners::{Owner, Owners, Search};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
     BlockKey, ClusterId, EndangeredCursor, EndangeredSlice, Ino, LogIndex, Provenance, RegionState, SliceId, SourceSlice,
@@ -13,8 +14,10 @@ use std::ops::Range;
 
 /// Most owed blocks that one page of endangered slices examines.
 const PAGE: usize = 512;
-/// A page takes no further slice once it has so many chunks. It names no more than these of one slice, whose next ones follow when they are salvaged.
+/// Most chunks of a page. The next ones of a slice that has more follow when these are salvaged.
 const CHUNKS_MAX: usize = 65_536;
+/// The room that a page leaves for the chunks which other zones have of a lent slice.
+const LENT_CHUNKS: usize = 4096;
 const UNLIMITED: LogIndex = LogIndex(u64::MAX);
 
 /// An index at which the bucket of this ledger has every block; `None` while its history is being listed.
@@ -51,35 +54,55 @@ pub fn forgettable(kv: &dyn KvRead, roster: &[ClusterId]) -> Result<Option<LogIn
     Ok((first <= through).then_some(through))
 }
 
-/// A page of the slices below `root` that have sources, and that this cluster's bucket lacks since a failover or after a failed copy.
+/// A page of the slices below `root` that have sources, and that this cluster's bucket lacks since a failover or after a failed copy. It
+/// names only the files of this zone.
 pub fn endangered(
     kv: &dyn KvRead,
     from: Option<EndangeredCursor>,
     root: Ino,
 ) -> Result<(Vec<EndangeredSlice>, Option<EndangeredCursor>), StorageError> {
-    let Some(first) = farshore_meta::first_with_sources(kv, LogIndex(0))? else { return Ok((vec![], None)) };
-    let lineage = farshore_meta::header(kv)?.lineage;
-    let failover = lineage.0.iter().rfind(|epoch| !epoch.planned).map(|epoch| epoch.start).unwrap_or_default();
-    let owed = farshore_syncer::owed_from(kv, from.map_or((first, None), |(added, block)| (added, Some(block))), PAGE + 1)?;
-    let doubtful = owed.iter().take(PAGE).filter(|(added, _, row)| *added <= failover || row.reason.is_some());
-    let mut slices = Vec::new();
-    for (added, slice) in doubtful.map(|(added, block, _)| (*added, block.slice)).collect::<BTreeSet<_>>() {
-        if farshore_meta::sources(kv, slice, added)?.is_none() {
-            continue;
-        }
-        if slices.len() >= CHUNKS_MAX {
-            return Ok((
-                slices,
-                owed.iter().find(|(_, block, _)| block.slice == slice).map(|(added, block, _)| (*added, *block)),
-            ));
-        }
-        for (ino, chunk) in farshore_meta::slice_owners_after(kv, slice, None, CHUNKS_MAX)? {
-            if farshore_meta::is_within(kv, ino, root)? {
-                slices.push(EndangeredSlice { ino, chunk, slice });
+    let page = EndangeredPage::read(kv, from, root)?;
+    Ok(page.with(&page.search.run(kv)?.0))
+}
+
+/// The slices of such a page, before their files are known.
+pub(crate) struct EndangeredPage {
+    /// Has one block of each slice.
+    pub search: Search,
+    next: Option<EndangeredCursor>,
+}
+
+impl EndangeredPage {
+    pub fn read(kv: &dyn KvRead, from: Option<EndangeredCursor>, root: Ino) -> Result<EndangeredPage, StorageError> {
+        let mut search = Search { root, ..Search::new([], CHUNKS_MAX) };
+        let Some(first) = farshore_meta::first_with_sources(kv, LogIndex(0))? else {
+            return Ok(EndangeredPage { search, next: None });
+        };
+        let lineage = farshore_meta::header(kv)?.lineage;
+        let failover = lineage.0.iter().rfind(|epoch| !epoch.planned).map(|epoch| epoch.start).unwrap_or_default();
+        let owed = farshore_syncer::owed_from(kv, from.map_or((first, None), |(added, block)| (added, Some(block))), PAGE + 1)?;
+        let (mut slices, mut chunks) = (BTreeSet::new(), 0);
+        for &(added, block, _) in owed.iter().take(PAGE).filter(|(added, _, row)| *added <= failover || row.reason.is_some()) {
+            if !slices.insert(block.slice) || farshore_meta::sources(kv, block.slice, added)?.is_none() {
+                continue;
             }
+            chunks += if farshore_meta::borrowers(kv, block.slice)?.is_empty() { 0 } else { LENT_CHUNKS };
+            chunks += farshore_meta::slice_owners_after(kv, block.slice, None, CHUNKS_MAX)?.len();
+            if chunks > CHUNKS_MAX && !search.blocks.is_empty() {
+                return Ok(EndangeredPage { search, next: Some((added, block)) });
+            }
+            search.blocks.insert(block);
         }
+        Ok(EndangeredPage { search, next: owed.get(PAGE).map(|(added, block, _)| (*added, *block)) })
     }
-    Ok((slices, owed.get(PAGE).map(|(added, block, _)| (*added, *block))))
+
+    pub fn is_any_lent(&self, kv: &dyn KvRead) -> Result<bool, StorageError> {
+        self.search.blocks.iter().try_fold(false, |any, block| Ok(any || !farshore_meta::borrowers(kv, block.slice)?.is_empty()))
+    }
+
+    pub fn with(&self, owners: &Owners) -> (Vec<EndangeredSlice>, Option<EndangeredCursor>) {
+        (owners.keys().map(|&(block, (ino, chunk))| EndangeredSlice { ino, chunk, slice: block.slice }).collect(), self.next)
+    }
 }
 
 /// What is known of the blocks of sources beyond the ledger, which never hears of a copy whose block was dropped meanwhile.
@@ -89,24 +112,23 @@ pub(crate) struct Evidence {
     pub found: BTreeSet<BlockKey>,
     /// Collects the other blocks that were needed, unless they are known to be lost.
     pub unproven: BTreeSet<BlockKey>,
+    /// Those of them that this zone had borrowed, so that the ledger of another one may know more.
+    pub borrowed: BTreeSet<BlockKey>,
 }
 
-/// Those of these bytes of an owed slice that no source in this cluster's bucket has, in order.
-pub fn unbacked(kv: &dyn KvRead, slice: (SliceId, LogIndex), bytes: Vec<Range<u32>>) -> Result<Vec<Range<u32>>, StorageError> {
-    unbacked_with(kv, slice, bytes, &mut Evidence::default())
-}
-
-pub(crate) fn unbacked_with(
+/// The bytes that a chunk shows of an owed slice and that no source in this cluster's bucket has, in order.
+pub(crate) fn unbacked(
     kv: &dyn KvRead,
     (slice, added): (SliceId, LogIndex),
-    bytes: Vec<Range<u32>>,
+    owner: &Owner,
     evidence: &mut Evidence,
 ) -> Result<Vec<Range<u32>>, StorageError> {
+    let bytes = Vec::from_iter(owner.shown.iter().map(|(_, bytes)| bytes.clone()));
     let Some(complete) = complete_at(kv)?.filter(|complete| *complete < added) else { return Ok(bytes) };
     let (mut lacking, block_size) = (Vec::new(), farshore_syncer::home(kv)?.map(|home| home.block_size));
     // One missing block holds the watermark back, while later ones are copied.
-    let is_here = |source: &SourceSlice, bytes: Range<u32>| -> Result<bool, StorageError> {
-        let Some(block_size) = block_size else { return Ok(source.added <= complete) };
+    let is_here = |source: &SourceSlice, custody, bytes: Range<u32>| -> Result<bool, StorageError> {
+        let Some(block_size) = block_size else { return Ok(custody == Custody::Own && source.added <= complete) };
         let (wanted, mut has_all) = (bytes.start / block_size..bytes.end.div_ceil(block_size), true);
         for block in
             blocks_of(source.slice.id, source.slice.size, block_size).take(wanted.end as usize).skip(wanted.start as usize)
@@ -114,11 +136,11 @@ pub(crate) fn unbacked_with(
             if farshore_syncer::is_lost(kv, block)? {
                 return Ok(false);
             }
-            if source.added > complete
-                && !evidence.found.contains(&block)
-                && !farshore_syncer::was_copied(kv, block, source.added)?
-            {
+            let is_proven =
+                custody == Custody::Own && (source.added <= complete || farshore_syncer::was_copied(kv, block, source.added)?);
+            if !is_proven && !evidence.found.contains(&block) {
                 evidence.unproven.insert(block);
+                evidence.borrowed.extend((custody == Custody::Borrowed).then_some(block));
                 has_all = false;
             }
         }
@@ -132,18 +154,33 @@ pub(crate) fn unbacked_with(
     Ok(lacking)
 }
 
+/// How a zone has come by a source. Its ledger speaks only for its own ones, because any other was `added` when it arrived (law 44).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Custody {
+    Own,
+    Borrowed,
+    /// Only its record has come, with a borrowed slice.
+    Carried,
+}
+
 /// Follows bytes of a slice through its sources, until they are original, are zeros, or lie in a source that `is_here` accepts. Each wanted
 /// range comes with the place at which it begins for the caller, and `found` gets the places of its parts.
 pub(super) fn trace(
     kv: &dyn KvRead,
     (slice, added): (SliceId, LogIndex),
     wanted: Vec<(u32, Range<u32>)>,
-    mut is_here: impl FnMut(&SourceSlice, Range<u32>) -> Result<bool, StorageError>,
+    mut is_here: impl FnMut(&SourceSlice, Custody, Range<u32>) -> Result<bool, StorageError>,
     mut found: impl FnMut(Range<u32>, Provenance<'_>),
 ) -> Result<(), StorageError> {
-    // A source is older than its copy, so each slice is read once.
-    let mut open = BTreeMap::from([((added, slice), wanted)]);
-    while let Some(((added, slice), wanted)) = open.pop_last() {
+    let header = farshore_meta::header(kv)?;
+    let custody_of = |source, copy| match copy {
+        Custody::Own if header.owns_slice(source) => Custody::Own,
+        Custody::Own => Custody::Borrowed,
+        _ => Custody::Carried,
+    };
+    // A source is older than its copy, so this ends. It reads each slice once, unless several have arrived together.
+    let mut open = BTreeMap::from([((added, slice, custody_of(slice, Custody::Own)), wanted)]);
+    while let Some(((added, slice, copy), wanted)) = open.pop_last() {
         let sources = farshore_meta::sources(kv, slice, added)?;
         for (start, bytes) in wanted {
             let parts =
@@ -151,8 +188,11 @@ pub(super) fn trace(
             for (part, provenance) in parts {
                 let (at, length) = (start + (part.start - bytes.start), part.end - part.start);
                 match provenance {
-                    Provenance::Copied(source, offset) if !is_here(source, offset..offset + length)? => {
-                        open.entry((source.added, source.slice.id)).or_default().push((at, offset..offset + length));
+                    Provenance::Copied(source, offset)
+                        if !is_here(source, custody_of(source.slice.id, copy), offset..offset + length)? =>
+                    {
+                        let key = (source.added, source.slice.id, custody_of(source.slice.id, copy));
+                        open.entry(key).or_default().push((at, offset..offset + length));
                     }
                     _ => found(at..at + length, provenance),
                 }
@@ -162,15 +202,14 @@ pub(super) fn trace(
     Ok(())
 }
 
-/// Whether a file shows bytes of this owed block that a salvage would save. A write-off would let their sources be deleted.
-pub(crate) fn can_be_salvaged(kv: &dyn KvRead, block: BlockKey) -> Result<bool, StorageError> {
-    let Some((added, _)) = farshore_syncer::owed(kv, block)? else { return Ok(false) };
-    let length = |all: &[Range<u32>]| all.iter().map(Range::len).sum::<usize>();
-    for owner in farshore_meta::slice_owners(kv, block.slice)? {
-        let shown: Vec<_> = super::handover::lacking::shown(kv, owner, block)?.into_iter().map(|(_, bytes)| bytes).collect();
-        if length(&shown) > length(&unbacked(kv, (block.slice, added), shown.clone())?) {
-            return Ok(true);
+/// An owed block of which these files show bytes that a salvage would save. A write-off would let their sources be deleted.
+pub(crate) fn salvageable(kv: &dyn KvRead, owners: &Owners, evidence: &mut Evidence) -> Result<Option<BlockKey>, StorageError> {
+    for (&(block, _), owner) in owners {
+        let Some((added, _)) = farshore_syncer::owed(kv, block)? else { continue };
+        let lacking: usize = unbacked(kv, (block.slice, added), owner, evidence)?.iter().map(Range::len).sum();
+        if lacking < owner.shown.iter().map(|(_, bytes)| bytes.len()).sum() {
+            return Ok(Some(block));
         }
     }
-    Ok(false)
+    Ok(None)
 }

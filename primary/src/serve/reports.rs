@@ -238,7 +238,10 @@ fn not_listed(ledger: &dyn KvRead, blocks: &[(BlockKey, DamageKind)]) -> Result<
     let mut news = vec![];
     for (block, kind) in blocks {
         let known = farshore_syncer::damage(ledger, *block)?.is_some() || farshore_syncer::owed(ledger, *block)?.is_some();
-        if !known && farshore_meta::slice_record(ledger, block.slice)?.is_some() {
+        if !known
+            && farshore_meta::header(ledger)?.owns_slice(block.slice)
+            && farshore_meta::slice_record(ledger, block.slice)?.is_some()
+        {
             news.push((*block, *kind));
         }
     }

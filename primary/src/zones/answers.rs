@@ -51,6 +51,13 @@ impl Node {
             }
             Call::Question { zone, orders } => return self.open_cut(zone, orders).await.map(Answer::Open),
             Call::Report { report, tag, patience_us } => return self.direct(&report, tag, patience_us).await,
+            Call::Owners(search) => {
+                return self.shared_log.search_here(&search).await.map(|(owners, borrowers)| Answer::Owners(owners, borrowers));
+            }
+            Call::Blocks { region, request, blocks } => {
+                self.shared_log.link.prove_lead().await?;
+                return self.admin.answer_borrower(region, &request, &blocks).await.map(Answer::Blocks);
+            }
             Call::Join { session, zone } => Control::Zone(ZoneChange::Join { session, zone }),
             Call::Expire { session } => Control::Expire { session },
             Call::Revoke { id } => Control::RevokeToken { id },

@@ -101,6 +101,7 @@ fn report(node: &Node, term: u64) -> Result<Report, Stopped> {
     let (zones, is_in_doubt) = (&node.observations.zones, node.awaits_comparison()?);
     let directive = zones.lock().directive.clone().unwrap_or_default();
     let standstill = zones.lock().standstill;
+    let may_lack_blocks = node.may_lack_blocks()?;
     node.state.read(|kv| {
         let (header, needs_volume) = (farshore_meta::header(kv)?, crate::local::home_volume(kv)?.is_none());
         let (own, newest) = (header.zones.unwrap_or_default(), crate::newest_lineage(kv)?.rank());
@@ -120,6 +121,7 @@ fn report(node: &Node, term: u64) -> Result<Report, Stopped> {
             generation: node.consensus.generation(),
             standstill,
             has_damage: farshore_syncer::counters(kv)?.damaged.blocks > 0,
+            may_lack_blocks,
             throttled: super::steering::throttled(node, kv)?,
             needs_volume,
             nodes: node.consensus.member_addresses(),

@@ -1,10 +1,15 @@
 //! What the leaders of one cluster's zones tell each other. The order of the variants is part of the wire format.
 
+use super::loans::{BlockRequest, BlockStates};
 use crate::handover::history::Evidence;
+use crate::replicate::owners::{Owners, Search};
 use farshore_meta::{CargoCursor, CargoPage, Place, Prepared, Statements, Subdirectories};
 use farshore_types::zone::{Cut, MoveChange, NumberedOrder, Premise, ZoneChange, ZoneId};
-use farshore_types::{Freeze, Ino, Lineage, LocalTime, LogIndex, Rank, Role, SessionId, Slot, TokenId, VolumeRecord};
+use farshore_types::{
+    BlockKey, Freeze, Ino, Lineage, LocalTime, LogIndex, Rank, RegionId, Role, SessionId, Slot, TokenId, VolumeRecord,
+};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
@@ -31,6 +36,12 @@ pub(crate) enum Call {
     InEpoch(Rank, Request),
     Revoke {
         id: TokenId,
+    },
+    Owners(Search),
+    Blocks {
+        region: RegionId,
+        request: BlockRequest,
+        blocks: Vec<BlockKey>,
     },
 }
 
@@ -89,6 +100,9 @@ pub(crate) enum Answer {
     Prepared(Box<Prepared>),
     /// `None` if the page would not fit into an entry.
     Cargo(Option<CargoPage>),
+    /// With the zones that have borrowed from this one.
+    Owners(Owners, BTreeSet<ZoneId>),
+    Blocks(BlockStates),
 }
 
 /// What a zone of the primary must commit before its next entry.
@@ -158,8 +172,10 @@ pub(crate) struct Report {
     /// The failover for which it has stopped following.
     pub standstill: Option<u64>,
     pub has_damage: bool,
+    /// Whether it warns its own clients of lost blocks (law 35).
+    pub may_lack_blocks: bool,
     /// The regions into which it would copy faster without a limit.
-    pub throttled: Vec<farshore_types::RegionId>,
+    pub throttled: Vec<RegionId>,
     pub needs_volume: bool,
     pub nodes: Vec<String>,
 }

@@ -23,6 +23,7 @@ mod golden;
 mod governor;
 mod held;
 pub(crate) mod link;
+pub(crate) mod loans;
 mod member;
 mod memory;
 mod messages;

@@ -42,6 +42,12 @@ pub(crate) fn is_uncopied(kv: &dyn KvRead, added: LogIndex, dropped: LogIndex) -
     Ok(added == dropped || rows::get::<()>(kv, &uncopied_key(added, dropped))?.is_some())
 }
 
+/// Whether this entry has dropped any block before it was copied.
+pub(crate) fn any_ends_at(kv: &dyn KvRead, dropped: LogIndex) -> Result<bool, StorageError> {
+    let [from, to] = [dropped, dropped.next()].map(|index| uncopied_key(LogIndex(0), index));
+    Ok(kv.scan(Space::Local, &from, Some(&to))?.next().transpose()?.is_some())
+}
+
 /// All intervals with `dropped >= from`, in order of their drop.
 pub(crate) fn uncopied_from(kv: &dyn KvRead, from: LogIndex) -> Result<Vec<(LogIndex, LogIndex)>, StorageError> {
     let start = Key::new(prefix::UNCOPIED).number(from.0).done();

@@ -48,9 +48,15 @@ impl Volume {
         if let Some(known) = self.sources.0.get(&slice) {
             return Some(known);
         }
-        let QueryReply::Sources(sources) = self.session.query(Query::Sources { ino, slice, added }).await.ok()? else {
-            return None;
-        };
+        let found = |reply| if let QueryReply::Sources(sources) = reply { sources } else { None };
+        let (mut sources, issuer) =
+            (found(self.session.query(Query::Sources { ino, slice, added }).await.ok()?), self.session.issuer_of(slice));
+        // The zone of a moved file may have forgotten what the issuer still keeps for a region without a cluster. `added` may be of either.
+        for added in [None, added].into_iter().take(1 + usize::from(added.is_some())) {
+            if sources.is_none() && issuer != self.session.zone_of(ino.0) && !self.session.grant().is_confined() {
+                sources = found(self.session.query_zone(issuer, Query::Sources { ino: Ino::ROOT, slice, added }).await.ok()?);
+            }
+        }
         let sources = Arc::new(sources?);
         self.sources.0.insert(slice, sources.clone());
         Some(sources)

@@ -2,6 +2,7 @@
 
 use super::*;
 use farshore_client::FileHandle;
+use farshore_types::zone::ZoneId;
 
 const LENGTH: usize = 4000;
 
@@ -83,8 +84,8 @@ async fn law_32_repacked_files_are_read_from_either_pack_alone() {
         volume.commit_kept().await.unwrap();
         let page = || world.cluster.state.read(|kv| farshore_meta::pack_page(kv, None).unwrap());
         let ([old], sparse) = (world.blocks("us-east").await.try_into().unwrap(), page().sparse);
-        assert_eq!(volume.repack(sparse.clone()).await.unwrap(), [Ok(true)]);
-        assert_eq!(volume.repack(sparse).await.unwrap(), [Ok(false)]);
+        assert_eq!(volume.repack(ZoneId::FIRST, sparse.clone()).await.unwrap(), [Ok(true)]);
+        assert_eq!(volume.repack(ZoneId::FIRST, sparse).await.unwrap(), [Ok(false)]);
         assert_eq!((page().totals.bytes, page().totals.dead_bytes), (3 * LENGTH as u64, 0));
         let mut blocks = world.blocks("us-east").await;
         assert_eq!(blocks.len(), 2, "the refused pack is withdrawn");

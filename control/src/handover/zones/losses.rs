@@ -13,6 +13,7 @@ use farshore_types::{ClusterId, EpochId, Lineage, LogIndex, LogTime};
 use farshore_wire::handover::Standing;
 use farshore_wire::manifest::{Manifest, Part};
 use futures::future::{join_all, try_join_all};
+use std::collections::BTreeMap;
 
 /// A cluster whose zone 0 has given its records.
 struct Source<'a> {
@@ -75,6 +76,7 @@ impl Losses {
             self.answered.retain(|cluster| !silent.contains(cluster));
             manifests.push(manifest);
         }
+        keep_newest(&mut manifests);
         translate(clusters, region, renames, &mut manifests).await?;
         (self.manifest, self.zones) = union(manifests);
         Ok(())
@@ -120,6 +122,22 @@ async fn read(
     };
     manifest.unread_clusters.retain(|cluster| !lacks_zone(*cluster));
     Ok((manifest, Junctions::new(zone.deployment.zone(), parts.iter().flat_map(|part| &part.records)), silent))
+}
+
+/// Leaves the content of each file to one zone. Two have recorded it if a history has ended during its transfer.
+fn keep_newest(manifests: &mut [Manifest]) {
+    let mut newest = BTreeMap::new();
+    for (zone, manifest) in manifests.iter().enumerate() {
+        for chunk in &manifest.chunks {
+            let known = newest.entry((chunk.end.0, chunk.attr.ino)).or_default();
+            *known = (chunk.attr.version, zone).max(*known);
+        }
+    }
+    for (zone, manifest) in manifests.iter_mut().enumerate() {
+        let is_newest = |key| newest.get(&key).is_none_or(|(_, newest)| *newest == zone);
+        manifest.chunks.retain(|chunk| is_newest((chunk.end.0, chunk.attr.ino)));
+        manifest.xattrs.retain(|of| is_newest((of.end.0, of.ino)));
+    }
 }
 
 /// Gives the records the volume's paths.

@@ -1,4 +1,4 @@
-//! Follows junctions through the renames that a failover has lost. The zones below them know nothing of those.
+//! Follows junctions through the renames and transfers that a failover has lost. The zones below them know nothing of those.
 
 use crate::zones::paths::{AskZone, PathNames};
 use farshore_types::loss::{LossRecord, LostOperation, Verb};
@@ -31,7 +31,9 @@ impl Junctions {
                 LossRecord::Xattrs(of) if of.xattrs.is_empty() => {
                     all.starts.entry(of.ino).or_default().extend(of.path.clone().map(|path| ((of.end.1, of.end.0), path)));
                 }
-                LossRecord::Operation(op) if places(op) || matches!(op.verb, Verb::Rename | Verb::Whiteout) => {
+                LossRecord::Operation(op)
+                    if op.is_of_transfer() || places(op) || matches!(op.verb, Verb::Rename | Verb::Whiteout) =>
+                {
                     all.steps.insert((op.index, op.epoch, op.session, op.sequence), op.clone());
                 }
                 _ => {}
@@ -55,7 +57,7 @@ impl Junctions {
                 _ if op.ino == Some(junction) => op.path.clone(),
                 // A junction below a rename's target is exchanged. But its present name may lie there because the rename was repeated.
                 (Some(from), Some(to), Some((_, path))) => {
-                    moved(path, from, to).or_else(|| moved(path, to, from).filter(|_| present.is_none()))
+                    moved(path, from, to).or_else(|| moved(path, to, from).filter(|_| present.is_none() && !op.is_of_transfer()))
                 }
                 _ => None,
             };
@@ -69,7 +71,7 @@ impl Junctions {
 #[derive(Default)]
 pub(in crate::handover) struct Renames {
     zones: BTreeMap<ZoneId, Junctions>,
-    courses: BTreeMap<(EpochId, Ino), Course>,
+    courses: BTreeMap<(EpochId, ZoneId, Ino), Course>,
 }
 
 impl Renames {
@@ -88,7 +90,7 @@ impl Renames {
         let mut climb = Climb::new(zone, path.to_vec());
         while let Some((above, top)) = climb.junction() {
             let junctions = self.zones.entry(above).or_default();
-            let course = self.courses.entry((epoch, top)).or_insert_with(|| junctions.course(top, epoch, None));
+            let course = self.courses.entry((epoch, above, top)).or_insert_with(|| junctions.course(top, epoch, None));
             if course.is_empty()
                 && let Some(present) = names.of_junction(above, top).await
             {

@@ -214,7 +214,9 @@ impl Observer {
 }
 
 async fn translate(names: &mut PathNames<ClusterZones<'_>>, zone: ZoneId, answer: &mut AdminAnswer) {
-    for path in paths_in(answer) {
+    let paths = paths_in(answer);
+    names.learn_tops(zone, paths.iter().map(|path| path.as_bytes()).collect()).await;
+    for path in paths {
         *path = names.of_text(zone, path).await;
     }
 }

@@ -1,7 +1,10 @@
 //! Lists the bytes of files that this cluster's bucket may lack: what a failover `--at metadata` has to look for elsewhere. Bytes whose
 //! sources are in the bucket are not lacking (law 32).
 
-use crate::replicate::sources::{Evidence, unbacked_with};
+use crate::ProposeError;
+use crate::admin::Admin;
+use crate::replicate::owners::{Owners, Search, Use};
+use crate::replicate::sources::{Evidence, unbacked};
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::WriteOffState;
@@ -26,6 +29,12 @@ impl crate::Node {
         if self.observations.mirrors().values().any(is_missed) {
             return Ok(true);
         }
+        // A client may use a moved file without the zone that has issued its slices, but every client hears zone 0.
+        if self.state.read(farshore_meta::last_transfer)?.is_some()
+            && self.observations.zones.any_may_lack_blocks(&self.state.header()?)
+        {
+            return Ok(true);
+        }
         self.state.read(|kv| {
             let header = farshore_meta::header(kv)?;
             let marks = farshore_syncer::watermarks(kv, header.index, &header.lineage)?;
@@ -40,7 +49,7 @@ impl crate::Node {
 pub struct Page {
     /// A block that several files share is listed for each of them.
     pub blocks: Vec<LackingBlock>,
-    /// The blocks that are left to [`again`], because too many chunks have them.
+    /// The blocks that are left to `again`, because too many chunks have them or because they are lent.
     pub undescribed: Vec<BlockKey>,
     pub next: Option<LackingCursor>,
 }
@@ -59,62 +68,47 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>, owners_max: usize) -> 
     if owners.len() < blocks.len() {
         (blocks, next) = candidates(kv, from, owners.len())?;
     }
-    let (whole, cut): (Vec<_>, Vec<_>) = blocks.into_iter().zip(owners).partition(|(_, owners)| owners.len() < owners_max);
-    let undescribed = cut.into_iter().map(|(block, _)| block).collect();
-    Ok(Page { blocks: describe(kv, whole, &mut Evidence::default())?, undescribed, next })
+    let mut page = Page { blocks: vec![], undescribed: vec![], next };
+    let mut whole = vec![];
+    for (block, owners) in blocks.into_iter().zip(owners) {
+        // A caller without a limit is of a release that does not ask again.
+        let is_lent = owners_max < usize::MAX && !farshore_meta::borrowers(kv, block.slice)?.is_empty();
+        if is_lent || owners.len() >= owners_max { &mut page.undescribed } else { &mut whole }.push(block);
+    }
+    let (owners, _) = Search { with_bytes: true, ..Search::new(whole, usize::MAX) }.run(kv)?;
+    Ok(Page { blocks: describe(kv, owners, &mut Evidence::default())?, ..page })
 }
 
 /// Describes blocks of a page again, whose sources have the blocks that were `found` too, for the next [`OWNERS_PAGE`] of their chunks.
-pub fn again(
-    kv: &dyn KvRead,
+pub(crate) async fn again(
+    admin: &Admin,
     blocks: &[BlockKey],
     found: &[BlockKey],
-    after: Option<(BlockKey, (Ino, u32))>,
-) -> Result<ExtendedAnswer, StorageError> {
-    let (mut owned, mut left, mut next) = (vec![], OWNERS_PAGE, None);
-    for block in blocks.iter().skip_while(|block| after.is_some_and(|(begun, _)| begun != **block)) {
-        let after = after.filter(|(begun, _)| begun == block).map(|(_, owner)| owner);
-        let owners = farshore_meta::slice_owners_after(kv, block.slice, after, left)?;
-        left -= owners.len();
-        next = owners.last().filter(|_| left == 0).map(|last| (*block, *last));
-        owned.push((*block, owners));
-        if next.is_some() {
-            break;
-        }
-    }
-    let mut evidence = Evidence { found: found.iter().copied().collect(), ..Evidence::default() };
-    let blocks = describe(kv, owned, &mut evidence)?;
+    after: Option<Use>,
+) -> Result<ExtendedAnswer, ProposeError> {
+    let search = Search { after, with_bytes: true, ..Search::new(blocks.iter().copied(), OWNERS_PAGE) };
+    let owners = admin.shared_log.find_owners(&search).await?;
+    let (next, mut evidence) = (search.next(&owners), Evidence { found: found.iter().copied().collect(), ..Evidence::default() });
+    let blocks = admin.state.read(|kv| describe(kv, owners, &mut evidence))?;
     Ok(ExtendedAnswer::Lacking { blocks, unproven: evidence.unproven.into_iter().take(UNPROVEN_MAX).collect(), next })
 }
 
-/// Takes each block with the chunks that have it.
-fn describe(
-    kv: &dyn KvRead,
-    blocks: impl IntoIterator<Item = (BlockKey, Vec<(Ino, u32)>)>,
-    evidence: &mut Evidence,
-) -> Result<Vec<LackingBlock>, StorageError> {
-    let (mut paths, mut found) = (Paths::default(), vec![]);
-    for (block, owners) in blocks {
+fn describe(kv: &dyn KvRead, owners: Owners, evidence: &mut Evidence) -> Result<Vec<LackingBlock>, StorageError> {
+    let (zone, mut paths, mut found) = (farshore_meta::header(kv)?.zone(), Paths::default(), vec![]);
+    // A removed file keeps its blocks until it is purged, but nobody misses them.
+    for ((block, (ino, chunk)), owner) in owners.into_iter().filter(|(_, owner)| !owner.is_removed) {
         let Some(farshore_meta::SliceRecord { added, .. }) = farshore_meta::slice_record(kv, block.slice)? else { continue };
-        for (ino, chunk) in owners {
-            // A removed file keeps its blocks until it is purged, but nobody misses them.
-            if matches!(farshore_meta::query(kv, &Query::GetAttr { ino })?, Ok(QueryReply::Attr(attr)) if attr.is_orphan()) {
-                continue;
-            }
-            let shown = shown(kv, (ino, chunk), block)?;
-            let lacking =
-                unbacked_with(kv, (block.slice, added), shown.iter().map(|(_, bytes)| bytes.clone()).collect(), evidence)?;
-            let mut ranges = vec![];
-            for (position, bytes) in shown {
-                let parts = lacking.iter().map(|part| part.start.max(bytes.start)..part.end.min(bytes.end));
-                ranges.extend(parts.filter(|part| !part.is_empty()).map(|part| ByteRange {
-                    offset: file_offset(chunk, position + (part.start - bytes.start)),
-                    length: part.len() as u64,
-                }));
-            }
-            if !ranges.is_empty() {
-                found.push(LackingBlock { block, added, ino, path: paths.of(kv, ino)?, ranges });
-            }
+        let (lacking, mut ranges) = (unbacked(kv, (block.slice, added), &owner, evidence)?, vec![]);
+        for (position, bytes) in &owner.shown {
+            let parts = lacking.iter().map(|part| part.start.max(bytes.start)..part.end.min(bytes.end));
+            ranges.extend(parts.filter(|part| !part.is_empty()).map(|part| ByteRange {
+                offset: file_offset(chunk, position + (part.start - bytes.start)),
+                length: part.len() as u64,
+            }));
+        }
+        if !ranges.is_empty() {
+            let path = owner.path_from(zone, ino).map_or_else(|| paths.of(kv, ino), |path| Ok(Some(path)))?;
+            found.push(LackingBlock { block, added, ino, path, ranges });
         }
     }
     Ok(found)
@@ -184,7 +178,7 @@ mod tests {
         let Page { mut blocks, undescribed, .. } = first_page(OWNERS_PAGE);
         let mut after = None;
         for length in [512, 512, 177] {
-            let answer = node.state.read(|kv| again(kv, &undescribed, &[], after)).unwrap();
+            let answer = again(&node.admin, &undescribed, &[], after).await.unwrap();
             let ExtendedAnswer::Lacking { blocks: page, next, .. } = answer else { panic!("{answer:?}") };
             assert_eq!(page.len(), length);
             blocks.extend(page);

@@ -11,6 +11,8 @@ use farshore_meta::kv::{KvRead, KvWrite, Space, StorageError};
 use farshore_types::loss::{LossRecord, LostTail};
 use farshore_types::{LogIndex, Rank, SharedEntry};
 
+/// Marks a tail at whose end the volume had several zones, so that its lost files may lie in any. No page lists such a row.
+const ZONED: &[u8] = b"Plb";
 const CHUNKS: &[u8] = b"Plc";
 const CHANGES: &[u8] = b"Pld";
 const BRANCHES: &[u8] = b"Ple";
@@ -24,6 +26,7 @@ const ENTRIES_MAX: u64 = 64;
 const PAGE_BYTES: usize = 256 << 10;
 /// Most rows of each kind that one entry forgets.
 const FORGOTTEN_MAX: usize = 4096;
+const UNLIMITED: LogIndex = LogIndex(u64::MAX);
 
 fn key(kind: &[u8], (Rank { failovers, epoch }, index): (Rank, LogIndex)) -> Vec<u8> {
     [kind, &failovers.to_be_bytes(), &epoch.number.to_be_bytes(), &[epoch.cluster.0], &index.0.to_be_bytes()].concat()
@@ -37,9 +40,14 @@ pub(crate) fn store(kv: &mut dyn KvWrite, end: (Rank, LogIndex), records: &[Loss
             LossRecord::Tail(tail) => [&key(TAILS, end)[..], &tail.after.0.to_be_bytes()].concat(),
             LossRecord::Change(change) => [&key(CHANGES, end)[..], &change.index.0.to_be_bytes()].concat(),
             LossRecord::Branch(_) => key(BRANCHES, end),
+            // A junction may have become a directory with attributes since.
+            LossRecord::Xattrs(of) if of.xattrs.is_empty() => [&key(XATTRS, end)[..], &of.ino.0.to_be_bytes(), b"j"].concat(),
             LossRecord::Xattrs(of) => [&key(XATTRS, end)[..], &of.ino.0.to_be_bytes()].concat(),
         };
         save(kv, &key, record)?;
+    }
+    if matches!(records.last(), Some(LossRecord::Tail(_))) && farshore_meta::header(kv)?.zones.is_some() {
+        save(kv, &key(ZONED, end), &())?;
     }
     Ok(())
 }
@@ -76,16 +84,32 @@ pub fn page(kv: &dyn KvRead, from: &[u8]) -> Result<Page, StorageError> {
 /// The highest index whose drops may be deleted from this cluster's buckets. A lost file may need any block that was live where its tail began.
 /// A primary that has halted deletes nothing, because the other history may need it.
 pub fn deletion_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
-    if history::halted(kv)?.is_some() { Ok(LogIndex(0)) } else { limit_of_tails(kv, TAILS) }
+    if history::halted(kv)?.is_some() {
+        return Ok(LogIndex(0));
+    }
+    let mut for_others = limit_for_other_zones(kv, Rank::default())?;
+    if for_others < UNLIMITED && is_dismissal_safe(kv)? {
+        for_others = limit_for_other_zones(kv, farshore_meta::dismissed(kv)?)?;
+    }
+    Ok(limit_of_tails(kv, TAILS)?.min(for_others))
 }
 
 /// As [`deletion_limit`], for the tails that no operator has dismissed yet.
 pub(crate) fn undismissed_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
-    limit_of_tails(kv, &key(TAILS, (farshore_meta::dismissed(kv)?, LogIndex(0))))
+    let dismissed = farshore_meta::dismissed(kv)?;
+    Ok(limit_of_tails(kv, &key(TAILS, (dismissed, LogIndex(0))))?.min(limit_for_other_zones(kv, dismissed)?))
+}
+
+/// Where the first failover after an epoch has started. Another zone may have lost a file with slices of this one, even if this one has lost
+/// no entry at all (law 44).
+fn limit_for_other_zones(kv: &dyn KvRead, after: Rank) -> Result<LogIndex, StorageError> {
+    let header = farshore_meta::header(kv)?;
+    let first = header.lineage.0.iter().find(|epoch| header.zones.is_some() && epoch.failovers > after.failovers);
+    Ok(first.map_or(UNLIMITED, |epoch| epoch.start))
 }
 
 fn limit_of_tails(kv: &dyn KvRead, from: &[u8]) -> Result<LogIndex, StorageError> {
-    let mut limit = LogIndex(u64::MAX);
+    let mut limit = UNLIMITED;
     for row in kv.scan(Space::Local, from, Some(END))? {
         if let Some(LossRecord::Tail(tail)) = load(kv, row?.0)? {
             let shared = match load(kv, &key(BRANCHES, (tail.lineage.rank(), tail.through)))? {
@@ -93,9 +117,10 @@ fn limit_of_tails(kv: &dyn KvRead, from: &[u8]) -> Result<LogIndex, StorageError
                 _ => tail.through,
             };
             let kept = farshore_meta::header(kv)?.lineage.reach(shared, &tail.lineage);
+            let has_files = tail.files > 0 || load::<()>(kv, &key(ZONED, (tail.lineage.rank(), tail.through)))?.is_some();
             // Another cluster may list files of the entries that this one could not read, and this bucket may have their only copy.
             let has_unread = tail.read_after > tail.after.max(kept);
-            if has_unread || (tail.files > 0 && kept < tail.through) {
+            if has_unread || (has_files && kept < tail.through) {
                 limit = limit.min(kept);
             }
         }
@@ -106,7 +131,7 @@ fn limit_of_tails(kv: &dyn KvRead, from: &[u8]) -> Result<LogIndex, StorageError
 fn dismissed_keys(kv: &dyn KvRead, limit: usize) -> Result<Vec<Vec<u8>>, StorageError> {
     let end = (farshore_meta::dismissed(kv)?, LogIndex(0));
     let mut keys = vec![];
-    for kind in [CHUNKS, CHANGES, BRANCHES, XATTRS, OPERATIONS, TAILS] {
+    for kind in [ZONED, CHUNKS, CHANGES, BRANCHES, XATTRS, OPERATIONS, TAILS] {
         for row in kv.scan(Space::Local, kind, Some(&key(kind, end)))?.take(limit) {
             keys.push(row?.0.to_vec());
         }
@@ -116,9 +141,10 @@ fn dismissed_keys(kv: &dyn KvRead, limit: usize) -> Result<Vec<Vec<u8>>, Storage
 
 /// Whether records can be forgotten: they are dismissed, by an entry that no failover can lose any more.
 pub(crate) fn has_dismissed(kv: &dyn KvRead) -> Result<bool, StorageError> {
-    if dismissed_keys(kv, 1)?.is_empty() {
-        return Ok(false);
-    }
+    Ok(!dismissed_keys(kv, 1)?.is_empty() && is_dismissal_safe(kv)?)
+}
+
+fn is_dismissal_safe(kv: &dyn KvRead) -> Result<bool, StorageError> {
     let lowest =
         farshore_syncer::lowest_floor(kv, &farshore_meta::header(kv)?.lineage, &crate::replicate::dispatch::roster(kv)?)?;
     Ok(lowest >= farshore_meta::dismissal(kv)?.1)
@@ -184,7 +210,7 @@ impl Recorder {
 
     /// The records that follow those of the entries.
     pub fn last_records(&mut self, kv: &dyn KvRead) -> Result<Vec<LossRecord>, StorageError> {
-        let mut records = self.retrace.junctions(kv)?;
+        let mut records = [self.retrace.junctions(kv)?, self.retrace.staged(kv)?].concat();
         records.push(LossRecord::Tail(self.finish()));
         Ok(records)
     }

@@ -4,7 +4,7 @@
 //! further extents, which show the same bytes from older slices. This cluster's bucket has those. It keeps them with the manifest if the tail
 //! has made the copy, and otherwise until the copy has arrived or is salvaged.
 
-use crate::replicate::sources::{complete_at, trace};
+use crate::replicate::sources::{Custody, complete_at, trace};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ChunkRange, ExtentView, LogIndex, Provenance, Slice, SliceId, SourceSlice, split_checksums};
 
@@ -33,16 +33,23 @@ pub(super) fn add_older(kv: &dyn KvRead, extents: &mut Vec<ExtentView>) -> Resul
 }
 
 /// The ranges of an extent that were copied from slices which the bucket has, each with that slice and the offset in it. The bucket has
-/// every block that was live at the index `complete`.
+/// every block of this zone that was live at the index `complete`.
 fn older_bytes(kv: &dyn KvRead, view: &ExtentView, complete: LogIndex) -> Result<Vec<(ChunkRange, Slice, u32)>, StorageError> {
-    let record = farshore_meta::slice_record(kv, view.slice.id)?;
-    let Some(added) = record.map(|record| record.added).filter(|added| *added > complete) else { return Ok(Vec::new()) };
+    let (header, record) = (farshore_meta::header(kv)?, farshore_meta::slice_record(kv, view.slice.id)?);
+    // Only the floor speaks for the blocks of all zones (law 42).
+    let floor = farshore_syncer::floor(kv, &header.lineage)?;
+    let known = if header.owns_slice(view.slice.id) { complete } else { floor };
+    let Some(added) = record.map(|record| record.added).filter(|added| *added > known) else { return Ok(Vec::new()) };
     let (mut wanted, mut offset, mut found) = (Vec::new(), view.offset, Vec::new());
     for range in &view.ranges {
         wanted.push((range.position, offset..offset + range.length));
         offset += range.length;
     }
-    let is_here = |source: &SourceSlice, _| Ok(source.added <= complete);
+    let is_here = |source: &SourceSlice, custody, _| match custody {
+        Custody::Own => Ok(source.added <= complete),
+        // The age of a later arrival is unknown, so the export tries the oldest source.
+        _ => Ok(source.added <= floor || farshore_meta::sources(kv, source.slice.id, source.added)?.is_none()),
+    };
     trace(kv, (view.slice.id, added), wanted, is_here, |place, provenance| {
         let range = ChunkRange { position: place.start, length: place.end - place.start };
         found.extend(match provenance {

@@ -148,7 +148,7 @@ impl Volume {
         match self.next_merge(zone).await? {
             Some(chunk) => self.merge(chunk, uploader.get(self).await?).await,
             None => match self.session.in_zone(zone).take_leased_pack() {
-                Some(pack) => self.repack_one(pack, uploader.get(self).await?).await,
+                Some(pack) => self.repack_one(zone, pack, uploader.get(self).await?).await,
                 None => Ok(false),
             },
         }

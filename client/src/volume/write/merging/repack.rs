@@ -9,6 +9,7 @@ use crate::volume::write::buffer::{CommitFailure, SliceStream, Uploads};
 use bytes::Bytes;
 use farshore_macros::boxed;
 use farshore_types::pack::{Repack, SparsePack};
+use farshore_types::zone::ZoneId;
 use farshore_types::{BlockKey, ErrorKind, ExtendedOp, Slice, split_checksums};
 use futures::StreamExt;
 use std::sync::Arc;
@@ -17,24 +18,30 @@ use std::sync::Arc;
 const PARALLEL_MAX: usize = 8;
 
 impl Volume {
-    /// Repacks these packs now. Returns for each whether it was replaced, which it is not if its files have changed meanwhile.
+    /// Repacks these packs of a zone now. Returns for each whether it was replaced, which it is not if its files have changed meanwhile.
     #[doc(hidden)]
     #[boxed]
-    pub async fn repack(&self, packs: Vec<SparsePack>) -> Result<Vec<Result<bool, FsError>>, FsError> {
+    pub async fn repack(&self, zone: ZoneId, packs: Vec<SparsePack>) -> Result<Vec<Result<bool, FsError>>, FsError> {
         let uploads = Uploader::default().get(self).await?;
-        let repacks: Vec<_> = packs.into_iter().map(|pack| self.repack_one(pack, uploads.clone())).collect();
+        let repacks: Vec<_> = packs.into_iter().map(|pack| self.repack_one(zone, pack, uploads.clone())).collect();
         Ok(futures::stream::iter(repacks).buffered(PARALLEL_MAX).collect().await)
     }
 
-    pub(super) async fn repack_one(&self, from: SparsePack, uploads: Arc<Uploads>) -> Result<bool, FsError> {
+    pub(super) async fn repack_one(&self, zone: ZoneId, from: SparsePack, uploads: Arc<Uploads>) -> Result<bool, FsError> {
         let live = self.live_bytes(&from).await.map_err(|why| FsError::io(format!("repack slice {}: {why}", from.pack.id)))?;
-        self.replace_pack(from, live, uploads).await
+        self.replace_pack(zone, from, live, uploads).await
     }
 
-    /// Commits the live bytes of a pack as a new one. Returns false if the pack has changed meanwhile.
-    pub(super) async fn replace_pack(&self, from: SparsePack, live: Bytes, uploads: Arc<Uploads>) -> Result<bool, FsError> {
+    /// Commits the live bytes of a pack as a new one, in the zone whose files have them. Returns false if the pack has changed meanwhile.
+    pub(super) async fn replace_pack(
+        &self,
+        zone: ZoneId,
+        from: SparsePack,
+        live: Bytes,
+        uploads: Arc<Uploads>,
+    ) -> Result<bool, FsError> {
         let (context, generation) = (format!("repack slice {}", from.pack.id), self.session.generation());
-        let session = self.session.in_zone(self.session.issuer_of(from.pack.id));
+        let session = self.session.in_zone(zone);
         let (size, mut stream) = (live.len() as u32, SliceStream::new(session.zone(), uploads.clone()));
         stream.push(live).await?;
         let (issued, checksums) = stream.finish().expect("the slice has a block");

@@ -70,12 +70,13 @@ impl Volume {
                 other => return Err(unexpected(&other, context())),
             };
             for chunks in slices.chunk_by(|one, next| one.slice == next.slice) {
-                let untried: Vec<_> = chunks.iter().filter(|chunk| !attempts.tried.contains(chunk)).collect();
-                if let Some(first) = untried.first()
-                    && let Some(bytes) = self.salvage_pack(**first, uploader).await?
+                let mut untried: Vec<_> = chunks.iter().filter(|chunk| !attempts.tried.contains(chunk)).collect();
+                // Each zone that has files in a pack gets its own copy.
+                while let Some(&first) = untried.first()
+                    && let Some(bytes) = self.salvage_pack(*first, uploader).await?
                 {
                     saved += bytes;
-                    continue;
+                    untried = self.outside_zone_of(first.ino, &untried[1..]).await;
                 }
                 for chunk in untried {
                     let bytes = self.salvage(*chunk, uploader).await?;
@@ -90,6 +91,21 @@ impl Volume {
             }
             from = next;
         }
+    }
+
+    /// The chunks whose files lie in another zone than this one.
+    async fn outside_zone_of<'a>(&self, file: Ino, chunks: &[&'a EndangeredSlice]) -> Vec<&'a EndangeredSlice> {
+        let (zone, mut others) = (self.session.zone_of(file.0), Vec::new());
+        for &chunk in chunks {
+            // The answer tells the session where the file lies now.
+            if self.session.sees_zones()
+                && self.session.query(Query::GetAttr { ino: chunk.ino }).await.is_ok()
+                && self.session.zone_of(chunk.ino.0) != zone
+            {
+                others.push(chunk);
+            }
+        }
+        others
     }
 
     /// Replaces the result of a repack by one copy, so that its files, clones and snapshots go on sharing their bytes. `None` if the slice
@@ -114,7 +130,7 @@ impl Volume {
             return Ok(None);
         }
         let whole = SparsePack { pack, live: vec![ChunkRange { position: 0, length: size }] };
-        if !self.replace_pack(whole, content.into(), uploader.get(self).await?).await? {
+        if !self.replace_pack(self.session.zone_of(ino.0), whole, content.into(), uploader.get(self).await?).await? {
             return Ok(Some(0));
         }
         tracing::info!(%slice, bytes = size, "salvaged from an older pack");
