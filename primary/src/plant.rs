@@ -138,7 +138,7 @@ pub(crate) fn has(fault: PromiseFault) -> bool {
     ENABLED && PROMISE_FAULT.with(|cell| cell.get()) == Some(fault)
 }
 
-/// A broken rule of law 42.
+/// A broken rule of law 42 or 44.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ZoneFault {
     /// A zone proposes a request in the last cut that it has heard of.
@@ -169,6 +169,10 @@ pub enum ZoneFault {
     EndlessLease,
     /// A zone skips the orders that revoke a token and end its sessions.
     RevokedInOneZone,
+    /// A zone answers without asking how its open transfer was decided.
+    DecisionNotLearned,
+    /// An orphan is purged before those who held it open in its former zone have followed it.
+    ArrivalsNotAwaited,
 }
 
 thread_local! {

@@ -1,6 +1,6 @@
 //! Planted faults of journals, packs and zones, for the tests that must find them. Without the feature `planted-faults` nothing can be planted.
 
-/// A broken rule of law 10, 14, 29, 33 or 43.
+/// A broken rule of law 10, 14, 29, 33, 43 or 44.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetaFault {
     /// An open does not wait for the lease on its file, as if a lookup always came first.
@@ -25,6 +25,20 @@ pub enum MetaFault {
     UnanchoredTop,
     /// A rename takes a junction past an anchor.
     RenamedPastAnchor,
+    /// A source still changes the files that it has frozen.
+    NoFreeze,
+    /// A source drops the slices of the files that leave it.
+    NoLoan,
+    /// A zone takes a repeated notice again.
+    NoticeTakenTwice,
+    /// A rename looks for a loop only in its own zone.
+    LocalLoopCheck,
+    /// A late step of an earlier transfer counts for the open one.
+    OlderStepAccepted,
+    /// A source keeps its shares for the usage that leaves it.
+    SharesLeftBehind,
+    /// Files arrive without their locks.
+    LocksLeftBehind,
 }
 
 /// Whether this build has planted faults. It takes debug assertions too, because a release that is built together with the simulator gets

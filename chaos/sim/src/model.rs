@@ -4,14 +4,14 @@
 
 use crate::common::NEWEST_VERSION;
 use farshore_changelog::extend;
-use farshore_meta::Stamped;
 use farshore_meta::kv::{Memory, Store};
+use farshore_meta::{Event, Stamped};
 use farshore_types::pack::{PackedWrite, Repack};
 use farshore_types::{
-    AnyOp, BlockKey, BucketId, Chain, Digest, ExtendedChange, ExtendedOp, LogIndex, NewSlice, Op, Outcome, Sequence, SessionId,
-    SessionRequest, SharedBody, SliceId, blocks_of,
+    AnyOp, BlockKey, BucketId, Chain, Digest, ExtendedChange, ExtendedOp, Ino, LogIndex, NewSlice, Op, Outcome, Sequence,
+    SessionId, SessionRequest, SharedBody, SliceId, blocks_of,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The size of a full block in the simulated volume, in bytes.
 pub const BLOCK_SIZE: u32 = farshore_types::MIN_BLOCK_SIZE;
@@ -52,6 +52,8 @@ pub struct Model {
     pub blocks: BTreeMap<BlockKey, Interval>,
     /// The answer of each request's first and only application.
     pub outcomes: BTreeMap<(SessionId, Sequence), Outcome>,
+    /// The inodes that have ever left for another zone.
+    pub departed: BTreeSet<Ino>,
 }
 
 impl Model {
@@ -84,6 +86,9 @@ impl Model {
         let digest = farshore_meta::digest(&*kv).map_err(|error| error.to_string())?;
         kv.commit().map_err(|error| error.to_string())?;
         self.note_outcomes(&entry.body, &applied.outcomes);
+        self.departed.extend(
+            applied.changes.events.iter().filter_map(|event| if let Event::Departed(ino) = event { Some(*ino) } else { None }),
+        );
         let checksums = committed_by(&entry.body);
         for slice in &applied.changes.added {
             let crcs = checksums.get(&slice.id).cloned().unwrap_or_default();

@@ -28,6 +28,8 @@ const NEAR_US: (u64, u64) = (100, 2_000);
 const SLOW_US: (u64, u64) = (5_000, 80_000);
 const OCEAN_US: (u64, u64) = (15_000, 25_000);
 const SLOW_PERMILLE: u64 = 20;
+/// The longest delay of a call that arrives a second time, in microseconds.
+const ECHO_US: u64 = 3_000_000;
 /// How often a stream checks whether its link is cut.
 const LOOK: Duration = Duration::from_millis(50);
 /// A cut stream breaks after this many checks.
@@ -416,6 +418,14 @@ pub struct SimTransport {
 }
 
 impl SimTransport {
+    fn echo(&self, address: String, ttl: Duration, exchange: Exchange) {
+        let again = SimTransport { net: self.net.clone(), from: self.from, dead: Arc::default() };
+        drop(SimRuntime::spawn(async move {
+            SimRuntime::sleep(Duration::from_micros(again.net.dice.below(ECHO_US))).await;
+            drop(again.bounded(&address, ttl, exchange).await);
+        }));
+    }
+
     async fn bounded(&self, address: &str, ttl: Duration, exchange: Exchange) -> Result<Vec<u8>, PeerError> {
         let to = self.net.place_of(address).ok_or_else(|| PeerError(format!("no node is called {address}")))?;
         let answered = SimRuntime::timeout(ttl, self.net.exchange(self.from, &self.dead, to, exchange)).await;
@@ -432,6 +442,10 @@ impl PeerTransport for SimTransport {
         body: Vec<u8>,
         ttl: Duration,
     ) -> farshore_primary::raft::PeerFuture<'a> {
+        if call == PeerCall::Zone && self.net.lines.is_echoing(self.net.cluster(self.from)) && !self.dead.load(Ordering::Relaxed)
+        {
+            self.echo(address.to_owned(), ttl, Exchange::Raft(call, body.clone()));
+        }
         Box::pin(self.bounded(address, ttl, Exchange::Raft(call, body)))
     }
 

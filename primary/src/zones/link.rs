@@ -152,6 +152,9 @@ impl Link {
     /// Carries out the decision about this zone's open transfer, if zone 0 has made it. Until then the zone may show inodes that their new zone
     /// has changed, or lack some that their old zone has given up (law 44). So this follows each proof of lead for a read.
     pub(crate) async fn learn_decision(&self, log: &SharedLog) -> Result<(), ProposeError> {
+        if has_zone_fault(ZoneFault::DecisionNotLearned) {
+            return Ok(());
+        }
         let is_open = !self.zone.is_first() && self.state.read(farshore_meta::open_transfer)?.is_some();
         if is_open && self.state.role()? == Role::Primary { Box::pin(self.catch_up(log)).await } else { Ok(()) }
     }

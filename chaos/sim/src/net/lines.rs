@@ -28,6 +28,8 @@ struct Faults {
     severed: BTreeSet<(usize, usize)>,
     /// The extra delay of the messages from one node to another, in microseconds.
     stretch_us: BTreeMap<(usize, usize), u64>,
+    /// The clusters in which the calls between zones arrive a second time.
+    echoing: BTreeSet<ClusterId>,
 }
 
 #[derive(Default)]
@@ -74,6 +76,15 @@ impl Lines {
     /// Delays the messages from one node to another.
     pub fn stretch(&self, from: usize, to: usize, us: u64) {
         self.faults.locked().stretch_us.insert((from, to), us);
+    }
+
+    /// Lets the calls between a cluster's zones arrive again much later, as an attempt does that its caller has given up.
+    pub fn echo(&self, cluster: ClusterId) {
+        self.faults.locked().echoing.insert(cluster);
+    }
+
+    pub(super) fn is_echoing(&self, cluster: ClusterId) -> bool {
+        self.faults.locked().echoing.contains(&cluster)
     }
 
     pub(super) fn stretch_us(&self, from: End, to: End) -> u64 {

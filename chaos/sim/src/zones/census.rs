@@ -5,8 +5,8 @@ use super::truth::State;
 use farshore_meta::MAX_READ_DIR;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::quota::QuotaTarget;
-use farshore_types::zone::{Premise, ZoneId};
-use farshore_types::{Ino, NodeKind, Query, QueryReply, SessionId};
+use farshore_types::zone::Premise;
+use farshore_types::{Ino, InodeFlags, NodeKind, Query, QueryReply, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What one zone has of the tenants' site, or what all have together.
@@ -31,9 +31,9 @@ pub struct Usage {
 }
 
 impl Census {
-    pub fn of_zone(kv: &dyn KvRead, zone: ZoneId, tops: &BTreeSet<Ino>, site: &Site) -> Result<Census, StorageError> {
+    pub fn of_zone(kv: &dyn KvRead, tops: &BTreeSet<Ino>, site: &Site) -> Result<Census, StorageError> {
         let mut census = Census { is_announcing: !farshore_meta::unannounced(kv)?.is_empty(), ..Census::default() };
-        let (is_own, mut pending) = (|ino: &Ino| ZoneId::of_id(ino.0) == zone, vec![]);
+        let (is_own, mut pending) = (|ino: &Ino| matches!(farshore_meta::elsewhere(kv, *ino), Ok(None)), vec![]);
         let orphans = farshore_meta::orphans(kv, None, usize::MAX)?;
         census.has_orphans = !orphans.is_empty();
         for &ino in BTreeSet::from_iter(tops.iter().chain(&orphans).chain([&site.root]).filter(|ino| is_own(ino))) {
@@ -49,7 +49,8 @@ impl Census {
                 && let Ok(QueryReply::Entries { entries, .. }) = farshore_meta::query(kv, &list)?
             {
                 census.parents.extend(entries.iter().map(|entry| (entry.attr.ino, attr.ino)));
-                pending.extend(entries.into_iter().map(|entry| entry.attr).filter(|attr| is_own(&attr.ino)));
+                pending
+                    .extend(entries.into_iter().map(|entry| entry.attr).filter(|attr| !attr.flags.has_any(InodeFlags::JUNCTION)));
             }
         }
         let (quotas, tokens) = (farshore_meta::quotas(kv)?.quotas, farshore_meta::tokens(kv)?);

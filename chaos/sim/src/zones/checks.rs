@@ -1,6 +1,7 @@
 //! Judges the volume at each cut, at each `recoverable` and floor, in each failover, and at the end.
 
 use super::census::Census;
+use super::survey::Atlas;
 use super::truth::{State, Truth};
 use super::world::{Record, World, ZONES, groups};
 use crate::net::Group;
@@ -96,7 +97,9 @@ fn check_cut(world: &World, volume: &[State]) -> Result<(), String> {
             return Err(format!("junction: {junction} has no top at {}", describe(volume)));
         }
     }
-    check_site(world, volume).map_err(|what| format!("{what} at {}", describe(volume)))?;
+    check_land(world, volume)
+        .and_then(|()| check_site(world, volume))
+        .map_err(|what| format!("{what} at {}", describe(volume)))?;
     let (rank, before) = (volume[0].facts().rank, volume[0].before().facts());
     let is_drained = before.frozen == Some(Freeze { to: rank.epoch.cluster, allow_behind: false });
     let automatic =
@@ -110,6 +113,17 @@ fn check_cut(world: &World, volume: &[State]) -> Result<(), String> {
     Ok(())
 }
 
+/// Law 44.
+fn check_land(world: &World, volume: &[State]) -> Result<(), String> {
+    let Some((land, atlas)) = world.land.get().zip(Atlas::of(volume)) else { return Ok(()) };
+    if volume[0].facts().rank != volume[0].before().facts().rank && volume.iter().any(|state| state.facts().is_in_transfer) {
+        world.note(if volume[0].is_failover() { "failover in a transfer" } else { "switchover in a transfer" });
+    }
+    // A primary that is promoted itself keeps all its entries, and a zone may carry its last orders out only after this cut.
+    let keeps_all = volume[0].is_failover() && volume[0].before().facts().cut.index < volume[0].before().index;
+    if keeps_all { Ok(()) } else { atlas.check(land) }
+}
+
 /// Law 43.
 fn check_site(world: &World, volume: &[State]) -> Result<(), String> {
     let Some((site, census)) = world.site.get().zip(Census::of_volume(volume)) else { return Ok(()) };
@@ -119,7 +133,8 @@ fn check_site(world: &World, volume: &[State]) -> Result<(), String> {
     if volume[0].is_failover() {
         world.note("failover with exact quotas");
     }
-    census.check_quotas(&before, site)
+    census.check_quotas(&before, site)?;
+    Atlas::of(volume).map_or(Ok(()), |atlas| census.usage(site).iter().try_for_each(|usage| atlas.check_shares(usage)))
 }
 
 /// Law 42: a request that had succeeded before another was sent may be its cause. Only a failover between the two can part them, and
@@ -218,6 +233,7 @@ pub fn check_tidy(world: &World) -> Result<(), String> {
         }
     }
     Census::of_volume(&volume).iter().try_for_each(Census::check_settled)?;
+    Atlas::of(&volume).iter().try_for_each(Atlas::check_settled)?;
     CLUSTERS.into_iter().try_for_each(|region| check_blocks("copies", world, region, &volume))?;
     let blocks = volume.iter().flat_map(|state| &state.branch.model.blocks);
     for (block, _) in blocks.filter(|(_, interval)| interval.dropped.is_some()) {

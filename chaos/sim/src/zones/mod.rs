@@ -1,4 +1,4 @@
-//! A volume with three zones in three clusters, each group on real nodes (laws 42 and 43).
+//! A volume with three zones in three clusters, each group on real nodes (laws 42 to 44).
 //!
 //! A [`Script`] names the programs, the faults and the handovers, and the seed draws all times and choices. An oracle replays every
 //! history of every zone from the nodes' disks, and judges each cut by what the programs have sent and heard. At the end all faults are
@@ -6,9 +6,11 @@
 
 mod census;
 mod checks;
+mod land;
 mod programs;
 mod script;
 mod session;
+mod survey;
 mod tenants;
 mod troubles;
 mod truth;
@@ -98,6 +100,11 @@ async fn live(seed: u64, script: &Script, trace: Arc<Trace>) -> Result<BTreeSet<
         world.say(format!("{:?}", world.site.get_or_init(|| site)));
         world.take(Step::Converge).await?;
     }
+    if script.has_land {
+        let land = land::Land::make(&world).await.ok_or("liveness: the land cannot be made")?;
+        world.say(format!("{:?}", world.land.get_or_init(|| land)));
+        world.take(Step::Converge).await?;
+    }
     for (program, region) in &script.programs {
         drop(SimRuntime::spawn(programs::run(world.clone(), *program, *region)));
     }
@@ -173,6 +180,9 @@ async fn finish(world: &Arc<World>, script: &Script) -> Result<(), String> {
     let sessions = world.truth().winner(ZONES[0]).branch.model.store.read().and_then(|kv| farshore_meta::session_ids(&*kv));
     for session in or_unreadable(sessions)? {
         nodes::ask(common, epoch.cluster, AdminCall::SessionEvict { session }).await?;
+    }
+    if let Some(land) = world.land.get() {
+        land.clear(world).await?;
     }
     sync_incomplete_ledgers(world).await?;
     if script.site.is_some() {

@@ -1,5 +1,6 @@
 //! The programs of a world. Each runs one session after another, and gives a session up at its first surprise.
 
+use super::land::Sights;
 use super::session::Session;
 use super::world::{Turn, World, ZONES};
 use crate::plant::{self, Fault};
@@ -40,6 +41,22 @@ pub enum Program {
     Placer,
     /// Sets those quotas, and lets a second anchor come and go.
     Operator,
+    /// Moves trees of the land to drawn zones, and cancels some of those moves.
+    Mover,
+    /// The same for the tenants' site.
+    SiteMover,
+    /// Renames the land's files and directories, also below themselves.
+    Renamer,
+    /// The same, but it lets the oracle judge each rename first. A zone takes very long to notice a loop that a transfer has brought.
+    PatientRenamer,
+    /// Writes to some of those files.
+    Scribe,
+    /// Reads them in its own region.
+    Scout,
+    /// Takes turns with the other keepers at a lock on one of them.
+    Keeper,
+    /// Opens a file, links it into another zone, removes it, and follows it late.
+    Straggler,
 }
 
 /// Runs a program until the world stops writing.
@@ -67,8 +84,11 @@ pub struct Run {
     homes: BTreeMap<ZoneId, Ino>,
     /// The newest turn that a reader has seen.
     seen: usize,
+    /// What a scout has read. Other programs share that in the record.
+    pub(super) sights: Option<Sights>,
 }
 
+/// The zone in which an inode was made. The homes never leave it.
 pub fn zone_of(ino: Ino) -> ZoneId {
     ZoneId::of_id(ino.0)
 }
@@ -89,10 +109,11 @@ pub fn ino_of(reply: Reply) -> Option<Ino> {
 impl Run {
     pub fn new(world: &Arc<World>, program: Program, region: ClusterId) -> Run {
         let secret = if program == Program::Guest { world.record().secret.clone() } else { String::new() };
-        let session =
-            Session::new(world, if program == Program::Reader { Kind::Reader } else { Kind::Writer }, region, secret.clone());
+        let kind = if matches!(program, Program::Reader | Program::Scout) { Kind::Reader } else { Kind::Writer };
+        let session = Session::new(world, kind, region, secret.clone());
         world.say(format!("{program:?} in {region} begins {}", session.id()));
-        Run { world: world.clone(), region, session, secret, homes: BTreeMap::new(), seen: 0 }
+        let sights = (program == Program::Scout).then(Sights::new);
+        Run { world: world.clone(), region, session, sights, secret, homes: BTreeMap::new(), seen: 0 }
     }
 
     pub async fn create_in(&mut self, zone: ZoneId) -> Option<()> {
@@ -112,6 +133,18 @@ impl Run {
             Program::Tenant(zone) => self.use_room(ZoneId(zone)).await,
             Program::Placer => self.place().await,
             Program::Operator => self.world.manage_site().await,
+            Program::Mover => self.world.move_any(&self.world.land.get()?.directories).await,
+            Program::SiteMover => self.world.move_any(&self.world.site.get()?.movable()).await,
+            Program::Renamer => self.rename_any().await,
+            Program::PatientRenamer => {
+                self.world.dawdle(500, 500).await;
+                self.world.common.trace.verdict().is_none().then_some(())?;
+                self.rename_any().await
+            }
+            Program::Scribe => self.write_any().await,
+            Program::Scout => self.read_any().await,
+            Program::Keeper => self.keep_lock().await,
+            Program::Straggler => self.straggle().await,
         }
     }
 
@@ -125,11 +158,11 @@ impl Run {
 
     /// Makes a change in the zone of this inode.
     pub(super) async fn change(&mut self, at: Ino, op: AnyOp) -> Option<Reply> {
-        self.session.change(zone_of(at), op).await?.result.ok()
+        self.session.change_at(at, op).await?.result.ok()
     }
 
     pub(super) async fn look_up(&mut self, parent: Ino, name: &[u8]) -> Option<Option<Ino>> {
-        match self.session.query(zone_of(parent), Query::Lookup { parent, name: name.to_vec() }).await?.result {
+        match self.session.query_at(parent, Query::Lookup { parent, name: name.to_vec() }).await?.result {
             Ok(QueryReply::Attr(attr)) => Some(Some(attr.ino)),
             other => (other == Err(ErrorKind::NotFound)).then_some(None),
         }
@@ -218,17 +251,24 @@ impl Run {
         self.session.query(zone, Query::ReadDir { ino: home, after: None, limit: 1 }).await?.result.ok().map(drop)
     }
 
+    /// Uploads a slice of one block. Returns that, and the request that puts it at the beginning of the file.
+    pub(super) async fn upload(&mut self, ino: Ino, size: u32) -> Option<(BlockKey, AnyOp)> {
+        let Reply::Slices { first: id, .. } = self.change(ino, Op::AllocSlices { count: 1 }.into()).await? else { return None };
+        let (common, zone) = (&self.world.common, self.session.zone_of(ino));
+        let (block, checksum) = (BlockKey { slice: id, index: 0, size }, common.dice.next() as u32);
+        if ZoneId::of_id(id.0) != zone || common.buckets.put(self.region, block, checksum) != crate::bucket::Put::Done {
+            self.world.judge(Err(format!("law 7: zone {zone} has issued the id of {block}")));
+        }
+        let slices = vec![NewSlice { chunk: 0, position: 0, id, size, checksums: vec![checksum] }];
+        Some((block, Op::CommitSlices { ino, slices, clear_set_id: false }.into()))
+    }
+
     async fn rewrite(&mut self, zone: ZoneId) -> Option<()> {
         let (world, region, ino) = (self.world.clone(), self.region, self.file(zone, b"data").await?);
         let (dice, buckets) = (&world.common.dice, &world.common.buckets);
-        let Reply::Slices { first: id, .. } = self.change(ino, Op::AllocSlices { count: 1 }.into()).await? else { return None };
-        let (block, checksum) = (BlockKey { slice: id, index: 0, size: 100 }, dice.next() as u32);
-        if ZoneId::of_id(id.0) != zone || buckets.put(region, block, checksum) != crate::bucket::Put::Done {
-            world.judge(Err(format!("law 7: zone {zone} has issued the id of {block}")));
-        }
+        let (block, commit) = self.upload(ino, 100).await?;
         buckets.lock().entry(region).or_default().withheld.extend(dice.chance(500).then_some(block));
-        let slices = vec![NewSlice { chunk: 0, position: 0, id, size: block.size, checksums: vec![checksum] }];
-        self.change(ino, Op::CommitSlices { ino, slices, clear_set_id: false }.into()).await?;
+        self.change(ino, commit).await?;
         world.dawdle(200, 900).await;
         if dice.chance(300) {
             buckets.lock().entry(region).or_default().withheld.remove(&block);
@@ -308,10 +348,10 @@ impl Run {
     }
 
     pub(super) async fn remove_part(&mut self, top: Ino, parent: Ino, name: Vec<u8>, deaths: u64) -> Option<()> {
-        let zone = zone_of(top);
+        let zone = self.session.zone_of(top);
         let mut steps = [
             (zone, PartOp::Seal { top, parent, name: name.clone() }),
-            (zone_of(parent), PartOp::Detach { top, op: Op::Rmdir { parent, name } }),
+            (self.session.zone_of(parent), PartOp::Detach { top, op: Op::Rmdir { parent, name } }),
             (zone, PartOp::Release { top, has_junction: false }),
         ];
         if plant::is(Fault::TopRemovedFirst) {

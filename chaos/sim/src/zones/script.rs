@@ -1,6 +1,6 @@
 //! The scripts of worlds with zones: scenes that each aim at one rule, and drawn ones.
 
-use super::programs::Program::{self, Builder, Guest, Locker, Operator, Placer, Reader, Relay, Rewriter, Tenant, Watcher};
+use super::programs::Program::{self, *};
 use crate::dice::Dice;
 use crate::net::Group;
 use crate::nodes::{AP, EU, US};
@@ -29,6 +29,10 @@ pub enum Step {
     Detach(Group),
     /// It hears them late.
     SlowAnswers(Group, u64),
+    /// The calls between a cluster's zones arrive a second time, up to some seconds later.
+    Echo(ClusterId),
+    /// Waits a little for a transfer, so that the next fault hits one of its steps.
+    InTransfer,
     /// The group does not reach the other clusters.
     Separate(Group),
     /// It hears them late.
@@ -80,6 +84,8 @@ pub struct Script {
     pub(super) rests: bool,
     /// The zone in which the tenants' site begins; `None` without tenants.
     pub(super) site: Option<u16>,
+    /// Whether the world has the tree whose directories move.
+    pub(super) has_land: bool,
     pub(super) programs: Vec<(Program, ClusterId)>,
     pub(super) steps: Vec<Step>,
 }
@@ -91,7 +97,17 @@ fn group(cluster: ClusterId, zone: u16) -> Group {
 /// Every scene has two relays and a reader at a mirror.
 fn scene(name: &'static str, programs: &[(Program, ClusterId)], steps: &[&[Step]]) -> Script {
     let programs = [&[(Relay, US), (Relay, US), (Reader, EU)], programs].concat();
-    Script { name, replicated: None, zones: 3, witness: None, rests: false, site: None, programs, steps: steps.concat() }
+    Script {
+        name,
+        replicated: None,
+        zones: 3,
+        witness: None,
+        rests: false,
+        site: None,
+        has_land: false,
+        programs,
+        steps: steps.concat(),
+    }
 }
 
 /// The primary's region goes on alone, while another is promoted.
@@ -101,6 +117,7 @@ fn lose(primary: ClusterId, to: ClusterId, at: At) -> [Step; 5] {
 
 const REWRITERS: &[(Program, ClusterId)] = &[(Rewriter(0), US), (Rewriter(1), US), (Rewriter(2), US)];
 const TENANTS: &[Program] = &[Tenant(0), Tenant(1), Tenant(1), Tenant(2), Tenant(2), Placer, Operator];
+const WANDERERS: &[Program] = &[Mover, Renamer, Renamer, Scribe, Keeper, Keeper, Straggler];
 const RECOVERED: [&[u16]; 5] = [&[1], &[0], &[0, 1, 2], &[1, 2], &[0, 2]];
 
 impl Script {
@@ -108,7 +125,9 @@ impl Script {
     pub fn named(name: &str, seed: u64) -> Option<Script> {
         let others = vec![Script::of_quotas(seed), Script::of_late_tallies(seed), Script::drawn(seed)];
         let mut all =
-            [Script::of_cuts(seed), Script::of_handovers(seed), Script::of_takeovers(seed), others].into_iter().flatten();
+            [Script::of_cuts(seed), Script::of_handovers(seed), Script::of_takeovers(seed), Script::of_moves(seed), others]
+                .into_iter()
+                .flatten();
         all.find(|script| script.name == name)
     }
 
@@ -252,17 +271,55 @@ impl Script {
         Script { name: "late_tallies", programs, steps, ..Script::of_quotas(seed + 1) }
     }
 
-    /// All programs, and rounds of drawn faults of which most end with a handover. One seed in five has a witness, and one in four
-    /// has tenants.
+    fn of_moves(seed: u64) -> Vec<Script> {
+        let (late, killed, at) = (1 + seed as u16 % 2, (seed % 3) as u16, if seed % 4 < 2 { Metadata } else { Data });
+        let moving = |name, programs: &[Program], steps: &[&[Step]]| Script {
+            has_land: true,
+            programs: programs.iter().map(|program| (*program, if *program == Scout { EU } else { US })).collect(),
+            ..scene(name, &[], steps)
+        };
+        // A world that has failed ends only between two steps.
+        let (seconds, slow) = (|count: usize| [Wait(500)].repeat(2 * count), |cluster| SlowAnswers(group(cluster, late), 60));
+        let all = [WANDERERS, &[Scout]].concat();
+        let kill = [InTransfer, KillLeader(group(US, killed)), Wait(300), Heal, AwaitZones, Wait(1000)];
+        let switch = [slow(US), InTransfer, Freeze(EU, at), AwaitPrimary(EU), Heal, slow(EU), Wait(2000), InTransfer];
+        let tenants = [&[Tenant(0), Tenant(1), Tenant(2)].repeat(2)[..], &[Placer, Operator, SiteMover]].concat();
+        vec![
+            moving("moves", &all, &[&[Late(group(EU, killed), 300)], &seconds(2), &kill, &switch, &lose(EU, US, at)]),
+            moving("slow_moves", &all, &[&[slow(US)], &seconds(10)]),
+            // A new leader purges nothing for ten seconds.
+            moving("stragglers", &[Straggler; 2], &[&seconds(15)]),
+            moving("visits", &[Renamer, Scribe].repeat(4), &[&[slow(US)], &seconds(10)]),
+            moving("renames", &[PatientRenamer], &[&seconds(15)]),
+            moving("echoes", &[Mover, Renamer, Renamer], &[&[Echo(US), SlowAnswers(group(US, 0), 15)], &seconds(10)]),
+            // The shares of a full quota are all recalled, so here one tenant fills it slowly.
+            Script {
+                site: Some(0),
+                ..moving("moved_shares", &[Tenant(2), Operator, SiteMover], &[&[SlowAnswers(group(US, 0), 60)], &seconds(12)])
+            },
+            Script {
+                site: Some(killed),
+                ..moving("moved_quotas", &tenants, &[&[Wait(500), SlowAnswers(group(US, 0), 40)], &seconds(6)])
+            },
+        ]
+    }
+
+    /// All programs, and rounds of drawn faults of which most end with a handover. One seed in five has a witness, one in four
+    /// has tenants, and three in eight have moves.
     pub fn drawn(seed: u64) -> Script {
         let dice = Dice::new(!seed);
         let (cluster, zone) = (|| ClusterId(dice.below(3) as u8), || dice.below(3) as u16);
         let (mut primary, mut steps, locked) = (US, vec![], zone());
         let zones = if dice.chance(250) { dice.between(1, 2) as u16 } else { 3 };
         let witness = (seed % 5 == 4).then(|| if dice.chance(500) { Data } else { Metadata });
+        let has_land = zones == 3 && seed % 4 >= 2;
         for _ in 0..if witness.is_some() { ROUNDS / 2 } else { ROUNDS } {
             let to = ClusterId((primary.0 + dice.between(1, 2) as u8) % 3);
             let fault = || draw_fault(&dice, group([primary, to, cluster()][usize::from(zone())], zone()));
+            if has_land {
+                steps.extend(dice.chance(300).then_some(Echo(primary)));
+                steps.extend([Wait(dice.below(2000)), InTransfer]);
+            }
             steps.extend([fault(), Wait(dice.below(1500)), fault(), Wait(dice.below(1500))]);
             let (at, last) = (if dice.chance(500) { Data } else { Metadata }, fault());
             let handover = match dice.below(7) {
@@ -280,6 +337,7 @@ impl Script {
                 _ => vec![CutOff(primary), Wait(dice.below(800)), Promote(to, at)],
             };
             primary = if handover.is_empty() { primary } else { to };
+            steps.extend(has_land.then_some(InTransfer));
             steps.extend(handover);
             steps.extend([last, Wait(dice.below(2000)), Heal]);
             steps.extend(dice.chance(800).then_some(Failback));
@@ -290,8 +348,10 @@ impl Script {
             [Relay, Relay, Reader, Reader, Rewriter(0), Rewriter(1), Rewriter(2), Locker(locked), Locker(locked), Builder, Guest];
         let site = (zones == 3 && seed % 3 == 1).then_some((seed / 3 % 3) as u16);
         let all = all.iter().chain(TENANTS.iter().filter(|_| site.is_some()));
+        let all = all.chain(WANDERERS.iter().chain(&[Scout]).chain(site.map(|_| &SiteMover)).filter(|_| has_land));
         Script {
             name: "drawn",
+            has_land,
             replicated: Some(cluster()),
             zones,
             witness,

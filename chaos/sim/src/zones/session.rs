@@ -8,10 +8,12 @@ use crate::regions::CLUSTERS;
 use crate::trace::now_us;
 use crate::upstream::{Connection, connect};
 use farshore_client::histories::Histories;
-use farshore_types::zone::ZoneId;
-use farshore_types::{AnyOp, ClusterId, EpochId, ErrorKind, Locked, Query, QueryReply, Rank, Reply, Sequence, SessionId};
+use farshore_types::zone::{Meeting, MeetingKind, NEEDS_MEETING, ZoneId};
+use farshore_types::{
+    AnyOp, ClusterId, EpochId, ErrorKind, Ino, Locked, Op, Query, QueryReply, Rank, Reply, Sequence, SessionId,
+};
 use farshore_wire::v1::{
-    ClientFrame, Goodbye, Queries, QueryRequest, Renew, Request, Requests, client_frame::Frame as In, hello::Kind,
+    ClientFrame, Goodbye, Place, Queries, QueryRequest, Renew, Request, Requests, client_frame::Frame as In, hello::Kind,
     refused::Kind as Why, server_frame::Frame as Out,
 };
 use farshore_wire::{decode, encode};
@@ -32,19 +34,30 @@ const RESEND: Duration = Duration::from_millis(80);
 /// A stream renews its session after so many microseconds, and connects again after a silence of so many.
 const RENEWAL_US: u64 = 500_000;
 const SILENCE_US: u64 = 1_500_000;
+/// A call follows its inode through at most so many zones, and asks for at most so many meetings.
+const HOPS_MAX: usize = 12;
 
 /// An answer, with the zone's index and the history in which it was given.
 pub struct Answer<T> {
     pub result: Result<T, ErrorKind>,
     pub index: u64,
     pub history: History,
+    /// Whether the zone has refused the call because an inode has moved.
+    is_sent_on: bool,
+}
+
+/// What a reply and the answer to a query have in common.
+struct Heard {
+    result: Bytes,
+    index: u64,
+    places: Vec<Place>,
 }
 
 struct Call {
     /// The sequence of a request, or the id of a query.
     number: u64,
     frame: In,
-    answer: oneshot::Sender<(Bytes, u64, History)>,
+    answer: oneshot::Sender<(Heard, History)>,
 }
 
 /// What the streams of a session share.
@@ -64,6 +77,8 @@ pub struct Session {
     streams: BTreeMap<ZoneId, mpsc::Sender<Call>>,
     sequences: BTreeMap<ZoneId, u64>,
     queries: u64,
+    /// The last that it has heard of the inodes that have moved.
+    pub places: BTreeMap<Ino, ZoneId>,
     /// The lock under which the session makes its changes: its zone, and the index at which it was given.
     pub lock: Option<(ZoneId, u64)>,
 }
@@ -80,7 +95,7 @@ impl Session {
         let (id, histories) = (SessionId(world.common.dice.id()), Mutex::new(Some(Histories::default())));
         let client = Arc::new(Client { world: world.clone(), id, kind, region, secret, histories });
         let streams = BTreeMap::from([(ZoneId::FIRST, Stream::start(client.clone(), ZoneId::FIRST))]);
-        Session { client, streams, sequences: BTreeMap::new(), queries: 0, lock: None }
+        Session { client, streams, sequences: BTreeMap::new(), queries: 0, places: BTreeMap::new(), lock: None }
     }
 
     pub fn id(&self) -> SessionId {
@@ -98,37 +113,118 @@ impl Session {
         let key = (zone, (self.id(), Sequence(sequence)));
         world.record().requests.insert(key, Sent { op, sent_us: now_us(), succeeded: None, lock: self.lock });
         let requests = In::Requests(Requests { acknowledged: sequence - 1, requests: vec![request] });
-        let (bytes, index, history) = self.call(zone, sequence, requests).await?;
-        let result: Result<Reply, ErrorKind> = decode(&bytes).ok()?;
-        match &result {
-            Ok(_) => world.record().requests.get_mut(&key)?.succeeded = Some((now_us(), history)),
+        let answer = self.call(zone, sequence, requests, |bytes| decode(bytes).ok()).await?;
+        match &answer.result {
+            Ok(_) => world.record().requests.get_mut(&key)?.succeeded = Some((now_us(), answer.history)),
             Err(error) => world.say(format!("{}#{sequence} fails in zone {zone}: {error:?}", self.id())),
         }
-        Some(Answer { result, index, history })
+        Some(answer)
     }
 
     pub async fn query(&mut self, zone: ZoneId, query: Query) -> Option<Answer<QueryReply>> {
+        self.send_query(zone, QueryRequest { query: encode(&query), ..QueryRequest::default() }).await
+    }
+
+    async fn send_query(&mut self, zone: ZoneId, request: QueryRequest) -> Option<Answer<QueryReply>> {
         self.queries += 1;
-        let queries = vec![QueryRequest { id: self.queries, query: encode(&query), ..QueryRequest::default() }];
-        let (bytes, index, history) = self.call(zone, self.queries, In::Queries(Queries { queries })).await?;
-        Some(Answer { result: decode(&bytes).ok()?, index, history })
+        let queries = vec![QueryRequest { id: self.queries, ..request }];
+        self.call(zone, self.queries, In::Queries(Queries { queries }), |bytes| decode(bytes).ok()).await
     }
 
     pub async fn close(mut self) {
-        self.call(ZoneId::FIRST, 0, In::Goodbye(Goodbye {})).await;
+        self.call(ZoneId::FIRST, 0, In::Goodbye(Goodbye {}), |_| Some(Ok(()))).await;
     }
 
-    async fn call(&mut self, zone: ZoneId, number: u64, frame: In) -> Option<(Bytes, u64, History)> {
+    async fn call<T>(
+        &mut self,
+        zone: ZoneId,
+        number: u64,
+        frame: In,
+        parse: fn(&Bytes) -> Option<Result<T, ErrorKind>>,
+    ) -> Option<Answer<T>> {
         let stream = self.streams.entry(zone).or_insert_with(|| Stream::start(self.client.clone(), zone));
         let ((answer, answered), world) = (oneshot::channel(), &self.client.world);
         let newest = world.common.witness.get().filter(|_| self.client.kind == Kind::Writer).map(|_| world.rank());
         stream.try_send(Call { number, frame, answer }).ok()?;
-        let (bytes, index, history) = SimRuntime::timeout(PATIENCE, answered).await.ok()?.ok()?;
-        let is_refusal = matches!(decode::<Result<(), ErrorKind>>(&bytes), Ok(Err(_)));
-        if let Some(newest) = newest.filter(|newest| history.0.failovers < newest.failovers && !is_refusal) {
+        let (Heard { result, index, places }, history) = SimRuntime::timeout(PATIENCE, answered).await.ok()?.ok()?;
+        let result = parse(&result)?;
+        if let Some(newest) = newest.filter(|newest| history.0.failovers < newest.failovers && result.is_ok()) {
             world.judge(Err(format!("witness: zone {zone} of a former primary serves after the start of {}", newest.epoch)));
         }
-        Some((bytes, index, history))
+        self.places.extend(places.iter().map(|place| (Ino(place.ino), ZoneId(place.zone as u16))));
+        Some(Answer { is_sent_on: result.is_err() && !places.is_empty(), result, index, history })
+    }
+}
+
+/// The calls that follow their inodes (law 44).
+impl Session {
+    pub fn zone_of(&self, ino: Ino) -> ZoneId {
+        self.places.get(&ino).copied().unwrap_or(ZoneId::of_id(ino.0))
+    }
+
+    pub async fn change_at(&mut self, ino: Ino, op: AnyOp) -> Option<Answer<Reply>> {
+        for _ in 0..HOPS_MAX {
+            let answer = self.change(self.zone_of(ino), op.clone()).await?;
+            if !answer.is_sent_on {
+                return Some(answer);
+            }
+        }
+        None
+    }
+
+    pub async fn query_at(&mut self, ino: Ino, query: Query) -> Option<Answer<QueryReply>> {
+        self.follow(ino, QueryRequest { query: encode(&query), ..QueryRequest::default() }).await
+    }
+
+    pub async fn reopen(&mut self, ino: Ino) -> Option<Answer<QueryReply>> {
+        self.follow(ino, QueryRequest { query: encode(&Query::Open { ino }), reopens: true, ..QueryRequest::default() }).await
+    }
+
+    async fn follow(&mut self, ino: Ino, request: QueryRequest) -> Option<Answer<QueryReply>> {
+        for _ in 0..HOPS_MAX {
+            let answer = self.send_query(self.zone_of(ino), request.clone()).await?;
+            if !answer.is_sent_on {
+                return Some(answer);
+            }
+        }
+        None
+    }
+
+    /// Makes a change of two inodes, in a meeting if it needs one.
+    pub async fn change_both(&mut self, inos: [Ino; 2], mut kind: MeetingKind, op: Op) -> Option<Result<Reply, ErrorKind>> {
+        for _ in 0..HOPS_MAX {
+            let (id, meets) = (self.queries, kind == MeetingKind::WithPermit || self.zone_of(inos[0]) != self.zone_of(inos[1]));
+            if meets {
+                match self.meet(Meeting::Arrange { id, inos, kind }).await?.result {
+                    Ok(_) => {}
+                    Err(ErrorKind::Busy) => {
+                        SimRuntime::sleep(RESEND).await;
+                        continue;
+                    }
+                    Err(error) => return Some(Err(error)),
+                }
+            }
+            let answer = self.change(self.zone_of(inos[0]), op.clone().into()).await?;
+            if meets {
+                self.meet(Meeting::Leave { id }).await?;
+                match (&answer.result, kind) {
+                    (Ok(_), MeetingKind::WithPermit) => self.client.world.note("rename with a permit"),
+                    (Ok(_), _) => self.client.world.note("change in a meeting"),
+                    (Err(ErrorKind::InvalidArgument), MeetingKind::WithPermit) => self.client.world.note("loop refused"),
+                    (Err(_), _) => {}
+                }
+            }
+            match answer.result {
+                Err(NEEDS_MEETING) => kind = MeetingKind::WithPermit,
+                _ if answer.is_sent_on => {}
+                result => return Some(result),
+            }
+        }
+        None
+    }
+
+    async fn meet(&mut self, meeting: Meeting) -> Option<Answer<QueryReply>> {
+        self.send_query(ZoneId::FIRST, QueryRequest { meeting: encode(&meeting), ..QueryRequest::default() }).await
     }
 }
 
@@ -247,11 +343,18 @@ impl Stream {
                     match decode::<Result<Reply, ErrorKind>>(&reply.outcome).ok()? {
                         Err(ErrorKind::Busy) => self.is_put_off = true,
                         Err(error) if error.is_retryable() => return None,
-                        _ => self.answer(reply.sequence, reply.outcome, reply.log_index),
+                        _ => self.answer(
+                            reply.sequence,
+                            Heard { result: reply.outcome, index: reply.log_index, places: reply.places },
+                        ),
                     }
                 }
             }
-            Out::Answers(answers) => answers.answers.into_iter().for_each(|it| self.answer(it.id, it.result, it.log_index)),
+            Out::Answers(answers) => {
+                for it in answers.answers {
+                    self.answer(it.id, Heard { result: it.result, index: it.log_index, places: it.places });
+                }
+            }
             Out::Refused(refused) => {
                 self.client.world.say(format!(
                     "zone {} refuses {}: {:?}, {}",
@@ -273,10 +376,10 @@ impl Stream {
         Some(())
     }
 
-    fn answer(&mut self, number: u64, bytes: Bytes, index: u64) {
-        self.identity.saw(index);
+    fn answer(&mut self, number: u64, heard: Heard) {
+        self.identity.saw(heard.index);
         if let Some(call) = self.unanswered.take_if(|call| call.number == number) {
-            drop(call.answer.send((bytes, index, self.client.world.history(self.rank))));
+            drop(call.answer.send((heard, self.client.world.history(self.rank))));
         }
     }
 }

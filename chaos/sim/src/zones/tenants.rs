@@ -3,11 +3,11 @@
 use super::census::Census;
 use super::programs::{Program, Run, ino_of, zone_of};
 use super::until;
-use super::world::{CALL_PATIENCE, World, ZONES};
+use super::world::{World, ZONES};
 use crate::net::Group;
 use crate::nodes::US;
 use farshore_types::quota::{QuotaChange, QuotaTarget, SPACE_UNIT};
-use farshore_types::zone::{Inherited, PartOp, ZoneId};
+use farshore_types::zone::{Inherited, MeetingKind, PartOp, ZoneId};
 use farshore_types::{ErrorKind, ExtendedOp, Grant, Ino, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Token, TokenId};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use openraft::AsyncRuntime;
@@ -41,12 +41,17 @@ impl Site {
         let (mut run, mut parent, mut made) = (Run::new(world, Program::Placer, US), Ino::ROOT, [Ino::ROOT; 6]);
         run.look_up(Ino::ROOT, b"site").await?;
         for (directory, further) in made.iter_mut().zip([0, 0, 1, 1, 2, 3]) {
-            parent = run.make_directory(ZoneId((zone + further) % 3), (parent, b"site"), 0, 0).await??;
+            parent = run.make_directory(ZoneId((zone + further) % 3), (parent, b"site"), (0, USER), 0).await??;
             *directory = parent;
         }
         drop(SimRuntime::spawn(run.session.close()));
         let [root, tree, first, inner, second, third] = made;
         Some(Site { root, tree, inner, parts: [first, second, third] })
+    }
+
+    /// A move takes all below a directory along, so the deepest come twice and keep the site spread.
+    pub fn movable(&self) -> Vec<Ino> {
+        [&[self.tree, self.inner][..], &self.parts, &self.parts[1..]].concat()
     }
 
     /// Those in which files count for the tree.
@@ -80,32 +85,38 @@ impl Run {
     /// Returns whether there was room.
     async fn add_file(&mut self, parent: Ino, uid: u32) -> Option<bool> {
         let make = Op::Make { parent, name: self.new_name(), node: NewNode::File, mode: 0o644, uid, gid: USER };
-        unless_full(self.session.change(zone_of(parent), make.into()).await?.result).map(|made| made.is_some())
+        unless_full(self.session.change_at(parent, make.into()).await?.result).map(|made| made.is_some())
     }
 
     /// Another program may remove the same files first.
-    async fn remove_files(&mut self, parent: Ino, kept: usize, most: usize) -> Option<()> {
-        let listing = self.session.query(zone_of(parent), Query::ReadDir { ino: parent, after: None, limit: 256 }).await?;
+    pub(super) async fn remove_files(&mut self, parent: Ino, kept: usize, most: usize) -> Option<()> {
+        let listing = self.session.query_at(parent, Query::ReadDir { ino: parent, after: None, limit: 256 }).await?;
         let Ok(QueryReply::Entries { entries, .. }) = listing.result else { return None };
         for entry in entries.into_iter().filter(|entry| entry.attr.kind == NodeKind::File).skip(kept).take(most) {
-            self.session.change(zone_of(parent), Op::Unlink { parent, name: entry.name }.into()).await?;
+            self.session.change_at(parent, Op::Unlink { parent, name: entry.name }.into()).await?;
         }
         Some(())
     }
 
     /// `Some(None)` if there is no room.
-    async fn make_directory(&mut self, zone: ZoneId, (parent, name): (Ino, &[u8]), uid: u32, deaths: u64) -> Option<Option<Ino>> {
-        let (name, mode, gid) = (name.to_vec(), 0o755, USER);
-        if zone == zone_of(parent) {
+    pub(super) async fn make_directory(
+        &mut self,
+        zone: ZoneId,
+        (parent, name): (Ino, &[u8]),
+        (uid, gid): (u32, u32),
+        deaths: u64,
+    ) -> Option<Option<Ino>> {
+        let (name, mode, above) = (name.to_vec(), 0o755, self.session.zone_of(parent));
+        if zone == above {
             let make = Op::Make { parent, name, node: NewNode::Directory, mode, uid, gid };
             return self.change(parent, make.into()).await.map(ino_of);
         }
-        let make = ExtendedOp::Part(PartOp::MakeTop { above: zone_of(parent), inherited: Inherited::default(), mode, uid, gid });
+        let make = ExtendedOp::Part(PartOp::MakeTop { above, inherited: Inherited::default(), mode, uid, gid });
         let Some(top) = unless_full(self.session.change(zone, make.into()).await?.result)?.and_then(ino_of) else {
             return Some(None);
         };
         let attach = PartOp::Attach { parent, name, top, zone, uid };
-        let has_junction = unless_full(self.try_step(zone_of(parent), attach, deaths).await?)?.is_some();
+        let has_junction = unless_full(self.try_step(above, attach, deaths).await?)?.is_some();
         self.step(zone, PartOp::Release { top, has_junction }, deaths).await?;
         Some(has_junction.then_some(top))
     }
@@ -126,17 +137,17 @@ impl Run {
     pub(super) async fn place(&mut self) -> Option<()> {
         let (world, site) = (self.world.clone(), self.site().await?);
         let (mut parent, outside) = world.common.dice.pick(&[(site.tree, site.root), (site.inner, site.parts[0])])?;
-        let zone = ZoneId((zone_of(parent).0 + world.common.dice.between(1, 2) as u16) % 3);
+        let zone = ZoneId((self.session.zone_of(parent).0 + world.common.dice.between(1, 2) as u16) % 3);
         world.dawdle(0, 300).await;
         self.remove_placed(outside).await?;
         self.remove_placed(parent).await?;
-        let Some(top) = self.make_directory(zone, (parent, PLACED), self.any_owner(), DEATHS_PERMILLE).await? else {
+        let Some(top) = self.make_directory(zone, (parent, PLACED), (self.any_owner(), USER), DEATHS_PERMILLE).await? else {
             return Some(());
         };
         self.add_file(top, self.any_owner()).await?;
         let (name, new_name) = (PLACED.to_vec(), PLACED.to_vec());
         let rename = Op::Rename { parent, name, new_parent: outside, new_name, mode: RenameMode::NoReplace };
-        match self.session.change(zone_of(parent), rename.into()).await?.result {
+        match self.session.change_both([parent, outside], MeetingKind::Anywhere, rename).await? {
             Ok(_) => parent = outside,
             Err(ErrorKind::Unsupported | ErrorKind::Leased) => world.note("junction kept below its anchor"),
             Err(_) => return None,
@@ -148,6 +159,9 @@ impl Run {
     async fn remove_placed(&mut self, parent: Ino) -> Option<()> {
         let Some(top) = self.look_up(parent, PLACED).await? else { return Some(()) };
         self.remove_files(top, 0, usize::MAX).await?;
+        if self.session.zone_of(top) == self.session.zone_of(parent) {
+            return self.change(parent, Op::Rmdir { parent, name: PLACED.to_vec() }.into()).await.map(drop);
+        }
         self.remove_part(top, parent, PLACED.to_vec(), DEATHS_PERMILLE).await
     }
 
@@ -171,7 +185,8 @@ impl Run {
             }
             let usage = census()?.usage(&site);
             let tightest = usage[..quotas].iter().min_by_key(|it| it.limit as i64 - it.inodes.len() as i64)?;
-            let (target, used, limit, zone) = (tightest.target, tightest.inodes.len(), tightest.limit, zone_of(parent));
+            let (target, used, limit, zone) =
+                (tightest.target, tightest.inodes.len(), tightest.limit, self.session.zone_of(parent));
             if used != limit {
                 let check = if used < limit { "room" } else { "quota" };
                 world.judge(Err(format!("{check}: zone {zone} has filled {target} to {used} of {limit} inodes")));
@@ -197,9 +212,7 @@ impl World {
     }
 
     async fn confirm(&self, group: Group, call: ExtendedCall) -> Option<()> {
-        let life = self.leader(group)?;
-        let answer = SimRuntime::timeout(CALL_PATIENCE, life.node.admin_extended(call)).await.ok()?.ok()?;
-        (matches!(answer, ExtendedAnswer::Whether { is_done: true }) && !life.is_dead()).then_some(())
+        matches!(self.call_extended(group, call).await?, ExtendedAnswer::Whether { is_done: true }).then_some(())
     }
 
     /// Makes the calls of `farshore quota set`, unless the newest history has exact quotas or is about to.

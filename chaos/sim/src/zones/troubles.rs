@@ -28,6 +28,9 @@ const HANDOVER_US: u64 = 5_000_000;
 /// The same for an automatic failover, which first waits for a better cluster.
 const TAKEOVER_US: u64 = 90_000_000;
 
+/// How often a script looks for an open transfer, every few milliseconds.
+const TRANSFER_LOOKS: usize = 400;
+
 fn done(answer: Option<AdminAnswer>) -> Result<(), String> {
     if answer == Some(AdminAnswer::Done) { Ok(()) } else { Err(format!("{answer:?}")) }
 }
@@ -57,6 +60,8 @@ impl World {
             Step::AddZones(count) => until(self, "the zones are added", async || self.add_zones(count).await).await?,
             Step::Revoke => self.replace_token().await,
             Step::Evict => self.evict().await,
+            Step::Echo(cluster) => net.lines.echo(cluster),
+            Step::InTransfer => self.await_transfer().await,
             Step::Freeze(to, at) => self.freeze(to, at).await,
             Step::Promote(to, at) => self.promote(to, at, self.rank()).await,
             Step::PromoteRival(to, at) => self.promote_rival(to, at).await,
@@ -172,6 +177,17 @@ impl World {
         let token = Token { id, hash, name: String::new(), grant: Grant::ALL, subdir: "/".into(), from: vec![], expires: None };
         let is_added = done(self.call(self.primary(), AdminCall::TokenAdd { token }).await).is_ok();
         self.record().secret = if is_added { secret } else { String::new() };
+    }
+
+    async fn await_transfer(&self) {
+        let Some(life) = self.leader(self.primary()) else { return };
+        for _ in 0..TRANSFER_LOOKS {
+            if let Ok(Some((_, true))) = life.node.state.read(farshore_meta::last_transfer) {
+                break;
+            }
+            self.dawdle(2, 6).await;
+        }
+        self.dawdle(0, 15).await;
     }
 
     async fn evict(&self) {

@@ -3,17 +3,18 @@
 //! It knows a state only by its chain, and uses no watermark, before-image or stored boundary.
 
 use super::census::Census;
+use super::land::Land;
+use super::survey::{self, Survey};
 use super::tenants::Site;
 use super::world::{History, Record, RequestId, World, ZONES};
 use crate::model::Model;
 use crate::net::Group;
 use crate::oracle::{NodeStorage, Place, canonical_at, or_unreadable};
+use farshore_meta::PartRole;
 use farshore_meta::kv::{KvRead, Store};
 use farshore_primary::local;
-use farshore_types::zone::{Cut, PartOp, ZoneChange, ZoneId};
-use farshore_types::{
-    AnyOp, Chain, Control, Digest, ExtendedOp, Freeze, Ino, LogIndex, Query, QueryReply, Rank, Reply, SharedBody,
-};
+use farshore_types::zone::{Cut, MoveChange, Purpose, ZoneChange, ZoneId};
+use farshore_types::{Chain, Control, Digest, Freeze, Ino, LogIndex, Rank, SharedBody};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -30,6 +31,10 @@ pub struct Facts {
     pub tops: BTreeSet<Ino>,
     pub junctions: BTreeSet<Ino>,
     pub census: Option<Arc<Census>>,
+    /// As at the last entry that has begun a cut or an epoch.
+    pub survey: Option<Arc<Survey>>,
+    /// Whether the zone takes part in an open transfer.
+    pub is_in_transfer: bool,
 }
 
 impl Facts {
@@ -58,34 +63,38 @@ impl Branch {
     }
 
     /// Applies the next entry. Returns it, with only the requests that have succeeded in it.
-    fn take(&mut self, canonical: Vec<u8>, site: Option<&Site>) -> Result<SharedBody, String> {
+    fn take(&mut self, canonical: Vec<u8>, site: Option<&Site>, land: Option<&Land>) -> Result<SharedBody, String> {
         let (mut body, mut facts) = (or_unreadable(farshore_meta::decode_entry(&canonical))?.body, self.end().facts().clone());
         self.model.take(canonical)?;
         if let SharedBody::Batch(requests) = &mut body {
             requests.retain(|request| {
                 let id = (request.session, request.sequence);
-                let (Some(Ok(reply)), None) = (self.model.outcomes.get(&id), self.succeeded.get(&id)) else { return false };
-                match (&request.op, reply) {
-                    (AnyOp::Extended(ExtendedOp::Part(PartOp::MakeTop { .. })), Reply::Attr(top)) => facts.tops.insert(top.ino),
-                    (AnyOp::Extended(ExtendedOp::Part(PartOp::Attach { top, .. })), _) => facts.junctions.insert(*top),
-                    (AnyOp::Extended(ExtendedOp::Part(PartOp::Detach { top, .. })), _) => facts.junctions.remove(top),
-                    _ => false,
-                };
+                let (Some(Ok(_)), None) = (self.model.outcomes.get(&id), self.succeeded.get(&id)) else { return false };
                 self.succeeded.insert(id, self.model.last()).is_none()
             });
         }
         let kv = or_unreadable(self.model.store.read())?;
         let header = or_unreadable(farshore_meta::header(&*kv))?;
         let zones = header.zones.unwrap_or_default();
-        let attr = |ino| farshore_meta::query(&*kv, &Query::GetAttr { ino });
-        facts.tops.retain(|top| matches!(attr(*top), Ok(Ok(QueryReply::Attr(attr))) if attr.nlink > 0));
-        let census = site.map(|site| Census::of_zone(&*kv, zones.zone, &facts.tops, site).map(Arc::new));
+        let parts = or_unreadable(farshore_meta::parts(&*kv, None, usize::MAX))?;
+        let having = |test: fn(PartRole) -> bool| parts.iter().filter(|(_, role)| test(*role)).map(|(ino, _)| *ino).collect();
+        facts.tops = having(|role| matches!(role, PartRole::Top { .. }));
+        facts.junctions = having(|role| role == PartRole::Junction);
+        if land.is_some() && (facts.rank, facts.cut) != (header.lineage.rank(), zones.entered.cut) {
+            facts.survey = Some(Arc::new(or_unreadable(Survey::of_zone(&*kv, &self.model.departed))?));
+        }
+        let is_in_transfer = or_unreadable(farshore_meta::open_transfer(&*kv))?.is_some();
+        if land.is_some() && facts.is_in_transfer && !is_in_transfer {
+            survey::check_counts(&*kv)?;
+        }
+        let census = site.map(|site| Census::of_zone(&*kv, &facts.tops, site).map(Arc::new));
         facts.census = or_unreadable(census.transpose())?;
         self.facts.push(Facts {
             rank: header.lineage.rank(),
             cut: zones.entered.cut,
             frozen: header.frozen,
             count: zones.count,
+            is_in_transfer,
             ..facts
         });
         Ok(body)
@@ -242,7 +251,7 @@ impl Truth {
         if !unknown.is_empty() {
             let branch = self.branch_ending(zone, index, chain)?;
             for canonical in unknown.into_iter().rev() {
-                let body = branch.take(canonical, world.site.get())?;
+                let body = branch.take(canonical, world.site.get(), world.land.get())?;
                 check_entry(world, zone, branch.end(), &body)?;
             }
         }
@@ -257,7 +266,7 @@ impl Truth {
             let mut fork = Branch::empty();
             if let Some(State { branch, .. }) = self.find(zone, index, chain) {
                 for known in &branch.model.history[..index.0 as usize] {
-                    fork.take(known.canonical.clone(), None)?;
+                    fork.take(known.canonical.clone(), None, None)?;
                 }
                 // That saves walking the trees again.
                 fork.facts = branch.facts[..=index.0 as usize].to_vec();
@@ -281,6 +290,14 @@ fn check_entry(world: &World, zone: ZoneId, state: State, body: &SharedBody) -> 
         SharedBody::Control(control) => {
             if let Control::Zone(ZoneChange::Settle { has_junction, .. }) = control {
                 world.note(if *has_junction { "abandoned top kept" } else { "abandoned top removed" });
+            }
+            if let Control::Zone(ZoneChange::Move(MoveChange::Commit { purpose, waybill, .. })) = control {
+                let events = [
+                    (matches!(purpose, Purpose::Return { .. }), "return"),
+                    (!waybill.sessions.is_empty(), "lock moved"),
+                    (!waybill.usage.is_empty(), "usage moved"),
+                ];
+                world.record().events.extend(events.into_iter().filter_map(|(is, event)| is.then_some(event)));
             }
             say(format!("{control:?}"));
             return Ok(());

@@ -1,5 +1,6 @@
 //! What the tasks of a world with zones share: the record of its programs, and the histories of its zones.
 
+use super::land::{Land, Sights};
 use super::programs::{Program, Run};
 use super::tenants::Site;
 use super::truth::Truth;
@@ -8,7 +9,7 @@ use crate::net::{Group, Life};
 use crate::regions::CLUSTERS;
 use farshore_types::zone::ZoneId;
 use farshore_types::{AnyOp, ClusterId, Ino, Locked, LogIndex, Rank, Sequence, SessionId};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::handover::{At, HandoverCall, Standing};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
@@ -68,6 +69,10 @@ pub struct Record {
     pub reverted: Option<ZoneId>,
     /// The index of zone 0 at which the operator has heard that the quotas are exact, by its epoch.
     pub exact: BTreeMap<Rank, LogIndex>,
+    /// What writers have heard of the land's inodes.
+    pub sights: Sights,
+    /// The sessions that have got the land's lock, and have not begun to give it back.
+    pub keepers: BTreeSet<(History, SessionId)>,
     /// The kinds of events that have occurred.
     pub events: BTreeSet<&'static str>,
 }
@@ -94,6 +99,8 @@ pub struct World {
     pub has_workers: watch::Sender<bool>,
     /// Empty in a world without tenants.
     pub site: OnceLock<Site>,
+    /// Empty in a world without moves.
+    pub land: OnceLock<Land>,
     record: Mutex<Record>,
     truth: Mutex<Truth>,
 }
@@ -110,6 +117,7 @@ impl World {
             scripted: Mutex::default(),
             has_workers: watch::Sender::new(true),
             site: OnceLock::new(),
+            land: OnceLock::new(),
             record: Mutex::default(),
             truth: Mutex::default(),
         })
@@ -174,6 +182,12 @@ impl World {
     pub async fn call(&self, group: Group, call: AdminCall) -> Option<AdminAnswer> {
         let life = self.leader(group)?;
         SimRuntime::timeout(CALL_PATIENCE, life.node.admin(call)).await.ok().filter(|_| !life.is_dead())
+    }
+
+    /// The same for an extended call; `None` also if it fails.
+    pub async fn call_extended(&self, group: Group, call: ExtendedCall) -> Option<ExtendedAnswer> {
+        let life = self.leader(group)?;
+        SimRuntime::timeout(CALL_PATIENCE, life.node.admin_extended(call)).await.ok()?.ok().filter(|_| !life.is_dead())
     }
 
     pub async fn hand_over(&self, group: Group, step: HandoverCall) -> Option<AdminAnswer> {

@@ -20,6 +20,7 @@ fn holds(name: &str, usual: u64, events: &[&str]) {
             Ok(report) => missing.retain(|event| !report.events.contains(event)),
             Err(failure) => failures.push(failure.to_string()),
         }
+        println!("after seed {seed}, `{name}` has yet to have {missing:?}");
         missing.is_empty() || !failures.is_empty()
     });
     assert!(failures.is_empty(), "{} worlds failed, first:\n{}", failures.len(), failures[0]);
@@ -148,6 +149,43 @@ fn script_of_quotas_holds() {
 }
 
 #[test]
+fn script_of_moves_holds() {
+    holds(
+        "moves",
+        1,
+        &[
+            "change in a meeting",
+            "rename with a permit",
+            "return",
+            "lock moved",
+            "orphan followed",
+            "switchover in a transfer",
+            "failover in a transfer",
+        ],
+    );
+    // These variants exist for planted faults, and only the long check has the time to run them without.
+    if worlds::seeds(0) > 0 {
+        holds("slow_moves", 1, &["lock moved"]);
+        holds("visits", 1, &["upload outrun"]);
+        holds("renames", 1, &["loop refused"]);
+        holds("stragglers", 1, &["orphan followed"]);
+    }
+}
+
+#[test]
+fn script_of_echoes_holds() {
+    holds("echoes", 1, &["loop refused"]);
+}
+
+#[test]
+fn script_of_moved_quotas_holds() {
+    holds("moved_shares", 1, &["usage moved"]);
+    if worlds::seeds(0) > 0 {
+        holds("moved_quotas", 1, &["quota full", "usage moved"]);
+    }
+}
+
+#[test]
 fn law_42_a_cut_that_a_deposed_leader_names_is_found() {
     is_found(Fault::Zones(ZoneFault::UnprovenCut), "deposed_leader", "cause:");
 }
@@ -240,6 +278,52 @@ fn law_43_a_new_top_without_its_anchors_is_found() {
 #[test]
 fn law_43_a_junction_that_is_renamed_past_an_anchor_is_found() {
     is_found(Fault::Meta(MetaFault::RenamedPastAnchor), "quotas", "anchor:");
+}
+
+#[test]
+fn law_44_a_write_to_a_frozen_file_is_found() {
+    is_found(Fault::Meta(MetaFault::NoFreeze), "visits", "stale:");
+}
+
+#[test]
+fn law_44_an_answer_before_the_decision_is_learned_is_found() {
+    is_found(Fault::Zones(ZoneFault::DecisionNotLearned), "visits", "stale:");
+}
+
+#[test]
+fn law_44_a_slice_that_moves_without_a_loan_is_found() {
+    is_found(Fault::Meta(MetaFault::NoLoan), "echoes", "loan:");
+}
+
+#[test]
+fn law_44_a_notice_that_is_taken_twice_is_found() {
+    is_found(Fault::Meta(MetaFault::NoticeTakenTwice), "echoes", "loan:");
+}
+
+#[test]
+fn law_44_a_rename_without_a_permit_is_found() {
+    is_found(Fault::Meta(MetaFault::LocalLoopCheck), "renames", "loop:");
+}
+
+#[test]
+fn law_44_a_step_of_an_earlier_transfer_is_found() {
+    // Which check fails first depends on what the late step brings.
+    is_found(Fault::Meta(MetaFault::OlderStepAccepted), "echoes", "");
+}
+
+#[test]
+fn law_44_a_share_that_stays_behind_is_found() {
+    is_found(Fault::Meta(MetaFault::SharesLeftBehind), "moved_shares", "quota:");
+}
+
+#[test]
+fn law_44_a_lock_that_stays_behind_is_found() {
+    is_found(Fault::Meta(MetaFault::LocksLeftBehind), "slow_moves", "lock:");
+}
+
+#[test]
+fn law_44_a_purge_before_the_holders_have_followed_is_found() {
+    is_found(Fault::Zones(ZoneFault::ArrivalsNotAwaited), "stragglers", "purge:");
 }
 
 #[test]

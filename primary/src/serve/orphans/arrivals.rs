@@ -1,5 +1,7 @@
 //! Keeps an orphan that has come from another zone, until the clients that held it open there have had the time to follow (law 44). Pure.
 
+use crate::plant::{ZoneFault, has_zone_fault};
+
 use farshore_types::{LocalTime, LogIndex};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,7 +25,7 @@ impl Arrivals {
         while let Some((_, index)) = self.samples.pop_front_if(|(since, _)| now > *since + super::patience_us(session_lease)) {
             self.followed = index;
         }
-        self.followed
+        if has_zone_fault(ZoneFault::ArrivalsNotAwaited) { applied } else { self.followed }
     }
 }
 

@@ -11,6 +11,7 @@ use crate::moves::cargo::{self, Cargo, CarriedChunk, CarriedInode};
 use crate::moves::places::Moved;
 use crate::packs::PackRow;
 use crate::parts::{SPREADING, TOPS, junctions_at, part_key, top_row};
+use crate::plant::{self, MetaFault};
 use crate::row::{Dentry, Extent, StoredSlice, decode, encode};
 use crate::slice_index::{self, Sharing, SliceLocation};
 
@@ -118,7 +119,7 @@ impl Apply<'_> {
         }
         // A session may have ended since the cargo was read.
         for session in Vec::from_iter(locks.held.iter().chain(&locks.waiting).map(|lock| lock.session)) {
-            if !self.is_open(session)? {
+            if !self.is_open(session)? || plant::has(MetaFault::LocksLeftBehind) {
                 locks.remove_session(session);
             }
         }

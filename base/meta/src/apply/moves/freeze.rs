@@ -7,6 +7,7 @@ use crate::kv::StorageError;
 use crate::moves::places::{member_for, onward};
 use crate::moves::plan::Planner;
 use crate::moves::{Mark, Prepared, Row};
+use crate::plant::{self, MetaFault};
 use crate::row::encode;
 use crate::txn::SharedRead;
 use crate::{Event, key};
@@ -52,7 +53,8 @@ impl Apply<'_> {
     }
 
     pub(in crate::apply) fn is_frozen(&self, ino: Ino) -> Result<bool, StorageError> {
-        Ok(self.mark_of(ino)? == Some(Mark::Frozen))
+        let is_exempt = plant::has(MetaFault::NoFreeze) && self.inode(ino).is_ok_and(|inode| !inode.is_directory());
+        Ok(self.mark_of(ino)? == Some(Mark::Frozen) && !is_exempt)
     }
 
     /// Fails with `Stale` for an inode in another zone, and the leader then tells the client where to ask. Waits for one that is frozen.

@@ -4,6 +4,7 @@ use crate::apply::Apply;
 use crate::kv::StorageError;
 use crate::moves::Row;
 use crate::moves::loans::notice_key;
+use crate::plant::{self, MetaFault};
 use crate::row::encode;
 use crate::slice_index;
 use crate::txn::SharedRead;
@@ -12,6 +13,9 @@ use farshore_types::zone::{Notice, ZoneId};
 
 impl Apply<'_> {
     pub(super) fn lend(&mut self, slice: SliceId, to: ZoneId) -> Result<(), StorageError> {
+        if plant::has(MetaFault::NoLoan) {
+            return Ok(());
+        }
         let mut borrowers: Vec<ZoneId> = self.txn.row(&Row::Borrowers.of(slice.0))?.unwrap_or_default();
         borrowers.push(to);
         self.txn.put(&Row::Borrowers.of(slice.0), encode(&borrowers))
@@ -37,7 +41,7 @@ impl Apply<'_> {
     /// Skips those that it has taken before.
     pub(super) fn take_notices(&mut self, from: ZoneId, notices: &[(u64, Notice)]) -> Result<(), StorageError> {
         let taken: u64 = self.txn.row(&Row::Taken.of(from.0))?.unwrap_or_default();
-        for (number, notice) in notices.iter().filter(|(number, _)| *number > taken) {
+        for (number, notice) in notices.iter().filter(|(number, _)| *number > taken || plant::has(MetaFault::NoticeTakenTwice)) {
             match *notice {
                 Notice::Repaid(slice) => self.end_loan(slice, from)?,
                 Notice::Purged(ino) => self.txn.delete(&Row::Forward.of(ino.0))?,

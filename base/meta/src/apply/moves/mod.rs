@@ -11,6 +11,7 @@ use crate::key;
 use crate::kv::StorageError;
 use crate::moves::Row;
 use crate::parts::{JUNCTIONS, TOPS, TopRow, UNANNOUNCED, part_key, prefix, top_row};
+use crate::plant::{self, MetaFault};
 use crate::quotas::Phase;
 use crate::row::encode;
 use crate::txn::SharedRead;
@@ -42,7 +43,8 @@ impl Apply<'_> {
     }
 
     fn open(&self, number: u64) -> Result<Transfer, Fail> {
-        Ok(self.txn.row::<Transfer>(&Row::Open.key())?.filter(|open| open.number == number).ok_or(ErrorKind::Changed)?)
+        let is_meant = |open: &Transfer| open.number == number || plant::has(MetaFault::OlderStepAccepted);
+        Ok(self.txn.row(&Row::Open.key())?.filter(is_meant).ok_or(ErrorKind::Changed)?)
     }
 
     /// The open transfer by which something may come to this zone or leave it.
@@ -70,7 +72,9 @@ impl Apply<'_> {
             (TransferOrder::Commit(usage), Some(Transfer { from, to, .. })) => {
                 let arrives = to == self.header.zone();
                 if arrives { self.arrive(from) } else { self.depart(to) }?;
-                self.shift_shares(usage, arrives)?;
+                if arrives || !plant::has(MetaFault::SharesLeftBehind) {
+                    self.shift_shares(usage, arrives)?;
+                }
                 // The corrections of an earlier recount may concern rows that have left.
                 self.txn.put(key::REPAIRED, encode(&self.index))?;
             }

@@ -11,6 +11,7 @@ use crate::key;
 use crate::kv::StorageError;
 use crate::moves::Row;
 use crate::parts::{COUNTS, JUNCTIONS, junctions_at, part_key, top_row};
+use crate::plant::{self, MetaFault};
 use crate::row::{Dentry, encode};
 use crate::txn::SharedRead;
 use farshore_types::trash::UPLOADS_NAME;
@@ -173,6 +174,7 @@ impl Apply<'_> {
         let (left, entered) = (self.way_up(from)?, self.way_up(to.0)?);
         if let part = self.part_of(&entered)?
             && part != self.part_of(&left)?
+            && !plant::has(MetaFault::LocalLoopCheck)
         {
             self.check_permit(moved, part)?;
         }
