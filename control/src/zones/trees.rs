@@ -164,15 +164,18 @@ pub(crate) async fn parts(cluster: &dyn AskZone, zone: ZoneId) -> Result<PartPag
 #[cfg(test)]
 mod tests {
     use super::*;
+    use farshore_types::{Ino, LogIndex};
 
     #[test]
     fn a_subtree_has_only_the_junctions_below_it() {
-        let mut junctions = Junctions(["/a/x", "/a-b/y", "/@1-7/z"].map(Vec::from).into_iter().zip([2, 3, 4].map(Ino)).collect());
+        let junction = |ino| JunctionView { ino: Ino(ino), below: ZoneId(1), changed: LogIndex(1) };
+        let mut junctions =
+            Junctions(["/a/x", "/a-b/y", "/@1-7/z"].map(Vec::from).into_iter().zip([2, 3, 4].map(junction)).collect());
         let mut take = |within: &str, path: &str| {
             junctions.take_below(&Subtree { zone: ZoneId::FIRST, within: within.into(), path: path.into(), is_optional: false })
         };
-        assert_eq!(take("/a/", "/a/"), [(Ino(2), b"/a/x".into())]);
-        assert_eq!(take("/", "/"), [(Ino(3), b"/a-b/y".into())]);
-        assert_eq!(take("/@1-7", "/a/x/back"), [(Ino(4), b"/a/x/back/z".into())]);
+        assert_eq!(take("/a/", "/a/"), [(junction(2), b"/a/x".into())]);
+        assert_eq!(take("/", "/"), [(junction(3), b"/a-b/y".into())]);
+        assert_eq!(take("/@1-7", "/a/x/back"), [(junction(4), b"/a/x/back/z".into())]);
     }
 }

@@ -131,7 +131,7 @@ impl Errand {
     }
 
     /// Whether an inode of any zone lies at or below the directory `root`.
-    pub(crate) async fn is_within(self, ino: Ino, root: Ino) -> Done<bool> {
+    pub(crate) async fn is_within(&self, ino: Ino, root: Ino) -> Done<bool> {
         Ok(self.locate(self.header.zone(), ino, root).await?.is_some())
     }
 

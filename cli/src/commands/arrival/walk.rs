@@ -15,7 +15,7 @@ use farshore_wire::inventory::{FileBlocks, FilePage, WalkCursor};
 use farshore_wire::zone::Crossing;
 use futures::future::join_all;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How often a tree is looked for from the root, because its top may have moved. The zones of a mirror apply a transfer a moment apart.
@@ -145,33 +145,8 @@ impl<'a> Walk<'a> {
     /// The presence of each block of the page in one region, in order.
     pub async fn presence(&self, region: &RegionSpec, page: &Page) -> Result<Vec<Presence>, AdminError> {
         let blocks: Vec<BlockKey> = page.files.iter().flat_map(|file| file.blocks.iter().copied()).collect();
-        // Only the ledger of its issuing zone has a block, also if its file has moved.
-        let issuer = |block: &BlockKey| if self.observers.len() == 1 { page.zone } else { ZoneId::of_id(block.slice.0) };
-        let mut found = BTreeMap::new();
-        for zone in BTreeSet::from_iter(blocks.iter().map(issuer).chain([page.zone])) {
-            let index = if zone == page.zone { page.index } else { self.index_of(zone).await? };
-            let own = Vec::from_iter(blocks.iter().copied().filter(|block| issuer(block) == zone));
-            found.extend(own.clone().into_iter().zip(self.ask_ledger(region, (zone, index), own).await?));
-        }
-        Ok(blocks.iter().map(|block| found[block]).collect())
-    }
-
-    async fn index_of(&self, zone: ZoneId) -> Result<LogIndex, AdminError> {
-        match self.ask_source(zone, &ExtendedCall::Zone).await? {
-            ExtendedAnswer::Zone(view) => Ok(view.applied),
-            other => Err(unexpected(&self.source.name, &other)),
-        }
-    }
-
-    /// `index` is one at which the source had these blocks.
-    async fn ask_ledger(
-        &self,
-        region: &RegionSpec,
-        (zone, index): (ZoneId, LogIndex),
-        blocks: Vec<BlockKey>,
-    ) -> Result<Vec<Presence>, AdminError> {
-        let (count, call) = (blocks.len(), AdminCall::Presence { region: region.name.clone(), index, blocks });
-        match self.ask(zone, if region.nodes.is_empty() { self.source } else { region }, &call).await? {
+        let (count, call) = (blocks.len(), AdminCall::Presence { region: region.name.clone(), index: page.index, blocks });
+        match self.ask(page.zone, if region.nodes.is_empty() { self.source } else { region }, &call).await? {
             AdminAnswer::Presence { blocks } if blocks.len() == count => Ok(blocks),
             other => Err(unexpected(&region.name, &other)),
         }
