@@ -79,7 +79,7 @@ int64_t farshore_unlink(int64_t client, uint64_t parent, const char *name);
 int64_t farshore_rmdir(int64_t client, uint64_t parent, const char *name);
 /* Removes all that it can of the tree at `path`, name by name, and returns the first error. */
 int64_t farshore_remove_tree(int64_t client, const char *path);
-/* Renames in one step. Without `replace`, it fails with -EEXIST if the new name exists. Between zones it fails with -EXDEV. */
+/* Renames in one step. Without `replace`, it fails with -EEXIST if the new name exists. Between zones it can fail with -EXDEV. */
 int64_t farshore_rename(int64_t client, uint64_t parent, const char *name, uint64_t new_parent, const char *new_name, int32_t replace);
 
 /* Attributes. farshore_setattr leaves those as they are whose argument is negative. */

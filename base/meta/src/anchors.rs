@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Of a top. An anchor of another zone has one too, because what its token removes here counts as lying directly in it.
+/// So has a directory that has left the zone.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AnchorsRow {
     /// The entry that has written it.

@@ -1,10 +1,10 @@
 //! Handles the frames that arrive on a session's stream: answers to requests, invalidations and refusals.
 
-use super::Done;
 use super::driver::{Driver, End};
 use super::zones::{OUTDATED, refusal};
+use super::{Done, OpRequest, OpWaiter};
 use crate::invalidation::Invalidation;
-use farshore_types::{ErrorKind, Grant, Ino, Locked, LogIndex, Outcome, QueryReply, Reply};
+use farshore_types::{AnyOp, ErrorKind, Grant, Ino, Locked, LogIndex, Op, Outcome, QueryReply, Reply};
 use farshore_wire::decode;
 use farshore_wire::v1::{self, server_frame::Frame as Recv};
 use std::sync::atomic::Ordering;
@@ -81,6 +81,7 @@ impl Driver {
             self.shared.common.clock.observe(attr.ctime);
         }
         self.resends = 0;
+        let leases = matches!(self.window.get_mut(reply.sequence), Some((AnyOp::Basic(Op::MakeAs { lease: true, .. }), _)));
         let Some(waiter) = self.window.answer(reply.sequence) else { return };
         let opened = match &outcome {
             Ok(Reply::Attr(attr)) if reply.opened && waiter.open => self.opened(reply.sequence, attr.ino),
@@ -93,8 +94,17 @@ impl Driver {
         self.learn_places(std::iter::empty(), &reply.places);
         let delivery =
             waiter.answer.send(outcome.map(|reply| Done { reply, index, opened }).map_err(|kind| refusal(kind, &reply.places)));
-        if let Err(Ok(Done { reply: Reply::Attr(attr), opened: Some(history), .. })) = delivery {
+        let Err(Ok(Done { reply: Reply::Attr(attr), opened, .. })) = delivery else { return };
+        if let Some(history) = opened {
             self.shared.end_open(attr.ino, history);
+        }
+        // Nobody here knows of this lease, so no recall would end it, and the directory could never change its zone.
+        if leases && self.window.free_slots() > self.ties.taken.len() {
+            let (answer, receiver) = tokio::sync::oneshot::channel();
+            let waiter =
+                OpWaiter { answer, open: false, at: None, of_session: Some(self.ties.generation), of_history: self.ties.history };
+            tokio::spawn(receiver);
+            self.send_new(std::iter::once(OpRequest { op: Op::ReleaseLeases { dirs: vec![attr.ino] }.into(), waiter }));
         }
     }
 

@@ -5,7 +5,7 @@
 use super::{OpAnswer, OpError, OpRequest, OpWaiter, Session, within};
 use crate::backoff;
 use farshore_types::{AnyOp, ErrorKind, Ino, LogTime, Op};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -25,19 +25,19 @@ impl Session {
     pub(crate) async fn call_past_leases(&self, op: AnyOp, open: bool, at: Option<LogTime>) -> (OpAnswer, bool) {
         // A change of names may have to recall the lease of a directory too, which its caller does.
         if op.basic().is_some_and(|op| !op.waits_for_leases() || !op.names().is_empty()) {
-            return (self.call_once(op, (open, at), None).await, false);
+            return self.call_once(op, (open, at), None).await;
         }
         // The operation's slice ids, and the locks under which it was made, end with the session.
         let generation = self.generation();
         let first = self.call_once(op.clone(), (open, at), None).await;
-        if !is_leased(&first) {
-            return (first, false);
+        if !is_leased(&first.0) {
+            return first;
         }
         let again = async {
             let mut failures = 0;
             loop {
                 tokio::time::sleep(backoff::delay(AGAIN_FIRST, AGAIN_MAX, failures)).await;
-                let answer = self.call_once(op.clone(), (open, at), Some(generation)).await;
+                let (answer, _) = self.call_once(op.clone(), (open, at), Some(generation)).await;
                 if !is_leased(&answer) {
                     return answer;
                 }
@@ -74,17 +74,20 @@ impl Session {
         unreachable!("the loop ends at the call timeout at the latest")
     }
 
-    async fn call_once(&self, op: AnyOp, (open, at): (bool, Option<LogTime>), of_session: Option<u64>) -> OpAnswer {
-        self.check_version(op.since())?;
-        let (of_history, generation, is_repeated) = (self.history(), self.generation(), AtomicBool::new(false));
+    /// Also returns whether the operation was sent on to another zone.
+    async fn call_once(&self, op: AnyOp, (open, at): (bool, Option<LogTime>), of_session: Option<u64>) -> (OpAnswer, bool) {
+        if let Err(error) = self.check_version(op.since()) {
+            return (Err(error), false);
+        }
+        let (of_history, generation, attempts) = (self.history(), self.generation(), AtomicU32::new(0));
         let attempt = || {
             // The locks under which the operation was made end with the session.
-            let of_session = of_session.or(is_repeated.swap(true, Ordering::Relaxed).then_some(generation));
+            let of_session = of_session.or((attempts.fetch_add(1, Ordering::Relaxed) > 0).then_some(generation));
             let (answer, receiver) = oneshot::channel();
             let waiter = OpWaiter { answer, open, at, of_session, of_history };
             self.ask(&self.stream_for(&op).ops, OpRequest { op: op.clone(), waiter }, receiver)
         };
-        self.following(op.residents(), attempt).await
+        (self.following(op.residents(), attempt).await, attempts.into_inner() > 1)
     }
 }
 

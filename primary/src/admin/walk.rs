@@ -185,7 +185,9 @@ mod tests {
         let Reply::Slices { first, .. } = ask(Op::AllocSlices { count: 1 }).await else { panic!() };
         let slices = vec![NewSlice { chunk: 1 << 30, position: 0, id: first, size: 5000, checksums: vec![7] }];
         ask(Op::CommitSlices { ino: big, slices, clear_set_id: false }).await;
-        let next = |after| node.state.read(|kv| page(kv, &farshore_meta::resolve(kv, b"/")?.unwrap(), after, Some(1))).unwrap();
+        let next = |after| {
+            node.state.read(|kv| page(kv, &farshore_meta::resolve(kv, b"/")?.unwrap(), after, Some(1), &mut vec![])).unwrap()
+        };
         let (mut files, cursor) = next(None);
         let mut after = cursor.clone();
         while after.is_some() {

@@ -27,6 +27,13 @@ pub fn borrowers(kv: &dyn KvRead, slice: SliceId) -> Result<Vec<ZoneId>, Storage
     Ok(kv.row(&Row::Borrowers.of(slice.0))?.unwrap_or_default())
 }
 
+/// Whether this zone may ever have lent a slice.
+pub fn has_lent(kv: &dyn KvRead) -> Result<bool, StorageError> {
+    let has_any =
+        |row: Row| Ok::<_, StorageError>(SharedRead::rows(&kv, &row.key(), &row.key().end())?.next().transpose()?.is_some());
+    Ok(has_any(Row::Borrowers)? || has_any(Row::Taken)?)
+}
+
 /// The zones for which notices wait, each with the entry that has made the first.
 pub fn notified_zones(kv: &dyn KvRead) -> Result<Vec<(ZoneId, LogIndex)>, StorageError> {
     let (mut zones, mut from) = (Vec::new(), Row::Notice.key());

@@ -93,7 +93,13 @@ impl<'a, S: SharedRead> Planner<'a, S> {
     /// Returns the subdirectories that may go along.
     fn take(&mut self, load: Load) -> Result<Vec<Ino>, StorageError> {
         let mut further = Vec::new();
-        for ino in load.subdirectories.iter().filter(|_| self.purpose != Purpose::Visit) {
+        let descends = match self.purpose {
+            Purpose::Move(_) => true,
+            Purpose::Visit => false,
+            // The names of such subdirectories have chosen their zone.
+            Purpose::Return { .. } => !load.members.values().any(|member| member.flags.has_any(InodeFlags::SPREADS)),
+        };
+        for ino in load.subdirectories.iter().filter(|_| descends) {
             further.extend(self.shared.row(&key::inode(*ino))?.filter(|inode| self.may_go(*ino, inode)).map(|_| *ino));
         }
         self.taken.members.extend(load.members);

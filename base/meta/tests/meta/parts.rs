@@ -3,6 +3,8 @@
 mod anchors;
 mod golden;
 mod leaders;
+mod movers;
+mod moves;
 mod schedules;
 mod shares;
 
@@ -199,7 +201,7 @@ fn a_top_inherits_what_any_directory_does() {
         })
     };
     let top = attr(z.0[1].op(with(acl)));
-    assert_eq!((top.mode, top.gid, top.flags), (0o2640, 7, plain.flags));
+    assert_eq!((top.mode, top.gid, top.flags), (0o2640, 7, plain.flags.with(InodeFlags::TOP)));
     assert_eq!(z.0[1].xattrs(top.ino), z.0[0].xattrs(plain.ino));
     assert_eq!(z.0[1].op(with(vec![1])), Err(InvalidArgument));
 }
@@ -212,16 +214,16 @@ fn no_plain_operation_changes_a_junction_or_makes_a_loop() {
     let b = z.place(a, "b").unwrap();
     z.at(b).make(b, "f", NewNode::File);
     for (op, refusal) in [
-        (make(a, "x", NewNode::File), Protected),
-        (set_xattr(a, b"user.x", b"1"), Protected),
-        (moving(ROOT, "e", a, "e"), Protected),
+        (make(a, "x", NewNode::File), Stale),
+        (set_xattr(a, b"user.x", b"1"), Stale),
+        (moving(ROOT, "e", a, "e"), Stale),
         (unlink(d, "a"), IsDirectory),
         (moving(b, "f", d, "a"), IsDirectory),
         (rmdir(d, "a"), Changed),
         (moving(ROOT, "e", d, "a"), Changed),
-        (moving(ROOT, "d", b, "d"), Unsupported),
-        (moving(d, "a", b, "a"), Unsupported),
-        (rename(b, "f", ROOT, "d", RenameMode::Exchange), Unsupported),
+        (moving(ROOT, "d", b, "d"), NEEDS_MEETING),
+        (moving(d, "a", b, "a"), NEEDS_MEETING),
+        (rename(b, "f", ROOT, "d", RenameMode::Exchange), NEEDS_MEETING),
     ] {
         assert_eq!(z.0[0].op(op.clone()), Err(refusal), "{op:?}");
     }
@@ -324,7 +326,7 @@ fn law_22_a_tree_over_two_zones_is_listed_as_programs_saw_it_and_comes_back_from
     let removed = trash(&z);
     assert_eq!(
         Vec::from_iter(removed.iter().map(|it| (it.parent, it.name[0], text(&it.path).to_owned()))),
-        [(b, b'c', of_c), (a, b'b', format!("/@1-{b}")), (ROOT, b'a', format!("/@0-{a}"))]
+        [(b, b'c', format!("/@1-{a}/b/c")), (a, b'b', format!("/@1-{a}/b")), (ROOT, b'a', "/a".to_owned())]
     );
     z.step(b, PartOp::Revive { top: b, above: ZoneId::of_id(a.0) }).unwrap();
     assert_eq!(z.attach(a, "b", b), Err(NotFound));

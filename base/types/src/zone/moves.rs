@@ -46,7 +46,7 @@ pub enum Obstacle {
     Busy,
     #[error("a client keeps changes of it back")]
     Leased,
-    #[error("a client that is gone or stalled has kept changes of it back; see `farshore journal list`")]
+    #[error("a client that is gone or stalled has kept changes of it back; see `farshore staged list`")]
     Stranded,
     #[error("it has more than 32,768 names and extents, together with the directories that share its hard links")]
     TooLarge,

@@ -1,5 +1,7 @@
 //! The whole of pjdfstest, a conformance suite for POSIX file systems, on a mount. `.ci/setup` installs it.
 
+use crate::zones::moves::{four_zones, under_moves};
+
 use farshore_live::{Mount, MountSpec, World, WorldOptions, process, topology};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -82,15 +84,26 @@ fn pjdfstest(world: &World, mount: &Mount, pattern: &str) -> BTreeMap<String, St
     results
 }
 
-#[test]
-fn a_mount_passes_all_of_pjdfstest() {
-    let world = World::start_from(|| topology::without_mirror(WorldOptions { nodes: 1, block_size: "64KiB" }));
+fn passes(world: &World) -> Mount {
     let mount = world.mount(MountSpec { name: "a", flags: &["--allow-other", "-o", "suid,dev"], ..MountSpec::default() });
-    let mut results = pjdfstest(&world, &mount, "");
-    results.extend(pjdfstest(&world, &mount, REMOUNTING));
+    let mut results = pjdfstest(world, &mount, "");
+    results.extend(pjdfstest(world, &mount, REMOUNTING));
     assert_eq!(results.len(), CASES);
     results.retain(|_, result| result != "ok");
     assert_eq!(results, BTreeMap::from([(SKIPPED.0.to_owned(), SKIPPED.1.to_owned())]));
+    mount
+}
+
+#[test]
+fn a_mount_of_four_zones_passes_while_directories_move() {
+    let world = four_zones();
+    under_moves(&world, || passes(&world));
+}
+
+#[test]
+fn a_mount_passes_all_of_pjdfstest() {
+    let world = World::start_from(|| topology::without_mirror(WorldOptions { nodes: 1, block_size: "64KiB" }));
+    let mount = passes(&world);
 
     // The suite notices a mount that breaks a rule: here root cannot create the devices that some cases need.
     std::os::unix::fs::chown(mount.path(), Some(3000), None).unwrap();

@@ -5,6 +5,7 @@ use crate::backoff;
 use crate::error::{FsError, FsErrorKind};
 use crate::volume::Volume;
 use farshore_types::name::quoted;
+use farshore_types::zone::MeetingKind;
 use farshore_types::{Attr, CloneAction, CloneProgress, Cloner, ErrorKind, Ino, Op, Reply};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -41,7 +42,8 @@ impl Volume {
         }
         self.wait_for_kept().await?;
         self.vouch_for_tree(source).await?;
-        let begun = self.together(&begin, || context.clone(), || self.clone_step(&begin, &context)).await?;
+        let begun =
+            self.together((&begin, MeetingKind::AtFirst), || context.clone(), || self.clone_step(&begin, &context)).await?;
         let clone = begun.clone;
         let done = match self.complete_clone(begun, &mut report, &context).await {
             Ok(()) => {

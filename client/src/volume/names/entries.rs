@@ -9,8 +9,9 @@ use crate::session::{Done, OpError};
 use crate::volume::Volume;
 use crate::volume::cache::Outcome;
 use crate::volume::write::writeback::Way;
-use crate::volume::zones::is_beside;
+use crate::volume::zones::{is_beside, may_remove_junction};
 use farshore_macros::boxed;
+use farshore_types::zone::MeetingKind;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Reply};
 use futures::{Stream, TryFutureExt, TryStreamExt};
 use std::fmt;
@@ -251,18 +252,18 @@ impl Volume {
         if let Op::Rmdir { parent, name } = &op {
             Box::pin(self.mark_before_removal(*parent, name, remover)).await;
         }
-        let expects_junction = match &op {
+        let is_of_directory = match &op {
             _ if !self.session.sees_zones() => false,
             Op::Rename { parent, name, .. } => {
                 let (history, moved) = (self.session.history(), self.lookup(*parent, name).await?);
                 if self.rename_top(&op, (history, &moved), context()).await? {
                     return Ok(None);
                 }
-                moved.kind == NodeKind::Directory && may_remove_junction(&op)
+                moved.kind == NodeKind::Directory
             }
             other => may_remove_junction(other),
         };
-        let reply = self.change(&op, expects_junction, context).await?;
+        let reply = self.change(&op, is_of_directory, context).await?;
         if self.has_trash() {
             self.removals.changed(&op, &reply, remover.thread);
         }
@@ -415,21 +416,24 @@ impl Volume {
         }
     }
 
-    /// Sends an operation on names, or on attributes of an inode that is not open. With `expects_junction` it first looks what the
+    /// Sends an operation on names, or on attributes of an inode that is not open. If it `is_of_directory` it first looks what the
     /// operation would remove, because a refused attempt takes a commit and shows in the audit log.
-    async fn change(&self, op: &Op, expects_junction: bool, context: impl Fn() -> String) -> Result<Reply, FsError> {
+    async fn change(&self, op: &Op, is_of_directory: bool, context: impl Fn() -> String) -> Result<Reply, FsError> {
         let _direct = match self.way_of(op, &context).await? {
             Way::Kept(reply) => return Ok(reply),
             Way::Direct(direct) => direct,
         };
         let since = self.cache().begin(op);
+        let expects_junction = is_of_directory && may_remove_junction(op);
+        // A directory whose parent left would become a junction, which cannot be renamed everywhere.
+        let kind = if is_of_directory { MeetingKind::AtFirst } else { MeetingKind::Anywhere };
         let attempt = || async {
             match if expects_junction { Err(OpError::Refused(ErrorKind::Changed)) } else { self.call(op, false).await } {
                 Err(OpError::Refused(ErrorKind::Changed)) if may_remove_junction(op) => self.remove_junction(op, context()).await,
                 done => done.map(|done| done.reply).map_err(|error| self.error_of(op, error, context())),
             }
         };
-        let done = self.creations.wait_for_names(op).and_then(|()| self.together(op, &context, attempt)).await;
+        let done = self.creations.wait_for_names(op).and_then(|()| self.together((op, kind), &context, attempt)).await;
         self.cache().end(op, since, outcome(done.as_ref()), self.cache_time(subject_of(op)));
         if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rename { .. }) && done.is_ok() {
             self.stall_monitor.name_removed();
@@ -464,17 +468,6 @@ impl Volume {
 /// An inode in the zone of an operation on names or attributes.
 pub(in crate::volume) fn subject_of(op: &Op) -> Ino {
     op.subjects().next().unwrap_or(Ino::ROOT)
-}
-
-/// Whether the operation gets `Changed` if it would remove a junction. A conditional rename has its own reason for that answer.
-fn may_remove_junction(op: &Op) -> bool {
-    match op {
-        Op::Rename { mode: RenameMode::ReplaceVersion { .. } | RenameMode::Exchange, .. } => false,
-        Op::Rename { parent, name, new_parent, new_name, mode } => {
-            !mode.keeps_target() && (parent, name) != (new_parent, new_name)
-        }
-        other => matches!(other, Op::Rmdir { .. }),
-    }
 }
 
 fn outcome<'a>(done: Result<&'a Reply, &FsError>) -> Outcome<'a> {

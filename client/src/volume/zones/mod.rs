@@ -15,7 +15,7 @@ use super::names::entries::unexpected;
 use crate::error::{FsError, OpError};
 use farshore_macros::boxed;
 use farshore_types::zone::{MeetingKind, NEEDS_MEETING, ZoneId, parent_in};
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, Op, Query, QueryReply};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, Op, Query, QueryReply, RenameMode};
 use futures::future::try_join_all;
 
 /// How often a call begins again because another client has changed its name meanwhile. It then fails with `ESTALE`.
@@ -24,6 +24,17 @@ const ATTEMPTS_MAX: usize = 8;
 /// Whether an entry lies in the zone of its directory.
 pub(super) fn is_beside(entry: &Attr) -> bool {
     !entry.flags.has_any(InodeFlags::JUNCTION.with(InodeFlags::TOP))
+}
+
+/// Whether the operation gets `Changed` if it would remove a junction. A conditional rename has its own reason for that answer.
+pub(super) fn may_remove_junction(op: &Op) -> bool {
+    match op {
+        Op::Rename { mode: RenameMode::ReplaceVersion { .. } | RenameMode::Exchange, .. } => false,
+        Op::Rename { parent, name, new_parent, new_name, mode } => {
+            !mode.keeps_target() && (parent, name) != (new_parent, new_name)
+        }
+        other => matches!(other, Op::Rmdir { .. }),
+    }
 }
 
 impl Volume {
@@ -45,24 +56,24 @@ impl Volume {
             .filter(move |zone| zone.0 == own || used.as_ref().is_none_or(|used| used.contains(zone)))
     }
 
-    /// Runs an operation, after a meeting of its inodes if it needs one.
+    /// Runs an operation, after a meeting of its inodes if it needs one. The `kind` is only preferred for a rename.
     pub(super) async fn together<T, F: Future<Output = Result<T, FsError>>>(
         &self,
-        op: &Op,
+        (op, mut kind): (&Op, MeetingKind),
         context: impl Fn() -> String,
         attempt: impl Fn() -> F,
     ) -> Result<T, FsError> {
         let (mut subjects, began, history) = (op.subjects(), Instant::now(), self.session.history());
         let pair = subjects.next().zip(subjects.next());
         let is_apart = || pair.is_some_and(|(first, second)| self.zone_of(first) != self.zone_of(second));
-        let (mut kind, mut met) = (if let Op::CloneTree(_) = op { MeetingKind::AtFirst } else { MeetingKind::Anywhere }, None);
+        let (is_rename, mut met) = (matches!(op, Op::Rename { .. }), None);
         loop {
             if !is_apart() {
                 match attempt().await {
                     Err(error) if error.is(NEEDS_MEETING) && pair.is_some() && self.session.sees_zones() => {}
                     done => return done,
                 }
-                if !is_apart() && matches!(op, Op::Rename { .. }) {
+                if !is_apart() && is_rename {
                     kind = MeetingKind::WithPermit;
                 }
             }
@@ -70,8 +81,15 @@ impl Volume {
             let Some(inos) = pair.filter(|_| began.elapsed() < self.config.call_timeout) else {
                 return Err(FsError::across_zones(context()));
             };
-            met =
-                Some(Box::pin(self.session.meet(inos.into(), kind)).await.map_err(|error| self.error_of(op, error, context()))?);
+            match Box::pin(self.session.meet(inos.into(), kind)).await {
+                Ok(meeting) => met = Some(meeting),
+                Err(OpError::Refused(ErrorKind::Unsupported)) if is_rename && kind == MeetingKind::AtFirst => {
+                    kind = MeetingKind::Anywhere
+                }
+                // The operation itself was not sent.
+                Err(OpError::Unknown) => return Err(FsError::across_zones(context())),
+                Err(error) => return Err(self.error_of(op, error, context())),
+            }
             if self.session.history() != history {
                 return Err(FsError::of_op(OpError::SessionLost, context()));
             }

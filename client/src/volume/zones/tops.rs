@@ -126,9 +126,12 @@ impl Volume {
             let (ino, _turn) = numbered.map_err(|error| FsError::of_op(error, context.clone()))?;
             let (name, node) = (name.to_vec(), NewNode::Directory);
             self.removals.created_in(parent);
-            return self
-                .change_attr(Op::MakeAs { parent, name, node, mode, uid, gid, ino: Some(ino), lease: false }, || context.clone())
-                .await;
+            let make = Op::MakeAs { parent, name, node, mode, uid, gid, ino: Some(ino), lease: false };
+            match self.change_attr(make, || context.clone()).await {
+                // The parent had left that zone.
+                Err(error) if error.is(ErrorKind::InvalidArgument) && zone != self.zone_of(parent) => {}
+                made => return made,
+            }
         }
         match self.place(ZoneId(zone), parent, name, (mode, uid, gid)).await {
             Err(error) if error.is(ErrorKind::Unsupported) => {

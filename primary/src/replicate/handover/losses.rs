@@ -104,7 +104,8 @@ pub(crate) fn undismissed_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageErro
 /// no entry at all (law 44).
 fn limit_for_other_zones(kv: &dyn KvRead, after: Rank) -> Result<LogIndex, StorageError> {
     let header = farshore_meta::header(kv)?;
-    let first = header.lineage.0.iter().find(|epoch| header.zones.is_some() && epoch.failovers > after.failovers);
+    let has_lent = farshore_meta::has_lent(kv)?;
+    let first = header.lineage.0.iter().find(|epoch| has_lent && epoch.failovers > after.failovers);
     Ok(first.map_or(UNLIMITED, |epoch| epoch.start))
 }
 

@@ -90,6 +90,15 @@ impl Errand {
             return Ok(Err(ErrorKind::Stale));
         };
         let met = self.bring_together(first, second, kind).await?;
+        // A file may have left its directory just before that was frozen.
+        if let Ok(zone) = met
+            && [first.member, second.member] != inos
+        {
+            let found: [_; 2] = locate([zone; 2]).await?.into();
+            if found.iter().any(|found| found.is_none_or(|found| found.zone != zone)) {
+                return Ok(Err(ErrorKind::Busy));
+            }
+        }
         if let (Ok(zone), MeetingKind::WithPermit) = (met, kind) {
             self.permit(zone, inos).await?;
         }

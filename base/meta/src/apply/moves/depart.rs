@@ -25,12 +25,14 @@ impl Apply<'_> {
     pub(super) fn depart(&mut self, to: ZoneId) -> Result<(), StorageError> {
         let Prepared { waybill, left, .. } = self.txn.row(&Row::Prepared.key())?.unwrap_or_default();
         let (leaving, known) = (self.leaving(&waybill.members)?, Anchors::read(&self.txn)?);
-        let (mut new_tops, mut junctions, mut chains) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut new_tops, mut junctions, mut homes) = (Vec::new(), Vec::new(), Vec::new());
         for (ino, _) in left.iter().filter(|(_, zone)| *zone == self.header.zone()) {
             new_tops.push((*ino, known.along(&self.txn, &way_above(&self.txn, *ino)?)?));
         }
         for (ino, inode) in leaving.inodes.iter().filter(|(_, inode)| inode.is_directory()) {
-            chains.insert(known.along(&self.txn, &[vec![*ino], way_above(&self.txn, *ino)?].concat())?);
+            let mut anchors = known.along(&self.txn, &[vec![*ino], way_above(&self.txn, *ino)?].concat())?;
+            anchors.retain(|anchor| anchor != ino);
+            homes.extend((!anchors.is_empty() || known.contain(&self.txn, *ino)?).then_some((*ino, anchors)));
             let keeps_name = top_row(&self.txn, *ino)?.is_none() && !leaving.inodes.contains_key(&inode.parent);
             junctions.extend(keeps_name.then_some((*ino, inode.parent)));
         }
@@ -42,7 +44,8 @@ impl Apply<'_> {
         self.give_up(leaving, to)?;
         junctions.into_iter().try_for_each(|(ino, parent)| self.put_junction(ino, parent, to).map(drop))?;
         new_tops.iter().try_for_each(|(top, anchors)| self.replace_anchors(*top, anchors).map(drop))?;
-        chains.iter().try_for_each(|anchors| self.note_foreign_anchors(&known, anchors))
+        // What was removed from these directories stays here, and within the reach of the same tokens.
+        homes.iter().try_for_each(|(ino, anchors)| self.put_anchors(*ino, anchors))
     }
 
     fn leaving(&self, members: &[Ino]) -> Result<Leaving, StorageError> {

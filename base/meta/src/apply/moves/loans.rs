@@ -4,6 +4,7 @@ use crate::apply::Apply;
 use crate::kv::StorageError;
 use crate::moves::Row;
 use crate::moves::loans::notice_key;
+use crate::parts::{ANCHORS, part_key};
 use crate::plant::{self, MetaFault};
 use crate::row::encode;
 use crate::slice_index;
@@ -44,7 +45,9 @@ impl Apply<'_> {
         for (number, notice) in notices.iter().filter(|(number, _)| *number > taken || plant::has(MetaFault::NoticeTakenTwice)) {
             match *notice {
                 Notice::Repaid(slice) => self.end_loan(slice, from)?,
-                Notice::Purged(ino) => self.txn.delete(&Row::Forward.of(ino.0))?,
+                Notice::Purged(ino) => {
+                    [Row::Forward.of(ino.0), part_key(ANCHORS, ino)].iter().try_for_each(|key| self.delete_present(key))?
+                }
             }
             self.txn.put(&Row::Taken.of(from.0), encode(number))?;
         }

@@ -114,7 +114,7 @@ impl Apply<'_> {
         if self.header.zones.is_some() && inode.is_directory() { self.delete_all(part_key(ANCHORS, ino)) } else { Ok(()) }
     }
 
-    fn put_anchors(&mut self, ino: Ino, anchors: &[Ino]) -> Result<(), StorageError> {
+    pub(in crate::apply) fn put_anchors(&mut self, ino: Ino, anchors: &[Ino]) -> Result<(), StorageError> {
         self.txn.put(&part_key(ANCHORS, ino), encode(&AnchorsRow { index: self.index, anchors: anchors.to_vec() }))
     }
 

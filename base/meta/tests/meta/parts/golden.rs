@@ -7,7 +7,7 @@ use farshore_meta::kv::Space;
 use farshore_mutate::hex;
 use std::collections::BTreeSet;
 
-const TAGS: &[u8] = b"@/";
+const TAGS: &[u8] = b"@/>";
 const EU_BUCKET: BucketId = BucketId { region: RegionId(1), ..US_BUCKET };
 
 /// Two histories with every kind of entry, order, step and row.
@@ -53,6 +53,34 @@ fn every_row_of_quotas(z: &mut Zones, directory: Ino) {
     z.govern(quota(QuotaTarget::Directory(Ino(directory.0 + 99)), 1)).unwrap();
 }
 
+/// Three more histories, with the entries and rows of moves.
+fn every_row_of_moves() -> Vec<History<Memory>> {
+    let (mut v, a, file) = moves::with_file();
+    let [first, one, two] = [0, 1, 2].map(ZoneId);
+    v.govern(quota(QuotaTarget::Volume, 99)).unwrap();
+    v.make(a, "gone", NewNode::File);
+    v.make(a, "stays", NewNode::Directory);
+    v.op(set_xattr(file, b"user.a", b"b")).unwrap();
+    let moved = v.any_move();
+    [(one, Purpose::Visit), (first, Purpose::Return { since: LogTime(5) })]
+        .into_iter()
+        .for_each(|(to, why)| v.transfer(a, to, why).unwrap());
+    v.tidy();
+    [(one, moved), (two, Purpose::Visit)].into_iter().for_each(|(to, why)| v.transfer(a, to, why).unwrap());
+    let gone = attr(v.op(unlink(a, "gone"))).ino;
+    v.zone(two).control(Control::Purge { inos: vec![gone] }).unwrap();
+    let stayed = vec![(ROOT, first, v.transfer(ROOT, one, moved).unwrap_err())];
+    v.step(first, MoveChange::End { number: 1, end: MoveEnd::Done { stayed, more: 2 } }).unwrap();
+    v.step(first, MoveChange::Stay(vec![gone])).unwrap();
+    v.prepare(a, one, Purpose::Visit).unwrap();
+    v.step(two, MoveChange::Permit { number: 6, ways: vec![vec![a]] }).unwrap();
+    v.0
+}
+
+fn histories() -> impl Iterator<Item = History<Memory>> {
+    every_row().0.into_iter().chain(every_row_of_moves())
+}
+
 fn is_of_zones(entry: &&SharedEntry) -> bool {
     match &entry.body {
         SharedBody::Control(control) => matches!(control, Control::Zone(_)),
@@ -63,14 +91,14 @@ fn is_of_zones(entry: &&SharedEntry) -> bool {
 #[test]
 fn law_26_the_rows_and_entries_of_zones_have_golden_bytes() {
     let (mut text, mut kinds) = (String::new(), BTreeSet::new());
-    for zone in every_row().0 {
+    for zone in histories() {
         let mut rows = zone.rows(Space::Shared);
         kinds.extend(rows.iter().filter(|(key, _)| TAGS.contains(&key[0])).map(|(key, _)| (key[0], key[1])));
         rows.retain(|(key, _)| TAGS.contains(&key[0]) || b"hiU".contains(&key[0]));
         text += &golden::text(&rows);
         text.extend(zone.log.iter().filter(is_of_zones).map(|entry| hex(&encode_entry(entry)) + "\n"));
     }
-    assert_eq!(kinds.len(), 15, "a kind of row is missing: {kinds:?}");
+    assert_eq!(kinds.len(), 29, "a kind of row is missing: {kinds:?}");
     assert!(text == include_str!("../golden/zones.txt"), "rows or entries changed:\n{text}");
 }
 
@@ -81,7 +109,7 @@ fn law_26_the_zone_of_a_spread_name_never_changes() {
 
 #[test]
 fn no_mutation_of_an_entry_of_zones_stops_apply() {
-    every_row().0.iter().for_each(|zone| mutate_entries(&zone.log, farshore_mutate::count() / 2));
+    histories().for_each(|zone| mutate_entries(&zone.log, farshore_mutate::count() / 4));
 }
 
 /// The history passes each place at which apply would write for zones. The golden bytes of version 1 fix the header without a field.

@@ -4,6 +4,8 @@
 //! delay, so that a mount which should have waited for the other region reads an old state.
 
 use super::{SEMANTICS, WorldEnvironment, nodes_for, page};
+use crate::zones::moves::under_moves;
+use crate::zones::with_zones;
 use farshore_live::document::{self, Expectation, Failure, MountLine, Statement, Step, WorldEvent};
 use farshore_live::play::{self, Environment};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
@@ -108,20 +110,14 @@ impl Example {
 }
 
 /// A deployment whose mounts stay from one example to the next.
-struct SharedEnvironment {
-    // Declared before the world, so that the mounts are dropped first.
+struct SharedEnvironment<'w> {
     mounts: Vec<(MountLine, Mount)>,
-    world: World,
+    world: &'w World,
     /// The name of the present example's directory.
     directory: usize,
 }
 
-impl SharedEnvironment {
-    fn start() -> SharedEnvironment {
-        let world = World::start_apart(WorldOptions::default(), LineSpec { bytes_per_second: None, delay: DELAY });
-        SharedEnvironment { mounts: Vec::new(), world, directory: 0 }
-    }
-
+impl SharedEnvironment<'_> {
     fn play(&mut self, example: &Example, mode: Mode) -> Result<(), Failure> {
         let (file, statements, events) = (Path::new(SEMANTICS), example.in_mode(mode), example.events());
         // Only a killed leader is easy to undo.
@@ -140,7 +136,7 @@ impl SharedEnvironment {
     }
 }
 
-impl Environment for SharedEnvironment {
+impl Environment for SharedEnvironment<'_> {
     fn mount(&mut self, line: &MountLine) -> PathBuf {
         let at = self.mounts.iter().position(|(known, _)| known == line).unwrap_or(self.mounts.len());
         if at == self.mounts.len() {
@@ -171,12 +167,16 @@ impl Environment for SharedEnvironment {
     }
 }
 
+fn apart() -> World {
+    World::start_apart(WorldOptions::default(), LineSpec { bytes_per_second: None, delay: DELAY })
+}
+
 /// Runs the examples in their modes, and panics with the failures.
-fn check(mut runs: Vec<(&Example, Mode)>) {
+fn check(world: &World, mut runs: Vec<(&Example, Mode)>) {
     assert!(!runs.is_empty(), "{SEMANTICS}:0: nothing would be checked");
     // After an election a mount in the other region may read at the primary for a while, and the next example waits for its return.
     runs.sort_by_key(|(example, _)| !example.events().is_empty());
-    let mut environment = SharedEnvironment::start();
+    let mut environment = SharedEnvironment { mounts: Vec::new(), world, directory: 0 };
     let failures = runs.into_iter().filter_map(|(example, mode)| {
         let failure = environment.play(example, mode).err();
         println!("{}: {} in {mode:?}", example.place(), if failure.is_some() { "fails" } else { "holds" });
@@ -194,7 +194,7 @@ fn the_examples_hold_with_either_mount_in_the_other_region() {
     for example in &examples {
         runs.extend(example.movable().into_iter().map(|name| (example, Mode { far: Some(name), has_writeback: false })));
     }
-    check(runs);
+    check(&apart(), runs);
 }
 
 #[test]
@@ -210,7 +210,17 @@ fn the_examples_hold_with_writeback_in_both_regions() {
         let placements = std::iter::once(None).chain(example.movable().into_iter().map(Some));
         runs.extend(placements.map(|far| (example, Mode { far, has_writeback: true })));
     }
-    check(runs);
+    check(&apart(), runs);
+}
+
+/// The other sections need a deployment of their own, or reads in a mirror's region, which a volume with several zones does not have.
+#[test]
+fn the_examples_of_the_primarys_region_hold_on_four_zones_while_directories_move() {
+    fuse::require_fuse();
+    let (examples, world) =
+        (Example::all(), World::start_from(|| with_zones(&farshore_live::topology::made(WorldOptions::default()), 4)));
+    let near = examples.iter().filter(|example| example.section == FROM_EVERY_REGION);
+    under_moves(&world, || check(&world, near.map(|example| (example, Mode { far: None, has_writeback: false })).collect()));
 }
 
 #[test]

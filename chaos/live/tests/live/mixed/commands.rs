@@ -9,6 +9,7 @@ use super::site::Site;
 use super::tree;
 use crate::encryption::make_key;
 use crate::import::Source;
+use crate::zones::moves::any_below;
 use farshore_live::wait_for;
 use farshore_live::world::{MIRROR, SOON};
 use std::collections::BTreeSet;
@@ -30,6 +31,7 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("second volume behind", let_second_volume_lag).needs(&[SecondVolume]),
     Event::under_load("import", import_object),
     Event::under_load("added zone", add_zone).needs(&[Close, Zones]),
+    Event::under_load("moved tenant", move_tenant).needs(&[Zones]).weight(4),
     Event::whole("takeover", take_mounts_over),
     Event::whole("snapshot", take_snapshot).weight(2),
     Event::whole("restore in place", restore_in_place).weight(2),
@@ -131,6 +133,23 @@ fn change_schedule(stage: &mut Stage) {
 /// The new zone stays empty, but every later cut and handover needs it.
 fn add_zone(stage: &mut Stage) {
     stage.site.run("zone add demo");
+}
+
+/// Takes some directories of a tenant to another zone, so that its programs work between two for a while, and then all of them to any zone.
+fn move_tenant(stage: &mut Stage) {
+    if stage.past.has_schedule {
+        change_schedule(stage);
+    }
+    let (site, tenant) = (stage.site, format!("tenants/{}", TENANTS[stage.random.below(TENANTS.len() as u64) as usize]));
+    let inspector = site.inspect();
+    for _ in 0..4 {
+        let directory = any_below(inspector.join(&tenant), stage.random);
+        let path = format!("demo:/{}", directory.strip_prefix(inspector.path()).unwrap().display());
+        // The directory may be gone by now.
+        site.world.cli_in(site.primary(), &["zone", "move", &path, "--to", &stage.random.below(3).to_string()]);
+        std::thread::sleep(std::time::Duration::from_millis(500));
+    }
+    site.run(&format!("zone move demo:/{tenant} --to {}", stage.random.below(3)));
 }
 
 fn change_guest(stage: &mut Stage) {

@@ -78,6 +78,12 @@ fn a_mounted_volume_gains_zones_and_gets_back_those_that_a_failover_has_undone()
     assert!(run(&world, "apply --no-doctor").text().contains("from 2 to 3"));
     pin(&world, "/again", 2);
     assert_eq!(listed(&world, "/placed"), json!([["/a/0"], ["/a"], ["/again"]]));
+    assert_refused(&world, "zone move demo:/again --to 3", "last zone is 2");
+    assert_refused(&world, "zone move demo:/again --cancel", "no move of this directory");
+    let moved = world.cli(&["zone", "move", "demo:/", "--to", "1", "--json"]);
+    assert_eq!((moved.status.code(), &moved.json()["stayed"][0]["path"]), (Some(1), &json!("/")));
+    assert_eq!(listed(&world, "/placed"), json!([[], ["/a", "/again"], []]));
+    outputs.record("zone move", &moved.json());
     outputs.check("json-zones.txt");
 }
 

@@ -1,0 +1,221 @@
+//! Trees move while they are in use, and programs rename and link between zones (law 44).
+
+use super::{SMALL, listed, start_from};
+use crate::locks::run;
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{Mount, MountSpec, Random, Shell, World, WorldOptions, differential, fuse, topology, tree, wait_for};
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::Duration;
+
+fn mount(world: &World, name: &str, region: &str, flags: &[&str]) -> Mount {
+    world.mount(MountSpec { name, region: Some(region), flags, within: Some(Duration::from_secs(1200)) })
+}
+
+fn move_to(world: &World, path: &str, zone: u16) -> Value {
+    world.operate(PRIMARY, &format!("zone move demo:{path} --to {zone} --json")).done().json()
+}
+
+/// Goes down from a directory at random, with a liking for what was changed last.
+pub fn any_below(mut directory: PathBuf, random: &mut Random) -> PathBuf {
+    loop {
+        let entries =
+            fs::read_dir(&directory).into_iter().flatten().flatten().filter(|it| it.file_type().is_ok_and(|it| it.is_dir()));
+        let mut below = Vec::from_iter(entries.filter_map(|entry| Some((entry.metadata().ok()?.modified().ok()?, entry.path()))));
+        below.sort();
+        let Some((_, next)) = below.iter().rev().take(1 + random.below(3) as usize).next_back() else { return directory };
+        directory.clone_from(next);
+        if random.below(3) == 0 {
+            return directory;
+        }
+    }
+}
+
+/// Moves directories between the first four zones while `work` runs, and checks the volume afterwards.
+pub fn under_moves<T>(world: &World, work: impl FnOnce() -> T) -> T {
+    let (seen, (working, ended)) = (mount(world, "mover", PRIMARY, &["--read-only"]), channel::<()>());
+    let mover = move || {
+        let (mut random, mut moved) = (Random::new(44), 0);
+        while ended.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout) {
+            let directory = any_below(seen.path().to_owned(), &mut random);
+            let path = format!("demo:/{}", directory.strip_prefix(seen.path()).unwrap().display());
+            // The directory may be gone by now.
+            let said = world.cli(&["zone", "move", &path, "--to", &random.below(4).to_string(), "--json"]);
+            moved += u32::from(said.status.success() && said.json()["inodes"] != 0);
+        }
+        moved
+    };
+    let (done, moved) = std::thread::scope(|scope| {
+        let (mover, working) = (scope.spawn(mover), working);
+        let done = work();
+        drop(working);
+        (done, mover.join().unwrap())
+    });
+    println!("{moved} trees have moved meanwhile");
+    assert!(moved > 0);
+    world.cli(&["fsck", "demo"]).done();
+    done
+}
+
+pub fn four_zones() -> World {
+    World::start_from(|| super::with_zones(&topology::without_mirror(SMALL), 4))
+}
+
+#[test]
+fn random_operations_answer_as_on_a_local_directory_while_directories_move() {
+    fuse::require_fuse();
+    let (world, seed) = (four_zones(), farshore_live::from_env("FARSHORE_SEED", 44));
+    under_moves(&world, || {
+        for (at, flags) in [&[][..], &["--durable", "close"], &["--writeback"]].into_iter().enumerate() {
+            let (name, operations) = (format!("tested-{at}"), farshore_live::from_env("FARSHORE_OPERATIONS", 600) as usize);
+            let mount = mount(&world, &name, PRIMARY, flags);
+            fs::create_dir(mount.join(&name)).unwrap();
+            let compared =
+                differential::run(&mount.join(&name), &world.scratch(&format!("local-{at}")), seed + at as u64, operations);
+            compared.unwrap_or_else(|what| panic!("{flags:?}: {what}; run it again with FARSHORE_SEED={seed}"));
+            mount.unmount();
+        }
+    });
+}
+
+/// Runs `in_use.py` on `t` meanwhile, and returns its longest round in seconds.
+fn in_use(world: &World, [one, other]: [&Mount; 2], work: impl FnOnce()) -> String {
+    let (mut program, signals) = (Command::new("python3"), world.scratch("signals"));
+    program.args(["-c", include_str!("in_use.py")]).args([one.join("t"), other.join("t")]).arg(&signals);
+    let program = program.stdout(Stdio::piped()).spawn().unwrap();
+    wait_for("the programs to begin", SOON, || one.join("t/c/published").exists().then_some(()));
+    work();
+    fs::write(signals.join("stop"), "").unwrap();
+    let ended = program.wait_with_output().unwrap();
+    assert!(ended.status.success(), "{}", world.client_logs());
+    String::from_utf8(ended.stdout).unwrap()
+}
+
+#[test]
+fn law_44_a_tree_moves_under_open_mapped_and_locked_files_through_a_killed_leader_and_a_switchover() {
+    fuse::require_fuse();
+    let world = World::start_from(|| super::with_zones(&topology::made(WorldOptions { nodes: 3, ..SMALL }), 3));
+    let (one, other) = (mount(&world, "one", PRIMARY, &[]), mount(&world, "other", MIRROR, &[]));
+    let (mut shell, describe) =
+        (Shell::start(one.path()), "find t/old -printf '%p %i %n %T@ %C@\\n' | sort; cat t/old/*/* | cksum");
+    run(&mut shell, "mkdir -p t/a/b t/c t/old/x t/old/y; seq 40000 > t/old/x/f; ln t/old/x/f t/old/y/f");
+    let (before, blocks) = (run(&mut shell, describe), world.blocks(PRIMARY));
+    assert_eq!(move_to(&world, "/t", 1)["inodes"], 8);
+    assert_eq!((run(&mut shell, describe), world.blocks(PRIMARY)), (before.clone(), blocks));
+    in_use(&world, [&one, &other], || {
+        for (path, zone) in [("/t", 2), ("/t/a", 0), ("/t/a/b", 1), ("/t", 0)] {
+            move_to(&world, path, zone);
+        }
+        let queue = || {
+            (1..=8).for_each(|at| drop(world.operate(PRIMARY, &format!("zone move demo:/t --to {} --no-wait", at % 3)).done()))
+        };
+        let leader = world.wait_leader(PRIMARY);
+        queue();
+        world.kill_node(&leader);
+        world.up();
+        queue();
+        world.operate(PRIMARY, "switchover demo --to eu-west").done();
+    });
+    let moves = || world.cli(&["zone", "list", "demo", "--json"]).json()["moves"].clone();
+    wait_for("the moves to end", 3 * SOON, || (moves() == json!([])).then_some(()));
+    assert_eq!((listed(&world, "/placed"), run(&mut shell, describe)), (json!([[], [], ["/t"]]), before));
+    world.cli(&["fsck", "demo"]).done();
+}
+
+fn errno(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Option<i32> {
+    fs::rename(from, to).err().and_then(|error| error.raw_os_error())
+}
+
+#[test]
+fn law_44_renames_and_links_cross_zones_and_make_no_loop() {
+    fuse::require_fuse();
+    let world = start_from(3, || topology::made(SMALL));
+    let (one, other) = (mount(&world, "one", PRIMARY, &[]), mount(&world, "other", PRIMARY, &["--writeback"]));
+    let (mut shell, reader) = (Shell::start(one.path()), mount(&world, "reader", MIRROR, &["--read-only"]));
+    run(&mut shell, "mkdir -p z1/a/in z2/b/in; echo new > z1/f; echo old > z2/f; exec 3< z2/f");
+    let ino = one.join("z1/f").metadata().unwrap().ino();
+    assert_eq!([errno(one.join("z1/f"), one.join("z2/f")), errno(other.join("z2/f"), other.join("f"))], [None; 2]);
+    assert_eq!(run(&mut shell, "ln f z1/a/g; cat z1/a/g - <&3; stat -c '%i %h' f; rm z1/a/g"), format!("new\nold\n{ino} 2"));
+    let unnamed = "import os; f = os.open('z1', os.O_TMPFILE | os.O_RDWR); os.write(f, b'x'); \
+        os.link(f'/proc/self/fd/{f}', 'x', dst_dir_fd=os.open('z2', 0))";
+    assert_eq!(run(&mut shell, &format!("python3 -c \"{unnamed}\"; cat z2/x; echo")), "x");
+    move_to(&world, "/z1", 1);
+    wait_for("the visitors to return", SOON, || (listed(&world, "/placed") == json!([[], ["/z1"], ["/z2"]])).then_some(()));
+
+    // Each mount's kernel sees nothing wrong with its own rename.
+    for _ in 0..5 {
+        let renames =
+            [(&one, "z1/a", "z2/b/in/a"), (&other, "z2/b", "z1/a/in/b")].map(|(at, from, to)| (at.join(from), at.join(to)));
+        let errors = std::thread::scope(|scope| {
+            renames.each_ref().map(|(from, to)| scope.spawn(move || errno(from, to))).map(|it| it.join().unwrap())
+        });
+        let ([None, Some(error)] | [Some(error), None]) = errors else { panic!("{errors:?}") };
+        assert!([libc::EINVAL, libc::ENOENT].contains(&error), "{errors:?}");
+        let (from, to) = &renames[usize::from(errors[0].is_some())];
+        fs::rename(to, from).unwrap();
+    }
+
+    world.operate(PRIMARY, "quota set demo:/z2/b --inodes 9").done();
+    assert_eq!([errno(one.join("z1"), one.join("z2/b/z1")), errno(one.join("f"), one.join("z2/b/f"))], [Some(libc::EXDEV), None]);
+    run(&mut shell, "mv z1 z2/b");
+    wait_for("the mirror to show the same tree", SOON, || {
+        tree::differences(&tree::read(one.path()).ok()?, &tree::read(reader.path()).ok()?).is_empty().then_some(())
+    });
+    world.cli(&["fsck", "demo"]).done();
+}
+
+#[test]
+fn law_44_a_moved_file_lives_while_anybody_holds_it_open_and_its_blocks_go_afterwards() {
+    fuse::require_fuse();
+    let world = start_from(3, || topology::made(SMALL) + "[clients]\nsession_lease = \"3s\"\n");
+    let remover = mount(&world, "remover", PRIMARY, &[]);
+    let mut shell = Shell::start(remover.path());
+    run(&mut shell, "mkdir d; for n in 0 1 2 3; do echo $n > d/$n; done");
+    world.operate(PRIMARY, "token create demo --read-write --subdir /d --out d.token").done();
+    let (confined, reader) =
+        (mount(&world, "confined", PRIMARY, &["--token", "d.token"]), mount(&world, "reader", MIRROR, &["--read-only"]));
+    let mut passed = mount(&world, "passed", PRIMARY, &[]);
+    world.wait_recoverable();
+    let held = [confined.join("0"), reader.join("d/1"), passed.join("d/2")].map(|path| fs::File::open(path).unwrap());
+    move_to(&world, "/d", 1);
+    move_to(&world, "/d", 2);
+    run(&mut shell, "rm d/*");
+    passed.take_over(&world, MountSpec { name: "passed", region: Some(PRIMARY), ..MountSpec::default() });
+    wait_for("the block of the closed file to go", 4 * SOON, || (world.blocks(PRIMARY).len() < 4).then_some(()));
+    assert_eq!(held.map(|file| std::io::read_to_string(file).unwrap()), ["0\n", "1\n", "2\n"]);
+    wait_for("the other blocks to go", 4 * SOON, || world.blocks(PRIMARY).is_empty().then_some(()));
+}
+
+#[test]
+#[ignore = "a measurement; see docs/reference/PERFORMANCE.md"]
+fn measure_moves_and_meetings() {
+    let world = start_from(3, || topology::without_mirror(SMALL));
+    let (one, other) = (mount(&world, "one", PRIMARY, &[]), mount(&world, "other", PRIMARY, &[]));
+    let filler = mount(&world, "filler", PRIMARY, &["--writeback"]);
+    let fill = |directory: &str, files: u32| {
+        fs::create_dir_all(filler.join(directory)).unwrap();
+        (0..files).for_each(|file| fs::write(filler.join(format!("{directory}/{file}")), "content").unwrap());
+    };
+    (0..100).for_each(|directory| fill(&format!("t/{directory}"), 1000));
+    [("t/a/b", 0), ("t/c", 0), ("z1/9", 9), ("z1/1000", 1000), ("z1/16000", 16_000)]
+        .into_iter()
+        .for_each(|(path, files)| fill(path, files));
+    fs::File::open(filler.path()).unwrap().sync_all().unwrap();
+    filler.unmount();
+    let timed = |what: &str, work: &dyn Fn()| {
+        let began = std::time::Instant::now();
+        work();
+        println!("{what}: {:.3} s", began.elapsed().as_secs_f64());
+    };
+    let longest = in_use(&world, [&one, &other], || timed("a move of 100,000 files", &|| drop(move_to(&world, "/t", 2))));
+    println!("the longest round of calls meanwhile: {} s", longest.trim());
+    for (files, name) in [9, 1000, 16_000].into_iter().flat_map(|files| [(files, 1), (files, 2)]) {
+        timed(&format!("rename {name} out of {files} files"), &|| {
+            fs::rename(one.join(format!("z1/{files}/{name}")), one.join("f")).unwrap()
+        });
+    }
+}
