@@ -44,6 +44,8 @@ impl Apply<'_> {
         self.give_up(leaving, to)?;
         junctions.into_iter().try_for_each(|(ino, parent)| self.put_junction(ino, parent, to).map(drop))?;
         new_tops.iter().try_for_each(|(top, anchors)| self.replace_anchors(*top, anchors).map(drop))?;
+        // The meter must not take the following rows for those of the tops that have left.
+        self.settle_usage()?;
         // What was removed from these directories stays here, and within the reach of the same tokens.
         homes.iter().try_for_each(|(ino, anchors)| self.put_anchors(*ino, anchors))
     }

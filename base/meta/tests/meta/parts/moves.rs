@@ -112,7 +112,13 @@ fn law_44_three_zones_answer_like_one_while_directories_move_at_random() {
                 );
             }
             assert_eq!(v.change(&tree, drawn), twin.change(&same, drawn), "{drawn:?} in {:#?}", seen(&tree));
-            assert!(v.used().values().eq(twin.used().values()));
+            assert!(
+                v.used().values().eq(twin.used().values()),
+                "{:?} in place of {:?} after {drawn:?} in {:#?}",
+                v.used(),
+                twin.used(),
+                seen(&tree)
+            );
             v.check();
             if dice(8) == 0 {
                 v.tidy();
