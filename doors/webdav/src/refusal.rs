@@ -26,7 +26,7 @@ impl Refusal {
     }
 
     /// RFC 4918 has this status for a destination in another part of the same server.
-    fn between_zones() -> Refusal {
+    pub fn between_zones() -> Refusal {
         Refusal::new(StatusCode::BAD_GATEWAY, "this move cannot cross the border of a zone; copy the source, and delete it")
     }
 
