@@ -5,25 +5,31 @@ use crate::zones::paths::PathNames;
 use crate::{Deployment, Error};
 use farshore_meta::MAX_FAULTS;
 use farshore_types::zone::ZoneId;
-use farshore_types::{HeldBytes, MetadataFault, Recount};
+use farshore_types::{FaultKind, HeldBytes, MetadataFault, Recount, Uuid};
 use futures::future::try_join_all;
 
 /// The first recount of the volume, and the one after the last repair, if there was any.
 pub(super) async fn recount_all(zones: &[Deployment], repairs: Option<Repairs>) -> Result<(Recount, Option<Recount>), Error> {
-    let counts: Vec<_> = zones.iter().map(|zone| recount_zone(zone, repairs)).collect();
-    let mut counts = try_join_all(counts).await?;
+    let mut firsts = try_join_all(Vec::from_iter(zones.iter().map(recount_zone))).await?;
     // A zone may have been added meanwhile, or an outdated file may have named the number during an election.
     if zones[0].zones().await?.len() > zones.len() {
         return Err(Error::unavailable("the volume has more zones than were counted", "repeat the command"));
     }
-    if zones.len() == 1 {
-        return Ok(counts.remove(0));
+    if let [zone] = zones {
+        return repair_zone(zone, firsts.remove(0), repairs).await;
     }
-    let (mut names, is_repaired) = (PathNames::new(&zones[0]), counts.iter().any(|(_, after)| after.is_some()));
-    let mut first = Recount { epoch: counts[0].0.epoch, index: counts[0].0.index, ..Recount::default() };
-    let readable = zones.iter().zip(&counts).filter(|(_, (count, _))| !count.index_is_broken);
+    let readable = zones.iter().zip(&firsts).filter(|(_, (_, count))| !count.index_is_broken);
     let readable = Vec::from_iter(readable.map(|(zone, _)| zone.zone()));
-    for (zone, fault) in borders::faults(zones, &readable).await? {
+    let at_borders = borders::faults(zones, &readable).await?;
+    // To a lender that has lost the record of a loan, the slice looks leaked. Neither a repair nor a sweep may free it.
+    let unsound = Vec::from_iter(at_borders.iter().filter(|(_, fault)| fault.kind == FaultKind::Slices).map(|(zone, _)| *zone));
+    let allowed = |zone: &Deployment| repairs.filter(|_| !unsound.contains(&zone.zone()));
+    let counts = Vec::from_iter(zones.iter().zip(firsts).map(|(zone, first)| repair_zone(zone, first, allowed(zone))));
+    let counts = try_join_all(counts).await?;
+    let (mut names, is_repaired) = (PathNames::new(&zones[0]), counts.iter().any(|(_, after)| after.is_some()));
+    let Recount { epoch, index, .. } = counts[0].0;
+    let mut first = Recount { epoch, index, index_is_broken: !unsound.is_empty(), ..Recount::default() };
+    for (zone, fault) in at_borders {
         add(&mut first, zone, Recount { faults: vec![fault], ..Recount::default() }, &mut names).await;
     }
     let mut last = Recount { index: counts[0].1.as_ref().unwrap_or(&first).index, ..first.clone() };
@@ -34,11 +40,17 @@ pub(super) async fn recount_all(zones: &[Deployment], repairs: Option<Repairs>) 
     Ok((first, is_repaired.then_some(last)))
 }
 
-async fn recount_zone(zone: &Deployment, repairs: Option<Repairs>) -> Result<(Recount, Option<Recount>), Error> {
-    let observer = zone.observer(None)?;
-    let (run, first) = recount(&zone.context, &observer).await?;
+async fn recount_zone(zone: &Deployment) -> Result<(Uuid, Recount), Error> {
+    recount(&zone.context, &zone.observer(None)?).await
+}
+
+async fn repair_zone(
+    zone: &Deployment,
+    (run, first): (Uuid, Recount),
+    repairs: Option<Repairs>,
+) -> Result<(Recount, Option<Recount>), Error> {
     let Some(repairs) = repairs else { return Ok((first, None)) };
-    let after = repair(&zone.context, &observer, (run, &first), repairs).await?;
+    let after = repair(&zone.context, &zone.observer(None)?, (run, &first), repairs).await?;
     Ok((first, after))
 }
 
