@@ -16,9 +16,10 @@ const RECALL_PAUSES: [u64; 7] = [5, 10, 20, 40, 80, 160, 320];
 /// An inode counts as purged if its forwards lead through one zone so often.
 const ROUNDS_MAX: u32 = 4;
 
-/// The outcome of a transfer that has moved nothing.
-fn held_up(directories: impl IntoIterator<Item = Ino>, obstacle: Obstacle) -> Prepared {
-    Prepared { obstacles: directories.into_iter().map(|ino| (ino, obstacle)).collect(), ..Prepared::default() }
+/// The outcome of a transfer whose cargo has met an obstacle. A lasting one is blamed on no directory if there are several.
+fn held_up(directories: &[Ino], obstacle: Obstacle) -> Prepared {
+    let blamed = directories.iter().filter(|_| obstacle.is_passing() || directories.len() == 1);
+    Prepared { obstacles: blamed.map(|ino| (*ino, obstacle)).collect(), ..Prepared::default() }
 }
 
 impl Errand {
@@ -48,7 +49,17 @@ impl Errand {
     }
 
     /// Transfers some of these directories. The result's members have moved. The caller has the turn.
-    pub(super) async fn transfer(&self, (from, to): (ZoneId, ZoneId), purpose: Purpose, directories: &[Ino]) -> Done<Prepared> {
+    pub(super) async fn transfer(&self, way: (ZoneId, ZoneId), purpose: Purpose, mut directories: &[Ino]) -> Done<Prepared> {
+        loop {
+            let prepared = self.transfer_once(way, purpose, directories).await?;
+            if directories.len() < 2 || !prepared.waybill.members.is_empty() || !prepared.obstacles.is_empty() {
+                return Ok(prepared);
+            }
+            directories = &directories[..directories.len() / 2];
+        }
+    }
+
+    async fn transfer_once(&self, (from, to): (ZoneId, ZoneId), purpose: Purpose, directories: &[Ino]) -> Done<Prepared> {
         let transfer @ Transfer { number, .. } = self.begin(from, to).await?;
         let mut outcome = self.prepare(transfer, purpose, directories).await;
         if let Some(Prepared { waybill, .. }) = outcome.as_ref().ok().filter(|prepared| !prepared.waybill.members.is_empty()) {
@@ -75,12 +86,12 @@ impl Errand {
         while let Some(cursor) = next {
             let cargo = match self.ask(from, Request::Cargo { number, from: cursor }).await? {
                 Answer::Cargo(Some(cargo)) => cargo,
-                Answer::Cargo(None) => return Ok(held_up(directories.iter().copied(), Obstacle::TooLarge)),
+                Answer::Cargo(None) => return Ok(held_up(directories, Obstacle::TooLarge)),
                 other => return Err(unexpected(&other)),
             };
             let staged = self.step(to, number, MoveChange::Stage { number, page, cargo: cargo.bytes }).await?;
             if let Some((_, obstacle)) = staged.obstacles.first() {
-                return Ok(held_up(directories.iter().copied(), *obstacle));
+                return Ok(held_up(directories, *obstacle));
             }
             (next, page) = (cargo.next, page + 1);
         }
