@@ -12,6 +12,7 @@ const BEYOND_LEASE: Duration = Duration::from_secs(30);
 pub(super) async fn await_room(zones: &[Deployment]) -> Result<(), Error> {
     let context = &zones[0].context;
     let wait = context.wait("the quotas to get the room", context.limit(EMPTY_WITHIN));
+    let why = "the cluster frees the files when it knows that nobody holds them open";
     for zone in zones {
         let (mut from, mut last, mut advanced) = (Ino(0), None, Instant::now());
         while let Some(ExtendedAnswer::Unpurged { next: Some(next), through }) =
@@ -19,13 +20,13 @@ pub(super) async fn await_room(zones: &[Deployment]) -> Result<(), Error> {
         {
             if next != from {
                 (from, last, advanced) = (next, Some(through), Instant::now());
-            } else if advanced.elapsed() > zone.topology.session_lease + BEYOND_LEASE {
+            }
+            if advanced.elapsed() > zone.topology.session_lease + BEYOND_LEASE || wait.pause(why, POLL_EVERY).await.is_err() {
                 context.note(
                     "some removed files still count in the quotas, because a silent client or a late mirror may hold them open",
                 );
-                break;
+                return Ok(());
             }
-            wait.pause("the cluster frees the files when it knows that nobody holds them open", POLL_EVERY).await?;
         }
     }
     Ok(())
