@@ -448,12 +448,7 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
         return false;
     }
     state.faults.batches.fetch_add(1, Ordering::Relaxed);
-    let reply = |sequence, index, outcome: &Outcome| v1::Reply {
-        sequence,
-        log_index: index,
-        outcome: encode(outcome),
-        ..Default::default()
-    };
+    let reply = |sequence, log_index, it: &Outcome| v1::Reply { sequence, log_index, outcome: encode(it), ..Default::default() };
     let mut replies = Vec::new();
     if ordered(&state.faults.busy) {
         replies = requests.requests.iter().map(|r| reply(r.sequence, 0, &Err(ErrorKind::Busy))).collect();

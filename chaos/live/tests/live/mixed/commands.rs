@@ -137,6 +137,7 @@ fn add_zone(stage: &mut Stage) {
 
 /// Takes some directories of a tenant to another zone, so that its programs work between two for a while, and then all of them to any zone.
 fn move_tenant(stage: &mut Stage) {
+    stage.past.has_moved = true;
     if stage.past.has_schedule {
         change_schedule(stage);
     }
@@ -283,7 +284,8 @@ fn restore_in_place(run: &mut Run) {
 
 fn restore_from_trash(run: &mut Run) {
     work_and_rest(run);
-    let (takes_all, tenant) = (run.random.below(3) == 0, run.random.pick(&run.tenants));
+    // Old directories would come back in the zones that a tenant has left, and a tree in several zones has no snapshots.
+    let (takes_all, tenant) = (run.random.below(3) == 0 && !run.past.has_moved, run.random.pick(&run.tenants));
     run.site.run(&format!("rm -r demo:/{}", tenant.home()));
     run.site.expect(&format!("trash restore demo:/{}{}", tenant.home(), if takes_all { " --all" } else { "" }));
     let mut found = tree::read(&run.site.inspect().join(tenant.home())).unwrap();

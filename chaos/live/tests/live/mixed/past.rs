@@ -39,6 +39,8 @@ pub struct Past {
     /// The files in `/imported`, each of which contains its name.
     pub imported: Vec<String>,
     pub has_guest: bool,
+    /// Whether a tenant has moved between zones.
+    pub has_moved: bool,
     pub has_schedule: bool,
     pub restores: usize,
 }

@@ -82,8 +82,8 @@ fn random_operations_answer_as_on_a_local_directory_while_directories_move() {
     });
 }
 
-/// Runs `in_use.py` on `t` meanwhile, and returns its longest round in seconds.
-fn in_use(world: &World, [one, other]: [&Mount; 2], work: impl FnOnce()) -> String {
+/// Runs `in_use.py` on `t` meanwhile.
+fn in_use(world: &World, [one, other]: [&Mount; 2], work: impl FnOnce()) {
     let (mut program, signals) = (Command::new("python3"), world.scratch("signals"));
     program.args(["-c", include_str!("in_use.py")]).args([one.join("t"), other.join("t")]).arg(&signals);
     let program = program.stdout(Stdio::piped()).spawn().unwrap();
@@ -92,7 +92,6 @@ fn in_use(world: &World, [one, other]: [&Mount; 2], work: impl FnOnce()) -> Stri
     fs::write(signals.join("stop"), "").unwrap();
     let ended = program.wait_with_output().unwrap();
     assert!(ended.status.success(), "{}", world.client_logs());
-    String::from_utf8(ended.stdout).unwrap()
 }
 
 #[test]
@@ -188,34 +187,4 @@ fn law_44_a_moved_file_lives_while_anybody_holds_it_open_and_its_blocks_go_after
     wait_for("the block of the closed file to go", 4 * SOON, || (world.blocks(PRIMARY).len() < 4).then_some(()));
     assert_eq!(held.map(|file| std::io::read_to_string(file).unwrap()), ["0\n", "1\n", "2\n"]);
     wait_for("the other blocks to go", 4 * SOON, || world.blocks(PRIMARY).is_empty().then_some(()));
-}
-
-#[test]
-#[ignore = "a measurement; see docs/reference/PERFORMANCE.md"]
-fn measure_moves_and_meetings() {
-    let world = start_from(3, || topology::without_mirror(SMALL));
-    let (one, other) = (mount(&world, "one", PRIMARY, &[]), mount(&world, "other", PRIMARY, &[]));
-    let filler = mount(&world, "filler", PRIMARY, &["--writeback"]);
-    let fill = |directory: &str, files: u32| {
-        fs::create_dir_all(filler.join(directory)).unwrap();
-        (0..files).for_each(|file| fs::write(filler.join(format!("{directory}/{file}")), "content").unwrap());
-    };
-    (0..100).for_each(|directory| fill(&format!("t/{directory}"), 1000));
-    [("t/a/b", 0), ("t/c", 0), ("z1/9", 9), ("z1/1000", 1000), ("z1/16000", 16_000)]
-        .into_iter()
-        .for_each(|(path, files)| fill(path, files));
-    fs::File::open(filler.path()).unwrap().sync_all().unwrap();
-    filler.unmount();
-    let timed = |what: &str, work: &dyn Fn()| {
-        let began = std::time::Instant::now();
-        work();
-        println!("{what}: {:.3} s", began.elapsed().as_secs_f64());
-    };
-    let longest = in_use(&world, [&one, &other], || timed("a move of 100,000 files", &|| drop(move_to(&world, "/t", 2))));
-    println!("the longest round of calls meanwhile: {} s", longest.trim());
-    for (files, name) in [9, 1000, 16_000].into_iter().flat_map(|files| [(files, 1), (files, 2)]) {
-        timed(&format!("rename {name} out of {files} files"), &|| {
-            fs::rename(one.join(format!("z1/{files}/{name}")), one.join("f")).unwrap()
-        });
-    }
 }
