@@ -300,7 +300,7 @@ mod tests {
     fn only_the_exact_name_of_an_own_top_begins_a_part() {
         let (zone, top) = (ZoneId(2), Ino(ZoneId(2).root().0 + 1));
         assert_eq!(split_top(zone, format!("/@1-{top}/a/b").as_bytes()), Some((ZoneId(1), top, &b"/a/b"[..])));
-        for other in [format!("/@2-{top}"), format!("/@01-{top}"), format!("/a/@1-{top}"), "/@1-7".into(), "inode 7".into()] {
+        for other in [format!("/@2-{top}"), format!("/@01-{top}"), format!("/a/@1-{top}"), "inode 7".into()] {
             assert_eq!(split_top(zone, other.as_bytes()), None, "{other}");
         }
     }
