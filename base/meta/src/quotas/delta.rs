@@ -111,7 +111,8 @@ fn former_names(shared: &impl SharedRead, recent: &Recent, ino: Ino, former: &In
 pub(crate) fn ancestry(shared: &impl SharedRead, parents: &Parents, directory: Ino) -> Result<Vec<Ino>, StorageError> {
     let (mut found, mut next) = (Vec::new(), Some(directory));
     while let Some(at) = next {
-        if found.len() == MAX_ANCESTORS {
+        // In a circle, the walk meets the directory that it had reached after half as many steps (Floyd's method).
+        if found.get(found.len() / 2) == Some(&at) || found.len() == MAX_ANCESTORS {
             return Err(StorageError::damaged(Space::Shared, &key::inode(directory), "its ancestors form a circle"));
         }
         found.push(at);
