@@ -59,26 +59,26 @@ impl Mismatch {
     }
 }
 
-/// Each fault comes with the zone within which its path counts. `borrowers` are the zones whose slice index can be read.
-pub(super) async fn faults(zones: &[Deployment], borrowers: &[ZoneId]) -> Result<Vec<(ZoneId, MetadataFault)>, Error> {
-    let mut lasting = read(zones, borrowers).await?;
+/// Each fault comes with the zone within which its path counts.
+pub(super) async fn faults(zones: &[Deployment]) -> Result<Vec<(ZoneId, MetadataFault)>, Error> {
+    let mut lasting = read(zones).await?;
     for _ in 1..READINGS {
         if !lasting.is_empty() {
             zones[0].closed_cut().await?;
-            let again = read(zones, borrowers).await?;
+            let again = read(zones).await?;
             lasting.retain(|mismatch| again.contains(mismatch));
         }
     }
     Ok(lasting.into_iter().map(Mismatch::fault).collect())
 }
 
-async fn read(zones: &[Deployment], borrowers: &[ZoneId]) -> Result<BTreeSet<Mismatch>, Error> {
+async fn read(zones: &[Deployment]) -> Result<BTreeSet<Mismatch>, Error> {
     let mut pages = vec![];
     for zone in zones {
         pages.push((zone.zone(), trees::parts(&Primary(zones), zone.zone()).await?));
     }
     let mut found = lone_halves(&pages);
-    for &borrower in borrowers {
+    for borrower in zones.iter().map(Deployment::zone) {
         found.extend(
             unknown_loans(&Primary(zones), borrower).await?.into_iter().map(|loan| Mismatch::UnknownLoan { borrower, loan }),
         );

@@ -18,9 +18,7 @@ pub(super) async fn recount_all(zones: &[Deployment], repairs: Option<Repairs>) 
     if let [zone] = zones {
         return repair_zone(zone, firsts.remove(0), repairs).await;
     }
-    let readable = zones.iter().zip(&firsts).filter(|(_, (_, count))| !count.index_is_broken);
-    let readable = Vec::from_iter(readable.map(|(zone, _)| zone.zone()));
-    let at_borders = borders::faults(zones, &readable).await?;
+    let at_borders = borders::faults(zones).await?;
     // To a lender that has lost the record of a loan, the slice looks leaked. Neither a repair nor a sweep may free it.
     let unsound = Vec::from_iter(at_borders.iter().filter(|(_, fault)| fault.kind == FaultKind::Slices).map(|(zone, _)| *zone));
     let allowed = |zone: &Deployment| repairs.filter(|_| !unsound.contains(&zone.zone()));

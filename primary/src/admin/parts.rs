@@ -35,8 +35,7 @@ impl Admin {
 
     pub(super) fn loans(&self, from: u64) -> Result<ExtendedAnswer, Failure> {
         let BorrowedPage { slices, next } = self.state.read(|kv| farshore_meta::borrowed_slices(kv, from))?;
-        let loans =
-            slices.into_iter().map(|(slice, lender, record)| Loan { lender, slice, arrived: record.added, ino: record.ino });
+        let loans = slices.into_iter().map(|(slice, lender, arrived, ino)| Loan { lender, slice, arrived, ino });
         Ok(ExtendedAnswer::Loans { loans: loans.collect(), next })
     }
 
@@ -44,7 +43,10 @@ impl Admin {
         Ok(self.state.read(|kv| {
             let mut loans = vec![];
             for loan in asked {
-                loans.extend((!farshore_meta::borrowers(kv, loan.slice)?.contains(&borrower)).then_some(loan));
+                match farshore_meta::borrowers(kv, loan.slice) {
+                    Err(StorageError::Damaged { .. }) => loans.push(loan),
+                    borrowers => loans.extend((!borrowers?.contains(&borrower)).then_some(loan)),
+                }
             }
             Ok(ExtendedAnswer::Loans { loans, next: None })
         })?)

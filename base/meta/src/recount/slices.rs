@@ -8,10 +8,12 @@ use super::{Counter, difference};
 use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::StorageError;
+use crate::moves::Row;
 use crate::moves::loans::is_lent;
 use crate::row::{Extent, Reference, decode, extent_key, key_id};
 use crate::slice_index::{self, ExtentKey, SliceIndexRow, SliceLocation};
 use crate::txn::SharedRead;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Correction, FaultKind, Ino, JobId, SliceId, counted};
 use std::collections::BTreeMap;
 
@@ -33,6 +35,11 @@ impl Counter<'_> {
         self.each(key::SLICE_INDEX_TAG, |counter, key, value| {
             let slices = decode::<SliceIndexRow>(key, value)?.slices(key_id(key, 1)?);
             slices.into_iter().try_for_each(|(id, location)| counter.check_indexed(id, location, &unlisted))
+        })?;
+        self.each(key::MOVE_TAG, |_, key, value| match key {
+            [_, kind, _, ..] if *kind == Row::Borrowers as u8 => decode::<Vec<ZoneId>>(key, value).map(drop),
+            [_, kind, _, ..] if *kind == Row::Lender as u8 => decode::<ZoneId>(key, value).map(drop),
+            _ => Ok(()),
         })?;
         let mut last = None;
         self.each(key::XATTR_TAG, |counter, key, _| {

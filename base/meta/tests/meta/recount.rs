@@ -329,3 +329,11 @@ fn law_27_several_passes_count_as_one_does_and_further_faults_are_only_counted()
     let found = counted(&h);
     assert!(found.faults.len() == MAX_FAULTS && found.more_faults > 0, "{}", found.fault_count());
 }
+
+#[test]
+fn a_walk_to_the_root_reports_a_circle_at_once() {
+    let (h, Tree { d, sub, .. }) = tree();
+    plant(&h, PlantedFault::Parent(d, sub));
+    // A thousand walks up to the greatest depth would take hours.
+    assert!((0..1000).all(|_| farshore_meta::top_above(&*h.store.read().unwrap(), sub).is_err()));
+}
