@@ -84,7 +84,7 @@ pub use jobs::next_job;
 pub use journals::{JournalRecord, LeaseInTheWay, journals, lease_holder, leases_in_the_way};
 pub use locks::{locked_files, locks_of};
 pub use moves::cargo::{CargoCursor, CargoPage, MAX_CARGO_BYTES, cargo_page};
-pub use moves::loans::{borrowers, has_lent, notices, notified_zones};
+pub use moves::loans::{borrowers, loans_kept_until, notices, notified_zones};
 pub use moves::places::{
     Place, Subdirectories, arrived_at, changed_at, elsewhere, forward_of, place_of, subdirectories, top_above,
 };

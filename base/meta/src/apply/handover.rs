@@ -58,6 +58,7 @@ impl Apply<'_> {
             for window in self.txn.keys(&windows, &windows.end())? {
                 self.txn.put(&key::survivor(session_id(&window)?), encode(&Sequence(0)))?;
             }
+            self.note_loans_at_failover(&epoch)?;
         }
         self.header.lineage.0.push(epoch);
         self.header.slots.push((slot, self.header.next_slice));

@@ -9,7 +9,8 @@ use crate::kv::{KvRead, StorageError};
 use crate::row::{decode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::zone::{Notice, ZoneId};
-use farshore_types::{LogIndex, SliceId};
+use farshore_types::{LogIndex, Rank, SliceId};
+use std::collections::BTreeMap;
 
 /// Most notices in one entry.
 const PAGE: usize = 1024;
@@ -27,11 +28,21 @@ pub fn borrowers(kv: &dyn KvRead, slice: SliceId) -> Result<Vec<ZoneId>, Storage
     Ok(kv.row(&Row::Borrowers.of(slice.0))?.unwrap_or_default())
 }
 
-/// Whether this zone may ever have lent a slice.
-pub fn has_lent(kv: &dyn KvRead) -> Result<bool, StorageError> {
-    let has_any =
-        |row: Row| Ok::<_, StorageError>(SharedRead::rows(&kv, &row.key(), &row.key().end())?.next().transpose()?.is_some());
-    Ok(has_any(Row::Borrowers)? || has_any(Row::Taken)?)
+/// The failovers at which this zone was a lender, by their counts. Each has the last index at which the zone still kept all that it had lent
+/// then, or `None` while it does.
+pub(crate) type LentAtFailovers = BTreeMap<u32, Option<LogIndex>>;
+
+pub(crate) fn lent_at_failovers(shared: &impl SharedRead) -> Result<LentAtFailovers, StorageError> {
+    Ok(shared.row(&Row::Lender.key())?.unwrap_or_default())
+}
+
+/// What this zone has dropped after this index may belong to a file that another zone has lost in a failover after the epoch `after`.
+pub fn loans_kept_until(kv: &dyn KvRead, after: Rank) -> Result<Option<LogIndex>, StorageError> {
+    Ok(lent_at_failovers(&kv)?
+        .into_iter()
+        .filter(|(failovers, _)| *failovers > after.failovers)
+        .filter_map(|(_, kept)| kept)
+        .min())
 }
 
 /// The zones for which notices wait, each with the entry that has made the first.

@@ -3,6 +3,7 @@
 mod anchors;
 mod golden;
 mod leaders;
+mod loans;
 mod movers;
 mod moves;
 mod schedules;

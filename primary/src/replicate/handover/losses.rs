@@ -100,13 +100,9 @@ pub(crate) fn undismissed_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageErro
     Ok(limit_of_tails(kv, &key(TAILS, (dismissed, LogIndex(0))))?.min(limit_for_other_zones(kv, dismissed)?))
 }
 
-/// Where the first failover after an epoch has started. Another zone may have lost a file with slices of this one, even if this one has lost
-/// no entry at all (law 44).
+/// In a failover after this epoch, another zone may have lost a file with slices of this one, even if this one has lost no entry (law 44).
 fn limit_for_other_zones(kv: &dyn KvRead, after: Rank) -> Result<LogIndex, StorageError> {
-    let header = farshore_meta::header(kv)?;
-    let has_lent = farshore_meta::has_lent(kv)?;
-    let first = header.lineage.0.iter().find(|epoch| has_lent && epoch.failovers > after.failovers);
-    Ok(first.map_or(UNLIMITED, |epoch| epoch.start))
+    Ok(farshore_meta::loans_kept_until(kv, after)?.unwrap_or(UNLIMITED))
 }
 
 fn limit_of_tails(kv: &dyn KvRead, from: &[u8]) -> Result<LogIndex, StorageError> {

@@ -3,14 +3,14 @@
 use crate::apply::Apply;
 use crate::kv::StorageError;
 use crate::moves::Row;
-use crate::moves::loans::notice_key;
+use crate::moves::loans::{lent_at_failovers, notice_key};
 use crate::parts::{ANCHORS, part_key};
 use crate::plant::{self, MetaFault};
 use crate::row::encode;
 use crate::slice_index;
 use crate::txn::SharedRead;
-use farshore_types::SliceId;
 use farshore_types::zone::{Notice, ZoneId};
+use farshore_types::{Epoch, LogIndex, SliceId};
 
 impl Apply<'_> {
     pub(super) fn lend(&mut self, slice: SliceId, to: ZoneId) -> Result<(), StorageError> {
@@ -54,6 +54,31 @@ impl Apply<'_> {
         Ok(())
     }
 
+    /// Remembers a failover in which another zone may have lost files with slices of this one (law 44). The target of an open transfer may
+    /// have got slices that are not lent yet. A transfer that began later lies in this zone's own lost tail.
+    pub(in crate::apply) fn note_loans_at_failover(&mut self, epoch: &Epoch) -> Result<(), StorageError> {
+        let is_source = self.transfer()?.is_some_and(|open| open.from == self.header.zone() && open.to != open.from);
+        if !is_source && self.has_none(&Row::Borrowers.key())? {
+            return Ok(());
+        }
+        let mut lent = lent_at_failovers(&self.txn)?;
+        lent.insert(epoch.failovers, is_source.then_some(epoch.start));
+        self.txn.put(&Row::Lender.key(), encode(&lent))
+    }
+
+    /// Only the issuing zone deletes a slice, and no lost file has one that was issued after its failover.
+    fn note_repayment(&mut self, id: SliceId) -> Result<(), StorageError> {
+        let issued = self.header.epoch_of(id.slot()).map_or(0, |epoch| epoch.failovers);
+        if !self.header.owns_slice(id) || issued == self.header.lineage.rank().failovers {
+            return Ok(());
+        }
+        let (mut lent, mut is_first) = (lent_at_failovers(&self.txn)?, false);
+        for (_, kept) in lent.iter_mut().filter(|(failovers, kept)| **failovers > issued && kept.is_none()) {
+            (*kept, is_first) = (Some(LogIndex(self.index.0 - 1)), true);
+        }
+        if is_first { self.txn.put(&Row::Lender.key(), encode(&lent)) } else { Ok(()) }
+    }
+
     fn end_loan(&mut self, id: SliceId, borrower: ZoneId) -> Result<(), StorageError> {
         let mut borrowers: Vec<ZoneId> = self.txn.row(&Row::Borrowers.of(id.0))?.unwrap_or_default();
         let Some(at) = borrowers.iter().position(|zone| *zone == borrower) else { return Ok(()) };
@@ -62,6 +87,7 @@ impl Apply<'_> {
             return self.txn.put(&Row::Borrowers.of(id.0), encode(&borrowers));
         }
         self.txn.delete(&Row::Borrowers.of(id.0))?;
+        self.note_repayment(id)?;
         let sharing = slice_index::location(&self.txn, id)?.ok_or_else(|| slice_index::not_indexed(id))?.sharing;
         if sharing.is_detached && sharing.references == 0 { self.drop_detached(id) } else { Ok(()) }
     }
