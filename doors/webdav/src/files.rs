@@ -114,6 +114,7 @@ impl Visit {
             let old = self.of(Access::of(&self.volume, &self.find(&path).await?).await)?;
             self.overwritten.get_or_init(|| old);
         }
+        self.check_move().await?;
         self.forget_directory(&path);
         match self.volume.rmdir(parent, name).await {
             Err(error) if error.is(ErrorKind::NotEmpty) => {}
@@ -135,6 +136,7 @@ impl Visit {
         if self.saw_file() && self.asked.destination.as_ref() == Some(&path) {
             return Ok(());
         }
+        self.check_move().await?;
         self.of(self.volume.unlink(parent, name).await)
     }
 

@@ -67,7 +67,6 @@ async fn answer(accounts: &Accounts, flocks: Arc<Flocks>, request: Request<Reque
         false => xml::receive(body).await.map(|(bytes, document)| (whole(bytes), document))?,
     };
     let visit = Visit::new(volume, flocks, user.clone(), asked);
-    zones::check_move(&visit).await?;
     let config = DavHandler::builder().filesystem(Box::new(visit.clone())).locksystem(Box::new(visit.clone()));
     let handler = config.principal(user).autoindex(true).read_buf_size(READ_BYTES).build_handler();
     let (head, body) = handler.handle(Request::from_parts(head, body)).await.into_parts();

@@ -32,6 +32,8 @@ pub(crate) struct State {
     pub listed: Mutex<Option<(Names, Attr)>>,
     /// The user's top directory as the server knows it, and the locks when they were first needed.
     pub locks: OnceCell<(Names, Vec<LockRecord>)>,
+    /// Is set once the zones are known to allow a MOVE.
+    pub rehearsed: OnceCell<()>,
     directories: Mutex<HashMap<Names, Ino>>,
     failure: OnceLock<Refusal>,
 }
@@ -52,8 +54,8 @@ impl std::fmt::Debug for Visit {
 
 impl Visit {
     pub fn new(volume: Arc<Volume>, flocks: Arc<Flocks>, user: String, asked: Asked) -> Visit {
-        let (seen, overwritten, listed, locks, directories, failure) = Default::default();
-        Visit(Arc::new(State { volume, flocks, user, asked, seen, overwritten, listed, locks, directories, failure }))
+        let (seen, overwritten, listed, locks, rehearsed, directories, failure) = Default::default();
+        Visit(Arc::new(State { volume, flocks, user, asked, seen, overwritten, listed, locks, rehearsed, directories, failure }))
     }
 
     pub fn unless_failed(&self) -> Result<(), Refusal> {

@@ -1,35 +1,28 @@
-//! Refuses a MOVE between zones for which the library would first delete its destination, because the rename may then fail.
+//! The library deletes the destination of a MOVE before it renames. Zones may refuse that rename, so they are asked before anything is deleted.
 
 use crate::refusal::Refusal;
 use crate::visit::Visit;
-use farshore_client::{FsError, Volume};
-use farshore_server::names;
-use farshore_types::{Ino, NodeKind};
+use dav_server::fs::FsResult;
+use farshore_types::{ErrorKind, RenameMode};
+use http::StatusCode;
 
-/// The directory of a path, and the nearest one from there upwards at which a zone begins. `None` if the directory is missing.
-async fn parent_and_top(volume: &Volume, path: &[Vec<u8>]) -> Result<Option<(Ino, Ino)>, FsError> {
-    let above = &path[..path.len().saturating_sub(1)];
-    let found = names::directories(volume, Ino::ROOT, above).await?;
-    let enter = |(_, top), ino| (ino, if volume.zone_of(ino) == volume.zone_of(top) { top } else { ino });
-    Ok((found.len() == above.len()).then(|| found.iter().map(|attr| attr.ino).fold((Ino::ROOT, Ino::ROOT), enter)))
-}
-
-/// Leaves it to the library to report what is missing.
-pub(crate) async fn check_move(visit: &Visit) -> Result<(), Refusal> {
-    let (volume, asked) = (&visit.volume, &visit.asked);
-    let Some(destination) = asked.destination.as_ref().filter(|_| asked.method == "MOVE" && volume.zone_count() > 1) else {
-        return Ok(());
-    };
-    let (from, to) = (parent_and_top(volume, &asked.target).await?, parent_and_top(volume, destination).await?);
-    let (Some((parent, top)), Some((new_parent, new_top)), Some(name)) = (from, to, asked.target.last()) else { return Ok(()) };
-    if top != new_top
-        && let Some(moved) = names::find(volume, parent, name).await?
-        && let Some(new_name) = destination.last()
-        && let Some(replaced) = names::find(volume, new_parent, new_name).await?
-        && [moved.kind, replaced.kind].contains(&NodeKind::Directory)
-        && (moved.kind == NodeKind::Directory || volume.zone_of(top) != volume.zone_of(new_top))
-    {
-        return Err(Refusal::between_zones());
+impl Visit {
+    /// To be called before each removal, when the library has checked all conditions and locks.
+    pub async fn check_move(&self) -> FsResult<()> {
+        match self.asked.destination.as_ref().filter(|_| self.asked.method == "MOVE" && self.volume.zone_count() > 1) {
+            Some(destination) => self.rehearsed.get_or_try_init(|| self.rehearse_move(destination)).await.copied(),
+            None => Ok(()),
+        }
     }
-    Ok(())
+
+    /// A rename that may replace nothing brings both directories into one zone, and passes all rules of zones before it finds the name taken.
+    async fn rehearse_move(&self, destination: &[Vec<u8>]) -> FsResult<()> {
+        let ((parent, name), (new_parent, new_name)) = (self.place(&self.asked.target).await?, self.place(destination).await?);
+        match self.volume.rename(parent, name, new_parent, new_name, RenameMode::NoReplace).await {
+            Err(error) if error.is(ErrorKind::Exists) => Ok(()),
+            Err(error) => Err(self.refuse(error)),
+            // The move is done, and the library must not go on to delete its result.
+            Ok(()) => Err(self.refuse(Refusal::new(StatusCode::CREATED, "another client has removed the destination first"))),
+        }
+    }
 }
