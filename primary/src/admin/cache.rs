@@ -1,9 +1,10 @@
 //! Answers the clients of cache groups.
 
 use super::{Admin, Failure};
+use crate::replicate::owners::Search;
 use crate::serve::access::{self, Principal};
-use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Ino, LogTime, Role, SliceId};
+use crate::zones::errand::Errand;
+use farshore_types::{BlockKey, Ino, LogTime, Role, SliceId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::cache_group::{CacheAnswer, CacheCall, Verdict};
 
@@ -35,44 +36,42 @@ impl Admin {
                 self.cache_groups.heartbeat(now, group, (fingerprint, caller), offer, known).map_err(Failure::Message)?
             }
             CacheCall::Check { group, reader, slice, file } => {
-                let (holders, wall) = (self.cache_groups.holders(now, &group, reader), LogTime(self.host.wall_us()));
-                let verdict =
-                    holders.map(|holders| self.state.read(|kv| verdict(kv, &holders, (SliceId(slice), file.map(Ino)), wall)));
-                CacheAnswer::Verdict { verdict: verdict.transpose()? }
+                let verdict = match self.cache_groups.holders(now, &group, reader) {
+                    Some(holders) => Some(Box::pin(self.verdict(&holders, SliceId(slice), file.map(Ino))).await?),
+                    None => None,
+                };
+                CacheAnswer::Verdict { verdict }
             }
         };
         Ok(AdminAnswer::Cache { cache })
     }
-}
 
-/// What the best of these rights allows.
-fn verdict(
-    kv: &dyn KvRead,
-    holders: &[Principal],
-    (slice, file): (SliceId, Option<Ino>),
-    now: LogTime,
-) -> Result<Verdict, StorageError> {
-    let mut verdict = Verdict::Nothing;
-    for Principal { token, grant } in holders {
-        if token.map(|token| access::lapse(kv, token, now)).transpose()?.flatten().is_some() {
-            continue;
-        }
-        if !grant.is_confined() {
-            return Ok(Verdict::AllSlices);
-        }
-        let owners = match (file, farshore_meta::is_pack_within(kv, slice, grant.root)?) {
-            (Some(ino), _) => vec![ino],
-            // A member serves any bytes of a block, and those of a pack may belong to files that the token does not reach.
-            (None, Some(true)) => return Ok(Verdict::ThisSlice),
-            (None, Some(false)) => vec![],
-            (None, None) => farshore_meta::slice_owners(kv, slice)?.into_iter().map(|(ino, _)| ino).collect(),
-        };
-        for ino in owners {
-            if farshore_meta::is_within(kv, ino, grant.root)? {
+    /// What the best of these rights allows. Zone 0 keeps the groups, and asks the zones that have the files.
+    async fn verdict(&self, holders: &[Principal], slice: SliceId, file: Option<Ino>) -> Result<Verdict, Failure> {
+        let (mut verdict, now) = (Verdict::Nothing, LogTime(self.host.wall_us()));
+        for Principal { token, grant } in holders {
+            if token.map(|token| self.state.read(|kv| access::lapse(kv, token, now))).transpose()?.flatten().is_some() {
+                continue;
+            }
+            if !grant.is_confined() {
+                return Ok(Verdict::AllSlices);
+            }
+            let is_within = match file {
+                Some(ino) if self.state.read(|kv| farshore_meta::elsewhere(kv, ino))?.is_some() => {
+                    Errand::new(self.shared_log.clone())?.is_within(ino, grant.root).await?
+                }
+                Some(ino) => self.state.read(|kv| farshore_meta::is_within(kv, ino, grant.root))?,
+                None => {
+                    let any_block = BlockKey { slice, index: 0, size: 1 };
+                    let search = Search { root: grant.root, is_for_reader: true, ..Search::new([any_block], 1) };
+                    !self.shared_log.find_owners(&search).await?.is_empty()
+                }
+            };
+            if is_within {
                 return Ok(Verdict::ThisSlice);
             }
+            verdict = Verdict::NotThisSlice;
         }
-        verdict = Verdict::NotThisSlice;
+        Ok(verdict)
     }
-    Ok(verdict)
 }

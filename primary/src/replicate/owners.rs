@@ -36,21 +36,41 @@ pub(crate) struct Search {
     /// Those of the page that lie outside this directory are left out.
     pub root: Ino,
     pub with_bytes: bool,
+    /// Asks only for one use that lets a token for `root` read the whole slice. Such a search may begin in any zone.
+    pub is_for_reader: bool,
 }
 
 impl Search {
     pub fn new(blocks: impl IntoIterator<Item = BlockKey>, limit: usize) -> Search {
-        Search { blocks: blocks.into_iter().collect(), after: None, limit, root: Ino::ROOT, with_bytes: false }
+        Search {
+            blocks: blocks.into_iter().collect(),
+            after: None,
+            limit,
+            root: Ino::ROOT,
+            with_bytes: false,
+            is_for_reader: false,
+        }
     }
 
-    /// What this zone has, and the zones that have borrowed any of the slices from it.
+    /// What this zone has, and the zones that have borrowed any of the slices from it. For a reader, their issuers count among those.
     pub fn run(&self, kv: &dyn KvRead) -> Result<(Owners, BTreeSet<ZoneId>), StorageError> {
-        let (zone, mut owners, mut borrowers) = (farshore_meta::header(kv)?.zone(), Owners::new(), BTreeSet::new());
+        let header = farshore_meta::header(kv)?;
+        let (zone, mut owners, mut borrowers) = (header.zone(), Owners::new(), BTreeSet::new());
         for &block in self.blocks.iter().filter(|block| self.after.is_none_or(|(begun, _)| begun <= **block)) {
             let after = self.after.filter(|(begun, _)| *begun == block).map(|(_, owner)| owner);
             borrowers.extend(farshore_meta::borrowers(kv, block.slice)?);
-            for (ino, chunk) in farshore_meta::slice_owners_after(kv, block.slice, after, self.limit - owners.len())? {
-                if farshore_meta::is_within(kv, ino, self.root)? {
+            if self.is_for_reader {
+                borrowers.extend(
+                    Some(ZoneId::of_id(block.slice.0)).filter(|issuer| *issuer != zone && issuer.0 < header.zone_count()),
+                );
+                // A member serves any bytes of a block, and those of a pack may belong to files that the token does not reach.
+                if farshore_meta::is_pack_within(kv, block.slice, self.root)? == Some(false) {
+                    continue;
+                }
+            }
+            let read_max = if self.is_for_reader { usize::MAX } else { self.limit - owners.len() };
+            for (ino, chunk) in farshore_meta::slice_owners_after(kv, block.slice, after, read_max)? {
+                if owners.len() < self.limit && farshore_meta::is_within(kv, ino, self.root)? {
                     let is_removed = matches!(farshore_meta::query(kv, &Query::GetAttr { ino })?, Ok(QueryReply::Attr(attr)) if attr.is_orphan());
                     let shown = if self.with_bytes { lacking::shown(kv, (ino, chunk), block)? } else { vec![] };
                     owners.insert((block, (ino, chunk)), Owner { zone, is_removed, shown });

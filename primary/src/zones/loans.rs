@@ -54,6 +54,9 @@ impl SharedLog {
         }
         let mut asked = BTreeSet::from([self.link.state.header()?.zone()]);
         while let Some(&zone) = borrowers.difference(&asked).next() {
+            if search.is_for_reader && !owners.is_empty() {
+                return Ok(owners);
+            }
             match self.link.call(zone, &Call::Owners(search.clone())).await? {
                 Answer::Owners(found, further) => {
                     owners.extend(found);

@@ -202,10 +202,22 @@ fn members_without_a_key_serve_an_encrypted_volume_and_a_hot_block_spreads() {
 
 #[test]
 fn a_confined_token_is_no_member_and_gets_only_the_blocks_of_its_directory() {
+    confined_token(World::start(SMALL_BLOCKS), |_| ());
+}
+
+/// Zone 0 keeps the group, zone 1 has issued the token's blocks, and zone 2 has all files.
+#[test]
+fn a_confined_token_gets_its_blocks_from_any_zone() {
+    let world = crate::zones::start_from(3, || farshore_live::topology::without_mirror(SMALL_BLOCKS));
+    crate::zones::pin(&world, "/team", 1);
+    confined_token(world, |world| drop(world.operate(PRIMARY, "zone move demo:/team --to 2").done()));
+}
+
+fn confined_token(world: World, place: impl Fn(&World)) {
     fuse::require_fuse();
-    let world = World::start(SMALL_BLOCKS);
     let content = Random::new(3).bytes(4 * BLOCK);
     put(&world, "team/own", &content);
+    place(&world);
     world.operate(PRIMARY, "token create demo --read-only --subdir /team --out team.token").done();
     let refused = world.operate(PRIMARY, "cache demo --cache-group g --cache-dir refused --token team.token");
     assert!(!refused.status.success() && refused.stderr.contains("--no-sharing"), "{}", refused.stderr);
@@ -216,7 +228,7 @@ fn a_confined_token_is_no_member_and_gets_only_the_blocks_of_its_directory() {
     drop(confined);
 
     // A program with the token that asks for any block by its name.
-    put(&world, "secret", &content[..BLOCK]);
+    put(&world, "z2/secret", &content[..BLOCK]);
     let blocks =
         world.blocks(PRIMARY).into_keys().map(|name| name.split('_').map(|it| it.parse().unwrap()).collect::<Vec<u64>>());
     let blocks: Vec<Vec<u64>> = blocks.filter(|name| name[1] == 0).collect();
