@@ -14,6 +14,9 @@ pub fn is_reserved_name(name: &[u8]) -> bool {
 
 /// The directory in which gateways keep the parts of multipart uploads, each upload in a directory of its own.
 pub const UPLOADS_NAME: &[u8] = b".farshore-uploads";
+/// The extended attribute of an upload's directory. It also shows an upload to a zone that does not have the name above it.
+#[doc(hidden)]
+pub const UPLOAD_XATTR: &[u8] = b"user.s3.upload";
 /// The version from which on uploads and their parts do not go to the trash.
 pub const UPLOADS_SKIP_SINCE: u32 = 3;
 /// How the name of an unfinished copy begins. From the same version on, such a file does not go to the trash either.

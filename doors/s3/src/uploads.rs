@@ -13,7 +13,7 @@ use crate::error::OrS3;
 use crate::place::Bucket;
 use farshore_client::{FsError, SetAttr, Volume};
 use farshore_server::{Accounts, names};
-use farshore_types::trash::UPLOADS_NAME as TOP;
+use farshore_types::trash::{UPLOAD_XATTR as RECORD, UPLOADS_NAME as TOP};
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NewNode, Timestamp, XattrMode};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
@@ -23,7 +23,6 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime};
 
-const RECORD: &[u8] = b"user.s3.upload";
 const ZONE_PREFIX: &str = "zone-";
 const IDLE: &[u8] = b"user.s3.idle";
 /// Parts may be those of a private file, and ids show keys, so only the gateway's user enters an upload or lists them.
@@ -176,8 +175,8 @@ impl Multipart {
 
 async fn remove(volume: &Volume, parent: Ino, name: &[u8], ino: Ino) -> Result<(), FsError> {
     let unless_gone = |error: FsError| if error.is_missing() { Ok(()) } else { Err(error) };
-    // Without its record the upload is over, also if the rest fails.
-    let _ = volume.remove_xattr(ino, RECORD).await;
+    // Without its record the upload is over, also if the rest fails. The empty attribute keeps the parts out of any zone's trash.
+    let _ = volume.set_xattr(ino, RECORD, b"", XattrMode::Set).await;
     for page in entries(volume, ino).await?.chunks(AT_ONCE) {
         let removals: Vec<_> =
             page.iter().map(async |entry| volume.unlink(ino, &entry.name).await.or_else(unless_gone)).collect();

@@ -15,7 +15,8 @@ use crate::row::{Dentry, encode};
 use crate::trash::{HOUR_AFTER_BINS_US, MAX_EVICTED, Origin, origin, origin_key, queue, queue_key};
 use crate::txn::SharedRead;
 use farshore_types::trash::{
-    DRAFT_PREFIX, HOUR_US, MAX_TRASH_DAYS, TrashCursor, UPLOADS_NAME, UPLOADS_SKIP_SINCE, hour_name, hour_of, name_in_trash,
+    DRAFT_PREFIX, HOUR_US, MAX_TRASH_DAYS, TrashCursor, UPLOAD_XATTR, UPLOADS_NAME, UPLOADS_SKIP_SINCE, hour_name, hour_of,
+    name_in_trash,
 };
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JobId, LogTime, NodeKind, SET_TIME_SINCE};
 
@@ -57,6 +58,9 @@ impl Apply<'_> {
         }
         let (ino, time) = (dentry.ino, self.header.time);
         let inode = self.named_inode(ino)?;
+        if self.is_placed_upload(ino, &inode)? {
+            return self.drop_name(dentry, parent);
+        }
         let is_last = inode.is_directory() || inode.nlink == 1;
         if !is_last {
             let attr = self.drop_name(dentry, parent)?;
@@ -94,17 +98,27 @@ impl Apply<'_> {
     /// Whether a directory is an upload or has uploads. A part that is removed is in its object or was given up, and in the trash it would
     /// count in quotas a second time.
     fn holds_uploads(&self, mut directory: Ino) -> Result<bool, StorageError> {
-        for _ in 0..2 {
+        for level in 0..2 {
             if self.header.version < UPLOADS_SKIP_SINCE || directory == Ino::ROOT {
                 break;
             }
-            let above = self.named_inode(directory)?.parent;
-            if self.dentry(above, UPLOADS_NAME)?.is_some_and(|uploads| uploads.ino == directory) {
+            let inode = self.named_inode(directory)?;
+            let has_name = self.dentry(inode.parent, UPLOADS_NAME)?.is_some_and(|uploads| uploads.ino == directory);
+            if has_name || (level == 0 && self.is_placed_upload(directory, &inode)?) {
                 return Ok(true);
             }
-            directory = above;
+            directory = inode.parent;
         }
         Ok(false)
+    }
+
+    /// Whether an inode is an upload that is a top or lies in one, so that another zone may have the name of its parent.
+    fn is_placed_upload(&self, ino: Ino, inode: &Inode) -> Result<bool, StorageError> {
+        Ok(self.header.zones.is_some()
+            && inode.is_directory()
+            && inode.flags.has_any(InodeFlags::OTHER_XATTRS)
+            && self.txn.bytes(&key::xattr(ino, UPLOAD_XATTR))?.is_some()
+            && inode.flags.with(self.named_inode(inode.parent)?.flags).has_any(InodeFlags::TOP))
     }
 
     /// Gives an inode its name in the trash. The caller stores the inode.

@@ -284,3 +284,21 @@ fn law_43_a_removed_file_stays_within_its_token_when_its_directory_leaves() {
     v.transfer(a, ONE, purpose).unwrap();
     assert!(v.read(ZoneId::FIRST, |kv| farshore_meta::is_within(kv, file, a)));
 }
+
+#[test]
+fn the_parts_of_an_upload_pass_the_trash_by_in_any_zone() {
+    let mut v = Volume::new(3);
+    v.govern(Control::TrashDays(1)).unwrap();
+    let uploads = v.make(ROOT, ".farshore-uploads", NewNode::Directory);
+    let upload = v.make(uploads, "id", NewNode::Directory);
+    v.op(set_xattr(upload, trash::UPLOAD_XATTR, b"")).unwrap();
+    for moved in [upload, uploads] {
+        v.transfer(moved, ONE, Purpose::Visit).unwrap();
+        v.make(upload, "00001", NewNode::File);
+        v.op(unlink(upload, "00001")).unwrap();
+    }
+    let other = v.make(uploads, "other", NewNode::Directory);
+    v.op(rmdir(uploads, "id")).and(v.op(rmdir(uploads, "other"))).unwrap();
+    let kept = v.read(ONE, |kv| farshore_meta::trash_page(kv, TrashCursor::default(), 99)).entries;
+    assert_eq!(Vec::from_iter(kept.iter().map(|entry| entry.ino)), [other]);
+}
