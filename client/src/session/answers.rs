@@ -87,8 +87,15 @@ impl Driver {
             Ok(Reply::Attr(attr)) if reply.opened && waiter.open => self.opened(reply.sequence, attr.ino),
             _ => None,
         };
-        if !reply.quota.is_empty() {
-            self.shared.common.quotas.locked().refused(&reply.quota);
+        if !reply.quota.is_empty()
+            && let Err(kind) = outcome
+            && let Some(naming) = self.shared.common.quota_refused(&reply.quota)
+        {
+            tokio::spawn(async move {
+                naming.await;
+                let _ = waiter.answer.send(Err(refusal(kind, &[])));
+            });
+            return;
         }
         let index = LogIndex(reply.log_index);
         self.learn_places(std::iter::empty(), &reply.places);

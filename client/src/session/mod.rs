@@ -178,6 +178,7 @@ impl Session {
     ) -> Session {
         let common = Arc::new(Common::new(&config, known));
         let router = Arc::new(zones::Router::start(config, observer.clone(), common.clone()));
+        common.quotas.locked().router = Arc::downgrade(&router);
         let session = Session { zone: ZoneId::FIRST, router, common, call_timeout, calls: Arc::default() };
         session.keep_open(observer);
         session

@@ -89,20 +89,23 @@ impl Volume {
         };
         // The future of every write would otherwise contain this large one.
         let answer = Box::pin(timeout(ANSWER_WITHIN, ask)).await;
-        let (mut known, now) = (self.quotas.0.locked(), Instant::now());
-        let Ok(answer) = answer else {
-            (known.has_quotas, known.quiet_until) = (false, Some(now + QUIET_FOR));
-            return Ok(());
+        let (length, kind) = {
+            let (mut known, now) = (self.quotas.0.locked(), Instant::now());
+            let Ok(answer) = answer else {
+                (known.has_quotas, known.quiet_until) = (false, Some(now + QUIET_FOR));
+                return Ok(());
+            };
+            let (length, kind) = answer.ok().and_then(|view| view.max_length).unwrap_or((u64::MAX, ErrorKind::QuotaExceeded));
+            if known.files.len() >= FILES_MAX {
+                known.files.clear();
+            }
+            known.files.insert(ino, (length, now + FRESH_FOR));
+            (length, kind)
         };
-        let (length, kind) = answer.ok().and_then(|view| view.max_length).unwrap_or((u64::MAX, ErrorKind::QuotaExceeded));
-        if known.files.len() >= FILES_MAX {
-            known.files.clear();
-        }
-        known.files.insert(ino, (length, now + FRESH_FOR));
         if end <= length {
             return Ok(());
         }
-        self.session.refused_length(ino);
+        self.session.refused_length(ino).await;
         Err(FsError::refused(kind, format!("write to {ino} beyond {length} bytes")))
     }
 }

@@ -41,7 +41,7 @@ pub(crate) struct ZoneContact {
 }
 
 impl Common {
-    fn zone_count(&self) -> u16 {
+    pub(super) fn zone_count(&self) -> u16 {
         self.zone_count.load(Ordering::Acquire)
     }
 

@@ -10,7 +10,7 @@ use farshore_types::{ErrorKind, Grant, Query, QueryReply};
 /// Most names that are read for a path. Each writer asks once a second, so a directory that needs more has only its number.
 const PATH_NAMES: usize = 1024;
 
-/// A confined client learns nothing about the directories above its own.
+/// A confined client learns nothing about the directories above its own. Any other adds a missing path itself, and finds its place by these words.
 fn subject(kv: &dyn KvRead, target: QuotaTarget, grant: &Grant) -> Result<String, StorageError> {
     let QuotaTarget::Directory(ino) = target else { return Ok(target.to_string()) };
     if grant.is_confined() {

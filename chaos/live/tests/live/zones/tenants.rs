@@ -148,9 +148,10 @@ fn quotas_tokens_locks_and_the_audit_log_follow_a_moved_directory() {
     run("token create demo --read-write --subdir /z1/t/d --out d.token");
     assert_eq!(run("cat demo:/f --token d.token").text(), "old\n");
     std::fs::write(world.scratch("source").join("large"), [1; 100 << 10]).unwrap();
-    for (target, words) in
-        [("/z1/t/large", format!("directory {}", quota["id"])), ("/large --token d.token", "a directory further up".into())]
-    {
+    for (target, words) in [
+        ("/z1/t/large", format!("directory {} (/z1/t)", quota["id"])),
+        ("/large --token d.token", "a directory further up".into()),
+    ] {
         let refused = world.operate(PRIMARY, &format!("cp source/large demo:{target}")).stderr;
         assert!(refused.contains(&format!("the quota of {words} has")), "{refused}");
     }
