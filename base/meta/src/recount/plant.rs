@@ -46,8 +46,8 @@ pub enum PlantedFault<'a> {
     FalseImport(Ino),
     /// Sets the number of junctions at and below any inode.
     Junctions(Ino, u64),
-    /// Sets the zone to which a slice is lent.
-    LentTo(SliceId, ZoneId),
+    /// Deletes the row that says to which zones a slice is lent.
+    LostLoan(SliceId),
     /// Sets the zone to which a junction points.
     JunctionTo(Ino, ZoneId),
 }
@@ -71,7 +71,7 @@ pub fn plant_fault(kv: &mut dyn KvWrite, fault: PlantedFault<'_>) -> Result<(), 
             })
         }
         PlantedFault::LostReference(id) => delete_first(kv, key::references(id)),
-        PlantedFault::LentTo(id, to) => change(kv, &Row::Borrowers.of(id.0), |zones: &mut Vec<ZoneId>| zones.fill(to)),
+        PlantedFault::LostLoan(id) => kv.delete(Space::Shared, &Row::Borrowers.of(id.0)),
         PlantedFault::JunctionTo(ino, to) => change(kv, &part_key(JUNCTIONS, ino), |zone: &mut ZoneId| *zone = to),
         PlantedFault::LostExtent(ino) => delete_first(kv, key::extents(ino)),
         PlantedFault::LostEntry(parent, name) => kv.delete(Space::Shared, &key::entry(parent, name.as_bytes())),

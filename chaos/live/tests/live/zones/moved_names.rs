@@ -108,25 +108,32 @@ fn walks_and_fsck_are_exact_during_moves_and_fsck_finds_what_two_zones_disagree_
     let block = world.blocks(PRIMARY).into_keys().next().unwrap();
     let slice = SliceId(block.split('_').next().unwrap().parse().unwrap());
     plant(&world, slice);
-    let found = world.operate(PRIMARY, "fsck demo --metadata-only --json").json();
-    assert_eq!(
-        column(&found["metadata"]["faults"], "what"),
-        [
-            &format!("zone 0: slice {slice} is not kept for zone 1, which has borrowed it"),
-            "zone 1: the directory has no name in zone 0, so no path leads to it",
-            "zone 2: the directory is missing, although it has a name in zone 0",
-        ]
-    );
+    let faults = || world.operate(PRIMARY, "fsck demo --metadata-only --json").json()["metadata"]["faults"].take();
+    let expected = [
+        &*format!("zone 0: slice {slice} is not kept for zone 1, which has borrowed it"),
+        &format!("zone 0: slice {slice} records 0 references, and has 0"),
+        "zone 1: the directory has no name in zone 0, so no path leads to it",
+        "zone 2: the directory is missing, although it has a name in zone 0",
+    ];
+    assert_eq!(column(&faults(), "what"), expected);
+    // To zone 0 the slice looks leaked, although a file of zone 1 has it.
+    assert!(faults().as_array().unwrap().iter().any(|fault| fault["repairable"] == true));
+    for line in ["fsck demo --metadata-only --repair", "gc demo --delete"] {
+        let output = world.operate(PRIMARY, line);
+        assert_ne!(output.status.code(), Some(2), "{line}: {}", output.stderr);
+        assert_eq!(column(&faults(), "what"), expected, "{line}");
+    }
+    files.iter().for_each(|path| assert_eq!(run(&format!("cat demo:{path}")).text(), *path));
 }
 
-/// Lets a loan of zone 0 and the junction `/z1` name wrong zones, while their node is down.
+/// Lets zone 0 lose a loan, and lets the junction `/z1` name a wrong zone, while their node is down.
 fn plant(world: &World, slice: SliceId) {
     world.down();
     let store = Lmdb::open(&world.dir().join("nodes/use-a/state")).unwrap();
     let mut kv = store.write().unwrap();
     let junction = farshore_meta::resolve(&*kv, b"/z1").unwrap().unwrap().ino;
     plant_fault(&mut *kv, PlantedFault::JunctionTo(junction, ZoneId(2))).unwrap();
-    plant_fault(&mut *kv, PlantedFault::LentTo(slice, ZoneId(7))).unwrap();
+    plant_fault(&mut *kv, PlantedFault::LostLoan(slice)).unwrap();
     kv.commit().unwrap();
     drop(store);
     world.up();
