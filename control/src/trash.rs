@@ -151,16 +151,18 @@ impl Deployment {
     #[boxed]
     pub async fn empty_own_trash(&self, volume: Option<&str>) -> Result<(u64, u64), Error> {
         let (mut total, zones) = ((0, 0_u64), self.for_volume(volume)?.zones().await?);
-        for zone in &zones {
-            let mut next = Some(TrashCursor::default());
-            while let Some(from) = next {
-                let answer = call_primary_extended(zone, &ExtendedCall::TrashEvict { from }).await?;
-                let Some(ExtendedAnswer::Evicted { count, bytes, next: rest }) = answer else {
-                    let what = "the primary's release lets only operators empty the trash";
-                    return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
-                };
-                (total, next) = ((total.0 + count, total.1.saturating_add(bytes)), rest);
-            }
+        // An entry finds its tree through its directory, which may lie in another zone's trash. So the zones go in the order of the removals.
+        let mut open = Vec::from_iter(zones.iter().map(|zone| (TrashCursor::default(), zone)));
+        while let Some((from, zone)) = open.pop() {
+            let until = open.last().map(|(next, _)| next.time);
+            let answer = call_primary_extended(zone, &ExtendedCall::TrashEvict { from, until }).await?;
+            let Some(ExtendedAnswer::Evicted { count, bytes, next }) = answer else {
+                let what = "the primary's release lets only operators empty the trash";
+                return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
+            };
+            total = (total.0 + count, total.1.saturating_add(bytes));
+            open.extend(next.map(|next| (next, zone)));
+            open.sort_by_key(|(next, _)| std::cmp::Reverse(next.time));
         }
         room::await_room(&zones).await.map(|()| total)
     }

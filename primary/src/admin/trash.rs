@@ -5,7 +5,7 @@ use crate::serve::orphans::{AwaitedMirrors, Verdict};
 use crate::zones::errand::Errand;
 use farshore_meta::TrashWithin;
 use farshore_types::trash::{EVICTIONS_SINCE, MAX_TRASH_DAYS, TRASH_SINCE, TrashCursor};
-use farshore_types::{Control, Ino, LogIndex, SharedBody};
+use farshore_types::{Control, Ino, LogIndex, LogTime, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 
 /// Most orphans that one call looks at.
@@ -38,13 +38,18 @@ impl Admin {
     }
 
     /// Evicts what a page of the trash has from below `root`.
-    pub(super) async fn evict_trash(&self, from: TrashCursor, root: Ino) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn evict_trash(
+        &self,
+        from: TrashCursor,
+        until: Option<LogTime>,
+        root: Ino,
+    ) -> Result<ExtendedAnswer, Failure> {
         if self.state.header()?.version < EVICTIONS_SINCE {
             let what = format!("a token for a directory can empty its trash from version {EVICTIONS_SINCE} of the volume on");
             return Err(Failure::Message(format!("{what}; an operator raises it with `farshore upgrade`")));
         }
         let TrashWithin { mut entries, mut bytes, undecided, next } =
-            self.state.read(|kv| farshore_meta::trash_within(kv, from, root))?;
+            self.state.read(|kv| farshore_meta::trash_within(kv, from, until, root))?;
         for (directory, removed) in undecided {
             if Box::pin(Errand::new(self.shared_log.clone())?.is_within(directory, root)).await? {
                 bytes = removed.iter().fold(bytes, |sum, (_, size)| sum.saturating_add(*size));

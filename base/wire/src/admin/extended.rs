@@ -21,8 +21,8 @@ pub enum ExtendedCall {
     /// Returns a page of the hard links that the trash remembers.
     RemovedLinks { from: TrashCursor },
     /// Evicts what was removed from the directory of the caller's token, among a page of the trash. A read-write token for a subdirectory
-    /// may make this call, at the primary; repeating it is no error.
-    TrashEvict { from: TrashCursor },
+    /// may make this call, at the primary; repeating it is no error. The page ends before a directory that was removed after `until`.
+    TrashEvict { from: TrashCursor, until: Option<farshore_types::LogTime> },
     /// Looks from an inode on for one that still counts in a quota, although it has lost its last name by the entry `through` and
     /// nobody holds it open. `None` means the last entry. Who may evict may also make this call.
     Unpurged { from: Ino, through: Option<LogIndex> },
