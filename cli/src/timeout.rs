@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 53] = [
+const WAITING: [&str; 54] = [
     "adopt",
     "backup",
     "cat",
@@ -60,6 +60,7 @@ const WAITING: [&str; 53] = [
     "upgrade",
     "zone add",
     "zone list",
+    "zone balance",
     "zone move",
     "zone pin",
 ];

@@ -33,7 +33,7 @@ impl fmt::Display for Reason<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0.kind {
             _ if self.0.crosses_zones() => f.write_str("only a copy can cross it"),
-            _ if self.0.context.ends_with(SCHEDULED) => f.write_str("choose a directory outside that tree"),
+
             FsErrorKind::Refused(kind) => kind.fmt(f),
             FsErrorKind::Unknown => f.write_str("no answer in time; the operation may or may not have taken effect"),
             FsErrorKind::Unreadable => ErrorKind::Io.fmt(f),
@@ -45,8 +45,6 @@ impl fmt::Display for Reason<'_> {
 
 /// Ends the context of an operation that would span zones. The kinds of errors can gain no variant, and [`FsError`] no field.
 const ACROSS_ZONES: &str = " across the border of a zone";
-/// Ends the context of a directory that cannot be placed.
-pub(crate) const SCHEDULED: &str = "a tree with a schedule of snapshots stays in one zone";
 
 impl FsError {
     pub fn new(kind: FsErrorKind, context: impl Into<String>) -> FsError {

@@ -24,22 +24,20 @@ pub(crate) struct Anchor {
 }
 
 impl Deployment {
-    /// The tokens of the volume, and the quotas of this zone.
     pub(crate) async fn anchors(&self) -> Result<Vec<Anchor>, crate::Error> {
-        match (call_primary(self, &AdminCall::Tokens).await?, call_primary(self, &AdminCall::Quotas).await?) {
-            (AdminAnswer::Tokens { tokens, .. }, AdminAnswer::Quotas(list)) => {
-                let of_tokens = tokens.into_iter().map(|token| Anchor {
-                    ino: token.grant.root,
-                    what: format!("the token {}", token.id),
-                    first_path: Some(token.subdir),
-                });
-                let limited = list.quotas.iter().filter(|quota| quota.is_of(QuotaTarget::Directory(Ino(quota.id))));
-                let of_quotas =
-                    limited.map(|quota| Anchor { ino: Ino(quota.id), what: "the quota".to_owned(), first_path: None });
-                Ok(of_tokens.chain(of_quotas).collect())
-            }
-            (other, _) => Err(unexpected("the primary", &other).into()),
-        }
+        let tokens = match call_primary(self, &AdminCall::Tokens).await? {
+            AdminAnswer::Tokens { tokens, .. } => tokens,
+            other => return Err(unexpected("the primary", &other).into()),
+        };
+        let of_tokens = tokens.into_iter().map(|token| Anchor {
+            ino: token.grant.root,
+            what: format!("the token {}", token.id),
+            first_path: Some(token.subdir),
+        });
+        let limited =
+            self.quotas(None).await?.quotas.into_iter().filter(|quota| quota.is_of(QuotaTarget::Directory(Ino(quota.id))));
+        let of_quotas = limited.map(|quota| Anchor { ino: Ino(quota.id), what: "the quota".to_owned(), first_path: None });
+        Ok(of_tokens.chain(of_quotas).collect())
     }
 
     /// Makes a new anchor outlast its last object, if a gateway has made it for one. No token or quota fails for that.

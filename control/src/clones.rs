@@ -45,14 +45,18 @@ pub async fn clone_tree(
 
 fn explained(from: &str, to: &str, error: &FsError) -> Error {
     if error.crosses_zones() {
-        let fix = "bring the whole source into the zone of the destination with `farshore zone move`, or use `farshore cp`";
-        return Error::refused(format!("{from} was not cloned to {to}: a clone cannot span zones"), fix);
+        let fix = "clone it into a smaller directory first, or use `farshore cp`";
+        return Error::refused(format!("{from} was not cloned to {to}: neither directory can visit the other's zone"), fix);
     }
     let known = [
         (ErrorKind::Exists, "the destination exists", "name a path that does not exist yet"),
         (ErrorKind::Unsupported, "clones need a volume of version 2", "raise it with `farshore upgrade`"),
         (ErrorKind::TooManyLinks, "a file's data is shared 4,096 times already", "remove some of its clones, or copy it"),
-        (ErrorKind::Changed, "a large file was shortened or removed while it was copied", "repeat the command"),
+        (
+            ErrorKind::Changed,
+            "a large file was shortened or removed meanwhile, or the destination's quotas or tokens have changed",
+            "repeat the command",
+        ),
         (ErrorKind::Stale, "a directory was removed, or the cluster has given the clone up", "repeat the command"),
         (ErrorKind::Leased, "a mount keeps changes of the tree back", "see `farshore staged list --journals`, and repeat"),
         (ErrorKind::Denied, "the token or the permissions forbid it", "use a token that may write; --preserve needs read-write"),

@@ -2,17 +2,12 @@
 //!
 //! A restore is a clone by an ordinary client. So it respects leases and quotas, appears whole, and is listed in a loss manifest.
 
-mod catalogs;
 mod in_place;
 mod restore;
 
 use crate::deployment::running::{call_primary, call_primary_extended};
-use crate::zones::paths::{BeforeRemoval, PathNames, Primary};
-use crate::zones::trees::locate_in_one_zone;
 use crate::{Deployment, Error, connect, journals, volume_error};
-use catalogs::Catalogs;
 use farshore_macros::boxed;
-use farshore_types::name::text;
 use farshore_types::snapshot::{
     MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
     SnapshotState, TreeSnapshot, is_valid_name, timed_name,
@@ -37,9 +32,6 @@ pub struct SnapshotInfo {
     pub path: String,
     /// Where its tree appears in the volume.
     pub location: String,
-    /// Where the copy of `path` appears, unless that is `location` followed by `path`. It differs below a junction between zones.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub copy: Option<String>,
     /// It shows the state after this entry.
     pub index: u64,
     pub taken: String,
@@ -101,24 +93,11 @@ impl Deployment {
     /// The snapshots and schedules of a volume. `None` means the only volume.
     #[boxed]
     pub async fn snapshots(&self, volume: Option<&str>) -> Result<SnapshotList, Error> {
-        let zones = self.for_volume(volume)?.zones().await?;
-        let (catalogs, mut list) = (Catalogs::read(&zones).await?, SnapshotList { snapshots: vec![], schedules: vec![] });
-        let mut names = PathNames::asking(BeforeRemoval(Primary(&zones)));
-        for (zone, catalog) in &catalogs.0 {
-            let (directory, mut lacks) = (catalogs.directory_of(zone), lacks(zone).await?);
-            for snapshot in catalog.snapshots.clone() {
-                let path = names.of_text(zone.zone(), &snapshot.path).await;
-                list.snapshots.push(describe(&directory, snapshot, path, &mut lacks));
-            }
-            for mut schedule in catalog.schedules.clone() {
-                schedule.rule.path = names.of_text(zone.zone(), &schedule.rule.path).await;
-                list.schedules.push(describe_schedule(schedule));
-            }
-        }
-        if zones.len() > 1 {
-            list.snapshots.sort_by(|one, other| one.taken.cmp(&other.taken));
-        }
-        names.check().map(|()| list)
+        let deployment = self.for_volume(volume)?;
+        let SnapshotCatalog { directory, snapshots, schedules } = catalog(&deployment).await?;
+        let mut lacks = lacks(&deployment).await?;
+        let snapshots = snapshots.into_iter().map(|snapshot| describe(&directory, snapshot, &mut lacks)).collect();
+        Ok(SnapshotList { snapshots, schedules: schedules.into_iter().map(describe_schedule).collect() })
     }
 
     /// Takes a snapshot of a directory after [`Deployment::wait_for_journals`], and waits until it is complete. The cluster goes on if
@@ -128,42 +107,38 @@ impl Deployment {
         let name = name.map_or_else(|| timed_name("manual", now()), str::to_owned);
         check_name(&name)?;
         names_of("--path", path)?;
-        let (zones, nonce) = (self.for_volume(volume)?.zones().await?, rand::random::<u32>());
-        let (deployment, within) = locate_in_one_zone(&zones, path.as_bytes(), "a snapshot").await?;
-        let catalogs = Catalogs::read(&zones).await?;
-        // A single zone refuses a name that is taken by itself.
-        if zones.len() > 1 {
-            catalogs.check_free(&name)?;
-        }
-        zones[0].wait_for_journals(None, "the snapshot").await?;
+        let (deployment, nonce) = (self.for_volume(volume)?, rand::random::<u32>());
+        let zones = zones_with(&deployment, path).await?;
+        deployment.wait_for_journals(None, "the snapshot").await?;
         let wait = self.context.wait("the snapshot to be complete", self.context.limit(JOB_WITHIN));
-        while catalog(deployment).await?.snapshots.iter().any(|other| other.state == SnapshotState::Taking) {
+        while catalog(&deployment).await?.snapshots.iter().any(|other| other.state == SnapshotState::Taking) {
             wait.pause("another snapshot is being taken", POLL_EVERY).await?;
         }
-        change(deployment, SnapshotChange::Create { name: name.clone(), path: text(&within), nonce }).await?;
+        change(&deployment, SnapshotChange::Create { name: name.clone(), path: path.to_owned(), nonce }).await?;
         loop {
-            let snapshots = catalog(deployment).await?.snapshots;
+            let SnapshotCatalog { directory, snapshots, .. } = catalog(&deployment).await?;
             let is_own = |it: &TreeSnapshot| it.name == name && it.nonce == nonce && it.state != SnapshotState::Deleting;
             let Some(own) = snapshots.into_iter().find(is_own) else {
                 return Err(Error::failed(format!("the snapshot {name} was deleted, or undone by a failover"), "take it again"));
             };
             if own.state == SnapshotState::Ready {
-                let path = if within == path.as_bytes() { own.path.clone() } else { path.to_owned() };
-                return Ok(describe(&catalogs.directory_of(deployment), own, path, &mut lacks(deployment).await?));
+                return Ok(describe(&directory, own, &mut lacks(&deployment).await?));
             }
-            wait.pause(format!("{} inodes are copied", own.inodes), POLL_EVERY).await?;
+            let inodes = own.inodes + records(&zones[1..], own.index).await?.iter().map(|part| part.inodes).sum::<u64>();
+            wait.pause(format!("{inodes} inodes are copied"), POLL_EVERY).await?;
         }
     }
 
     /// Deletes a snapshot, also an unfinished one, and waits until its tree is gone.
     #[boxed]
     pub async fn delete_snapshot(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
-        let zones = self.for_volume(volume)?.zones().await?;
-        let found = Catalogs::read(&zones).await?.snapshot(name)?;
-        let (deployment, TreeSnapshot { index, .. }) = found.ok_or_else(|| unknown("snapshot", name))?;
-        change(deployment, SnapshotChange::Delete { index }).await?;
+        let deployment = self.for_volume(volume)?;
+        let known = catalog(&deployment).await?.snapshots;
+        let index: LogIndex = known.iter().rfind(|known| known.name == name).ok_or_else(|| unknown("snapshot", name))?.index;
+        change(&deployment, SnapshotChange::Delete { index }).await?;
         let wait = self.context.wait("the snapshot to be deleted", self.context.limit(JOB_WITHIN));
-        while catalog(deployment).await?.snapshots.iter().any(|known| known.index == index) {
+        let zones = deployment.zones().await?;
+        while !records(&zones, index).await?.is_empty() {
             wait.pause("the cluster is still removing its tree", POLL_EVERY).await?;
         }
         Ok(())
@@ -181,25 +156,18 @@ impl Deployment {
             let fix = format!("write 1 to {}", MAX_SNAPSHOTS - 1);
             return Err(Error::invalid(format!("--keep: {} is out of range", rule.keep), fix));
         }
-        let zones = self.for_volume(volume)?.zones().await?;
-        let (zone, within) = locate_in_one_zone(&zones, rule.path.as_bytes(), "a schedule of snapshots").await?;
-        // Its former zone would never delete the snapshots that it has taken there.
-        if zones.len() > 1
-            && let Some((other, _)) =
-                Catalogs::read(&zones).await?.schedule(&rule.name)?.filter(|(other, _)| other.zone() != zone.zone())
-        {
-            let what = format!("the schedule {} cannot move from zone {} to zone {}", rule.name, other.zone(), zone.zone());
-            return Err(Error::refused(what, "choose another name, or end it first with `farshore snapshot unschedule`"));
-        }
-        change(zone, SnapshotChange::Schedule(SnapshotRule { path: text(&within), ..rule })).await
+        let zones = zones_with(&self.for_volume(volume)?, &rule.path).await?;
+        change(&zones[0], SnapshotChange::Schedule(rule)).await
     }
 
     /// Removes a schedule. Its snapshots stay.
     #[boxed]
     pub async fn unschedule_snapshots(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
-        let zones = self.for_volume(volume)?.zones().await?;
-        let (deployment, name) = Catalogs::read(&zones).await?.schedule(name)?.ok_or_else(|| unknown("schedule", name))?;
-        change(deployment, SnapshotChange::Unschedule { name }).await
+        let deployment = self.for_volume(volume)?;
+        if !catalog(&deployment).await?.schedules.iter().any(|known| known.rule.name == name) {
+            return Err(unknown("schedule", name));
+        }
+        change(&deployment, SnapshotChange::Unschedule { name: name.to_owned() }).await
     }
 
     /// Makes a writable copy of a snapshot's file or directory, with its owners, modes and times. It removes nothing.
@@ -223,12 +191,11 @@ impl Deployment {
     pub async fn check_new_snapshot(&self, volume: Option<&str>, name: Option<&str>, path: &str) -> Result<(), Error> {
         name.map_or(Ok(()), check_name)?;
         names_of("--path", path)?;
-        let zones = self.for_volume(volume)?.zones().await?;
-        if let Some(name) = name {
-            Catalogs::read(&zones).await?.check_free(name)?;
+        let deployment = self.for_volume(volume)?;
+        if let Some(taken) = catalog(&deployment).await?.snapshots.iter().find(|known| Some(known.name.as_str()) == name) {
+            return Err(Error::refused(format!("there is a snapshot named {} already", taken.name), "choose another name"));
         }
-        locate_in_one_zone(&zones, path.as_bytes(), "a snapshot").await?;
-        zones[0].directory_at(path.as_bytes()).await.map(drop)
+        deployment.directory_at(path.as_bytes()).await.map(drop)
     }
 
     async fn restore_or_preview(
@@ -237,17 +204,15 @@ impl Deployment {
         restore: &SnapshotRestore,
         is_preview: bool,
     ) -> Result<SnapshotRestored, Error> {
-        let zones = self.for_volume(volume)?.zones().await?;
-        let found = Catalogs::read(&zones).await?.snapshot(&restore.name)?.filter(|(_, it)| it.state == SnapshotState::Ready);
-        let (deployment, snapshot) = found.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
-        let mut names = PathNames::asking(BeforeRemoval(Primary(&zones)));
-        let covered = names.of_text(deployment.zone(), &snapshot.path).await;
-        names.check()?;
-        let lacks = lacks(deployment).await?.remove(&snapshot.index).unwrap_or_default();
+        let deployment = self.for_volume(volume)?;
+        let known = catalog(&deployment).await?.snapshots;
+        let snapshot = known.into_iter().find(|known| known.name == restore.name && known.state == SnapshotState::Ready);
+        let snapshot = snapshot.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
+        let lacks = lacks(&deployment).await?.remove(&snapshot.index).unwrap_or_default();
         journals::lacking("the snapshot", &lacks).inspect(|note| self.context.note(note));
         let spec = deployment.volume(volume)?;
-        let client = connect::for_metadata(&zones[0], spec).await?;
-        let restored = restore::copy_back(deployment, &client, (&snapshot, &covered), restore, is_preview).await;
+        let client = connect::for_metadata(&deployment, spec).await?;
+        let restored = restore::copy_back(&deployment, &client, &snapshot, restore, is_preview).await;
         let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
         restored.and_then(|restored| closed.map(|()| restored))
     }
@@ -284,6 +249,21 @@ async fn catalog(deployment: &Deployment) -> Result<SnapshotCatalog, Error> {
     }
 }
 
+/// The zones of a volume that has this directory. Zone 0 can check a path only up to its first junction.
+async fn zones_with(deployment: &Deployment, path: &str) -> Result<Vec<Deployment>, Error> {
+    let zones = deployment.zones().await?;
+    if zones.len() > 1 {
+        deployment.directory_at(path.as_bytes()).await?;
+    }
+    Ok(zones)
+}
+
+/// The records that some zones have of a snapshot.
+async fn records(zones: &[Deployment], index: LogIndex) -> Result<Vec<TreeSnapshot>, Error> {
+    let catalogs = futures::future::try_join_all(Vec::from_iter(zones.iter().map(catalog))).await?;
+    Ok(catalogs.into_iter().flat_map(|catalog| catalog.snapshots).filter(|known| known.index == index).collect())
+}
+
 /// For each snapshot that lacks changes, which ones.
 async fn lacks(deployment: &Deployment) -> Result<BTreeMap<LogIndex, Vec<String>>, Error> {
     let Some(ExtendedAnswer::Withheld { snapshots }) = call_primary_extended(deployment, &ExtendedCall::Withheld).await? else {
@@ -296,17 +276,15 @@ async fn change(deployment: &Deployment, change: SnapshotChange) -> Result<(), E
     call_primary(deployment, &AdminCall::Snapshot { change }).await.map(drop)
 }
 
-/// `path` is the volume's path of the snapshot's directory.
-fn describe(directory: &str, snapshot: TreeSnapshot, path: String, lacks: &mut BTreeMap<LogIndex, Vec<String>>) -> SnapshotInfo {
-    let TreeSnapshot { index, time, name, path: within, schedule, state, inodes, bytes, .. } = snapshot;
+fn describe(directory: &str, snapshot: TreeSnapshot, lacks: &mut BTreeMap<LogIndex, Vec<String>>) -> SnapshotInfo {
+    let TreeSnapshot { index, time, name, path, schedule, state, inodes, bytes, .. } = snapshot;
     let state = match state {
         SnapshotState::Taking => "taking",
         SnapshotState::Ready => "ready",
         SnapshotState::Deleting => "deleting",
     };
-    let (location, lacks) = (format!("{directory}/{name}"), lacks.remove(&index).unwrap_or_default());
-    let copy = (within != path).then(|| format!("{location}{within}"));
-    SnapshotInfo { name, path, location, copy, index: index.0, taken: rfc3339(time.0), state, schedule, inodes, bytes, lacks }
+    let (location, lacks) = (format!("/{directory}/{name}"), lacks.remove(&index).unwrap_or_default());
+    SnapshotInfo { name, path, location, index: index.0, taken: rfc3339(time.0), state, schedule, inodes, bytes, lacks }
 }
 
 fn describe_schedule(schedule: SnapshotSchedule) -> ScheduleInfo {

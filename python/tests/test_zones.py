@@ -20,14 +20,16 @@ def test_copies_and_moves_cross_zones(fs: FarshoreFileSystem) -> None:
 
 def test_only_a_copy_crosses_zones_if_neither_directory_can_move(fs: FarshoreFileSystem) -> None:
     operate("zone pin demo:/fixed --to 1")
-    operate("snapshot schedule demo:/fixed daily --every 1d --keep 1")
-    for data in (b"new", b"replaced"):
-        fs.pipe_file("demo/file", data)
-        fs.chmod("demo/file", 0o700)
-        fs.cp_file("demo/file", "demo/fixed/below/copy")
-        assert fs.cat_file("demo/fixed/below/copy") == data
-    assert fs.info("demo/fixed/below/copy")["mode"] & 0o777 == 0o700
+    fs.pipe_file("demo/fixed/file", b"data")
+    fs.chmod("demo/fixed/file", 0o700)
+    operate("snapshot create demo one")
+    for _ in ("new", "replaced"):
+        fs.cp_file("demo/.snapshots/one/fixed/file", "demo/copy")
+        assert fs.cat_file("demo/copy") == b"data"
+    assert fs.info("demo/copy")["mode"] & 0o777 == 0o700
+    fs.mkdir("demo/limited")
+    operate("quota set demo:/limited --inodes 9")
     with pytest.raises(OSError, match="zone: only a copy") as refused:
-        fs.mv("demo/file", "demo/fixed/moved")
+        fs.mv("demo/fixed", "demo/limited/moved", recursive=True)
     assert refused.value.errno == errno.EXDEV
-    assert fs.find("demo") == ["demo/file", "demo/fixed/below/copy"]
+    assert fs.find("demo") == ["demo/copy", "demo/fixed/file"]

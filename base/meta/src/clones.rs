@@ -2,10 +2,20 @@
 //!
 //! A clone is built below a *holder*: a directory without links, which no entry names and which is no orphan. Its only entry is the top of
 //! the copy. So no path leads into the copy, and all its other rows are those of an ordinary tree. The holder's number names the clone.
+//!
+//! A [`Branch`] has the same rows under the number of its top, but no holder. Its hard links are recorded under its trunk's number, because
+//! several parts of one zone can share a file.
 
+use std::collections::BTreeSet;
+
+use crate::anchors::way_above;
+use crate::inode::Inode;
 use crate::key::{self, Key};
 use crate::kv::{KvRead, StorageError};
+use crate::parts::{BRANCHES, part_key, prefix, top_row};
+use crate::row::{decode, key_id};
 use crate::txn::SharedRead;
+use farshore_types::zone::{Branch, ZoneId};
 use farshore_types::{CloneProgress, Cloner, Ino, JobId, LogIndex, LogTime, SessionId};
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +39,28 @@ pub(crate) struct CloneRow {
     /// The file of which only some chunks are copied.
     pub file: Option<FileCursor>,
     pub progress: CloneProgress,
+}
+
+impl CloneRow {
+    /// `inherited` is the group of a destination with the set-group-ID bit.
+    pub fn new(
+        clone: Ino,
+        (session, heard): (Option<SessionId>, LogTime),
+        parent: Ino,
+        cloner: Cloner,
+        inherited: Option<u32>,
+    ) -> CloneRow {
+        let (gid, inherits_gid) = (inherited.unwrap_or(cloner.gid), inherited.is_some());
+        let progress = CloneProgress { clone, inodes: 0, bytes: 0, items: 0, is_complete: false };
+        CloneRow { session, heard, parent, cloner, gid, inherits_gid, file: None, progress }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BranchRow {
+    pub branch: Branch,
+    /// A session with a confined token fills a branch only once the zone above has confirmed it, and has given it its anchors.
+    pub is_trusted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +103,86 @@ pub(crate) fn linked(clone: Ino, source: Ino) -> Key {
 
 /// Whether the inode holds an unfinished clone. Such a directory has no links, although it has an entry and is no orphan.
 pub fn is_clone_holder(kv: &dyn KvRead, ino: Ino) -> Result<bool, StorageError> {
-    Ok(kv.bytes(&key::job(JobId::CloneTree(ino)))?.is_some())
+    Ok(kv.bytes(&key::job(JobId::CloneTree(ino)))?.is_some() && branch_row(&kv, ino)?.is_none())
+}
+
+pub(crate) fn branch_row(shared: &impl SharedRead, top: Ino) -> Result<Option<BranchRow>, StorageError> {
+    shared.row(&part_key(BRANCHES, top))
+}
+
+/// Whether a clone or a branch is neither kept nor removed yet.
+fn is_undecided(shared: &impl SharedRead, clone: Ino) -> Result<bool, StorageError> {
+    Ok(shared.bytes(&key::job(JobId::CloneTree(clone)))?.is_some() || branch_row(shared, clone)?.is_some())
+}
+
+/// Whether a directory lies in such a clone or branch.
+pub fn is_in_clone(kv: &dyn KvRead, directory: Ino) -> Result<bool, StorageError> {
+    in_clone(&kv, directory)
+}
+
+fn in_clone(shared: &impl SharedRead, directory: Ino) -> Result<bool, StorageError> {
+    is_undecided(shared, way_above(shared, directory)?.pop().unwrap_or(directory))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldBranch {
+    pub top: Ino,
+    pub of: Ino,
+    /// The zone of its junction.
+    pub above: ZoneId,
+}
+
+/// The first `limit` branches of this zone.
+pub fn held_branches(kv: &dyn KvRead, limit: usize) -> Result<Vec<HeldBranch>, StorageError> {
+    let mut found = Vec::new();
+    for row in SharedRead::rows(&kv, &prefix(BRANCHES), &prefix(BRANCHES).end())?.take(limit) {
+        let (key, value) = row?;
+        let (top, BranchRow { branch, .. }) = (Ino(key_id(key, 2)?), decode(key, value)?);
+        found.extend(top_row(&kv, top)?.map(|row| HeldBranch { top, of: branch.of, above: row.above }));
+    }
+    Ok(found)
+}
+
+/// In the zone above a branch: whether it is to be kept; `None` while that can change.
+pub fn branch_fate(kv: &dyn KvRead, branch: &HeldBranch) -> Result<Option<bool>, StorageError> {
+    (!is_undecided(&kv, branch.of)?).then(|| crate::has_junction(kv, branch.top)).transpose()
+}
+
+/// The inodes that must stay in this zone for its unfinished clones.
+#[derive(Default)]
+pub(crate) struct InUse {
+    trunks: BTreeSet<Ino>,
+    /// The destinations, and the sources that are partly copied.
+    inos: BTreeSet<Ino>,
+}
+
+impl InUse {
+    pub fn read(shared: &impl SharedRead) -> Result<InUse, StorageError> {
+        let (mut used, pending) = (InUse::default(), Key::tag(key::CLONE_PENDING_TAG));
+        let [first, last] = [0, u64::MAX].map(|ino| key::job(JobId::CloneTree(Ino(ino))));
+        for row in shared.rows(&first, &last)? {
+            let CloneRow { parent, file, progress, .. } = row.and_then(|(key, value)| decode(key, value))?;
+            used.trunks.insert(progress.clone);
+            used.inos.extend(file.map(|file| file.source).into_iter().chain([parent]));
+        }
+        for row in shared.rows(&prefix(BRANCHES), &prefix(BRANCHES).end())? {
+            used.trunks.insert(row.and_then(|(key, value)| decode::<BranchRow>(key, value))?.branch.trunk);
+        }
+        for row in shared.rows(&pending, &pending.end())? {
+            used.inos.insert(row.and_then(|(key, value)| decode::<PendingDirectory>(key, value))?.source);
+        }
+        Ok(used)
+    }
+
+    /// The copies stay too, and so does a copied file whose other names may follow.
+    pub fn contains(&self, shared: &impl SharedRead, ino: Ino, inode: &Inode) -> Result<bool, StorageError> {
+        for trunk in self.trunks.iter().filter(|_| inode.nlink > 1) {
+            if shared.bytes(&linked(*trunk, ino))?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(self.inos.contains(&ino) || (!self.trunks.is_empty() && inode.is_directory() && in_clone(shared, ino)?))
+    }
 }
 
 #[cfg(test)]

@@ -3,12 +3,16 @@
 
 use crate::key;
 use crate::kv::{KvRead, StorageError};
+use crate::snapshot_parts::awaits_zones;
 use crate::txn::SharedRead;
 use farshore_types::JobId;
 
-/// The first unfinished job after this one (exclusive), or with `None` the first of all.
+/// The first unfinished job after this one (exclusive), or with `None` the first of all. It passes over a snapshot that waits for other zones.
 pub fn next_job(kv: &dyn KvRead, after: Option<JobId>) -> Result<Option<JobId>, StorageError> {
-    first_from(&kv, &after.map_or(key::Key::tag(key::JOB_TAG), |job| key::job(job).end()))
+    match first_from(&kv, &after.map_or(key::Key::tag(key::JOB_TAG), |job| key::job(job).end()))? {
+        job @ Some(JobId::TakeSnapshot) if awaits_zones(&kv, crate::header(kv)?.zone())? => next_job(kv, job),
+        job => Ok(job),
+    }
 }
 
 /// The first unfinished job whose key is not below `from`.

@@ -35,10 +35,14 @@
 //! | `P` | inode number of the directory of snapshots |
 //! | `P` 0 index | a snapshot |
 //! | `P` 1 name | a schedule of snapshots |
+//! | `P` 2 index ino | a top in a snapshot |
+//! | `P` 3 | in zone 0: the snapshot for which other zones may keep rows |
 //! | `?` index | the clients whose changes a snapshot lacks |
 //! | `b` key | the value that a row had when the unfinished snapshot began |
 //! | `n` 0 copy | an inode of that snapshot whose entries or extents are not all copied |
-//! | `n` 1 source | its copy of an inode with several links |
+//! | `n` 1 source | its copy of a top, or of an inode with several links |
+//! | `n` 2 source | a junction that it has reached |
+//! | `n` 3 | its path leads to no directory |
 //! | `S` session | description of a session |
 //! | `A` session | the token by which it was opened, if any |
 //! | `W` session | its window of sequences |
@@ -76,6 +80,11 @@
 //! | `/` 2 ino | a directory that spreads its subdirectories |
 //! | `/` 3 ino | the number of junctions at and below a directory |
 //! | `/` 4 session ino | a top that the session holds |
+//! | `/` 5 ino | the anchors above a top |
+//! | `/` 6 ino | a directory whose change of anchors is not passed on yet |
+//! | `/` 7 ino | a pinned directory |
+//! | `/` 8 ino | the top of a branch whose clone has not ended |
+//! | `/` 9 clone | the anchors that its branches have got |
 //! | `>` | the rows of [`crate::moves`] |
 //! | `B` region ledger key | row of the ledger of a region that has only a bucket; `farshore-syncer` gives `key` and value |
 

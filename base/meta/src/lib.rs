@@ -43,6 +43,7 @@ mod rewind;
 mod row;
 mod settings;
 mod slice_index;
+mod snapshot_parts;
 mod snapshots;
 mod sources;
 mod subtree;
@@ -71,7 +72,7 @@ pub use apply::{
     load_state,
 };
 pub use change::{Applied, Changes, Event, Passage, QuotaRefusal, Scope, SliceAdded, SliceDropped, Touched};
-pub use clones::is_clone_holder;
+pub use clones::{HeldBranch, branch_fate, held_branches, is_clone_holder, is_in_clone};
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};
@@ -88,9 +89,10 @@ pub use moves::loans::{borrowers, loans_kept_until, notices, notified_zones};
 pub use moves::places::{
     Place, Subdirectories, arrived_at, changed_at, elsewhere, forward_of, place_of, subdirectories, top_above,
 };
-pub use moves::{Prepared, Visit, last_transfer, moves, open_transfer, prepared, visits};
+pub use moves::samples::{Way, inode_count, sample_inodes, way_to};
+pub use moves::{Prepared, Visit, is_balancing, last_transfer, moves, open_transfer, prepared, visits};
 pub use packs::{is_pack_within, pack_page, packs_to_repack, sparse_pack};
-pub use parts::{PartRole, abandoned_holds, has_junction, obstacle_to_zones, parts, spans_zones};
+pub use parts::{PartRole, abandoned_holds, has_junction, is_pinned, parts, spans_zones};
 pub use paths::{Paths, paths_of, resolve, resolve_in_zone};
 #[cfg(feature = "planted-faults")]
 pub use plant::{MetaFault, set_meta_fault};
@@ -110,10 +112,13 @@ pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
 pub use settings::settings;
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_owners_after, slice_record};
+pub use snapshot_parts::{SnapshotProgress, copied_tops, is_in_snapshot, snapshot_progress, unswept_snapshot};
 pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_catalog, withheld};
 pub use sources::{first_with_sources, sources};
 pub use subtree::{covering_directory, covering_directory_of_entry, deciding_directory, directories_above, directories_below};
-pub use trash::{MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, paths_before_removal, trash_page, trash_within};
+pub use trash::{
+    MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, paths_before_removal, removed_from, trash_page, trash_within,
+};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
 pub use unnamed::awaits_its_creator;
 pub use waiting::{WaitingRequest, premise_holds, waiting_requests};

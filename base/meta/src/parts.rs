@@ -4,14 +4,14 @@
 //! [`top_name`], but no lookup finds it there, so no program gets around the directories above its junction. A junction is an empty
 //! directory with the number of its top. Each directory counts the junctions below it, so one row says whether a tree spans zones.
 
+use std::collections::BTreeMap;
+
 use crate::key::{self, Key};
 use crate::kv::{KvRead, Space, StorageError};
+use crate::quotas::delta::ancestry;
 use crate::row::{decode, key_id};
-use crate::snapshots::{SCHEDULES, all};
 use crate::trash::Origin;
 use crate::txn::SharedRead;
-use farshore_types::name::names_of;
-use farshore_types::snapshot::SnapshotSchedule;
 use farshore_types::zone::{ZoneId, parse_top_name, top_name};
 use farshore_types::{Ino, LogIndex, SessionId};
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,9 @@ pub(crate) const COUNTS: u8 = 3;
 const HOLDS: u8 = 4;
 pub(crate) const ANCHORS: u8 = 5;
 pub(crate) const UNANNOUNCED: u8 = 6;
+pub(crate) const PINS: u8 = 7;
+pub(crate) const BRANCHES: u8 = 8;
+pub(crate) const TRUNKS: u8 = 9;
 
 /// What stands for one junction in [`farshore_types::Correction::Subdirectories`].
 pub(crate) const CORRECTED_JUNCTION: i64 = 1 << 32;
@@ -50,6 +53,7 @@ pub enum PartRole {
     Top { above: ZoneId, is_held: bool },
     Junction,
     Spreading,
+    Pinned,
 }
 
 pub(crate) fn prefix(kind: u8) -> Key {
@@ -94,18 +98,19 @@ pub fn spans_zones(kv: &dyn KvRead, ino: Ino) -> Result<bool, StorageError> {
     Ok(if ino == Ino::ROOT { crate::header(kv)?.zones.is_some() } else { junctions_at(&kv, ino)? > 0 })
 }
 
-/// The first `limit` roles of the directories after `after`, in order of numbers, and a further one if the last directory has two. A
-/// directory spreads until it is purged.
+/// The first `limit` roles of the directories after `after`, in order of numbers, and all further ones of the last directory. A
+/// directory keeps its rules until it is purged.
 pub fn parts(kv: &dyn KvRead, after: Option<Ino>, limit: usize) -> Result<Vec<(Ino, PartRole)>, StorageError> {
     let mut found = Vec::new();
-    for kind in [TOPS, JUNCTIONS, SPREADING] {
+    for kind in [TOPS, JUNCTIONS, SPREADING, PINS] {
         let from = after.map_or(prefix(kind), |after| part_key(kind, after).end());
         for row in SharedRead::rows(&kv, &from, &prefix(kind).end())?.take(limit) {
             let (key, value) = row?;
             let role = match kind {
                 TOPS => decode(key, value).map(|TopRow { above, hold, .. }| PartRole::Top { above, is_held: hold.is_some() })?,
                 JUNCTIONS => PartRole::Junction,
-                _ => PartRole::Spreading,
+                SPREADING => PartRole::Spreading,
+                _ => PartRole::Pinned,
             };
             found.push((Ino(key_id(key, 2)?), role));
         }
@@ -137,13 +142,16 @@ pub fn abandoned_holds(kv: &dyn KvRead, limit: usize) -> Result<Vec<(Ino, Sessio
     Ok(found)
 }
 
-/// What keeps a volume from getting a second zone, with the fix.
-pub fn obstacle_to_zones(kv: &dyn KvRead) -> Result<Option<&'static str>, StorageError> {
-    obstacle(&kv)
+/// Whether a directory, or one above it in its part, is pinned.
+pub fn is_pinned(kv: &dyn KvRead, directory: Ino) -> Result<bool, StorageError> {
+    pinned(&kv, directory)
 }
 
-pub(crate) fn obstacle(shared: &impl SharedRead) -> Result<Option<&'static str>, StorageError> {
-    let schedules: Vec<SnapshotSchedule> = all(shared, SCHEDULES)?;
-    let covers_all = schedules.iter().any(|schedule| names_of(schedule.rule.path.as_bytes()).next().is_none());
-    Ok(covers_all.then_some("a schedule of snapshots of / cannot span zones; remove it with `farshore snapshot unschedule`"))
+pub(crate) fn pinned(shared: &impl SharedRead, directory: Ino) -> Result<bool, StorageError> {
+    for ino in ancestry(shared, &BTreeMap::new(), directory)? {
+        if shared.bytes(&part_key(PINS, ino))?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -15,10 +15,10 @@ use crate::row::{Dentry, SessionRow, Window, decode, extent_key, key_id, key_num
 use crate::txn::SharedRead;
 use crate::undo::{BeforeImage, images_of};
 use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostXattrs, Verb};
-use farshore_types::zone::{PartOp, top_name};
+use farshore_types::zone::top_name;
 use farshore_types::{
-    AnyOp, Attr, Control, ExtendedOp, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank,
-    RenameMode, Reply, Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId, file_offset,
+    AnyOp, Attr, Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, RenameMode, Reply,
+    Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId, file_offset,
 };
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -219,12 +219,7 @@ impl ReverseReplay {
         let to = match op {
             Op::Rename { new_parent, new_name, .. } => self.path(kv, *new_parent, new_name)?,
             Op::SetXattr { name, .. } => Some(name.clone()),
-            Op::SetFlags { flags, .. } => Some(match request.op {
-                AnyOp::Extended(ExtendedOp::Part(PartOp::Spread { on, .. })) => {
-                    Vec::from(if on { "spread" } else { "no spread" })
-                }
-                _ => flags.letters().into_bytes(),
-            }),
+            Op::SetFlags { flags, .. } => Some(request.op.rule().map_or(flags.letters().into_bytes(), |(_, rule)| rule.into())),
             Op::Make { node: NewNode::Symlink(target), .. } | Op::MakeAs { node: NewNode::Symlink(target), .. } => {
                 Some(target.clone())
             }
@@ -285,14 +280,9 @@ impl ReverseReplay {
 
 type Replies = BTreeMap<(SessionId, Sequence), Outcome>;
 
-/// The operation that a manifest lists for a request. The rule that spreads a directory counts as a flag, as in the audit log.
+/// The operation that a manifest lists for a request. A rule of placement counts as a flag, as in the audit log.
 fn listed_as(op: &AnyOp) -> Option<Cow<'_, Op>> {
-    match *op {
-        AnyOp::Extended(ExtendedOp::Part(PartOp::Spread { directory, .. })) => {
-            Some(Cow::Owned(Op::SetFlags { ino: directory, flags: farshore_types::InodeFlags::SPREADS }))
-        }
-        _ => op.effective(),
-    }
+    op.rule().map(|(ino, _)| Cow::Owned(Op::SetFlags { ino, flags: Default::default() })).or_else(|| op.effective())
 }
 
 /// An operation's verb and its target: a name in a directory, or an inode with an empty name.

@@ -52,6 +52,7 @@ pub(crate) fn kept_key(key: &[u8]) -> Vec<u8> {
 /// The row of the job [`JobId::TakeSnapshot`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Taking {
+    /// In this zone's log.
     pub index: LogIndex,
     /// The file that refers to the slices which were dropped since. `None` once only the job's own rows remain to be deleted.
     pub holder: Option<Ino>,
@@ -99,7 +100,12 @@ pub fn snapshot_before(kv: &dyn KvRead, snapshot: LogIndex, entry: LogIndex) -> 
 pub fn due_snapshot(kv: &dyn KvRead, now: LogTime) -> Result<Option<SnapshotChange>, StorageError> {
     let due = all::<SnapshotSchedule>(&kv, SCHEDULES)?.into_iter().filter(|schedule| schedule.is_due(now));
     let Some(first) = due.min_by_key(|schedule| schedule.last.map(|last| last.0)) else { return Ok(None) };
-    Ok(kv.bytes(&key::job(JobId::TakeSnapshot))?.is_none().then_some(SnapshotChange::Run { name: first.rule.name }))
+    Ok((!is_busy(&kv)?).then_some(SnapshotChange::Run { name: first.rule.name }))
+}
+
+/// Whether some zone may still keep rows for the last snapshot.
+pub(crate) fn is_busy(shared: &impl SharedRead) -> Result<bool, StorageError> {
+    Ok(shared.bytes(&key::job(JobId::TakeSnapshot))?.is_some() || shared.bytes(crate::snapshot_parts::UNSWEPT)?.is_some())
 }
 
 /// The complete snapshots of a schedule that `keep` newer ones have replaced, the newest first.

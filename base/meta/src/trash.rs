@@ -186,6 +186,12 @@ pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, until: Option<LogTime>, 
     Ok(found)
 }
 
+/// The directory of another zone from which an inode in this zone's trash was removed, alone or with the directories above it.
+pub fn removed_from(kv: &dyn KvRead, ino: Ino) -> Result<Option<(Ino, farshore_types::zone::ZoneId)>, StorageError> {
+    let Some((directory, _)) = way_from(kv, ino, Vec::new())?.filter(|(directory, _)| *directory != ino) else { return Ok(None) };
+    Ok(crate::elsewhere(kv, directory)?.map(|zone| (directory, zone)))
+}
+
 /// As [`paths_of`], but an inode in the trash has the path that it was removed from.
 pub fn paths_before_removal(
     kv: &dyn KvRead,

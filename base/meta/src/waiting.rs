@@ -81,7 +81,7 @@ pub(crate) fn all_waiting(shared: &impl SharedRead) -> Result<Vec<WaitingRequest
 pub fn premise_holds(kv: &dyn KvRead, session: SessionId, top: Ino, premise: &Premise) -> Result<bool, StorageError> {
     let waiting: Option<WaitingRequest> = kv.row(&waiting_key(session))?;
     let holds = match premise {
-        Premise::Anchored(anchors) => crate::anchors::of_top(&kv, top)? == *anchors,
+        Premise::Anchored(anchors) | Premise::Branch(_, anchors) => crate::anchors::of_top(&kv, top)? == *anchors,
         Premise::Sealed { parent } => {
             let hold = top_row(&kv, top)?.and_then(|row| row.hold).filter(|hold| hold.session == session);
             hold.and_then(|hold| hold.seal).is_some_and(|seal| seal.parent == *parent)

@@ -20,13 +20,18 @@ pub struct ZoneView {
     pub silent: Vec<ZoneId>,
 }
 
-/// The directories at which a zone meets others, in the order of their numbers.
+/// The directories at which a zone meets others, in the order of their numbers. The junctions of unfinished clones are left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartPage {
     pub junctions: Vec<JunctionView>,
     pub tops: Vec<TopView>,
     /// The directories whose new subdirectories are spread over the zones.
     pub spreading: Vec<Ino>,
+    pub pinned: Vec<Ino>,
+    /// The junctions and tops that lie in snapshots.
+    pub in_snapshots: Vec<Ino>,
+    /// Those that may lack their other halves, because the zone is working on a snapshot.
+    pub unfinished: Vec<Ino>,
     pub next: Option<Ino>,
 }
 

@@ -222,7 +222,7 @@ pub async fn locate(mut args: LocateArgs) -> Done {
     // walk in the same way, so this command asks for each of those directories itself.
     let is_root = path.iter().all(|byte| *byte == b'/');
     let all = BTreeSet::from_iter(TRASH_NAMES.into_iter().chain(SNAPSHOTS_NAMES).filter(|_| is_root));
-    let mut reserved = all.clone();
+    let (trash, mut reserved) = (&all & &BTreeSet::from(TRASH_NAMES), all);
     let show = |path: &[u8]| {
         print_bytes(&if args.null { [path, b"\0"].concat() } else { (printable(&text(path)) + "\n").into_bytes() });
     };
@@ -231,7 +231,7 @@ pub async fn locate(mut args: LocateArgs) -> Done {
         show(path);
     })
     .await?;
-    let names = |zone: ZoneId| if zone.is_first() { &reserved } else { &all };
+    let names = |zone: ZoneId| if zone.is_first() { &reserved } else { &trash };
     walk.subtrees = walk.zones().flat_map(|zone| names(zone).iter().map(move |name| Subtree::reserved(zone, name))).collect();
     if !walk.subtrees.is_empty() {
         walk.files_lacking(&others, show).await?;

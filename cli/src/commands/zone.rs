@@ -19,27 +19,48 @@ use std::sync::Arc;
 
 pub const HELP: &str = "\
 Each zone is a Raft group with some of the volume's directories. A new directory lies in its parent's zone, unless `zone pin` says otherwise. \
-`zone move` takes an existing tree to another zone.";
+`zone move` takes an existing tree to another zone, and so does the balancer, unless the tree is pinned.";
 
 const MOVE_HELP: &str = "\
 Programs can go on using the tree, and no block is copied. The cluster does the work, so the move goes on if this command is interrupted. \
 The exit code is 1 if a directory has to stay, or if somebody cancels the move.";
+const BALANCE_HELP: &str = "\
+The balancer acts by itself when a zone has had more than 1.5 times the mean load or size for a minute. This command does not wait for that minute. \
+A plan relieves one zone, and `zone list` shows its moves. See docs/guides/ZONES.md.";
 const ADD_HELP: &str = "It writes `zones` to the topology, and applies that. Mounts go on. A zone cannot be removed.";
 const LIST_HELP: &str = "The exit code is 1 if a zone has no leader in some region.";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
-    /// Show each zone's nodes, leaders, inodes and placed directories
+    /// Show each zone's nodes, leaders, inodes, load and placed directories
     #[command(after_help = LIST_HELP)]
     List(VolumeArgs),
     /// Give a running volume more zones
     #[command(after_help = ADD_HELP)]
     Add(AddArgs),
-    /// Make a directory in a zone, or spread the new subdirectories of one over all zones
+    /// Keep a directory in a zone, or spread its new subdirectories over all zones
     Pin(PinArgs),
-    /// Move a directory and all below it to a zone
+    /// Move a directory and all below it to a zone, and pin it there
     #[command(after_help = MOVE_HELP)]
     Move(MoveArgs),
+    /// Move trees out of a heavy zone now, or switch the balancer on or off
+    #[command(after_help = BALANCE_HELP)]
+    Balance(BalanceArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct BalanceArgs {
+    /// Show the plan, and move nothing
+    #[arg(long, group = "mode")]
+    dry_run: bool,
+    /// Let the balancer act by itself, as it does by default
+    #[arg(long, group = "mode")]
+    on: bool,
+    /// Stop that, and end its moves where they are
+    #[arg(long, group = "mode")]
+    off: bool,
+    #[command(flatten)]
+    of: VolumeArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -80,7 +101,7 @@ pub struct AddArgs {
 pub struct PinArgs {
     /// VOLUME:/PATH, or a path in a mount
     path: OsString,
-    /// Make the directory in this zone
+    /// Make the directory in this zone unless it is there, and keep the balancer away from its tree
     #[arg(long, value_name = "ZONE", group = "rule")]
     to: Option<u16>,
     /// Let the name of each new subdirectory choose its zone
@@ -89,6 +110,9 @@ pub struct PinArgs {
     /// Keep new subdirectories in the directory's own zone again
     #[arg(long, group = "rule")]
     no_spread: bool,
+    /// Leave the tree to the balancer again
+    #[arg(long, group = "rule")]
+    release: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -102,6 +126,7 @@ pub async fn run(action: Action) -> Done {
         Action::Add(args) => add(args).await,
         Action::Pin(args) => pin(args).await,
         Action::Move(args) => move_tree(args).await,
+        Action::Balance(args) => balance(args).await,
     }
 }
 
@@ -146,6 +171,21 @@ async fn move_tree(args: MoveArgs) -> Done {
     Ok(if has_failed { EXIT_FAILED } else { EXIT_DONE })
 }
 
+async fn balance(BalanceArgs { dry_run, on, off, of }: BalanceArgs) -> Done {
+    let (deployment, volume) = (of.world.location_for(of.json).running()?, of.volume.as_deref());
+    if !on && !off {
+        print_outcome(&deployment.balance_zones(volume, dry_run).await?, of.json);
+        return Ok(EXIT_DONE);
+    }
+    deployment.set_balancing(volume, on).await?;
+    if of.json {
+        print_json(&json!({ "balancing": on }));
+    } else {
+        print(if on { "the balancer is on\n" } else { "the balancer is off\n" });
+    }
+    Ok(EXIT_DONE)
+}
+
 async fn pin(args: PinArgs) -> Done {
     let last = if args.to.is_some() { LastLink::Kept } else { LastLink::Followed };
     let (path, world) = resolve_as(&args.path, last, args.at.world.clone()).await?;
@@ -154,13 +194,19 @@ async fn pin(args: PinArgs) -> Done {
     let work = async |volume: &Arc<Volume>| -> Result<(u16, bool), CliError> {
         let directory = match args.to {
             Some(zone) => make_in(volume, &path, zone).await?,
+            None if args.release => find_directory(volume, &path).await?,
             None => set_spread(volume, &path, args.spread).await?,
         };
+        if (args.to.is_some() || args.release) && volume.zone_count() > 1 {
+            volume.set_pinned(directory.ino, !args.release).await.map_err(|error| explained(&path, &error))?;
+        }
         Ok((volume.zone_of(directory.ino), directory.flags.has_any(InodeFlags::SPREADS)))
     };
     let (zone, spreads) = with_client(connecting, &Drafts::default(), work).await?;
     if args.json {
         print_json(&json!({ "volume": path.volume, "path": text(&path.inside()), "zone": zone, "spreads": spreads }));
+    } else if args.release {
+        print(&format!("{} is in zone {zone}, and has no pin of its own\n", path.shown()));
     } else {
         let rule = if spreads { "are spread over all zones" } else { "stay there" };
         print(&format!("{} is in zone {zone}, and its new subdirectories {rule}\n", path.shown()));
@@ -213,11 +259,7 @@ async fn find_directory(volume: &Volume, path: &Remote) -> Result<Attr, CliError
 }
 
 fn explained(path: &Remote, error: &FsError) -> CliError {
-    if !error.crosses_zones() && !error.is(ErrorKind::Unsupported) {
-        // The context of a refusal has only the numbers of inodes.
-        let context = if error.is_general() { error.context.clone() } else { "cannot pin it".to_owned() };
-        return files::failed(&path.shown(), &FsError { context, ..error.clone() });
-    }
-    let what = format!("{}: a snapshot schedule covers it, which cannot span zones", path.shown());
-    CliError::failed(what, "remove that, or choose a place outside of it")
+    // The context of a refusal has only the numbers of inodes.
+    let context = if error.is_general() { error.context.clone() } else { "cannot pin it".to_owned() };
+    files::failed(&path.shown(), &FsError { context, ..error.clone() })
 }

@@ -25,16 +25,12 @@ pub(crate) struct VolumeState {
     handles: Vec<HandleState>,
     /// The inodes of the handles that are not stale.
     inodes: Vec<InodeState>,
-    /// The directories that show the further zones' trash and snapshots.
-    #[serde(default, skip_serializing_if = "has_none")]
-    grafts: [Option<Ino>; 2],
+    /// The directory that shows the further zones' trash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    grafts: Option<Ino>,
     /// The zones of the open inodes that have moved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     places: Vec<(Ino, ZoneId)>,
-}
-
-fn has_none(grafts: &[Option<Ino>; 2]) -> bool {
-    grafts.iter().all(Option::is_none)
 }
 
 #[derive(Debug, Serialize, Deserialize)]

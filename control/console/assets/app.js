@@ -12,10 +12,11 @@ import { snapshotsPage } from "./snapshots.js";
 import { tokensPage } from "./tokens.js";
 import { trashPage } from "./trash.js";
 import { volumesPage, volumeSwitch } from "./volumes.js";
+import { zonesPage } from "./zones.js";
 
 const TABS = {
   lag: lagPage, volume: volumePage, quotas: quotasPage, snapshots: snapshotsPage, trash: trashPage, tokens: tokensPage, clusters: clustersPage,
-  buckets: bucketsPage,
+  zones: zonesPage, buckets: bucketsPage,
 };
 const PAGES = { ...TABS, volumes: volumesPage, runbook: runbookPage };
 /** The page is grey when the console has not answered, or has not polled, for so many seconds. */

@@ -8,7 +8,7 @@ export function snapshotsPage(view, latest) {
   const answer = latest("snapshots", 4.9), { snapshots = [], schedules = [] } = answer.value ?? {};
   const open = snapshots.find(it => it.name === place().snapshot && it.state === "ready");
   const row = it => [
-    text(it.state === "ready" ? link({ snapshot: it.name, path: encoded(it.copy ?? it.location + it.path) }, it.name, it === open && "true") : it.name),
+    text(it.state === "ready" ? link({ snapshot: it.name, path: encoded(it.location + it.path) }, it.name, it === open && "true") : it.name),
     text(it.path), it.taken, [it.state, it.lacks.length > 0 && toned("late", text(`; may lack ${it.lacks.join(", ")}`))], count(it.inodes), bytes(it.bytes),
     button(view, { action: "delete_snapshot", name: it.name }, "Delete", it.name),
   ];
@@ -22,10 +22,9 @@ export function snapshotsPage(view, latest) {
   ] };
 }
 
-/** A snapshot has the tree from the volume's root, so the names in it are the path that a file had. Below a junction it has only its `copy`. */
-function browse(view, { name, location, copy, path: covered }, latest) {
-  const top = encoded(copy ?? location), path = (place().path + "/").startsWith(top + "/") ? place().path : top;
-  const whole = names => "/" + [...copy ? covered.split("/").filter(Boolean) : [], ...names].join("/");
-  const tool = names => button(view, { action: "restore_snapshot", name, path: whole(names) }, "Restore", whole(names));
+/** A snapshot has the tree from the volume's root, so the names in it are the path that a file had. */
+function browse(view, { name, location }, latest) {
+  const top = encoded(location), path = (place().path + "/").startsWith(top + "/") ? place().path : top;
+  const tool = names => button(view, { action: "restore_snapshot", name, path: "/" + names.join("/") }, "Restore", "/" + names.join("/"));
   return tree(path, latest, { top, label: name, title: `In the snapshot ${name}`, tool: view.may_act && tool || undefined });
 }

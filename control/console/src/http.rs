@@ -153,6 +153,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
         ("/api/v1/tokens", get(content::tokens)),
         ("/api/v1/quotas", get(content::quotas)),
         ("/api/v1/snapshots", get(content::snapshots)),
+        ("/api/v1/zones", get(content::zones)),
         ("/api/v1/trash", get(content::trash)),
         ("/api/v1/actions", post(act)),
         ("/api/v1/actions/{id}", get(job)),

@@ -86,8 +86,9 @@ fn is_reserved(attr: &Attr) -> bool {
 }
 
 impl TreeCopy<'_> {
-    /// Makes the directory `copy` a copy of the directory `top`, which is at `path`.
-    pub async fn run(&self, path: &[u8], top: Attr, copy: Ino) -> Result<(), Error> {
+    /// Makes the new volume's root a copy of the directory `top`, which is at `path`.
+    pub async fn run(&self, path: &[u8], top: Attr) -> Result<(), Error> {
+        let copy = Ino::ROOT;
         let of_top = is_protected(&top).then_some((copy, top.flags));
         let mut pending = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy }];
         let mut linked = BTreeMap::new();

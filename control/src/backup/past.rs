@@ -8,7 +8,6 @@ use super::copy::{AT_ONCE, ENTRIES_AT_ONCE, TreeCopy};
 use super::state::State;
 use crate::deployment::running::call_primary;
 use crate::trash::TrashFilter;
-use crate::zones::paths::joined;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::Walk;
 use farshore_client::{FsError, Volume};
@@ -16,7 +15,7 @@ use farshore_meta::TRASH_PAGE;
 use farshore_types::name::{names_of, quoted};
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, is_valid_name};
 use farshore_types::trash::TrashCursor;
-use farshore_types::zone::{ZoneId, split_top, top_name};
+use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
@@ -33,8 +32,8 @@ type Removed = VecDeque<(Vec<u8>, Ino)>;
 /// What a backup has beside its tree.
 #[derive(Default)]
 pub struct Past {
-    /// The complete ones, the oldest of each zone first.
-    snapshots: Vec<(ZoneId, TreeSnapshot)>,
+    /// The complete ones, the oldest first.
+    snapshots: Vec<TreeSnapshot>,
     /// By the directory that the entries were removed from.
     trash: BTreeMap<Ino, Removed>,
 }
@@ -51,14 +50,10 @@ struct Visit {
 impl Past {
     /// Leaves the trash out if the new volume keeps none.
     pub fn of(store: &State, keeps_trash: bool) -> Result<Past, Error> {
-        let (Past { mut snapshots, mut trash }, mut names) = (Past::default(), BTreeSet::new());
-        let mut removed = Vec::new();
+        let mut snapshots = store.read(ZoneId::FIRST, farshore_meta::snapshot_catalog)?.snapshots;
+        snapshots.retain(|snapshot| snapshot.state == SnapshotState::Ready);
+        let (mut trash, mut removed) = (BTreeMap::<Ino, Removed>::new(), Vec::new());
         for zone in store.zones() {
-            for snapshot in store.read(zone, farshore_meta::snapshot_catalog)?.snapshots {
-                if snapshot.state == SnapshotState::Ready {
-                    snapshots.push((zone, TreeSnapshot { name: unique_name(&mut names, &snapshot.name, zone), ..snapshot }));
-                }
-            }
             let mut next = keeps_trash.then(TrashCursor::default);
             while let Some(from) = next {
                 let page = store.read(zone, |kv| farshore_meta::trash_page(kv, from, TRASH_PAGE))?;
@@ -91,8 +86,8 @@ impl Past {
     /// Afterwards the volume's tree has only the directories that files of the trash were removed from.
     pub async fn restore(mut self, tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
         clear(tree.to, target).await?;
-        for (zone, snapshot) in &self.snapshots {
-            take_again(tree, target, *zone, snapshot).await?;
+        for snapshot in &self.snapshots {
+            take_again(tree, target, snapshot).await?;
         }
         let (mut present, mut gone) = (BTreeSet::<Ino>::new(), Vec::<Ino>::new());
         for &ino in self.trash.keys() {
@@ -157,15 +152,6 @@ impl Past {
     }
 }
 
-/// The name of a zone's snapshot or schedule in the new volume, where those of all zones meet.
-pub fn unique_name(taken: &mut BTreeSet<String>, name: &str, zone: ZoneId) -> String {
-    let mut name = name.to_owned();
-    while !taken.insert(name.clone()) {
-        name += &format!("-zone-{zone}");
-    }
-    name
-}
-
 /// The next entries that do not depend on each other: one directory, or others with different names.
 fn next_batch(store: &State, visit: &mut Visit) -> Result<Vec<DirEntry>, Error> {
     let mut batch = Vec::<DirEntry>::new();
@@ -210,50 +196,20 @@ async fn snapshots_of(target: &Deployment) -> Result<Vec<TreeSnapshot>, Error> {
 }
 
 /// Takes a snapshot of the backup in the new volume, unless an earlier run has.
-async fn take_again(tree: &TreeCopy<'_>, target: &Deployment, zone: ZoneId, snapshot: &TreeSnapshot) -> Result<(), Error> {
+async fn take_again(tree: &TreeCopy<'_>, target: &Deployment, snapshot: &TreeSnapshot) -> Result<(), Error> {
     let (name, path) = (snapshot.name.as_str(), format!("/.snapshots/{}", snapshot.name).into_bytes());
     if !is_valid_name(name) {
         tree.context.note(&format!("the snapshot {name} is left out, because its name is too long; restore it with --path"));
         return Ok(());
     }
-    let (place, top) = place_of(tree.store, zone, snapshot, &path)?;
-    let refused = |error| volume_error(&quoted(&path), &error);
     if !snapshots_of(target).await?.iter().any(|known| known.name == name) {
-        tree.run(&joined(&path, &place), top.clone(), make_way(tree.to, &place).await.map_err(refused)?).await?;
-        finish_way(tree, &place).await?;
-        target.create_snapshot(None, Some(name), &tree.store.path_in_volume(zone, &snapshot.path)?).await?;
+        tree.run(&path, tree.store.attr(snapshot.top, &path)?).await?;
+        target.create_snapshot(None, Some(name), &snapshot.path).await?;
         clear(tree.to, target).await?;
     }
     let taken = snapshots_of(target).await?.into_iter().find(|known| known.name == name && known.state == SnapshotState::Ready);
     let Some(taken) = taken else { return Ok(()) };
-    let copy = tree.to.walk(taken.top, &place, Walk::default()).await.directory().map_err(refused)?;
-    remember_files(tree, &path, top.ino, copy).await
-}
-
-/// The highest directory of the volume that a snapshot has a copy of: the root, or the top of its part. Returns its path and that copy.
-fn place_of(store: &State, zone: ZoneId, snapshot: &TreeSnapshot, path: &[u8]) -> Result<(Vec<u8>, Attr), Error> {
-    let Some((above, top, _)) = split_top(zone, snapshot.path.as_bytes()) else {
-        return Ok((vec![], store.attr(snapshot.top, path)?));
-    };
-    let name = top_name(above, top);
-    let place = store.path_in_volume(zone, &format!("/{}", String::from_utf8_lossy(&name)))?;
-    match store.ask(path, &Query::Lookup { parent: snapshot.top, name })? {
-        QueryReply::Attr(copy) => Ok((place.into_bytes(), copy)),
-        other => unreachable!("a lookup is answered by {other:?}"),
-    }
-}
-
-/// Gives the directories above a part the attributes that they have in the backup's tree, since no snapshot of the part has them.
-async fn finish_way(tree: &TreeCopy<'_>, place: &[u8]) -> Result<(), Error> {
-    for end in 0..place.len() {
-        if let (above, [b'/', ..]) = place.split_at(end)
-            && let Some(attr) = tree.store.resolve(above)?
-        {
-            let copy = make_way(tree.to, above).await.map_err(|error| volume_error(&quoted(above), &error))?;
-            tree.finish(copy, &attr, above).await?;
-        }
-    }
-    Ok(())
+    remember_files(tree, &path, snapshot.top, taken.top).await
 }
 
 /// Makes the files of a snapshot in the new volume the sources of later clones.

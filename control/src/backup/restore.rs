@@ -335,7 +335,7 @@ async fn fill(tree: &mut TreeCopy<'_>, top: Top<'_>, target: &Deployment, root: 
     } else if is_resumed && top.is_whole {
         rules::lift_quotas(tree, target).await?;
     }
-    tree.run(top.path.as_bytes(), top.attr, Ino::ROOT).await?;
+    tree.run(top.path.as_bytes(), top.attr).await?;
     if top.is_whole {
         rules::set_quotas(tree, target).await?;
         rules::set_schedules(tree, target).await?;

@@ -3,7 +3,7 @@
 //! Quotas come after the files, because a limit may be below the usage. Schedules come last, because each takes a snapshot at once.
 
 use super::copy::TreeCopy;
-use super::past::unique_name;
+
 use crate::deployment::running::call_primary;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::Walk;
@@ -74,16 +74,12 @@ pub async fn set_quotas(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), 
 }
 
 pub async fn set_schedules(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
-    let mut names = BTreeSet::new();
-    for zone in tree.store.zones() {
-        for schedule in tree.store.read(zone, farshore_meta::snapshot_catalog)?.schedules {
-            let name = unique_name(&mut names, &schedule.rule.name, zone);
-            let path = tree.store.path_in_volume(zone, &schedule.rule.path)?;
-            if find(tree, path.as_bytes()).await?.is_some() {
-                target.schedule_snapshots(None, SnapshotRule { name, path, ..schedule.rule }).await?;
-            } else {
-                tree.context.note(&format!("the schedule {name} is left out, because {path} is no directory"));
-            }
+    for schedule in tree.store.read(ZoneId::FIRST, farshore_meta::snapshot_catalog)?.schedules {
+        let SnapshotRule { name, path, .. } = &schedule.rule;
+        if find(tree, path.as_bytes()).await?.is_some() {
+            target.schedule_snapshots(None, schedule.rule).await?;
+        } else {
+            tree.context.note(&format!("the schedule {name} is left out, because {path} is no directory"));
         }
     }
     Ok(())

@@ -101,12 +101,6 @@ impl State {
         Ok(all)
     }
 
-    /// The volume's path for one within a zone. It stays as it is if its top is gone for good.
-    pub fn path_in_volume(&self, zone: ZoneId, path: &str) -> Result<String, Error> {
-        let found = self.climb(zone, path.into(), &mut BTreeMap::new())?;
-        Ok(found.map_or(path.to_owned(), |found| String::from_utf8_lossy(&found).into_owned()))
-    }
-
     /// Puts the paths of the junctions above it in front of a zone's path. `junctions` remembers them.
     fn climb(
         &self,

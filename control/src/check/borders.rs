@@ -104,6 +104,8 @@ fn lone_halves(pages: &[(ZoneId, PartPage)]) -> BTreeSet<Mismatch> {
         }
     }
     lone.extend(junctions.into_iter().map(|(border, changed)| Mismatch::LoneJunction(border, changed)));
+    let unfinished = BTreeSet::from_iter(pages.iter().flat_map(|(_, page)| &page.unfinished));
+    lone.retain(|half| !matches!(half, Mismatch::LoneJunction(at, _) | Mismatch::LoneTop(at, _) if unfinished.contains(&at.ino)));
     lone
 }
 

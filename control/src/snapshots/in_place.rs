@@ -57,26 +57,25 @@ async fn is_stranger(client: &Volume, (ino, first_path): (Ino, &str), source: In
     Ok(born.is_none() || born != there.btime)
 }
 
-/// Exchanges the entries `name` and `copy`. After a refusal, such as by a quota, both trees are as they were. `home` is `parent`, or else the
-/// directory `name` itself, which then stays.
+/// Exchanges the entries `name` and `copy` of a directory. After a refusal, such as by a quota, both trees are as they were.
 pub(super) async fn exchange(
     client: &Volume,
     (anchors, strangers): (&[Anchor], &BTreeSet<Ino>),
-    (parent, name): (Ino, &str),
-    (home, copy): (Ino, &str),
+    parent: Ino,
+    name: &str,
+    copy: &str,
 ) -> Result<(), FsError> {
     let staying = &with_ancestors(client, &Vec::from_iter(anchors.iter().map(|anchor| anchor.ino))).await? - strangers;
-    let (present, restored) = (client.lookup(parent, name.as_bytes()).await?, client.lookup(home, copy.as_bytes()).await?);
+    let (present, restored) = (client.lookup(parent, name.as_bytes()).await?, client.lookup(parent, copy.as_bytes()).await?);
     let stays = |present: &Attr, restored: &Attr| staying.contains(&present.ino) && restored.kind == NodeKind::Directory;
-    if home == parent && !stays(&present, &restored) {
+    if !stays(&present, &restored) {
         return client.rename(parent, copy.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await;
     }
     let (mut open, mut pairs) = (vec![(present, restored)], vec![]);
     let (mut leaving, mut exchanged, mut coming, mut protected) = (vec![], vec![], vec![], BTreeMap::new());
     while let Some((present, restored)) = open.pop() {
         let (here, there) = (present.ino, restored.ino);
-        let (mut owns, mut others) = (entries(client, here).await?, entries(client, there).await?);
-        owns.retain(|_, own| own.ino != there);
+        let (owns, mut others) = (entries(client, here).await?, entries(client, there).await?);
         let flags =
             owns.values().chain(others.values()).chain([&present, &restored]).map(|attr| (attr.ino, attr.flags.protections()));
         protected.extend(flags.filter(|(_, flags)| !flags.is_empty()));
@@ -111,13 +110,6 @@ pub(super) async fn exchange(
         outcome = outcome.and(client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await.map(drop));
     }
     outcome
-}
-
-/// Removes an empty directory, and leaves its parent's times as they were.
-pub(super) async fn remove_unnoticed(client: &Volume, parent: Ino, name: &str) -> Result<(), FsError> {
-    let before = describe(client, client.getattr(parent).await?).await?;
-    client.rmdir(parent, name.as_bytes()).await?;
-    take_attributes(client, parent, &before).await
 }
 
 /// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.

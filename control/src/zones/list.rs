@@ -1,7 +1,7 @@
 //! Lists a volume's zones, with their nodes and the directories that were placed in them.
 
 use super::moves::{Queue, ZoneMove};
-use super::paths::{AskZone, Cluster, PathNames, is_unnamed, wrong_answer};
+use super::paths::{Cluster, PathNames, is_unnamed, paths_in, wrong_answer};
 use super::trees;
 use crate::deployment::running::{patiently, primary};
 use crate::observe::{CALL_DEADLINE, member_addresses};
@@ -10,7 +10,7 @@ use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::{printable, text};
 use farshore_types::zone::{ZoneId, top_name};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall};
 use farshore_wire::view::VolumeView;
 use futures::future::try_join_all;
 use serde::Serialize;
@@ -32,6 +32,8 @@ pub struct Zones {
     pub zones: Vec<ZoneLine>,
     /// Those that have not ended.
     pub moves: Vec<ZoneMove>,
+    /// Whether the balancer acts by itself; `None` with one zone, or if zone 0 has no leader.
+    pub balancing: Option<bool>,
 }
 
 /// One zone. Its figures are `None`, and its directories are missing, if it has no leader in the primary.
@@ -42,12 +44,17 @@ pub struct ZoneLine {
     pub clusters: Vec<ZoneCluster>,
     pub used_inodes: Option<u64>,
     pub used_bytes: Option<u64>,
+    /// The changes and queries that its leader got in a second, over ten seconds. It is `None` with one zone.
+    pub requests_per_second: Option<u64>,
     /// The first 1,000 directories of this zone whose parents lie in another, and how many more there are.
     pub placed: Vec<String>,
     pub more_placed: usize,
     /// The same for its directories whose new subdirectories are spread over all zones.
     pub spreading: Vec<String>,
     pub more_spreading: usize,
+    /// The same for those whose trees the balancer leaves alone.
+    pub pinned: Vec<String>,
+    pub more_pinned: usize,
 }
 
 /// The Raft group of a zone in one region.
@@ -75,11 +82,13 @@ impl Deployment {
                 line.name_directories(&cluster, &mut names).await?;
             }
         }
-        let mut moves = Vec::new();
+        let (mut moves, mut balancing) = (Vec::new(), None);
         if groups.len() > 1 && zones[0].used_inodes.is_some() {
-            moves = Queue::ask(&cluster, ExtendedCall::Moves).await?.unfinished(&mut names).await;
+            let queue = Queue::ask(&cluster, ExtendedCall::Moves).await?;
+            zones.iter_mut().zip(&queue.weights).for_each(|(line, weight)| line.requests_per_second = weight.map(|it| it.load));
+            (moves, balancing) = (queue.unfinished(&mut names).await, Some(queue.is_balancing));
         }
-        Ok(Zones { volume: part.volume(None)?.name.clone(), primary, zones, moves })
+        Ok(Zones { volume: part.volume(None)?.name.clone(), primary, zones, moves, balancing })
     }
 }
 
@@ -113,11 +122,12 @@ impl ZoneLine {
     async fn name_directories(&mut self, cluster: &Cluster, names: &mut PathNames) -> Result<(), Error> {
         let zone = ZoneId(self.zone);
         let mut parts = trees::parts(cluster, zone).await?;
-        parts.tops.retain(|top| !top.is_held);
+        parts.tops.retain(|top| !top.is_held && parts.in_snapshots.binary_search(&top.ino).is_err());
         self.more_placed = parts.tops.len().saturating_sub(NAMED_MAX);
         self.more_spreading = parts.spreading.len().saturating_sub(NAMED_MAX);
+        self.more_pinned = parts.pinned.len().saturating_sub(NAMED_MAX);
         parts.tops.truncate(NAMED_MAX);
-        parts.spreading.truncate(NAMED_MAX);
+
         for above in BTreeSet::from_iter(parts.tops.iter().map(|top| top.above)) {
             let tops = Vec::from_iter(parts.tops.iter().filter(|top| top.above == above).map(|top| top.ino));
             names.learn(above, &tops).await;
@@ -125,37 +135,42 @@ impl ZoneLine {
                 self.placed.push(text(&names.of(zone, &[b"/", &top_name(above, top)[..]].concat()).await));
             }
         }
-        let ExtendedAnswer::Paths { paths } = cluster.ask_zone(zone, ExtendedCall::Paths { inos: parts.spreading }).await? else {
-            return Err(wrong_answer(zone));
-        };
-        for (_, path) in paths {
-            self.spreading.push(text(&names.of(zone, &path).await));
+        for (inos, named) in [(parts.spreading, &mut self.spreading), (parts.pinned, &mut self.pinned)] {
+            for path in paths_in(cluster, zone, &inos[..inos.len().min(NAMED_MAX)]).await?.values() {
+                named.push(text(&names.of(zone, path).await));
+            }
+            named.sort();
         }
         self.placed.sort();
-        self.spreading.sort();
         Ok(())
     }
 }
 
 impl fmt::Display for Zones {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table = Table::new(&["ZONE", "REGION", "NODES", "LEADER", "INODES", "SIZE"]);
+        let mut table = Table::new(&["ZONE", "REGION", "NODES", "LEADER", "INODES", "SIZE", "REQUESTS/S"]);
         for line in &self.zones {
             for ZoneCluster { region, nodes, leader } in &line.clusters {
                 let mut row =
                     vec![line.zone.to_string(), region.clone(), nodes.join(","), leader.as_deref().unwrap_or("none").into()];
                 row.extend(match *region == self.primary {
-                    true => [known(line.used_inodes, |count| count.to_string()), known(line.used_bytes, bytes)],
-                    false => ["-".into(), "-".into()],
+                    true => [
+                        known(line.used_inodes, |count| count.to_string()),
+                        known(line.used_bytes, bytes),
+                        known(line.requests_per_second, |load| load.to_string()),
+                    ],
+                    false => ["-"; 3].map(str::to_owned),
                 });
                 table.row(row);
             }
         }
         f.write_str(&table.render())?;
         for line in &self.zones {
-            for (verb, paths, more) in
-                [("has", &line.placed, line.more_placed), ("spreads", &line.spreading, line.more_spreading)]
-            {
+            for (verb, paths, more) in [
+                ("has", &line.placed, line.more_placed),
+                ("spreads", &line.spreading, line.more_spreading),
+                ("pins", &line.pinned, line.more_pinned),
+            ] {
                 for path in paths.iter().take(SHOWN_MAX) {
                     let why = if is_unnamed(path.as_bytes()) { UNNAMED } else { "" };
                     writeln!(f, "zone {} {verb} {}{why}", line.zone, printable(path))?;
@@ -164,6 +179,9 @@ impl fmt::Display for Zones {
                     writeln!(f, "zone {} {verb} {} more", line.zone, paths.len() - SHOWN_MAX + more)?;
                 }
             }
+        }
+        if self.balancing == Some(false) {
+            writeln!(f, "the balancer is off")?;
         }
         self.moves.iter().try_for_each(|known| known.fmt(f))
     }

@@ -4,16 +4,18 @@
 
 pub(crate) mod add;
 pub(crate) mod anchors;
+mod balance;
 mod cuts;
 pub(crate) mod groups;
 mod list;
-mod moves;
+pub(crate) mod moves;
 #[doc(hidden)]
 pub mod paths;
 #[doc(hidden)]
 pub mod trees;
 
 pub use add::ZonesChange;
+pub use balance::{BalancePlan, PlannedZoneMove};
 pub use list::{ZoneCluster, ZoneLine, Zones};
 pub use moves::{MoveState, StayedDirectory, ZoneMove};
 

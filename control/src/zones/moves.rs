@@ -5,16 +5,16 @@ use crate::progress::Unit;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::{printable, text};
-use farshore_types::zone::{Move, MoveEnd, ZoneId, top_name};
+use farshore_types::zone::{Move, MoveEnd, Weight, ZoneId, top_name};
 use farshore_types::{Ino, counted};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use serde::Serialize;
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-const POLL: Duration = Duration::from_millis(100);
-/// The operator hears why a move waits once it has moved nothing for so long.
-const NOTE_AFTER: Duration = Duration::from_secs(5);
+pub(super) const POLL: Duration = Duration::from_millis(100);
+/// How long a command usually waits for a move or a plan.
+pub(super) const WITHIN: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -35,6 +35,8 @@ pub struct ZoneMove {
     pub path: String,
     pub zone: u16,
     pub state: MoveState,
+    /// The zone that the balancer relieves by this move; `None` for the move of an operator.
+    pub relieves: Option<u16>,
     /// How many have changed their zone so far.
     pub inodes: u64,
     /// Why a running move makes no progress.
@@ -57,10 +59,18 @@ pub struct StayedDirectory {
 pub(super) struct Queue {
     moves: Vec<Move>,
     delay: Option<String>,
+    pub is_balancing: bool,
+    pub weights: Vec<Option<Weight>>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Moving {
+    pub pins: bool,
+    pub waits: bool,
 }
 
 impl Deployment {
-    /// Moves the directory at a path, and all below it, to a zone. With `waits`, it returns when the move has ended.
+    /// Moves the directory at a path, and all below it, to a zone, and pins it. With `waits`, it returns when the move has ended.
     #[boxed]
     pub async fn move_tree(&self, volume: Option<&str>, path: &[u8], zone: u16, waits: bool) -> Result<ZoneMove, Error> {
         let (zones, to) = (self.zones_for_moves(volume).await?, ZoneId(zone));
@@ -71,29 +81,33 @@ impl Deployment {
             ));
         }
         let directory = zones[0].directory_at(path).await?;
+        self.move_directory(&zones, (directory, to), Moving { pins: true, waits }).await
+    }
+
+    pub(crate) async fn move_directory(
+        &self,
+        zones: &[Deployment],
+        (directory, to): (Ino, ZoneId),
+        Moving { pins, waits }: Moving,
+    ) -> Result<ZoneMove, Error> {
         let is_mine = |known: &&Move| (known.directory, known.to) == (directory, to);
-        let (task, mut number, mut quiet_since) =
-            (self.context.task(format!("inodes moved to zone {zone}"), Unit::Steps, None), None, None);
+        let wait = self.context.wait("the move, which goes on without this command", self.context.limit(WITHIN));
+        let (task, mut number) = (self.context.task(format!("inodes moved to zone {to}"), Unit::Steps, None), None);
         loop {
-            let call = if number.is_some() { ExtendedCall::Moves } else { ExtendedCall::Move { directory, to } };
-            let queue = Queue::ask(&Primary(&zones), call).await?;
+            let call = if number.is_some() { ExtendedCall::Moves } else { ExtendedCall::Move { directory, to, pins } };
+            let queue = Queue::ask(&Primary(zones), call).await?;
             let mine = queue.moves.iter().filter(is_mine).rfind(|known| number.is_none_or(|number| known.number == number));
             // A failover may have lost the request, which is then made again.
             number = mine.map(|known| known.number);
-            if let Some(mine) = mine {
-                if mine.end.is_some() || !waits {
-                    return Ok(queue.describe(mine, &mut PathNames::new(&zones[0])).await);
-                }
-                task.set_position(mine.inodes);
-                quiet_since.take_if(|(inodes, _)| *inodes != mine.inodes);
-                let (_, since) = quiet_since.get_or_insert((mine.inodes, Some(Instant::now())));
-                if let Some(why) = queue.delay_of(mine)
-                    && since.take_if(|since| since.elapsed() >= NOTE_AFTER).is_some()
-                {
-                    self.context.note(&format!("the move waits, and goes on by itself also without this command: {why}"));
-                }
+            if let Some(mine) = mine.filter(|mine| mine.end.is_some() || !waits) {
+                return Ok(queue.describe(mine, &mut PathNames::new(&zones[0])).await);
             }
-            tokio::time::sleep(POLL).await;
+            let inodes = mine.map_or(0, |mine| mine.inodes);
+            task.set_position(inodes);
+            let why = mine
+                .and_then(|mine| queue.delay_of(mine))
+                .map_or_else(|| format!("{} moved", counted(inodes, "inode")), str::to_owned);
+            wait.pause(why, POLL).await?;
         }
     }
 
@@ -112,7 +126,7 @@ impl Deployment {
         }
     }
 
-    async fn zones_for_moves(&self, volume: Option<&str>) -> Result<Vec<Deployment>, Error> {
+    pub(super) async fn zones_for_moves(&self, volume: Option<&str>) -> Result<Vec<Deployment>, Error> {
         let zones = Some(self.for_volume(volume)?.zones().await?).filter(|zones| zones.len() > 1);
         zones.ok_or_else(|| Error::refused("the volume has only one zone", "`farshore zone add` adds zones"))
     }
@@ -121,7 +135,7 @@ impl Deployment {
 impl Queue {
     pub(super) async fn ask(cluster: &dyn AskZone, call: ExtendedCall) -> Result<Queue, Error> {
         match cluster.ask_zone(ZoneId::FIRST, call).await? {
-            ExtendedAnswer::Moves { moves, delay } => Ok(Queue { moves, delay }),
+            ExtendedAnswer::Moves { moves, delay, is_balancing, weights } => Ok(Queue { moves, delay, is_balancing, weights }),
             _ => Err(wrong_answer(ZoneId::FIRST)),
         }
     }
@@ -157,12 +171,22 @@ impl Queue {
             stayed.push(StayedDirectory { path: path_of(*ino, names).await, zone: zone.0, reason: obstacle.to_string() });
         }
         let (path, delay) = (path_of(known.directory, names).await, self.delay.clone().filter(|_| state == MoveState::Running));
-        ZoneMove { number: known.number, path, zone: known.to.0, state, inodes: known.inodes, delay, stayed, more_stayed }
+        ZoneMove {
+            number: known.number,
+            path,
+            zone: known.to.0,
+            state,
+            relieves: known.from.map(|zone| zone.0),
+            inodes: known.inodes,
+            delay,
+            stayed,
+            more_stayed,
+        }
     }
 }
 
 /// Any zone can begin the search for an inode's path.
-async fn path_of(ino: Ino, names: &mut PathNames) -> String {
+pub(super) async fn path_of(ino: Ino, names: &mut PathNames) -> String {
     text(&names.of(ZoneId(1), &[b"/", &top_name(ZoneId::FIRST, ino)[..]].concat()).await)
 }
 
@@ -176,6 +200,10 @@ impl fmt::Display for ZoneMove {
             MoveState::Done if self.stayed.is_empty() => writeln!(f, "{path} is in zone {zone}: {inodes} moved"),
             MoveState::Done => writeln!(f, "not all of {path} is in zone {zone}: {inodes} moved"),
         }?;
+        self.relieves
+            .iter()
+            .filter(|_| self.state == MoveState::Running)
+            .try_for_each(|zone| writeln!(f, "  the balancer relieves zone {zone}"))?;
         self.delay.iter().try_for_each(|why| writeln!(f, "  it waits: {why}"))?;
         for StayedDirectory { path, zone, reason } in &self.stayed {
             writeln!(f, "  {} stays in zone {zone}, because {reason}", printable(path))?;

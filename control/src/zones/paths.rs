@@ -9,7 +9,7 @@ use crate::{Deployment, Error, ErrorKind};
 use farshore_macros::boxed;
 use farshore_types::Ino;
 use farshore_types::name::{names_of, text};
-use farshore_types::trash::is_reserved_name;
+use farshore_types::trash::TRASH_NAMES;
 use farshore_types::zone::{Climb, ZoneId, parse_top_name, shown_name, split_first, split_top, top_name};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use futures::future::BoxFuture;
@@ -262,13 +262,17 @@ pub(crate) fn joined(above: &[u8], below: &[u8]) -> Vec<u8> {
     names_of(above).chain(names_of(below)).flat_map(|name| [b"/", name]).flatten().copied().collect()
 }
 
-/// The further zone whose trash or snapshots have this name in those of zone 0.
-pub(crate) fn zone_named(name: &[u8]) -> Option<ZoneId> {
+pub(super) fn is_trash_name(name: &[u8]) -> bool {
+    TRASH_NAMES.iter().any(|own| own.as_bytes() == name)
+}
+
+/// The further zone whose trash has this name in that of zone 0.
+fn zone_named(name: &[u8]) -> Option<ZoneId> {
     let zone = ZoneId(str::from_utf8(name).ok()?.strip_prefix("zone-")?.parse().ok()?);
     (!zone.is_first() && shown_name(zone).as_bytes() == name).then_some(zone)
 }
 
-/// Where the volume shows a zone's trash or snapshots, if its root calls them `directory`.
+/// Where the volume shows a zone's trash, if its root calls that `directory`.
 pub(crate) fn reserved_path(directory: &str, zone: ZoneId) -> String {
     if zone.is_first() { format!("/{directory}") } else { format!("/{directory}/{}", shown_name(zone)) }
 }
@@ -276,7 +280,7 @@ pub(crate) fn reserved_path(directory: &str, zone: ZoneId) -> String {
 /// Turns `/.trash/zone-2/x` into `/.trash/x` of zone 2.
 pub(crate) fn in_reserved(path: &[u8]) -> Option<(ZoneId, Vec<u8>)> {
     let path = joined(b"", path);
-    let (first, rest) = split_first(&path).filter(|(first, _)| is_reserved_name(first))?;
+    let (first, rest) = split_first(&path).filter(|(first, _)| is_trash_name(first))?;
     let (second, rest) = split_first(rest)?;
     Some((zone_named(second)?, joined(first, rest)))
 }
@@ -284,7 +288,6 @@ pub(crate) fn in_reserved(path: &[u8]) -> Option<(ZoneId, Vec<u8>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::zone::split_top;
 
     #[test]
     fn junctions_that_form_a_loop_end_a_climb() {

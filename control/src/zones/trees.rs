@@ -1,16 +1,14 @@
-//! Finds the zones over which a tree of the volume extends, for the operations that walk it and for those that must stay in one zone.
+//! Finds the zones over which a tree of the volume extends, for the operations that walk it.
 
-use super::paths::{AskZone, Cluster, Primary, joined, locate, locate_with, paths_in, reserved_path, wrong_answer};
+use super::paths::{AskZone, Cluster, is_trash_name, joined, locate_with, paths_in, reserved_path, wrong_answer};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::name::{is_at_or_below, quoted, text};
-use farshore_types::trash::is_reserved_name;
+use farshore_types::name::{is_at_or_below, text};
 use farshore_types::zone::{ZoneId, split_top, top_name};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use farshore_wire::zone::{JunctionView, PartPage};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::time::{Duration, Instant};
 
 /// A file or a directory, with all below it down to the next junctions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,11 +47,11 @@ impl Deployment {
     }
 }
 
-/// Only the trash and the snapshots have several.
+/// Only the trash has several.
 async fn first_subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u8]) -> Result<Vec<Subtree>, Error> {
     let (zone, within) = locate_with(cluster, count, path).await?;
     let mut found = vec![Subtree { zone, within, path: path.to_vec(), is_optional: false }];
-    if let Some(name) = joined(b"", path).get(1..).filter(|name| count > 1 && is_reserved_name(name)) {
+    if let Some(name) = joined(b"", path).get(1..).filter(|name| count > 1 && is_trash_name(name)) {
         found[0].is_optional = true;
         found.extend((1..count as u16).map(|zone| Subtree::reserved(ZoneId(zone), &text(name))));
     }
@@ -83,38 +81,6 @@ pub(crate) async fn subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u
     }
     Ok(found)
 }
-
-/// As [`locate`], for something that cannot span zones. `what` names it, as in "a snapshot".
-#[boxed]
-pub(crate) async fn locate_in_one_zone<'z>(
-    zones: &'z [Deployment],
-    path: &[u8],
-    what: &str,
-) -> Result<(&'z Deployment, Vec<u8>), Error> {
-    let (cluster, began, mut is_settled) = (Primary(zones), Instant::now(), false);
-    loop {
-        let (zone, within) = locate(zones, path).await?;
-        if zones.len() == 1 {
-            return Ok((zone, within));
-        }
-        let tree = Subtree { zone: zone.zone(), within, path: path.to_vec(), is_optional: false };
-        let mut junctions = Junctions::read(&cluster, tree.zone).await?;
-        let Some((junction, below)) = junctions.take_below(&tree).into_iter().next() else { return Ok((zone, tree.within)) };
-        if is_settled || began.elapsed() > VISITS_END_WITHIN {
-            let why = format!("{} lies in zone {}, and {} in zone {}", quoted(path), tree.zone, quoted(&below), junction.below);
-            return Err(Error::refused(format!("{what} cannot span zones: {why}"), IN_ONE_ZONE));
-        }
-        is_settled =
-            cluster.ask_zone(ZoneId::FIRST, ExtendedCall::VisitsEnded).await? == ExtendedAnswer::Whether { is_done: true };
-        tokio::time::sleep(POLL_EVERY).await;
-    }
-}
-
-/// A tree may span zones only because one of its directories visits another zone. A refusal waits so long for that to end.
-const VISITS_END_WITHIN: Duration = Duration::from_secs(10);
-const POLL_EVERY: Duration = Duration::from_millis(200);
-/// The fix for what would span zones.
-const IN_ONE_ZONE: &str = "name a directory whose whole tree lies in one zone, or bring it into one with `farshore zone move`";
 
 /// The junctions of one zone, by their paths within it.
 struct Junctions(BTreeMap<Vec<u8>, JunctionView>);
@@ -146,7 +112,7 @@ impl Junctions {
     }
 }
 
-/// All of a zone's junctions, tops and spreading directories.
+/// All of a zone's junctions, tops, and directories with rules.
 pub(crate) async fn parts(cluster: &dyn AskZone, zone: ZoneId) -> Result<PartPage, Error> {
     let (mut all, mut next) = (PartPage::default(), Some(None));
     while let Some(after) = next {
@@ -156,6 +122,9 @@ pub(crate) async fn parts(cluster: &dyn AskZone, zone: ZoneId) -> Result<PartPag
         all.junctions.extend(page.junctions);
         all.tops.extend(page.tops);
         all.spreading.extend(page.spreading);
+        all.pinned.extend(page.pinned);
+        all.in_snapshots.extend(page.in_snapshots);
+        all.unfinished.extend(page.unfinished);
         next = page.next.map(Some);
     }
     Ok(all)

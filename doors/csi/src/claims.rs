@@ -25,11 +25,6 @@ pub(crate) fn snapshot_of(name: &str) -> String {
     format!("{SNAPSHOT_PREFIX}{}", hashed(name))
 }
 
-/// The snapshot that exists while this claim is cloned from a source in another zone than [`TOP`].
-pub(crate) fn snapshot_for_clone(id: &str) -> String {
-    format!("{SNAPSHOT_PREFIX}clone-{}", hashed(id))
-}
-
 /// Whether the id is a path in its only spelling.
 pub(crate) fn is_path(id: &str) -> bool {
     id == "/" || id.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|name| !matches!(name, "" | "." | "..")))

@@ -10,7 +10,7 @@ use farshore_control::Deployment;
 use farshore_control::quotas::QuotaSubject;
 use farshore_control::snapshots::{SnapshotInfo, SnapshotRestore};
 use farshore_control::token::TokenInfo;
-use farshore_types::{Access, InodeFlags};
+use farshore_types::Access;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -90,47 +90,24 @@ impl ControllerOptions {
             Some(source::Of::Volume(Id { id: source })) => {
                 self.find(source).await?;
                 fits(self.quota(source).await?.map_or(0, |(_, used)| used))?;
-                let found = paths::resolve(self.files.volume(), source.as_bytes(), false).await;
-                if found.is_ok_and(|attr| attr.flags.has_any(InodeFlags::TOP)) {
-                    return self.clone_by_snapshot(source, id).await;
-                }
-                match self.files.clone_tree(source, id, true).await {
-                    Err(error) if error.kind() == ErrorKind::CrossesDevices => self.clone_by_snapshot(source, id).await,
-                    cloned => cloned.map_err(internal),
-                }
+                self.files.clone_tree(source, id, true).await.map_err(internal)
             }
             Some(source::Of::Snapshot(Id { id: name })) => {
                 let snapshot = self.snapshot(name).await?.ok_or_else(|| Status::not_found("there is no such snapshot"))?;
                 fits(snapshot.bytes)?;
-                self.restore(snapshot.name, id).await
+                let restore = SnapshotRestore { name: snapshot.name, to: Some(id.to_owned()), ..SnapshotRestore::default() };
+                self.deployment.restore_snapshot(self.volume(), &restore).await.map(drop).map_err(status)
             }
         }
-    }
-
-    async fn restore(&self, name: String, id: &str) -> Result<(), Status> {
-        let restore = SnapshotRestore { name, to: Some(id.to_owned()), ..SnapshotRestore::default() };
-        self.deployment.restore_snapshot(self.volume(), &restore).await.map(drop).map_err(status)
-    }
-
-    /// For a clone, the directory of all claims would visit the source's zone, whereas a restore places its copy there.
-    /// The caller deletes the snapshot.
-    async fn clone_by_snapshot(&self, source: &str, id: &str) -> Result<(), Status> {
-        let name = claims::snapshot_for_clone(id);
-        self.delete_snapshot(&name).await?;
-        self.deployment.create_snapshot(self.volume(), Some(&name), source).await.map_err(status)?;
-        self.restore(name, id).await
     }
 
     /// A claim is complete when it has its quota.
     async fn create(&self, id: String, request: CreateRequest) -> Result<Created, Status> {
         let (range, source) = (request.capacity.unwrap_or_default(), request.source.as_ref().and_then(|it| it.of.as_ref()));
         let wanted = claims::capacity(range)?;
-        let filled = if self.exists(&id).await? { Ok(()) } else { self.fill(&id, source, wanted).await };
-        // An interrupted call may have left the snapshot too.
-        if matches!(source, Some(source::Of::Volume(_))) && self.files.volume().zone_count() > 1 {
-            self.delete_snapshot(&claims::snapshot_for_clone(&id)).await?;
+        if !self.exists(&id).await? {
+            self.fill(&id, source, wanted).await?;
         }
-        filled?;
         let bytes = match self.quota(&id).await? {
             Some((limit, _)) if claims::allows(range, limit) => limit,
             Some((limit, _)) => return Err(Status::already_exists(format!("the claim exists with {limit} bytes"))),

@@ -50,17 +50,16 @@ impl Admin {
             ExtendedCall::Paths { inos } => self.paths(inos, farshore_meta::paths_of),
             ExtendedCall::PathsBeforeRemoval { inos } => self.paths(inos, farshore_meta::paths_before_removal),
             ExtendedCall::Walk { path, after } => self.walk(&path, after),
-            ExtendedCall::VisitsEnded => {
-                Ok(ExtendedAnswer::Whether { is_done: self.state.read(farshore_meta::visits)?.is_empty() })
-            }
             ExtendedCall::Loans { from } => self.loans(from),
             ExtendedCall::UnknownLoans { borrower, loans } => self.unknown_loans(borrower, loans),
             ExtendedCall::Resolve { path } => self.resolve(path),
             ExtendedCall::Announced { directory } => self.announced(directory).await,
             ExtendedCall::Tally => Box::pin(self.tally()).await,
-            ExtendedCall::Move { directory, to } => self.change_moves(MoveChange::Request { directory, to }).await,
+            ExtendedCall::Move { directory, to, pins } => Box::pin(self.request_move(directory, to, pins)).await,
             ExtendedCall::MoveCancel { number } => self.change_moves(MoveChange::End { number, end: MoveEnd::Cancelled }).await,
             ExtendedCall::Moves => self.moves(),
+            ExtendedCall::Balance { run, dry_run } => self.balance(run, dry_run),
+            ExtendedCall::Balancing { on } => self.change_moves(MoveChange::Balancing(on)).await,
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
     }

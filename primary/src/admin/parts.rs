@@ -3,6 +3,7 @@
 use super::{Admin, Failure};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_meta::{BorrowedPage, PartRole};
+use farshore_types::snapshot::SnapshotState;
 use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, Query, QueryReply};
 use farshore_wire::admin::ExtendedAnswer;
@@ -67,25 +68,27 @@ impl Admin {
     }
 }
 
-pub(super) fn spanning(what: &str) -> Failure {
-    Failure::Message(format!("{what} cannot span zones; name a directory whose tree lies in one zone (see `farshore zone list`)"))
-}
-
 fn page(kv: &dyn KvRead, after: Option<Ino>) -> Result<PartPage, StorageError> {
     let found = farshore_meta::parts(kv, after, PAGE_PARTS)?;
     let mut page = PartPage { next: found.get(PAGE_PARTS - 1).map(|(ino, _)| *ino), ..PartPage::default() };
     for (ino, role) in found {
         let changed = farshore_meta::changed_at(kv, ino)?.unwrap_or_default();
+        page.in_snapshots.extend(farshore_meta::is_in_snapshot(kv, ino)?.then_some(ino));
         match role {
             PartRole::Top { above, is_held } => page.tops.push(TopView { ino, above, is_held, changed }),
+            PartRole::Junction if farshore_meta::is_in_clone(kv, ino)? => {}
             PartRole::Junction => {
                 page.junctions.extend(farshore_meta::forward_of(kv, ino)?.map(|below| JunctionView { ino, below, changed }))
             }
-            PartRole::Spreading => {
+            PartRole::Spreading | PartRole::Pinned => {
+                let list = if role == PartRole::Pinned { &mut page.pinned } else { &mut page.spreading };
                 let answer = farshore_meta::query(kv, &Query::GetAttr { ino })?;
-                page.spreading.extend(matches!(answer, Ok(QueryReply::Attr(attr)) if attr.nlink > 0).then_some(ino));
+                list.extend(matches!(answer, Ok(QueryReply::Attr(attr)) if attr.nlink > 0).then_some(ino));
             }
         }
+    }
+    if farshore_meta::snapshot_catalog(kv)?.snapshots.iter().any(|known| known.state != SnapshotState::Ready) {
+        page.unfinished.clone_from(&page.in_snapshots);
     }
     Ok(page)
 }

@@ -15,19 +15,18 @@ impl Admin {
         if self.state.header()?.version < SNAPSHOTS_SINCE {
             return Err(Failure::Message("snapshots need a volume of version 2; raise it with `farshore upgrade`".to_owned()));
         }
-        let busy = if matches!(change, SnapshotChange::Schedule(_)) {
-            "directories are changing their zone"
-        } else {
-            "another snapshot is being taken"
-        };
+        self.check_first_zone()?;
+        if matches!(change, SnapshotChange::Create { .. }) {
+            self.check_all_zones_answer()?;
+        }
         let response = self.shared_log.propose(SharedBody::Control(Control::Snapshot(change))).await?;
         let refusal = match &response {
             Response::Shared { outcomes, .. } => outcomes.first().and_then(|outcome| outcome.as_ref().err()).copied(),
             _ => None,
         };
         let message = match refusal {
-            Some(ErrorKind::Busy) => return Err(Failure::NotYet(busy.to_owned())),
-            Some(ErrorKind::Unsupported) => return Err(super::parts::spanning("a snapshot")),
+            Some(ErrorKind::Busy) => return Err(Failure::NotYet("another snapshot is being taken".to_owned())),
+
             Some(ErrorKind::Exists) => "a snapshot has this name already; choose another, or delete that one".to_owned(),
             Some(ErrorKind::NotFound | ErrorKind::NotDirectory) => {
                 "--path names no directory of the volume; give its path from the root, without symbolic links".to_owned()

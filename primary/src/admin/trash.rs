@@ -51,7 +51,7 @@ impl Admin {
         let TrashWithin { mut entries, mut bytes, undecided, next } =
             self.state.read(|kv| farshore_meta::trash_within(kv, from, until, root))?;
         for (directory, removed) in undecided {
-            if Box::pin(Errand::new(self.shared_log.clone())?.is_within(directory, root)).await? {
+            if Box::pin(Errand::new(self.shared_log.clone())?.is_from(directory, root)).await? {
                 bytes = removed.iter().fold(bytes, |sum, (_, size)| sum.saturating_add(*size));
                 entries.extend(removed.into_iter().map(|(cursor, _)| cursor));
             }

@@ -2,8 +2,9 @@
 
 use super::{Admin, Failure, accepted};
 use crate::raft::types::Response;
+use crate::zones::errand::Errand;
 use farshore_types::zone::{MAX_ZONES, MoveChange, ZoneChange, ZoneId};
-use farshore_types::{Control, ErrorKind, Role, SharedBody};
+use farshore_types::{Control, ErrorKind, Ino, Role, SharedBody};
 use farshore_wire::admin::ExtendedAnswer;
 use farshore_wire::zone::ZoneView;
 
@@ -22,8 +23,7 @@ impl Admin {
 
     pub(super) fn check_zones_possible(&self) -> Result<(), Failure> {
         let used = (!self.state.header()?.leaves_ids_for_zones()).then_some("it has used the ids that they would need");
-        let obstacle = used.or(self.state.read(farshore_meta::obstacle_to_zones)?);
-        obstacle.map_or(Ok(()), |why| Err(Failure::Message(format!("the volume can get no further zones: {why}"))))
+        used.map_or(Ok(()), |why| Err(Failure::Message(format!("the volume can get no further zones: {why}"))))
     }
 
     pub(super) async fn add_zones(&self, count: u16) -> Result<ExtendedAnswer, Failure> {
@@ -54,7 +54,28 @@ impl Admin {
         let moves = self.state.read(farshore_meta::moves)?;
         let delay =
             moves.iter().find(|known| known.end.is_none()).and_then(|it| self.observations.zones.mover.delay_of(it.number));
-        Ok(ExtendedAnswer::Moves { moves, delay })
+        let weights = self.state.read(|kv| self.observations.zones.weights(kv, self.host.boot_us()))?;
+        Ok(ExtendedAnswer::Moves { moves, delay, is_balancing: self.state.read(farshore_meta::is_balancing)?, weights })
+    }
+
+    pub(super) async fn request_move(&self, directory: Ino, to: ZoneId, pins: bool) -> Result<ExtendedAnswer, Failure> {
+        if pins {
+            Errand::new(self.shared_log.clone())?.pin(directory).await?;
+        }
+        self.change_moves(MoveChange::Request { directory, to }).await
+    }
+
+    pub(super) fn balance(&self, run: u64, is_dry: bool) -> Result<ExtendedAnswer, Failure> {
+        self.check_first_zone()?;
+        self.check_all_zones_answer()?;
+        Ok(ExtendedAnswer::Plan { moves: self.observations.zones.plan_of_run(run, is_dry) })
+    }
+
+    pub(super) fn check_all_zones_answer(&self) -> Result<(), Failure> {
+        let silent = self.observations.zones.zones_unless(&self.state.header()?, self.host.boot_us(), |_| true);
+        silent
+            .first()
+            .map_or(Ok(()), |zone| Err(Failure::NotYet(format!("zone {zone} has no leader that answers; start its nodes"))))
     }
 
     pub(super) async fn change_moves(&self, change: MoveChange) -> Result<ExtendedAnswer, Failure> {

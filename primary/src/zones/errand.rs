@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Most quotas or tops in one entry.
-const PAGE: usize = 128;
-/// The pause between two questions whether some tops have passed their anchors on.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+pub(super) const PAGE: usize = 128;
+/// The pause between two questions whether another zone has done something.
+pub(super) const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 pub(super) type Done<T = ()> = Result<T, ProposeError>;
 
@@ -50,6 +50,8 @@ impl Errand {
                 Ok(Vec::from_iter(farshore_meta::waiting_requests(kv)?.iter().any(is_same).then_some((top, anchors))))
             };
             self.anchor(zone, tops).await.map(|()| true)?
+        } else if let Premise::Branch(branch, anchors) = premise {
+            self.whether(zone, Request::Commit(ZoneChange::AnchorBranch { top, session, branch, anchors })).await?
         } else {
             self.whether(zone, Request::Holds { session, top, premise }).await?
         };
@@ -135,6 +137,23 @@ impl Errand {
         Ok(self.locate(self.header.zone(), ino, root).await?.is_some())
     }
 
+    /// Whether a directory lies at or below `root`, or was removed from there. The way may lead through the trash of several zones.
+    pub(crate) async fn is_from(&self, mut directory: Ino, root: Ino) -> Done<bool> {
+        let mut passed = std::collections::BTreeSet::new();
+        while passed.insert(directory) {
+            if self.is_within(directory, root).await? {
+                return Ok(true);
+            }
+            let Some(found) = self.locate(self.header.zone(), directory, Ino::ROOT).await? else { break };
+            match self.ask(found.zone, Request::RemovedFrom(directory)).await? {
+                Answer::Top(Some((above, _))) => directory = above,
+                Answer::Top(None) => break,
+                other => return Err(unexpected(&other)),
+            }
+        }
+        Ok(false)
+    }
+
     pub(super) fn epoch(&self) -> Rank {
         self.header.lineage.rank()
     }
@@ -153,7 +172,7 @@ impl Errand {
         }
     }
 
-    async fn whether(&self, zone: ZoneId, request: Request) -> Done<bool> {
+    pub(super) async fn whether(&self, zone: ZoneId, request: Request) -> Done<bool> {
         match self.ask(zone, request).await? {
             Answer::Whether(answer) => Ok(answer),
             other => Err(unexpected(&other)),
@@ -172,6 +191,7 @@ impl Errand {
             Request::Holds { session, top, premise } => {
                 self.read_proven(|kv| farshore_meta::premise_holds(kv, session, top, &premise)).await.map(Answer::Whether)
             }
+            Request::RemovedFrom(ino) => self.read_proven(|kv| farshore_meta::removed_from(kv, ino)).await.map(Answer::Top),
             Request::Index => Ok(Answer::Index(self.header.index)),
             Request::AreAnnounced(tops) => {
                 let open = self.read_proven(farshore_meta::unannounced).await?;
@@ -192,6 +212,14 @@ impl Errand {
                 .map(Answer::Subdirectories),
             Request::Step { number, change } => self.serve_step(number, change).await,
             Request::Cargo { number, from } => self.serve_cargo(number, &from).await,
+            Request::SnapshotProgress(snapshot) => self.serve_progress(snapshot).await,
+            Request::CopyTops { snapshot, above, tops } => self.serve_copies(snapshot, above, tops).await,
+            Request::Fates(branches) => self
+                .read_proven(|kv| branches.iter().map(|branch| farshore_meta::branch_fate(kv, branch)).collect())
+                .await
+                .map(Answer::Fates),
+            Request::Sample { measure, from } => self.serve_sample(measure, from),
+            Request::IsPinned(directory) => self.read(|kv| farshore_meta::is_pinned(kv, directory)).map(Answer::Whether),
         }
     }
 

@@ -28,6 +28,9 @@ enum Subject {
     Transfer(u64),
     Move(u64),
     Return((ZoneId, ZoneId)),
+    Snapshot(LogIndex),
+    Branches,
+    Balance,
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +72,12 @@ impl Node {
             for (directory, since) in farshore_meta::unannounced(kv)? {
                 self.start_errand(Subject::Anchors(directory, since), errand.clone().announce(directory, since));
             }
+            if let Some(snapshot) = farshore_meta::unswept_snapshot(kv)? {
+                self.start_errand(Subject::Snapshot(snapshot), errand.clone().take_snapshot(snapshot));
+            }
+            if !farshore_meta::held_branches(kv, 1)?.is_empty() {
+                self.start_errand(Subject::Branches, errand.clone().settle_branches());
+            }
             let waiting = farshore_meta::waiting_requests(kv)?;
             let lacks_room = waiting.iter().any(|request| !request.growth.is_empty());
             for request in waiting.into_iter().filter(|request| request.premise.is_some() && request.holds.is_none()) {
@@ -105,7 +114,11 @@ impl Node {
             self.start_errand(Subject::Transfer(number), async move { errand.decide(MoveChange::Abort { number }).await });
         }
         let running = errand.read(farshore_meta::moves)?.into_iter().find(|known| known.end.is_none());
-        let (wanted, now) = (running.as_ref().map(|running| running.to), LogTime(self.host.wall_us()));
+        if let Some(round) = self.due_balance(errand, running.is_some())? {
+            self.start_errand(Subject::Balance, errand.clone().balance(round));
+        }
+        let (wanted, now) =
+            (running.as_ref().filter(|running| running.from.is_none()).map(|running| running.to), LogTime(self.host.wall_us()));
         for (way, visits) in super::moves::due_returns(errand.read(farshore_meta::visits)?, wanted, now) {
             self.start_errand(Subject::Return(way), errand.clone().bring_back(way, visits));
         }

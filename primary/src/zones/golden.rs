@@ -6,7 +6,8 @@ use crate::handover::history::Evidence;
 use farshore_meta::{CargoPage, Place, Prepared, Subdirectories};
 use farshore_types::quota::{Amount, QuotaTarget};
 use farshore_types::zone::{
-    Cut, Holding, Meeting, MeetingKind, MoveChange, NumberedOrder, Obstacle, Order, Premise, Statement, ZoneChange, ZoneId,
+    Cut, Holding, Meeting, MeetingKind, MoveChange, NumberedOrder, Obstacle, Order, Premise, Statement, Weight, ZoneChange,
+    ZoneId,
 };
 use farshore_types::{ClusterId, Freeze, Ino, Lineage, LogIndex, Rank, RegionId, Role, SessionId, Slot, TokenId};
 use serde::{Serialize, de::DeserializeOwned};
@@ -48,6 +49,7 @@ fn law_26_calls_have_golden_bytes() {
         throttled: vec![RegionId(18)],
         needs_volume: true,
         nodes: vec!["a:1".to_owned()],
+        weight: Weight { load: 24, size: 25 },
     };
     let in_epoch = |request| Call::InEpoch(rank(22), request);
     let calls = [
@@ -66,7 +68,7 @@ fn law_26_calls_have_golden_bytes() {
     ];
     let golden = [
         "000201",
-        "01020405060000010000070100000801000009010100000a010100000b0c00000100000d0e0000010f010510011100010112010103613a311314",
+        "01020405060000010000070100000801000009010100000a010100000b0c00000100000d0e0000010f010510011100010112010103613a3118191314",
         "020303030303030303030303030303030302",
         "0303030303030303030303030303030303",
         "041600000001",

@@ -15,7 +15,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The shortest time between two cuts, in microseconds.
-const CUT_US: u64 = 200_000;
+pub(super) const CUT_US: u64 = 200_000;
 /// Zone 0 has a backlog if one of its entries takes longer than so many microseconds.
 const SLOW_CUT_US: u64 = 20_000;
 /// The pause between two rounds while something is under way.

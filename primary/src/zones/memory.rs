@@ -23,6 +23,7 @@ pub struct ZoneMemory {
     received: Mutex<Option<Cut>>,
     pub(super) proofs: super::proofs::Proofs,
     pub(crate) mover: super::moves::Mover,
+    pub(crate) traffic: Mutex<super::balance::Traffic>,
     /// Each query that waits for its cut has a clone.
     pub(crate) readers: Arc<()>,
     /// Wakes the task that reports, or in zone 0 the one that reads the reports.
@@ -38,6 +39,7 @@ pub(super) struct OfTerm {
     pub errands: super::errands::Errands,
     /// In zone 0.
     pub board: Board,
+    pub balancing: super::balance::Balancing,
     /// Whether zone 0 has named a cut to another zone, or made one wait for it, since it has proposed its last cut.
     pub was_asked: bool,
     /// What zone 0 tells the others, or what this zone has last followed.

@@ -3,8 +3,8 @@
 use super::loans::{BlockRequest, BlockStates};
 use crate::handover::history::Evidence;
 use crate::replicate::owners::{Owners, Search};
-use farshore_meta::{CargoCursor, CargoPage, Place, Prepared, Statements, Subdirectories};
-use farshore_types::zone::{Cut, MoveChange, NumberedOrder, Premise, ZoneChange, ZoneId};
+use farshore_meta::{CargoCursor, CargoPage, HeldBranch, Place, Prepared, SnapshotProgress, Statements, Subdirectories, Way};
+use farshore_types::zone::{Cut, Measure, MoveChange, NumberedOrder, Premise, Weight, ZoneChange, ZoneId};
 use farshore_types::{
     BlockKey, Freeze, Ino, Lineage, LocalTime, LogIndex, Rank, RegionId, Role, SessionId, Slot, TokenId, VolumeRecord,
 };
@@ -78,6 +78,22 @@ pub(crate) enum Request {
         number: u64,
         from: CargoCursor,
     },
+    SnapshotProgress(LogIndex),
+    /// Commits [`farshore_types::zone::SnapshotStep::CopyTops`], and answers with the copies.
+    CopyTops {
+        snapshot: LogIndex,
+        above: ZoneId,
+        tops: Vec<(Ino, u32)>,
+    },
+    Fates(Vec<HeldBranch>),
+    /// Asks for a page of a sample of the zone's last requests, or of its inodes.
+    Sample {
+        measure: Measure,
+        from: Ino,
+    },
+    IsPinned(Ino),
+    /// Is answered like `TopAbove`.
+    RemovedFrom(Ino),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -103,6 +119,11 @@ pub(crate) enum Answer {
     /// With the zones that have borrowed from this one.
     Owners(Owners, BTreeSet<ZoneId>),
     Blocks(BlockStates),
+    SnapshotProgress(SnapshotProgress),
+    Copies(Vec<(Ino, Ino)>),
+    Fates(Vec<Option<bool>>),
+    /// With the inode at which the next page begins.
+    Sample(Vec<Way>, Option<Ino>),
 }
 
 /// What a zone of the primary must commit before its next entry.
@@ -178,6 +199,7 @@ pub(crate) struct Report {
     pub throttled: Vec<RegionId>,
     pub needs_volume: bool,
     pub nodes: Vec<String>,
+    pub weight: Weight,
 }
 
 /// How far a zone is in the history that its cluster keeps.

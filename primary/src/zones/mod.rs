@@ -11,11 +11,15 @@
 //! | `window`: how much a mirror may have to hold | the feed |
 //! | `farshore-meta`: holds, anchors and the shares of quotas | `errands` |
 //! | `farshore-meta`: what a transfer takes along | `moves`, in zone 0 |
+//! | `farshore-meta`: the parts of snapshots and clones | `copies` |
+//! | `balance::plan`: which trees leave a heavy zone | `balance`, in zone 0 |
 //! | `boundaries`: a zone's index at a cut | apply |
 
 mod answers;
+mod balance;
 mod board;
 pub(crate) mod boundaries;
+mod copies;
 pub(crate) mod errand;
 mod errands;
 #[cfg(test)]
@@ -29,6 +33,8 @@ mod memory;
 mod messages;
 mod moves;
 mod proofs;
+#[cfg(test)]
+mod scale;
 mod steering;
 mod steps;
 pub(crate) mod window;

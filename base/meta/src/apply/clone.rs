@@ -5,10 +5,11 @@ use super::op::{MAX_LINKS, check_name};
 use super::{Apply, Fail};
 use crate::access::within;
 use crate::change::Touched;
-use crate::clones::{self, CloneRow, TOP};
+use crate::clones::{self, CloneRow, TOP, branch_row};
 use crate::inode::{Body, Inode};
 use crate::key::{self, Key};
 use crate::kv::StorageError;
+use crate::parts::{TRUNKS, part_key};
 use crate::row::{Dentry, decode, encode};
 use crate::txn::SharedRead;
 use farshore_types::{
@@ -24,7 +25,7 @@ type Entries<'a> = Box<dyn Iterator<Item = Result<(Vec<u8>, Dentry), StorageErro
 impl Apply<'_> {
     pub(super) fn clone_tree(&mut self, session: SessionId, action: &CloneAction) -> Result<Reply, Fail> {
         match action {
-            CloneAction::Begin { source, parent, cloner } => self.begin_clone(session, *source, *parent, cloner),
+            CloneAction::Begin { source, parent, cloner } => self.begin_clone(session, Some(*source), *parent, cloner),
             CloneAction::Step { clone } => {
                 let row = self.own_clone(session, *clone)?;
                 self.step_clone(row)
@@ -41,16 +42,24 @@ impl Apply<'_> {
         }
     }
 
-    fn own_clone(&self, session: SessionId, clone: Ino) -> Result<CloneRow, Fail> {
+    pub(super) fn own_clone(&self, session: SessionId, clone: Ino) -> Result<CloneRow, Fail> {
         let row: Option<CloneRow> = self.txn.row(&key::job(JobId::CloneTree(clone)))?;
-        Ok(row.filter(|row| row.session == Some(session)).ok_or(ErrorKind::Stale)?)
+        let is_trusted = branch_row(&self.txn, clone)?.is_none_or(|branch| branch.is_trusted);
+        Ok(row.filter(|row| row.session == Some(session) && is_trusted).ok_or(ErrorKind::Stale)?)
     }
 
-    fn put_clone(&mut self, row: &CloneRow) -> Result<(), StorageError> {
+    pub(super) fn put_clone(&mut self, row: &CloneRow) -> Result<(), StorageError> {
         self.txn.put(&key::job(JobId::CloneTree(row.progress.clone)), encode(row))
     }
 
-    fn begin_clone(&mut self, session: SessionId, source: Ino, parent: Ino, cloner: &Cloner) -> Result<Reply, Fail> {
+    /// Without a source, the holder stays empty until it gets the junction of a branch.
+    pub(super) fn begin_clone(
+        &mut self,
+        session: SessionId,
+        source: Option<Ino>,
+        parent: Ino,
+        cloner: &Cloner,
+    ) -> Result<Reply, Fail> {
         if cloner.groups.len() > MAX_CLONER_GROUPS {
             return Err(ErrorKind::InvalidArgument.into());
         }
@@ -58,23 +67,14 @@ impl Apply<'_> {
         if !dir.is_directory() {
             return Err(ErrorKind::NotDirectory.into());
         }
-        if dir.is_removed() || self.inode(source)?.nlink == 0 {
+        if dir.is_removed() || self.inode(source.unwrap_or(parent))?.nlink == 0 {
             return Err(ErrorKind::NotFound.into());
         }
         dir.check_change(true)?;
         let clone = Ino(self.first_id(self.header.next_ino, 2, 2)?);
-        let inherits_gid = dir.mode & SET_GID != 0;
-        let mut row = CloneRow {
-            session: Some(session),
-            heard: self.header.time,
-            parent,
-            cloner: cloner.clone(),
-            gid: if inherits_gid { dir.gid } else { cloner.gid },
-            inherits_gid,
-            file: None,
-            progress: CloneProgress { clone, inodes: 0, bytes: 0, items: 0, is_complete: false },
-        };
-        let top = self.plan_copy(&row, source, clone)?;
+        let inherited = (dir.mode & SET_GID != 0).then_some(dir.gid);
+        let mut row = CloneRow::new(clone, (Some(session), self.header.time), parent, cloner.clone(), inherited);
+        let top = source.map(|source| self.plan_copy(&row, source, clone)).transpose()?;
         self.header.next_ino += 1;
         // With the root as its parent, the holder is outside every subdirectory that a token is confined to.
         let mut holder = self.copied_inode(&dir, Ino::ROOT);
@@ -82,7 +82,9 @@ impl Apply<'_> {
         (holder.uid, holder.gid) = (cloner.uid, row.gid);
         self.put_new_inode(clone, &holder)?;
         self.charge(0, 1)?;
-        self.put_copy(&mut row, top, (clone, TOP), 0)?;
+        if let Some(top) = top {
+            self.put_copy(&mut row, top, Some((clone, TOP)), 0)?;
+        }
         self.put_clone(&row)?;
         Ok(Reply::Cloning(row.progress))
     }
@@ -90,10 +92,14 @@ impl Apply<'_> {
     /// Copies until the budget is spent, and at least one item. An item that fails after others is left to the next step, which fails
     /// with it and has then changed nothing.
     fn step_clone(&mut self, mut row: CloneRow) -> Result<Reply, Fail> {
-        let (mut is_first, mut page) = (true, None);
+        let (mut is_first, mut page, mut reached) = (true, None, row.progress.clone);
         while !row.progress.is_complete && (is_first || self.budget > 0) {
             match self.copy_next(&mut row, &mut page) {
-                Ok(()) => row.progress.items += 1,
+                Ok(None) => row.progress.items += 1,
+                Ok(Some(junction)) => {
+                    reached = junction;
+                    break;
+                }
                 // The lease is recalled. The step counts as a sign of life, since its holder may need a while to commit.
                 Err(Fail::Kind(ErrorKind::Leased)) => break,
                 Err(Fail::Kind(_)) if !is_first => break,
@@ -103,8 +109,12 @@ impl Apply<'_> {
             is_first = false;
         }
         row.heard = self.header.time;
-        self.put_clone(&row)?;
-        Ok(Reply::Cloning(row.progress))
+        if row.progress.is_complete && branch_row(&self.txn, reached)?.is_some() {
+            self.txn.delete(&key::job(JobId::CloneTree(reached)))?;
+        } else {
+            self.put_clone(&row)?;
+        }
+        Ok(Reply::Cloning(CloneProgress { clone: reached, ..row.progress }))
     }
 
     fn finish_clone(&mut self, row: CloneRow, parent: Ino, name: &[u8]) -> Result<Reply, Fail> {
@@ -126,6 +136,7 @@ impl Apply<'_> {
         if !inode.is_directory() && inode.nlink > 1 {
             return Err(ErrorKind::Changed.into());
         }
+        self.carry_branches(clone, parent)?;
         self.txn.delete(&key::entry(clone, TOP))?;
         self.put_entry(parent, name, top)?;
         inode.parent = parent;
@@ -139,10 +150,10 @@ impl Apply<'_> {
         Ok(Reply::Attr(inode.attr(top.ino)))
     }
 
-    /// Goes on with the job of a clone. It does nothing while the session drives the clone.
+    /// Goes on with the job of a clone. It does nothing while the session drives the clone, or for a branch.
     pub(super) fn tidy_clone(&mut self, clone: Ino) -> Result<(), StorageError> {
         let job = key::job(JobId::CloneTree(clone));
-        let Some(row) = self.txn.row::<CloneRow>(&job)? else { return Ok(()) };
+        let (Some(row), None) = (self.txn.row::<CloneRow>(&job)?, branch_row(&self.txn, clone)?) else { return Ok(()) };
         if let Some(session) = row.session {
             let is_silent = self.header.time.0.saturating_sub(row.heard.0) >= CLONE_SILENCE_US;
             if !is_silent && !self.has_ended(session)? {
@@ -156,6 +167,7 @@ impl Apply<'_> {
         {
             self.txn.delete(&job)?;
             self.txn.delete(&key::inode(clone))?;
+            self.delete_present(&part_key(TRUNKS, clone))?;
             self.charge(0, -1)?;
         }
         Ok(())
@@ -166,7 +178,7 @@ impl Apply<'_> {
     }
 
     /// Deletes rows with this prefix until the budget is spent. Returns whether none is left.
-    fn delete_some(&mut self, prefix: Key) -> Result<bool, StorageError> {
+    pub(super) fn delete_some(&mut self, prefix: Key) -> Result<bool, StorageError> {
         let rows = self.txn.rows(&prefix, &prefix.end())?.take(self.budget.saturating_add(1));
         let keys = rows.map(|row| row.map(|(key, _)| key.to_vec())).collect::<Result<Vec<_>, StorageError>>()?;
         let is_all = keys.len() <= self.budget;
@@ -192,7 +204,7 @@ impl Apply<'_> {
                 continue;
             }
             self.txn.delete(&key::entry(directory, &name))?;
-            self.drop_name(dentry, directory)?;
+            self.drop_copied_name(dentry, directory)?;
             self.purge(dentry.ino)?;
             if dentry.kind == NodeKind::Directory && directory != clone {
                 let dir = self.named_inode(directory)?;

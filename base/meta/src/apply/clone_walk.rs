@@ -47,9 +47,10 @@ pub(super) struct Page {
 
 impl Apply<'_> {
     /// Copies the next item, or finds that the clone is complete. `page` lasts for one step, and begins as `None`.
-    pub(super) fn copy_next(&mut self, row: &mut CloneRow, page: &mut Option<Page>) -> Result<(), Fail> {
+    /// If the item is a junction, it only returns that.
+    pub(super) fn copy_next(&mut self, row: &mut CloneRow, page: &mut Option<Page>) -> Result<Option<Ino>, Fail> {
         if let Some(file) = row.file {
-            return self.copy_later_chunk(row, file);
+            return self.copy_later_chunk(row, file).map(|()| None);
         }
         let clone = row.progress.clone;
         if page.as_ref().is_none_or(|page| page.entries.as_slice().is_empty()) {
@@ -57,13 +58,26 @@ impl Apply<'_> {
         }
         let Some(Page { copy, pending, entries }) = page else {
             row.progress.is_complete = true;
-            return Ok(());
+            return Ok(None);
         };
         let key = clones::pending(clone, *copy);
-        let Some((name, dentry)) = entries.next() else { return Ok(self.txn.delete(&key)?) };
+        let Some((name, dentry)) = entries.next() else { return Ok(self.txn.delete(&key).map(|()| None)?) };
+        if dentry.kind == NodeKind::Directory && !self.is_local(dentry.ino)? {
+            return Ok(Some(dentry.ino));
+        }
         self.copy_entry(row, dentry.ino, (*copy, &name), pending.depth + 1)?;
         pending.after = name;
-        Ok(self.txn.put(&key, encode(&*pending))?)
+        self.txn.put(&key, encode(&*pending))?;
+        Ok(None)
+    }
+
+    /// The copy of the directory whose next entry is `source`, and its row as it will be after that entry. Fails with `Changed` if the clone
+    /// is at another entry.
+    pub(super) fn after_entry(&self, clone: Ino, source: Ino) -> Result<(Ino, PendingDirectory), Fail> {
+        let Page { copy, pending, mut entries } = self.next_page(clone)?.ok_or(ErrorKind::Changed)?;
+        let (after, _) = entries.next().filter(|(_, dentry)| dentry.ino == source).ok_or(ErrorKind::Changed)?;
+        self.hidden_inode(copy)?;
+        Ok((copy, PendingDirectory { after, ..pending }))
     }
 
     /// Reads on in the first pending directory. A page ends with its first subdirectory, whose copy may become the first pending one.
@@ -107,7 +121,7 @@ impl Apply<'_> {
         if depth as usize >= MAX_PATH_DEPTH {
             return Err(ErrorKind::NameTooLong.into());
         }
-        if let Some(copy) = self.txn.row::<Ino>(&clones::linked(row.progress.clone, source))? {
+        if let Some(copy) = self.txn.row::<Ino>(&clones::linked(self.trunk_of(row.progress.clone)?, source))? {
             return self.link_copy(copy, parent, name);
         }
         let planned = self.plan_copy(row, source, parent)?;
@@ -118,7 +132,7 @@ impl Apply<'_> {
             dir.nlink += 1;
             self.txn.put(&key::inode(parent), encode(&dir))?;
         }
-        Ok(self.put_copy(row, planned, (parent, name), depth)?)
+        Ok(self.put_copy(row, planned, Some((parent, name)), depth)?)
     }
 
     /// Gives a copy a further name, as its source has one inside the tree.
@@ -143,8 +157,9 @@ impl Apply<'_> {
             self.check_unleased(source, row.session)?;
         }
         let original = self.named_inode(source)?;
-        if original.is_directory() {
-            self.check_in_one_zone(source)?;
+        // Its entries may be about to leave this zone.
+        if original.is_directory() && self.is_frozen(source)? {
+            return Err(ErrorKind::Leased.into());
         }
         // The entries of a directory in the trash may come from anywhere.
         if original.flags.has_any(InodeFlags::TRASH) && !self.is_reachable(source)? {
@@ -182,12 +197,12 @@ impl Apply<'_> {
         if is_restore && self.header.version >= RESTORES_UNLIMITED_SINCE { Ok(()) } else { self.check_references(views) }
     }
 
-    /// Stores a planned copy under a free name, and records what remains to be copied of it.
+    /// Stores a planned copy under a free name, and records what remains to be copied of it. The top of a branch has no name.
     pub(super) fn put_copy(
         &mut self,
         row: &mut CloneRow,
         planned: PlannedCopy,
-        (parent, name): (Ino, &[u8]),
+        place: Option<(Ino, &[u8])>,
         depth: u32,
     ) -> Result<(), StorageError> {
         let PlannedCopy { source, original, mut copy, xattrs, views } = planned;
@@ -196,12 +211,14 @@ impl Apply<'_> {
         self.copy_xattrs(ino, &mut copy, xattrs)?;
         self.copy_extents(ino, 0, &views)?;
         self.put_new_inode(ino, &copy)?;
-        self.txn.put_new(&key::entry(parent, name), encode(&Dentry { ino, kind: copy.kind() }))?;
+        if let Some((parent, name)) = place {
+            self.txn.put_new(&key::entry(parent, name), encode(&Dentry { ino, kind: copy.kind() }))?;
+        }
         self.charge(0, 1)?;
         if original.is_directory() {
             self.txn.put_new(&clones::pending(clone, ino), encode(&PendingDirectory { source, depth, after: Vec::new() }))?;
         } else if original.nlink > 1 {
-            self.txn.put_new(&clones::linked(clone, source), encode(&ino))?;
+            self.txn.put_new(&clones::linked(self.trunk_of(clone)?, source), encode(&ino))?;
         }
         if original.size() > CHUNK_SIZE {
             row.file = Some(FileCursor { source, version: original.version, copy: ino, chunk: 1 });

@@ -54,7 +54,7 @@ fn check_of(op: &AnyOp) -> Option<Check> {
     let journal = match op {
         AnyOp::Basic(Op::Journal { journal, action: JournalAction::Apply { .. } })
         | AnyOp::Extended(ExtendedOp::Apply { journal, .. }) => Some(*journal),
-        AnyOp::Extended(ExtendedOp::Part(PartOp::MakeTop { .. })) => return Some(Check { journal: None }),
+        AnyOp::Extended(ExtendedOp::Part(PartOp::MakeTop { .. } | PartOp::Clone(_))) => return Some(Check { journal: None }),
         _ => None,
     };
     match *op.effective()? {

@@ -6,7 +6,7 @@ use crate::change::{Event, Touched};
 use crate::inode::Body;
 use crate::key;
 use crate::kv::StorageError;
-use crate::parts::{SPREADING, part_key};
+use crate::parts::{PINS, SPREADING, part_key};
 use crate::row::{Dentry, encode};
 use crate::txn::SharedRead;
 use farshore_types::zone::Notice;
@@ -66,6 +66,7 @@ impl Apply<'_> {
         }
         let inode = self.named_inode(ino)?;
         assert_eq!(inode.nlink, 0, "an orphan has no name");
+        let is_directory = inode.is_directory();
         self.forget_anchors(ino, &inode)?;
         inode.moved.iter().flat_map(|moved| &moved.trail).try_for_each(|zone| self.notify(*zone, Notice::Purged(ino)))?;
         self.purge_xattrs(ino, inode.flags)?;
@@ -74,6 +75,9 @@ impl Apply<'_> {
         }
         if inode.flags.has_any(farshore_types::InodeFlags::SPREADS) {
             self.txn.delete(&part_key(SPREADING, ino))?;
+        }
+        if self.header.zones.is_some() && is_directory {
+            self.delete_present(&part_key(PINS, ino))?;
         }
         self.txn.delete(&orphan)?;
         self.txn.delete(&key::inode(ino))?;

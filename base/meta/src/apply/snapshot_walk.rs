@@ -8,14 +8,15 @@ use crate::change::Touched;
 use crate::inode::{Body, Inode};
 use crate::key::{self, Key};
 use crate::kv::{Space, StorageError};
+use crate::parts::JUNCTIONS;
 use crate::row::{Dentry, Extent, decode, encode, extent_key};
 use crate::slice_index::{self, ExtentKey};
-use crate::snapshots::{TASKS, Taking, Task, first_past, kept_key, linked_key, past, prefix, task_key};
+use crate::snapshot_parts::{PATH_MISSING, awaits_zones};
+use crate::snapshots::{TASKS, Task, first_past, kept_key, linked_key, past, prefix, task_key};
 use crate::txn::SharedRead;
 use crate::xattrs::XattrRow;
 use farshore_types::name::names_of;
-use farshore_types::snapshot::{SNAPSHOTS_SINCE, TreeSnapshot};
-use farshore_types::zone::parse_top_name;
+use farshore_types::snapshot::{SNAPSHOTS_SINCE, SnapshotState, TreeSnapshot};
 use farshore_types::{ExtentOrder, ExtentView, Ino, InodeFlags, JobId, LogIndex, NodeKind, Slice, SliceId, Xattr};
 
 /// The job waits unless so many inode numbers are left, which is more than one entry uses.
@@ -57,6 +58,7 @@ impl Apply<'_> {
                 // No old entry leads to a new inode.
                 Some(&key::INODE_TAG) => before.is_some(),
                 Some(&(key::ENTRY_TAG | key::EXTENT_TAG | key::XATTR_TAG)) => true,
+                Some(&key::PART_TAG) => key.get(1) == Some(&JUNCTIONS),
                 _ => false,
             };
             if is_needed && !self.snapshot_rows.contains(&position) && self.txn.bytes(&kept_key(key))?.is_none() {
@@ -82,17 +84,19 @@ impl Apply<'_> {
 
     /// Goes on with the job [`JobId::TakeSnapshot`].
     pub(super) fn take_snapshot(&mut self) -> Result<(), StorageError> {
-        let Some(Taking { index, holder }) = self.taking()? else { return Ok(()) };
-        if holder.is_none() {
+        let Some(mut snapshot) = self.last_snapshot()?.filter(|last| last.state == SnapshotState::Taking) else {
             return self.sweep_snapshot_rows();
-        }
+        };
         if self.first_id(self.header.next_ino, SPARE_INOS, SPARE_INOS).is_err() {
             return Ok(());
         }
-        let (mut snapshot, first_row, tasks) = (self.snapshot_record(index)?, self.txn.written_count(), prefix(TASKS));
+        let (index, first_row, tasks) = (snapshot.index, self.txn.written_count(), prefix(TASKS));
         while self.budget > 0 {
             let first = self.txn.rows(&tasks, &tasks.end())?.next().transpose()?;
             let Some(task) = first.map(|(key, value)| decode::<Task>(key, value)).transpose()? else {
+                if awaits_zones(&self.txn, self.header.zone())? {
+                    break;
+                }
                 return self.publish_snapshot(snapshot);
             };
             self.txn.delete(&task_key(task.copy))?;
@@ -122,9 +126,10 @@ impl Apply<'_> {
             if let Some(name) = only {
                 let key = key::entry(task.source, &name);
                 let entry = past(&self.txn, &key)?.map(|value| decode(&key, &value)).transpose()?;
-                // The path was checked at the snapshot's index, so a name without an entry was that of a top.
-                let top = parse_top_name(&name).map(|(_, ino)| Dentry { ino, kind: NodeKind::Directory });
-                return entry.or(top).map_or(Ok(()), |dentry| self.freeze_entry(snapshot, &task, &name, dentry));
+                return match entry {
+                    Some(dentry @ Dentry { kind: NodeKind::Directory, .. }) => self.freeze_entry(snapshot, &task, &name, dentry),
+                    _ => self.txn.put(PATH_MISSING, encode(&())),
+                };
             }
         }
         let all = if source.is_directory() { key::entries(task.source) } else { key::extents(task.source) };
@@ -150,6 +155,9 @@ impl Apply<'_> {
     /// Copies an entry of a task's directory with its inode. A subdirectory becomes a task, so the recursion is one level deep.
     fn freeze_entry(&mut self, snapshot: &mut TreeSnapshot, of: &Task, name: &[u8], dentry: Dentry) -> Result<(), StorageError> {
         let (source, parent) = (self.past_inode(dentry.ino)?, of.copy);
+        if source.is_junction() {
+            return self.note_crossing(dentry.ino, of.depth.saturating_add(1), parent, name);
+        }
         let is_linked = !source.is_directory() && source.nlink > 1;
         if is_linked && let Some(ino) = self.txn.row::<Ino>(&linked_key(dentry.ino))? {
             let mut copy = self.named_inode(ino)?;
@@ -163,15 +171,8 @@ impl Apply<'_> {
             self.touch(Touched::Inode(ino));
             return self.put_entry(parent, name, Dentry { ino, ..dentry });
         }
-        let (ino, mut copy) = (self.next_snapshot_ino(), self.frozen_inode(&source, parent));
-        if source.flags.has_any(InodeFlags::XATTRS) {
-            let xattrs = self.past_xattrs(dentry.ino)?;
-            self.copy_xattrs(ino, &mut copy, xattrs)?;
-        }
-        self.put_new_inode(ino, &copy)?;
+        let ino = self.put_frozen(snapshot, (dentry.ino, &source), parent)?;
         self.put_entry(parent, name, Dentry { ino, ..dentry })?;
-        self.charge(0, 1)?;
-        (snapshot.inodes, snapshot.bytes) = (snapshot.inodes + 1, snapshot.bytes.saturating_add(source.size()));
         if is_linked {
             self.txn.put_new(&linked_key(dentry.ino), encode(&ino))?;
         }
@@ -190,6 +191,24 @@ impl Apply<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Stores and counts the copy of an inode, with its extended attributes.
+    pub(super) fn put_frozen(
+        &mut self,
+        snapshot: &mut TreeSnapshot,
+        (of, source): (Ino, &Inode),
+        parent: Ino,
+    ) -> Result<Ino, StorageError> {
+        let (ino, mut copy) = (self.next_snapshot_ino(), self.frozen_inode(source, parent));
+        if source.flags.has_any(InodeFlags::XATTRS) {
+            let xattrs = self.past_xattrs(of)?;
+            self.copy_xattrs(ino, &mut copy, xattrs)?;
+        }
+        self.put_new_inode(ino, &copy)?;
+        self.charge(0, 1)?;
+        (snapshot.inodes, snapshot.bytes) = (snapshot.inodes + 1, snapshot.bytes.saturating_add(source.size()));
+        Ok(ino)
     }
 
     fn past_xattrs(&mut self, ino: Ino) -> Result<Vec<Xattr>, StorageError> {

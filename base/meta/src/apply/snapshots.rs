@@ -9,24 +9,24 @@ use crate::inode::{Body, Inode};
 use crate::journals::{JournalRecord, records};
 use crate::key;
 use crate::kv::{Space, StorageError};
-use crate::parts::top_named;
 use crate::reserved;
-use crate::row::{Dentry, encode};
-use crate::snapshots::{RECORDS, SCHEDULES, Taking, Task, all, record_key, schedule_key, surplus, task_key, withheld_key};
+use crate::row::{Dentry, decode, encode};
+use crate::snapshots::{
+    RECORDS, SCHEDULES, Taking, Task, all, is_busy, prefix, record_key, schedule_key, surplus, task_key, withheld_key,
+};
 use crate::txn::SharedRead;
 use farshore_types::name::names_of;
 use farshore_types::snapshot::{
     MAX_SCHEDULES, MAX_SNAPSHOT_PATH, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SCHEDULES_EXPIRE_SINCE, SnapshotChange, SnapshotRule,
     SnapshotSchedule, SnapshotState, TreeSnapshot, is_valid_name, timed_name,
 };
+use farshore_types::zone::SnapshotOrder;
 use farshore_types::{ErrorKind, Ino, InodeFlags, JobId, LogIndex, NodeKind, WITHHELD_SINCE, Withheld};
 
 /// Everybody may list the snapshots. Each tree has the permissions of its source.
 const DIRECTORY_MODE: u16 = 0o555;
-/// Only the owner of its top enters the snapshot of a part, because the directories that shield the top lie in other zones.
-const PART_MODE: u16 = 0o500;
 /// Most clients that a snapshot names, and most bytes of a host's name and of a mount point.
-const WITHHELD_MAX: usize = 8;
+pub(super) const WITHHELD_MAX: usize = 8;
 const WITHHELD_TEXT: usize = 128;
 
 /// The name that a snapshot's tree has now.
@@ -52,37 +52,28 @@ impl Apply<'_> {
             }
             SnapshotChange::Create { name, path, nonce } => self.begin_snapshot(name, path, *nonce, None),
             SnapshotChange::Delete { index } => Ok(self.begin_deleting_snapshot(*index)?),
-            SnapshotChange::Schedule(_) if self.transfer()?.is_some() => Err(ErrorKind::Busy.into()),
+
             SnapshotChange::Schedule(rule) => self.set_schedule(rule),
             SnapshotChange::Unschedule { name } => Ok(self.txn.delete(&schedule_key(name))?),
             SnapshotChange::Run { name } => self.run_schedule(name),
         }
     }
 
-    /// Refuses a path that does not lead to a directory by entries alone, or whose tree spans zones. Returns the top with which it begins,
-    /// if it lies in a part.
-    fn check_snapshot_path(&self, path: &str) -> Result<Option<Ino>, Fail> {
+    /// Refuses a path that does not lead to a directory by entries alone. Only the copy can follow it beyond a junction.
+    fn check_snapshot_path(&self, path: &str) -> Result<(), Fail> {
         if path.len() > MAX_SNAPSHOT_PATH {
             return Err(ErrorKind::NameTooLong.into());
         }
-        let (mut at, mut top) = (Ino::ROOT, None);
+        let mut at = Ino::ROOT;
         self.inode(at)?;
         for name in names_of(path.as_bytes()) {
             super::op::check_name(name)?;
-            if !self.is_local(at)? {
-                break;
+            if self.is_local(at)? {
+                let dentry = self.dentry(at, name)?.ok_or(ErrorKind::NotFound)?;
+                at = (dentry.kind == NodeKind::Directory).then_some(dentry.ino).ok_or(ErrorKind::NotDirectory)?;
             }
-            let Some(dentry) = self.dentry(at, name)? else {
-                top = top_named(&self.txn, at, name)?;
-                at = top.ok_or(ErrorKind::NotFound)?;
-                continue;
-            };
-            if dentry.kind != NodeKind::Directory {
-                return Err(ErrorKind::NotDirectory.into());
-            }
-            at = dentry.ino;
         }
-        self.check_in_one_zone(at).map(|()| top)
+        Ok(())
     }
 
     fn set_schedule(&mut self, rule: &SnapshotRule) -> Result<(), Fail> {
@@ -118,11 +109,11 @@ impl Apply<'_> {
             let is_repeated = schedule.is_none() && same.schedule.is_none() && same.nonce == nonce && same.path == path;
             return if is_repeated { Ok(()) } else { Err(ErrorKind::Exists.into()) };
         }
-        let part = self.check_snapshot_path(path)?;
+        self.check_snapshot_path(path)?;
         if known.len() >= MAX_SNAPSHOTS {
             return Err(ErrorKind::TooManyLinks.into());
         }
-        if self.taking()?.is_some() {
+        if is_busy(&self.txn)? {
             return Err(ErrorKind::Busy.into());
         }
         self.first_id(self.header.next_ino, 3, 3)?;
@@ -130,40 +121,46 @@ impl Apply<'_> {
         let directory = self.snapshots_directory(&root)?;
         let mut copy = self.frozen_inode(&root, directory);
         let top = self.next_snapshot_ino();
-        if let Some(part) = part {
-            (copy.mode, copy.uid) = (PART_MODE, self.named_inode(part)?.uid);
-        } else {
-            let xattrs = crate::xattrs::all(&self.txn, Ino::ROOT, &root)?;
-            self.copy_xattrs(top, &mut copy, xattrs)?;
-        }
+        let xattrs = crate::xattrs::all(&self.txn, Ino::ROOT, &root)?;
+        self.copy_xattrs(top, &mut copy, xattrs)?;
         self.put_new_inode(top, &copy)?;
         self.charge(0, 1)?;
-        let holder = self.put_own_inode(&root, directory, Body::File { size: 0, inline: None }, 0)?;
+
         let (time, state, schedule) = (self.header.time, SnapshotState::Taking, schedule.map(str::to_owned));
         let (name, path) = (name.to_owned(), path.to_owned());
         let snapshot = TreeSnapshot { index, time, name, path, schedule, nonce, state, top, inodes: 1, bytes: 0 };
         self.put_entry(directory, &entry_name(&snapshot), Dentry { ino: top, kind: NodeKind::Directory })?;
-        self.put_entry(directory, &holder_name(index), Dentry { ino: holder, kind: NodeKind::File })?;
+
         self.put_changed_directory(directory, 1)?;
         let task = Task { source: Ino::ROOT, copy: top, depth: 0, from: key::entries(Ino::ROOT).to_vec() };
         self.txn.put(&task_key(top), encode(&task))?;
-        self.txn.put(&record_key(index), encode(&snapshot))?;
-        self.record_withheld()?;
-        Ok(self.txn.put(&key::job(JobId::TakeSnapshot), encode(&Taking { index, holder: Some(holder) }))?)
+        self.begin_keeping(&snapshot)?;
+        Ok(self.order_snapshot(SnapshotOrder::Begin(Box::new(snapshot)))?)
+    }
+
+    /// Makes this entry the moment of a new snapshot in this zone. The caller has checked that two inode numbers are left.
+    pub(super) fn begin_keeping(&mut self, snapshot: &TreeSnapshot) -> Result<(), StorageError> {
+        let root = self.named_inode(Ino::ROOT)?;
+        let directory = self.snapshots_directory(&root)?;
+        let holder = self.put_own_inode(&root, directory, Body::File { size: 0, inline: None }, 0)?;
+        self.put_entry(directory, &holder_name(snapshot.index), Dentry { ino: holder, kind: NodeKind::File })?;
+        self.txn.put(&record_key(snapshot.index), encode(snapshot))?;
+        self.record_withheld(snapshot.index)?;
+        self.txn.put(&key::job(JobId::TakeSnapshot), encode(&Taking { index: self.index, holder: Some(holder) }))
     }
 
     /// Records the clients that keep changes back at the beginning of a snapshot, those with the oldest changes first.
-    fn record_withheld(&mut self) -> Result<(), StorageError> {
+    fn record_withheld(&mut self, index: LogIndex) -> Result<(), StorageError> {
         let mut journals = if self.header.version < WITHHELD_SINCE { Vec::new() } else { records(&self.txn)? };
         journals.sort_by_key(|journal| journal.kept.oldest);
         let cut = |text: &str| text[..text.floor_char_boundary(WITHHELD_TEXT)].to_owned();
         let short = |it: Withheld| Withheld { host: cut(&it.host), mount: cut(&it.mount), ..it };
         let clients: Vec<Withheld> = journals.iter().filter_map(JournalRecord::withheld).take(WITHHELD_MAX).map(short).collect();
-        if clients.is_empty() { Ok(()) } else { self.txn.put(&withheld_key(self.index), encode(&clients)) }
+        if clients.is_empty() { Ok(()) } else { self.txn.put(&withheld_key(index), encode(&clients)) }
     }
 
     /// The directory of snapshots. Makes it if it does not exist.
-    pub(super) fn snapshots_directory(&mut self, root: &Inode) -> Result<Ino, StorageError> {
+    fn snapshots_directory(&mut self, root: &Inode) -> Result<Ino, StorageError> {
         if let Some(directory) = reserved::SNAPSHOTS.directory(&self.txn)? {
             return Ok(directory);
         }
@@ -211,22 +208,30 @@ impl Apply<'_> {
         self.txn.row(&key::job(JobId::TakeSnapshot))
     }
 
-    pub(super) fn snapshot_record(&self, index: LogIndex) -> Result<TreeSnapshot, StorageError> {
+    /// Only the last snapshot can be unfinished.
+    pub(super) fn last_snapshot(&self) -> Result<Option<TreeSnapshot>, StorageError> {
+        self.txn.last(&prefix(RECORDS), &prefix(RECORDS).end())?.map(|(key, value)| decode(key, value)).transpose()
+    }
+
+    fn snapshot_record(&self, index: LogIndex) -> Result<TreeSnapshot, StorageError> {
         let key = record_key(index);
         self.txn.row(&key)?.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "a job names no snapshot"))
     }
 
     /// Gives a snapshot its next state and the name of that. If it was being taken, nothing is kept for it from now on.
     fn advance_snapshot(&mut self, mut snapshot: TreeSnapshot, state: SnapshotState) -> Result<(), StorageError> {
-        let (index, directory) = (snapshot.index, self.named_inode(snapshot.top)?.parent);
-        if let Some(holder) = self.taking()?.filter(|taking| taking.index == index).and_then(|taking| taking.holder) {
-            self.txn.put(&key::job(JobId::TakeSnapshot), encode(&Taking { index, holder: None }))?;
+        let (index, directory) = (snapshot.index, self.snapshots_directory(&self.named_inode(Ino::ROOT)?)?);
+        if let (SnapshotState::Taking, Some(taking @ Taking { holder: Some(holder), .. })) = (snapshot.state, self.taking()?) {
+            self.txn.put(&key::job(JobId::TakeSnapshot), encode(&Taking { holder: None, ..taking }))?;
             self.delete_entry(directory, &holder_name(index))?;
             self.drop_name(Dentry { ino: holder, kind: NodeKind::File }, directory)?;
         }
-        self.delete_entry(directory, &entry_name(&snapshot))?;
+        let former = entry_name(&snapshot);
         snapshot.state = state;
-        self.put_entry(directory, &entry_name(&snapshot), Dentry { ino: snapshot.top, kind: NodeKind::Directory })?;
+        if self.header.zone().is_first() {
+            self.delete_entry(directory, &former)?;
+            self.put_entry(directory, &entry_name(&snapshot), Dentry { ino: snapshot.top, kind: NodeKind::Directory })?;
+        }
         self.put_changed_directory(directory, 0)?;
         self.txn.put(&record_key(index), encode(&snapshot))
     }
@@ -234,6 +239,7 @@ impl Apply<'_> {
     /// Gives a complete snapshot its name. At version 2, its schedule then deletes the older ones.
     pub(super) fn publish_snapshot(&mut self, snapshot: TreeSnapshot) -> Result<(), StorageError> {
         let name = snapshot.schedule.clone();
+        self.order_snapshot(SnapshotOrder::Publish(snapshot.index))?;
         self.advance_snapshot(snapshot, SnapshotState::Ready)?;
         let Some(name) = name.filter(|_| self.header.version < SCHEDULES_EXPIRE_SINCE) else { return Ok(()) };
         let Some(schedule) = self.txn.row::<SnapshotSchedule>(&schedule_key(&name))? else { return Ok(()) };
@@ -241,10 +247,11 @@ impl Apply<'_> {
         surplus(&known, &schedule.rule).try_for_each(|old| self.begin_deleting_snapshot(old.index))
     }
 
-    fn begin_deleting_snapshot(&mut self, index: LogIndex) -> Result<(), StorageError> {
+    pub(super) fn begin_deleting_snapshot(&mut self, index: LogIndex) -> Result<(), StorageError> {
         let known: Option<TreeSnapshot> = self.txn.row(&record_key(index))?;
         let Some(snapshot) = known.filter(|known| known.state != SnapshotState::Deleting) else { return Ok(()) };
-        self.txn.put(&key::job(JobId::DeleteSnapshot(index)), encode(&snapshot.top))?;
+        self.txn.put(&key::job(JobId::DeleteSnapshot(index)), encode(&self.first_top(&snapshot)?))?;
+        self.order_snapshot(SnapshotOrder::Delete(index))?;
         self.advance_snapshot(snapshot, SnapshotState::Deleting)
     }
 
@@ -262,11 +269,21 @@ impl Apply<'_> {
                 }
                 Some((name, dentry)) => self.remove_from_snapshot(at, &name, dentry)?,
                 None if at == snapshot.top => {
-                    let directory = self.named_inode(at)?.parent;
-                    self.remove_from_snapshot(directory, &entry_name(&snapshot), Dentry { ino: at, kind: NodeKind::Directory })?;
+                    if self.header.zone().is_first() {
+                        let directory = self.named_inode(at)?.parent;
+                        self.remove_from_snapshot(
+                            directory,
+                            &entry_name(&snapshot),
+                            Dentry { ino: at, kind: NodeKind::Directory },
+                        )?;
+                    }
                     self.txn.delete(&record_key(index))?;
                     self.delete_all(withheld_key(index))?;
                     return self.txn.delete(&job);
+                }
+                None if self.named_inode(at)?.flags.has_any(InodeFlags::TOP) => {
+                    self.remove_copied_top(index, at)?;
+                    at = self.first_top(&snapshot)?;
                 }
                 None => at = self.named_inode(at)?.parent,
             }
@@ -276,7 +293,7 @@ impl Apply<'_> {
 
     fn remove_from_snapshot(&mut self, parent: Ino, name: &[u8], dentry: Dentry) -> Result<(), StorageError> {
         self.delete_entry(parent, name)?;
-        self.drop_name(dentry, parent)?;
+        self.drop_copied_name(dentry, parent)?;
         self.put_changed_directory(parent, -i32::from(dentry.kind == NodeKind::Directory))
     }
 }

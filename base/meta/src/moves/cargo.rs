@@ -6,7 +6,7 @@ use crate::anchors::{Anchors, way_above};
 use crate::inode::{Body, named};
 use crate::key;
 use crate::kv::{KvRead, StorageError};
-use crate::parts::top_row;
+use crate::parts::{PINS, part_key, top_row};
 use crate::query::{chunk_views, next_chunk};
 use crate::quotas::delta::names;
 use crate::row::{Dentry, Value, decode, encode};
@@ -39,6 +39,7 @@ pub(crate) enum Cargo {
         kind: NodeKind,
         stays_in: Option<ZoneId>,
     },
+    Pin(Ino),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -96,6 +97,9 @@ pub fn cargo_page(
         }
         if first.is_empty() {
             carried(&walk, parent, complete)?.write(&mut bytes);
+            if kv.bytes(&part_key(PINS, parent))?.is_some() {
+                Cargo::Pin(parent).write(&mut bytes);
+            }
             if Some(named(&kv, parent)?).is_some_and(|inode| inode.is_directory() && !is_member(inode.parent)) {
                 let (above, anchors) = match top_row(&kv, parent)? {
                     Some(top) => (top.above, crate::anchors::of_top(&kv, parent)?),

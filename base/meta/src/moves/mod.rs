@@ -12,15 +12,18 @@
 //! | `>` 7 | its permit |
 //! | `>` 8 ino | a *forward*: the zone to which an inode has gone |
 //! | `>` 9 slice | the zones to which a slice is lent |
+//! | `>` 10 | the failovers at which this zone was a lender |
 //! | `>` 10 slice | the zone from which it is borrowed, unless that has issued it |
 //! | `>` 11 | the number of the last notice |
 //! | `>` 12 zone number | a notice that the zone has not taken |
 //! | `>` 13 zone | the number of the last notice from a zone |
+//! | `>` 14 | in zone 0: whether the balancer acts by itself |
 
 pub(crate) mod cargo;
 pub(crate) mod loans;
 pub(crate) mod places;
 pub(crate) mod plan;
+pub(crate) mod samples;
 
 use crate::key::{Key, MOVE_TAG};
 use crate::kv::{KvRead, StorageError};
@@ -47,6 +50,7 @@ pub(crate) enum Row {
     Noticed,
     Notice,
     Taken,
+    Balancing,
 }
 
 impl Row {
@@ -104,6 +108,11 @@ pub fn last_transfer(kv: &dyn KvRead) -> Result<Option<(Transfer, bool)>, Storag
 /// In zone 0: the last moves, in the order of their requests.
 pub fn moves(kv: &dyn KvRead) -> Result<Vec<Move>, StorageError> {
     Row::Move.all(&kv)
+}
+
+/// In zone 0: whether the balancer acts by itself.
+pub fn is_balancing(kv: &dyn KvRead) -> Result<bool, StorageError> {
+    Ok(kv.row(&Row::Balancing.key())?.unwrap_or(true))
 }
 
 /// In zone 0.

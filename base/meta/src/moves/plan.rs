@@ -2,11 +2,12 @@
 
 use super::Prepared;
 use super::places::onward;
+use crate::clones::InUse;
 use crate::inode::{Body, Inode};
 use crate::journals::{LeaseRow, holder};
 use crate::key;
 use crate::kv::StorageError;
-use crate::parts::top_row;
+use crate::parts::{PINS, part_key, pinned, top_row};
 use crate::quotas::{counting, delta, quota_key};
 use crate::row::{Dentry, decode};
 use crate::txn::SharedRead;
@@ -35,8 +36,7 @@ pub(crate) struct Planner<'a, S> {
     shared: &'a S,
     purpose: Purpose,
     asked: &'a [Ino],
-    /// Whether a directory must stay for a schedule of snapshots.
-    is_scheduled: &'a dyn Fn(Ino) -> Result<bool, StorageError>,
+    clones: InUse,
     taken: Load,
     /// The weight of all that was looked at.
     work: usize,
@@ -50,22 +50,9 @@ fn amount_of(size: u64) -> Amount {
 }
 
 impl<'a, S: SharedRead> Planner<'a, S> {
-    pub fn new(
-        shared: &'a S,
-        purpose: Purpose,
-        asked: &'a [Ino],
-        is_scheduled: &'a dyn Fn(Ino) -> Result<bool, StorageError>,
-    ) -> Self {
-        Planner {
-            shared,
-            purpose,
-            asked,
-            is_scheduled,
-            taken: Load::default(),
-            work: 0,
-            recalls: Vec::new(),
-            claimed: Vec::new(),
-        }
+    pub fn new(shared: &'a S, purpose: Purpose, asked: &'a [Ino]) -> Result<Self, StorageError> {
+        let (clones, taken) = (InUse::read(shared)?, Load::default());
+        Ok(Planner { shared, purpose, asked, clones, taken, work: 0, recalls: Vec::new(), claimed: Vec::new() })
     }
 
     /// A directory that was asked for, and is neither a member nor has an obstacle, has found no room.
@@ -94,7 +81,7 @@ impl<'a, S: SharedRead> Planner<'a, S> {
     fn take(&mut self, load: Load) -> Result<Vec<Ino>, StorageError> {
         let mut further = Vec::new();
         let descends = match self.purpose {
-            Purpose::Move(_) => true,
+            Purpose::Move(_) | Purpose::Balance(_) => true,
             Purpose::Visit => false,
             // The names of such subdirectories have chosen their zone.
             Purpose::Return { .. } => !load.members.values().any(|member| member.flags.has_any(InodeFlags::SPREADS)),
@@ -181,18 +168,28 @@ impl<'a, S: SharedRead> Planner<'a, S> {
             Some(Obstacle::Fixed)
         } else if !self.may_go(member, inode) {
             Some(Obstacle::Linked)
-        } else if (self.is_scheduled)(member)? {
-            Some(Obstacle::Scheduled)
+        } else if self.stays_pinned(member)? {
+            Some(Obstacle::Pinned)
         } else {
             top_row(self.shared, member)?.and_then(|row| row.hold).map(|_| Obstacle::Busy)
         })
     }
 
-    /// Looks for leases, and for extents that a job is about to remove.
+    fn stays_pinned(&self, directory: Ino) -> Result<bool, StorageError> {
+        match self.purpose {
+            Purpose::Balance(_) => pinned(self.shared, directory),
+            Purpose::Return { .. } if !self.asked.contains(&directory) => {
+                Ok(self.shared.bytes(&part_key(PINS, directory))?.is_some())
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Looks for leases, for clones, and for extents that a job is about to remove.
     fn check_use(&mut self, load: &Load) -> Result<Option<Obstacle>, StorageError> {
         let mut recalls = Vec::new();
         for (ino, inode) in load.members.iter().chain(&load.files) {
-            if !inode.cuts.is_empty() {
+            if !inode.cuts.is_empty() || self.clones.contains(self.shared, *ino, inode)? {
                 return Ok(Some(Obstacle::Busy));
             }
             if let Some(LeaseRow { journal, .. }) = self.shared.row(&key::journal_lease(*ino))? {

@@ -7,7 +7,7 @@ use crate::kv::{KvRead, StorageError};
 use crate::reserved;
 use crate::row::key_id;
 use crate::txn::SharedRead;
-use farshore_types::{HeldBytes, Ino};
+use farshore_types::{HeldBytes, Ino, InodeFlags};
 use std::collections::BTreeMap;
 
 /// Most directories whose places are remembered. At the bound all are forgotten.
@@ -47,7 +47,7 @@ pub(super) fn top(kv: &dyn KvRead, ino: Ino, inode: &Inode) -> Result<Option<Pla
         return Ok(None);
     }
     if ino == Ino::ROOT || crate::is_clone_holder(kv, ino)? || crate::parts::top_row(&kv, ino)?.is_some() {
-        return Ok(Some(Place::Files));
+        return Ok(Some(if inode.flags.has_any(InodeFlags::SNAPSHOT) { Place::Snapshots } else { Place::Files }));
     }
     if reserved::TRASH.directory(&kv)? == Some(ino) {
         return Ok(Some(Place::Trash));

@@ -89,6 +89,7 @@ impl ReverseReplay {
                 Cargo::Inode(carried) => inodes.push(*carried),
                 Cargo::Head { ino, above, .. } => names.extend((above != own).then(|| (ino, (Ino::ROOT, top_name(above, ino))))),
                 Cargo::Name { parent, name, ino, .. } => drop(names.insert(ino, (parent, name))),
+                Cargo::Pin(_) => {}
             }
         }
         for CarriedInode { ino, row, xattrs, chunks, .. } in inodes {

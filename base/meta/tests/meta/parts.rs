@@ -1,12 +1,13 @@
 //! Directories in another zone than their parents, on two histories that the tests drive as a client and the leaders do.
 
 mod anchors;
+mod copies;
 mod golden;
 mod leaders;
 mod loans;
 mod movers;
 mod moves;
-mod schedules;
+
 mod shares;
 
 use crate::retrace::{tail, text};
@@ -172,7 +173,7 @@ fn paths_lead_through_parts_and_no_lookup_finds_a_top() {
     assert_eq!(resolve(0, "/a/b/c"), Ok((a, b"/b/c".into())));
     assert_eq!(resolve(1, &format!("/@0-{a}/b/c")), Ok((b, b"/c".into())));
     assert_eq!(resolve(0, &format!("/@1-{b}/c")), Ok((c, vec![])));
-    assert!(resolve(0, "/.trash").and(resolve(0, "/.snapshots")).is_ok());
+    assert!(resolve(0, "/.trash").is_ok());
     assert_eq!(z.0[0].query(Query::PathOf { ino: c }), Ok(QueryReply::Path(Some(format!("/@1-{b}/c")))));
     assert_eq!(z.0[0].query(Query::Parent { ino: b }), Ok(QueryReply::Parent(parent_in(ZoneId(1)))));
     assert_eq!(z.0[1].query(Query::Parent { ino: b }), Ok(QueryReply::Parent(a)));

@@ -2,10 +2,14 @@
 //!
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 
+mod balance;
+mod copies;
 mod moves;
 mod part;
 mod share;
 
+pub use balance::*;
+pub use copies::*;
 pub use moves::*;
 pub use part::*;
 pub use share::*;
@@ -117,6 +121,7 @@ pub enum Order {
     UseBucket(SessionId, BucketId),
     Share(QuotaTarget, ShareOrder),
     Transfer(TransferOrder),
+    Snapshot(SnapshotOrder),
 }
 
 /// An order, with its place among all that zone 0 has given.
@@ -186,6 +191,21 @@ pub enum ZoneChange {
         holds: bool,
     },
     Move(MoveChange),
+    /// Fails with `Changed` unless the snapshot with this index needs the step.
+    Snapshot(LogIndex, SnapshotStep),
+    /// Gives a session's new branch its anchors. Fails with `Denied` unless the top is such a branch.
+    AnchorBranch {
+        top: Ino,
+        session: SessionId,
+        branch: Branch,
+        anchors: Vec<Ino>,
+    },
+    /// Keeps the branches that have their junctions, and removes the others. It skips those whose junctions have changed their zones after
+    /// the entry `after`.
+    SettleBranches {
+        after: LogIndex,
+        tops: Vec<(Ino, bool)>,
+    },
 }
 
 impl Control {

@@ -4,7 +4,7 @@
 //! A *move* takes a tree to a zone by many transfers. A *meeting* brings two inodes into one zone for a rename, a link or a clone: the
 //! directory of one *visits* the zone of the other, and returns a little later.
 
-use super::ZoneId;
+use super::{PlannedMove, ZoneId};
 use crate::quota::{Amount, QuotaTarget};
 use crate::{AnyOp, ErrorKind, ExtendedOp, Ino, LogTime, Op, SessionId, SliceId};
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,8 @@ pub enum Purpose {
     Visit,
     /// Those go along that were made since the visit began.
     Return { since: LogTime },
+    /// As `Move`, but pinned trees stay.
+    Balance(u64),
 }
 
 /// What keeps a directory in its zone.
@@ -52,10 +54,12 @@ pub enum Obstacle {
     TooLarge,
     #[error("it is the root, shares a hard link with the root, or lies in the trash or in a snapshot")]
     Fixed,
-    #[error("a schedule of snapshots covers it, or a directory below it")]
-    Scheduled,
+    #[error("it is pinned")]
+    Pinned,
     #[error("it shares a hard link with a directory that stays")]
     Linked,
+    #[error("programs keep bringing directories of other zones into the tree; repeat the command")]
+    Restless,
 }
 
 impl Obstacle {
@@ -88,6 +92,8 @@ pub struct Move {
     /// How many have changed their zone so far.
     pub inodes: u64,
     pub end: Option<MoveEnd>,
+    /// A move of the balancer takes only what this zone has of the tree.
+    pub from: Option<ZoneId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,7 +119,7 @@ pub enum Notice {
 /// The entries of moves and transfers. Each may be repeated, and fails with `Changed` if its transfer is not open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MoveChange {
-    /// In zone 0: queues a move, unless the last one is the same and has not ended.
+    /// In zone 0: queues a move, unless the last one is the same and has not ended. It cancels those of the balancer.
     Request { directory: Ino, to: ZoneId },
     /// In zone 0.
     End { number: u64, end: MoveEnd },
@@ -140,6 +146,12 @@ pub enum MoveChange {
     Notices { from: ZoneId, notices: Vec<(u64, Notice)> },
     /// Forgets the notices that a zone has taken.
     Delivered { to: ZoneId, through: u64 },
+    /// In zone 0: queues the moves of the balancer. Fails with `Changed` while an earlier move has not ended.
+    Balance(Vec<PlannedMove>),
+    /// In zone 0: says whether the balancer acts by itself. If not, its moves are cancelled.
+    Balancing(bool),
+    /// As [`super::PartOp::Pin`].
+    Pin(Ino),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,7 +195,8 @@ impl AnyOp {
     /// As [`Op::residents`].
     #[doc(hidden)]
     pub fn residents(&self) -> [Option<Ino>; 2] {
-        use super::PartOp::{Attach, Detach, Seal, Spread};
+        use super::CloneStep::{Branch, Trunk};
+        use super::PartOp::{self, Attach, Detach, Pin, Seal, Spread};
         match self {
             AnyOp::Basic(op) | AnyOp::Extended(ExtendedOp::Part(Detach { op, .. })) => {
                 let mut inos = op.residents();
@@ -192,7 +205,10 @@ impl AnyOp {
             AnyOp::Extended(
                 ExtendedOp::LeaseAhead { ino, .. }
                 | ExtendedOp::WritePacked(crate::pack::PackedWrite { ino, .. })
-                | ExtendedOp::Part(Attach { parent: ino, .. } | Seal { top: ino, .. } | Spread { directory: ino, .. }),
+                | ExtendedOp::Part(Attach { parent: ino, .. } | Seal { top: ino, .. } | Spread { directory: ino, .. })
+                | ExtendedOp::Part(
+                    Pin { directory: ino, .. } | PartOp::Clone(Trunk { parent: ino, .. } | Branch { source: ino, .. }),
+                ),
             ) => [Some(*ino), None],
             AnyOp::Extended(_) => [None, None],
         }

@@ -3,8 +3,8 @@
 //! A client makes or removes such a directory in three steps of one session: it takes a *hold* on the top, changes the junction, and
 //! releases the hold. The second step decides. So every junction has its top at every cut, and a top without one is empty and unseen.
 
-use super::ZoneId;
-use crate::{Grant, Ino, NewNode, Op};
+use super::{Branch, CloneStep, ZoneId};
+use crate::{AnyOp, CloneAction, ExtendedOp, Grant, Ino, NewNode, Op};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -12,21 +12,55 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartOp {
     /// In the top's zone: makes a directory for a junction in the zone `above`, and holds it. Answers with its attributes.
-    MakeTop { above: ZoneId, inherited: Inherited, mode: u16, uid: u32, gid: u32 },
+    MakeTop {
+        above: ZoneId,
+        inherited: Inherited,
+        mode: u16,
+        uid: u32,
+        gid: u32,
+    },
     /// In the parent's zone: gives a held top of `zone` its name. `uid` is the top's owner, for the audit log.
-    Attach { parent: Ino, name: Vec<u8>, top: Ino, zone: ZoneId, uid: u32 },
+    Attach {
+        parent: Ino,
+        name: Vec<u8>,
+        top: Ino,
+        zone: ZoneId,
+        uid: u32,
+    },
     /// In the top's zone: checks that the top may be removed, and holds it. Until the release, adding a name fails with `Leased`.
     /// The trash remembers `parent` and `name`, which are the junction's.
-    Seal { top: Ino, parent: Ino, name: Vec<u8> },
+    Seal {
+        top: Ino,
+        parent: Ino,
+        name: Vec<u8>,
+    },
     /// In the parent's zone: an `Rmdir` or a `Rename` that may remove the junction of this sealed top. Without that, such an operation
     /// fails with `Changed`.
-    Detach { top: Ino, op: Op },
+    Detach {
+        top: Ino,
+        op: Op,
+    },
     /// In the top's zone: ends the session's hold, and removes a top that has no junction.
-    Release { top: Ino, has_junction: bool },
+    Release {
+        top: Ino,
+        has_junction: bool,
+    },
     /// Sets or clears [`crate::InodeFlags::SPREADS`], and answers with the directory.
-    Spread { directory: Ino, on: bool },
+    Spread {
+        directory: Ino,
+        on: bool,
+    },
     /// In the top's zone: takes a directory out of the trash as a sealed top, for a junction in the zone `above`. Without one it goes back.
-    Revive { top: Ino, above: ZoneId },
+    Revive {
+        top: Ino,
+        above: ZoneId,
+    },
+    /// Says whether the balancer leaves a directory's tree alone.
+    Pin {
+        directory: Ino,
+        on: bool,
+    },
+    Clone(CloneStep),
 }
 
 impl PartOp {
@@ -35,7 +69,14 @@ impl PartOp {
         match self {
             PartOp::Seal { top, parent, name } => PartOp::Seal { top, parent: grant.translate(parent), name },
             PartOp::Detach { top, op } => PartOp::Detach { top, op: op.translated(grant) },
-            // A token with a root of its own may only remove tops below that.
+            PartOp::Clone(mut step) => {
+                let (CloneStep::Trunk { parent: ino, .. }
+                | CloneStep::Branch { source: ino, .. }
+                | CloneStep::Attach { source: ino, .. }) = &mut step;
+                *ino = grant.translate(*ino);
+                PartOp::Clone(step)
+            }
+            // A token with a root of its own may take no other step that names it.
             other => other,
         }
     }
@@ -47,11 +88,30 @@ impl PartOp {
                 Some(Cow::Owned(Op::Make { parent, name: name.clone(), node: NewNode::Directory, mode: 0, uid, gid: 0 }))
             }
             PartOp::Detach { op, .. } => Some(Cow::Borrowed(op)),
+            // This zone does not know the destination.
+            &PartOp::Clone(CloneStep::Branch { source, ref cloner, .. }) => {
+                Some(Cow::Owned(Op::CloneTree(CloneAction::Begin { source, parent: source, cloner: cloner.clone() })))
+            }
             PartOp::MakeTop { .. }
             | PartOp::Seal { .. }
             | PartOp::Release { .. }
             | PartOp::Spread { .. }
-            | PartOp::Revive { .. } => None,
+            | PartOp::Revive { .. }
+            | PartOp::Pin { .. }
+            | PartOp::Clone(CloneStep::Trunk { .. } | CloneStep::Attach { .. }) => None,
+        }
+    }
+}
+
+impl AnyOp {
+    /// The directory whose rule of placement this changes, and the new rule in the words of the audit log.
+    #[doc(hidden)]
+    pub fn rule(&self) -> Option<(Ino, &'static str)> {
+        let AnyOp::Extended(ExtendedOp::Part(step)) = self else { return None };
+        match *step {
+            PartOp::Spread { directory, on } => Some((directory, if on { "spread" } else { "no spread" })),
+            PartOp::Pin { directory, on } => Some((directory, if on { "pin" } else { "no pin" })),
+            _ => None,
         }
     }
 }
@@ -69,6 +129,8 @@ pub enum Premise {
         above: ZoneId,
         exists: bool,
     },
+    /// It is this branch of the session, and has these anchors.
+    Branch(Branch, Vec<Ino>),
 }
 
 /// What a new directory takes from its parent.
@@ -103,7 +165,7 @@ pub fn parse_top_name(name: &[u8]) -> Option<(ZoneId, Ino)> {
     Some((ZoneId(above.parse().ok()?), Ino(top.parse().ok()?))).filter(|(above, top)| top_name(*above, *top) == name)
 }
 
-/// The name under which the trash and the snapshots of zone 0 show those of a further zone.
+/// The name under which the trash of zone 0 shows that of a further zone.
 pub fn shown_name(zone: ZoneId) -> String {
     format!("zone-{zone}")
 }

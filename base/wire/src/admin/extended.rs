@@ -8,7 +8,7 @@ use crate::inventory::{FilePage, WalkCursor};
 use crate::zone::{Crossing, Loan, PartPage, ZoneView};
 use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
-use farshore_types::zone::{Cut, Move, ZoneId};
+use farshore_types::zone::{Cut, Move, PlannedMove, Weight, ZoneId};
 use farshore_types::{BlockKey, Ino, LogIndex, SliceId, Uuid, Withheld};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -45,7 +45,7 @@ pub enum ExtendedCall {
     ZonesCheck,
     /// Lets the primary's zone 0 add zones until the volume has so many. Their groups must run in every cluster.
     ZonesAdd { count: u16 },
-    /// Returns a page of the called zone's junctions, tops and spreading directories.
+    /// Returns a page of the called zone's junctions, tops, and directories with rules.
     Parts { after: Option<Ino> },
     /// Returns the paths that these inodes have within the called zone.
     Paths { inos: Vec<Ino> },
@@ -55,8 +55,7 @@ pub enum ExtendedCall {
     PathsBeforeRemoval { inos: Vec<Ino> },
     /// As [`super::AdminCall::Files`], and also returns the junctions that the page has met.
     Walk { path: Vec<u8>, after: Option<WalkCursor> },
-    /// Asks zone 0 whether all directories are back from their visits to other zones.
-    VisitsEnded,
+
     /// Returns a page of the slices that the called zone has borrowed. The first one begins at 0.
     Loans { from: u64 },
     /// Returns those of a zone's loans that the called zone, which is their lender, does not know.
@@ -68,11 +67,15 @@ pub enum ExtendedCall {
     /// Lets the called zone exchange its usage of quotas with zone 0 now, and answers whether it could.
     Tally,
     /// Lets the primary's zone 0 queue a move, which is then the last one of its answer.
-    Move { directory: Ino, to: ZoneId },
+    Move { directory: Ino, to: ZoneId, pins: bool },
     /// Ends a move where it is.
     MoveCancel { number: u64 },
     /// Asks zone 0 for the last moves.
     Moves,
+    /// Lets the balancer make a plan at once, and queue it unless this is a `dry_run`. The call is repeated until it returns that plan.
+    Balance { run: u64, dry_run: bool },
+    /// Says whether the balancer acts by itself.
+    Balancing { on: bool },
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -145,5 +148,11 @@ pub enum ExtendedAnswer {
     Moves {
         moves: Vec<Move>,
         delay: Option<String>,
+        is_balancing: bool,
+        /// Of each zone, unless it is silent.
+        weights: Vec<Option<Weight>>,
+    },
+    Plan {
+        moves: Option<Vec<PlannedMove>>,
     },
 }

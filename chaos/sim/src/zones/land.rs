@@ -60,7 +60,7 @@ impl Land {
         }
         drop(SimRuntime::spawn(run.session.close()));
         world
-            .call_extended(primary.into(), ExtendedCall::Move { directory: self.directories[0], to })
+            .call_extended(primary.into(), ExtendedCall::Move { directory: self.directories[0], to, pins: false })
             .await
             .ok_or("liveness: a move is refused")?;
         let is_gathered = async || {
@@ -98,9 +98,12 @@ impl World {
             }
             self.call_extended(primary, ExtendedCall::MoveCancel { number }).await?;
         }
-        self.call_extended(primary, ExtendedCall::Move { directory: dice.pick(directories)?, to: dice.pick(&ZONES)? })
-            .await
-            .map(drop)
+        self.call_extended(
+            primary,
+            ExtendedCall::Move { directory: dice.pick(directories)?, to: dice.pick(&ZONES)?, pins: false },
+        )
+        .await
+        .map(drop)
     }
 
     /// A primary that a failover may have replaced promises nothing.

@@ -12,7 +12,9 @@ use crate::volume::write::writeback::Way;
 use crate::volume::zones::{is_beside, may_remove_junction};
 use farshore_macros::boxed;
 use farshore_types::zone::MeetingKind;
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Reply};
+use farshore_types::{
+    Attr, DirEntry, ErrorKind, Ino, InodeFlags, LogIndex, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Reply,
+};
 use futures::{Stream, TryFutureExt, TryStreamExt};
 use std::fmt;
 use std::ops::Deref;
@@ -472,6 +474,8 @@ pub(in crate::volume) fn subject_of(op: &Op) -> Ino {
 
 fn outcome<'a>(done: Result<&'a Reply, &FsError>) -> Outcome<'a> {
     match done {
+        // A junction does not have the attributes of its top, so the cache forgets the name as it does after a refusal.
+        Ok(Reply::Attr(attr)) if attr.flags.has_any(InodeFlags::JUNCTION) => Outcome::Refused,
         Ok(reply) => Outcome::Done(reply),
         Err(FsError { kind: FsErrorKind::Unknown, .. }) => Outcome::Unknown,
         Err(_) => Outcome::Refused,

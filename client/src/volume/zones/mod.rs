@@ -1,7 +1,7 @@
 //! Shows the parts of all zones as one tree (decision 0145).
 //!
 //! The session routes each request by its inode. This module does what needs two zones: it shows a top in place of its junction, and brings
-//! the inodes of an operation together. `tops` makes and removes tops, and `grafts` shows the further zones' trash and snapshots.
+//! the inodes of an operation together. `tops` makes and removes tops, and `grafts` shows the further zones' trash.
 
 mod grafts;
 mod tops;
@@ -19,7 +19,7 @@ use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, Op, Query, Quer
 use futures::future::try_join_all;
 
 /// How often a call begins again because another client has changed its name meanwhile. It then fails with `ESTALE`.
-const ATTEMPTS_MAX: usize = 8;
+pub(super) const ATTEMPTS_MAX: usize = 8;
 
 /// Whether an entry lies in the zone of its directory.
 pub(super) fn is_beside(entry: &Attr) -> bool {
@@ -107,7 +107,7 @@ impl Volume {
 
     /// Whether the result of a lookup needs [`Volume::leave_zone`].
     pub(super) fn may_leave_zone(&self, found: &Result<Attr, FsError>) -> bool {
-        let is_special = |attr: &Attr| attr.flags.has_any(InodeFlags::TRASH_DIRECTORY.with(InodeFlags::SNAPSHOT));
+        let is_special = |attr: &Attr| attr.flags.has_any(InodeFlags::TRASH_DIRECTORY);
         self.session.sees_zones() || found.as_ref().is_ok_and(|attr| is_special(attr) || !is_beside(attr))
     }
 

@@ -5,7 +5,7 @@
 //! the steps, the top's zone settles the hold.
 
 use super::{ATTEMPTS_MAX, is_beside};
-use crate::error::{FsError, OpError, SCHEDULED};
+use crate::error::{FsError, OpError};
 use crate::invalidation::Invalidation;
 use crate::session::{Observer, Session, while_awake};
 use crate::volume::Volume;
@@ -133,12 +133,21 @@ impl Volume {
                 made => return made,
             }
         }
-        match self.place(ZoneId(zone), parent, name, (mode, uid, gid)).await {
-            Err(error) if error.is(ErrorKind::Unsupported) => {
-                Err(FsError::refused(ErrorKind::Unsupported, format!("{context}: {SCHEDULED}")))
-            }
-            made => made,
-        }
+        self.place(ZoneId(zone), parent, name, (mode, uid, gid)).await
+    }
+
+    /// Says whether the balancer leaves a directory's tree alone.
+    #[boxed]
+    pub async fn set_pinned(&self, ino: Ino, on: bool) -> Result<(), FsError> {
+        let context = || format!("change the pin of {ino}");
+        self.writable(context)?;
+        self.step_at(ino, PartOp::Pin { directory: ino, on }).await.map(drop).map_err(|error| FsError::of_op(error, context()))
+    }
+
+    /// Takes a single step in the zone of an inode.
+    pub(in crate::volume) async fn step_at(&self, ino: Ino, step: PartOp) -> Result<Reply, OpError> {
+        let steps = self.steps();
+        self.run(async move { Ok(steps.follow(ino, step).await?.1) }).await
     }
 
     /// Says whether the new subdirectories of a directory are spread over all zones, by their names.
@@ -183,13 +192,7 @@ impl Volume {
         if zone.0 == self.zone_of(parent) {
             zone = spread(name, self.recount_zones().await?);
         }
-        match self.place(zone, parent, name, ownership).await {
-            // The parent lies below a schedule of snapshots, and keeps its subdirectories.
-            Err(error) if error.is(ErrorKind::Unsupported) => {
-                self.place(self.session.zone_of(parent.0), parent, name, ownership).await
-            }
-            made => made,
-        }
+        self.place(zone, parent, name, ownership).await
     }
 
     async fn place(&self, zone: ZoneId, parent: Ino, name: &[u8], (mode, uid, gid): Ownership) -> Result<Attr, FsError> {

@@ -1,4 +1,4 @@
-//! The lists of what a volume holds: its tokens, quotas, snapshots and trash. The primary is asked for each request.
+//! The lists of what a volume holds: its tokens, quotas, snapshots, trash and zones. The primary is asked for each request.
 
 use super::{Answer, Console, Shared, check_operator, unavailable};
 use crate::actions::Performer;
@@ -51,6 +51,10 @@ pub(super) async fn quotas(State(console): Shared) -> Answer {
 
 pub(super) async fn snapshots(State(console): Shared) -> Answer {
     console.list(|it| async move { Ok(json!(it.snapshots(None).await?)) }).await
+}
+
+pub(super) async fn zones(State(console): Shared) -> Answer {
+    console.list(|it| async move { Ok(json!(it.list_zones(None).await?)) }).await
 }
 
 /// Each entry also has the path by which an action restores it.

@@ -91,12 +91,16 @@ pub fn of_extended_call(state: &State, call: &ExtendedCall, answer: &ExtendedAns
     let (action, detail) = match (call, answer) {
         (_, ExtendedAnswer::Evicted { count: count @ 1.., .. }) => ("trash empty", counted(*count, "entry")),
         (ExtendedCall::Packing { set: Some(on) }, _) => ("config", format!("packing {}", if *on { "on" } else { "off" })),
-        (ExtendedCall::Move { directory, to }, _) => {
+        (ExtendedCall::Move { directory, to, .. }, _) => {
             let found = state.read(|kv| Paths::default().of(kv, *directory)).ok().flatten();
             path = Some(found.map_or_else(|| format!("inode {directory}"), |path| text(&path[..path.len().min(PATH_BYTES_MAX)])));
             ("zone move", format!("to zone {to}"))
         }
         (ExtendedCall::MoveCancel { number }, _) => ("zone move", format!("cancel move {number}")),
+        (ExtendedCall::Balancing { on }, _) => ("zone balance", if *on { "on" } else { "off" }.to_owned()),
+        (ExtendedCall::Balance { dry_run: false, .. }, ExtendedAnswer::Plan { moves: Some(moves) }) => {
+            ("zone balance", counted(moves.len(), "move"))
+        }
         (ExtendedCall::ZonesAdd { count }, _) => ("zone add", counted(u64::from(*count), "zone")),
         (ExtendedCall::DumpAt { offset: 0, .. }, _) => ("dump", String::new()),
         _ => return None,

@@ -3,7 +3,7 @@
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
-use farshore_types::zone::{NEEDS_MEETING, PartOp};
+use farshore_types::zone::NEEDS_MEETING;
 use farshore_types::{AnyOp, ErrorKind, ExtendedOp, Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
 use farshore_wire::audit::AuditEvent;
 
@@ -51,8 +51,8 @@ impl Intent {
                 (Subject { ino: Ino::ROOT, name: None, path: None }, format!("repack of slice {}", repack.from.pack.id));
             return Some(Intent { action: "write", subject, to: None, detail, residents });
         }
-        if let AnyOp::Extended(ExtendedOp::Part(PartOp::Spread { directory, on })) = *op {
-            let (subject, detail) = (Subject { ino: directory, name: None, path: None }, if on { "spread" } else { "no spread" });
+        if let Some((ino, detail)) = op.rule() {
+            let subject = Subject { ino, name: None, path: None };
             return Some(Intent { action: "setflags", subject, to: None, detail: detail.to_owned(), residents });
         }
         Intent::of_effective(&*op.effective()?, residents)
@@ -104,7 +104,7 @@ impl Intent {
             Op::AppendSlices { ino, .. } => ("write", inode(ino), None, String::new()),
             Op::ShareSlices { source, ino, .. } => ("write", inode(ino), None, format!("slices of inode {source}")),
             Op::CloneTree(farshore_types::CloneAction::Begin { source, parent, cloner }) => {
-                ("clone", inode(source), Some(inode(parent)), format!("begun by uid {}", cloner.uid))
+                ("clone", inode(source), (parent != source).then(|| inode(parent)), format!("begun by uid {}", cloner.uid))
             }
             Op::CloneTree(farshore_types::CloneAction::Finish { parent, name, .. }) => {
                 ("clone", entry(parent, name), None, "complete".to_owned())

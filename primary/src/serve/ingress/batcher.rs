@@ -11,7 +11,7 @@ use crate::telemetry;
 use farshore_meta::QuotaRefusal;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    ErrorKind, Grant, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId, SessionRequest,
+    ErrorKind, Grant, Ino, Locked, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId, SessionRequest,
     SharedBody,
 };
 use farshore_wire::audit::Actor;
@@ -211,6 +211,7 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
         let intents = node.audit_log().map(|log| log.begin(&node.state, ops));
         let (waiters, batch) = batch_of(taken);
         in_flight.proposed(node.host.boot_us(), waiters.len());
+        node.observations.zones.traffic.locked().record(waiters.iter().filter_map(|it| it.residents[0]), node.host.boot_us());
         let slot = InFlightSlot { requests: waiters.len(), back: back.clone() };
         for (session, ino) in waiters.iter().filter_map(|waiter| Some((waiter.session, waiter.number?))) {
             node.registry.open(session, ino);

@@ -10,7 +10,9 @@ use crate::node::Node;
 use crate::replicate::sources::EndangeredPage;
 use crate::serve::audit::AnsweredRead;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, InodeFlags, LogIndex, Query, QueryReply, Role, SessionId};
+use farshore_types::{
+    Access, Capabilities, ErrorKind, Grant, Ino, InodeFlags, Locked, LogIndex, Query, QueryReply, Role, SessionId,
+};
 use farshore_wire::audit::Actor;
 use farshore_wire::v1::{self, query_request::Caching};
 use std::collections::BTreeMap;
@@ -115,6 +117,7 @@ pub(super) fn answer_unless(
     mut must_wait: impl FnMut(&dyn KvRead, LogIndex, &QueuedQuery) -> Result<bool, StorageError>,
 ) -> Result<Vec<QueuedQuery>, Stopped> {
     let (mut waiting, mut reads) = (vec![], vec![]);
+    node.observations.zones.traffic.locked().record(batch.iter().filter_map(|asked| asked.query.subject()), node.host.boot_us());
     // Registers the inodes before the state is read, so that the client gets the invalidations of all later changes.
     node.registry.record_reading(batch.iter().filter_map(|asked| Some((asked.session, asked.query.subject()?))));
     let (index, by_session) = node.state.read(|kv| {

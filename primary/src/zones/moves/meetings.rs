@@ -131,17 +131,22 @@ impl Errand {
     async fn permit(&self, zone: ZoneId, directories: [Ino; 2]) -> Done {
         let (number, mut ways) = (self.begin(zone, zone).await?.number, Vec::new());
         for directory in directories {
-            let (mut way, mut next) = (Vec::new(), Some((directory, zone)));
-            while let Some((ino, zone)) = next {
-                next = match self.ask(zone, Request::TopAbove(ino)).await? {
-                    // Only a leader that was deposed meanwhile can meet a top twice, and its permit is refused.
-                    Answer::Top(top) => top.filter(|(top, _)| !way.contains(top)),
-                    other => return Err(unexpected(&other)),
-                };
-                way.extend(next.map(|(top, _)| top));
-            }
-            ways.push(way);
+            ways.push(self.tops_above(directory, zone).await?.into_iter().map(|(top, _)| top).collect());
         }
         self.step(zone, number, MoveChange::Permit { number, ways }).await.map(drop)
+    }
+
+    /// The tops at and above a directory of a zone, each with the zone of its junction.
+    pub(in crate::zones) async fn tops_above(&self, directory: Ino, zone: ZoneId) -> Done<Vec<(Ino, ZoneId)>> {
+        let (mut tops, mut next) = (Vec::new(), Some((directory, zone)));
+        while let Some((ino, zone)) = next {
+            next = match self.ask(zone, Request::TopAbove(ino)).await? {
+                // Only a caller without the turn can meet a top twice. That of a deposed leader does not count, and its permit is refused.
+                Answer::Top(top) => top.filter(|top| !tops.contains(top)),
+                other => return Err(unexpected(&other)),
+            };
+            tops.extend(next);
+        }
+        Ok(tops)
     }
 }

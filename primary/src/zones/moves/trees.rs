@@ -4,7 +4,7 @@ use crate::zones::errand::{Done, Errand};
 use crate::zones::link::unexpected;
 use crate::zones::messages::{Answer, Request};
 use farshore_meta::{Prepared, Visit};
-use farshore_types::zone::{Move, MoveChange, MoveEnd, Obstacle, Purpose, ZoneId};
+use farshore_types::zone::{Move, MoveChange, MoveEnd, Obstacle, Purpose, ZoneChange, ZoneId};
 use farshore_types::{Ino, Locked, LogTime};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -62,6 +62,7 @@ impl Errand {
             return self.decide(MoveChange::Stay(staying)).await;
         }
         drop(turn);
+        // Each attempt recalls the leases that are in the way, and keeps all meetings waiting.
         if waybill.members.is_empty() {
             self.log.link.host.sleep(4 * AGAIN).await;
         }
@@ -83,12 +84,21 @@ impl Errand {
         *self.log.link.observations.zones.mover.delay.locked() = why.map(|why| (order.number, why));
     }
 
+    /// Keeps the balancer away from a directory's tree.
+    pub(crate) async fn pin(&self, directory: Ino) -> Done {
+        let Some(found) = self.locate(ZoneId::FIRST, directory, Ino::ROOT).await? else { return Ok(()) };
+        self.commit(found.zone, ZoneChange::Move(MoveChange::Pin(directory))).await
+    }
+
+    async fn begin_pass(&self, order: &Move) -> Done<Pass> {
+        let top = self.locate(ZoneId::FIRST, order.directory, Ino::ROOT).await?;
+        Ok(Pass { open: top.map(|top| (order.directory, top.zone)).into_iter().collect(), ..Pass::default() })
+    }
+
     async fn pass_until_done(&self, order: &Move) -> Done {
-        let mut pass = Pass::default();
-        for _ in 0..PASSES_MAX {
-            let top = self.locate(ZoneId::FIRST, order.directory, Ino::ROOT).await?;
-            pass = Pass { open: top.map(|top| (order.directory, top.zone)).into_iter().collect(), ..Pass::default() };
-            let first = self.read(farshore_meta::last_transfer)?;
+        let mut passes = 1..PASSES_MAX;
+        let pass = loop {
+            let (mut pass, first) = (self.begin_pass(order).await?, self.read(farshore_meta::last_transfer)?);
             while !pass.open.is_empty() {
                 if !self.read(farshore_meta::moves)?.iter().any(|known| known.number == order.number && known.end.is_none()) {
                     return Ok(());
@@ -96,13 +106,31 @@ impl Errand {
                 self.advance(order, &mut pass).await?;
             }
             let is_undisturbed = first == self.read(farshore_meta::last_transfer)? || !pass.stayed.is_empty();
-            if !self.outlast_guests(order.to).await? && !pass.has_moved && is_undisturbed {
-                break;
+            // The balancer needs only most of a tree.
+            if order.from.is_some() || (!self.outlast_guests(order.to).await? && !pass.has_moved && is_undisturbed) {
+                break pass;
             }
-        }
+            if passes.next().is_none() {
+                break self.last_look(order, pass).await?;
+            }
+        };
         let more = pass.stayed.len().saturating_sub(NAMED_MAX) as u64;
         let stayed = pass.stayed.into_iter().take(NAMED_MAX).map(|(ino, (zone, why))| (ino, zone, why)).collect();
         self.decide(MoveChange::End { number: order.number, end: MoveEnd::Done { stayed, more } }).await
+    }
+
+    /// Adds what still lies in other zones to the directories that have stayed. A visitor counts as being at home.
+    async fn last_look(&self, order: &Move, Pass { stayed, .. }: Pass) -> Done<Pass> {
+        let _turn = self.log.link.observations.zones.mover.turn.lock().await;
+        let (mut pass, visits) = (Pass { stayed, ..self.begin_pass(order).await? }, self.read(farshore_meta::visits)?);
+        while let Some((ino, zone)) = pass.open.pop_front() {
+            if zone == order.to {
+                self.look_below((ino, zone), order.to, &mut pass).await?;
+            } else if !visits.iter().any(|visit| (visit.directory, visit.home) == (ino, order.to)) {
+                pass.stayed.entry(ino).or_insert((zone, Obstacle::Restless));
+            }
+        }
+        Ok(pass)
     }
 
     /// Gives the directories that visit a zone the time to leave it. Returns whether there were any.
@@ -125,9 +153,14 @@ impl Errand {
         }
         let count = pass.open.iter().take(ASKED_MAX).take_while(|(_, zone)| *zone == from).count();
         let asked = Vec::from_iter(pass.open.drain(..count).map(|(ino, _)| ino));
+        let purpose = match order.from {
+            None => Purpose::Move(order.number),
+            Some(heavy) if heavy == from => Purpose::Balance(order.number),
+            Some(_) => return Ok(()),
+        };
         self.reach((from, order.to)).await?;
         let (turn, began) = (link.observations.zones.mover.turn.lock().await, link.host.boot_us());
-        let Prepared { waybill, left, obstacles } = self.transfer((from, order.to), Purpose::Move(order.number), &asked).await?;
+        let Prepared { waybill, left, obstacles } = self.transfer((from, order.to), purpose, &asked).await?;
         drop(turn);
         let (took, obstacles) = (Duration::from_micros(link.host.boot_us() - began), BTreeMap::from_iter(obstacles));
         pass.has_moved |= !waybill.members.is_empty();
@@ -137,6 +170,7 @@ impl Errand {
                 None => pass.open.push_front((ino, from)),
                 Some(Obstacle::Busy | Obstacle::Leased) => pass.open.push_back((ino, from)),
                 Some(Obstacle::Gone) => pass.has_moved = true,
+                Some(Obstacle::Pinned) => {}
                 Some(obstacle) => {
                     pass.stayed.insert(ino, (from, *obstacle));
                     self.look_below((ino, from), order.to, pass).await?;

@@ -10,7 +10,7 @@ use crate::moves::Row;
 use crate::moves::cargo::{self, Cargo, CarriedChunk, CarriedInode};
 use crate::moves::places::Moved;
 use crate::packs::PackRow;
-use crate::parts::{SPREADING, TOPS, junctions_at, part_key, top_row};
+use crate::parts::{PINS, SPREADING, TOPS, junctions_at, part_key, top_row};
 use crate::plant::{self, MetaFault};
 use crate::row::{Dentry, Extent, StoredSlice, decode, encode};
 use crate::slice_index::{self, Sharing, SliceLocation};
@@ -27,13 +27,12 @@ struct Loans {
 
 impl Apply<'_> {
     pub(super) fn stage(&mut self, page: u32, bytes: &[u8]) -> Result<(), Fail> {
-        let (schedules, is_settled) = (self.scheduled_ways()?, self.is_settled()?);
+        let is_settled = self.is_settled()?;
         for cargo in cargo::unpack(bytes).ok_or(ErrorKind::InvalidArgument)? {
             let obstacle = match cargo {
                 Cargo::Inode(carried) if !is_settled => (carried.ino, Obstacle::Busy),
                 Cargo::Name { parent, ino, stays_in, .. } if stays_in == Some(self.header.zone()) => {
                     match top_row(&self.txn, ino)? {
-                        _ if self.is_tied(&schedules, ino)? => (parent, Obstacle::Scheduled),
                         Some(top) if top.hold.is_none() => continue,
                         _ => (parent, Obstacle::Busy),
                     }
@@ -51,6 +50,7 @@ impl Apply<'_> {
         for cargo in cargo::staged(&self.txn)? {
             match cargo {
                 Cargo::Inode(carried) => drop(inodes.insert(carried.ino, carried)),
+                Cargo::Pin(ino) => self.txn.put(&part_key(PINS, ino), encode(&()))?,
                 Cargo::Head { ino, above, anchors } => drop(heads.insert(ino, (above, anchors))),
                 Cargo::Name { parent, name, ino, kind, stays_in } => {
                     self.txn.put(&key::entry(parent, &name), encode(&Dentry { ino, kind }))?;

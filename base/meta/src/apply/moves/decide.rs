@@ -5,7 +5,7 @@ use crate::kv::StorageError;
 use crate::moves::{Row, Visit};
 use crate::row::encode;
 use crate::txn::SharedRead;
-use farshore_types::zone::{Move, MoveEnd, Order, Purpose, Transfer, TransferOrder, Waybill, ZoneId};
+use farshore_types::zone::{Move, MoveEnd, Order, PlannedMove, Purpose, Transfer, TransferOrder, Waybill, ZoneId};
 use farshore_types::{ErrorKind, Ino};
 use std::collections::BTreeSet;
 
@@ -19,15 +19,42 @@ impl Apply<'_> {
         if to.0 >= self.header.zone_count() {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        if all.last().is_some_and(|last| (last.directory, last.to, &last.end) == (directory, to, &None)) {
+        if all.last().is_some_and(|last| (last.directory, last.to, last.from, &last.end) == (directory, to, None, &None)) {
             return Ok(());
         }
+        self.cancel_balancing()?;
+        self.queue_move(directory, None, to)
+    }
+
+    pub(super) fn queue_plan(&mut self, plan: &[PlannedMove]) -> Result<(), Fail> {
+        if plan.len() > MOVES_MAX || plan.iter().any(|planned| planned.to.0 >= self.header.zone_count()) {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        if Row::Move.all::<Move>(&self.txn)?.iter().any(|known| known.end.is_none()) {
+            return Err(ErrorKind::Changed.into());
+        }
+        plan.iter().try_for_each(|planned| self.queue_move(planned.directory, Some(planned.from), planned.to))
+    }
+
+    fn queue_move(&mut self, directory: Ino, from: Option<ZoneId>, to: ZoneId) -> Result<(), Fail> {
+        let all: Vec<Move> = Row::Move.all(&self.txn)?;
         if all.len() >= MOVES_MAX {
             let oldest = all.iter().find(|known| known.end.is_some()).ok_or(ErrorKind::NoSpace)?;
             self.txn.delete(&Row::Move.of(oldest.number))?;
         }
         let number = all.last().map_or(1, |last| last.number + 1);
-        Ok(self.txn.put(&Row::Move.of(number), encode(&Move { number, directory, to, inodes: 0, end: None }))?)
+        Ok(self.txn.put(&Row::Move.of(number), encode(&Move { number, directory, to, inodes: 0, end: None, from }))?)
+    }
+
+    pub(super) fn set_balancing(&mut self, on: bool) -> Result<(), Fail> {
+        self.txn.put(&Row::Balancing.key(), encode(&on))?;
+        if on { Ok(()) } else { self.cancel_balancing() }
+    }
+
+    fn cancel_balancing(&mut self) -> Result<(), Fail> {
+        let mut planned =
+            Row::Move.all::<Move>(&self.txn)?.into_iter().filter(|known| known.from.is_some() && known.end.is_none());
+        planned.try_for_each(|known| self.end_move(known.number, &MoveEnd::Cancelled))
     }
 
     fn running_move(&self, number: u64) -> Result<Move, Fail> {
@@ -57,7 +84,7 @@ impl Apply<'_> {
             return Err(ErrorKind::Changed.into());
         }
         self.abort_transfer()?;
-        self.make_reserved_directories()?;
+        self.make_trash_for_zones()?;
         self.txn.put(&Row::Last.key(), encode(&(transfer, true)))?;
         Ok(self.tell([transfer.from, transfer.to], TransferOrder::Open(transfer))?)
     }
@@ -77,7 +104,7 @@ impl Apply<'_> {
             }
             holders.extend((self.is_open(*session)? && !to.is_first()).then_some(*session));
         }
-        if let Purpose::Move(number) = purpose {
+        if let Purpose::Move(number) | Purpose::Balance(number) = purpose {
             let running = self.running_move(number)?;
             self.txn.put(&Row::Move.of(number), encode(&Move { inodes: running.inodes + waybill.inodes, ..running }))?;
         }

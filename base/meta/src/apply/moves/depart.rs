@@ -5,7 +5,7 @@ use crate::apply::Apply;
 use crate::inode::{Body, Inode};
 use crate::kv::StorageError;
 use crate::moves::{Prepared, Row};
-use crate::parts::{COUNTS, SPREADING, TOPS, junctions_at, part_key, top_row};
+use crate::parts::{COUNTS, PINS, SPREADING, TOPS, junctions_at, part_key, top_row};
 use crate::row::{Dentry, Extent, decode, encode};
 use crate::txn::SharedRead;
 use crate::{Event, Touched, key};
@@ -96,7 +96,7 @@ impl Apply<'_> {
         other_keys.iter().try_for_each(|key| self.txn.delete(key))?;
         for (ino, inode) in inodes {
             if inode.is_directory() {
-                [TOPS, SPREADING, COUNTS].into_iter().try_for_each(|kind| self.delete_present(&part_key(kind, ino)))?;
+                [TOPS, SPREADING, PINS, COUNTS].into_iter().try_for_each(|kind| self.delete_present(&part_key(kind, ino)))?;
             }
             [key::inode(ino), key::orphan(ino), key::imported(ino)].iter().try_for_each(|key| self.delete_present(key))?;
             self.replace_locks(ino, &LockTable::default())?;

@@ -12,21 +12,17 @@ use crate::row::encode;
 use crate::txn::SharedRead;
 use crate::{Event, key};
 use farshore_types::zone::{Obstacle, Purpose, Transfer};
-use farshore_types::{ErrorKind, Ino, JobId, JournalAction, Op};
+use farshore_types::{ErrorKind, Ino, JournalAction, Op};
 
 impl Apply<'_> {
     pub(super) fn freeze_directories(&mut self, transfer: Transfer, purpose: Purpose, asked: &[Ino]) -> Result<(), Fail> {
         if self.txn.row::<Prepared>(&Row::Prepared.key())?.is_some_and(|known| !known.waybill.members.is_empty()) {
             return Ok(());
         }
-        let is_cloning =
-            matches!(crate::jobs::first_from(&self.txn, &key::job(JobId::CloneTree(Ino(0))))?, Some(JobId::CloneTree(_)));
-        if is_cloning || !self.is_settled()? {
+        if !self.is_settled()? {
             return Ok(self.refuse_transfer(asked.iter().map(|ino| (*ino, Obstacle::Busy)).collect())?);
         }
-        let schedules = self.scheduled_ways()?;
-        let is_scheduled = |ino| self.is_tied(&schedules, ino);
-        let mut planner = Planner::new(&self.txn, purpose, asked, &is_scheduled);
+        let mut planner = Planner::new(&self.txn, purpose, asked)?;
         let prepared = planner.plan(transfer)?;
         let Planner { recalls, claimed, .. } = planner;
         recalls.into_iter().for_each(|(holder, directory)| self.event(Event::Recalled { holder, directory }));

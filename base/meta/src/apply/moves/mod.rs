@@ -32,8 +32,11 @@ impl Apply<'_> {
             }
             MoveChange::Notices { from, notices } => Ok(self.take_notices(*from, notices)?),
             MoveChange::Delivered { to, through } => Ok(self.forget_notices(*to, *through)?),
+            MoveChange::Pin(directory) => self.set_pin(*directory, true).map(drop),
             _ if !self.header.zone().is_first() => Err(ErrorKind::InvalidArgument.into()),
             MoveChange::Request { directory, to } => self.request_move(*directory, *to),
+            MoveChange::Balance(plan) => self.queue_plan(plan),
+            MoveChange::Balancing(on) => self.set_balancing(*on),
             MoveChange::End { number, end } => self.end_move(*number, end),
             MoveChange::Stay(directories) => Ok(directories.iter().try_for_each(|ino| self.txn.delete(&Row::Visit.of(ino.0)))?),
             MoveChange::Begin(transfer) => self.begin_transfer(*transfer),

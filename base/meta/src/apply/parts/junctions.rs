@@ -19,17 +19,14 @@ use farshore_types::zone::{NEEDS_MEETING, ZoneId, parse_top_name, spread};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JournalAction, NewNode, NodeKind, Op, RenameMode, Reply};
 
 /// A name in a directory.
-pub(super) type Place<'a> = (Ino, &'a [u8]);
+type Place<'a> = (Ino, &'a [u8]);
 /// Directories, and the number of junctions that each of them gains.
 type Gain = (Vec<Ino>, i64);
 
 impl Apply<'_> {
     pub(super) fn attach(&mut self, parent: Ino, name: &[u8], top: Ino, zone: ZoneId) -> Result<Reply, Fail> {
         check_name(name)?;
-        self.check_other_zone(zone)?;
-        if top <= ZoneId::of_id(top.0).root() || self.is_local(top)? || self.txn.bytes(&key::inode(top))?.is_some() {
-            return Err(ErrorKind::InvalidArgument.into());
-        }
+        self.check_foreign_top(top, zone)?;
         let (mut directory, way) = (self.directory(parent)?, self.way_up(parent)?);
         if self.dentry(parent, name)?.is_some() {
             return Err(ErrorKind::Exists.into());
@@ -37,9 +34,7 @@ impl Apply<'_> {
         if directory.nlink >= MAX_LINKS {
             return Err(ErrorKind::TooManyLinks.into());
         }
-        if self.is_scheduled(&way, Some(((parent, name), top)))? {
-            return Err(ErrorKind::Unsupported.into());
-        }
+
         self.await_anchors(top, &way)?;
         self.put_entry(parent, name, Dentry { ino: top, kind: NodeKind::Directory })?;
         directory.nlink += 1;
@@ -47,11 +42,39 @@ impl Apply<'_> {
         Ok(Reply::Attr(self.put_junction(top, parent, zone)?))
     }
 
+    /// Refuses a number that no top of `zone` can have, or that has a junction here already.
+    pub(super) fn check_foreign_top(&self, top: Ino, zone: ZoneId) -> Result<(), Fail> {
+        self.check_other_zone(zone)?;
+        let is_known = top <= ZoneId::of_id(top.0).root() || self.is_local(top)? || self.txn.bytes(&key::inode(top))?.is_some();
+        if is_known { Err(ErrorKind::InvalidArgument.into()) } else { Ok(()) }
+    }
+
+    /// Gives a top its junction in the copy of a directory, which keeps its times.
+    pub(super) fn attach_copy(&mut self, (parent, name): Place, top: Ino) -> Result<(), StorageError> {
+        let mut directory = self.named_inode(parent)?;
+        // The holder of a clone has no links.
+        directory.nlink += u32::from(directory.nlink > 0);
+        self.put_corrected(parent, directory)?;
+        self.put_entry(parent, name, Dentry { ino: top, kind: NodeKind::Directory })?;
+        self.put_junction(top, parent, ZoneId::of_id(top.0)).map(drop)
+    }
+
+    /// As [`Apply::drop_name`], in a snapshot or a clone that is being removed. The zone of a junction's top removes that by itself.
+    pub(in crate::apply) fn drop_copied_name(&mut self, dentry: Dentry, parent: Ino) -> Result<(), StorageError> {
+        if self.is_local(dentry.ino)? {
+            return self.drop_name(dentry, parent).map(drop);
+        }
+        self.count_junctions((way_above(&self.txn, dentry.ino)?, -1))?;
+        self.drop_junction(dentry.ino).map(drop)
+    }
+
     /// Stores the junction of a top in `zone`, without its name. Only the top counts as a used inode.
     pub(in crate::apply) fn put_junction(&mut self, top: Ino, parent: Ino, zone: ZoneId) -> Result<Attr, StorageError> {
         let new = NewInode { node: &NewNode::Directory, mode: 0, uid: 0, gid: 0, number: None, holder: None };
-        let mut junction = self.new_inode((parent, &self.named_inode(parent)?), &new, Body::Directory { lease: None });
+        let directory = self.named_inode(parent)?;
+        let mut junction = self.new_inode((parent, &directory), &new, Body::Directory { lease: None });
         junction.flags = InodeFlags::JUNCTION;
+        junction.flags.set(InodeFlags::SNAPSHOT, directory.flags.has_any(InodeFlags::SNAPSHOT));
         self.put_new_inode(top, &junction)?;
         self.txn.put(&part_key(JUNCTIONS, top), encode(&zone))?;
         self.count_junctions(([vec![top], way_above(&self.txn, top)?].concat(), 1))?;
@@ -118,8 +141,7 @@ impl Apply<'_> {
         Ok(reply)
     }
 
-    /// Fails with `Changed` if a new directory belongs in another zone. It stays with its parent where no junction may be, and if
-    /// the session may make none.
+    /// Fails with `Changed` if a new directory belongs in another zone. It stays with its parent if the session may make no junction.
     fn check_placement(&self, (parent, name): Place) -> Result<(), Fail> {
         check_name(name)?;
         let zone = spread(name, self.header.zone_count());
@@ -127,8 +149,7 @@ impl Apply<'_> {
             && zone != self.header.zone()
             && name != UPLOADS_NAME
             && self.grant.is_some_and(|grant| !grant.is_confined())
-            && self.dentry(parent, name)?.is_none()
-            && !self.is_scheduled(&self.way_up(parent)?, Some(((parent, name), zone.root())))?;
+            && self.dentry(parent, name)?.is_none();
         if belongs_elsewhere { Err(ErrorKind::Changed.into()) } else { Ok(()) }
     }
 
@@ -181,9 +202,7 @@ impl Apply<'_> {
         if entered.contains(&moved) {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        if self.is_scheduled(&entered, Some((to, moved)))? {
-            return Err(ErrorKind::Unsupported.into());
-        }
+        self.check_outside_branches(&entered)?;
         self.check_same_anchors(&left, &entered)?;
         Ok(vec![(entered, carried), (left, -carried)])
     }

@@ -4,14 +4,16 @@
 //! top that has content is never removed. The session of a confined token may only remove tops, and the other zone confirms each step.
 
 mod anchors;
+mod branches;
 mod junctions;
-mod schedules;
+mod snapshots;
 mod tops;
 
 use super::{Apply, Fail};
 use crate::access::within;
 use crate::change::Touched;
-use crate::parts::{SPREADING, TopRow, obstacle, part_key, top_row};
+use crate::kv::StorageError;
+use crate::parts::{PINS, SPREADING, TopRow, part_key, top_row};
 use crate::row::{Window, encode};
 use farshore_types::zone::{PartOp, Premise, ZoneId};
 use farshore_types::{Access, ErrorKind, Ino, InodeFlags, Op, Reply, SessionId};
@@ -21,6 +23,8 @@ impl Apply<'_> {
         let grant = self.grant.ok_or(ErrorKind::Denied)?;
         let adds = matches!(op, PartOp::MakeTop { .. } | PartOp::Attach { .. } | PartOp::Release { .. });
         match (grant.access, grant.is_confined()) {
+            // These steps have the checks of a clone.
+            (Access::ReadWrite | Access::Append, _) if matches!(op, PartOp::Clone(_)) => {}
             (Access::ReadWrite, false) => {}
             (Access::Append, false) if adds => {}
             (Access::ReadWrite, true) => self.check_confined_step(session, grant.root, op)?,
@@ -45,6 +49,8 @@ impl Apply<'_> {
             PartOp::Release { top, has_junction } => self.release_top(*top, session, *has_junction),
             PartOp::Spread { directory, on } => self.set_spread(*directory, *on),
             PartOp::Revive { top, above } => self.revive(session, *top, *above),
+            PartOp::Pin { directory, on } => self.check_resident(*directory).and_then(|()| self.set_pin(*directory, *on)),
+            PartOp::Clone(step) => self.clone_across_zones(session, step),
         }
     }
 
@@ -75,9 +81,7 @@ impl Apply<'_> {
         self.check_resident(ino)?;
         self.check_unleased(ino, self.session)?;
         let mut directory = self.directory(ino)?;
-        if on && self.is_scheduled(&self.way_up(ino)?, None)? {
-            return Err(ErrorKind::Unsupported.into());
-        }
+
         let key = part_key(SPREADING, ino);
         if on { self.txn.put(&key, encode(&())) } else { self.txn.delete(&key) }?;
         directory.flags.set(InodeFlags::SPREADS, on);
@@ -88,21 +92,24 @@ impl Apply<'_> {
         Ok(Reply::Attr(directory.attr(ino)))
     }
 
+    pub(super) fn set_pin(&mut self, ino: Ino, on: bool) -> Result<Reply, Fail> {
+        if !self.is_local(ino)? || self.is_frozen(ino)? {
+            return Err(ErrorKind::Changed.into());
+        }
+        self.inode(ino)?.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
+        if on { self.txn.put(&part_key(PINS, ino), encode(&())) } else { self.txn.delete(&part_key(PINS, ino)) }?;
+        Ok(Reply::Done)
+    }
+
     fn check_other_zone(&self, zone: ZoneId) -> Result<(), ErrorKind> {
         if zone != self.header.zone() && zone.0 < self.header.zone_count() { Ok(()) } else { Err(ErrorKind::InvalidArgument) }
     }
 
-    pub(super) fn check_zones_possible(&self) -> Result<(), Fail> {
-        obstacle(&self.txn)?.map_or(Ok(()), |_| Err(ErrorKind::Unsupported.into()))
-    }
-
-    /// Makes the directories in which clients show the trash and the snapshots of the further zones. That waits for the first session
-    /// that joins one, or the first transfer, because a load needs a volume that has issued no number.
-    pub(super) fn make_reserved_directories(&mut self) -> Result<(), Fail> {
-        let root = self.inode(Ino::ROOT)?;
-        if self.first_id(self.header.next_ino, 2, 2).is_ok() {
+    /// Makes the directory in which clients show the trash of the further zones. That waits for the first session that joins one, or the
+    /// first transfer, because a load needs a volume that has issued no number.
+    pub(super) fn make_trash_for_zones(&mut self) -> Result<(), StorageError> {
+        if self.first_id(self.header.next_ino, 1, 1).is_ok() {
             self.trash_top()?;
-            self.snapshots_directory(&root)?;
         }
         Ok(())
     }

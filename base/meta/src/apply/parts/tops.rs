@@ -4,6 +4,7 @@ use crate::apply::op::check_name;
 use crate::apply::tree::NewInode;
 use crate::apply::{Apply, Fail};
 use crate::change::{Event, Touched};
+use crate::clones::branch_row;
 use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::StorageError;
@@ -91,6 +92,13 @@ impl Apply<'_> {
         Ok(Reply::Attr(inode.attr(top)))
     }
 
+    /// As [`Apply::put_top`], for a directory that has its row already.
+    pub(super) fn store_top(&mut self, top: Ino, above: ZoneId, hold: Option<Hold>) -> Result<(), StorageError> {
+        let mut inode = self.named_inode(top)?;
+        self.put_top((top, &mut inode), above, hold)?;
+        self.put_inode(top, &inode)
+    }
+
     /// The caller stores the inode.
     pub(in crate::apply) fn put_top(
         &mut self,
@@ -132,10 +140,19 @@ impl Apply<'_> {
         self.release_top(top, session, has_junction).map(drop)
     }
 
-    /// Does nothing unless the session holds the top.
+    /// Makes a top a directory without a name, which the caller removes.
+    pub(super) fn dissolve_top(&mut self, top: Ino, inode: &mut Inode) -> Result<(), StorageError> {
+        self.txn.delete(&part_key(TOPS, top))?;
+        inode.flags.set(InodeFlags::TOP, false);
+        self.put_inode(top, inode)
+    }
+
+    /// Does nothing unless the session holds the top. It has no say about a branch.
     pub(super) fn release_top(&mut self, top: Ino, session: SessionId, has_junction: bool) -> Result<Reply, Fail> {
         let (above, seal) = match top_row(&self.txn, top)? {
-            Some(TopRow { above, hold: Some(hold), .. }) if hold.session == session => (above, hold.seal),
+            Some(TopRow { above, hold: Some(hold), .. }) if hold.session == session && branch_row(&self.txn, top)?.is_none() => {
+                (above, hold.seal)
+            }
             _ => return Ok(Reply::Done),
         };
         let mut inode = self.named_inode(top)?;
@@ -144,9 +161,7 @@ impl Apply<'_> {
             self.put_top((top, &mut inode), above, None)?;
             return Ok(Reply::Attr(inode.attr(top)));
         }
-        self.txn.delete(&part_key(TOPS, top))?;
-        inode.flags.set(InodeFlags::TOP, false);
-        self.put_inode(top, &inode)?;
+        self.dissolve_top(top, &mut inode)?;
         Ok(Reply::Removed(match seal {
             Some(origin) if self.has_trash() && self.has_numbers_for_trash()? => self.move_to_trash(top, inode, &origin)?,
             _ => self.drop_name(Dentry { ino: top, kind: NodeKind::Directory }, Ino::ROOT)?,

@@ -22,6 +22,9 @@ impl Apply<'_> {
             _ if self.header.zones.is_none() => Err(ErrorKind::InvalidArgument.into()),
             ZoneChange::Settle { top, session, has_junction, after } => self.settle_top(*top, *session, *has_junction, *after),
             ZoneChange::Move(change) => self.change_moves(change),
+            ZoneChange::Snapshot(index, step) => self.step_snapshot(*index, step),
+            ZoneChange::AnchorBranch { top, session, branch, anchors } => self.anchor_branch(*top, *session, *branch, anchors),
+            ZoneChange::SettleBranches { after, tops } => Ok(self.settle_branches(*after, tops)?),
             ZoneChange::Elsewhere(news) => self.record_elsewhere(news),
             ZoneChange::Anchor { after, tops } => self.anchor_tops(*after, tops),
             ZoneChange::Announced { directory, since } => self.announced(*directory, *since),
@@ -61,7 +64,7 @@ impl Apply<'_> {
         if !self.header.leaves_ids_for_zones() {
             return Err(ErrorKind::NoSpace.into());
         }
-        self.check_zones_possible()?;
+
         self.require_features(Features::ZONES)?;
         self.zoning().count = zone.0 + 1;
         self.begin_cut();

@@ -27,7 +27,7 @@ impl Apply<'_> {
             // An open session may change its token.
             Control::OpenSessionBy { session, .. } => self.txn.bytes(&key::session(*session))?.is_some(),
             Control::OpenSession { .. } | Control::OpenSessionWith { .. } | Control::Freeze(_) => false,
-            Control::CloseSession { .. } | Control::Expire { .. } => false,
+            Control::CloseSession { .. } | Control::Expire { .. } | Control::Snapshot(_) => false,
             _ => !control.is_volume_wide(),
         };
         if !is_permitted {
@@ -86,7 +86,7 @@ impl Apply<'_> {
         Ok(all)
     }
 
-    pub(super) fn further_zones(&self) -> impl Iterator<Item = ZoneId> + use<> {
+    pub(in crate::apply) fn further_zones(&self) -> impl Iterator<Item = ZoneId> + use<> {
         (1..self.header.zone_count()).map(ZoneId)
     }
 
@@ -118,6 +118,7 @@ impl Apply<'_> {
             Order::UseBucket(session, bucket) => self.follow_bucket(*session, *bucket)?,
             Order::Share(target, order) => self.change_share(*target, *order)?,
             Order::Transfer(order) => self.follow_transfer(order)?,
+            Order::Snapshot(order) => self.follow_snapshot(order)?,
             Order::Copy(control) => {
                 if let Control::Region(RegionChange::RetireCluster { cluster }) = **control {
                     self.finish_sweep(cluster)?;

@@ -31,7 +31,7 @@ impl Apply<'_> {
         if joined.contains(&zone) {
             return Ok(());
         }
-        self.make_reserved_directories()?;
+        self.make_trash_for_zones()?;
         joined.push(zone);
         self.txn.put(&joined_key(session), encode(&joined))?;
         // No session begins to write to a bucket that is leaving. Its client registers another one.

@@ -77,8 +77,33 @@ fn every_row_of_moves() -> Vec<History<Memory>> {
     v.0
 }
 
+/// And three with those of snapshots, clones and the balancer.
+fn every_row_of_copies() -> Vec<History<Memory>> {
+    let ((mut v, a, _), [first, one]) = (moves::with_file(), [0, 1].map(ZoneId));
+    let to = v.make(ROOT, "to", NewNode::Directory);
+    v.govern(token(1, to)).unwrap();
+    v.attempt(ALICE, ExtendedOp::Part(PartOp::Pin { directory: to, on: true })).unwrap();
+    v.step(
+        first,
+        MoveChange::Balance(vec![PlannedMove { directory: a, from: first, to: one, measure: Measure::Size, amount: 2 }]),
+    )
+    .unwrap();
+    v.transfer(a, one, Purpose::Balance(1)).unwrap();
+    v.step(one, MoveChange::Pin(a)).and(v.step(first, MoveChange::Balancing(false))).unwrap();
+    for (name, path) in [("failed", "/a/none"), ("ready", "/a")] {
+        v.govern(copies::create(name, path)).unwrap();
+        while v.snapshot_round() {}
+    }
+    let (clone, open) = v.begin_clone(a, to);
+    v.fill(open, |_| ()).and_then(|()| v.finish(clone, to)).unwrap();
+    v.begin_clone(a, to);
+    v.govern(copies::create("unfinished", "/a")).unwrap();
+    v.settle();
+    v.0
+}
+
 fn histories() -> impl Iterator<Item = History<Memory>> {
-    every_row().0.into_iter().chain(every_row_of_moves())
+    every_row().0.into_iter().chain(every_row_of_moves()).chain(every_row_of_copies())
 }
 
 fn is_of_zones(entry: &&SharedEntry) -> bool {
@@ -94,11 +119,11 @@ fn law_26_the_rows_and_entries_of_zones_have_golden_bytes() {
     for zone in histories() {
         let mut rows = zone.rows(Space::Shared);
         kinds.extend(rows.iter().filter(|(key, _)| TAGS.contains(&key[0])).map(|(key, _)| (key[0], key[1])));
-        rows.retain(|(key, _)| TAGS.contains(&key[0]) || b"hiU".contains(&key[0]));
+        rows.retain(|(key, _)| TAGS.contains(&key[0]) || b"hiUPn".contains(&key[0]));
         text += &golden::text(&rows);
         text.extend(zone.log.iter().filter(is_of_zones).map(|entry| hex(&encode_entry(entry)) + "\n"));
     }
-    assert_eq!(kinds.len(), 29, "a kind of row is missing: {kinds:?}");
+    assert_eq!(kinds.len(), 33, "a kind of row is missing: {kinds:?}");
     assert!(text == include_str!("../golden/zones.txt"), "rows or entries changed:\n{text}");
 }
 

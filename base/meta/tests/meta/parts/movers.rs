@@ -128,7 +128,11 @@ impl Volume {
     /// Sends a request once, to the zone of its first inode.
     pub fn attempt(&mut self, session: SessionId, op: impl Into<AnyOp>) -> Outcome {
         let op = op.into();
-        let zone = self.at(op.residents()[0].unwrap());
+        self.attempt_at(session, op.residents()[0].unwrap(), op)
+    }
+
+    pub fn attempt_at(&mut self, session: SessionId, ino: Ino, op: AnyOp) -> Outcome {
+        let zone = self.at(ino);
         zone.used.entry(session).or_default();
         let outcome = zone.apply_op(session, op).outcomes.remove(0);
         *zone.used.get_mut(&session).unwrap() -= u64::from(outcome == Err(Busy));
@@ -185,7 +189,7 @@ impl Volume {
             for (ino, role) in self.read(zone, |kv| farshore_meta::parts(kv, None, 1000)) {
                 match role {
                     PartRole::Top { above, .. } => tops.push((ino, above, zone)),
-                    PartRole::Spreading => {}
+                    PartRole::Spreading | PartRole::Pinned => {}
                     _ => junctions.push((ino, zone, self.read(zone, |kv| farshore_meta::forward_of(kv, ino)).unwrap())),
                 }
             }

@@ -7,15 +7,19 @@ use farshore_types::pack::PackedWrite;
 use farshore_types::quota::Amount;
 use std::collections::BTreeMap;
 
-const ONE: ZoneId = ZoneId(1);
-const TWO: ZoneId = ZoneId(2);
+pub(super) const ONE: ZoneId = ZoneId(1);
+pub(super) const TWO: ZoneId = ZoneId(2);
 
 /// Each path with its inode, and with what programs see of that.
 type Tree = BTreeMap<String, (Attr, String)>;
 
 impl Volume {
-    fn tree(&mut self) -> Tree {
-        let (mut tree, mut open) = (Tree::new(), vec![(String::new(), ROOT)]);
+    pub(super) fn tree(&mut self) -> Tree {
+        self.tree_at(ROOT)
+    }
+
+    pub(super) fn tree_at(&mut self, top: Ino) -> Tree {
+        let (mut tree, mut open) = (Tree::new(), vec![(String::new(), top)]);
         while let Some((path, ino)) = open.pop() {
             let attr = self.at(ino).attr(ino);
             let mut seen = format!("{:?} {} {} {:?}", attr.kind, attr.nlink, attr.size, self.at(ino).xattrs(ino));
@@ -45,7 +49,7 @@ impl Volume {
     }
 
     /// Makes the change that these numbers choose. A directory stays on its side of `/q`, whose quota would refuse some junctions.
-    fn change(&mut self, tree: &Tree, [kind, one, other, number]: [usize; 4]) -> Result<(), ErrorKind> {
+    pub(super) fn change(&mut self, tree: &Tree, [kind, one, other, number]: [usize; 4]) -> Result<(), ErrorKind> {
         let directories = Vec::from_iter(tree.iter().filter(|(_, (attr, _))| attr.kind == NodeKind::Directory));
         let (path, &(Attr { ino, kind: node, .. }, _)) = tree.iter().nth(one % tree.len()).unwrap();
         let ((to_path, &(Attr { ino: to, .. }, _)), new) = (directories[other % directories.len()], (number % 5).to_string());
@@ -68,7 +72,7 @@ impl Volume {
     }
 
     /// The sums over all zones.
-    fn used(&self) -> BTreeMap<QuotaTarget, Amount> {
+    pub(super) fn used(&self) -> BTreeMap<QuotaTarget, Amount> {
         let mut used = BTreeMap::<_, Amount>::new();
         for (target, line) in self.zones().flat_map(|zone| self.read(zone, |kv| farshore_meta::tally(kv, &BTreeMap::new())).lines)
         {
@@ -79,7 +83,7 @@ impl Volume {
     }
 }
 
-fn seen(tree: &Tree) -> Vec<(&String, &String)> {
+pub(super) fn seen(tree: &Tree) -> Vec<(&String, &String)> {
     tree.iter().map(|(path, (_, seen))| (path, seen)).collect()
 }
 
@@ -130,7 +134,7 @@ fn law_44_three_zones_answer_like_one_while_directories_move_at_random() {
     }
 }
 
-fn nothing_is_left_once_all_is_removed(v: &mut Volume) {
+pub(super) fn nothing_is_left_once_all_is_removed(v: &mut Volume) {
     let tree = v.tree();
     for (path, (attr, _)) in tree.iter().skip(1).rev() {
         let ((above, name), remove) = (path.rsplit_once('/').unwrap(), if attr.kind == NodeKind::File { unlink } else { rmdir });
@@ -142,7 +146,7 @@ fn nothing_is_left_once_all_is_removed(v: &mut Volume) {
         let left = zone
             .rows(Space::Shared)
             .into_iter()
-            .filter(|(key, _)| matches!(key[..], [b's' | b'z' | b'c', ..] | [b'>', 8..=10 | 12, ..]));
+            .filter(|(key, _)| matches!(key[..], [b's' | b'z' | b'c' | b'b' | b'n', ..] | [b'/', 0..=4 | 7..=9, ..] | [b'P', _, ..] | [b'>', 8..=10 | 12, ..]));
         assert_eq!(Vec::from_iter(left), []);
     }
 }
@@ -242,11 +246,13 @@ fn law_44_a_visitor_returns_with_its_new_subdirectories_unless_it_has_got_a_hard
     let placed = v.make(a, "placed", NewNode::Directory);
     [placed, a].into_iter().for_each(|ino| v.transfer(ino, ONE, Purpose::Visit).unwrap());
     let (new, back) = (v.make(a, "new", NewNode::Directory), Purpose::Return { since: LogTime(0) });
+    let pinned = v.make(a, "pinned", NewNode::Directory);
+    v.step(ONE, MoveChange::Pin(pinned)).unwrap();
     v.op(link(file, placed, "f")).unwrap();
     assert_eq!(v.transfer(a, ZoneId::FIRST, back), Err(Obstacle::Linked));
     v.op(unlink(placed, "f")).unwrap();
     v.transfer(a, ZoneId::FIRST, back).unwrap();
-    assert_eq!([a, new, placed].map(|ino| v.zone_of(ino).0), [0, 0, 1]);
+    assert_eq!([a, new, placed, pinned].map(|ino| v.zone_of(ino).0), [0, 0, 1, 1]);
 }
 
 #[test]
@@ -301,4 +307,24 @@ fn the_parts_of_an_upload_pass_the_trash_by_in_any_zone() {
     v.op(rmdir(uploads, "id")).and(v.op(rmdir(uploads, "other"))).unwrap();
     let kept = v.read(ONE, |kv| farshore_meta::trash_page(kv, TrashCursor::default(), 99)).entries;
     assert_eq!(Vec::from_iter(kept.iter().map(|entry| entry.ino)), [other]);
+}
+
+#[test]
+fn a_pin_moves_with_its_directory_and_keeps_the_balancer_out_of_its_tree() {
+    let (mut v, a, file) = with_file();
+    let pinned = v.make(a, "pinned", NewNode::Directory);
+    let below = v.make(pinned, "below", NewNode::Directory);
+    v.attempt(ALICE, ExtendedOp::Part(PartOp::Pin { directory: pinned, on: true })).unwrap();
+    assert_eq!([file, below].map(|ino| v.read(ZoneId::FIRST, |kv| farshore_meta::way_to(kv, ino))), [vec![a], vec![]]);
+    let plan =
+        MoveChange::Balance(vec![PlannedMove { directory: a, from: ZoneId::FIRST, to: ONE, measure: Measure::Size, amount: 2 }]);
+    assert_eq!([plan.clone(), plan].map(|plan| v.step(ZoneId::FIRST, plan)), [Ok(Reply::Done), Err(Changed)]);
+    v.transfer(a, ONE, Purpose::Balance(1)).unwrap();
+    assert_eq!([a, pinned].map(|ino| v.zone_of(ino).0), [1, 0]);
+
+    v.any_move();
+    assert_eq!(v.read(ZoneId::FIRST, farshore_meta::moves)[0].end, Some(MoveEnd::Cancelled), "an operator comes first");
+    v.transfer(pinned, TWO, Purpose::Move(2)).unwrap();
+    assert_eq!(v.transfer(below, ONE, Purpose::Balance(2)), Err(Obstacle::Pinned));
+    nothing_is_left_once_all_is_removed(&mut v);
 }

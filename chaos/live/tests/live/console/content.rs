@@ -156,7 +156,9 @@ fn quotas_are_set_and_snapshots_and_the_trash_bring_files_back() {
     assert_audited(&world, &["quota set", "quota delete", "snapshot create", "snapshot delete", "clone", "rename"]);
     go(&mut page, "page=lag");
     page.shows("#changed", &["quota set", NAME, "100.0 GiB", "snapshot delete before of /"]);
-    for name in ["lag", "volume", "clusters", "buckets"] {
+    go(&mut page, "page=zones");
+    page.shows("#zones", &["use-a"]);
+    for name in ["lag", "volume", "clusters", "zones", "buckets"] {
         go(&mut page, &format!("page={name}"));
         page.shows("header [aria-current=page]", &[&name[1..]]);
         assert_readable(&mut page, &format!("all-{name}"));

@@ -13,7 +13,7 @@ use serde_json::Value;
 type Complete = fn(&mut Value) -> Option<()>;
 
 /// Each route that answers with JSON, its query, and what completes the answer.
-const JSON: [(&str, &str, Complete); 16] = [
+const JSON: [(&str, &str, Complete); 17] = [
     ("GET /api/v1/lag", "", views::lag),
     ("GET /api/v1/status", "", views::status),
     ("GET /api/v1/replication", "", views::replication),
@@ -32,6 +32,7 @@ const JSON: [(&str, &str, Complete); 16] = [
     ("GET /api/v1/tokens", "", |_| Some(())),
     ("GET /api/v1/quotas", "", |_| Some(())),
     ("GET /api/v1/snapshots", "", |_| Some(())),
+    ("GET /api/v1/zones", "", |_| Some(())),
     ("GET /api/v1/trash", "?search=a", |_| Some(())),
     ("POST /api/v1/actions", "", |_| Some(())),
     ("GET /api/v1/actions/{id}", "", |job| job["exit"].as_i64().map(drop)),

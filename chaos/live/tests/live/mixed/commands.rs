@@ -4,8 +4,7 @@ use super::Event;
 use super::features::Feature::*;
 use super::journal::Journal;
 use super::past::assert_same;
-use super::run::{Run, Stage, TENANTS, place_tenants, snapshot_of, snapshots_of};
-use super::site::Site;
+use super::run::{Run, Stage, TENANTS, read_tenants};
 use super::tree;
 use crate::encryption::make_key;
 use crate::import::Source;
@@ -32,6 +31,7 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("import", import_object),
     Event::under_load("added zone", add_zone).needs(&[Close, Zones]),
     Event::under_load("moved tenant", move_tenant).needs(&[Zones]).weight(4),
+    Event::under_load("balanced zones", balance_zones).needs(&[Zones]),
     Event::whole("takeover", take_mounts_over),
     Event::whole("snapshot", take_snapshot).weight(2),
     Event::whole("restore in place", restore_in_place).weight(2),
@@ -122,35 +122,45 @@ fn clean_up(stage: &mut Stage) {
 
 fn change_schedule(stage: &mut Stage) {
     stage.past.has_schedule ^= true;
-    for (name, path) in snapshots_of(stage.site, "often") {
-        stage.site.run(&match stage.past.has_schedule {
-            true => format!("snapshot schedule demo {name} --every 60s --keep 2 --path {path}"),
-            false => format!("snapshot unschedule demo {name}"),
-        });
-    }
+    stage.site.run(match stage.past.has_schedule {
+        true => "snapshot schedule demo often --every 60s --keep 2 --path /tenants",
+        false => "snapshot unschedule demo often",
+    });
 }
 
-/// The new zone stays empty, but every later cut and handover needs it.
+/// The new zone may stay empty, but every later cut and handover needs it.
 fn add_zone(stage: &mut Stage) {
     stage.site.run("zone add demo");
 }
 
-/// Takes some directories of a tenant to another zone, so that its programs work between two for a while, and then all of them to any zone.
+/// Takes some directories of a tenant to other zones, so that its programs work between several. In half of the cases it then gathers them.
 fn move_tenant(stage: &mut Stage) {
-    stage.past.has_moved = true;
-    if stage.past.has_schedule {
-        change_schedule(stage);
-    }
     let (site, tenant) = (stage.site, format!("tenants/{}", TENANTS[stage.random.below(TENANTS.len() as u64) as usize]));
     let inspector = site.inspect();
     for _ in 0..4 {
         let directory = any_below(inspector.join(&tenant), stage.random);
         let path = format!("demo:/{}", directory.strip_prefix(inspector.path()).unwrap().display());
-        // The directory may be gone by now.
-        site.world.cli_in(site.primary(), &["zone", "move", &path, "--to", &stage.random.below(3).to_string()]);
-        std::thread::sleep(std::time::Duration::from_millis(500));
+        let said = site.world.cli_in(site.primary(), &["zone", "move", &path, "--to", &stage.random.below(3).to_string()]);
+        // The directory may be gone by now, or its programs may keep renaming others into it.
+        if !said.status.success() && !said.stderr.contains("has no directory") && !said.text().contains("programs keep") {
+            site.find(format_args!("{path} does not move: {}{}", said.text(), said.stderr));
+        }
+        stage.let_pass(200, 800);
     }
-    site.run(&format!("zone move demo:/{tenant} --to {}", stage.random.below(3)));
+    if stage.chance(5) {
+        site.run(&format!("zone move demo:/{tenant} --to {}", stage.random.below(3)));
+    }
+}
+
+/// The balancer may move the tenants from now on.
+fn balance_zones(stage: &mut Stage) {
+    for directory in TENANTS.into_iter().chain([""]) {
+        stage.site.run(&format!("zone pin demo:/tenants/{directory} --release"));
+    }
+    // The load is measured over ten seconds.
+    stage.let_pass(10_000, 12_000);
+    stage.site.run("zone balance demo");
+    stage.let_pass(500, 1500);
 }
 
 fn change_guest(stage: &mut Stage) {
@@ -218,12 +228,12 @@ fn take_mounts_over(run: &mut Run) {
 /// A snapshot has all that was acknowledged before it began.
 fn take_snapshot(run: &mut Run) {
     let name = run.site.fresh("snapshot");
-    let (before, taken) = run.under_load(|stage| {
+    let before = run.under_load(|stage| {
         let before = stage.acknowledged();
-        let take = |(name, path)| stage.site.json(&format!("snapshot create demo {name} --path {path}"));
-        (before, Vec::from_iter(snapshots_of(stage.site, &name).into_iter().map(take)))
+        stage.site.run(&format!("snapshot create demo {name} --path /tenants"));
+        before
     });
-    let trees = read_snapshots(&run.site, &taken);
+    let trees = read_tenants(&run.site.inspect().join(format!(".snapshots/{name}/tenants")));
     for ((tenant, found), before) in run.tenants.iter().zip(&trees).zip(before) {
         if !tenant.journal.explain(found).iter().any(|it| it.kept >= before) {
             let (door, how) = (tenant.client.as_ref().unwrap().door, tenant.journal.describe(found));
@@ -232,21 +242,8 @@ fn take_snapshot(run: &mut Run) {
     }
     run.past.snapshots.push((name, trees));
     if run.past.snapshots.len() > 2 {
-        for name in snapshots_of(&run.site, &run.past.snapshots.remove(0).0).keys() {
-            run.site.run(&format!("snapshot delete demo {name}"));
-        }
+        run.site.run(&format!("snapshot delete demo {}", run.past.snapshots.remove(0).0));
     }
-}
-
-/// The tenants' trees in new snapshots. Each has one directory at its top: `tenants`, or that at which its path has entered its zone.
-fn read_snapshots(site: &Site, taken: &[serde_json::Value]) -> Vec<tree::Tree> {
-    let inspector = site.inspect();
-    let read = |(tenant, taken): (&&str, &serde_json::Value)| {
-        let top =
-            fs::read_dir(inspector.join(&taken["location"].as_str().unwrap()[1..])).unwrap().next().unwrap().unwrap().path();
-        tree::read(&if top.join(tenant).is_dir() { top.join(tenant) } else { top }).unwrap()
-    };
-    TENANTS.iter().zip(taken.iter().cycle()).map(read).collect()
 }
 
 /// Lets the tenants make some changes, and waits until the volume has them.
@@ -260,7 +257,7 @@ fn restore_in_place(run: &mut Run) {
     work_and_rest(run);
     let (site, which) = (&run.site, run.random.below(TENANTS.len() as u64) as usize);
     let ((name, trees), tenant) = (run.random.pick(&run.past.snapshots), &mut run.tenants[which]);
-    let (name, _) = snapshot_of(site, name, tenant.name);
+
     let done = site.json(&format!("snapshot restore demo {name} --path /{} --replace", tenant.home()));
     site.run(&format!("rm -r demo:{}", done["replaced"].as_str().unwrap()));
     tenant.journal = Journal::after(trees[which].clone());
@@ -284,8 +281,7 @@ fn restore_in_place(run: &mut Run) {
 
 fn restore_from_trash(run: &mut Run) {
     work_and_rest(run);
-    // Old directories would come back in the zones that a tenant has left, and a tree in several zones has no snapshots.
-    let (takes_all, tenant) = (run.random.below(3) == 0 && !run.past.has_moved, run.random.pick(&run.tenants));
+    let (takes_all, tenant) = (run.random.below(3) == 0, run.random.pick(&run.tenants));
     run.site.run(&format!("rm -r demo:/{}", tenant.home()));
     run.site.expect(&format!("trash restore demo:/{}{}", tenant.home(), if takes_all { " --all" } else { "" }));
     let mut found = tree::read(&run.site.inspect().join(tenant.home())).unwrap();
@@ -305,20 +301,9 @@ fn restore_from_trash(run: &mut Run) {
 fn clone_tenants(run: &mut Run) {
     work_and_rest(run);
     let name = run.site.fresh("clone");
-    let has_zones = run.site.has(Zones);
-    if has_zones {
-        run.site.run(&format!("zone pin demo:/{name} --to 0"));
-        place_tenants(&run.site, &name);
-        for tenant in TENANTS {
-            run.site.run(&format!("clone --preserve demo:/tenants/{tenant} demo:/{name}/{tenant}/copy"));
-        }
-    } else {
-        run.site.run(&format!("clone --preserve demo:/tenants demo:/{name}"));
-    }
+    run.site.run(&format!("clone --preserve demo:/tenants demo:/{name}"));
     let before = run.trees();
     run.under_load(|stage| stage.let_pass(500, 1500));
-    let inspector = run.site.inspect();
-    let read = |tenant| tree::read(&inspector.join(&name).join(tenant).join(if has_zones { "copy" } else { "" })).unwrap();
-    assert_same(&run.site, "a clone", &before, &TENANTS.map(read));
+    assert_same(&run.site, "a clone", &before, &read_tenants(&run.site.inspect().join(&name)));
     run.site.run(&format!("rm -r demo:/{name}"));
 }

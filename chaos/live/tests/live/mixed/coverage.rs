@@ -65,6 +65,7 @@ pub const DRAWN: &[&str] = &[
     "worker drain",
     "worker list",
     "zone add",
+    "zone balance",
     "zone move",
     "zone pin",
 ];

@@ -2,7 +2,7 @@
 
 use super::client::shell;
 use super::features::Feature;
-use super::run::{TENANTS, read_tenants, snapshots_of};
+use super::run::{TENANTS, read_tenants};
 use super::site::Site;
 use super::tree::{self, Tree};
 use crate::keeping::{Beside, now};
@@ -39,8 +39,7 @@ pub struct Past {
     /// The files in `/imported`, each of which contains its name.
     pub imported: Vec<String>,
     pub has_guest: bool,
-    /// Whether a tenant has moved between zones.
-    pub has_moved: bool,
+
     pub has_schedule: bool,
     pub restores: usize,
 }
@@ -123,13 +122,7 @@ impl Past {
         let drawn = random.draw() as usize;
         let Some((name, trees)) = self.snapshots.get(drawn % self.snapshots.len().max(1)) else { return };
         let to = site.fresh("restored");
-        if site.has(Feature::Zones) {
-            site.run(&format!("zone pin demo:/{to} --to 0"));
-        }
-        let restore = |(name, path): (String, String)| {
-            site.expect(&format!("snapshot restore demo {name} --to {}", path.replace("tenants", &to)))
-        };
-        if snapshots_of(site, name).into_iter().all(restore) {
+        if site.expect(&format!("snapshot restore demo {name} --to /{to}")) {
             assert_same(site, &format!("the restored snapshot {name}"), trees, &read_tenants(&site.inspect().join(&to)));
             site.run(&format!("rm -r demo:/{to}"));
         }

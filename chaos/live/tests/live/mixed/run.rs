@@ -12,7 +12,6 @@ use super::{Event, Play};
 use farshore_live::world::SOON;
 use farshore_live::{Random, process, wait_for};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::sleep;
@@ -112,7 +111,9 @@ impl Run {
         if site.has(Feature::Zones) {
             // So one tenant lies in its parent's zone, and the path of another one returns to zone 0.
             site.run("zone pin demo:/tenants --to 1");
-            place_tenants(&site, "tenants");
+            for (zone, name) in TENANTS.iter().enumerate() {
+                site.run(&format!("zone pin demo:/tenants/{name} --to {zone}"));
+            }
         } else {
             shell(site.inspect().path(), &format!("mkdir tenants; cd tenants; mkdir {}", TENANTS.join(" "))).unwrap();
         }
@@ -282,27 +283,6 @@ impl Run {
 fn tree_of_conflicts(root: &Path) -> String {
     let words = "-path *conflict-* -printf %P\\n -name not-applied.txt -exec cat {} +".split(' ');
     process::succeed(std::process::Command::new("find").arg(root).args(words), SOON)
-}
-
-/// Makes a directory for each tenant below another, in the tenant's zone.
-pub fn place_tenants(site: &Site, directory: &str) {
-    for (zone, name) in TENANTS.iter().enumerate() {
-        site.run(&format!("zone pin demo:/{directory}/{name} --to {zone}"));
-    }
-}
-
-/// The name and the path of the snapshot that has a tenant's tree. No snapshot spans zones, so there each tenant has its own.
-pub fn snapshot_of(site: &Site, name: &str, tenant: &str) -> (String, String) {
-    if site.has(Feature::Zones) {
-        (format!("{name}-{tenant}"), format!("/tenants/{tenant}"))
-    } else {
-        (name.to_owned(), "/tenants".to_owned())
-    }
-}
-
-/// The same for all tenants.
-pub fn snapshots_of(site: &Site, name: &str) -> BTreeMap<String, String> {
-    TENANTS.map(|tenant| snapshot_of(site, name, tenant)).into()
 }
 
 /// The tenants' trees below a directory.

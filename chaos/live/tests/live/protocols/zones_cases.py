@@ -1,6 +1,6 @@
 """Drives a gateway and a WebDAV server on a volume with two zones. `zones/doors.rs` starts them.
 
-The directories `z1`, `beside` and `fixed` lie in zone 1. A schedule keeps `fixed` there, and `spread` spreads its subdirectories.
+The directories `z1`, `beside` and `fixed` lie in zone 1. `fixed` is too large to move, and `spread` spreads its subdirectories.
 """
 
 import base64

@@ -2,9 +2,10 @@
 
 use super::{SMALL, pin, start_from, zone_of};
 use crate::protocols::{Server, cases};
-use farshore_live::world::PRIMARY;
-use farshore_live::{MountSpec, fuse, topology, tree};
+use farshore_live::world::{PRIMARY, SOON};
+use farshore_live::{MountSpec, fuse, process, topology, tree};
 use std::fs;
+use std::process::Command;
 
 #[test]
 fn every_door_sees_one_tree() {
@@ -13,7 +14,8 @@ fn every_door_sees_one_tree() {
     let mount = world.mount(MountSpec { name: "a", flags: &["--no-bgjob"], ..MountSpec::default() });
     pin(&world, "/beside", 1);
     pin(&world, "/fixed", 1);
-    world.operate(PRIMARY, "snapshot schedule demo:/fixed daily --every 1d --keep 1").done();
+    let ballast = "import os\nfor name in range(128): os.setxattr(os.open(f'fixed/{name}', os.O_CREAT), 'user.a', bytes(65536))";
+    process::succeed(Command::new("python3").args(["-c", ballast]).current_dir(mount.path()), SOON);
     for directory in ["spread", "copies"] {
         fs::create_dir(mount.join(directory)).unwrap();
         world.operate(PRIMARY, &format!("zone pin demo:/{directory} --spread")).done();

@@ -1,18 +1,14 @@
-//! The operator's features. Each works inside any one zone. Snapshots and clones are refused where they would span zones.
+//! The operator's features, on a tree that spans zones.
 //!
 //! `/z1` lies in zone 1, `/z1/d/deep` in zone 2, and `/z1/d/deep/back` in zone 0 again.
 
-use super::views::call_zone;
 use super::{SMALL, pin, start_from, zone_of};
 use crate::backups::{backup_to, is_listed, wait_busy};
 use crate::keeping::{now, windows};
 use crate::locks::{fails, run as sh};
-use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, Shell, World, fuse, topology, wait_for};
-use farshore_types::snapshot::SnapshotChange;
-use farshore_wire::admin::AdminCall;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 const FILES: [&str; 3] = ["/z1/d/deep/back/f", "/z1/d/deep/f", "/z1/f"];
@@ -116,14 +112,7 @@ fn walks_cover_all_zones(site: &mut Site) {
 fn quotas_tokens_snapshots_and_clones_work_inside_each_zone() {
     let mut site = Site::start("");
     site.sh("mkdir z1/own z2/sub; echo old > z2/sub/f; ln z2/sub/f z2/link; chmod 751 z2");
-    for line in [
-        "snapshot create demo",
-        "snapshot schedule demo:/z1 daily --every 1d --keep 1",
-        "clone demo:/z1/d demo:/z1/copy",
-        "clone demo:/z1/f demo:/copy",
-    ] {
-        site.refused(line, "cannot span zones");
-    }
+    site.run("clone demo:/z1/f demo:/copy");
     site.run("clone demo:/z2/sub demo:/z1/d/deep/copy");
     site.run("clone demo:/z1/f demo:/z1/d/deep/copy/far");
     assert_eq!(site.sh("cat z1/d/deep/copy/f z1/d/deep/copy/far"), "old\nold");
@@ -166,23 +155,15 @@ fn tokens_reach_only_their_directories(site: &mut Site) {
 }
 
 fn snapshots_come_back_in_their_zone(site: &mut Site) {
-    let (created, mut outputs) = (site.json("snapshot create demo:/z2 one"), Outputs::default());
-    assert_eq!(created["location"], "/.snapshots/zone-2/one");
-    assert_eq!(site.sh("cat .snapshots/zone-2/one/*/sub/f"), "old");
-    let listed = site.json("snapshot list demo");
-    outputs.record("snapshot create", &json!({ "copy": created.get("copy").unwrap() }));
-    outputs.record("snapshot list", &json!({ "snapshots": [{ "copy": listed["snapshots"][0]["copy"] }] }));
-    outputs.check("json-zones-snapshots.txt");
-    let copy = Vec::from_iter(column(&listed["snapshots"], "copy")[0].split('/').skip(1).map(hex::encode)).join("/");
+    assert_eq!(site.json("snapshot create demo:/z2 one")["location"], "/.snapshots/one");
+    assert_eq!(
+        site.sh("ls .snapshots .snapshots/one | xargs; cat .snapshots/one/z2/sub/f"),
+        ".snapshots: one .snapshots/one: z2\nold"
+    );
+    let copy = [".snapshots", "one", "z2"].map(hex::encode).join("/");
     assert!(crate::lag::console(&site.world, &format!("/api/v1/tree?path={copy}")).contains(r#""name":"sub""#));
     site.refused("snapshot create demo:/z1/own one", "already");
-    site.refused("snapshot create demo:/z1/own zone-2", "choose another name");
-    site.run("snapshot schedule demo:/z1/own daily --every 1d --keep 1");
-    site.refused("snapshot schedule demo:/z2 daily --every 1d --keep 1", "cannot move");
-    wait_for("the schedule's snapshot", SOON, || {
-        (column(&site.json("snapshot list demo")["snapshots"], "path") == ["/z1/own", "/z2"]).then_some(())
-    });
-    site.run("snapshot unschedule demo daily");
+    site.refused("snapshot create demo:/z1/none two", "no directory");
 
     let describe = |path: &str| format!("find {path} -printf '%P %m %n\\n' | sort; cat {path}/link");
     let before = site.sh(&describe("z2"));
@@ -198,21 +179,9 @@ fn snapshots_come_back_in_their_zone(site: &mut Site) {
     assert_eq!(site.json("quota get demo:/z2")["used_inodes"], 3);
 
     site.sh("rm -r z2");
-    assert_eq!(column(&site.json("snapshot list demo")["snapshots"], "path"), ["/z1/own", "/z2"]);
     site.run("trash empty demo --yes");
-    site.refused("snapshot restore demo one", "--to");
-    site.run("snapshot restore demo one --to /again");
-    assert_eq!((site.sh(&describe("again")), zone_of(site.mount.join("again"))), (before, 2));
-
-    // A second command that ran at the same time has found the name free too.
-    site.sh("mkdir plain");
-    let change = SnapshotChange::Create { name: "one".into(), path: "/plain".into(), nonce: 1 };
-    call_zone(&site.world, "use-a", 0, &AdminCall::Snapshot { change });
-    site.refused("snapshot delete demo one", "zone-0/one or zone-2/one");
-    site.run("snapshot restore demo zone-2/one --to /twice");
-    site.run("snapshot delete demo zone-0/one");
-    site.run("snapshot delete demo one");
-    assert_eq!(column(&site.json("snapshot list demo")["snapshots"], "path"), ["/z1/own"]);
+    site.run("snapshot restore demo one");
+    assert_eq!((site.sh(&describe("z2")), zone_of(site.mount.join("z2"))), (before, 2));
 }
 
 #[test]
@@ -221,7 +190,7 @@ fn a_path_is_restored_from_a_backup_across_junctions_and_from_the_snapshot_of_a_
     site.world.worker(MIRROR);
     site.sh("echo kept > z2/f");
     site.run("snapshot create demo:/z2 one");
-    let in_snapshot = site.sh("rm z2/f; echo .snapshots/zone-2/one/*");
+    let in_snapshot = site.sh("rm z2/f; echo .snapshots/one/*");
     let (_, made_us) = now();
     wait_busy(&site.world, "a moment with all files", || windows(&site.world).last().is_some_and(|window| window.1 > made_us));
     let (moment, moment_us) = now();

@@ -1,6 +1,8 @@
 //! Volumes with several zones.
 
 mod backlog;
+mod balance;
+mod copies;
 mod deployment;
 mod doors;
 mod features;

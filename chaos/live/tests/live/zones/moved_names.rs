@@ -1,7 +1,7 @@
 //! The tools that work with names follow directories that have moved, or that visit another zone (law 44).
 
 use super::features::{Site, column};
-use super::{SMALL, listed, start_from};
+use super::{SMALL, start_from};
 use crate::backups::{backup_to, is_listed, wait_busy};
 use crate::keeping::{now, windows};
 use farshore_live::world::{MIRROR, PRIMARY};
@@ -33,7 +33,7 @@ fn the_trash_snapshots_dumps_and_backups_follow_a_tree_that_has_moved() {
     assert_eq!(site.json("trash empty demo --yes --token own.token")["count"], 1);
     copies_have_the_tree_and_its_trash(&site);
     the_trash_of_three_zones_comes_back(&mut site);
-    snapshots_come_back_in_the_new_zone(&mut site);
+    snapshots_come_back_in_place(&mut site);
     site.run("fsck demo");
 }
 
@@ -66,7 +66,7 @@ fn the_trash_of_three_zones_comes_back(site: &mut Site) {
     assert_eq!(site.sh("cat p/a/b/* p/a/early"), "a/b/f\na/b/g\nguest\na/early");
 }
 
-fn snapshots_come_back_in_the_new_zone(site: &mut Site) {
+fn snapshots_come_back_in_place(site: &mut Site) {
     site.run("snapshot schedule demo:/p daily --every 1d --keep 1");
     assert_eq!(column(&site.json("snapshot list demo")["snapshots"], "path"), ["/p"]);
     site.run("snapshot restore demo between --path /p/a --to /p/again");
@@ -74,7 +74,6 @@ fn snapshots_come_back_in_the_new_zone(site: &mut Site) {
     site.run("snapshot restore demo before --replace");
     assert_eq!(site.sh("echo p/* p/a/b/* .restoring*; stat -c %h p/a/link"), "p/a p/own p/a/b/f p/a/b/g .restoring*\n2");
     assert_eq!(site.run("cat demo:/sub/f --token own.token"), "own/sub/f\n");
-    assert_eq!(listed(&site.world, "/placed")[2], serde_json::json!(["/p", "/z1/d/deep", "/z2"]));
 }
 
 #[test]

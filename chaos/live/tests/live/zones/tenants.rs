@@ -166,3 +166,13 @@ fn quotas_tokens_locks_and_the_audit_log_follow_a_moved_directory() {
     assert!(!run("trash empty demo --yes").stderr.contains("still count"));
     assert_eq!(run("quota get demo --uid 7 --json").json()["used_inodes"], 1);
 }
+
+/// The token is younger than the removals, so no anchor tells a zone where its entries come from.
+#[test]
+fn law_39_a_token_evicts_what_was_removed_along_a_chain_of_zones() {
+    let mut site = Site::start("");
+    site.sh("rm -r z1/d; touch z2/other; rm z2/other");
+    site.run("token create demo --read-write --subdir /z1 --out own.token");
+    assert_eq!(site.json("trash empty demo --yes --token own.token")["count"], 5);
+    assert_eq!(site.json("trash list demo")["count"], 1);
+}

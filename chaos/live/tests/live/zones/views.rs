@@ -79,8 +79,8 @@ fn clients_and_files_are_shown_once(world: &World, mount: &Mount) {
     assert!(writers.len() == 1 && paths(&writers[0]["locks"]).contains("z2/b"), "{sessions}");
     assert_eq!(world.replication_of(MIRROR)["workers"].as_array().unwrap().len(), 1);
     let status = run(world, PRIMARY, "status demo");
-    // The root, its directories for the trash and the snapshots, and two directories with a file each.
-    assert_eq!(["used_bytes", "used_inodes"].map(|key| status["volumes"][0][key].clone()), [2000, 7]);
+    // The root, its directory for the trash, and two directories with a file each.
+    assert_eq!(["used_bytes", "used_inodes"].map(|key| status["volumes"][0][key].clone()), [2000, 6]);
     let tree = console(world, "/api/v1/tree");
     assert_eq!(tree.matches(r#""bytes":1000"#).count(), 2, "{tree}");
     assert!(console(world, "/api/v1/tree?path=7a32").contains(r#""name":"b""#));
@@ -172,11 +172,6 @@ fn is_paused(world: &World, node: &str, zone: u16) -> bool {
 fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
     fuse::require_fuse();
     let world = start(1);
-    world.operate(PRIMARY, "snapshot schedule demo daily --every 1d --keep 1").done();
-    assert!(refused(&world, "zone add demo", 1).contains("snapshot unschedule"));
-    assert_eq!(run(&world, PRIMARY, "plan")["interrupted"], false);
-    world.operate(PRIMARY, "snapshot unschedule demo daily").done();
-
     run(&world, PRIMARY, "replication pause demo");
     run(&world, PRIMARY, "replication limit demo --bandwidth 1KiB/s");
     assert_eq!(refusal_of_an_old_program(&world, &AdminCall::Lag), None);

@@ -59,21 +59,28 @@ public class ZonesTest {
   public void onlyAJobsOutputIsCopiedBetweenDirectoriesThatMustStayInTheirZones() throws Exception {
     FileSystem fs = FileSystem.get(Deployment.VOLUME, configuration());
     Path top = spreading();
-    for (String name : new String[] {"0", "1"}) {
-      write(fs, new Path(top, name + "/file"), name);
-      shell("farshore snapshot schedule demo:" + new Path(top, name) + " daily" + name + " --every 1d --keep 1");
+    for (String name : new String[] {"0/_temporary", "1"}) {
+      // These make the directory too large to move.
+      for (int file = 0; file < 128; file++) {
+        Path ballast = new Path(top, name + "/" + file);
+        write(fs, ballast, "");
+        fs.setXAttr(ballast, "user.a", new byte[65536]);
+      }
     }
-    Path staged = new Path(top, "0/_temporary/day/part");
-    Path done = new Path(top, "1/day/part");
+    write(fs, new Path(top, "0/_temporary/day/part"), "more");
+    assertTrue(fs.rename(new Path(top, "0/_temporary/day"), new Path(top, "1/day")));
+    assertEquals("more", read(fs, new Path(top, "1/day/part")));
+    Path staged = new Path(top, "0/_temporary/part");
+    Path done = new Path(top, "1/part");
     write(fs, staged, "rows");
     fs.setXAttr(staged, "user.rows", new byte[] {1});
     fs.modifyAclEntries(staged, AclEntry.parseAclSpec("user:daemon:rw-", true));
     AclStatus acl = fs.getAclStatus(staged);
-    assertTrue(fs.rename(staged.getParent(), done.getParent()));
+    assertTrue(fs.rename(staged, done));
     assertEquals("rows", read(fs, done));
     assertArrayEquals(new byte[] {1}, fs.getXAttr(done, "user.rows"));
     assertEquals(acl, fs.getAclStatus(done));
-    assertTrue(assertThrows(IOException.class, () -> fs.rename(done, staged.getParent())).getMessage().contains("zone"));
+    assertTrue(assertThrows(IOException.class, () -> fs.rename(done, staged)).getMessage().contains("zone"));
   }
 
   @Test

@@ -1,0 +1,89 @@
+//! Snapshots and clones of trees that span zones (law 45).
+
+use super::features::{Site, column};
+use super::{SMALL, listed, start_from};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{MountSpec, WorldOptions, fuse, topology, wait_for};
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::mpsc::{TryRecvError, channel};
+
+const TAKING_TURNS: [&str; 3] = ["z1", "z2", "z2/moving"];
+
+/// How many files the writer has made, of which none may be missing.
+fn unbroken(root: &Path) -> usize {
+    let entries = TAKING_TURNS.iter().flat_map(|directory| fs::read_dir(root.join(directory)).unwrap());
+    let mut numbers = Vec::<usize>::from_iter(entries.filter_map(|entry| entry.unwrap().file_name().to_str()?.parse().ok()));
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(0..numbers.len()), "{}", root.display());
+    numbers.len()
+}
+
+#[test]
+fn law_45_a_snapshot_has_one_moment_of_all_zones_through_moves_a_killed_leader_and_a_switchover() {
+    fuse::require_fuse();
+    let world = start_from(3, || topology::made(WorldOptions { nodes: 3, ..SMALL }));
+    let mount = world.mount(MountSpec { within: Some(15 * SOON), ..MountSpec::default() });
+    let (root, made, run) = (mount.path(), &AtomicUsize::new(0), |line: &str| world.operate(PRIMARY, line).done());
+    fs::create_dir(root.join("z2/moving")).unwrap();
+    std::thread::scope(|scope| {
+        let (_writing, ended) = channel::<()>();
+        scope.spawn(move || {
+            for number in (0..).take_while(|_| ended.try_recv() == Err(TryRecvError::Empty)) {
+                std::os::unix::fs::symlink("-", root.join(format!("{}/{number}", TAKING_TURNS[number % 3]))).unwrap();
+                made.store(number + 1, SeqCst);
+            }
+        });
+        for round in 0..4 {
+            run(&format!("zone move demo:/z2/moving --to {} --no-wait", round % 2));
+            let (before, leader) = (made.load(SeqCst), world.wait_leader(PRIMARY));
+            let taking = scope.spawn(move || run(&format!("snapshot create demo {round}")));
+            wait_for("the snapshot to begin", SOON, || run("snapshot list demo --json").json()["snapshots"].get(round).map(drop));
+            if round == 2 {
+                world.kill_node(&leader);
+                world.up();
+            } else if round == 3 {
+                run(&format!("switchover demo --to {MIRROR}"));
+            }
+            taking.join().unwrap();
+            assert!(unbroken(&root.join(format!(".snapshots/{round}"))) >= before);
+        }
+    });
+    run("fsck demo");
+    (0..4).for_each(|round| drop(run(&format!("snapshot delete demo {round}"))));
+    run("fsck demo");
+}
+
+#[test]
+fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quota_and_token() {
+    let mut site = Site::start("");
+    let describe = |path: &str| format!("(cd {path}; find . -printf '%P %m %n %T@\\n' | sort; cat d/deep/back/f)");
+    site.sh("mkdir small; ln z1/d/deep/f z1/d/deep/link; chmod 750 z1/d/deep");
+    let (before, blocks) = (site.sh(&describe("z1")), site.world.blocks(PRIMARY));
+    assert_eq!(site.json("clone --preserve demo:/z1 demo:/copy")["inodes"], 7);
+    assert_eq!((site.sh(&describe("copy")), site.world.blocks(PRIMARY)), (before.clone(), blocks));
+
+    site.run("quota set demo:/small --inodes 6");
+    let inodes = listed(&site.world, "/used_inodes");
+    site.refused("clone demo:/z1 demo:/small/copy", "quota");
+    wait_for("all zones to remove their parts", SOON, || (listed(&site.world, "/used_inodes") == inodes).then_some(()));
+
+    site.run("snapshot schedule demo daily --every 1d --keep 1");
+    let taken = wait_for("the schedule's snapshot", SOON, || {
+        Some(site.json("snapshot list demo")["snapshots"].clone()).filter(|all| column(all, "state") == ["ready"])
+    });
+    let name = column(&taken, "name")[0];
+    assert_eq!((site.sh(&describe(&format!(".snapshots/{name}/z1"))), taken[0]["inodes"].as_u64()), (before.clone(), Some(17)));
+    assert!(!listed(&site.world, "/placed").to_string().contains(".snapshots"));
+
+    site.run("token create demo --read-write --subdir /z1/d --out d.token");
+    site.run("quota set demo:/z1/d --inodes 99");
+    site.run("clone demo:/ demo:/deep/own --token d.token");
+    assert_eq!(site.run("cat demo:/deep/own/deep/back/f --token d.token"), "old\n");
+    assert_eq!(site.json("quota get demo:/z1/d")["used_inodes"], 11);
+    site.run(&format!("snapshot restore demo {name} --path /z1 --replace"));
+    assert_eq!((site.sh(&describe("z1")), site.json("quota get demo:/z1/d")["used_inodes"].as_u64()), (before, Some(5)));
+    site.sh("rm -r copy z1.replaced-*");
+    site.run("fsck demo");
+}

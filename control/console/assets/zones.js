@@ -1,0 +1,24 @@
+// The page of the volume's zones: what each has and does, and the trees that move between them.
+
+import { bytes, count, figure, listed, note, section, table, text, toned } from "./dom.js";
+
+export function zonesPage(view, latest) {
+  const answer = latest("zones", 4.9), { zones = [], moves = [], primary, balancing } = answer.value ?? {};
+  const leader = it => it.clusters.find(cluster => cluster.region === primary)?.leader ?? toned("bad", "none");
+  const zone = it => [
+    String(it.zone), leader(it), figure(it.used_inodes, count), figure(it.used_bytes, bytes), figure(it.requests_per_second, count),
+    count(it.placed.length + it.more_placed), count(it.pinned.length + it.more_pinned),
+  ];
+  const move = it => [
+    text(it.path), String(it.zone), it.relieves === null ? "an operator" : `the balancer, for zone ${it.relieves}`,
+    [it.state, it.delay && toned("late", text(`; ${it.delay}`))], count(it.inodes),
+  ];
+  return { sections: [
+    section("zones", "Zones", null,
+      listed(answer, () => table(["Zone", "Leader", "Inodes", "Size", "Requests a second", "Placed directories", "Pins"], zones.map(zone))),
+      note("Each zone is a Raft group with some of the volume's directories. The bytes of a moved file count in the zone in which they were written.")),
+    zones.length > 1 && section("moves", "Moves", null,
+      table(["Directory", "To zone", "Asked for by", "State", "Inodes moved"], moves.map(move), "No tree is moving."),
+      balancing !== null && note(balancing ? "The balancer moves trees out of a zone that has more than 1.5 times the mean load or size." : "The balancer is off.")),
+  ] };
+}
