@@ -33,7 +33,6 @@ impl fmt::Display for Reason<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0.kind {
             _ if self.0.crosses_zones() => f.write_str("only a copy can cross it"),
-
             FsErrorKind::Refused(kind) => kind.fmt(f),
             FsErrorKind::Unknown => f.write_str("no answer in time; the operation may or may not have taken effect"),
             FsErrorKind::Unreadable => ErrorKind::Io.fmt(f),

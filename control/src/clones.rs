@@ -45,7 +45,7 @@ pub async fn clone_tree(
 
 fn explained(from: &str, to: &str, error: &FsError) -> Error {
     if error.crosses_zones() {
-        let fix = "clone it into a smaller directory first, or use `farshore cp`";
+        let fix = "use `farshore cp`, or `farshore snapshot restore --to` for a file of a snapshot";
         return Error::refused(format!("{from} was not cloned to {to}: neither directory can visit the other's zone"), fix);
     }
     let known = [

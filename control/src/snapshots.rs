@@ -4,6 +4,7 @@
 
 mod in_place;
 mod restore;
+mod zones;
 
 use crate::deployment::running::{call_primary, call_primary_extended};
 use crate::{Deployment, Error, connect, journals, volume_error};

@@ -71,7 +71,7 @@ pub struct MoveArgs {
     /// The zone in which the tree is to lie
     #[arg(long, value_name = "ZONE", group = "aim")]
     to: Option<u16>,
-    /// End the directory's move; what has moved stays in its new zone
+    /// End the directory's move; what has moved stays in its new zone, and the pin stays too
     #[arg(long, group = "aim")]
     cancel: bool,
     /// Return at once; `zone list` shows the progress
@@ -209,7 +209,8 @@ async fn pin(args: PinArgs) -> Done {
         print(&format!("{} is in zone {zone}, and has no pin of its own\n", path.shown()));
     } else {
         let rule = if spreads { "are spread over all zones" } else { "stay there" };
-        print(&format!("{} is in zone {zone}, and its new subdirectories {rule}\n", path.shown()));
+        let place = if args.to.is_some() { "pinned to" } else { "in" };
+        print(&format!("{} is {place} zone {zone}, and its new subdirectories {rule}\n", path.shown()));
     }
     Ok(EXIT_DONE)
 }
@@ -223,13 +224,16 @@ async fn make_in(volume: &Volume, path: &Remote, zone: u16) -> Result<Attr, CliE
     if let Some((_, above)) = path.parts.split_last() {
         find_directory(volume, &Remote { parts: above.to_vec(), ..path.clone() }).await?;
     }
-    let ((_, parent, name), caller) = (files::parent_of(volume, path).await?, Caller::process());
-    match volume.make_directory_in(zone, parent, &name, 0o777 & !super::clone::umask(), caller.uid(), caller.gid()).await {
-        Err(error) if error.is(ErrorKind::Exists) => {}
-        made => return made.map_err(|error| explained(path, &error)),
+    // A new directory could take the name of the trash or of the snapshots.
+    if files::resolve(volume, path).await.is_err() {
+        let ((_, parent, name), caller) = (files::parent_of(volume, path).await?, Caller::process());
+        match volume.make_directory_in(zone, parent, &name, 0o777 & !super::clone::umask(), caller.uid(), caller.gid()).await {
+            Err(error) if error.is(ErrorKind::Exists) => {}
+            made => return made.map_err(|error| explained(path, &error)),
+        }
     }
-    let found = files::resolve(volume, path).await?;
-    if found.kind == NodeKind::Directory && volume.zone_of(found.ino) == zone {
+    let found = find_directory(volume, path).await?;
+    if volume.zone_of(found.ino) == zone {
         return Ok(found);
     }
     let what = format!("{} exists in zone {}, and only a new directory can be placed", path.shown(), volume.zone_of(found.ino));
@@ -247,6 +251,10 @@ async fn set_spread(volume: &Volume, path: &Remote, on: bool) -> Result<Attr, Cl
 async fn find_directory(volume: &Volume, path: &Remote) -> Result<Attr, CliError> {
     let shown = path.shown();
     match paths::resolve(volume, &path.inside(), true).await {
+        Ok(found) if found.flags.has_any(InodeFlags::SNAPSHOT.with(InodeFlags::TRASH)) => Err(CliError::failed(
+            format!("{shown} belongs to the trash or to the snapshots, which never move"),
+            "name another directory",
+        )),
         Ok(found) if found.kind == NodeKind::Directory => Ok(found),
         Ok(_) => Err(CliError::failed(format!("{shown} is not a directory"), "`farshore ls` shows what is there")),
         Err(PathError::Volume { source, .. }) if source.is(ErrorKind::NotFound) => Err(CliError::failed(

@@ -3,7 +3,6 @@
 //! Quotas come after the files, because a limit may be below the usage. Schedules come last, because each takes a snapshot at once.
 
 use super::copy::TreeCopy;
-
 use crate::deployment::running::call_primary;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::Walk;

@@ -1,16 +1,12 @@
 //! Clones a file or a tree out of a snapshot, and puts the copy in its place.
 
-use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now};
-use crate::anchors::Anchor;
+use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now, zones};
 use crate::clones::{Cloned, clone_tree};
-use crate::zones::moves::Moving;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::{Walk, remove};
 use farshore_client::{FsError, Volume};
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
-use farshore_types::zone::ZoneId;
 use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
-use std::collections::BTreeMap;
 
 pub(super) async fn copy_back(
     deployment: &Deployment,
@@ -57,13 +53,14 @@ pub(super) async fn copy_back(
     let anchors = deployment.anchors().await?;
     let path: String = way.iter().chain([&name]).flat_map(|name| ["/", *name]).collect();
     if is_taken {
-        gather_anchors(deployment, client, &anchors, (&path, &made_path)).await?;
+        let rules = zones::rules_below(deployment, client, &path).await?;
         let exchanged = async {
-            let strangers = in_place::strangers(client, &anchors, source, &path).await?;
-            in_place::exchange(client, (&anchors, &strangers), parent, name, &made).await
+            zones::gather_anchors(deployment, client, &anchors, (&path, &made_path)).await?;
+            let failed = |error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error);
+            let strangers = in_place::strangers(client, &anchors, source, &path).await.map_err(failed)?;
+            in_place::exchange(client, (&anchors, &strangers), parent, name, &made).await.map_err(failed)
         };
-        let exchanged = exchanged.await;
-        exchanged.map_err(|error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error))?;
+        exchanged.await.and(zones::apply_rules(deployment, client, rules).await)?;
     }
     let aside = if is_taken { Some((made_path.as_str(), walk(client, parent, &[&made], &made_path).await?)) } else { None };
     in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?), aside).await?;
@@ -99,35 +96,6 @@ async fn clone_into(
         deployment.context.note(&format!("the directory {carrier} is left over, and can be removed: {error}"));
     }
     carried
-}
-
-/// Brings the tree of each anchor at or below `path` into one zone with its copy, because no rename takes a junction past an anchor (law 43).
-async fn gather_anchors(
-    deployment: &Deployment,
-    client: &Volume,
-    anchors: &[Anchor],
-    (path, copy): (&str, &str),
-) -> Result<(), Error> {
-    let mut inside = BTreeMap::new();
-    for Anchor { ino, .. } in anchors.iter().take_while(|_| client.zone_count() > 1) {
-        let found = client
-            .path_of(*ino)
-            .await
-            .or_else(|error| if error.is_gone() { Ok(None) } else { Err(volume_error(path, &error)) })?;
-        inside.extend(found.map(|found| (found + "/", *ino)).filter(|(found, _)| found.starts_with(&format!("{path}/"))));
-    }
-    while let Some((highest, ino)) = inside.pop_first() {
-        inside.retain(|other, _| !other.starts_with(&highest));
-        let Ok(twin) = client.walk(Ino::ROOT, highest.replacen(path, copy, 1).as_bytes(), Walk::default()).await.directory()
-        else {
-            continue;
-        };
-        let (zones, zone) = (deployment.zones().await?, ZoneId(client.zone_of(ino)));
-        for directory in [ino, twin] {
-            deployment.move_directory(&zones, (directory, zone), Moving { pins: false, waits: true }).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Follows no symbolic link, because a client may have made it.

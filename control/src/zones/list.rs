@@ -127,7 +127,6 @@ impl ZoneLine {
         self.more_spreading = parts.spreading.len().saturating_sub(NAMED_MAX);
         self.more_pinned = parts.pinned.len().saturating_sub(NAMED_MAX);
         parts.tops.truncate(NAMED_MAX);
-
         for above in BTreeSet::from_iter(parts.tops.iter().map(|top| top.above)) {
             let tops = Vec::from_iter(parts.tops.iter().filter(|top| top.above == above).map(|top| top.ino));
             names.learn(above, &tops).await;

@@ -3,11 +3,11 @@
 use super::messages::{Answer, Call, Directive, Marks, Opening, Position, Report, Request};
 use super::steering::{SharedLimit, Steering};
 use crate::handover::history::Evidence;
-use farshore_meta::{CargoPage, Place, Prepared, Subdirectories};
+use farshore_meta::{CargoPage, HeldBranch, Place, Prepared, SnapshotProgress, Subdirectories};
 use farshore_types::quota::{Amount, QuotaTarget};
 use farshore_types::zone::{
-    Cut, Holding, Meeting, MeetingKind, MoveChange, NumberedOrder, Obstacle, Order, Premise, Statement, Weight, ZoneChange,
-    ZoneId,
+    Cut, Holding, Measure, Meeting, MeetingKind, MoveChange, NumberedOrder, Obstacle, Order, Premise, Statement, Weight,
+    ZoneChange, ZoneId,
 };
 use farshore_types::{ClusterId, Freeze, Ino, Lineage, LogIndex, Rank, RegionId, Role, SessionId, Slot, TokenId};
 use serde::{Serialize, de::DeserializeOwned};
@@ -149,4 +149,32 @@ fn law_26_the_messages_of_transfers_have_golden_bytes() {
         &[Meeting::Arrange { id: 7, inos: [ino, Ino(3)], kind: MeetingKind::WithPermit }, Meeting::Leave { id: 7 }],
         &["0007010302", "0107"],
     );
+}
+
+#[test]
+fn law_26_the_messages_of_copies_and_of_the_balancer_have_golden_bytes() {
+    let (snapshot, above, top) = (LogIndex(1), ZoneId(2), Ino(3));
+    let requests = [
+        Request::SnapshotProgress(snapshot),
+        Request::CopyTops { snapshot, above, tops: vec![(top, 4)] },
+        Request::Fates(vec![HeldBranch { top, of: Ino(5), above }]),
+        Request::Sample { measure: Measure::Size, from: top },
+        Request::IsPinned(top),
+        Request::RemovedFrom(top),
+    ];
+    check(&requests, &["0b01", "0c0102010304", "0d01030502", "0e0103", "0f03", "1003"]);
+    let progress = SnapshotProgress {
+        is_taking: true,
+        crossings: vec![(above, top, 4)],
+        inodes: 5,
+        bytes: 6,
+        ..SnapshotProgress::default()
+    };
+    let answers = [
+        Answer::SnapshotProgress(progress),
+        Answer::Copies(vec![(top, Ino(4))]),
+        Answer::Fates(vec![None, Some(true)]),
+        Answer::Sample(vec![vec![top]], Some(Ino(4))),
+    ];
+    check(&answers, &["0e0001000102030400050600", "0f010304", "1002000101", "110101030104"]);
 }

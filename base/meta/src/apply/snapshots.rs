@@ -52,7 +52,6 @@ impl Apply<'_> {
             }
             SnapshotChange::Create { name, path, nonce } => self.begin_snapshot(name, path, *nonce, None),
             SnapshotChange::Delete { index } => Ok(self.begin_deleting_snapshot(*index)?),
-
             SnapshotChange::Schedule(rule) => self.set_schedule(rule),
             SnapshotChange::Unschedule { name } => Ok(self.txn.delete(&schedule_key(name))?),
             SnapshotChange::Run { name } => self.run_schedule(name),
@@ -125,12 +124,10 @@ impl Apply<'_> {
         self.copy_xattrs(top, &mut copy, xattrs)?;
         self.put_new_inode(top, &copy)?;
         self.charge(0, 1)?;
-
         let (time, state, schedule) = (self.header.time, SnapshotState::Taking, schedule.map(str::to_owned));
         let (name, path) = (name.to_owned(), path.to_owned());
         let snapshot = TreeSnapshot { index, time, name, path, schedule, nonce, state, top, inodes: 1, bytes: 0 };
         self.put_entry(directory, &entry_name(&snapshot), Dentry { ino: top, kind: NodeKind::Directory })?;
-
         self.put_changed_directory(directory, 1)?;
         let task = Task { source: Ino::ROOT, copy: top, depth: 0, from: key::entries(Ino::ROOT).to_vec() };
         self.txn.put(&task_key(top), encode(&task))?;

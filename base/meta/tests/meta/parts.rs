@@ -7,7 +7,6 @@ mod leaders;
 mod loans;
 mod movers;
 mod moves;
-
 mod shares;
 
 use crate::retrace::{tail, text};

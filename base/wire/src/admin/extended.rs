@@ -55,7 +55,6 @@ pub enum ExtendedCall {
     PathsBeforeRemoval { inos: Vec<Ino> },
     /// As [`super::AdminCall::Files`], and also returns the junctions that the page has met.
     Walk { path: Vec<u8>, after: Option<WalkCursor> },
-
     /// Returns a page of the slices that the called zone has borrowed. The first one begins at 0.
     Loans { from: u64 },
     /// Returns those of a zone's loans that the called zone, which is their lender, does not know.

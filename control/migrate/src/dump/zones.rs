@@ -52,7 +52,6 @@ fn join(exports: Vec<File>, mut whole: File) -> Result<File> {
     let head = ExportHead {
         next_ino: inos.next,
         next_slice: heads.iter().map(|head| head.next_slice).fold(0, u64::max),
-
         ..heads[0].clone()
     };
     begin_run(&whole).map_err(of_work)?;

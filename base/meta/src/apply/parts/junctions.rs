@@ -34,7 +34,6 @@ impl Apply<'_> {
         if directory.nlink >= MAX_LINKS {
             return Err(ErrorKind::TooManyLinks.into());
         }
-
         self.await_anchors(top, &way)?;
         self.put_entry(parent, name, Dentry { ino: top, kind: NodeKind::Directory })?;
         directory.nlink += 1;

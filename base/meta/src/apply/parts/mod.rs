@@ -81,7 +81,6 @@ impl Apply<'_> {
         self.check_resident(ino)?;
         self.check_unleased(ino, self.session)?;
         let mut directory = self.directory(ino)?;
-
         let key = part_key(SPREADING, ino);
         if on { self.txn.put(&key, encode(&())) } else { self.txn.delete(&key) }?;
         directory.flags.set(InodeFlags::SPREADS, on);
@@ -96,7 +95,10 @@ impl Apply<'_> {
         if !self.is_local(ino)? || self.is_frozen(ino)? {
             return Err(ErrorKind::Changed.into());
         }
-        self.inode(ino)?.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
+        let inode = self.inode(ino)?;
+        inode.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
+        // These never move.
+        let on = on && !inode.flags.has_any(InodeFlags::SNAPSHOT.with(InodeFlags::TRASH));
         if on { self.txn.put(&part_key(PINS, ino), encode(&())) } else { self.txn.delete(&part_key(PINS, ino)) }?;
         Ok(Reply::Done)
     }

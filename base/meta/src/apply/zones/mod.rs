@@ -64,7 +64,6 @@ impl Apply<'_> {
         if !self.header.leaves_ids_for_zones() {
             return Err(ErrorKind::NoSpace.into());
         }
-
         self.require_features(Features::ZONES)?;
         self.zoning().count = zone.0 + 1;
         self.begin_cut();

@@ -257,7 +257,6 @@ fn restore_in_place(run: &mut Run) {
     work_and_rest(run);
     let (site, which) = (&run.site, run.random.below(TENANTS.len() as u64) as usize);
     let ((name, trees), tenant) = (run.random.pick(&run.past.snapshots), &mut run.tenants[which]);
-
     let done = site.json(&format!("snapshot restore demo {name} --path /{} --replace", tenant.home()));
     site.run(&format!("rm -r demo:{}", done["replaced"].as_str().unwrap()));
     tenant.journal = Journal::after(trees[which].clone());

@@ -39,7 +39,6 @@ pub struct Past {
     /// The files in `/imported`, each of which contains its name.
     pub imported: Vec<String>,
     pub has_guest: bool,
-
     pub has_schedule: bool,
     pub restores: usize,
 }

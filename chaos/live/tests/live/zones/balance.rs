@@ -16,14 +16,14 @@ fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_t
     let world = four_zones();
     let mount = world.mount(MountSpec { within: Some(30 * SOON), ..MountSpec::default() });
     let run = |line: &str| world.operate(PRIMARY, &format!("{line} --json")).done().json();
-    let files = ["a", "b", "c", "d"].map(|name| mount.join(format!("work/{name}/file")));
+    let files = ["a", "b", "c", "d"].map(|name| mount.join(format!("jobs/{name}/file")));
     for file in &files {
         fs::create_dir_all(file.parent().unwrap()).and_then(|()| fs::write(file, "text")).unwrap();
     }
     let (mut outputs, plan) = (Outputs::default(), || run("zone balance demo --dry-run"));
     let loads = || serde_json::from_value::<[u64; 4]>(listed(&world, "/requests_per_second")).unwrap_or_default();
-    run("zone pin demo:/work --to 0");
-    run("zone pin demo:/work/a --to 0");
+    run("zone pin demo:/jobs --to 0");
+    run("zone pin demo:/jobs/a --to 0");
     std::thread::scope(|scope| {
         let (_reading, ended) = channel::<()>();
         // Each open asks the file's zone.
@@ -35,9 +35,9 @@ fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_t
         outputs.record("zone balance", &run("zone balance demo --off"));
         wait_for("the load to be measured", 3 * SOON, || (loads()[0] > 100).then_some(()));
         assert_eq!(plan()["plan"], json!([]), "all is pinned");
-        run("zone pin demo:/work --release");
+        run("zone pin demo:/jobs --release");
         let planned = plan();
-        assert_eq!(super::features::column(&planned["plan"], "path"), ["/work/b", "/work/c", "/work/d"]);
+        assert_eq!(super::features::column(&planned["plan"], "path"), ["/jobs/b", "/jobs/c", "/jobs/d"]);
         assert_eq!((&planned["balancing"], listed(&world, "/placed")), (&json!(false), json!([[], [], [], []])));
         outputs.record("zone balance", &planned);
 
@@ -47,8 +47,9 @@ fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_t
         });
         assert_eq!(["plan", "moves"].map(|key| plan()[key].clone()), [json!([]), json!([])]);
     });
-    let shown: Value = serde_json::from_str(&crate::lag::console(&world, "/api/v1/zones")).unwrap();
-    assert_eq!([&shown["zones"][0]["pinned"], &shown["zones"][3]["used_inodes"]], [&json!(["/work/a"]), &json!(3)]);
+    let answer = crate::lag::console(&world, "/api/v1/zones");
+    let shown: Value = serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap();
+    assert_eq!([&shown["zones"][0]["pinned"], &shown["zones"][3]["used_inodes"]], [&json!(["/jobs/a"]), &json!(3)]);
     outputs.check("json-zones-balance.txt");
     run("fsck demo");
 }

@@ -4,6 +4,7 @@ use super::features::{Site, column};
 use super::{SMALL, listed, start_from};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, WorldOptions, fuse, topology, wait_for};
+use serde_json::json;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -82,8 +83,16 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
     site.run("clone demo:/ demo:/deep/own --token d.token");
     assert_eq!(site.run("cat demo:/deep/own/deep/back/f --token d.token"), "old\n");
     assert_eq!(site.json("quota get demo:/z1/d")["used_inodes"], 11);
-    site.run(&format!("snapshot restore demo {name} --path /z1 --replace"));
+    site.run("zone pin demo:/z1/d/deep --spread");
+    let restore = format!("snapshot restore demo {name} --path /z1 --replace");
+    site.sh("ln z1/d/deep/back/f tied");
+    site.refused(&restore, "/z1/d/deep/back cannot move there");
+    site.sh("rm -r tied z1.replaced-*");
+    site.run(&restore);
     assert_eq!((site.sh(&describe("z1")), site.json("quota get demo:/z1/d")["used_inodes"].as_u64()), (before, Some(5)));
     site.sh("rm -r copy z1.replaced-*");
+    assert_eq!(listed(&site.world, "/pinned"), json!([["/z1/d/deep/back"], ["/z1", "/z1/d"], ["/z1/d/deep", "/z2"]]));
+    assert_eq!(listed(&site.world, "/spreading"), json!([[], [], ["/z1/d/deep"]]));
+    site.refused("zone pin demo:/.snapshots --to 0", "never move");
     site.run("fsck demo");
 }
