@@ -99,7 +99,11 @@ fn fail_over_and_back(world: &World, mounts: [&Mount; 2], round: u64) {
     world.up();
     run(world, MIRROR, "fence demo --region us-east");
     let manifest = complete_manifest(world);
-    assert_eq!(paths(&manifest["lines"]), names[kept..].iter().chain(&junctions).map(String::as_str).collect(), "{manifest}");
+    assert_eq!(
+        paths(&manifest["lines"]),
+        names[kept..].iter().chain(&junctions).map(String::as_str).chain(["pin"]).collect(),
+        "{manifest}"
+    );
     assert_exported(world, &manifest["lines"][0]["epoch"], &names[kept..]);
     run(world, PRIMARY, "failback demo --to us-east --timeout 60s");
     mounts.into_iter().for_each(|mount| assert_eq!(unbroken_prefix(mount, &names), kept));
@@ -157,10 +161,14 @@ fn law_22_a_block_that_one_zone_lacks_takes_all_zones_back_even_one_that_was_add
     run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east");
     world.start_region(PRIMARY);
     let manifest = complete_manifest(&world);
-    assert_eq!(paths(&manifest["lines"]), BTreeSet::from(["z1/cause", "effect", "z2", "z2/late", "z1", "spread"]), "{manifest}");
+    assert_eq!(
+        paths(&manifest["lines"]),
+        BTreeSet::from(["z1/cause", "effect", "z2", "z2/late", "z1", "spread", "pin"]),
+        "{manifest}"
+    );
     for (path, zone) in [("/z1", 1), ("/z2", 0), ("/z2/late", 2)] {
         assert_eq!(
-            manifest["lines"].as_array().unwrap().iter().find(|line| line["path"] == path).unwrap()["zone"],
+            manifest["lines"].as_array().unwrap().iter().find(|line| line["path"] == path && line["to"] != "pin").unwrap()["zone"],
             zone,
             "{manifest}"
         );
