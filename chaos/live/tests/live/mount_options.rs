@@ -97,8 +97,11 @@ fn cost(mount: &Mount, work: impl Fn()) -> [u64; 3] {
     let (mut before, mut costs) = (counts(), vec![]);
     wait_for("three rounds of the same cost", SOON, || {
         (0..10).for_each(|_| work());
+        // On a busy machine that would happen in every other round.
+        std::thread::sleep(Duration::from_millis(20));
         let after = counts();
         let cost = [0, 1, 2].map(|at| after[at] - before[at]);
+        println!("a round has cost {cost:?}");
         before = after;
         costs.push(cost);
         costs.ends_with(&[cost; 3]).then_some(cost)

@@ -43,7 +43,8 @@ fn relay(server: SocketAddr, mishap: Mishap) -> (SocketAddr, Arc<AtomicUsize>) {
             let before = sent.as_ref().map_or(0, |sent| sent.fetch_add(length, SeqCst));
             match mishap {
                 Mishap::Stall if before + length >= 20 * MIB => {}
-                Mishap::Cut if (before..before + length).contains(&(20 * MIB)) => break,
+                // The client notices only once the server has, or it could ask for the upload's state before the server has read the rest.
+                Mishap::Cut if (before..before + length).contains(&(20 * MIB)) => return drop(to.shutdown(Shutdown::Write)),
                 _ => drop(to.write_all(&data[..length])),
             }
         }

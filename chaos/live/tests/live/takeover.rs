@@ -225,7 +225,11 @@ fn programs_keep_their_files_locks_and_places_through_takeovers_and_failed_ones(
     wait_for("the last process to serve the metrics", SOON, || TcpStream::connect(&metrics).ok());
 
     drop((first, second, homeless, unlinked, unnamed));
-    world.cli(&["umount", a.path().to_str().unwrap()]).done();
+    // A program that another scenario is just starting has copies of those files.
+    wait_for("the mount to be unused", SOON, || {
+        Some(world.cli(&["umount", a.path().to_str().unwrap()])).filter(|said| !said.stderr.contains("is in use"))
+    })
+    .done();
     assert!(a.ended().success());
     b.unmount();
 }
