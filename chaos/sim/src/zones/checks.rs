@@ -55,9 +55,10 @@ fn volume_at<'a>(heads: &[State<'a>], index: LogIndex) -> Option<Vec<State<'a>>>
     let cut = first.facts().cut;
     // A zone is empty at the cut that adds it.
     let zones = first.at(cut.index).before().facts().zones();
-    // What a zone keeps at a failover is decided by its start, even if it never enters a cut after that.
-    let at_cut =
-        |head: &State<'a>| if first.is_failover() { head.first(|facts| facts.rank >= cut.rank) } else { head.at_cut(cut) };
+    // What a zone keeps at a failover is decided by its start, even if it never enters a cut after that. But a primary that is promoted
+    // itself keeps its orders, and a zone carries those out between its start and the cut.
+    let is_takeover = first.is_failover() && first.before().facts().rank.epoch.cluster != cut.rank.epoch.cluster;
+    let at_cut = |head: &State<'a>| if is_takeover { head.first(|facts| facts.rank >= cut.rank) } else { head.at_cut(cut) };
     std::iter::once(Some(first)).chain(heads[1..zones].iter().map(at_cut)).collect()
 }
 
@@ -119,9 +120,7 @@ fn check_land(world: &World, volume: &[State]) -> Result<(), String> {
     if volume[0].facts().rank != volume[0].before().facts().rank && volume.iter().any(|state| state.facts().is_in_transfer) {
         world.note(if volume[0].is_failover() { "failover in a transfer" } else { "switchover in a transfer" });
     }
-    // A primary that is promoted itself keeps all its entries, and a zone may carry its last orders out only after this cut.
-    let keeps_all = volume[0].is_failover() && volume[0].before().facts().cut.index < volume[0].before().index;
-    if keeps_all { Ok(()) } else { atlas.check(land) }
+    atlas.check(land)
 }
 
 /// Law 43.

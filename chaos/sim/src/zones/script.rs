@@ -283,9 +283,13 @@ impl Script {
         let all = [WANDERERS, &[Scout]].concat();
         let kill = [InTransfer, KillLeader(group(US, killed)), Wait(300), Heal, AwaitZones, Wait(1000)];
         let switch = [slow(US), InTransfer, Freeze(EU, at), AwaitPrimary(EU), Heal, slow(EU), Wait(2000), InTransfer];
+        let promotions = Vec::from_iter(
+            (0..8).flat_map(|round| [Wait(500), InTransfer, Wait(40 * round + 1), Promote(US, Metadata), Wait(500), AwaitZones]),
+        );
         let tenants = [&[Tenant(0), Tenant(1), Tenant(2)].repeat(2)[..], &[Placer, Operator, SiteMover]].concat();
         vec![
             moving("moves", &all, &[&[Late(group(EU, killed), 300)], &seconds(2), &kill, &switch, &lose(EU, US, at)]),
+            moving("own_promotions", &[Mover, Renamer], &[&[slow(US)], &promotions, &lose(US, EU, at)]),
             moving("slow_moves", &all, &[&[slow(US)], &seconds(10)]),
             // A new leader purges nothing for ten seconds.
             moving("stragglers", &[Straggler; 2], &[&seconds(15)]),

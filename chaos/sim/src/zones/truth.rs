@@ -13,7 +13,7 @@ use crate::oracle::{NodeStorage, Place, canonical_at, or_unreadable};
 use farshore_meta::PartRole;
 use farshore_meta::kv::{KvRead, Store};
 use farshore_primary::local;
-use farshore_types::zone::{Cut, MoveChange, Purpose, ZoneChange, ZoneId};
+use farshore_types::zone::{Cut, MoveChange, Order, Purpose, TransferOrder, ZoneChange, ZoneId};
 use farshore_types::{Chain, Control, Digest, Freeze, Ino, LogIndex, Rank, SharedBody};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -298,6 +298,11 @@ fn check_entry(world: &World, zone: ZoneId, state: State, body: &SharedBody) -> 
                     (!waybill.usage.is_empty(), "usage moved"),
                 ];
                 world.record().events.extend(events.into_iter().filter_map(|(is, event)| is.then_some(event)));
+            }
+            if let Control::Zone(ZoneChange::Obey { order: Order::Transfer(TransferOrder::Commit(_)), .. }) = control
+                && state.facts().cut.rank < rank
+            {
+                world.note("commit after a start");
             }
             say(format!("{control:?}"));
             return Ok(());

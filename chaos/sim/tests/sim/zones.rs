@@ -173,6 +173,11 @@ fn script_of_moves_holds() {
 }
 
 #[test]
+fn script_of_a_primary_that_is_promoted_during_transfers_holds() {
+    holds("own_promotions", 1, &["commit after a start"]);
+}
+
+#[test]
 fn script_of_echoes_holds() {
     holds("echoes", 1, &["loop refused"]);
 }
