@@ -1,7 +1,7 @@
 //! Clones a file or a tree of a volume, and explains why that has failed.
 
 use crate::{Error, volume_error};
-use farshore_client::{FsError, Volume};
+use farshore_client::{FsError, FsErrorKind, Volume};
 use farshore_types::{CloneProgress, Cloner, ErrorKind, Ino, counted};
 use serde::Serialize;
 use std::fmt;
@@ -58,11 +58,20 @@ fn explained(from: &str, to: &str, error: &FsError) -> Error {
             "repeat the command",
         ),
         (ErrorKind::Stale, "a directory was removed, or the cluster has given the clone up", "repeat the command"),
+        (
+            ErrorKind::QuotaExceeded,
+            "the copy would exceed a quota",
+            "`farshore quota list` shows the room of the destination and of the owners",
+        ),
         (ErrorKind::Leased, "a mount keeps changes of the tree back", "see `farshore staged list --journals`, and repeat"),
         (ErrorKind::Denied, "the token or the permissions forbid it", "use a token that may write; --preserve needs read-write"),
     ];
     match known.into_iter().find(|(kind, ..)| error.is(*kind)) {
         Some((_, cause, fix)) => Error::failed(format!("{from} was not cloned to {to}: {cause}"), fix),
+        None if error.kind == FsErrorKind::Unknown || error.is(ErrorKind::SessionLost) => Error::failed(
+            format!("{to}: {error}"),
+            "a clone appears whole or not at all, so repeat the command unless the destination exists",
+        ),
         None => volume_error(to, error),
     }
 }

@@ -44,6 +44,9 @@ pub(super) async fn copy_back(
     if is_preview {
         return Ok(SnapshotRestored { path: to.to_owned(), replaced: is_taken.then_some(made_path), inodes: 0, bytes: 0 });
     }
+    let path: String = way.iter().chain([&name]).flat_map(|name| ["/", *name]).collect();
+    let all = if is_taken && client.zone_count() > 1 { deployment.zones().await? } else { Vec::new() };
+    let rules = zones::rules_below(&all, &path).await?;
     let cloned = clone_into(deployment, client, (source, shown), (parent, &made, &made_path)).await?;
     let known = catalog(deployment).await?.snapshots;
     if !known.iter().any(|known| known.index == snapshot.index && known.state == SnapshotState::Ready) {
@@ -51,16 +54,16 @@ pub(super) async fn copy_back(
         return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
     }
     let anchors = deployment.anchors().await?;
-    let path: String = way.iter().chain([&name]).flat_map(|name| ["/", *name]).collect();
     if is_taken {
-        let rules = zones::rules_below(deployment, client, &path).await?;
         let exchanged = async {
-            zones::gather_anchors(deployment, client, &anchors, (&path, &made_path)).await?;
+            zones::gather_anchors(&all, client, &anchors, (&path, &made_path)).await?;
             let failed = |error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error);
             let strangers = in_place::strangers(client, &anchors, source, &path).await.map_err(failed)?;
             in_place::exchange(client, (&anchors, &strangers), parent, name, &made).await.map_err(failed)
         };
-        exchanged.await.and(zones::apply_rules(deployment, client, rules).await)?;
+        let exchanged = exchanged.await;
+        zones::apply_rules(deployment, client, rules).await;
+        exchanged?;
     }
     let aside = if is_taken { Some((made_path.as_str(), walk(client, parent, &[&made], &made_path).await?)) } else { None };
     in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?), aside).await?;

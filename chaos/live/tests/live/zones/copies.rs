@@ -3,9 +3,11 @@
 use super::features::{Site, column};
 use super::{SMALL, listed, start_from};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{MountSpec, WorldOptions, fuse, topology, wait_for};
+use farshore_live::{MountSpec, WorldOptions, fuse, process, topology, wait_for};
 use serde_json::json;
+use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{TryRecvError, channel};
@@ -67,7 +69,7 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
 
     site.run("quota set demo:/small --inodes 6");
     let inodes = listed(&site.world, "/used_inodes");
-    site.refused("clone demo:/z1 demo:/small/copy", "quota");
+    site.refused("clone demo:/z1 demo:/small/copy", "`farshore quota list`");
     wait_for("all zones to remove their parts", SOON, || (listed(&site.world, "/used_inodes") == inodes).then_some(()));
 
     site.run("snapshot schedule demo daily --every 1d --keep 1");
@@ -95,4 +97,16 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
     assert_eq!(listed(&site.world, "/spreading"), json!([[], [], ["/z1/d/deep"]]));
     site.refused("zone pin demo:/.snapshots --to 0", "never move");
     site.run("fsck demo");
+}
+
+#[test]
+fn a_replaced_tree_keeps_the_pin_of_a_directory_whose_name_is_no_text() {
+    let world = start_from(2, || topology::without_mirror(SMALL));
+    process::succeed(world.command(&["zone", "pin", "--to", "0"]).arg(OsStr::from_bytes(b"demo:/z1/\xff")), SOON);
+    let pinned = listed(&world, "/pinned/0")[0].take();
+    for line in ["snapshot create demo before", "snapshot restore demo before --path /z1 --replace"] {
+        world.operate(PRIMARY, line).done();
+    }
+    let now = listed(&world, "/pinned");
+    assert!(now[0].as_array().unwrap().contains(&pinned), "{pinned} {now}");
 }
