@@ -17,6 +17,8 @@ const PASSES_MAX: usize = 8;
 const NAMED_MAX: usize = 16;
 /// The pause before a directory is tried again.
 const AGAIN: Duration = Duration::from_millis(500);
+/// The balancer leaves the blocked directories of a tree behind after so many transfers without progress, because its other moves wait meanwhile.
+const BALANCER_TRIES: usize = 20;
 /// A visit lasts so many microseconds, and so many more for each of its inodes. So a directory whose files are renamed into another zone
 /// all the time is frozen only for a small part of it.
 const VISIT_US: u64 = 2_000_000;
@@ -46,6 +48,8 @@ struct Pass {
     stayed: BTreeMap<Ino, (ZoneId, Obstacle)>,
     /// Whether anything has changed its zone meanwhile.
     has_moved: bool,
+    /// The transfers that have moved nothing, since the last one that has.
+    in_vain: usize,
 }
 
 impl Errand {
@@ -165,10 +169,12 @@ impl Errand {
         let (took, obstacles) = (Duration::from_micros(link.host.boot_us() - began), BTreeMap::from_iter(obstacles));
         pass.has_moved |= !waybill.members.is_empty();
         pass.open.extend(left);
+        pass.in_vain = if waybill.members.is_empty() { pass.in_vain + 1 } else { 0 };
+        let is_patient = order.from.is_none() || pass.in_vain < BALANCER_TRIES;
         for ino in asked.into_iter().filter(|ino| waybill.members.binary_search(ino).is_err()) {
             match obstacles.get(&ino) {
                 None => pass.open.push_front((ino, from)),
-                Some(Obstacle::Busy | Obstacle::Leased) => pass.open.push_back((ino, from)),
+                Some(Obstacle::Busy | Obstacle::Leased) if is_patient => pass.open.push_back((ino, from)),
                 Some(Obstacle::Gone) => pass.has_moved = true,
                 Some(Obstacle::Pinned) => {}
                 Some(obstacle) => {
