@@ -125,7 +125,7 @@ fn report(node: &Node, term: u64) -> Result<Report, Stopped> {
             throttled: super::steering::throttled(node, kv)?,
             needs_volume,
             nodes: node.consensus.member_addresses(),
-            weight: zones.weight(kv, node.host.boot_us())?,
+            weight: if directive.role.is_primary() { zones.weight(kv, node.host.boot_us())? } else { Default::default() },
         })
     })
 }

@@ -17,8 +17,11 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
+    /// Does nothing while nobody asks for the result, as with one zone and in a mirror.
     pub fn record(&mut self, inos: impl Iterator<Item = Ino>, now_us: u64) {
-        self.last_period(now_us);
+        if self.began_us.is_none_or(|began| now_us >= began + 2 * PERIOD_US) {
+            return;
+        }
         for ino in inos {
             self.count += 1;
             // Reservoir sampling. A fixed stride could fall in step with programs that take turns.
@@ -48,6 +51,8 @@ mod tests {
     #[test]
     fn a_sample_is_even_over_its_period_and_over_programs_that_take_turns() {
         let mut traffic = Traffic::default();
+        traffic.record((0..100_000).map(Ino), 0);
+        assert_eq!(traffic.last_period(0), &(0, vec![]));
         traffic.record((0..100_000).map(|count| Ino(count / 50_000 * 2 + count % 2)), 0);
         let (load, sample) = traffic.last_period(PERIOD_US).clone();
         assert_eq!((load, sample.len()), (10_000, SAMPLE));
