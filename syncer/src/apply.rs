@@ -92,10 +92,11 @@ fn drop_slice(ledger: &mut Ledger<'_, '_>, slice: &SliceDropped) -> Result<u64, 
     for block in blocks(ledger, slice.id, slice.size) {
         let was_owed = ledger.remove_owed(block)?.is_some();
         let absent = was_owed || (hidden && !writeoff::is_written_off(ledger.txn.read(), block)?);
+        ledger.queue_dropped(block, slice.dropped)?;
         if absent {
             ledger.add_uncopied(slice.added, slice.dropped)?;
+            ledger.mark_uncopied(block)?;
         }
-        ledger.queue_dropped(block, slice.dropped)?;
         queued += 1;
     }
     Ok(queued)

@@ -43,5 +43,7 @@ pub fn was_copied(kv: &dyn KvRead, block: BlockKey, added: LogIndex) -> Result<b
 pub fn was_lent_block_copied(kv: &dyn KvRead, block: BlockKey) -> Result<bool, StorageError> {
     let Some(dropped) = deletions::pending_deletion(kv, block)? else { return Ok(presence(kv, block)? == Presence::Present) };
     let is_unknown = dropped <= history::history(kv)?.until || is_identity_due(kv)?;
-    Ok(!is_unknown && !is_lost(kv, block)? && !uncopied::any_ends_at(kv, dropped)?)
+    let has_no_marks = farshore_meta::zone_births(kv)?.first().is_some_and(|birth| dropped < birth.index);
+    let was_uncopied = if has_no_marks { uncopied::any_ends_at(kv, dropped)? } else { deletions::was_uncopied(kv, block)? };
+    Ok(!is_unknown && !is_lost(kv, block)? && !was_uncopied)
 }

@@ -36,6 +36,8 @@ pub(crate) mod prefix {
     pub const DAMAGE: &[u8; 2] = b"Lm";
     /// Blocks of the deletion queue that were damaged at their drop; from version 3 on.
     pub const DROPPED_DAMAGE: &[u8; 2] = b"Ln";
+    /// Those that were not copied at their drop, in a volume with several zones.
+    pub const DROPPED_UNCOPIED: &[u8; 2] = b"Lx";
     pub const WRITTEN_OFF: &[u8; 2] = b"Lw";
     /// This cluster's promises, by the newest epoch of their lineage.
     pub const PROMISE: &[u8; 2] = b"Fp";

@@ -158,9 +158,8 @@ pub(crate) fn unbacked(
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Custody {
     Own,
+    /// It has come from another zone, or its record has, with a borrowed slice.
     Borrowed,
-    /// Only its record has come, with a borrowed slice.
-    Carried,
 }
 
 /// Follows bytes of a slice through its sources, until they are original, are zeros, or lie in a source that `is_here` accepts. Each wanted
@@ -175,8 +174,7 @@ pub(super) fn trace(
     let header = farshore_meta::header(kv)?;
     let custody_of = |source, copy| match copy {
         Custody::Own if header.owns_slice(source) => Custody::Own,
-        Custody::Own => Custody::Borrowed,
-        _ => Custody::Carried,
+        _ => Custody::Borrowed,
     };
     // A source is older than its copy, so this ends. It reads each slice once, unless several have arrived together.
     let mut open = BTreeMap::from([((added, slice, custody_of(slice, Custody::Own)), wanted)]);

@@ -87,6 +87,15 @@ pub(crate) fn was_damaged(kv: &dyn KvRead, block: BlockKey) -> Result<bool, Stor
     Ok(rows::get::<()>(kv, &damage_key(block))?.is_some())
 }
 
+fn uncopied_key(block: BlockKey) -> Vec<u8> {
+    Key::new(prefix::DROPPED_UNCOPIED).block(block).done()
+}
+
+/// Whether a block that waits for deletion has the mark of [`Ledger::mark_uncopied`].
+pub(crate) fn was_uncopied(kv: &dyn KvRead, block: BlockKey) -> Result<bool, StorageError> {
+    Ok(rows::get::<()>(kv, &uncopied_key(block))?.is_some())
+}
+
 /// The index of the entry that dropped a block, if its object waits for deletion.
 pub fn pending_deletion(kv: &dyn KvRead, block: BlockKey) -> Result<Option<LogIndex>, StorageError> {
     rows::get(kv, &index_key(block))
@@ -145,6 +154,15 @@ impl Ledger<'_, '_> {
         Ok(())
     }
 
+    /// Notes that a queued block was never copied. Only other zones need that, because they do not know its uncopied interval.
+    pub fn mark_uncopied(&mut self, block: BlockKey) -> Result<(), StorageError> {
+        if farshore_meta::header(self.txn.read())?.zones.is_some() {
+            rows::put(self.txn, &uncopied_key(block), &())
+        } else {
+            Ok(())
+        }
+    }
+
     /// Removes a block from the queue; `false` if it was not queued.
     pub fn unqueue_deletion(&mut self, block: BlockKey) -> Result<bool, StorageError> {
         let Some(dropped) = pending_deletion(self.txn.read(), block)? else { return Ok(false) };
@@ -152,6 +170,9 @@ impl Ledger<'_, '_> {
         self.txn.delete(&index_key(block))?;
         if was_damaged(self.txn.read(), block)? {
             self.txn.delete(&damage_key(block))?;
+        }
+        if was_uncopied(self.txn.read(), block)? {
+            self.txn.delete(&uncopied_key(block))?;
         }
         self.counters.deletions.sub(block.size);
         Ok(true)
