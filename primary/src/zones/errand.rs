@@ -10,7 +10,7 @@ use crate::consensus::shared_log::SharedLog;
 use crate::raft::types::Response;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_meta::{Header, WaitingRequest};
-use farshore_types::zone::{MoveChange, Premise, Tally, ZoneChange, ZoneId};
+use farshore_types::zone::{Premise, Tally, ZoneChange, ZoneId};
 use farshore_types::{Control, Ino, LogIndex, Rank, SessionId, SharedBody};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,17 +94,6 @@ impl Errand {
         };
         self.log.link.prove_lead().await?;
         self.commit(zone, ZoneChange::Anchor { after, tops: self.read(tops)? }).await
-    }
-
-    /// Hands a zone a page of the notices that the entries up to `through` have made.
-    pub(super) async fn deliver(self, to: ZoneId, through: LogIndex) -> Done {
-        let (from, notices) = (self.header.zone(), self.read(|kv| farshore_meta::notices(kv, to, through))?);
-        let Some(&(through, _)) = notices.last() else { return Ok(()) };
-        self.commit(to, ZoneChange::Move(MoveChange::Notices { from, notices })).await?;
-        self.commit(from, ZoneChange::Move(MoveChange::Delivered { to, through })).await?;
-        // Further ones gather meanwhile.
-        self.log.link.host.sleep(ASK_AGAIN).await;
-        Ok(())
     }
 
     /// Tells zone 0 what it does not know about this zone's quotas, and records what the other zones use.

@@ -1,7 +1,6 @@
 //! Starts each [`Errand`] that a zone's state asks for. Each has a task of its own, so one that waits for a dead zone holds up no other.
 
 use super::errand::Errand;
-use crate::replicate::sources;
 use crate::{Node, ProposeError};
 use farshore_meta::Header;
 use farshore_types::quota::QuotaTarget;
@@ -98,11 +97,7 @@ impl Node {
 
     fn start_moves(&self, errand: &Errand) -> Result<(), ProposeError> {
         for (to, first) in errand.read(farshore_meta::notified_zones)? {
-            // The lender may delete what is repaid, and only this zone knows that it is the source of a copy (law 32).
-            let limit = errand.read(sources::deletion_limit)?;
-            if first <= limit {
-                self.start_errand(Subject::Notices(to), errand.clone().deliver(to, limit));
-            }
+            self.start_errand(Subject::Notices(to), errand.clone().deliver(to, first));
         }
         if !self.config.zone().is_first() {
             return Ok(());

@@ -32,6 +32,7 @@ mod member;
 mod memory;
 mod messages;
 mod moves;
+mod notices;
 mod proofs;
 #[cfg(test)]
 mod scale;

@@ -1,6 +1,6 @@
 //! The blocks of a moved file stay in the ledger of another zone. Failovers, repacks and the operator's lists cover them all the same (law 44).
 
-use super::{SMALL, start, start_from};
+use super::{SMALL, listed, start, start_from};
 use crate::handovers::{complete_manifest, paths, run, wait_until};
 use farshore_live::load::write_durably;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
@@ -11,6 +11,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::Duration;
 
 /// The record after so many takes them all into its slice.
 const RECORDS: usize = 63;
@@ -130,6 +131,7 @@ fn law_32_moved_files_are_repacked_listed_salvaged_and_written_off() {
     let near = quiet(&world, "near");
     fs::create_dir(near.join("z1/d")).unwrap();
     append(&near.join("z1/d/log"), &[7; RECORDS * RECORD]);
+    append(&near.join("z1/d/twice"), &[7; (RECORDS - 1) * RECORD]);
     world.wait_recoverable();
     run(&world, PRIMARY, "replication pause demo");
     // The new packs of zone 2 have borrowed sources, and the log's new slice is lent along a chain of zones.
@@ -137,17 +139,20 @@ fn law_32_moved_files_are_repacked_listed_salvaged_and_written_off() {
     assert!(after["packs"].as_u64() > before["packs"].as_u64() && after["bytes"] == before["bytes"], "{before} {after}");
     append(&near.join("z1/d/log"), &[1; RECORD]);
     append(&near.join("z1/d/new"), &[1; RECORD]);
+    // One merge drops copied and uncopied records together, and the next one happens in another zone.
+    append(&near.join("z1/d/twice"), &[1; 2 * RECORD]);
     [0, 2].into_iter().for_each(|zone| move_to(&world, "/z1/d", zone));
+    append(&near.join("z1/d/twice"), &[1; (RECORDS + 1) * RECORD]);
     near.unmount();
     lose_primary(&world);
 
-    let names = BTreeSet::from(["z1/d/log", "z1/d/new"]);
+    let names = BTreeSet::from(["z1/d/log", "z1/d/new", "z1/d/twice"]);
     let alone = world.operate(MIRROR, "locate demo --only-in us-east").text();
     assert!(names.iter().all(|name| alone.contains(name)), "{alone}");
     let repacked = &alone.lines().find(|path| path.starts_with("/z1/q/")).unwrap()[1..];
     let done = run(&world, MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east");
     assert_eq!(paths(&done["absent"]), names, "{done}");
-    for file in done["absent"].as_array().unwrap() {
+    for file in done["absent"].as_array().unwrap().iter().filter(|file| file["path"] != "/z1/d/twice") {
         let offset = if file["path"] == "/z1/d/new" { 0 } else { RECORDS * RECORD };
         assert_eq!(file["ranges"], json!([{ "offset": offset, "length": RECORD }]), "{done}");
     }
@@ -158,7 +163,7 @@ fn law_32_moved_files_are_repacked_listed_salvaged_and_written_off() {
     wait_until("the copies to fail", failing, |all| paths(&all[MIRROR]["blocks"]).is_superset(&names));
     let write_off =
         |name: &str| world.operate(MIRROR, &format!("replication write-off demo:/{name} --target eu-west --reason lost"));
-    for name in ["z1/d/log", repacked] {
+    for name in ["z1/d/log", "z1/d/twice", repacked] {
         let said = write_off(name).text();
         assert!(said.contains("`farshore heal` salvages"), "{name}: {said}");
     }
@@ -167,4 +172,31 @@ fn law_32_moved_files_are_repacked_listed_salvaged_and_written_off() {
     assert!(healed.stderr.contains("salvaged"), "{}", healed.stderr);
     names.into_iter().for_each(|name| assert!(write_off(name).done().text().contains("1 block written off"), "{name}"));
     assert_old_bytes(&quiet(&world, "later"));
+}
+
+#[test]
+fn law_32_a_repayment_waits_only_while_a_region_without_nodes_lacks_the_copy_of_a_borrowed_slice() {
+    fuse::require_fuse();
+    let world = start_from(3, || topology::without_mirror(SMALL));
+    world.worker(PRIMARY);
+    let bucket = world.scratch("guest");
+    world.operate(PRIMARY, &format!("replication enable demo --region guest --bucket file://{} --wait", bucket.display())).done();
+    let near = quiet(&world, "near");
+    let add = |name: &str, records: usize| append(&near.join(name), &vec![7; records * RECORD]);
+    let lent = || listed(&world, "/used_bytes")[1].take();
+    fs::create_dir(near.join("z1/d")).unwrap();
+    add("z1/d/log", 1);
+    add("z1/d/gone", 1);
+    move_to(&world, "/z1/d", 2);
+    run(&world, PRIMARY, "replication pause demo --target guest");
+
+    add("z2/own", 2);
+    fs::write(near.join("z1/d/gone"), b"").unwrap();
+    wait_until("the repayment behind a merge of own slices", lent, |bytes| *bytes == RECORD);
+    // The second merge drops the first one's slice, which the region is then no longer owed.
+    add("z1/d/log", 3);
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(lent(), RECORD);
+    run(&world, PRIMARY, "replication resume demo --target guest");
+    wait_until("the other repayment", lent, |bytes| *bytes == 0);
 }
