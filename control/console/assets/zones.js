@@ -7,7 +7,7 @@ export function zonesPage(view, latest) {
   const leader = it => it.clusters.find(cluster => cluster.region === primary)?.leader ?? toned("bad", "none");
   const zone = it => [
     String(it.zone), leader(it), figure(it.used_inodes, count), figure(it.used_bytes, bytes), figure(it.requests_per_second, count),
-    count(it.placed.length + it.more_placed), count(it.pinned.length + it.more_pinned),
+    ...[it.placed.length + it.more_placed, it.pinned.length + it.more_pinned].map(all => figure(it.used_inodes === null ? null : all)),
   ];
   const move = it => [
     text(it.path), String(it.zone), it.relieves === null ? "an operator" : `the balancer, for zone ${it.relieves}`,

@@ -12,6 +12,7 @@ mod silence;
 mod targets;
 mod verbs;
 mod volumes;
+mod zones;
 
 use farshore_live::browser::Browser;
 use farshore_live::{World, WorldOptions, fuse};
