@@ -13,6 +13,7 @@ use farshore_live::wait_for;
 use farshore_live::world::{MIRROR, SOON};
 use std::collections::BTreeSet;
 use std::fs;
+use std::time::{Duration, Instant};
 
 pub const COMMANDS: &[Event] = &[
     Event::under_load("switchover", switch_over).weight(3),
@@ -152,14 +153,20 @@ fn move_tenant(stage: &mut Stage) {
     }
 }
 
-/// The balancer may move the tenants from now on.
+/// Makes one zone heavy with all tenants. The balancer may move them from now on.
 fn balance_zones(stage: &mut Stage) {
+    // Their programs may keep a directory in another zone.
+    stage.site.attempt(&format!("zone move demo:/tenants --to {}", stage.random.below(3)));
     for directory in TENANTS.into_iter().chain([""]) {
         stage.site.run(&format!("zone pin demo:/tenants/{directory} --release"));
     }
-    // The load is measured over ten seconds.
-    stage.let_pass(10_000, 12_000);
-    stage.site.run("zone balance demo");
+    // The load is that of the last whole period of ten seconds. Each lookup of a new name asks the directory's zone.
+    let (inspector, end) = (stage.site.inspect(), Instant::now() + Duration::from_secs(21));
+    for (number, tenant) in TENANTS.iter().cycle().enumerate().take_while(|_| Instant::now() < end) {
+        assert!(!inspector.join(format!("tenants/{tenant}/absent-{number}")).exists());
+        stage.let_pass(1, 3);
+    }
+    stage.site.tell(stage.site.run("zone balance demo").text());
     stage.let_pass(500, 1500);
 }
 
