@@ -1,4 +1,4 @@
-//! The seeds of the mixed run: fixed ones for every `./verify`, and new ones for the long check.
+//! The seeds of the mixed run: fixed ones, and new ones for the long check.
 
 use super::coverage::Pairs;
 use super::findings_of;
