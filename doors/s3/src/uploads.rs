@@ -98,8 +98,7 @@ async fn ensure_home(volume: &Volume, zone: Option<u16>) -> Result<Ino, FsError>
     let (path, (uid, gid)) = (home_path(zone), farshore_client::process_owner());
     if names::entry(volume, top.ino, &path[1]).await?.is_none() {
         match volume.make_directory_in(number, top.ino, &path[1], UPLOAD_MODE, uid, gid).await {
-            // A root that must stay in one zone keeps the objects there too, so an ordinary directory serves.
-            Err(error) if !error.is(ErrorKind::Exists) && !error.is(ErrorKind::Unsupported) => return Err(error),
+            Err(error) if !error.is(ErrorKind::Exists) => return Err(error),
             _ => {}
         }
     }
