@@ -3,7 +3,8 @@
 use super::paths::{AskZone, Cluster, is_trash_name, joined, locate_with, paths_in, reserved_path, wrong_answer};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::name::{is_at_or_below, text};
+use farshore_types::name::{is_at_or_below, names_of, text};
+use farshore_types::trash::SNAPSHOTS_NAMES;
 use farshore_types::zone::{ZoneId, split_top, top_name};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use farshore_wire::zone::{JunctionView, PartPage};
@@ -64,12 +65,13 @@ pub(crate) async fn subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u
     if count == 1 {
         return Ok(found);
     }
+    let with_snapshots = names_of(path).next().is_some_and(|first| SNAPSHOTS_NAMES.iter().any(|name| name.as_bytes() == first));
     // Each junction is used once, so this ends even if renames meanwhile make them seem to form a loop.
     let (mut unused, mut done) = (BTreeMap::new(), 0);
     while let Some(above) = found.get(done).cloned() {
         let junctions = match unused.entry(above.zone) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(Junctions::read(cluster, above.zone).await?),
+            Entry::Vacant(new) => new.insert(Junctions::read(cluster, above.zone, with_snapshots).await?),
         };
         found.extend(junctions.take_below(&above).into_iter().map(|(junction, path)| Subtree {
             zone: junction.below,
@@ -86,8 +88,9 @@ pub(crate) async fn subtrees_with(cluster: &dyn AskZone, count: usize, path: &[u
 struct Junctions(BTreeMap<Vec<u8>, JunctionView>);
 
 impl Junctions {
-    async fn read(cluster: &dyn AskZone, zone: ZoneId) -> Result<Junctions, Error> {
-        let wanted = parts(cluster, zone).await?.junctions;
+    async fn read(cluster: &dyn AskZone, zone: ZoneId, with_snapshots: bool) -> Result<Junctions, Error> {
+        let PartPage { junctions: mut wanted, in_snapshots, .. } = parts(cluster, zone).await?;
+        wanted.retain(|junction| with_snapshots || in_snapshots.binary_search(&junction.ino).is_err());
         let mut named = paths_in(cluster, zone, &Vec::from_iter(wanted.iter().map(|junction| junction.ino))).await?;
         // A directory without a path was usually removed between the two calls.
         if named.len() < wanted.len()
