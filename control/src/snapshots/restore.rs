@@ -7,6 +7,10 @@ use farshore_client::paths::{Walk, remove};
 use farshore_client::{FsError, Volume};
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
 use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
+use std::time::Duration;
+
+/// A finished restore waits so long for zones that it needs only for its notes.
+const NOTED_WITHIN: Duration = Duration::from_secs(15);
 
 pub(super) async fn copy_back(
     deployment: &Deployment,
@@ -53,7 +57,7 @@ pub(super) async fn copy_back(
         let what = format!("the snapshot {} was deleted meanwhile, so {made_path} may lack files", snapshot.name);
         return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
     }
-    let anchors = deployment.anchors().await?;
+    let anchors = if is_taken { deployment.anchors().await? } else { Vec::new() };
     if is_taken {
         let exchanged = async {
             zones::gather_anchors(&all, client, &anchors, (&path, &made_path)).await?;
@@ -66,7 +70,16 @@ pub(super) async fn copy_back(
         exchanged?;
     }
     let aside = if is_taken { Some((made_path.as_str(), walk(client, parent, &[&made], &made_path).await?)) } else { None };
-    in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?), aside).await?;
+    let noted = async {
+        let anchors = if is_taken { anchors } else { deployment.anchors().await? };
+        in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?), aside).await
+    };
+    let patience = if client.zone_count() > 1 { NOTED_WITHIN } else { Duration::MAX };
+    if !matches!(tokio::time::timeout(patience, noted).await, Ok(Ok(()))) {
+        deployment
+            .context
+            .note("it is not known whether former tokens and quotas reach the restored tree; see `farshore status`");
+    }
     if client.may_have_lost_blocks() {
         deployment.note_absent(client.record(), &path).await;
     }

@@ -3,7 +3,7 @@
 use crate::anchors::Anchor;
 use crate::zones::moves::Moving;
 use crate::zones::paths::{PathNames, Primary, paths_in};
-use crate::zones::{StayedDirectory, trees};
+use crate::zones::{MoveState, StayedDirectory, trees};
 use crate::{Deployment, Error, volume_error};
 use farshore_client::Volume;
 use farshore_client::paths::Walk;
@@ -66,7 +66,13 @@ async fn apply_rule(deployment: &Deployment, client: &Volume, path: &[u8], rule:
     let Rule::Pin(zone) = rule else { return client.set_spread(ino, true).await.map(drop).map_err(failed) };
     // The answer also tells the client where the directory lies.
     client.set_pinned(ino, true).await.map_err(failed)?;
-    if client.zone_of(ino) == zone { Ok(()) } else { deployment.move_tree(None, path, zone, true).await.map(drop) }
+    if client.zone_of(ino) != zone {
+        let moved = deployment.move_tree(None, path, zone, true).await?;
+        if moved.state != MoveState::Done || !moved.stayed.is_empty() {
+            moved.to_string().lines().for_each(|line| deployment.context.note(line));
+        }
+    }
+    Ok(())
 }
 
 async fn directory_at(client: &Volume, path: &[u8]) -> Result<Option<Ino>, Error> {

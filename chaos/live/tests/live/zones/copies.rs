@@ -1,7 +1,7 @@
 //! Snapshots and clones of trees that span zones (law 45).
 
 use super::features::{Site, column};
-use super::{SMALL, listed, start_from};
+use super::{SMALL, listed, pin, set, start_from};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, WorldOptions, fuse, process, topology, wait_for};
 use serde_json::json;
@@ -109,4 +109,19 @@ fn a_replaced_tree_keeps_the_pin_of_a_directory_whose_name_is_no_text() {
     }
     let now = listed(&world, "/pinned");
     assert!(now[0].as_array().unwrap().contains(&pinned), "{pinned} {now}");
+}
+
+#[test]
+fn snapshots_leave_the_console_s_sizes_exact_and_a_restore_to_a_new_place_needs_only_its_own_zones() {
+    let world = start_from(2, || topology::without_mirror(SMALL) + &set(PRIMARY, "use-s", 1));
+    pin(&world, "/own", 0);
+    // The snapshots have more parts than the console adds up.
+    (0..7).for_each(|number| pin(&world, &format!("/part-{number}"), 1));
+    (0..5).for_each(|number| drop(world.operate(PRIMARY, &format!("snapshot create demo {number}")).done()));
+    let tree = crate::lag::console(&world, "/api/v1/tree");
+    assert_eq!(tree.matches(r#""at_least":false"#).count(), 9, "{tree}");
+    world.kill_node("use-s");
+    let said = world.operate(PRIMARY, "snapshot restore demo 0 --path /own --to /again").done();
+    assert!(said.stderr.contains("it is not known whether"), "{}", said.stderr);
+    world.up();
 }
