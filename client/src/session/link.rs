@@ -139,7 +139,9 @@ pub(crate) async fn say_goodbye(mut link: Link) {
     let goodbye = link.out.send(frame(Send::Goodbye(v1::Goodbye {})));
     let _ = tokio::time::timeout(GOODBYE_TIMEOUT, goodbye).await;
     drop(link.out);
-    let _ = tokio::time::timeout(GOODBYE_TIMEOUT, link.inbound.message()).await;
+    // Other frames may come first. A process that ended on one of those would lose its goodbye.
+    let ended = async { while let Ok(Some(_)) = link.inbound.message().await {} };
+    let _ = tokio::time::timeout(GOODBYE_TIMEOUT, ended).await;
 }
 
 /// Decides which node to try next: first a hint, then all nodes in turn. The nodes that the cluster reported last come
