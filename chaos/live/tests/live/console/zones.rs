@@ -19,7 +19,7 @@ fn a_move_to_a_dead_zone_outlasts_its_command_and_shows_on_the_page_until_it_end
     assert!(!said.status.success() && said.stderr.contains("goes on without this command"), "{}", said.stderr);
     go(&mut page, "page=zones");
     page.shows("#moves", &[PATH, "an operator", "running", "zone 1 has no leader"]);
-    assert_eq!(page.text("#zones").matches("unknown").count(), 5, "law 28: no figure of the dead zone is 0");
+    page.until("each figure of the dead zone to be unknown (law 28)", |page| page.text("#zones").matches("unknown").count() == 5);
     assert_accessible(&mut page, "moves");
     world.up();
     page.shows("#moves", &["No tree is moving."]);

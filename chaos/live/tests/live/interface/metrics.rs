@@ -55,8 +55,6 @@ impl Pages<'_> {
 
     /// Waits until each listed series was shown. Copies to the mirror are paused, and no client copies.
     pub fn check(mut self, writer: &Mount, reader: &Mount) {
-        // Without a worker this full sync keeps running.
-        self.world.call(PRIMARY, AdminCall::FullSyncStart { dry_run: false, region: None }).unwrap();
         fs::write(writer.join("owed"), [2; 100_000]).unwrap();
         wait_for("a read from the other bucket", SOON, || {
             fs::read(reader.join("owed")).ok().filter(|bytes| bytes.len() == 100_000)
@@ -80,6 +78,8 @@ impl Pages<'_> {
     fn gather(&mut self, wanted: &Entries) {
         let began = Instant::now();
         wait_for("each listed series", 2 * SOON, || {
+            // One series exists only during a full sync, and any client that takes tasks can finish that.
+            self.world.call(PRIMARY, AdminCall::FullSyncStart { dry_run: false, region: None }).unwrap();
             self.found.extend(self.addresses.iter().flat_map(|(process, address)| series(process, &scrape(address))));
             (wanted.is_subset(&self.found) || began.elapsed() > SOON).then_some(())
         });

@@ -6,6 +6,7 @@ use farshore_live::{MountSpec, World, WorldOptions, fuse, wait_for};
 use farshore_types::topology::bucket_process;
 use serde_json::Value;
 use std::process::Stdio;
+use std::time::Duration;
 
 const LIMIT: u64 = 10 << 20;
 /// It fits into the eighth of the limit that a journal reserves.
@@ -42,6 +43,8 @@ fn law_10_a_quota_recalls_a_journal_and_the_next_one_keeps_back_only_what_it_has
     shell(&writer, "echo early >team/early");
     set_quota_over_a_backlog(&world);
     assert_eq!(used(&world), 4096);
+    // The command may have looked `team` up while the mount had its lease. Its changes are then written through for two seconds.
+    std::thread::sleep(Duration::from_secs(2));
 
     // The file is closed although no block can be uploaded.
     world.pause(&bucket);
