@@ -39,52 +39,99 @@ pub(super) async fn copy_back(
     if is_taken && !restore.replace {
         return Err(Error::refused(format!("{to} exists"), "name another place with --to, or move it aside with --replace"));
     }
-    // The copy is made under the name that the present tree gets, and an exchange puts both into their places.
+    let directory: String = way.iter().flat_map(|name| ["/", *name]).collect();
+    let place = Place { parent, name, path: &format!("{directory}/{name}") };
     let suffix = timed_name(".replaced", now());
-    let made =
-        if is_taken { name[..name.floor_char_boundary(MAX_NAME - suffix.len())].to_owned() + &suffix } else { name.to_owned() };
-    let made_path: String =
-        way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
+    let name = &(name[..name.floor_char_boundary(MAX_NAME - suffix.len())].to_owned() + &suffix);
+    let aside = Place { parent, name, path: &format!("{directory}/{name}") };
+    let restored =
+        SnapshotRestored { path: to.to_owned(), replaced: is_taken.then(|| aside.path.to_owned()), inodes: 0, bytes: 0 };
     if is_preview {
-        return Ok(SnapshotRestored { path: to.to_owned(), replaced: is_taken.then_some(made_path), inodes: 0, bytes: 0 });
+        return Ok(restored);
     }
-    let path: String = way.iter().chain([&name]).flat_map(|name| ["/", *name]).collect();
-    let all = if is_taken && client.zone_count() > 1 { deployment.zones().await? } else { Vec::new() };
-    let rules = zones::rules_below(&all, &path).await?;
-    let cloned = clone_into(deployment, client, (source, shown), (parent, &made, &made_path)).await?;
-    let known = catalog(deployment).await?.snapshots;
-    if !known.iter().any(|known| known.index == snapshot.index && known.state == SnapshotState::Ready) {
-        let what = format!("the snapshot {} was deleted meanwhile, so {made_path} may lack files", snapshot.name);
-        return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
+    let restorer = Restorer { deployment, client, snapshot, source, shown };
+    let Cloned { inodes, bytes, .. } = if is_taken { restorer.replace(place, aside).await? } else { restorer.add(place).await? };
+    if client.may_have_lost_blocks() {
+        deployment.note_absent(client.record(), place.path).await;
     }
-    let anchors = if is_taken { deployment.anchors().await? } else { Vec::new() };
-    if is_taken {
+    Ok(SnapshotRestored { inodes, bytes, ..restored })
+}
+
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    parent: Ino,
+    name: &'a str,
+    path: &'a str,
+}
+
+impl Place<'_> {
+    async fn ino(self, client: &Volume) -> Result<Ino, Error> {
+        walk(client, self.parent, &[self.name], self.path).await
+    }
+}
+
+struct Restorer<'a> {
+    deployment: &'a Deployment,
+    client: &'a Volume,
+    snapshot: &'a TreeSnapshot,
+    source: Ino,
+    /// What messages call the source.
+    shown: String,
+}
+
+impl Restorer<'_> {
+    async fn add(&self, place: Place<'_>) -> Result<Cloned, Error> {
+        let cloned = self.copy(place).await?;
+        self.note_detached(place, None).await;
+        Ok(cloned)
+    }
+
+    /// The copy is made under the name that the present tree gets, and an exchange puts both into their places.
+    async fn replace(&self, place: Place<'_>, aside: Place<'_>) -> Result<Cloned, Error> {
+        let Restorer { deployment, client, source, .. } = *self;
+        let all = if client.zone_count() > 1 { deployment.zones().await? } else { Vec::new() };
+        let rules = zones::rules_below(&all, place.path).await?;
+        let (cloned, anchors) = (self.copy(aside).await?, deployment.anchors().await?);
         let exchanged = async {
-            zones::gather_anchors(&all, client, &anchors, (&path, &made_path)).await?;
-            let failed = |error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error);
-            let strangers = in_place::strangers(client, &anchors, source, &path).await.map_err(failed)?;
-            in_place::exchange(client, (&anchors, &strangers), parent, name, &made).await.map_err(failed)
+            zones::gather_anchors(&all, client, &anchors, (place.path, aside.path)).await?;
+            let failed =
+                |error| volume_error(&format!("the exchange of {} and its restored copy {}", place.path, aside.path), &error);
+            let strangers = in_place::strangers(client, &anchors, source, place.path).await.map_err(failed)?;
+            in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await.map_err(failed)
         };
         let exchanged = exchanged.await;
         zones::apply_rules(deployment, client, rules).await;
         exchanged?;
+        self.note_detached(place, Some((aside.path, aside.ino(client).await?))).await;
+        Ok(cloned)
     }
-    let aside = if is_taken { Some((made_path.as_str(), walk(client, parent, &[&made], &made_path).await?)) } else { None };
-    let noted = async {
-        let anchors = if is_taken { anchors } else { deployment.anchors().await? };
-        in_place::note_detached(deployment, client, &anchors, (&path, walk(client, parent, &[name], to).await?), aside).await
-    };
-    let patience = if client.zone_count() > 1 { NOTED_WITHIN } else { Duration::MAX };
-    if !matches!(tokio::time::timeout(patience, noted).await, Ok(Ok(()))) {
-        deployment
-            .context
-            .note("it is not known whether former tokens and quotas reach the restored tree; see `farshore status`");
+
+    async fn copy(&self, place: Place<'_>) -> Result<Cloned, Error> {
+        let cloned = clone_into(self.deployment, self.client, (self.source, self.shown.clone()), place).await?;
+        let known = catalog(self.deployment).await?.snapshots;
+        if !known.iter().any(|known| known.index == self.snapshot.index && known.state == SnapshotState::Ready) {
+            let what = format!("the snapshot {} was deleted meanwhile, so {} may lack files", self.snapshot.name, place.path);
+            return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
+        }
+        Ok(cloned)
     }
-    if client.may_have_lost_blocks() {
-        deployment.note_absent(client.record(), &path).await;
+
+    /// The tree is restored by now, so a failure is only noted.
+    async fn note_detached(&self, place: Place<'_>, replaced: Option<(&str, Ino)>) {
+        let Restorer { deployment, client, .. } = *self;
+        let noted = async {
+            let (anchors, top) = (deployment.anchors().await?, place.ino(client).await?);
+            in_place::note_detached(deployment, client, &anchors, (place.path, top), replaced).await
+        };
+        let patience = if client.zone_count() > 1 { NOTED_WITHIN } else { Duration::MAX };
+        let cause = match tokio::time::timeout(patience, noted).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.what,
+            Err(_) => "a zone does not answer".to_owned(),
+        };
+        let doubt = "it is not known whether former tokens and quotas reach the restored tree";
+        deployment.context.note(&format!("{doubt}: {cause}; see `farshore status`"));
     }
-    let replaced = is_taken.then_some(made_path);
-    Ok(SnapshotRestored { path: to.to_owned(), replaced, inodes: cloned.inodes, bytes: cloned.bytes })
 }
 
 /// Makes the copy as `name` in `parent`. A file is cloned in the zone of its source, which `parent` may be unable to visit. So for another zone
@@ -93,7 +140,7 @@ async fn clone_into(
     deployment: &Deployment,
     client: &Volume,
     source: (Ino, String),
-    (parent, name, path): (Ino, &str, &str),
+    Place { parent, name, path }: Place<'_>,
 ) -> Result<Cloned, Error> {
     let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
     let (zone, failed) = (client.zone_of(source.0), |error: FsError| volume_error(path, &error));

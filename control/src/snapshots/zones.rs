@@ -103,6 +103,11 @@ pub(super) async fn gather_anchors(
         let zone = ZoneId(client.zone_of(ino));
         for directory in [ino, twin] {
             let moved = zones[0].move_directory(zones, (directory, zone), Moving { pins: false, waits: true }).await?;
+            if moved.state == MoveState::Cancelled {
+                let what = format!("{path} is not replaced, because the move of {} was cancelled", moved.path);
+                let fix = format!("remove the restored copy {copy}, and repeat the command");
+                return Err(Error::failed(printable(&what), printable(&fix)));
+            }
             if let Some(StayedDirectory { path: stayed, reason, .. }) = moved.stayed.first() {
                 let what = format!(
                     "{highest} has a token or a quota, so it is replaced in one zone, but {stayed} cannot move there: {reason}"
