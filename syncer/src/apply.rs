@@ -88,16 +88,19 @@ fn add(ledger: &mut Ledger<'_, '_>, slice: &SliceAdded) -> Result<u64, StorageEr
 fn drop_slice(ledger: &mut Ledger<'_, '_>, slice: &SliceDropped) -> Result<u64, StorageError> {
     let history = history::history(ledger.txn.read())?;
     let hidden = history.hides(slice.id, slice.added) && (history.unverified || !is_own(slice.origin, ledger.home.bucket()));
-    let mut queued = 0;
+    let (mut queued, mut uncopied) = (0, Vec::new());
     for block in blocks(ledger, slice.id, slice.size) {
         let was_owed = ledger.remove_owed(block)?.is_some();
         let absent = was_owed || (hidden && !writeoff::is_written_off(ledger.txn.read(), block)?);
         ledger.queue_dropped(block, slice.dropped)?;
         if absent {
             ledger.add_uncopied(slice.added, slice.dropped)?;
-            ledger.mark_uncopied(block)?;
+            uncopied.push(block);
         }
         queued += 1;
+    }
+    if !uncopied.is_empty() && farshore_meta::header(ledger.txn.read())?.zones.is_some() {
+        uncopied.into_iter().try_for_each(|block| ledger.mark_uncopied(block))?;
     }
     Ok(queued)
 }

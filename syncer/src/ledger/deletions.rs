@@ -156,11 +156,7 @@ impl Ledger<'_, '_> {
 
     /// Notes that a queued block was never copied. Only other zones need that, because they do not know its uncopied interval.
     pub fn mark_uncopied(&mut self, block: BlockKey) -> Result<(), StorageError> {
-        if farshore_meta::header(self.txn.read())?.zones.is_some() {
-            rows::put(self.txn, &uncopied_key(block), &())
-        } else {
-            Ok(())
-        }
+        rows::put(self.txn, &uncopied_key(block), &())
     }
 
     /// Removes a block from the queue; `false` if it was not queued.
