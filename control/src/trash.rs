@@ -151,18 +151,20 @@ impl Deployment {
     #[boxed]
     pub async fn empty_own_trash(&self, volume: Option<&str>) -> Result<(u64, u64), Error> {
         let (mut total, zones) = ((0, 0_u64), self.for_volume(volume)?.zones().await?);
-        // An entry finds its tree through its directory, which may lie in another zone's trash. So the zones go in the order of the removals.
-        let mut open = Vec::from_iter(zones.iter().map(|zone| (TrashCursor::default(), zone)));
-        while let Some((from, zone)) = open.pop() {
-            let until = open.last().map(|(next, _)| next.time);
-            let answer = call_primary_extended(zone, &ExtendedCall::TrashEvict { from, until }).await?;
-            let Some(ExtendedAnswer::Evicted { count, bytes, next }) = answer else {
-                let what = "the primary's release lets only operators empty the trash";
-                return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
-            };
-            total = (total.0 + count, total.1.saturating_add(bytes));
-            open.extend(next.map(|next| (next, zone)));
-            open.sort_by_key(|(next, _)| std::cmp::Reverse(next.time));
+        // An entry finds its tree through its directory, which may lie in another zone's trash. So those with the longest ways go first.
+        let mut round = Some(if zones.len() > 1 { u32::MAX } else { 0 });
+        while let Some(crossings) = round.take() {
+            let mut open = Vec::from_iter(zones.iter().map(|zone| (TrashCursor::default(), zone)));
+            while let Some((from, zone)) = open.pop() {
+                let answer = call_primary_extended(zone, &ExtendedCall::TrashEvict { from, crossings }).await?;
+                let Some(ExtendedAnswer::Evicted { count, bytes, left, next }) = answer else {
+                    let what = "the primary's release lets only operators empty the trash";
+                    return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
+                };
+                total = (total.0 + count, total.1.saturating_add(bytes));
+                open.extend(next.map(|next| (next, zone)));
+                round = round.max(left);
+            }
         }
         room::await_room(&zones).await.map(|()| total)
     }

@@ -158,9 +158,7 @@ pub(crate) fn is_from(shared: &impl SharedRead, ino: Ino, root: Ino) -> Result<b
 
 /// What was removed below `root`, among [`MAX_EVICTED`] rows of the queue from `from` on (inclusive). It leaves out a file that had a
 /// further name elsewhere, because the restore of that place needs it (law 40).
-///
-/// The page ends before a directory that was removed after `until`. Earlier entries of other zones may need that to find their tree.
-pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, until: Option<LogTime>, root: Ino) -> Result<TrashWithin, StorageError> {
+pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, root: Ino) -> Result<TrashWithin, StorageError> {
     let (queued, next) = queue_page(kv, from, MAX_EVICTED)?;
     let mut found = TrashWithin { next, ..TrashWithin::default() };
     for cursor in queued {
@@ -168,18 +166,12 @@ pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, until: Option<LogTime>, 
         if crate::removed_links::is_remembered_outside(kv, cursor.ino, root)? {
             continue;
         }
-        let (is_within, mut foreign) = (is_from(&kv, cursor.ino, root)?, None);
-        if !is_within && let Some((directory, _)) = way_from(kv, cursor.ino, Vec::new())? {
-            foreign = crate::elsewhere(kv, directory)?.map(|_| directory);
-        }
-        if (is_within || foreign.is_some()) && inode.is_directory() && until.is_some_and(|until| until < cursor.time) {
-            found.next = Some(cursor);
-            break;
-        }
-        if is_within {
+        if is_from(&kv, cursor.ino, root)? {
             found.entries.push(cursor);
             found.bytes = found.bytes.saturating_add(inode.size());
-        } else if let Some(directory) = foreign {
+        } else if let Some((directory, _)) = way_from(kv, cursor.ino, Vec::new())?
+            && crate::elsewhere(kv, directory)?.is_some()
+        {
             found.undecided.entry(directory).or_default().push((cursor, inode.size()));
         }
     }

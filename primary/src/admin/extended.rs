@@ -27,7 +27,7 @@ impl Admin {
         }
         match call {
             ExtendedCall::RemovedLinks { from } => self.removed_links(from),
-            ExtendedCall::TrashEvict { from, until } => self.evict_trash(from, until, grant.root).await,
+            ExtendedCall::TrashEvict { from, crossings } => self.evict_trash(from, crossings, grant.root).await,
             ExtendedCall::Unpurged { from, through } => self.unpurged(from, through),
             ExtendedCall::Withheld => Ok(ExtendedAnswer::Withheld { snapshots: self.state.read(farshore_meta::withheld)? }),
             ExtendedCall::Lacking { blocks, found, after } => Ok(lacking::again(self, &blocks, &found, after).await?),

@@ -5,7 +5,7 @@ use crate::serve::orphans::{AwaitedMirrors, Verdict};
 use crate::zones::errand::Errand;
 use farshore_meta::TrashWithin;
 use farshore_types::trash::{EVICTIONS_SINCE, MAX_TRASH_DAYS, TRASH_SINCE, TrashCursor};
-use farshore_types::{Control, Ino, LogIndex, LogTime, SharedBody};
+use farshore_types::{Control, Ino, LogIndex, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 
 /// Most orphans that one call looks at.
@@ -38,20 +38,22 @@ impl Admin {
     }
 
     /// Evicts what a page of the trash has from below `root`.
-    pub(super) async fn evict_trash(
-        &self,
-        from: TrashCursor,
-        until: Option<LogTime>,
-        root: Ino,
-    ) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn evict_trash(&self, from: TrashCursor, crossings: u32, root: Ino) -> Result<ExtendedAnswer, Failure> {
         if self.state.header()?.version < EVICTIONS_SINCE {
             let what = format!("a token for a directory can empty its trash from version {EVICTIONS_SINCE} of the volume on");
             return Err(Failure::Message(format!("{what}; an operator raises it with `farshore upgrade`")));
         }
         let TrashWithin { mut entries, mut bytes, undecided, next } =
-            self.state.read(|kv| farshore_meta::trash_within(kv, from, until, root))?;
+            self.state.read(|kv| farshore_meta::trash_within(kv, from, root))?;
+        let mut left = None;
+        if crossings > 0 && !entries.is_empty() {
+            (entries, bytes, left) = (Vec::new(), 0, Some(0));
+        }
         for (directory, removed) in undecided {
-            if Box::pin(Errand::new(self.shared_log.clone())?.is_from(directory, root)).await? {
+            let own = Box::pin(Errand::new(self.shared_log.clone())?.crossings(directory, root)).await?;
+            if own < Some(crossings) {
+                left = left.max(own);
+            } else {
                 bytes = removed.iter().fold(bytes, |sum, (_, size)| sum.saturating_add(*size));
                 entries.extend(removed.into_iter().map(|(cursor, _)| cursor));
             }
@@ -60,7 +62,7 @@ impl Admin {
         if count > 0 {
             accepted(self.shared_log.propose(SharedBody::Control(Control::EvictTrash(entries))).await?)?;
         }
-        Ok(ExtendedAnswer::Evicted { count, bytes, next })
+        Ok(ExtendedAnswer::Evicted { count, bytes, left, next })
     }
 
     pub(super) fn unpurged(&self, from: Ino, through: Option<LogIndex>) -> Result<ExtendedAnswer, Failure> {

@@ -126,12 +126,13 @@ impl Errand {
         Ok(self.locate(self.header.zone(), ino, root).await?.is_some())
     }
 
-    /// Whether a directory lies at or below `root`, or was removed from there. The way may lead through the trash of several zones.
-    pub(crate) async fn is_from(&self, mut directory: Ino, root: Ino) -> Done<bool> {
+    /// How often the way to `root` changes its zone for what was removed from a directory of another zone. The way may lead through the trash
+    /// of several zones. `None` unless the directory lies at or below `root`, or was removed from there.
+    pub(crate) async fn crossings(&self, mut directory: Ino, root: Ino) -> Done<Option<u32>> {
         let mut passed = std::collections::BTreeSet::new();
         while passed.insert(directory) {
             if self.is_within(directory, root).await? {
-                return Ok(true);
+                return Ok(Some(passed.len() as u32));
             }
             let Some(found) = self.locate(self.header.zone(), directory, Ino::ROOT).await? else { break };
             match self.ask(found.zone, Request::RemovedFrom(directory)).await? {
@@ -140,7 +141,7 @@ impl Errand {
                 other => return Err(unexpected(&other)),
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     pub(super) fn epoch(&self) -> Rank {

@@ -284,10 +284,8 @@ fn law_39_only_what_was_removed_from_one_tree_is_evicted_for_its_token() {
         h.op(unlink(parent, name)).unwrap();
     }
     h.op(rmdir(own, "below")).unwrap();
-    let found = farshore_meta::trash_within(&*h.store.read().unwrap(), TrashCursor::default(), None, own).unwrap();
+    let found = farshore_meta::trash_within(&*h.store.read().unwrap(), TrashCursor::default(), own).unwrap();
     assert_eq!((found.entries.len(), found.next), (3, None));
-    let early = farshore_meta::trash_within(&*h.store.read().unwrap(), TrashCursor::default(), Some(LogTime(0)), own).unwrap();
-    assert_eq!((early.entries.len(), early.next.map(|next| next.ino)), (2, Some(below)), "another zone may need the directory");
     h.op(restore(&listed(&h)[2], RenameMode::NoReplace)).unwrap();
     h.control(Control::EvictTrash(found.entries)).unwrap();
     assert!(paths(&h) == ["/other/b"] && find(&h, "/own/restored").is_ok());

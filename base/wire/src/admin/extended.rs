@@ -21,8 +21,9 @@ pub enum ExtendedCall {
     /// Returns a page of the hard links that the trash remembers.
     RemovedLinks { from: TrashCursor },
     /// Evicts what was removed from the directory of the caller's token, among a page of the trash. A read-write token for a subdirectory
-    /// may make this call, at the primary; repeating it is no error. The page ends before a directory that was removed after `until`.
-    TrashEvict { from: TrashCursor, until: Option<farshore_types::LogTime> },
+    /// may make this call, at the primary; repeating it is no error. It leaves the entries whose way to that directory changes its zone fewer
+    /// than `crossings` times, because the ways of other entries may lead through them.
+    TrashEvict { from: TrashCursor, crossings: u32 },
     /// Looks from an inode on for one that still counts in a quota, although it has lost its last name by the entry `through` and
     /// nobody holds it open. `None` means the last entry. Who may evict may also make this call.
     Unpurged { from: Ino, through: Option<LogIndex> },
@@ -89,6 +90,8 @@ pub enum ExtendedAnswer {
     Evicted {
         count: u64,
         bytes: u64,
+        /// The most crossings of an entry that was left.
+        left: Option<u32>,
         next: Option<TrashCursor>,
     },
     /// No such inode lies before `next`, and none at all without it.

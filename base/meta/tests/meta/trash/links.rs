@@ -66,6 +66,6 @@ fn law_40_a_token_evicts_no_file_that_the_restore_of_another_directory_needs() {
     });
     h.op(rmdir(own, "below")).unwrap();
     h.op(rmdir(Ino::ROOT, "other")).unwrap();
-    let found = farshore_meta::trash_within(&*h.store.read().unwrap(), TrashCursor::default(), None, own).unwrap();
+    let found = farshore_meta::trash_within(&*h.store.read().unwrap(), TrashCursor::default(), own).unwrap();
     assert_eq!(BTreeSet::from_iter(found.entries.iter().map(|entry| entry.ino)), [private, below].into());
 }
