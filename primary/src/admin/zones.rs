@@ -3,7 +3,7 @@
 use super::{Admin, Failure, accepted};
 use crate::raft::types::Response;
 use crate::zones::errand::Errand;
-use farshore_types::zone::{MAX_ZONES, MoveChange, ZoneChange, ZoneId};
+use farshore_types::zone::{MAX_MOVES, MAX_ZONES, MoveChange, ZoneChange, ZoneId};
 use farshore_types::{Control, ErrorKind, Ino, Role, SharedBody};
 use farshore_wire::admin::ExtendedAnswer;
 use farshore_wire::zone::ZoneView;
@@ -59,6 +59,12 @@ impl Admin {
     }
 
     pub(super) async fn request_move(&self, directory: Ino, to: ZoneId, pins: bool) -> Result<ExtendedAnswer, Failure> {
+        // A move that is refused must leave no pin.
+        let mut waiting = self.state.read(farshore_meta::moves)?;
+        waiting.retain(|known| known.end.is_none() && known.from.is_none());
+        if waiting.get(MAX_MOVES - 1).is_some_and(|last| (last.directory, last.to) != (directory, to)) {
+            return Err(queue_is_full());
+        }
         if pins {
             Errand::new(self.shared_log.clone())?.pin(directory).await?;
         }
@@ -81,9 +87,7 @@ impl Admin {
     pub(super) async fn change_moves(&self, change: MoveChange) -> Result<ExtendedAnswer, Failure> {
         self.check_first_zone()?;
         match self.shared_log.propose(SharedBody::Control(Control::Zone(ZoneChange::Move(change)))).await? {
-            Response::Shared { outcomes, .. } if outcomes == [Err(ErrorKind::NoSpace)] => {
-                return Err(Failure::Message("256 moves are waiting; let some end first (see `farshore zone list`)".to_owned()));
-            }
+            Response::Shared { outcomes, .. } if outcomes == [Err(ErrorKind::NoSpace)] => return Err(queue_is_full()),
             // The move has ended already.
             Response::Shared { outcomes, .. } if outcomes == [Err(ErrorKind::Changed)] => {}
             response => drop(accepted(response)?),
@@ -99,4 +103,8 @@ impl Admin {
             .then_some(())
             .ok_or_else(|| Failure::Message(format!("zone 0 decides this for all zones, and this is zone {zone}")))
     }
+}
+
+fn queue_is_full() -> Failure {
+    Failure::Message(format!("{MAX_MOVES} moves are waiting; let some end first (see `farshore zone list`)"))
 }

@@ -22,6 +22,7 @@ pub struct ZoneMemory {
     /// The last cut that the tail has received; `None` while the node does not follow.
     received: Mutex<Option<Cut>>,
     pub(super) proofs: super::proofs::Proofs,
+    pub(super) needed_loans: tokio::sync::Mutex<Option<Arc<super::notices::NeededLoans>>>,
     pub(crate) mover: super::moves::Mover,
     pub(crate) traffic: Mutex<super::balance::Traffic>,
     /// Each query that waits for its cut has a clone.

@@ -56,10 +56,10 @@ pub fn notified_zones(kv: &dyn KvRead) -> Result<Vec<(ZoneId, LogIndex)>, Storag
     Ok(zones)
 }
 
-/// The first notices for a zone that the entries up to `through` have made, each after its number.
-pub fn notices(kv: &dyn KvRead, to: ZoneId, through: LogIndex) -> Result<Vec<(u64, Notice)>, StorageError> {
+/// A page of the notices for a zone from the number `first` on, which the entries up to `through` have made. Each comes after its number.
+pub fn notices(kv: &dyn KvRead, to: ZoneId, first: u64, through: LogIndex) -> Result<Vec<(u64, Notice)>, StorageError> {
     let (all, mut found) = (Row::Notice.of(to.0), Vec::new());
-    for row in SharedRead::rows(&kv, &all, &all.end())?.take(PAGE) {
+    for row in SharedRead::rows(&kv, &notice_key(to, first), &all.end())?.take(PAGE) {
         let (key, value) = row?;
         let (index, notice): (LogIndex, Notice) = decode(key, value)?;
         found.extend((index <= through).then_some((key_id(key, all.len())?, notice)));

@@ -16,8 +16,9 @@
 //! | `>` 10 slice | the zone from which it is borrowed, unless that has issued it |
 //! | `>` 11 | the number of the last notice |
 //! | `>` 12 zone number | a notice that the zone has not taken |
-//! | `>` 13 zone | the number of the last notice from a zone |
+//! | `>` 13 zone | the number up to which all notices from a zone are taken |
 //! | `>` 14 | in zone 0: whether the balancer acts by itself |
+//! | `>` 15 zone number | a notice that was taken before an earlier one |
 
 pub(crate) mod cargo;
 pub(crate) mod loans;
@@ -51,6 +52,7 @@ pub(crate) enum Row {
     Notice,
     Taken,
     Balancing,
+    TakenEarly,
 }
 
 impl Row {

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 /// The greatest weight of the directories that must move together, inclusive. Each name, each row of an extent and each 256 bytes of
 /// extended attributes count 1. One entry applies a whole transfer, so this bounds how long it holds up a zone.
 pub const MAX_TRANSFER_WEIGHT: usize = 32_768;
+/// Most moves that are kept, inclusive. If none of them has ended, a request fails with `NoSpace`.
+pub const MAX_MOVES: usize = 256;
 
 /// Refuses an operation until its client has arranged a [`Meeting`]. [`ErrorKind`] can gain no variant, and apply has no other use for this one.
 pub const NEEDS_MEETING: ErrorKind = ErrorKind::ReadOnly;
@@ -142,10 +144,10 @@ pub enum MoveChange {
     },
     /// Allows one rename that takes junctions into another part. Each list has the top of a part, and then all tops above that.
     Permit { number: u64, ways: Vec<Vec<Ino>> },
-    /// Takes another zone's notices, each after its number.
-    Notices { from: ZoneId, notices: Vec<(u64, Notice)> },
+    /// Takes another zone's notices, each after its number. If it `overtakes`, earlier ones are still to come.
+    Notices { from: ZoneId, notices: Vec<(u64, Notice)>, overtakes: bool },
     /// Forgets the notices that a zone has taken.
-    Delivered { to: ZoneId, through: u64 },
+    Delivered { to: ZoneId, numbers: Vec<u64> },
     /// In zone 0: queues the moves of the balancer. Fails with `Changed` while an earlier move has not ended.
     Balance(Vec<PlannedMove>),
     /// In zone 0: says whether the balancer acts by itself. If not, its moves are cancelled.

@@ -5,12 +5,9 @@ use crate::kv::StorageError;
 use crate::moves::{Row, Visit};
 use crate::row::encode;
 use crate::txn::SharedRead;
-use farshore_types::zone::{Move, MoveEnd, Order, PlannedMove, Purpose, Transfer, TransferOrder, Waybill, ZoneId};
+use farshore_types::zone::{MAX_MOVES, Move, MoveEnd, Order, PlannedMove, Purpose, Transfer, TransferOrder, Waybill, ZoneId};
 use farshore_types::{ErrorKind, Ino};
 use std::collections::BTreeSet;
-
-/// Most moves that are kept, inclusive. If none of them has ended, a request fails with `NoSpace`.
-const MOVES_MAX: usize = 256;
 
 /// Moves.
 impl Apply<'_> {
@@ -27,7 +24,7 @@ impl Apply<'_> {
     }
 
     pub(super) fn queue_plan(&mut self, plan: &[PlannedMove]) -> Result<(), Fail> {
-        if plan.len() > MOVES_MAX || plan.iter().any(|planned| planned.to.0 >= self.header.zone_count()) {
+        if plan.len() > MAX_MOVES || plan.iter().any(|planned| planned.to.0 >= self.header.zone_count()) {
             return Err(ErrorKind::InvalidArgument.into());
         }
         if Row::Move.all::<Move>(&self.txn)?.iter().any(|known| known.end.is_none()) {
@@ -38,7 +35,7 @@ impl Apply<'_> {
 
     fn queue_move(&mut self, directory: Ino, from: Option<ZoneId>, to: ZoneId) -> Result<(), Fail> {
         let all: Vec<Move> = Row::Move.all(&self.txn)?;
-        if all.len() >= MOVES_MAX {
+        if all.len() >= MAX_MOVES {
             let oldest = all.iter().find(|known| known.end.is_some()).ok_or(ErrorKind::NoSpace)?;
             self.txn.delete(&Row::Move.of(oldest.number))?;
         }

@@ -6,11 +6,14 @@ use crate::moves::Row;
 use crate::moves::loans::{lent_at_failovers, notice_key};
 use crate::parts::{ANCHORS, part_key};
 use crate::plant::{self, MetaFault};
-use crate::row::encode;
+use crate::row::{encode, key_id};
 use crate::slice_index;
 use crate::txn::SharedRead;
 use farshore_types::zone::{Notice, ZoneId};
 use farshore_types::{Epoch, LogIndex, SliceId};
+
+/// Most rows of early notices that one entry deletes.
+const FORGOTTEN_MAX: usize = 4096;
 
 impl Apply<'_> {
     pub(super) fn lend(&mut self, slice: SliceId, to: ZoneId) -> Result<(), StorageError> {
@@ -35,23 +38,36 @@ impl Apply<'_> {
         self.txn.put_new(&notice_key(to, number), encode(&(self.index, notice)))
     }
 
-    pub(super) fn forget_notices(&mut self, to: ZoneId, through: u64) -> Result<(), StorageError> {
-        self.txn.keys(&Row::Notice.of(to.0), &notice_key(to, through).end())?.iter().try_for_each(|key| self.txn.delete(key))
+    pub(super) fn forget_notices(&mut self, to: ZoneId, numbers: &[u64]) -> Result<(), StorageError> {
+        numbers.iter().try_for_each(|number| self.delete_present(&notice_key(to, *number)))
     }
 
-    /// Skips those that it has taken before.
-    pub(super) fn take_notices(&mut self, from: ZoneId, notices: &[(u64, Notice)]) -> Result<(), StorageError> {
+    /// Skips those that it has taken before. One that overtakes has a row of its own, until all earlier ones are taken.
+    pub(super) fn take_notices(&mut self, from: ZoneId, notices: &[(u64, Notice)], overtakes: bool) -> Result<(), StorageError> {
         let taken: u64 = self.txn.row(&Row::Taken.of(from.0))?.unwrap_or_default();
-        for (number, notice) in notices.iter().filter(|(number, _)| *number > taken || plant::has(MetaFault::NoticeTakenTwice)) {
+        let early = |number: u64| Row::TakenEarly.of(from.0).with(&crate::packed::id(number));
+        for (number, notice) in notices {
+            if (*number <= taken || self.txn.bytes(&early(*number))?.is_some()) && !plant::has(MetaFault::NoticeTakenTwice) {
+                continue;
+            }
             match *notice {
                 Notice::Repaid(slice) => self.end_loan(slice, from)?,
                 Notice::Purged(ino) => {
                     [Row::Forward.of(ino.0), part_key(ANCHORS, ino)].iter().try_for_each(|key| self.delete_present(key))?
                 }
             }
-            self.txn.put(&Row::Taken.of(from.0), encode(number))?;
+            if overtakes {
+                self.txn.put(&early(*number), encode(&()))?;
+            }
         }
-        Ok(())
+        let Some((last, _)) = notices.last().filter(|(last, _)| *last > taken && !overtakes) else { return Ok(()) };
+        let covered = self
+            .txn
+            .rows(&early(0), &early(*last).end())?
+            .take(FORGOTTEN_MAX)
+            .map(|row| key_id(row?.0, Row::TakenEarly.of(from.0).len()));
+        covered.collect::<Result<Vec<_>, _>>()?.into_iter().try_for_each(|number| self.txn.delete(&early(number)))?;
+        self.txn.put(&Row::Taken.of(from.0), encode(last))
     }
 
     /// Remembers a failover in which another zone may have lost files with slices of this one (law 44). The target of an open transfer may

@@ -30,8 +30,8 @@ impl Apply<'_> {
                 self.open(*number)?;
                 Ok(self.txn.put_absent(&Row::Permit.key(), encode(ways)).map(drop)?)
             }
-            MoveChange::Notices { from, notices } => Ok(self.take_notices(*from, notices)?),
-            MoveChange::Delivered { to, through } => Ok(self.forget_notices(*to, *through)?),
+            MoveChange::Notices { from, notices, overtakes } => Ok(self.take_notices(*from, notices, *overtakes)?),
+            MoveChange::Delivered { to, numbers } => Ok(self.forget_notices(*to, numbers)?),
             MoveChange::Pin(directory) => self.set_pin(*directory, true).map(drop),
             _ if !self.header.zone().is_first() => Err(ErrorKind::InvalidArgument.into()),
             MoveChange::Request { directory, to } => self.request_move(*directory, *to),

@@ -5,6 +5,7 @@ use crate::golden::{self, mutate_entries};
 use farshore_meta::encode_entry;
 use farshore_meta::kv::Space;
 use farshore_mutate::hex;
+use farshore_types::zone::Notice;
 use std::collections::BTreeSet;
 
 const TAGS: &[u8] = b"@/>";
@@ -72,6 +73,7 @@ fn every_row_of_moves() -> Vec<History<Memory>> {
     let stayed = vec![(ROOT, first, v.transfer(ROOT, one, moved).unwrap_err())];
     v.step(first, MoveChange::End { number: 1, end: MoveEnd::Done { stayed, more: 2 } }).unwrap();
     v.step(first, MoveChange::Stay(vec![gone])).unwrap();
+    v.step(first, MoveChange::Notices { from: two, notices: vec![(9, Notice::Purged(Ino(99)))], overtakes: true }).unwrap();
     v.prepare(a, one, Purpose::Visit).unwrap();
     v.step(two, MoveChange::Permit { number: 6, ways: vec![vec![a]] }).unwrap();
     v.0
@@ -123,7 +125,7 @@ fn law_26_the_rows_and_entries_of_zones_have_golden_bytes() {
         text += &golden::text(&rows);
         text.extend(zone.log.iter().filter(is_of_zones).map(|entry| hex(&encode_entry(entry)) + "\n"));
     }
-    assert_eq!(kinds.len(), 33, "a kind of row is missing: {kinds:?}");
+    assert_eq!(kinds.len(), 34, "a kind of row is missing: {kinds:?}");
     assert!(text == include_str!("../golden/zones.txt"), "rows or entries changed:\n{text}");
 }
 

@@ -69,11 +69,16 @@ impl Volume {
             let inos = self.read(from, |kv| farshore_meta::orphans(kv, None, 999));
             self.zone(from).control(Control::Purge { inos }).unwrap();
             for (to, _) in self.read(from, farshore_meta::notified_zones) {
-                let notices = self.read(from, |kv| farshore_meta::notices(kv, to, LogIndex(u64::MAX)));
+                let notices = self.read(from, |kv| farshore_meta::notices(kv, to, 0, LogIndex(u64::MAX)));
+                let early =
+                    MoveChange::Notices { from, notices: notices.iter().copied().skip(1).step_by(2).collect(), overtakes: true };
+                self.step(to, early.clone()).unwrap();
                 for _ in 0..2 {
-                    self.step(to, MoveChange::Notices { from, notices: notices.clone() }).unwrap();
+                    self.step(to, early.clone()).unwrap();
+                    self.step(to, MoveChange::Notices { from, notices: notices.clone(), overtakes: false }).unwrap();
                 }
-                self.step(from, MoveChange::Delivered { to, through: notices.last().unwrap().0 }).unwrap();
+                self.step(from, MoveChange::Delivered { to, numbers: notices.iter().map(|(number, _)| *number).collect() })
+                    .unwrap();
             }
         }
     }

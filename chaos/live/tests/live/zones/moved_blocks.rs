@@ -116,9 +116,11 @@ fn share_packs(world: &World) -> Value {
 
 fn assert_old_bytes(mount: &Mount) {
     // The kernel's cache would fail the whole page around an unreadable byte.
-    let (log, mut read) =
-        (File::options().read(true).custom_flags(libc::O_DIRECT).open(mount.join("z1/d/log")), vec![0; RECORDS * RECORD]);
-    assert!(log.unwrap().read_exact_at(&mut read, 0).is_ok() && read.iter().all(|byte| *byte == 7));
+    for (name, records) in [("z1/d/log", RECORDS), ("z1/d/twice", RECORDS - 1)] {
+        let (log, mut read) =
+            (File::options().read(true).custom_flags(libc::O_DIRECT).open(mount.join(name)), vec![0; records * RECORD]);
+        assert!(log.unwrap().read_exact_at(&mut read, 0).is_ok() && read.iter().all(|byte| *byte == 7), "{name}");
+    }
     (0..12).for_each(|number| assert_eq!(fs::read(mount.join(packed(number))).unwrap(), [number; 1000]));
 }
 
@@ -152,9 +154,13 @@ fn law_32_moved_files_are_repacked_listed_salvaged_and_written_off() {
     let repacked = &alone.lines().find(|path| path.starts_with("/z1/q/")).unwrap()[1..];
     let done = run(&world, MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east");
     assert_eq!(paths(&done["absent"]), names, "{done}");
-    for file in done["absent"].as_array().unwrap().iter().filter(|file| file["path"] != "/z1/d/twice") {
-        let offset = if file["path"] == "/z1/d/new" { 0 } else { RECORDS * RECORD };
-        assert_eq!(file["ranges"], json!([{ "offset": offset, "length": RECORD }]), "{done}");
+    for file in done["absent"].as_array().unwrap() {
+        let (first, count) = match file["path"].as_str().unwrap() {
+            "/z1/d/new" => (0, 1),
+            "/z1/d/log" => (RECORDS, 1),
+            _ => (RECORDS - 1, RECORDS + 3),
+        };
+        assert_eq!(file["ranges"], json!([{ "offset": first * RECORD, "length": count * RECORD }]), "{done}");
     }
     assert_old_bytes(&quiet(&world, "reader"));
 
@@ -187,15 +193,18 @@ fn law_32_a_repayment_waits_only_while_a_region_without_nodes_lacks_the_copy_of_
     fs::create_dir(near.join("z1/d")).unwrap();
     add("z1/d/log", 1);
     add("z1/d/gone", 1);
+    add("z1/d/later", 1);
     move_to(&world, "/z1/d", 2);
     run(&world, PRIMARY, "replication pause demo --target guest");
 
     add("z2/own", 2);
     fs::write(near.join("z1/d/gone"), b"").unwrap();
-    wait_until("the repayment behind a merge of own slices", lent, |bytes| *bytes == RECORD);
+    wait_until("the repayment behind a merge of own slices", lent, |bytes| *bytes == 2 * RECORD);
     // The second merge drops the first one's slice, which the region is then no longer owed.
     add("z1/d/log", 3);
-    std::thread::sleep(Duration::from_secs(3));
+    fs::write(near.join("z1/d/later"), b"").unwrap();
+    wait_until("a repayment to overtake the one that waits", lent, |bytes| *bytes != 2 * RECORD);
+    std::thread::sleep(Duration::from_secs(2));
     assert_eq!(lent(), RECORD);
     run(&world, PRIMARY, "replication resume demo --target guest");
     wait_until("the other repayment", lent, |bytes| *bytes == 0);
