@@ -149,6 +149,7 @@ fn law_26_the_messages_of_transfers_have_golden_bytes() {
         &[Meeting::Arrange { id: 7, inos: [ino, Ino(3)], kind: MeetingKind::WithPermit }, Meeting::Leave { id: 7 }],
         &["0007010302", "0107"],
     );
+    check(&[MeetingKind::WithTrees(ino, Some(Ino(3)))], &["03010103"]);
 }
 
 #[test]

@@ -182,6 +182,8 @@ pub enum MeetingKind {
     AtFirst,
     /// The zone also gets a [`MoveChange::Permit`] for the two directories.
     WithPermit,
+    /// The whole trees at these directories come too, so that a rename takes no junction along.
+    WithTrees(Ino, Option<Ino>),
 }
 
 impl Op {

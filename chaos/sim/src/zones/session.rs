@@ -193,7 +193,11 @@ impl Session {
     /// Makes a change of two inodes, in a meeting if it needs one.
     pub async fn change_both(&mut self, inos: [Ino; 2], mut kind: MeetingKind, op: Op) -> Option<Result<Reply, ErrorKind>> {
         for _ in 0..HOPS_MAX {
-            let (id, meets) = (self.queries, kind == MeetingKind::WithPermit || self.zone_of(inos[0]) != self.zone_of(inos[1]));
+            let (id, meets) = (
+                self.queries,
+                matches!(kind, MeetingKind::WithPermit | MeetingKind::WithTrees(..))
+                    || self.zone_of(inos[0]) != self.zone_of(inos[1]),
+            );
             if meets {
                 match self.meet(Meeting::Arrange { id, inos, kind }).await?.result {
                     Ok(_) => {}

@@ -147,7 +147,12 @@ impl Run {
         self.add_file(top, self.any_owner()).await?;
         let (name, new_name) = (PLACED.to_vec(), PLACED.to_vec());
         let rename = Op::Rename { parent, name, new_parent: outside, new_name, mode: RenameMode::NoReplace };
-        match self.session.change_both([parent, outside], MeetingKind::Anywhere, rename).await? {
+        let mut renamed = self.session.change_both([parent, outside], MeetingKind::Anywhere, rename.clone()).await?;
+        if renamed == Err(ErrorKind::Unsupported) && world.land.get().is_some() {
+            renamed = self.session.change_both([parent, outside], MeetingKind::WithTrees(top, None), rename).await?;
+            renamed.iter().for_each(|_| world.note("tree renamed past its anchor"));
+        }
+        match renamed {
             Ok(_) => parent = outside,
             Err(ErrorKind::Unsupported | ErrorKind::Leased) => world.note("junction kept below its anchor"),
             Err(_) => return None,

@@ -186,7 +186,7 @@ fn script_of_echoes_holds() {
 fn script_of_moved_quotas_holds() {
     holds("moved_shares", 1, &["usage moved"]);
     if worlds::seeds(0) > 0 {
-        holds("moved_quotas", 1, &["quota full", "usage moved"]);
+        holds("moved_quotas", 1, &["quota full", "usage moved", "tree renamed past its anchor"]);
     }
 }
 

@@ -15,7 +15,7 @@ use super::names::entries::unexpected;
 use crate::error::{FsError, OpError};
 use farshore_macros::boxed;
 use farshore_types::zone::{MeetingKind, NEEDS_MEETING, ZoneId, parent_in};
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, Op, Query, QueryReply, RenameMode};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NodeKind, Op, Query, QueryReply, RenameMode};
 use futures::future::try_join_all;
 
 /// How often a call begins again because another client has changed its name meanwhile. It then fails with `ESTALE`.
@@ -66,15 +66,19 @@ impl Volume {
         let (mut subjects, began, history) = (op.subjects(), Instant::now(), self.session.history());
         let pair = subjects.next().zip(subjects.next());
         let is_apart = || pair.is_some_and(|(first, second)| self.zone_of(first) != self.zone_of(second));
-        let (is_rename, mut met) = (matches!(op, Op::Rename { .. }), None);
+        let (is_rename, mut met, mut gatherings) = (matches!(op, Op::Rename { .. }), None, 0..ATTEMPTS_MAX);
         loop {
             if !is_apart() {
                 match attempt().await {
-                    Err(error) if error.is(NEEDS_MEETING) && pair.is_some() && self.session.sees_zones() => {}
+                    Err(error) if error.is(NEEDS_MEETING) && pair.is_some() && self.session.sees_zones() => {
+                        if !is_apart() && is_rename {
+                            kind = MeetingKind::WithPermit;
+                        }
+                    }
+                    Err(error) if error.crosses_zones() && gatherings.next().is_some() => {
+                        kind = self.gathering_for(op).await?.ok_or(error)?
+                    }
                     done => return done,
-                }
-                if !is_apart() && is_rename {
-                    kind = MeetingKind::WithPermit;
                 }
             }
             drop(met.take());
@@ -94,6 +98,18 @@ impl Volume {
                 return Err(FsError::of_op(OpError::SessionLost, context()));
             }
         }
+    }
+
+    /// The meeting for a rename that would take a junction past an anchor; `None` if the operation renames no directory.
+    #[boxed]
+    async fn gathering_for(&self, op: &Op) -> Result<Option<MeetingKind>, FsError> {
+        let Op::Rename { mode, .. } = op else { return Ok(None) };
+        let mut trees = Vec::new();
+        for (parent, name) in op.names().into_iter().take(if *mode == RenameMode::Exchange { 2 } else { 1 }) {
+            let renamed = self.lookup_current(parent, name).await?;
+            trees.extend((renamed.kind == NodeKind::Directory).then_some(renamed.ino));
+        }
+        Ok(trees.first().map(|first| MeetingKind::WithTrees(*first, trees.get(1).copied())))
     }
 
     /// The zones refuse as unsupported what they cannot do together.

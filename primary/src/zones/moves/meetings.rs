@@ -17,7 +17,7 @@ const STAY: Duration = Duration::from_secs(1);
 const WAITING_MAX: usize = 4096;
 
 /// Why no meeting has come about.
-type Refusal = ErrorKind;
+pub(super) type Refusal = ErrorKind;
 
 impl Node {
     /// Takes a request that has come on a connection of a client with the directory `root`. `answer` gets the zone of the meeting.
@@ -85,6 +85,10 @@ impl Errand {
         // A meeting that needs a dead zone fails here, and takes nobody's turn.
         let (first, second) = locate([ZoneId::FIRST; 2]).await?;
         let turn = turn.lock().await;
+        if let MeetingKind::WithTrees(tree, other) = kind {
+            let trees = Vec::from_iter([tree].into_iter().chain(other));
+            return Ok(self.gather(inos, &trees, root).await?.map(|zone| (zone, turn)));
+        }
         let (Some(first), Some(second)) = locate([first, second].map(|found| found.map_or(ZoneId::FIRST, |it| it.zone))).await?
         else {
             return Ok(Err(ErrorKind::Stale));

@@ -2,6 +2,7 @@
 //!
 //! What it keeps in memory only lets them take turns. A new leader aborts the open transfer, and begins the running move anew from the top.
 
+mod gathering;
 mod meetings;
 mod transfer;
 mod trees;

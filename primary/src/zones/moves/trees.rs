@@ -1,5 +1,6 @@
 //! Moves a tree from its top down, and brings visiting directories back.
 
+use crate::ProposeError;
 use crate::zones::errand::{Done, Errand};
 use crate::zones::link::unexpected;
 use crate::zones::messages::{Answer, Request};
@@ -80,7 +81,9 @@ impl Errand {
 
     pub(in crate::zones) async fn move_tree(self, order: Move) -> Done {
         let done = self.pass_until_done(&order).await;
-        self.note_delay(&order, done.as_ref().err().map(ToString::to_string));
+        // The move is repeated, so only the cause is of interest.
+        let cause = |error: &ProposeError| if let ProposeError::Unknown(why) = error { why.clone() } else { error.to_string() };
+        self.note_delay(&order, done.as_ref().err().map(cause));
         done
     }
 
@@ -129,7 +132,7 @@ impl Errand {
         let (mut pass, visits) = (Pass { stayed, ..self.begin_pass(order).await? }, self.read(farshore_meta::visits)?);
         while let Some((ino, zone)) = pass.open.pop_front() {
             if zone == order.to {
-                self.look_below((ino, zone), order.to, &mut pass).await?;
+                self.look_below((ino, zone), order.to, &mut pass.open).await?;
             } else if !visits.iter().any(|visit| (visit.directory, visit.home) == (ino, order.to)) {
                 pass.stayed.entry(ino).or_insert((zone, Obstacle::Restless));
             }
@@ -153,7 +156,7 @@ impl Errand {
         let (link, (first, from)) = (&self.log.link, pass.open[0]);
         if from == order.to {
             pass.open.pop_front();
-            return self.look_below((first, from), order.to, pass).await;
+            return self.look_below((first, from), order.to, &mut pass.open).await;
         }
         let count = pass.open.iter().take(ASKED_MAX).take_while(|(_, zone)| *zone == from).count();
         let asked = Vec::from_iter(pass.open.drain(..count).map(|(ino, _)| ino));
@@ -179,7 +182,7 @@ impl Errand {
                 Some(Obstacle::Pinned) => {}
                 Some(obstacle) => {
                     pass.stayed.insert(ino, (from, *obstacle));
-                    self.look_below((ino, from), order.to, pass).await?;
+                    self.look_below((ino, from), order.to, &mut pass.open).await?;
                 }
             }
         }
@@ -190,7 +193,13 @@ impl Errand {
         Ok(())
     }
 
-    async fn look_below(&self, (directory, zone): (Ino, ZoneId), outside: ZoneId, pass: &mut Pass) -> Done {
+    /// Adds the subdirectories whose trees may not lie wholly in the zone `outside`.
+    pub(super) async fn look_below(
+        &self,
+        (directory, zone): (Ino, ZoneId),
+        outside: ZoneId,
+        open: &mut VecDeque<(Ino, ZoneId)>,
+    ) -> Done {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             let mut page = match self.ask(zone, Request::Subdirectories { directory, from, outside }).await? {
@@ -198,7 +207,7 @@ impl Errand {
                 other => return Err(unexpected(&other)),
             };
             page.found.sort_by_key(|(_, zone)| *zone);
-            pass.open.extend(page.found);
+            open.extend(page.found);
             next = page.next;
         }
         Ok(())

@@ -309,7 +309,26 @@ fn clone_tenants(run: &mut Run) {
     let name = run.site.fresh("clone");
     run.site.run(&format!("clone --preserve demo:/tenants demo:/{name}"));
     let before = run.trees();
-    run.under_load(|stage| stage.let_pass(500, 1500));
+    run.under_load(|stage| {
+        if stage.site.has(Zones) {
+            rename_past_a_quota(stage, &name);
+        }
+        stage.let_pass(500, 1500)
+    });
     assert_same(&run.site, "a clone", &before, &read_tenants(&run.site.inspect().join(&name)));
     run.site.run(&format!("rm -r demo:/{name}"));
+}
+
+/// Takes a tree of several zones out of the root and back, and each time all of it must visit zone 0.
+fn rename_past_a_quota(stage: &Stage, name: &str) {
+    let (site, inspector, hall) = (stage.site, stage.site.inspect(), stage.site.fresh("hall"));
+    fs::create_dir(inspector.join(&hall)).unwrap();
+    site.run(&format!("quota set demo --path /{hall} --inodes 100000"));
+    let (outside, inside) = (inspector.join(name), inspector.join(&hall).join(name));
+    for (from, to) in [(&outside, &inside), (&inside, &outside)] {
+        fs::rename(from, to).unwrap();
+        site.expect("quota check demo");
+    }
+    site.run(&format!("quota delete demo --path /{hall}"));
+    fs::remove_dir(inspector.join(&hall)).unwrap();
 }

@@ -1,6 +1,7 @@
 //! Trees move while they are in use, and programs rename and link between zones (law 44).
 
 use super::{SMALL, listed, start_from};
+use crate::handovers::wait_until;
 use crate::locks::run;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, Random, Shell, World, WorldOptions, differential, fuse, topology, tree, wait_for};
@@ -158,13 +159,37 @@ fn law_44_renames_and_links_cross_zones_and_make_no_loop() {
         fs::rename(to, from).unwrap();
     }
 
-    world.operate(PRIMARY, "quota set demo:/z2/b --inodes 9").done();
-    assert_eq!([errno(one.join("z1"), one.join("z2/b/z1")), errno(one.join("f"), one.join("z2/b/f"))], [Some(libc::EXDEV), None]);
-    run(&mut shell, "mv z1 z2/b");
+    trees_of_several_zones_are_renamed_past_a_quota(&world, &mut shell);
     wait_for("the mirror to show the same tree", SOON, || {
         tree::differences(&tree::read(one.path()).ok()?, &tree::read(reader.path()).ok()?).is_empty().then_some(())
     });
     world.cli(&["fsck", "demo"]).done();
+}
+
+fn trees_of_several_zones_are_renamed_past_a_quota(world: &World, shell: &mut Shell) {
+    let used = || world.operate(PRIMARY, "quota list demo --json").done().json()["quotas"][0]["used_inodes"].take();
+    let await_placed = |placed: Value| wait_until("the visitors to return", || listed(world, "/placed"), |now| *now == placed);
+    run(shell, "rm -r z1/a z2/b; mkdir -p z2/q z1/t/part/in; touch z1/t/part/in/f");
+    run(shell, r#"rename() { perl -e 'print rename($ARGV[0], $ARGV[1]) ? 0 : $! + 0, "\n"' "$@"; }"#);
+    move_to(world, "/z1/t/part", 0);
+    world.operate(PRIMARY, "quota set demo:/z2/q --inodes 3").done();
+    assert_eq!(run(shell, "rename z1/t z2/q/t"), libc::EDQUOT.to_string());
+    world.operate(PRIMARY, "quota set demo:/z2/q --inodes 5").done();
+    assert_eq!(run(shell, "rename z1/t z2/q/t"), "0");
+    await_placed(json!([["/z2/q/t/part"], ["/z1", "/z2/q/t"], ["/z2"]]));
+    assert_eq!(run(shell, "mkdir z2/q/t/part/g z2/q/t/part/h 2>/dev/null; echo z2/q/t/part/?"), "z2/q/t/part/g");
+
+    // The root visits no zone, so the whole tree must come to it.
+    assert_eq!(run(shell, "rename z2/q/t t"), "0");
+    await_placed(json!([["/t/part"], ["/t", "/z1"], ["/z2"]]));
+    wait_until("the quota to be empty", used, |used| *used == 0);
+    world.operate(PRIMARY, "quota set demo:/z2/q --inodes 99").done();
+    assert_eq!(run(shell, &format!("mkdir -p t{}; rename t z2/q/t", "/d".repeat(40))), libc::EXDEV.to_string());
+    // A directory that shares a hard link with the tree comes without its subdirectories.
+    assert_eq!(run(shell, "mkdir z1/small; touch z1/small/f; mv t/d z1/deep"), "");
+    move_to(world, "/z1", 1);
+    assert_eq!(run(shell, "ln z1/small/f z1/deep/f; mv z1/small small; rename small z2/q/small"), "0");
+    run(shell, "mv z1 z2/q");
 }
 
 #[test]
