@@ -3,6 +3,7 @@
 //! A restore is a clone by an ordinary client. So it respects leases and quotas, appears whole, and is listed in a loss manifest.
 
 mod in_place;
+mod interruption;
 mod restore;
 mod zones;
 
@@ -16,6 +17,7 @@ use farshore_types::snapshot::{
 use farshore_types::{ErrorKind, LogIndex, LogTime, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::unexpected;
+use interruption::Interruption;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -174,7 +176,26 @@ impl Deployment {
     /// Makes a writable copy of a snapshot's file or directory, with its owners, modes and times. It removes nothing.
     #[boxed]
     pub async fn restore_snapshot(&self, volume: Option<&str>, restore: &SnapshotRestore) -> Result<SnapshotRestored, Error> {
-        self.restore_or_preview(volume, restore, false).await
+        self.restore_snapshot_until(volume, restore, std::future::pending()).await
+    }
+
+    /// As [`Deployment::restore_snapshot`], but ends in an orderly way once `stop` resolves. An exchange of the trees that has begun is
+    /// finished, so the restore may still succeed.
+    pub async fn restore_snapshot_until(
+        &self,
+        volume: Option<&str>,
+        restore: &SnapshotRestore,
+        stop: impl Future<Output = ()>,
+    ) -> Result<SnapshotRestored, Error> {
+        let interruption = Interruption::default();
+        let stopped = async {
+            stop.await;
+            interruption.request(&self.context).await
+        };
+        tokio::select! {
+            restored = self.restore_or_preview(volume, restore, false, &interruption) => restored,
+            error = stopped => Err(error),
+        }
     }
 
     /// Makes the checks of [`Deployment::restore_snapshot`], and changes nothing. The outcome has no counts.
@@ -184,7 +205,7 @@ impl Deployment {
         volume: Option<&str>,
         restore: &SnapshotRestore,
     ) -> Result<SnapshotRestored, Error> {
-        self.restore_or_preview(volume, restore, true).await
+        self.restore_or_preview(volume, restore, true, &Interruption::default()).await
     }
 
     /// Fails if [`Deployment::create_snapshot`] would refuse the name or the directory. Changes nothing.
@@ -199,11 +220,13 @@ impl Deployment {
         deployment.directory_at(path.as_bytes()).await.map(drop)
     }
 
+    #[boxed]
     async fn restore_or_preview(
         &self,
         volume: Option<&str>,
         restore: &SnapshotRestore,
         is_preview: bool,
+        interruption: &Interruption,
     ) -> Result<SnapshotRestored, Error> {
         let deployment = self.for_volume(volume)?;
         let known = catalog(&deployment).await?.snapshots;
@@ -213,7 +236,7 @@ impl Deployment {
         journals::lacking("the snapshot", &lacks).inspect(|note| self.context.note(note));
         let spec = deployment.volume(volume)?;
         let client = connect::for_metadata(&deployment, spec).await?;
-        let restored = restore::copy_back(&deployment, &client, &snapshot, restore, is_preview).await;
+        let restored = restore::copy_back(&deployment, &client, &snapshot, restore, is_preview, interruption).await;
         let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
         restored.and_then(|restored| closed.map(|()| restored))
     }

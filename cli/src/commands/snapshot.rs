@@ -1,11 +1,13 @@
 //! `farshore snapshot`: read-only trees that show a volume as it was.
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{Done, EXIT_DONE};
+use crate::error::{CliError, Done, EXIT_DONE};
 use crate::moment::positive_duration;
 use crate::output::{Table, bytes, print, print_json};
 use crate::place::Place;
-use farshore_control::snapshots::{SnapshotList, SnapshotRestore};
+use crate::shutdown;
+use farshore_control::Deployment;
+use farshore_control::snapshots::{SnapshotList, SnapshotRestore, SnapshotRestored};
 use farshore_types::snapshot::SnapshotRule;
 use std::time::Duration;
 
@@ -107,7 +109,7 @@ pub async fn run(action: Action) -> Done {
             let place = Place::named(Some(volume), ("--path", path), world).await?;
             let (volume, to) = (place.name(), place.beside("--to", to.as_deref().map(AsRef::as_ref)).await?.text()?);
             let restore = SnapshotRestore { name, path: place.text()?, to, replace };
-            let done = place.world.location().running()?.restore_snapshot(Some(&volume), &restore).await?;
+            let done = restore_until_signal(&place.world.location().running()?, &volume, &restore).await?;
             let aside = done.replaced.as_ref().map(|path| format!("what was there is now {volume}:{path}\n")).unwrap_or_default();
             show(&done, json, &format!("restored {volume}:{} from {}\n{aside}", done.path, restore.name));
         }
@@ -127,6 +129,19 @@ pub async fn run(action: Action) -> Done {
         }
     }
     Ok(EXIT_DONE)
+}
+
+async fn restore_until_signal(
+    deployment: &Deployment,
+    volume: &str,
+    restore: &SnapshotRestore,
+) -> Result<SnapshotRestored, CliError> {
+    let (signal, mut interrupted) = (shutdown::interrupted(), None);
+    let restored = deployment.restore_snapshot_until(Some(volume), restore, async { interrupted = Some(signal.await) }).await;
+    restored.map_err(|error| match (CliError::from(error), interrupted) {
+        (CliError { what, mend, .. }, Some(interrupted)) => CliError { what, mend, ..interrupted },
+        (error, None) => error,
+    })
 }
 
 fn show(outcome: &impl serde::Serialize, json: bool, text: &str) {

@@ -1,6 +1,8 @@
 //! Clones a file or a tree out of a snapshot, and puts the copy in its place.
 
+use super::interruption::Interruption;
 use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now, zones};
+use crate::anchors::Anchor;
 use crate::clones::{Cloned, clone_tree};
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::{Walk, remove};
@@ -18,6 +20,7 @@ pub(super) async fn copy_back(
     snapshot: &TreeSnapshot,
     restore: &SnapshotRestore,
     is_preview: bool,
+    interruption: &Interruption,
 ) -> Result<SnapshotRestored, Error> {
     let from = restore.path.as_deref().unwrap_or(&snapshot.path);
     let to = restore.to.as_deref().unwrap_or(from);
@@ -50,7 +53,8 @@ pub(super) async fn copy_back(
         return Ok(restored);
     }
     let restorer = Restorer { deployment, client, snapshot, source, shown };
-    let Cloned { inodes, bytes, .. } = if is_taken { restorer.replace(place, aside).await? } else { restorer.add(place).await? };
+    let Cloned { inodes, bytes, .. } =
+        if is_taken { restorer.replace(place, aside, interruption).await? } else { restorer.add(place).await? };
     if client.may_have_lost_blocks() {
         deployment.note_absent(client.record(), place.path).await;
     }
@@ -82,27 +86,30 @@ struct Restorer<'a> {
 impl Restorer<'_> {
     async fn add(&self, place: Place<'_>) -> Result<Cloned, Error> {
         let cloned = self.copy(place).await?;
-        self.note_detached(place, None).await;
+        self.note_detached(place, self.deployment.anchors(), None).await;
         Ok(cloned)
     }
 
     /// The copy is made under the name that the present tree gets, and an exchange puts both into their places.
-    async fn replace(&self, place: Place<'_>, aside: Place<'_>) -> Result<Cloned, Error> {
+    async fn replace(&self, place: Place<'_>, aside: Place<'_>, interruption: &Interruption) -> Result<Cloned, Error> {
         let Restorer { deployment, client, source, .. } = *self;
         let all = if client.zone_count() > 1 { deployment.zones().await? } else { Vec::new() };
         let rules = zones::rules_below(&all, place.path).await?;
-        let (cloned, anchors) = (self.copy(aside).await?, deployment.anchors().await?);
+        let cloned = self.copy(aside).await?;
+        interruption.defer();
+        let anchors = deployment.anchors().await?;
         let exchanged = async {
-            zones::gather_anchors(&all, client, &anchors, (place.path, aside.path)).await?;
+            zones::gather_anchors(&all, client, &anchors, (place.path, aside.path), interruption).await?;
             let failed =
                 |error| volume_error(&format!("the exchange of {} and its restored copy {}", place.path, aside.path), &error);
             let strangers = in_place::strangers(client, &anchors, source, place.path).await.map_err(failed)?;
+            interruption.check((place.path, aside.path))?;
             in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await.map_err(failed)
         };
         let exchanged = exchanged.await;
         zones::apply_rules(deployment, client, rules).await;
         exchanged?;
-        self.note_detached(place, Some((aside.path, aside.ino(client).await?))).await;
+        self.note_detached(place, async { Ok(anchors) }, Some((aside.path, aside.ino(client).await?))).await;
         Ok(cloned)
     }
 
@@ -117,10 +124,15 @@ impl Restorer<'_> {
     }
 
     /// The tree is restored by now, so a failure is only noted.
-    async fn note_detached(&self, place: Place<'_>, replaced: Option<(&str, Ino)>) {
+    async fn note_detached(
+        &self,
+        place: Place<'_>,
+        anchors: impl Future<Output = Result<Vec<Anchor>, Error>>,
+        replaced: Option<(&str, Ino)>,
+    ) {
         let Restorer { deployment, client, .. } = *self;
         let noted = async {
-            let (anchors, top) = (deployment.anchors().await?, place.ino(client).await?);
+            let (anchors, top) = (anchors.await?, place.ino(client).await?);
             in_place::note_detached(deployment, client, &anchors, (place.path, top), replaced).await
         };
         let patience = if client.zone_count() > 1 { NOTED_WITHIN } else { Duration::MAX };

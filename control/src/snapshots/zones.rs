@@ -1,5 +1,6 @@
 //! What replacing a tree needs in a volume with several zones.
 
+use super::interruption::{Interruption, not_replaced};
 use crate::anchors::Anchor;
 use crate::zones::moves::Moving;
 use crate::zones::paths::{PathNames, Primary, paths_in};
@@ -88,6 +89,7 @@ pub(super) async fn gather_anchors(
     client: &Volume,
     anchors: &[Anchor],
     (path, copy): (&str, &str),
+    interruption: &Interruption,
 ) -> Result<(), Error> {
     let mut inside = BTreeMap::new();
     for Anchor { ino, .. } in anchors.iter().take_while(|_| zones.len() > 1) {
@@ -102,11 +104,10 @@ pub(super) async fn gather_anchors(
         let Some(twin) = directory_at(client, highest.replacen(path, copy, 1).as_bytes()).await? else { continue };
         let zone = ZoneId(client.zone_of(ino));
         for directory in [ino, twin] {
+            interruption.check((path, copy))?;
             let moved = zones[0].move_directory(zones, (directory, zone), Moving { pins: false, waits: true }).await?;
             if moved.state == MoveState::Cancelled {
-                let what = format!("{path} is not replaced, because the move of {} was cancelled", moved.path);
-                let fix = format!("remove the restored copy {copy}, and repeat the command");
-                return Err(Error::failed(printable(&what), printable(&fix)));
+                return Err(not_replaced((path, copy), &format!("the move of {} was cancelled", moved.path)));
             }
             if let Some(StayedDirectory { path: stayed, reason, .. }) = moved.stayed.first() {
                 let what = format!(

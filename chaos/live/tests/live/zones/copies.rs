@@ -9,6 +9,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{TryRecvError, channel};
 
@@ -90,6 +91,7 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
     site.sh("ln z1/d/deep/back/f tied");
     site.refused(&restore, "/z1/d/deep/back cannot move there");
     site.sh("rm -r tied z1.replaced-*");
+    an_interrupted_restore_puts_pinned_directories_back(&mut site, &restore);
     site.run(&restore);
     assert_eq!((site.sh(&describe("z1")), site.json("quota get demo:/z1/d")["used_inodes"].as_u64()), (before, Some(5)));
     site.sh("rm -r copy z1.replaced-*");
@@ -97,6 +99,21 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
     assert_eq!(listed(&site.world, "/spreading"), json!([[], [], ["/z1/d/deep"]]));
     site.refused("zone pin demo:/.snapshots --to 0", "never move");
     site.run("fsck demo");
+}
+
+fn an_interrupted_restore_puts_pinned_directories_back(site: &mut Site, restore: &str) {
+    let pinned = listed(&site.world, "/pinned");
+    let mut command = site.world.command(&Vec::from_iter(restore.split(' ')));
+    let mut running = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    wait_for("a pinned directory to leave its zone", SOON, || (listed(&site.world, "/pinned") != pinned).then_some(()));
+    assert!(process::signal(running.id(), libc::SIGINT));
+    wait_for("the command to end", SOON, || running.try_wait().unwrap());
+    let said = String::from_utf8(running.wait_with_output().unwrap().stderr).unwrap();
+    // The signal may have come too late. Only the tree that was there before has `own`.
+    let is_replaced = !site.sh("ls z1/d/deep").contains("own");
+    assert!(is_replaced != said.contains("remove the restored copy /z1.replaced-"), "{said}");
+    site.sh("rm -r z1.replaced-*");
+    assert_eq!(listed(&site.world, "/pinned"), pinned);
 }
 
 #[test]
