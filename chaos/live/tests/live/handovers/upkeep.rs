@@ -125,8 +125,10 @@ fn law_32_a_merged_file_is_not_named_as_absent_if_its_sources_were_copied_unnoti
     run(&world, PRIMARY, "replication pause demo");
     let content = Random::new(6).bytes(PIECES * BLOCK);
     let quiet = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
-    let near = quiet("near");
+    let caching = |flags| world.mount(MountSpec { name: "near", flags, ..MountSpec::default() });
+    let near = caching(&["--no-bgjob"]);
     write_in_pieces(&near.join("merged"), &content, BLOCK);
+    world.cli(&["warmup", near.join("merged").to_str().unwrap()]).done();
     near.unmount();
     let sources = world.blocks(PRIMARY);
     for file in sources.values().filter(|file| !fs::read(file).unwrap().starts_with(&content[..BLOCK])) {
@@ -143,6 +145,12 @@ fn law_32_a_merged_file_is_not_named_as_absent_if_its_sources_were_copied_unnoti
     assert_eq!(run(&world, MIRROR, "failover demo --to eu-west --dry-run")["metadata"]["absent"][0]["ranges"], expected);
     assert_eq!(run(&world, MIRROR, FAILOVER)["absent"][0]["ranges"], expected);
     assert!(read_direct(&quiet("reader").join("merged"), BLOCK..content.len()).as_deref() == Ok(&content[BLOCK..]));
+
+    // A salvage also takes the absent block, from the cache of the mount that has it.
+    run(&world, MIRROR, "config demo --bucket us-east=eu-west");
+    let _near = caching(&[]);
+    wait_until("the salvage", || world.client_logs(), |logs| logs.contains("salvaged from older slices"));
+    assert!(fs::read(quiet("later").join("merged")).unwrap() == content);
 }
 
 #[test]

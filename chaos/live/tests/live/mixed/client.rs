@@ -125,6 +125,11 @@ impl Client {
         }
     }
 
+    pub fn has_salvaged(&self, site: &Site, inode: u64) -> bool {
+        let log = site.world.scratch("logs").join(format!("mount-{}.log", self.name));
+        fs::read_to_string(log).is_ok_and(|log| log.contains(&format!("salvaged from older slices ino={inode} ")))
+    }
+
     pub fn pid(&self) -> Option<u32> {
         match &self.way {
             Way::Mounted(mount) => Some(mount.pid()),

@@ -227,6 +227,10 @@ fn check_absent(run: &Run, promoted: &Value, found: &[Tree], root: &Path) -> boo
         for (path, node) in tree.iter().filter(|(path, _)| !last.contains(name_of(path))) {
             match (node.content == Content::Unreadable, is_named(node.inode)) {
                 (true, false) => run.site.find(format_args!("{path} cannot be read, and the failover has named only {named:?}")),
+                // `failover` asks only buckets, but the writer may have had the bytes in its cache.
+                (false, true) if tenant.client.as_ref().is_some_and(|client| client.has_salvaged(&run.site, node.inode)) => {
+                    run.site.tell(format_args!("the absent {path} is salvaged"))
+                }
                 (false, true) => run.site.find(format_args!("{path} is named as absent, and can be read")),
                 _ => {}
             }
