@@ -293,3 +293,18 @@ fn law_39_only_what_was_removed_from_one_tree_is_evicted_for_its_token() {
     let entry = SharedEntry { epoch: EpochId::default(), time: LogTime(1), body: SharedBody::Control(entry) };
     assert_eq!(farshore_meta::encode_entry(&entry), [0, 0, 1, 1, 34, 1, 2, 3], "law 26");
 }
+
+#[test]
+fn law_39_removed_files_follow_their_directory_into_and_out_of_the_tree_of_a_token() {
+    let mut h = with_trash();
+    let [own, given] = ["own", "given"].map(|name| h.make(Ino::ROOT, name, NewNode::Directory));
+    let taken = h.make(own, "taken", NewNode::Directory);
+    let [inside, _] = [given, taken].map(|parent| h.make(parent, "f", NewNode::File));
+    for (directory, name, from, to) in [(given, "given", Ino::ROOT, own), (taken, "taken", own, Ino::ROOT)] {
+        h.op(unlink(directory, "f")).unwrap();
+        h.op(rename(from, name, to, name, RenameMode::NoReplace)).unwrap();
+    }
+    assert_eq!(paths(&h), ["/own/given/f", "/taken/f"]);
+    let found = farshore_meta::trash_within(&*h.store.read().unwrap(), TrashCursor::default(), own).unwrap();
+    assert_eq!(Vec::from_iter(found.entries.iter().map(|entry| entry.ino)), [inside]);
+}
