@@ -29,7 +29,7 @@ def test_only_a_copy_crosses_zones_if_neither_directory_can_move(fs: FarshoreFil
     assert fs.info("demo/copy")["mode"] & 0o777 == 0o700
     fs.mkdir("demo/limited")
     # So deep a tree does not visit the zone of the root.
-    fs.makedirs("demo/fixed" + "/d" * 40)
+    fs.makedirs("demo/fixed" + "/d" * 100)
     operate("quota set demo:/limited --inodes 9")
     with pytest.raises(OSError, match="zone: only a copy") as refused:
         fs.mv("demo/fixed", "demo/limited/moved", recursive=True)

@@ -204,7 +204,7 @@ fn law_32_a_repayment_waits_only_while_a_region_without_nodes_lacks_the_copy_of_
     add("z1/d/log", 3);
     fs::write(near.join("z1/d/later"), b"").unwrap();
     wait_until("a repayment to overtake the one that waits", lent, |bytes| *bytes != 2 * RECORD);
-    std::thread::sleep(Duration::from_secs(2));
+    std::thread::sleep(Duration::from_secs(3));
     assert_eq!(lent(), RECORD);
     run(&world, PRIMARY, "replication resume demo --target guest");
     wait_until("the other repayment", lent, |bytes| *bytes == 0);

@@ -159,36 +159,43 @@ fn law_44_renames_and_links_cross_zones_and_make_no_loop() {
         fs::rename(to, from).unwrap();
     }
 
-    trees_of_several_zones_are_renamed_past_a_quota(&world, &mut shell);
+    trees_of_several_zones_are_renamed_past_a_quota(&world, one.path(), &mut shell);
     wait_for("the mirror to show the same tree", SOON, || {
         tree::differences(&tree::read(one.path()).ok()?, &tree::read(reader.path()).ok()?).is_empty().then_some(())
     });
     world.cli(&["fsck", "demo"]).done();
 }
 
-fn trees_of_several_zones_are_renamed_past_a_quota(world: &World, shell: &mut Shell) {
+fn trees_of_several_zones_are_renamed_past_a_quota(world: &World, root: &Path, shell: &mut Shell) {
     let used = || world.operate(PRIMARY, "quota list demo --json").done().json()["quotas"][0]["used_inodes"].take();
     let await_placed = |placed: Value| wait_until("the visitors to return", || listed(world, "/placed"), |now| *now == placed);
     run(shell, "rm -r z1/a z2/b; mkdir -p z2/q z1/t/part/in; touch z1/t/part/in/f");
-    run(shell, r#"rename() { perl -e 'print rename($ARGV[0], $ARGV[1]) ? 0 : $! + 0, "\n"' "$@"; }"#);
+    let rename = |from: &str, to: &str| errno(root.join(from), root.join(to));
     move_to(world, "/z1/t/part", 0);
     world.operate(PRIMARY, "quota set demo:/z2/q --inodes 3").done();
-    assert_eq!(run(shell, "rename z1/t z2/q/t"), libc::EDQUOT.to_string());
+    assert_eq!(rename("z1/t", "z2/q/t"), Some(libc::EDQUOT));
     world.operate(PRIMARY, "quota set demo:/z2/q --inodes 5").done();
-    assert_eq!(run(shell, "rename z1/t z2/q/t"), "0");
+    assert_eq!(rename("z1/t", "z2/q/t"), None);
     await_placed(json!([["/z2/q/t/part"], ["/z1", "/z2/q/t"], ["/z2"]]));
     assert_eq!(run(shell, "mkdir z2/q/t/part/g z2/q/t/part/h 2>/dev/null; echo z2/q/t/part/?"), "z2/q/t/part/g");
+    assert_eq!(rename("f", "z2/q/f"), Some(libc::EDQUOT));
 
     // The root visits no zone, so the whole tree must come to it.
-    assert_eq!(run(shell, "rename z2/q/t t"), "0");
+    assert_eq!(rename("z2/q/t", "t"), None);
     await_placed(json!([["/t/part"], ["/t", "/z1"], ["/z2"]]));
     wait_until("the quota to be empty", used, |used| *used == 0);
-    world.operate(PRIMARY, "quota set demo:/z2/q --inodes 99").done();
-    assert_eq!(run(shell, &format!("mkdir -p t{}; rename t z2/q/t", "/d".repeat(40))), libc::EXDEV.to_string());
+    assert_eq!(rename("f", "z2/q/f"), None);
+    wait_until("the quota to count the file", used, |used| *used == 1);
+    move_to(world, "/z2", 2);
+    world.operate(PRIMARY, "quota set demo:/z2/q --inodes 999").done();
+    // A rename that finds a zone busy tries again, and each attempt brings 32 levels.
+    run(shell, &format!("mkdir -p t{}", "/d".repeat(100)));
+    assert_eq!(rename("t", "z2/q/t"), Some(libc::EXDEV));
     // A directory that shares a hard link with the tree comes without its subdirectories.
     assert_eq!(run(shell, "mkdir z1/small; touch z1/small/f; mv t/d z1/deep"), "");
     move_to(world, "/z1", 1);
-    assert_eq!(run(shell, "ln z1/small/f z1/deep/f; mv z1/small small; rename small z2/q/small"), "0");
+    assert_eq!(run(shell, "ln z1/small/f z1/deep/f; mv z1/small small"), "");
+    assert_eq!(rename("small", "z2/q/small"), None);
     run(shell, "mv z1 z2/q");
 }
 
