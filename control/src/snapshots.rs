@@ -17,9 +17,11 @@ use farshore_types::snapshot::{
 use farshore_types::{ErrorKind, LogIndex, LogTime, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::unexpected;
-use interruption::Interruption;
+use interruption::{Interruption, Stop};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::future::pending;
+use std::pin::pin;
 use std::time::Duration;
 
 /// How long taking or deleting a snapshot may usually last.
@@ -176,7 +178,7 @@ impl Deployment {
     /// Makes a writable copy of a snapshot's file or directory, with its owners, modes and times. It removes nothing.
     #[boxed]
     pub async fn restore_snapshot(&self, volume: Option<&str>, restore: &SnapshotRestore) -> Result<SnapshotRestored, Error> {
-        self.restore_snapshot_until(volume, restore, std::future::pending()).await
+        self.restore_snapshot_until(volume, restore, pending()).await
     }
 
     /// As [`Deployment::restore_snapshot`], but ends in an orderly way once `stop` resolves. An exchange of the trees that has begun is
@@ -185,17 +187,9 @@ impl Deployment {
         &self,
         volume: Option<&str>,
         restore: &SnapshotRestore,
-        stop: impl Future<Output = ()>,
+        stop: impl Future<Output = ()> + Send,
     ) -> Result<SnapshotRestored, Error> {
-        let interruption = Interruption::default();
-        let stopped = async {
-            stop.await;
-            interruption.request(&self.context).await
-        };
-        tokio::select! {
-            restored = self.restore_or_preview(volume, restore, false, &interruption) => restored,
-            error = stopped => Err(error),
-        }
+        self.restore_or_preview(volume, restore, false, pin!(stop)).await
     }
 
     /// Makes the checks of [`Deployment::restore_snapshot`], and changes nothing. The outcome has no counts.
@@ -205,7 +199,7 @@ impl Deployment {
         volume: Option<&str>,
         restore: &SnapshotRestore,
     ) -> Result<SnapshotRestored, Error> {
-        self.restore_or_preview(volume, restore, true, &Interruption::default()).await
+        self.restore_or_preview(volume, restore, true, pin!(pending())).await
     }
 
     /// Fails if [`Deployment::create_snapshot`] would refuse the name or the directory. Changes nothing.
@@ -226,17 +220,22 @@ impl Deployment {
         volume: Option<&str>,
         restore: &SnapshotRestore,
         is_preview: bool,
-        interruption: &Interruption,
+        stop: Stop<'_>,
     ) -> Result<SnapshotRestored, Error> {
-        let deployment = self.for_volume(volume)?;
-        let known = catalog(&deployment).await?.snapshots;
-        let snapshot = known.into_iter().find(|known| known.name == restore.name && known.state == SnapshotState::Ready);
-        let snapshot = snapshot.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
-        let lacks = lacks(&deployment).await?.remove(&snapshot.index).unwrap_or_default();
-        journals::lacking("the snapshot", &lacks).inspect(|note| self.context.note(note));
+        let (deployment, interruption, mut stop) = (self.for_volume(volume)?, Interruption::default(), stop);
         let spec = deployment.volume(volume)?;
-        let client = connect::for_metadata(&deployment, spec).await?;
-        let restored = restore::copy_back(&deployment, &client, &snapshot, restore, is_preview, interruption).await;
+        let connected = async {
+            let known = catalog(&deployment).await?.snapshots;
+            let snapshot = known.into_iter().find(|known| known.name == restore.name && known.state == SnapshotState::Ready);
+            let snapshot = snapshot.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
+            let lacks = lacks(&deployment).await?.remove(&snapshot.index).unwrap_or_default();
+            journals::lacking("the snapshot", &lacks).inspect(|note| self.context.note(note));
+            Ok((snapshot, connect::for_metadata(&deployment, spec).await?))
+        };
+        let (snapshot, client) = interruption.run(&self.context, &mut stop, connected).await?;
+        let restored = restore::copy_back(&deployment, &client, &snapshot, restore, is_preview, &interruption);
+        let restored = interruption.run(&self.context, &mut stop, restored).await;
+        // The end of the session also removes an unfinished copy.
         let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
         restored.and_then(|restored| closed.map(|()| restored))
     }

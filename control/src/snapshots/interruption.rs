@@ -1,29 +1,49 @@
 //! Lets a restore be broken off, but not while directories are out of their zones or two trees are mixed.
 
 use crate::{Context, Error};
+use farshore_types::Locked;
 use farshore_types::name::printable;
+use std::pin::Pin;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// Resolves when the caller wants the restore to end.
+pub(super) type Stop<'a> = Pin<&'a mut (dyn Future<Output = ()> + Send + 'a)>;
 
 #[derive(Default)]
 pub(super) struct Interruption {
     is_requested: AtomicBool,
-    is_deferred: AtomicBool,
+    /// What a killed restore would leave behind. While this is `None`, the restore can be dropped.
+    leftovers: Mutex<Option<String>>,
 }
 
 impl Interruption {
-    /// Resolves if the restore can be dropped at once. Otherwise the restore ends by itself.
-    pub async fn request(&self, context: &Context) -> Error {
-        self.is_requested.store(true, Relaxed);
-        if self.is_deferred.load(Relaxed) {
-            context.note("interrupted: the restore first finishes its present step, and puts pinned directories back");
-            std::future::pending::<()>().await;
+    /// Drops the work when `stop` resolves, unless the work has deferred that.
+    pub async fn run<T>(
+        &self,
+        context: &Context,
+        stop: &mut Stop<'_>,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let mut work = Box::pin(work);
+        tokio::select! {
+            done = &mut work => return done,
+            () = stop => self.is_requested.store(true, Relaxed),
         }
-        Error::failed("interrupted; nothing is replaced", "a copy appears whole or not at all; repeat the command")
+        let Some(leftovers) = self.leftovers.locked().clone() else {
+            return Err(Error::failed(
+                "interrupted",
+                "a copy appears whole or not at all; repeat the command unless the files are back",
+            ));
+        };
+        context
+            .note(&printable(&format!("interrupted: the restore first ends its present step; if you kill it now, {leftovers}")));
+        work.await
     }
 
     /// From now on, a request takes effect only at [`Interruption::check`].
-    pub fn defer(&self) {
-        self.is_deferred.store(true, Relaxed);
+    pub fn defer(&self, leftovers: String) {
+        *self.leftovers.locked() = Some(leftovers);
     }
 
     pub fn check(&self, paths: (&str, &str)) -> Result<(), Error> {

@@ -52,9 +52,8 @@ pub(super) async fn copy_back(
     if is_preview {
         return Ok(restored);
     }
-    let restorer = Restorer { deployment, client, snapshot, source, shown };
-    let Cloned { inodes, bytes, .. } =
-        if is_taken { restorer.replace(place, aside, interruption).await? } else { restorer.add(place).await? };
+    let restorer = Restorer { deployment, client, snapshot, source, shown, interruption };
+    let Cloned { inodes, bytes, .. } = if is_taken { restorer.replace(place, aside).await? } else { restorer.add(place).await? };
     if client.may_have_lost_blocks() {
         deployment.note_absent(client.record(), place.path).await;
     }
@@ -81,6 +80,7 @@ struct Restorer<'a> {
     source: Ino,
     /// What messages call the source.
     shown: String,
+    interruption: &'a Interruption,
 }
 
 impl Restorer<'_> {
@@ -91,12 +91,12 @@ impl Restorer<'_> {
     }
 
     /// The copy is made under the name that the present tree gets, and an exchange puts both into their places.
-    async fn replace(&self, place: Place<'_>, aside: Place<'_>, interruption: &Interruption) -> Result<Cloned, Error> {
-        let Restorer { deployment, client, source, .. } = *self;
+    async fn replace(&self, place: Place<'_>, aside: Place<'_>) -> Result<Cloned, Error> {
+        let Restorer { deployment, client, source, interruption, .. } = *self;
         let all = if client.zone_count() > 1 { deployment.zones().await? } else { Vec::new() };
         let rules = zones::rules_below(&all, place.path).await?;
         let cloned = self.copy(aside).await?;
-        interruption.defer();
+        interruption.defer(format!("{} may be mixed with its copy {}{}", place.path, aside.path, zones::repairs(&rules)));
         let anchors = deployment.anchors().await?;
         let exchanged = async {
             zones::gather_anchors(&all, client, &anchors, (place.path, aside.path), interruption).await?;
@@ -114,7 +114,9 @@ impl Restorer<'_> {
     }
 
     async fn copy(&self, place: Place<'_>) -> Result<Cloned, Error> {
-        let cloned = clone_into(self.deployment, self.client, (self.source, self.shown.clone()), place).await?;
+        let cloned =
+            clone_into(self.deployment, self.client, (self.source, self.shown.clone()), place, self.interruption).await?;
+        self.interruption.defer(format!("the copy {} stays unchecked", place.path));
         let known = catalog(self.deployment).await?.snapshots;
         if !known.iter().any(|known| known.index == self.snapshot.index && known.state == SnapshotState::Ready) {
             let what = format!("the snapshot {} was deleted meanwhile, so {} may lack files", self.snapshot.name, place.path);
@@ -153,6 +155,7 @@ async fn clone_into(
     client: &Volume,
     source: (Ino, String),
     Place { parent, name, path }: Place<'_>,
+    interruption: &Interruption,
 ) -> Result<Cloned, Error> {
     let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
     let (zone, failed) = (client.zone_of(source.0), |error: FsError| volume_error(path, &error));
@@ -160,6 +163,7 @@ async fn clone_into(
         return clone_tree(client, source, (parent, name.as_bytes(), path.to_owned()), cloner, |_| {}).await;
     }
     let carrier = format!("/{}-{:08x}", timed_name(".restoring", now()), rand::random::<u32>());
+    interruption.defer(format!("remove the directory {carrier}"));
     let made = client.make_directory_in(zone, Ino::ROOT, &carrier.as_bytes()[1..], 0o700, 0, 0).await.map_err(failed)?;
     let carried = async {
         let cloned = clone_tree(client, source, (made.ino, name.as_bytes(), path.to_owned()), cloner, |_| {}).await?;

@@ -21,6 +21,20 @@ pub(super) enum Rule {
     Spread,
 }
 
+impl Rule {
+    fn command(self) -> String {
+        match self {
+            Rule::Pin(zone) => format!("zone move --to {zone}"),
+            Rule::Spread => "zone pin --spread".to_owned(),
+        }
+    }
+}
+
+/// How an operator sets the rules again, as further clauses of a sentence.
+pub(super) fn repairs(rules: &BTreeSet<(Vec<u8>, Rule)>) -> String {
+    Vec::from_iter(rules.iter().map(|(path, rule)| format!("; {} needs `farshore {}`", quoted(path), rule.command()))).concat()
+}
+
 /// The rules at and below a path, the higher directories first.
 pub(super) async fn rules_below(zones: &[Deployment], path: &str) -> Result<BTreeSet<(Vec<u8>, Rule)>, Error> {
     let (cluster, mut names, mut rules) = (Primary(zones), PathNames::asking(Primary(zones)), BTreeSet::new());
@@ -48,10 +62,7 @@ pub(super) async fn apply_rules(deployment: &Deployment, client: &Volume, rules:
             failure = apply_rule(deployment, client, &path, rule).await.err();
         }
         if let Some(error) = &failure {
-            let command = match rule {
-                Rule::Pin(zone) => format!("zone move --to {zone}"),
-                Rule::Spread => "zone pin --spread".to_owned(),
-            };
+            let command = rule.command();
             deployment.context.note(&format!(
                 "{} is not placed as before: {}; run `farshore {command}` for it",
                 quoted(&path),
