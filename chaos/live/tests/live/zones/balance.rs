@@ -8,7 +8,13 @@ use farshore_live::{MountSpec, fuse, wait_for};
 use serde_json::{Value, json};
 use std::fs;
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// The balancer heeds a zone that has had more requests a second for a whole minute.
+const LIGHT: u64 = 100;
+/// Other scenarios can keep the readers below that rate for minutes.
+const LOADED_WITHIN: Duration = Duration::from_secs(720);
+const EVEN_WITHIN: Duration = Duration::from_secs(240);
 
 #[test]
 fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_then_rests() {
@@ -25,15 +31,26 @@ fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_t
     run("zone pin demo:/jobs --to 0");
     run("zone pin demo:/jobs/a --to 0");
     std::thread::scope(|scope| {
-        let (_reading, ended) = channel::<()>();
-        // Each open asks the file's zone.
-        scope.spawn(move || {
-            while ended.recv_timeout(Duration::from_millis(5)) == Err(RecvTimeoutError::Timeout) {
-                files.iter().for_each(|file| assert_eq!(fs::read(file).unwrap(), b"text"));
-            }
-        });
+        // Each open asks the file's zone. Several readers depend less on how long its answer takes.
+        let start_reader = |first: usize| {
+            let ((reading, ended), files) = (channel::<()>(), &files);
+            scope.spawn(move || {
+                for file in files.iter().cycle().skip(first) {
+                    if ended.recv_timeout(Duration::from_millis(20)) != Err(RecvTimeoutError::Timeout) {
+                        break;
+                    }
+                    // Reading costs the mount time and adds no load, so only one does it.
+                    let opened = fs::File::open(file).unwrap();
+                    if first == 0 {
+                        assert_eq!(std::io::read_to_string(opened).unwrap(), "text");
+                    }
+                }
+            });
+            reading
+        };
+        let _reading = Vec::from_iter((0..12).map(start_reader));
         outputs.record("zone balance", &run("zone balance demo --off"));
-        wait_for("the load to be measured", 3 * SOON, || (loads()[0] > 100).then_some(()));
+        wait_for("the load to be measured", LOADED_WITHIN, || (loads()[0] > LIGHT).then_some(()));
         assert_eq!(plan()["plan"], json!([]), "all is pinned");
         run("zone pin demo:/jobs --release");
         let planned = plan();
@@ -42,8 +59,14 @@ fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_t
         outputs.record("zone balance", &planned);
 
         run("zone balance demo --on");
-        wait_for("the load to be even", Duration::from_secs(240), || {
-            Some(loads()).filter(|all| all.iter().all(|load| load * 5 > all.iter().sum()))
+        let mut loaded_since = Instant::now();
+        wait_for("the load to be even", LOADED_WITHIN, || {
+            let all = loads();
+            if all.iter().sum::<u64>() <= LIGHT {
+                loaded_since = Instant::now();
+            }
+            assert!(loaded_since.elapsed() < EVEN_WITHIN, "the load stays uneven: {all:?}");
+            all.iter().all(|load| load * 5 > all.iter().sum()).then_some(())
         });
         assert_eq!(["plan", "moves"].map(|key| plan()[key].clone()), [json!([]), json!([])]);
     });
