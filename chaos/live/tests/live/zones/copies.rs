@@ -104,11 +104,11 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
 fn an_interrupted_restore_puts_pinned_directories_back(site: &mut Site, restore: &str) {
     let pinned = listed(&site.world, "/pinned");
     let mut command = site.world.command(&Vec::from_iter(restore.split(' ')));
-    let mut running = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut running = process::Running(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
     wait_for("a pinned directory to leave its zone", SOON, || (listed(&site.world, "/pinned") != pinned).then_some(()));
-    assert!(process::signal(running.id(), libc::SIGINT));
-    wait_for("the command to end", SOON, || running.try_wait().unwrap());
-    let said = String::from_utf8(running.wait_with_output().unwrap().stderr).unwrap();
+    assert!(process::signal(running.0.id(), libc::SIGINT));
+    wait_for("the command to end", SOON, || running.0.try_wait().unwrap());
+    let said = std::io::read_to_string(running.0.stderr.take().unwrap()).unwrap();
     // The signal may have come too late. Only the tree that was there before has `own`.
     let is_replaced = !site.sh("ls z1/d/deep").contains("own");
     assert!(is_replaced != said.contains("remove the restored copy /z1.replaced-"), "{said}");
