@@ -10,6 +10,7 @@ mod replay;
 mod restore;
 mod rules;
 mod shared;
+mod source;
 mod state;
 
 pub use beside::Launcher;

@@ -8,11 +8,12 @@ use super::past::Past;
 use super::replay::{self, Moment, Until};
 use super::rules;
 use super::shared::Copies;
+use super::source::{furthest, last_confirmed};
 use crate::buckets::Buckets;
 use crate::connect::{self, ClientOptions};
 use crate::progress::Unit;
 use crate::{Context, Deployment, Error, journals, volume_error};
-use farshore_backup::{Catalogue, Window};
+use farshore_backup::Catalogue;
 use farshore_client::Durable;
 use farshore_macros::boxed;
 use farshore_meta::JournalRecord;
@@ -100,7 +101,7 @@ impl Deployment {
         let request = Request { volume: volume.clone(), path: path.clone(), at: options.at.as_ref().map(|at| at.text.clone()) };
         let until = until(&self.context, options, &request, &journal)?;
         let (found, _) = find(self, volume, options.from.as_deref()).await?;
-        let replayed = Chosen::replay(self, furthest(&found, until.time_us()), volume, until).await;
+        let replayed = Chosen::replay(self, furthest(&found, until), volume, until).await;
         let mut chosen =
             replayed.map_err(|error| if journal.plan.is_some() { begin_anew(error.what, &journal) } else { error })?;
         let record = record_of(&chosen.moment)?;
@@ -188,29 +189,6 @@ fn until(context: &Context, options: &RestoreOptions, request: &Request, journal
     }
     context.note("this continues a restore that was broken off");
     Ok(Until::Entry { checkpoint_us: plan.checkpoint_us, index: plan.index })
-}
-
-/// The backup whose log reaches furthest after a moment, in the latest history. A primary that was cut off may have gone on with its own
-/// bucket's backup after a failover.
-fn furthest<'a, 'w>(found: &'a [RegionBackup<'w>], at_us: u64) -> &'a RegionBackup<'w> {
-    let reach = |RegionBackup { catalogue, .. }: &&RegionBackup| {
-        let until = catalogue.windows().iter().filter(|window| window.from_us <= at_us).map(|window| window.until_us).max();
-        let start = catalogue.before(at_us);
-        // The log of zone 0 is of use only as far as the other zones have theirs.
-        let cut = start.filter(|_| catalogue.zone(ZoneId(1)).is_some()).map(|start| {
-            let mut spans = catalogue.logged_in_all_zones().into_iter();
-            let last = spans.rfind(|span| at_us == u64::MAX || (span.failovers, span.first) <= (start.failovers, start.index));
-            last.map(|span| (span.failovers, span.last))
-        });
-        (start.map(|checkpoint| checkpoint.failovers), cut, until)
-    };
-    found.iter().max_by_key(reach).expect("there is at least one")
-}
-
-/// The latest window that some bucket can restore by itself.
-fn last_confirmed<'a, 'w>(found: &'a [RegionBackup<'w>]) -> Option<(&'a RegionBackup<'w>, Window)> {
-    let windows = found.iter().filter_map(|backup| Some((backup, backup.catalogue.confirmed().pop()?)));
-    windows.max_by_key(|(_, window)| (window.failovers, window.until_us))
 }
 
 /// Whether the buckets have those blocks of a backup's last moment that were added after its last confirmed one.
