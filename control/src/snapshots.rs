@@ -8,7 +8,7 @@ mod restore;
 mod zones;
 
 use crate::deployment::running::{call_primary, call_primary_extended};
-use crate::{Deployment, Error, connect, journals, volume_error};
+use crate::{Deployment, Error, connect, journals};
 use farshore_macros::boxed;
 use farshore_types::snapshot::{
     MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
@@ -236,8 +236,8 @@ impl Deployment {
         let restored = restore::copy_back(&deployment, &client, &snapshot, restore, is_preview, &interruption);
         let restored = interruption.run(&self.context, &mut stop, restored).await;
         // The end of the session also removes an unfinished copy.
-        let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
-        restored.and_then(|restored| closed.map(|()| restored))
+        interruption.clean_up(stop, client.shutdown()).await;
+        restored
     }
 }
 

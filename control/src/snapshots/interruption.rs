@@ -6,6 +6,10 @@ use farshore_types::name::printable;
 use std::pin::Pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+/// A session that is not closed within this time is left to expire.
+const CLEANUP_MAX: Duration = Duration::from_secs(5);
 
 /// Resolves when the caller wants the restore to end.
 pub(super) type Stop<'a> = Pin<&'a mut (dyn Future<Output = ()> + Send + 'a)>;
@@ -39,6 +43,14 @@ impl Interruption {
         context
             .note(&printable(&format!("interrupted: the restore first ends its present step; if you kill it now, {leftovers}")));
         work.await
+    }
+
+    /// Waits for work that cannot change the outcome any more.
+    pub async fn clean_up(&self, stop: Stop<'_>, work: impl Future) {
+        tokio::select! {
+            _ = tokio::time::timeout(CLEANUP_MAX, work) => {}
+            () = stop, if !self.is_requested.load(Relaxed) => {}
+        }
     }
 
     /// From now on, a request takes effect only at [`Interruption::check`].

@@ -114,8 +114,7 @@ impl Restorer<'_> {
     }
 
     async fn copy(&self, place: Place<'_>) -> Result<Cloned, Error> {
-        let cloned =
-            clone_into(self.deployment, self.client, (self.source, self.shown.clone()), place, self.interruption).await?;
+        let cloned = self.clone_source(place).await?;
         self.interruption.defer(format!("the copy {} stays unchecked", place.path));
         let known = catalog(self.deployment).await?.snapshots;
         if !known.iter().any(|known| known.index == self.snapshot.index && known.state == SnapshotState::Ready) {
@@ -123,6 +122,31 @@ impl Restorer<'_> {
             return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
         }
         Ok(cloned)
+    }
+
+    /// Makes the copy as `name` in `parent`. A file is cloned in the zone of its source, which `parent` may be unable to visit. So for another zone
+    /// it gets a directory of its own, which can do the visiting.
+    async fn clone_source(&self, Place { parent, name, path }: Place<'_>) -> Result<Cloned, Error> {
+        let Restorer { deployment, client, interruption, .. } = *self;
+        let source = (self.source, self.shown.clone());
+        let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
+        let (zone, failed) = (client.zone_of(source.0), |error: FsError| volume_error(path, &error));
+        if zone == client.zone_of(parent) || client.getattr(source.0).await.map_err(failed)?.kind == NodeKind::Directory {
+            return clone_tree(client, source, (parent, name.as_bytes(), path.to_owned()), cloner, |_| {}).await;
+        }
+        let carrier = format!("/{}-{:08x}", timed_name(".restoring", now()), rand::random::<u32>());
+        interruption.defer(format!("remove the directory {carrier}"));
+        let made = client.make_directory_in(zone, Ino::ROOT, &carrier.as_bytes()[1..], 0o700, 0, 0).await.map_err(failed)?;
+        let carried = async {
+            let cloned = clone_tree(client, source, (made.ino, name.as_bytes(), path.to_owned()), cloner, |_| {}).await?;
+            client.rename(made.ino, name.as_bytes(), parent, name.as_bytes(), RenameMode::NoReplace).await.map_err(failed)?;
+            Ok(cloned)
+        };
+        let carried = carried.await;
+        if let Err(error) = remove(client, carrier.as_bytes(), true, |_| {}).await {
+            deployment.context.note(&format!("the directory {carrier} is left over, and can be removed: {error}"));
+        }
+        carried
     }
 
     /// The tree is restored by now, so a failure is only noted.
@@ -146,35 +170,6 @@ impl Restorer<'_> {
         let doubt = "it is not known whether former tokens and quotas reach the restored tree";
         deployment.context.note(&format!("{doubt}: {cause}; see `farshore status`"));
     }
-}
-
-/// Makes the copy as `name` in `parent`. A file is cloned in the zone of its source, which `parent` may be unable to visit. So for another zone
-/// it gets a directory of its own, which can do the visiting.
-async fn clone_into(
-    deployment: &Deployment,
-    client: &Volume,
-    source: (Ino, String),
-    Place { parent, name, path }: Place<'_>,
-    interruption: &Interruption,
-) -> Result<Cloned, Error> {
-    let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
-    let (zone, failed) = (client.zone_of(source.0), |error: FsError| volume_error(path, &error));
-    if zone == client.zone_of(parent) || client.getattr(source.0).await.map_err(failed)?.kind == NodeKind::Directory {
-        return clone_tree(client, source, (parent, name.as_bytes(), path.to_owned()), cloner, |_| {}).await;
-    }
-    let carrier = format!("/{}-{:08x}", timed_name(".restoring", now()), rand::random::<u32>());
-    interruption.defer(format!("remove the directory {carrier}"));
-    let made = client.make_directory_in(zone, Ino::ROOT, &carrier.as_bytes()[1..], 0o700, 0, 0).await.map_err(failed)?;
-    let carried = async {
-        let cloned = clone_tree(client, source, (made.ino, name.as_bytes(), path.to_owned()), cloner, |_| {}).await?;
-        client.rename(made.ino, name.as_bytes(), parent, name.as_bytes(), RenameMode::NoReplace).await.map_err(failed)?;
-        Ok(cloned)
-    };
-    let carried = carried.await;
-    if let Err(error) = remove(client, carrier.as_bytes(), true, |_| {}).await {
-        deployment.context.note(&format!("the directory {carrier} is left over, and can be removed: {error}"));
-    }
-    carried
 }
 
 /// Follows no symbolic link, because a client may have made it.
