@@ -81,6 +81,8 @@ pub struct Client {
     pub door: Door,
     pub region: &'static str,
     name: String,
+    /// The length of its log before the present event.
+    earlier_lines: usize,
     flags: String,
     /// The tenant's directory in the volume, without a slash at either end.
     home: String,
@@ -110,7 +112,7 @@ impl Client {
             Door::Library => site.world.inside(region, || link(site, region)),
             Door::Sync => Way::Commands,
         };
-        Client { door, region, name, flags, home: home.to_owned(), cache, way }
+        Client { door, region, name, earlier_lines: 0, flags, home: home.to_owned(), cache, way }
     }
 
     /// Hands a mount over to a new process.
@@ -125,9 +127,20 @@ impl Client {
         }
     }
 
+    fn log(&self, site: &Site) -> String {
+        fs::read_to_string(site.world.scratch("logs").join(format!("mount-{}.log", self.name))).unwrap_or_default()
+    }
+
+    pub fn begin_event(&mut self, site: &Site) {
+        self.earlier_lines = self.log(site).lines().count();
+    }
+
+    /// Counts only the present event.
     pub fn has_salvaged(&self, site: &Site, inode: u64) -> bool {
-        let log = site.world.scratch("logs").join(format!("mount-{}.log", self.name));
-        fs::read_to_string(log).is_ok_and(|log| log.contains(&format!("salvaged from older slices ino={inode} ")))
+        self.log(site)
+            .lines()
+            .skip(self.earlier_lines)
+            .any(|line| line.contains(&format!("salvaged from older slices ino={inode} ")))
     }
 
     pub fn pid(&self) -> Option<u32> {

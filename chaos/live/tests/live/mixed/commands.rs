@@ -1,11 +1,13 @@
 //! What operators do to a healthy deployment. None of it may cost a client a change, or give it an error.
 
 use super::Event;
+use super::client::shell;
 use super::features::Feature::*;
 use super::journal::Journal;
 use super::past::assert_same;
 use super::run::{Run, Stage, TENANTS, read_tenants};
-use super::tree;
+use super::site::Site;
+use super::tree::{self, Tree};
 use crate::encryption::make_key;
 use crate::import::Source;
 use crate::zones::moves::any_below;
@@ -264,7 +266,10 @@ fn restore_in_place(run: &mut Run) {
     work_and_rest(run);
     let (site, which) = (&run.site, run.random.below(TENANTS.len() as u64) as usize);
     let ((name, trees), tenant) = (run.random.pick(&run.past.snapshots), &mut run.tenants[which]);
-    let done = site.json(&format!("snapshot restore demo {name} --path /{} --replace", tenant.home()));
+    let restore = format!("snapshot restore demo {name} --path /{} --replace", tenant.home());
+    site.interrupt(&restore, Duration::from_millis(run.random.below(1500)));
+    check_interrupted_restore(site, &tenant.home(), [tenant.journal.tree(), &trees[which]]);
+    let done = site.json(&restore);
     site.run(&format!("rm -r demo:{}", done["replaced"].as_str().unwrap()));
     tenant.journal = Journal::after(trees[which].clone());
 
@@ -283,6 +288,17 @@ fn restore_in_place(run: &mut Run) {
         site.run(&format!("token create demo --read-write --subdir /{} --out {}", tenant.home(), tenant.token()));
     }
     run.past.check_quotas(site);
+}
+
+/// The directory is one of the two trees, and no mixture. Removes what the restore has left beside it.
+fn check_interrupted_restore(site: &Site, home: &str, trees: [&Tree; 2]) {
+    let inspector = site.inspect();
+    let found = tree::read(&inspector.join(home)).unwrap();
+    let differences = trees.map(|tree| tree::differences(tree, &found));
+    if !differences.iter().any(Vec::is_empty) {
+        site.find(format_args!("an interrupted restore leaves {home} neither as it was nor restored: {differences:?}"));
+    }
+    shell(inspector.path(), &format!("rm -rf {home}.replaced-*")).unwrap();
 }
 
 fn restore_from_trash(run: &mut Run) {

@@ -165,6 +165,7 @@ impl Run {
                 tenant.client = None;
                 tenant.client = Some(Client::start(&self.site, door, region, &tenant.home(), &tenant.token()));
             }
+            tenant.client.iter_mut().for_each(|client| client.begin_event(&self.site));
         }
     }
 

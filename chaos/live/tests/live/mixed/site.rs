@@ -6,11 +6,12 @@ use crate::disaster::WITHOUT_PROXIES;
 use crate::encryption::make_key;
 use crate::keeping::now;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{LineSpec, Mount, MountSpec, Output, World, wait_for};
+use farshore_live::{LineSpec, Mount, MountSpec, Output, World, process, wait_for};
 use farshore_types::Locked;
 use serde_json::Value;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -108,6 +109,17 @@ impl Site {
         self.tell(format_args!("{}$ farshore {line}", self.primary()));
         let has_token = line.starts_with("token create") || line.contains(" --token ");
         self.world.cli_in(self.primary(), &line.split(' ').chain(has_token.then_some(WITHOUT_PROXIES)).collect::<Vec<_>>())
+    }
+
+    /// Starts a command, and presses Ctrl-C after a while.
+    pub fn interrupt(&self, line: &str, after: Duration) {
+        self.tell(format_args!("{}$ farshore {line}, with Ctrl-C after {after:?}", self.primary()));
+        let mut command = self.world.command_in(self.primary(), &Vec::from_iter(line.split(' ')));
+        let mut running = process::Running(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+        std::thread::sleep(after);
+        assert!(process::signal(running.0.id(), libc::SIGINT));
+        let status = wait_for("the interrupted command to end", 2 * SOON, || running.0.try_wait().unwrap());
+        self.tell(format_args!("it has ended by {status}"));
     }
 
     /// Runs a command without which the run cannot go on.
