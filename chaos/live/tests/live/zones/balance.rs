@@ -1,10 +1,10 @@
 //! The balancer, with the times and thresholds that users get.
 
-use super::listed;
 use super::moves::four_zones;
+use super::{SMALL, listed, start_from};
 use farshore_live::interface::Outputs;
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{MountSpec, fuse, wait_for};
+use farshore_live::{MountSpec, fuse, topology, wait_for};
 use serde_json::{Value, json};
 use std::fs;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -74,5 +74,25 @@ fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_t
     let shown: Value = serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap();
     assert_eq!([&shown["zones"][0]["pinned"], &shown["zones"][3]["used_inodes"]], [&json!(["/jobs/a"]), &json!(3)]);
     outputs.check("json-zones-balance.txt");
+    run("fsck demo");
+}
+
+#[test]
+fn the_balancer_spreads_the_files_of_an_idle_zone_by_itself_and_then_rests() {
+    fuse::require_fuse();
+    let world = start_from(2, || topology::without_mirror(SMALL));
+    let mount = world.mount(MountSpec { within: Some(30 * SOON), ..MountSpec::default() });
+    let run = |line: &str| world.operate(PRIMARY, &format!("{line} --json")).done().json();
+    let sizes = || serde_json::from_value::<[u64; 2]>(listed(&world, "/used_inodes")).unwrap();
+    fs::create_dir_all(mount.join("0/0")).unwrap();
+    (0..500).for_each(|name| drop(fs::File::create(mount.join(format!("0/0/{name}"))).unwrap()));
+    (1..21).for_each(|name| drop(run(&format!("clone demo:/0/0 demo:/0/{name}"))));
+    (1..10).for_each(|name| drop(run(&format!("clone demo:/0 demo:/{name}"))));
+    wait_for("the zones to be of about one size, and to rest", LOADED_WITHIN, || {
+        std::thread::sleep(Duration::from_secs(2));
+        let ([first, second], plan) = (sizes(), run("zone balance demo --dry-run"));
+        (first.max(second) < 2 * first.min(second) && plan["moves"] == json!([]) && plan["plan"] == json!([])).then_some(())
+    });
+    assert_eq!(run("summary demo:/")["files"], 105_000);
     run("fsck demo");
 }
