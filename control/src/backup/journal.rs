@@ -30,6 +30,9 @@ pub struct Plan {
     pub checkpoint_us: u64,
     pub index: u64,
     pub chain: String,
+    /// Earlier releases named the history only by the time of its checkpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failovers: Option<u32>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -184,7 +187,9 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let (path, volume) = (temp.path().join("old.restore"), Uuid([1; 16]));
         let request = Request { volume: "demo".into(), path: "/a b".into(), at: Some("2h".into()) };
-        let plan = Plan { request, checkpoint_us: 5, index: 7, chain: "ab".into() };
+        let plan = Plan { request, checkpoint_us: 5, index: 7, chain: "ab".into(), failovers: None };
+        let with_history = serde_json::to_string(&Plan { failovers: Some(2), ..plan.clone() }).unwrap();
+        assert!(with_history.ends_with(r#""chain":"ab","failovers":2}"#), "{with_history}");
         let mut journal = Journal::open(path.clone()).unwrap();
         assert!(journal.begin(plan.clone()).unwrap());
         journal.set_target(volume).and_then(|()| journal.add_holes(Ino(9))).unwrap();

@@ -35,8 +35,8 @@ pub struct Moment {
 pub enum Until {
     /// After the last entry whose time is at most this.
     Time(u64),
-    /// After the entry `index`, in the history of the checkpoint with this time.
-    Entry { checkpoint_us: u64, index: u64 },
+    /// After the entry `index` of a history. Without `failovers`, that is the history of the checkpoint with this time.
+    Entry { checkpoint_us: u64, failovers: Option<u32>, index: u64 },
 }
 
 /// Where the replay of one zone ends.
@@ -49,7 +49,22 @@ enum End {
 }
 
 impl Until {
-    /// The replay begins with the last checkpoint that is not later than this.
+    /// The checkpoint with which the replay begins.
+    pub fn start(self, catalogue: &Catalogue) -> Option<Checkpoint> {
+        match self {
+            Until::Entry { failovers: Some(failovers), index, .. } => catalogue.checkpoint_up_to(failovers, index),
+            _ => catalogue.before(self.time_us()),
+        }
+    }
+
+    /// Whether a state's last entry is itself the end, so that the log after it does not matter.
+    fn is_reached(self, header: &Header) -> bool {
+        match self {
+            Until::Time(time_us) => header.time.0 == time_us,
+            Until::Entry { index, .. } => header.index.0 == index,
+        }
+    }
+
     pub fn time_us(self) -> u64 {
         let (Until::Time(time_us) | Until::Entry { checkpoint_us: time_us, .. }) = self;
         time_us
@@ -110,7 +125,7 @@ async fn first_zone(
             rfc3339(at_us.min(farshore_wire::wall_us()))
         ))
     };
-    let checkpoint = catalogue.before(at_us).ok_or_else(none)?;
+    let checkpoint = until.start(catalogue).ok_or_else(none)?;
     let (all, dated) = (catalogue.after(checkpoint), catalogue.dated_after(checkpoint));
     let meets_wrong_clock = matches!(until, Until::Time(time_us) if time_us < u64::MAX) && dated.len() < all.len();
     let known_us = dated.iter().map(|segment| segment.time_us).fold(checkpoint.time_us, u64::max);
@@ -124,7 +139,7 @@ async fn first_zone(
     let moment = moment.map_err(|error| failed(format!("cannot restore from {}: {error}", bucket.url())))?;
     let next = catalogue.checkpoints.range(checkpoint..).nth(1).filter(|next| next.failovers == checkpoint.failovers);
     match next {
-        _ if meets_wrong_clock => Ok(Moment { is_exact: true, ..moment }),
+        _ if meets_wrong_clock || (next.is_some() && until.is_reached(&moment.header)) => Ok(Moment { is_exact: true, ..moment }),
         Some(next) if !moment.is_exact && next.index > moment.header.index.0 => Err(failed(format!(
             "{} has no log between {} and {}",
             bucket.url(),

@@ -188,7 +188,7 @@ fn until(context: &Context, options: &RestoreOptions, request: &Request, journal
         return Err(begin_anew(format!("another restore is unfinished, which `{command}` continues"), journal));
     }
     context.note("this continues a restore that was broken off");
-    Ok(Until::Entry { checkpoint_us: plan.checkpoint_us, index: plan.index })
+    Ok(Until::Entry { checkpoint_us: plan.checkpoint_us, failovers: plan.failovers, index: plan.index })
 }
 
 /// Whether the buckets have those blocks of a backup's last moment that were added after its last confirmed one.
@@ -236,7 +236,8 @@ fn begin(context: &Context, journal: &mut Journal, request: Request, moment: &Mo
     if journal.plan.as_ref().is_some_and(|plan| plan.chain != chain) {
         return Err(begin_anew("no bucket that answers has the moment of the unfinished restore".to_owned(), journal));
     }
-    if !journal.begin(Plan { request, checkpoint_us: moment.checkpoint.time_us, index: moment.header.index.0, chain })? {
+    let (checkpoint_us, failovers) = (moment.checkpoint.time_us, Some(moment.checkpoint.failovers));
+    if !journal.begin(Plan { request, checkpoint_us, index: moment.header.index.0, chain, failovers })? {
         context.note(&format!("{} cannot be written, so this restore cannot go on after a break", journal.path().display()));
     }
     Ok(())

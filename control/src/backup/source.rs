@@ -3,7 +3,6 @@
 use super::list::RegionBackup;
 use super::replay::Until;
 use farshore_backup::{Catalogue, Checkpoint, Window};
-use farshore_types::zone::ZoneId;
 
 /// The backup whose log reaches furthest after a moment, in the latest history. A primary that was cut off may have gone on with its own
 /// bucket's backup after a failover.
@@ -18,26 +17,26 @@ pub(super) fn last_confirmed<'a, 'w>(found: &'a [RegionBackup<'w>]) -> Option<(&
 }
 
 fn reach(catalogue: &Catalogue, until: Until) -> impl Ord + use<> {
-    let (at_us, start) = (until.time_us(), catalogue.before(until.time_us()));
-    let until_us = catalogue.windows().iter().filter(|window| window.from_us <= at_us).map(|window| window.until_us).max();
-    // The log of zone 0 is of use only as far as the other zones have theirs.
-    let cut = start.filter(|_| catalogue.zone(ZoneId(1)).is_some()).map(|start| {
-        let wanted = (start.failovers, least_index(catalogue, start, until));
-        let last = catalogue.logged_in_all_zones().into_iter().rfind(|span| (span.failovers, span.first) <= wanted);
-        last.map(|span| (span.failovers, span.last))
-    });
-    (start.map(|checkpoint| checkpoint.failovers), cut, until_us)
+    let start = until.start(catalogue);
+    let begun = catalogue.windows().into_iter().filter(|window| window.from_us <= until.time_us());
+    (start.map(|start| (last_state(catalogue, start, until), start.failovers)), begun.map(|window| window.until_us).max())
 }
 
-/// The last index that the names of the objects show to be no later than the moment.
-fn least_index(catalogue: &Catalogue, start: Checkpoint, until: Until) -> u64 {
-    match until {
-        Until::Entry { index, .. } => index,
-        Until::Time(u64::MAX) => u64::MAX,
+/// The history and the index up to which the logs of all zones go on from a moment, or at which they have ended before it.
+fn last_state(catalogue: &Catalogue, start: Checkpoint, until: Until) -> Option<(u32, u64)> {
+    let (wanted, limit) = match until {
+        Until::Entry { index, .. } => (index, u64::MAX),
+        Until::Time(u64::MAX) => (u64::MAX, u64::MAX),
         Until::Time(at_us) => {
-            catalogue.dated_after(start).iter().rfind(|segment| segment.time_us <= at_us).map_or(start.index, |last| last.last)
+            // The search for a time ends at the entries of a wrong clock.
+            let dated = catalogue.dated_after(start);
+            let index_at = |time_us| dated.iter().rfind(|segment| segment.time_us <= time_us).map_or(start.index, |it| it.last);
+            (index_at(at_us), index_at(u64::MAX))
         }
-    }
+    };
+    let span =
+        catalogue.logged_in_all_zones().into_iter().rfind(|span| (span.failovers, span.first) <= (start.failovers, wanted))?;
+    Some((span.failovers, span.last).min((start.failovers, limit)))
 }
 
 #[cfg(test)]
@@ -45,22 +44,58 @@ mod tests {
     use super::*;
     use farshore_objects::{Bucket, MemoryBucket};
 
-    /// Two zones with one checkpoint each, and a segment up to each of their marked cuts. The entry N is of the time 10 N.
-    async fn marked_at(cuts: &[u64]) -> Catalogue {
-        let mut names = vec!["state/10-100/complete".to_owned(), "count/5-2".to_owned()];
-        names.extend(cuts.iter().flat_map(|cut| [format!("log/11-{cut}-{cut}0"), format!("cut/{cut}-{cut}")]));
+    /// Zones 0 and 1 have the same objects, which follow a checkpoint at 10. The entry N is of the time 10 N.
+    async fn backup(names: &str) -> Catalogue {
         let bucket = MemoryBucket::new("backup");
-        for name in names.iter().flat_map(|name| ["v", "v/zones/0001"].map(|root| format!("{root}/backup/0/{name}"))) {
-            bucket.put_replace(&name, "1".into()).await.unwrap();
+        for name in names.split_whitespace().chain(["0/state/10-100/complete"]) {
+            for root in ["v", "v/zones/0001"] {
+                bucket.put_replace(&format!("{root}/backup/{name}"), "1".into()).await.unwrap();
+            }
         }
         Catalogue::of(&bucket, "v").await.unwrap().with_zones(&bucket, "v").await.unwrap()
     }
 
+    fn with_cuts(cuts: &[u64]) -> String {
+        cuts.iter().fold("0/count/5-2 ".to_owned(), |names, cut| format!("{names} 0/log/11-{cut}-{cut}0 0/cut/{cut}-{cut} "))
+    }
+
+    async fn prefers<const N: usize>(one: &str, other: &str, ends: [Until; N]) -> [bool; N] {
+        let (one, other) = (backup(one).await, backup(other).await);
+        ends.map(|until| reach(&one, until) > reach(&other, until))
+    }
+
     #[tokio::test]
     async fn law_42_a_bucket_that_was_away_at_the_first_cut_is_chosen_only_for_later_moments() {
-        let (early, late) = (marked_at(&[20, 30, 40]).await, marked_at(&[30, 40, 50]).await);
-        let takes_early = |until| reach(&early, until) > reach(&late, until);
-        assert_eq!([200, 299, 300, 450, u64::MAX].map(Until::Time).map(takes_early), [true, true, false, false, false]);
-        assert_eq!([25, 45].map(|index| takes_early(Until::Entry { checkpoint_us: 100, index })), [true, false]);
+        let (early, late) = (with_cuts(&[20, 30, 40]), with_cuts(&[30, 40, 50]));
+        assert_eq!(prefers(&early, &late, [200, 299, 300, u64::MAX].map(Until::Time)).await, [true, true, false, false]);
+        let resumed = [25, 45].map(|index| Until::Entry { checkpoint_us: 100, failovers: None, index });
+        assert_eq!(prefers(&early, &late, resumed).await, [true, false]);
+    }
+
+    #[tokio::test]
+    async fn a_bucket_that_knows_of_later_zones_is_not_chosen_for_a_moment_in_its_gap() {
+        let with_gap = "0/log/11-30-300 0/state/70-700/complete 0/count/80-2";
+        assert_eq!(prefers("0/log/11-60-600", with_gap, [450, 700].map(Until::Time)).await, [true, false]);
+    }
+
+    #[tokio::test]
+    async fn a_moment_after_a_wrong_clock_comes_from_the_bucket_that_has_a_checkpoint_between_them() {
+        let log = "0/log/11-20-200 0/log/21-30-9000000000000 0/log/31-40-400 0/log/41-50-500";
+        let (anew, longer) = (format!("{log} 0/state/31-310/complete"), format!("{log} 0/log/51-60-600"));
+        assert_eq!(prefers(&anew, &longer, [450, 700, u64::MAX].map(Until::Time)).await, [true, true, false]);
+    }
+
+    #[tokio::test]
+    async fn law_42_a_new_history_counts_once_all_zones_have_a_cut_of_it() {
+        let (old, begun) = (with_cuts(&[20, 70]), with_cuts(&[20, 30]) + "1/count/5-2 1/state/50-500/complete");
+        let ends = [600, u64::MAX].map(Until::Time);
+        assert_eq!(prefers(&old, &begun, ends).await, [true, true]);
+        assert_eq!(prefers(&(begun + " 1/cut/50-50"), &old, ends).await, [true, true]);
+    }
+
+    #[tokio::test]
+    async fn a_resumed_restore_stays_in_its_history() {
+        let ends = [Until::Entry { checkpoint_us: 600, failovers: Some(0), index: 60 }, Until::Time(600)];
+        assert_eq!(prefers("0/state/60-600/complete", "1/state/50-500/complete", ends).await, [true, false]);
     }
 }

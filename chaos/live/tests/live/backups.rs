@@ -1,6 +1,6 @@
 //! What a backup promises: each listed moment comes back from its bucket alone, and a restore can be broken off.
 
-use crate::keeping::{Beside, now, windows};
+use crate::keeping::{Beside, exact_time, now, windows};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, tree, wait_for};
 use serde_json::Value;
@@ -64,12 +64,14 @@ pub fn objects(world: &World, part: &str) -> Vec<String> {
     found
 }
 
+/// The time in the path of a segment, or of a checkpoint's object.
+fn time_of(path: &str) -> Option<u64> {
+    path.rsplit('-').next()?.split(['/', '=']).next()?.parse().ok()
+}
+
 /// Waits until the mirror's bucket has the log beyond a moment, with or without its blocks.
 fn wait_logged(world: &World, at_us: u64) {
-    let time_of = |name: &String| name.trim_end_matches('=').rsplit('-').next()?.parse::<u64>().ok();
-    wait_busy(world, "the log to be uploaded", || {
-        objects(world, "/log/").iter().filter_map(time_of).any(|time_us| time_us > at_us)
-    });
+    wait_busy(world, "the log to be uploaded", || objects(world, "/log/").iter().any(|path| time_of(path) > Some(at_us)));
 }
 
 fn beside<'a>(world: &'a World, name: &str) -> Beside<'a> {
@@ -134,6 +136,30 @@ fn every_listed_moment_comes_back_from_its_bucket_alone() {
     world.edit_topology(|text| text.replace(&backup_to(MIRROR), ""));
     world.operate(PRIMARY, "apply").done();
     assert!(!is_listed(&world, at_us), "nothing keeps its blocks any more");
+}
+
+#[test]
+fn the_last_moment_before_a_gap_in_the_log_comes_back_and_one_within_it_is_refused() {
+    let world = World::start_with(SINGLE, &backup_to(MIRROR));
+    world.worker(MIRROR);
+    wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    wait_logged(&world, write(&world, "kept").1);
+    let end_us = objects(&world, "/log/").iter().filter_map(|path| time_of(path)).max().unwrap();
+    let (lost, lost_us) = write(&world, "lost");
+    let later = |part, us| Vec::from_iter(objects(&world, part).into_iter().filter(|path| time_of(path) > Some(us)));
+    wait_busy(&world, "checkpoints after the gap", || later("/complete", lost_us).len() > 1);
+    world.kill_node("use-a");
+    let mut checkpoints = later("/complete", end_us);
+    checkpoints.sort();
+    checkpoints.pop();
+    later("/log/", end_us).iter().chain(&checkpoints).for_each(|path| fs::remove_file(path).unwrap());
+
+    let old = beside(&world, "old");
+    let refused = world.operate(MIRROR, &format!("restore demo --at {lost} --as old"));
+    assert!(refused.stderr.contains("has no log between"), "{}", refused.stderr);
+    world.operate(MIRROR, &format!("restore demo --at {} --as old", exact_time(end_us))).done();
+    assert_eq!(old.run("cat old:/kept").stdout, b"kept");
+    world.up();
 }
 
 /// Takes the only block of this length out of the primary's bucket. The result puts it back.

@@ -80,7 +80,11 @@ fn the_audit_log_says_who_has_done_what_also_over_a_leader_change() {
 /// The time, as `--at` takes it, and in microseconds.
 pub fn now() -> (String, u64) {
     let us = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64;
-    (farshore_types::rfc3339(us).replace('Z', &format!(".{:06}Z", us % 1_000_000)), us)
+    (exact_time(us), us)
+}
+
+pub fn exact_time(us: u64) -> String {
+    farshore_types::rfc3339(us).replace('Z', &format!(".{:06}Z", us % 1_000_000))
 }
 
 /// From and until, for each window of the backup in the mirror's bucket.

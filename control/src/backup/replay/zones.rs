@@ -51,7 +51,7 @@ async fn go_back(
 ) -> Result<Moment, Failure> {
     if failovers != moment.checkpoint.failovers || index < moment.checkpoint.index {
         let checkpoint = catalogue.checkpoint_up_to(failovers, index).ok_or("zone 0 has no checkpoint before the cut")?;
-        let end = End::Asked(Until::Entry { checkpoint_us: checkpoint.time_us, index });
+        let end = End::Asked(Until::Entry { checkpoint_us: checkpoint.time_us, failovers: Some(failovers), index });
         drop(moment.store);
         return replay((bucket, moment.codec), &catalogue.after(checkpoint), volume, checkpoint, end).await;
     }
