@@ -157,6 +157,8 @@ pub enum ZoneFault {
     OwnFloors,
     /// A mirror's zone applies and shows whatever it gets.
     MirrorShowsAll,
+    /// A mirror's zone answers readers without a proof of lead.
+    UnprovenMirror,
     /// A failover chooses a cut that a zone has left behind by a snapshot.
     SnapshotIgnored,
     /// A recovery keeps the last entries of every zone.

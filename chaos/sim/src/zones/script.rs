@@ -157,6 +157,7 @@ impl Script {
                 &[],
                 &[&[Late(eu[1], 600), Wait(1500), SlowDisks(eu[2], 500), Wait(2000), Separate(eu[0]), Wait(1000)]],
             ),
+            scene("deposed_mirror", &[(Reader, EU); 3], &[&[Wait(500), Depose(eu[1], 1), Wait(3000)]]).replicated(EU),
             scene("late_blocks", REWRITERS, &[&[Wait(5000), Separate(eu[1]), Wait(3000)], &lose(US, EU, Data)]),
             scene("locks", &[(Locker(locked), US); 2], &[&eviction.repeat(3)]),
             scene("junctions", &[(Builder, US), (Builder, US)], &[&[Wait(2000), SlowDisks(us[1], 400), Wait(3000)]]),

@@ -54,6 +54,11 @@ fn script_of_a_deposed_leader_holds() {
 }
 
 #[test]
+fn script_of_a_deposed_leader_of_a_mirror_holds() {
+    holds("deposed_mirror", 1, &["cause read"]);
+}
+
+#[test]
 fn script_of_a_late_zone_holds() {
     holds("late_zone", 1, &["cause read"]);
 }
@@ -223,6 +228,11 @@ fn law_42_the_least_of_the_watermarks_is_found() {
 #[test]
 fn law_42_a_floor_of_one_zone_is_found() {
     is_found(Fault::Zones(ZoneFault::OwnFloors), "late_blocks", "floor:");
+}
+
+#[test]
+fn law_42_a_deposed_leader_that_answers_at_a_mirror_is_found() {
+    is_found(Fault::Zones(ZoneFault::UnprovenMirror), "deposed_mirror", "mirror:");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Answers queries. All queued queries share one proof of leadership (ReadIndex) and one read transaction. A mirror needs no proof for
-//! read-only mounts, since they get only a prefix of the primary's history. Reading streams come through `far_reader`.
+//! Answers queries. All queued queries share one proof of leadership (ReadIndex) and one read transaction. A mirror with one zone needs no
+//! proof for read-only mounts, since they get only a prefix of the primary's history. Reading streams come through `far_reader`.
 
 use super::admission;
 use super::refuse::not_leader;
@@ -7,6 +7,7 @@ use crate::consensus::raft::ProposeError;
 use crate::machine::role::{self, Tenure};
 use crate::machine::state::Stopped;
 use crate::node::Node;
+use crate::plant::{ZoneFault, has_zone_fault};
 use crate::replicate::sources::EndangeredPage;
 use crate::serve::audit::AnsweredRead;
 use farshore_meta::kv::{KvRead, StorageError};
@@ -81,7 +82,8 @@ async fn confirm(node: &Node) -> Result<(), ProposeError> {
     if crate::plant::reads_unproven() {
         return Ok(());
     }
-    if node.state.role()? == Role::Mirror {
+    // Other zones show changes as soon as this one's present leader has their causes, which a replaced leader may lack (law 42).
+    if node.state.role()? == Role::Mirror && (node.state.header()?.zones.is_none() || has_zone_fault(ZoneFault::UnprovenMirror)) {
         return Ok(());
     }
     node.consensus.prove_lead().await?;

@@ -55,6 +55,10 @@ pub async fn may_ask(node: &Node, grant: &Grant, ino: Ino) -> Result<bool, Refus
     if reaches(node, grant, ino)? {
         return Ok(true);
     }
+    // Another zone may have named an inode that a replaced leader lacks.
+    if node.state.header()?.zones.is_some() {
+        node.consensus.prove_lead().await.map_err(|error| refused(Why::NotReady, error.to_string()))?;
+    }
     learn_decision(node).await?;
     Ok(node
         .state
