@@ -19,6 +19,8 @@ const OWED_MAX: usize = 2048;
 const NEEDED_MAX: usize = 1 << 18;
 /// The pause before notices that must wait are looked at again.
 const WITHHELD: Duration = Duration::from_secs(1);
+/// The result of a search is used for so many times as long as it took, because a region that is down keeps its backlog for days.
+const REST_FACTOR: u64 = 9;
 
 /// The borrowed slices that must not be repaid yet.
 #[derive(Debug, Default)]
@@ -72,6 +74,7 @@ impl Errand {
         let (mut needed, host) = (NeededLoans { through, epoch: self.epoch(), ..NeededLoans::default() }, &self.log.link.host);
         let Some(volume) = self.read(farshore_meta::volume)?.filter(|_| passed < through) else { return Ok(needed) };
         let regions = Vec::from_iter(volume.data_regions().filter(|it| it.state == RegionState::Active).map(|it| it.id));
+        let began_us = host.boot_us();
         for region in regions {
             // A slice that is merged meanwhile is not missed, because its copy is owed further on.
             let mut next = Some((passed.next(), None));
@@ -85,7 +88,8 @@ impl Errand {
                 host.sleep(ASK_AGAIN).await;
             }
         }
-        Ok(NeededLoans { until_us: host.boot_us() + WITHHELD.as_micros() as u64, ..needed })
+        let rest_us = (REST_FACTOR * (host.boot_us() - began_us)).max(WITHHELD.as_micros() as u64);
+        Ok(NeededLoans { until_us: host.boot_us() + rest_us, ..needed })
     }
 }
 
