@@ -446,3 +446,11 @@ async fn an_append_that_waits_for_room_while_the_connection_is_renewed_goes_to_t
     volume.release(log).await.unwrap();
     assert_eq!(read_all(&world.client("us-east").await, "log").await, b"firstsecond");
 }
+
+/// The mock sends another frame after a goodbye, and ends the session only a moment later.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shutdown_returns_only_after_its_session_has_ended() {
+    let world = World::start().await;
+    world.client("us-east").await.shutdown().await.unwrap();
+    assert!(world.cluster.state.read(|kv| farshore_meta::sessions(kv).unwrap().is_empty()));
+}

@@ -22,6 +22,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub const BLOCK: u32 = MIN_BLOCK_SIZE;
 const OUTGOING_MAX: usize = 1024;
+const FAREWELL: Duration = Duration::from_millis(20);
 
 type Sender = mpsc::Sender<Result<v1::ServerFrame, Status>>;
 
@@ -412,9 +413,8 @@ async fn answer(state: &State, session: SessionId, frame: In, out: &Sender) -> b
         In::Listing(listing) => state.listings.lock().unwrap().push(listing),
         In::Capacity(capacity) => state.capacity.store(capacity.slots, Ordering::Relaxed),
         In::Goodbye(_) => {
-            if state.knows(session) {
-                state.apply(SharedBody::Control(Control::CloseSession { session }));
-            }
+            let _ = tokio::join!(out.send(state.message(Out::Renewed(v1::Renewed {}))), tokio::time::sleep(FAREWELL));
+            state.knows(session).then(|| state.apply(SharedBody::Control(Control::CloseSession { session })));
             return false;
         }
         In::Progress(progress) => state.progress.lock().unwrap().extend(progress.tasks),
