@@ -39,7 +39,13 @@ pub async fn clone_tree(
         (inodes, bytes) = (progress.inodes, progress.bytes);
         report(progress);
     };
-    let top = volume.clone_tree(source, (parent, name), cloner, note).await.map_err(|error| explained(&from, &to, &error))?;
+    let top = volume.clone_tree(source, (parent, name), cloner, note).await.map_err(|error| {
+        let mut failure = explained(&from, &to, &error);
+        if let Some(reason) = volume.session().last_quota_refusal().filter(|_| error.is(ErrorKind::QuotaExceeded)) {
+            failure.fix = reason;
+        }
+        failure
+    })?;
     Ok(Cloned { source: from, destination: to, ino: top.ino.0, inodes, bytes })
 }
 
