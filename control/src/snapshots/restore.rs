@@ -4,10 +4,12 @@ use super::interruption::Interruption;
 use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now, zones};
 use crate::anchors::Anchor;
 use crate::clones::{Cloned, clone_tree};
+use crate::drafts::draft_name;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::{Walk, remove};
 use farshore_client::{FsError, Volume};
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
+use farshore_types::trash::name_in_trash;
 use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
 use std::time::Duration;
 
@@ -99,11 +101,20 @@ impl Restorer<'_> {
         interruption.defer(format!("{} may be mixed with its copy {}{}", place.path, aside.path, zones::repairs(&rules)));
         let anchors = deployment.anchors().await?;
         let exchanged = async {
-            zones::gather_anchors(&all, client, &anchors, (place.path, aside.path), interruption).await?;
+            let paths = (place.path, aside.path);
+            let trees = if all.is_empty() { Vec::new() } else { zones::anchored_trees(client, &anchors, paths).await? };
+            // No zone remembers where a pinned directory belongs, and a kill gives no time to say it.
+            if !trees.is_empty() && !rules.is_empty() {
+                let risk = "directories leave their zones for the exchange, and stay away if the restore is killed";
+                deployment.context.note(&format!("{risk}{}", zones::repairs(&rules)));
+            }
+            for (anchor, trees) in trees {
+                zones::gather(&all, client, (&anchor, trees), paths, interruption).await?;
+            }
             let failed =
                 |error| volume_error(&format!("the exchange of {} and its restored copy {}", place.path, aside.path), &error);
             let strangers = in_place::strangers(client, &anchors, source, place.path).await.map_err(failed)?;
-            interruption.check((place.path, aside.path))?;
+            interruption.check(paths)?;
             in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await.map_err(failed)
         };
         let exchanged = exchanged.await;
@@ -138,13 +149,17 @@ impl Restorer<'_> {
         interruption.defer(format!("remove the directory {carrier}"));
         let made = client.make_directory_in(zone, Ino::ROOT, &carrier.as_bytes()[1..], 0o700, 0, 0).await.map_err(failed)?;
         let carried = async {
-            let cloned = clone_tree(client, source, (made.ino, name.as_bytes(), path.to_owned()), cloner, |_| {}).await?;
-            client.rename(made.ino, name.as_bytes(), parent, name.as_bytes(), RenameMode::NoReplace).await.map_err(failed)?;
+            // A draft that is removed does not go to the trash.
+            let draft = draft_name().into_bytes();
+            let cloned = clone_tree(client, source, (made.ino, &draft, path.to_owned()), cloner, |_| {}).await?;
+            client.rename(made.ino, &draft, parent, name.as_bytes(), RenameMode::NoReplace).await.map_err(failed)?;
             Ok(cloned)
         };
         let carried = carried.await;
-        if let Err(error) = remove(client, carrier.as_bytes(), true, |_| {}).await {
-            deployment.context.note(&format!("the directory {carrier} is left over, and can be removed: {error}"));
+        match remove(client, carrier.as_bytes(), true, |_| {}).await {
+            Err(error) => deployment.context.note(&format!("the directory {carrier} is left over, and can be removed: {error}")),
+            // The volume may have no trash, and what stays there expires.
+            Ok(()) => drop(take_from_trash(client, made.ino, &carrier.as_bytes()[1..]).await),
         }
         carried
     }
@@ -170,6 +185,11 @@ impl Restorer<'_> {
         let doubt = "it is not known whether former tokens and quotas reach the restored tree";
         deployment.context.note(&format!("{doubt}: {cause}; see `farshore status`"));
     }
+}
+
+/// Deletes a directory for good that was removed from the root.
+async fn take_from_trash(client: &Volume, directory: Ino, name: &[u8]) -> Result<(), FsError> {
+    client.rmdir(client.parent(directory).await?, &name_in_trash(Ino::ROOT, directory, name)).await
 }
 
 /// Follows no symbolic link, because a client may have made it.

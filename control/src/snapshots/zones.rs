@@ -32,7 +32,8 @@ impl Rule {
 
 /// How an operator sets the rules again, as further clauses of a sentence.
 pub(super) fn repairs(rules: &BTreeSet<(Vec<u8>, Rule)>) -> String {
-    Vec::from_iter(rules.iter().map(|(path, rule)| format!("; {} needs `farshore {}`", quoted(path), rule.command()))).concat()
+    Vec::from_iter(rules.iter().map(|(path, rule)| format!("; {} then needs `farshore {}`", quoted(path), rule.command())))
+        .concat()
 }
 
 /// The rules at and below a path, the higher directories first.
@@ -94,16 +95,14 @@ async fn directory_at(client: &Volume, path: &[u8]) -> Result<Option<Ino>, Error
     }
 }
 
-/// Brings the tree of each anchor at or below `path` into one zone with its copy, because no rename takes a junction past an anchor (law 43).
-pub(super) async fn gather_anchors(
-    zones: &[Deployment],
+/// The highest anchors at or below `path` that its copy has too, each with its path and that twin.
+pub(super) async fn anchored_trees(
     client: &Volume,
     anchors: &[Anchor],
     (path, copy): (&str, &str),
-    interruption: &Interruption,
-) -> Result<(), Error> {
-    let mut inside = BTreeMap::new();
-    for Anchor { ino, .. } in anchors.iter().take_while(|_| zones.len() > 1) {
+) -> Result<Vec<(String, [Ino; 2])>, Error> {
+    let (mut inside, mut trees) = (BTreeMap::new(), Vec::new());
+    for Anchor { ino, .. } in anchors {
         let found = client
             .path_of(*ino)
             .await
@@ -112,24 +111,48 @@ pub(super) async fn gather_anchors(
     }
     while let Some((highest, ino)) = inside.pop_first() {
         inside.retain(|other, _| !is_at_or_below(other.as_bytes(), highest.as_bytes()));
-        let Some(twin) = directory_at(client, highest.replacen(path, copy, 1).as_bytes()).await? else { continue };
-        let zone = ZoneId(client.zone_of(ino));
-        for directory in [ino, twin] {
-            interruption.check((path, copy))?;
-            let moved = zones[0].move_directory(zones, (directory, zone), Moving { pins: false, waits: true }).await?;
-            if moved.state == MoveState::Cancelled {
-                return Err(not_replaced((path, copy), &format!("the move of {} was cancelled", moved.path)));
-            }
-            if let Some(StayedDirectory { path: stayed, reason, .. }) = moved.stayed.first() {
-                let what = format!(
-                    "{highest} has a token or a quota, so it is replaced in one zone, but {stayed} cannot move there: {reason}"
-                );
-                let fix = format!(
-                    "restore the directories below it one by one, or take the files from the restored copy {copy}, and remove that"
-                );
-                return Err(Error::refused(printable(&what), printable(&fix)));
-            }
+        let twin = directory_at(client, highest.replacen(path, copy, 1).as_bytes()).await?;
+        trees.extend(twin.map(|twin| (highest, [ino, twin])));
+    }
+    Ok(trees)
+}
+
+/// Brings the tree of an anchor into one zone with its twin, because no rename takes a junction past an anchor (law 43). That is the anchor's
+/// zone, or else that of a directory which cannot move.
+pub(super) async fn gather(
+    zones: &[Deployment],
+    client: &Volume,
+    (anchor, trees): (&str, [Ino; 2]),
+    (path, copy): (&str, &str),
+    interruption: &Interruption,
+) -> Result<(), Error> {
+    let attempt = |zone| gather_in(zones, ZoneId(zone), trees, (path, copy), interruption);
+    let Some(first) = attempt(client.zone_of(trees[0])).await? else { return Ok(()) };
+    let Some(second) = attempt(first.zone).await? else { return Ok(()) };
+    let [first, second] = [first, second].map(|it| format!("{} cannot leave zone {}, because {}", it.path, it.zone, it.reason));
+    let what = format!("{anchor} has a token or a quota, so it is replaced in one zone, but {first}, and {second}");
+    let fix =
+        format!("restore the directories below it one by one, or take the files from the restored copy {copy}, and remove that");
+    Err(Error::refused(printable(&what), printable(&fix)))
+}
+
+/// Returns the first directory that has stayed in another zone.
+async fn gather_in(
+    zones: &[Deployment],
+    zone: ZoneId,
+    trees: [Ino; 2],
+    paths: (&str, &str),
+    interruption: &Interruption,
+) -> Result<Option<StayedDirectory>, Error> {
+    for directory in trees {
+        interruption.check(paths)?;
+        let moved = zones[0].move_directory(zones, (directory, zone), Moving { pins: false, waits: true }).await?;
+        if moved.state == MoveState::Cancelled {
+            return Err(not_replaced(paths, &format!("the move of {} was cancelled", moved.path)));
+        }
+        if let stayed @ Some(_) = moved.stayed.into_iter().next() {
+            return Ok(stayed);
         }
     }
-    Ok(())
+    Ok(None)
 }

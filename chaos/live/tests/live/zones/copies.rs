@@ -5,9 +5,7 @@ use super::{SMALL, listed, pin, set, start_from};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, WorldOptions, fuse, process, topology, wait_for};
 use serde_json::json;
-use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -70,7 +68,7 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
 
     site.run("quota set demo:/small --inodes 6");
     let inodes = listed(&site.world, "/used_inodes");
-    site.refused("clone demo:/z1 demo:/small/copy", "`farshore quota list`");
+    site.refused("clone demo:/z1 demo:/small/copy", "(/small) has too little room");
     wait_for("all zones to remove their parts", SOON, || (listed(&site.world, "/used_inodes") == inodes).then_some(()));
 
     site.run("snapshot schedule demo daily --every 1d --keep 1");
@@ -88,9 +86,6 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
     assert_eq!(site.json("quota get demo:/z1/d")["used_inodes"], 11);
     site.run("zone pin demo:/z1/d/deep --spread");
     let restore = format!("snapshot restore demo {name} --path /z1 --replace");
-    site.sh("ln z1/d/deep/back/f tied");
-    site.refused(&restore, "/z1/d/deep/back cannot move there");
-    site.sh("rm -r tied z1.replaced-*");
     an_interrupted_restore_puts_pinned_directories_back(&mut site, &restore);
     site.run(&restore);
     assert_eq!((site.sh(&describe("z1")), site.json("quota get demo:/z1/d")["used_inodes"].as_u64()), (before, Some(5)));
@@ -115,18 +110,6 @@ fn an_interrupted_restore_puts_pinned_directories_back(site: &mut Site, restore:
     assert!(is_replaced || said.contains("needs `farshore zone move --to 2`"), "{said}");
     site.sh("rm -r z1.replaced-*");
     assert_eq!(listed(&site.world, "/pinned"), pinned);
-}
-
-#[test]
-fn a_replaced_tree_keeps_the_pin_of_a_directory_whose_name_is_no_text() {
-    let world = start_from(2, || topology::without_mirror(SMALL));
-    process::succeed(world.command(&["zone", "pin", "--to", "0"]).arg(OsStr::from_bytes(b"demo:/z1/\xff")), SOON);
-    let pinned = listed(&world, "/pinned/0")[0].take();
-    for line in ["snapshot create demo before", "snapshot restore demo before --path /z1 --replace"] {
-        world.operate(PRIMARY, line).done();
-    }
-    let now = listed(&world, "/pinned");
-    assert!(now[0].as_array().unwrap().contains(&pinned), "{pinned} {now}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod mounts;
 mod moved_blocks;
 mod moved_names;
 pub mod moves;
+mod restores;
 mod tenants;
 mod upkeep;
 mod views;

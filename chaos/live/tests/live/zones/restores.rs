@@ -1,0 +1,97 @@
+//! Restores from snapshots that meet pins, other moves, and directories that cannot move.
+
+use super::features::{Site, column};
+use super::{SMALL, listed, start_from};
+use crate::writeback::{KEEPING, shell};
+use farshore_live::world::{PRIMARY, SOON};
+use farshore_live::{MountSpec, fuse, process, topology, wait_for};
+use farshore_types::topology::bucket_process;
+use farshore_types::zone::MAX_MOVES;
+use serde_json::json;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+
+/// Extended attributes make the working directory too heavy for a transfer sooner than names do.
+const MAKE_HEAVY: &str = "python3 -c \"import os; \
+    [os.setxattr(open(str(file), 'a').name, f'user.{name}', bytes(65000)) for file in range(33) for name in range(4)]\"";
+
+#[test]
+fn a_replaced_tree_keeps_the_pin_of_a_directory_whose_name_is_no_text() {
+    let world = start_from(2, || topology::without_mirror(SMALL));
+    process::succeed(world.command(&["zone", "pin", "--to", "0"]).arg(OsStr::from_bytes(b"demo:/z1/\xff")), SOON);
+    let pinned = listed(&world, "/pinned/0")[0].take();
+    for line in ["snapshot create demo before", "snapshot restore demo before --path /z1 --replace"] {
+        world.operate(PRIMARY, line).done();
+    }
+    let now = listed(&world, "/pinned");
+    assert!(now[0].as_array().unwrap().contains(&pinned), "{pinned} {now}");
+}
+
+#[test]
+fn a_tree_with_a_quota_is_replaced_in_the_zone_of_a_directory_that_cannot_move() {
+    let mut site = Site::start("");
+    site.run("quota set demo:/z1/d --inodes 999");
+    site.run("snapshot create demo before");
+    let (restore, pinned) = ("snapshot restore demo before --path /z1/d --replace", listed(&site.world, "/pinned"));
+    site.sh(&format!("ln z1/d/deep/back/f tied; (cd z1/d/deep; {MAKE_HEAVY})"));
+    let said = site.world.operate(PRIMARY, restore).stderr;
+    let parts = ["/z1/d/deep/back cannot leave zone 0", "/z1/d/deep cannot leave zone 2", "`farshore zone move --to 1`"];
+    assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+    assert_eq!(site.sh("rm -r tied z1/d.replaced-*; ls z1/d/deep | wc -l"), "35");
+    assert_eq!(listed(&site.world, "/pinned"), pinned);
+
+    site.run(restore);
+    assert_eq!(site.sh("rm -r z1/d.replaced-*; echo z1/d/deep/*"), "z1/d/deep/back z1/d/deep/f");
+    assert_eq!(listed(&site.world, "/pinned"), pinned);
+    site.run("fsck demo");
+}
+
+#[test]
+fn a_file_that_is_restored_into_another_zone_leaves_nothing_in_the_trash() {
+    let mut site = Site::start("");
+    site.run("snapshot create demo before");
+    site.run("quota set demo:/z2 --inodes 1");
+    let restore = |to: &str| format!("snapshot restore demo before --path /z1/f --to {to}");
+    site.run(&restore("/z2/f"));
+    site.refused(&restore("/z2/g"), "quota");
+    site.run("snapshot restore demo before --path /z1/d/deep/back/f --to /z1/g");
+    assert_eq!(site.sh("cat z2/* z1/g; ls -A"), "old\nold\nz1\nz2");
+    assert_eq!(site.json("trash list demo")["entries"], json!([]));
+    site.run("fsck demo");
+}
+
+#[test]
+fn behind_a_blocked_move_a_cancelled_one_fails_its_restore_and_a_refused_one_leaves_no_pin() {
+    fuse::require_fuse();
+    let world = start_from(2, || topology::without_mirror(SMALL) + "[clients]\nsession_lease = \"20m\"\n");
+    let (run, bucket) = (|line: &str| world.operate(PRIMARY, line), bucket_process(PRIMARY));
+    let writer = world.mount(MountSpec { name: "writer", flags: KEEPING, within: Some(15 * SOON), ..MountSpec::default() });
+    shell(&writer, "mkdir blocked late z1/q; sync .");
+    for line in ["quota set demo:/z1/q --inodes 9", "snapshot create demo before", "ls demo:/late"] {
+        run(line).done();
+    }
+    world.pause(&bucket);
+    shell(&writer, "echo kept >blocked/file");
+    writer.pause();
+    world.resume(&bucket);
+    run("zone move demo:/blocked --to 1 --no-wait").done();
+
+    let moves = || run("zone list demo --json").done().json()["moves"].take();
+    let said = std::thread::scope(|scope| {
+        let restoring = scope.spawn(|| run("snapshot restore demo before --path /z1/q --replace"));
+        wait_for("the restore to wait for its move", SOON, || column(&moves(), "path").contains(&"/z1/q").then_some(()));
+        run("zone move demo:/z1/q --cancel").done();
+        restoring.join().unwrap().stderr
+    });
+    assert!(said.contains("/z1/q is not replaced, because the move of /z1/q was cancelled"), "{said}");
+
+    (1..MAX_MOVES).for_each(|number| drop(run(&format!("zone move demo:/z1 --to {} --no-wait", number % 2)).done()));
+    let pinned = listed(&world, "/pinned");
+    let said = run("zone move demo:/late --to 1").stderr;
+    assert!(said.contains("256 moves are waiting"), "{said}");
+    assert_eq!(listed(&world, "/pinned"), pinned);
+    run("zone move demo:/z1 --cancel").done();
+    writer.resume();
+    wait_for("the blocked move to end", SOON, || (moves() == json!([])).then_some(()));
+    assert_eq!(run("cat demo:/blocked/file").done().text(), "kept\n");
+}
