@@ -1,5 +1,6 @@
 //! Clones a file or a tree of a volume, and explains why that has failed.
 
+use crate::volume_error::with_quota;
 use crate::{Error, volume_error};
 use farshore_client::{FsError, FsErrorKind, Volume};
 use farshore_types::{CloneProgress, Cloner, ErrorKind, Ino, counted};
@@ -32,24 +33,30 @@ pub async fn clone_tree(
     (source, from): (Ino, String),
     (parent, name, to): (Ino, &[u8], String),
     cloner: Cloner,
-    mut report: impl FnMut(CloneProgress),
+    report: impl FnMut(CloneProgress),
 ) -> Result<Cloned, Error> {
+    let cloned = try_clone(volume, (source, &from), (parent, name, &to), cloner, report).await;
+    cloned.map_err(|error| explained(volume, &from, &to, &error))
+}
+
+/// As [`clone_tree`], for a caller that decides by the kind of an error.
+pub(crate) async fn try_clone(
+    volume: &Volume,
+    (source, from): (Ino, &str),
+    (parent, name, to): (Ino, &[u8], &str),
+    cloner: Cloner,
+    mut report: impl FnMut(CloneProgress),
+) -> Result<Cloned, FsError> {
     let (mut inodes, mut bytes) = (0, 0);
     let note = |progress: CloneProgress| {
         (inodes, bytes) = (progress.inodes, progress.bytes);
         report(progress);
     };
-    let top = volume.clone_tree(source, (parent, name), cloner, note).await.map_err(|error| {
-        let mut failure = explained(&from, &to, &error);
-        if let Some(reason) = volume.session().last_quota_refusal().filter(|_| error.is(ErrorKind::QuotaExceeded)) {
-            failure.fix = reason;
-        }
-        failure
-    })?;
-    Ok(Cloned { source: from, destination: to, ino: top.ino.0, inodes, bytes })
+    let top = volume.clone_tree(source, (parent, name), cloner, note).await?;
+    Ok(Cloned { source: from.to_owned(), destination: to.to_owned(), ino: top.ino.0, inodes, bytes })
 }
 
-fn explained(from: &str, to: &str, error: &FsError) -> Error {
+pub(crate) fn explained(volume: &Volume, from: &str, to: &str, error: &FsError) -> Error {
     if error.crosses_zones() {
         let fix = "use `farshore cp`, or `farshore snapshot restore --to` for a file of a snapshot";
         return Error::refused(format!("{from} was not cloned to {to}: neither directory can visit the other's zone"), fix);
@@ -69,11 +76,16 @@ fn explained(from: &str, to: &str, error: &FsError) -> Error {
             "the copy would exceed a quota",
             "`farshore quota list` shows the room of the destination and of the owners",
         ),
+        (
+            ErrorKind::NoSpace,
+            "no space is left on the volume",
+            "`farshore quota list` shows its quota, and `farshore status` its disks",
+        ),
         (ErrorKind::Leased, "a mount keeps changes of the tree back", "see `farshore staged list --journals`, and repeat"),
         (ErrorKind::Denied, "the token or the permissions forbid it", "use a token that may write; --preserve needs read-write"),
     ];
     match known.into_iter().find(|(kind, ..)| error.is(*kind)) {
-        Some((_, cause, fix)) => Error::failed(format!("{from} was not cloned to {to}: {cause}"), fix),
+        Some((_, cause, fix)) => with_quota(Error::failed(format!("{from} was not cloned to {to}: {cause}"), fix), volume, error),
         None if error.kind == FsErrorKind::Unknown || error.is(ErrorKind::SessionLost) => Error::failed(
             format!("{to}: {error}"),
             "a clone appears whole or not at all, so repeat the command unless the destination exists",

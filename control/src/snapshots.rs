@@ -4,6 +4,7 @@
 
 mod in_place;
 mod interruption;
+mod placement;
 mod restore;
 mod zones;
 

@@ -1,7 +1,7 @@
 //! Turns the failure of an operation on a volume's file into an [`Error`].
 
 use crate::Error;
-use farshore_client::FsError;
+use farshore_client::{FsError, Volume};
 use farshore_types::ErrorKind;
 
 /// The error of a failed operation, with its path as it is to be shown.
@@ -14,4 +14,10 @@ pub fn volume_error(path: &str, error: &FsError) -> Error {
         ""
     };
     Error::failed(format!("{path}: {error}"), fix)
+}
+
+/// Lets the fix name the quota, if one has caused the error.
+pub(crate) fn with_quota(failure: Error, volume: &Volume, error: &FsError) -> Error {
+    let reason = volume.session().last_quota_refusal().filter(|_| error.is(ErrorKind::QuotaExceeded));
+    Error { fix: reason.unwrap_or(failure.fix), ..failure }
 }

@@ -32,6 +32,8 @@ pub struct PartPage {
     pub in_snapshots: Vec<Ino>,
     /// Those that may lack their other halves, because the zone is working on a snapshot.
     pub unfinished: Vec<Ino>,
+    /// On the first page of zone 0: the directories that visit any zone, each with its home.
+    pub visitors: Vec<(Ino, ZoneId)>,
     pub next: Option<Ino>,
 }
 

@@ -1,16 +1,20 @@
 //! Clones a file or a tree out of a snapshot, and puts the copy in its place.
 
 use super::interruption::Interruption;
-use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now, zones};
+use super::placement::Placement;
+use super::zones::{Gathering, anchored_trees};
+use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now};
 use crate::anchors::Anchor;
-use crate::clones::{Cloned, clone_tree};
+use crate::clones::{Cloned, explained, try_clone};
 use crate::drafts::draft_name;
+use crate::volume_error::with_quota;
 use crate::{Deployment, Error, volume_error};
-use farshore_client::paths::{Walk, remove};
+use farshore_client::paths::Walk;
 use farshore_client::{FsError, Volume};
+use farshore_types::name::printable;
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
 use farshore_types::trash::name_in_trash;
-use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
+use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, RenameMode};
 use std::time::Duration;
 
 /// A finished restore waits so long for zones that it needs only for its notes.
@@ -96,29 +100,31 @@ impl Restorer<'_> {
     async fn replace(&self, place: Place<'_>, aside: Place<'_>) -> Result<Cloned, Error> {
         let Restorer { deployment, client, source, interruption, .. } = *self;
         let all = if client.zone_count() > 1 { deployment.zones().await? } else { Vec::new() };
-        let rules = zones::rules_below(&all, place.path).await?;
+        let (placement, paths) = (Placement::read(&all).await?, (place.path, aside.path));
         let cloned = self.copy(aside).await?;
-        interruption.defer(format!("{} may be mixed with its copy {}{}", place.path, aside.path, zones::repairs(&rules)));
+        let repairs =
+            String::from_iter(placement.repairs(client, place.path).iter().map(|command| format!("; then run {command}")));
+        let leftovers = format!("{} may be mixed with its copy {}{repairs}", place.path, aside.path);
+        interruption.defer(leftovers.clone());
         let anchors = deployment.anchors().await?;
+        let mut gathering = Gathering { zones: &all, paths, interruption, moved: Vec::new() };
         let exchanged = async {
-            let paths = (place.path, aside.path);
-            let trees = if all.is_empty() { Vec::new() } else { zones::anchored_trees(client, &anchors, paths).await? };
+            let trees = if all.is_empty() { Vec::new() } else { anchored_trees(client, &anchors, paths).await? };
             // No zone remembers where a pinned directory belongs, and a kill gives no time to say it.
-            if !trees.is_empty() && !rules.is_empty() {
-                let risk = "directories leave their zones for the exchange, and stay away if the restore is killed";
-                deployment.context.note(&format!("{risk}{}", zones::repairs(&rules)));
+            if !trees.is_empty() && !repairs.is_empty() {
+                deployment.context.note(&printable(&format!("if the restore is killed from now on, {leftovers}")));
             }
             for (anchor, trees) in trees {
-                zones::gather(&all, client, (&anchor, trees), paths, interruption).await?;
+                gathering.gather(client, &anchor, trees).await?;
             }
-            let failed =
-                |error| volume_error(&format!("the exchange of {} and its restored copy {}", place.path, aside.path), &error);
+            let shown = format!("the exchange of {} and its restored copy {}", place.path, aside.path);
+            let failed = |error| with_quota(volume_error(&shown, &error), client, &error);
             let strangers = in_place::strangers(client, &anchors, source, place.path).await.map_err(failed)?;
             interruption.check(paths)?;
             in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await.map_err(failed)
         };
         let exchanged = exchanged.await;
-        zones::apply_rules(deployment, client, rules).await;
+        placement.apply(&all, client, place.path, &gathering.moved).await;
         exchanged?;
         self.note_detached(place, async { Ok(anchors) }, Some((aside.path, aside.ino(client).await?))).await;
         Ok(cloned)
@@ -135,31 +141,39 @@ impl Restorer<'_> {
         Ok(cloned)
     }
 
-    /// Makes the copy as `name` in `parent`. A file is cloned in the zone of its source, which `parent` may be unable to visit. So for another zone
-    /// it gets a directory of its own, which can do the visiting.
-    async fn clone_source(&self, Place { parent, name, path }: Place<'_>) -> Result<Cloned, Error> {
-        let Restorer { deployment, client, interruption, .. } = *self;
-        let source = (self.source, self.shown.clone());
-        let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
-        let (zone, failed) = (client.zone_of(source.0), |error: FsError| volume_error(path, &error));
-        if zone == client.zone_of(parent) || client.getattr(source.0).await.map_err(failed)?.kind == NodeKind::Directory {
-            return clone_tree(client, source, (parent, name.as_bytes(), path.to_owned()), cloner, |_| {}).await;
+    async fn clone_source(&self, place: Place<'_>) -> Result<Cloned, Error> {
+        match self.clone_as(place.parent, place.name.as_bytes(), place.path).await {
+            Err(error) if error.crosses_zones() => self.carry(place).await,
+            cloned => cloned.map_err(|error| explained(self.client, &self.shown, place.path, &error)),
         }
-        let carrier = format!("/{}-{:08x}", timed_name(".restoring", now()), rand::random::<u32>());
-        interruption.defer(format!("remove the directory {carrier}"));
-        let made = client.make_directory_in(zone, Ino::ROOT, &carrier.as_bytes()[1..], 0o700, 0, 0).await.map_err(failed)?;
+    }
+
+    async fn clone_as(&self, parent: Ino, name: &[u8], path: &str) -> Result<Cloned, FsError> {
+        let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
+        try_clone(self.client, (self.source, &self.shown), (parent, name, path), cloner, |_| {}).await
+    }
+
+    /// A file is cloned in the zone of its source. If its parent cannot visit that, it gets a directory of its own, which does the visiting.
+    async fn carry(&self, Place { parent, name, path }: Place<'_>) -> Result<Cloned, Error> {
+        let Restorer { deployment, client, interruption, .. } = *self;
+        let carrier = format!("{}-{:08x}", timed_name(".restoring", now()), rand::random::<u32>());
+        interruption.defer(format!("remove the directory /{carrier}"));
+        let made = client.make_directory_in(client.zone_of(self.source), Ino::ROOT, carrier.as_bytes(), 0o700, 0, 0).await;
+        let made = made.map_err(|error| volume_error(&format!("/{carrier}, through which {path} must pass"), &error))?.ino;
+        // A draft that is removed does not go to the trash.
+        let draft = draft_name().into_bytes();
         let carried = async {
-            // A draft that is removed does not go to the trash.
-            let draft = draft_name().into_bytes();
-            let cloned = clone_tree(client, source, (made.ino, &draft, path.to_owned()), cloner, |_| {}).await?;
-            client.rename(made.ino, &draft, parent, name.as_bytes(), RenameMode::NoReplace).await.map_err(failed)?;
-            Ok(cloned)
+            let cloned = self.clone_as(made, &draft, path).await?;
+            client.rename(made, &draft, parent, name.as_bytes(), RenameMode::NoReplace).await.map(|()| cloned)
         };
-        let carried = carried.await;
-        match remove(client, carrier.as_bytes(), true, |_| {}).await {
-            Err(error) => deployment.context.note(&format!("the directory {carrier} is left over, and can be removed: {error}")),
+        let carried = carried.await.map_err(|error| explained(client, &self.shown, path, &error));
+        if carried.is_err() {
+            let _ = client.unlink(made, &draft).await;
+        }
+        match client.rmdir(Ino::ROOT, carrier.as_bytes()).await {
+            Err(error) => deployment.context.note(&format!("the directory /{carrier} is left over, and can be removed: {error}")),
             // The volume may have no trash, and what stays there expires.
-            Ok(()) => drop(take_from_trash(client, made.ino, &carrier.as_bytes()[1..]).await),
+            Ok(()) => drop(take_from_trash(client, made, carrier.as_bytes()).await),
         }
         carried
     }

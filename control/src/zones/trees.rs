@@ -128,6 +128,7 @@ pub(crate) async fn parts(cluster: &dyn AskZone, zone: ZoneId) -> Result<PartPag
         all.pinned.extend(page.pinned);
         all.in_snapshots.extend(page.in_snapshots);
         all.unfinished.extend(page.unfinished);
+        all.visitors.extend(page.visitors);
         next = page.next.map(Some);
     }
     Ok(all)

@@ -87,6 +87,9 @@ fn page(kv: &dyn KvRead, after: Option<Ino>) -> Result<PartPage, StorageError> {
             }
         }
     }
+    if after.is_none() {
+        page.visitors.extend(farshore_meta::visits(kv)?.iter().map(|visit| (visit.directory, visit.home)));
+    }
     if farshore_meta::snapshot_catalog(kv)?.snapshots.iter().any(|known| known.state != SnapshotState::Ready) {
         page.unfinished.clone_from(&page.in_snapshots);
     }

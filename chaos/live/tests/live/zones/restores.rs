@@ -35,7 +35,8 @@ fn a_tree_with_a_quota_is_replaced_in_the_zone_of_a_directory_that_cannot_move()
     let (restore, pinned) = ("snapshot restore demo before --path /z1/d --replace", listed(&site.world, "/pinned"));
     site.sh(&format!("ln z1/d/deep/back/f tied; (cd z1/d/deep; {MAKE_HEAVY})"));
     let said = site.world.operate(PRIMARY, restore).stderr;
-    let parts = ["/z1/d/deep/back cannot leave zone 0", "/z1/d/deep cannot leave zone 2", "`farshore zone move --to 1`"];
+    let parts =
+        ["/z1/d/deep/back cannot leave zone 0", "/z1/d/deep cannot leave zone 2", "`farshore zone move demo:/z1/d --to 1`"];
     assert!(parts.iter().all(|part| said.contains(part)), "{said}");
     assert_eq!(site.sh("rm -r tied z1/d.replaced-*; ls z1/d/deep | wc -l"), "35");
     assert_eq!(listed(&site.world, "/pinned"), pinned);
@@ -47,15 +48,53 @@ fn a_tree_with_a_quota_is_replaced_in_the_zone_of_a_directory_that_cannot_move()
 }
 
 #[test]
+fn a_restore_keeps_the_placement_of_a_tree_and_of_its_visitors_and_names_a_pin_that_a_link_has_dragged_along() {
+    let mut site = Site::start("");
+    let placement = |site: &Site| ["/placed", "/pinned", "/spreading"].map(|key| listed(&site.world, key));
+    site.sh("mkdir -p z1/q/home z2/linked");
+    ["zone pin demo:/z1/q/home --spread", "quota set demo:/z1/q --inodes 999"].iter().for_each(|line| drop(site.run(line)));
+    site.sh("for d in d0 d1 d2; do mkdir -p z1/q/home/$d/sub; done");
+    site.run("snapshot create demo before");
+    let restore = |path: &str| format!("snapshot restore demo before --path {path} --replace");
+
+    // The tree has no pin of its own, and the heavy directory draws all of it into another zone.
+    site.run("zone move demo:/z1/q/home/d0 --to 2");
+    site.run("zone pin demo:/z1/q/home/d0 --release");
+    let before = placement(&site);
+    site.sh(&format!("(cd z1/q/home/d0; {MAKE_HEAVY})"));
+    site.run(&restore("/z1/q"));
+    site.sh("rm -r z1/q.replaced-*");
+    assert_eq!(placement(&site), before);
+
+    // The root visits no zone, so `deep` visits it. Its many files make the visit last longer.
+    site.sh("touch $(seq -f z1/d/deep/%g 200)");
+    wait_for("a visit to be seen", SOON, || {
+        site.sh("touch guest; mv guest z1/d/deep/");
+        (listed(&site.world, "/pinned") != before[1]).then_some(())
+    });
+    site.run(&restore("/z1/d"));
+    site.sh("rm -r z1/d.replaced-*");
+    assert_eq!(placement(&site), before);
+
+    site.run("zone pin demo:/z2/linked --to 2");
+    site.sh("touch z2/linked/f; ln z2/linked/f z1/q/home/d0/f");
+    let said = site.world.operate(PRIMARY, &restore("/z1/q")).done().stderr;
+    assert!(said.contains("`farshore zone move demo:/z2/linked --to 2` takes it back"), "{said}");
+    site.run("fsck demo");
+}
+
+#[test]
 fn a_file_that_is_restored_into_another_zone_leaves_nothing_in_the_trash() {
     let mut site = Site::start("");
     site.run("snapshot create demo before");
-    site.run("quota set demo:/z2 --inodes 1");
+    site.run("quota set demo:/z2 --inodes 2");
+    // The link keeps `z2` from visiting the zone of the file.
+    site.sh("touch tied; ln tied z2/tied");
     let restore = |to: &str| format!("snapshot restore demo before --path /z1/f --to {to}");
     site.run(&restore("/z2/f"));
-    site.refused(&restore("/z2/g"), "quota");
+    site.refused(&restore("/z2/g"), "(/z2) has too little room");
     site.run("snapshot restore demo before --path /z1/d/deep/back/f --to /z1/g");
-    assert_eq!(site.sh("cat z2/* z1/g; ls -A"), "old\nold\nz1\nz2");
+    assert_eq!(site.sh("cat z2/* z1/g; ls -A"), "old\nold\ntied\nz1\nz2");
     assert_eq!(site.json("trash list demo")["entries"], json!([]));
     site.run("fsck demo");
 }
