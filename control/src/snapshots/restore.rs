@@ -1,6 +1,6 @@
 //! Clones a file or a tree out of a snapshot, and puts the copy in its place.
 
-use super::interruption::Interruption;
+use super::interruption::{Interruption, not_replaced};
 use super::placement::Placement;
 use super::zones::{Gathering, anchored_trees};
 use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now};
@@ -107,7 +107,7 @@ impl Restorer<'_> {
         let leftovers = format!("{} may be mixed with its copy {}{repairs}", place.path, aside.path);
         interruption.defer(leftovers.clone());
         let anchors = deployment.anchors().await?;
-        let mut gathering = Gathering { zones: &all, paths, interruption, moved: Vec::new() };
+        let (gathering, mut gathered) = (Gathering { zones: &all, paths, interruption }, Vec::new());
         let exchanged = async {
             let trees = if all.is_empty() { Vec::new() } else { anchored_trees(client, &anchors, paths).await? };
             // No zone remembers where a pinned directory belongs, and a kill gives no time to say it.
@@ -115,16 +115,20 @@ impl Restorer<'_> {
                 deployment.context.note(&printable(&format!("if the restore is killed from now on, {leftovers}")));
             }
             for (anchor, trees) in trees {
+                gathered.push(anchor.as_bytes().to_vec());
                 gathering.gather(client, &anchor, trees).await?;
             }
             let shown = format!("the exchange of {} and its restored copy {}", place.path, aside.path);
-            let failed = |error| with_quota(volume_error(&shown, &error), client, &error);
+            let failed = |error: FsError| match error.is(ErrorKind::Protected) {
+                true => not_replaced(paths, "it or its directory is immutable or append-only (see `lsattr`)"),
+                false => with_quota(volume_error(&shown, &error), client, &error),
+            };
             let strangers = in_place::strangers(client, &anchors, source, place.path).await.map_err(failed)?;
             interruption.check(paths)?;
             in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await.map_err(failed)
         };
         let exchanged = exchanged.await;
-        placement.apply(&all, client, place.path, &gathering.moved).await;
+        placement.apply(&all, client, paths, &gathered).await;
         exchanged?;
         self.note_detached(place, async { Ok(anchors) }, Some((aside.path, aside.ino(client).await?))).await;
         Ok(cloned)
@@ -159,7 +163,9 @@ impl Restorer<'_> {
         let carrier = format!("{}-{:08x}", timed_name(".restoring", now()), rand::random::<u32>());
         interruption.defer(format!("remove the directory /{carrier}"));
         let made = client.make_directory_in(client.zone_of(self.source), Ino::ROOT, carrier.as_bytes(), 0o700, 0, 0).await;
-        let made = made.map_err(|error| volume_error(&format!("/{carrier}, through which {path} must pass"), &error))?.ino;
+        let made = made
+            .map_err(|error| volume_error(&format!("{path} must pass through /{carrier}, a new directory in the root"), &error))?
+            .ino;
         // A draft that is removed does not go to the trash.
         let draft = draft_name().into_bytes();
         let carried = async {

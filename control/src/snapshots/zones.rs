@@ -46,16 +46,14 @@ pub(super) struct Gathering<'a> {
     /// The tree that is replaced, and its copy.
     pub paths: (&'a str, &'a str),
     pub interruption: &'a Interruption,
-    /// The anchors whose trees may have left their zones, also after a failure.
-    pub moved: Vec<String>,
 }
 
 impl Gathering<'_> {
     /// Brings the tree of an anchor into one zone with its twin, because no rename takes a junction past an anchor (law 43). That is the
     /// anchor's zone, or else that of a directory which cannot move.
-    pub async fn gather(&mut self, client: &Volume, anchor: &str, trees: [Ino; 2]) -> Result<(), Error> {
-        let Some(first) = self.gather_in(client.zone_of(trees[0]), anchor, trees).await? else { return Ok(()) };
-        let Some(second) = self.gather_in(first.zone, anchor, trees).await? else { return Ok(()) };
+    pub async fn gather(&self, client: &Volume, anchor: &str, trees: [Ino; 2]) -> Result<(), Error> {
+        let Some(first) = self.gather_in(client.zone_of(trees[0]), trees).await? else { return Ok(()) };
+        let Some(second) = self.gather_in(first.zone, trees).await? else { return Ok(()) };
         let [first, second] =
             [first, second].map(|it| format!("{} cannot leave zone {}, because {}", it.path, it.zone, it.reason));
         let what = format!("{anchor} has a token or a quota, so it is replaced in one zone, but {first}, and {second}");
@@ -67,15 +65,11 @@ impl Gathering<'_> {
     }
 
     /// Returns the first directory that has stayed in another zone.
-    async fn gather_in(&mut self, zone: u16, anchor: &str, trees: [Ino; 2]) -> Result<Option<StayedDirectory>, Error> {
+    async fn gather_in(&self, zone: u16, trees: [Ino; 2]) -> Result<Option<StayedDirectory>, Error> {
         for directory in trees {
             self.interruption.check(self.paths)?;
             let moving = Moving { pins: false, waits: true };
-            let moved = self.zones[0].move_directory(self.zones, (directory, ZoneId(zone)), moving).await;
-            if directory == trees[0] && !moved.as_ref().is_ok_and(|moved| moved.inodes == 0) {
-                self.moved.push(anchor.to_owned());
-            }
-            let moved = moved?;
+            let moved = self.zones[0].move_directory(self.zones, (directory, ZoneId(zone)), moving).await?;
             if moved.state == MoveState::Cancelled {
                 return Err(not_replaced(self.paths, &format!("the move of {} was cancelled", moved.path)));
             }
