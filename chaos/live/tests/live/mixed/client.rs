@@ -109,7 +109,7 @@ impl Client {
             }
             Door::Gateway => serve("gateway"),
             Door::WebDav => serve("webdav"),
-            Door::Library => site.world.inside(region, || link(site, region)),
+            Door::Library => site.world.inside(region, || link(site, region, &name)),
             Door::Sync => Way::Commands,
         };
         Client { door, region, name, earlier_lines: 0, flags, home: home.to_owned(), cache, way }
@@ -128,7 +128,8 @@ impl Client {
     }
 
     fn log(&self, site: &Site) -> String {
-        fs::read_to_string(site.world.scratch("logs").join(format!("mount-{}.log", self.name))).unwrap_or_default()
+        let prefix = if matches!(self.way, Way::Mounted(_)) { "mount-" } else { "" };
+        fs::read_to_string(log_path(site, &format!("{prefix}{}", self.name))).unwrap_or_default()
     }
 
     pub fn begin_event(&mut self, site: &Site) {
@@ -249,9 +250,16 @@ fn mount_spec<'a>(name: &'a str, region: &'a str, flags: &'a [&'a str]) -> Mount
     MountSpec { name, region: Some(region), flags, within: Some(MOUNTED_MAX) }
 }
 
-/// The runtime's threads stay in the network of the calling one.
-fn link(site: &Site, region: &str) -> Way {
-    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+fn log_path(site: &Site, name: &str) -> PathBuf {
+    site.world.scratch("logs").join(format!("{name}.log"))
+}
+
+/// The runtime's threads stay in the network of the calling one, and keep a log as the other doors do.
+fn link(site: &Site, region: &str, name: &str) -> Way {
+    let file = fs::File::create(log_path(site, name)).unwrap();
+    let log = tracing::Dispatch::new(tracing_subscriber::fmt().with_ansi(false).with_writer(file).finish());
+    let keep_log = move || std::mem::forget(tracing::dispatcher::set_default(&log));
+    let runtime = Builder::new_multi_thread().worker_threads(1).on_thread_start(keep_log).enable_all().build().unwrap();
     let mut options = ConnectOptions::new().region(region);
     if site.has(Feature::Encryption) {
         options = options.encryption_key(KeyFile::new(site.key("key.pem")));
