@@ -231,7 +231,7 @@ fn check_absent(run: &Run, promoted: &Value, found: &[Tree], root: &Path) -> boo
                 (false, true) if tenant.client.as_ref().is_some_and(|client| client.has_salvaged(&run.site, node.inode)) => {
                     run.site.tell(format_args!("the absent {path} is salvaged"))
                 }
-                (false, true) => run.site.find(format_args!("{path} is named as absent, and can be read")),
+                (false, true) => run.site.find(format_args!("{path}, inode {}, is named as absent, and can be read", node.inode)),
                 _ => {}
             }
         }
