@@ -107,7 +107,8 @@ fn an_interrupted_restore_puts_pinned_directories_back(site: &mut Site, restore:
     // The signal may have come too late. Only the tree that was there before has `own`.
     let is_replaced = !site.sh("ls z1/d/deep").contains("own");
     assert!(is_replaced != said.contains("remove the restored copy /z1.replaced-"), "{said}");
-    assert!(is_replaced || said.contains("`farshore zone move demo:/z1/d/deep --to 2`"), "{said}");
+    let (_, after_signal) = said.split_once("if you kill it now").unwrap_or_default();
+    assert!(is_replaced || after_signal.contains("`farshore zone move demo:/z1/d/deep --to 2`"), "{said}");
     site.sh("rm -r z1.replaced-*");
     assert_eq!(listed(&site.world, "/pinned"), pinned);
 }

@@ -34,10 +34,10 @@ fn a_tree_with_a_quota_is_replaced_in_the_zone_of_a_directory_that_cannot_move()
     site.run("snapshot create demo before");
     let (restore, pinned) = ("snapshot restore demo before --path /z1/d --replace", listed(&site.world, "/pinned"));
     site.sh(&format!("ln z1/d/deep/back/f tied; (cd z1/d/deep; {MAKE_HEAVY})"));
-    let said = site.world.operate(PRIMARY, restore).stderr;
+    let refused = site.world.operate(PRIMARY, restore);
     let parts =
         ["/z1/d/deep/back cannot leave zone 0", "/z1/d/deep cannot leave zone 2", "`farshore zone move demo:/z1/d --to 1`"];
-    assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+    assert!(!refused.status.success() && parts.iter().all(|part| refused.stderr.contains(part)), "{}", refused.stderr);
     assert_eq!(site.sh("rm -r tied z1/d.replaced-*; ls z1/d/deep | wc -l"), "35");
     assert_eq!(listed(&site.world, "/pinned"), pinned);
 
