@@ -154,6 +154,30 @@ fn law_32_a_merged_file_is_not_named_as_absent_if_its_sources_were_copied_unnoti
 }
 
 #[test]
+fn law_32_the_mount_that_merged_a_file_of_another_salvages_it_from_its_cache_after_it_is_named_as_absent() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    world.wait_recoverable();
+    run(&world, PRIMARY, "replication pause demo");
+    let content = Random::new(7).bytes(PIECES * BLOCK);
+    let quiet = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
+    let writer = quiet("writer");
+    write_in_pieces(&writer.join("merged"), &content, BLOCK);
+    writer.unmount();
+    let first_block = || run(&world, PRIMARY, "info demo:/merged --blocks")["blocks"][0]["block"].as_str().unwrap().to_owned();
+    let (before, _merger) = (first_block(), mount_near(&world, "merger"));
+    wait_until("the file to be merged", first_block, |now| *now != before);
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    assert!(world.blocks(MIRROR).is_empty(), "no bucket that is left has a byte of the file");
+    assert_eq!(run(&world, MIRROR, FAILOVER)["absent"][0]["ranges"], json!([{ "offset": 0, "length": content.len() }]));
+
+    run(&world, MIRROR, "config demo --bucket us-east=eu-west");
+    wait_until("the salvage", || world.client_logs(), |logs| logs.contains("salvaged from older slices"));
+    assert!(fs::read(quiet("later").join("merged")).unwrap() == content);
+}
+
+#[test]
 fn law_35_a_merged_file_is_named_as_absent_where_its_source_was_damaged() {
     fuse::require_fuse();
     let world = World::start(SINGLE);

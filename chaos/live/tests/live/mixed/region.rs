@@ -219,6 +219,7 @@ fn come_back(site: &Site, region: &str) {
 fn check_absent(run: &Run, promoted: &Value, found: &[Tree], root: &Path) -> bool {
     let paths = promoted["absent"].as_array().unwrap().iter().filter_map(|file| file["path"].as_str());
     let named: BTreeSet<&str> = paths.map(|path| path.trim_start_matches('/')).collect();
+    let is_salvaged = |inode| run.tenants.iter().flat_map(|it| &it.client).any(|client| client.has_salvaged(&run.site, inode));
     for (tenant, tree) in run.tenants.iter().zip(found) {
         let is_named =
             |inode| tree.iter().any(|(path, node)| node.inode == inode && named.contains(&*format!("{}/{path}", tenant.home())));
@@ -227,10 +228,8 @@ fn check_absent(run: &Run, promoted: &Value, found: &[Tree], root: &Path) -> boo
         for (path, node) in tree.iter().filter(|(path, _)| !last.contains(name_of(path))) {
             match (node.content == Content::Unreadable, is_named(node.inode)) {
                 (true, false) => run.site.find(format_args!("{path} cannot be read, and the failover has named only {named:?}")),
-                // `failover` asks only buckets, but the writer may have had the bytes in its cache.
-                (false, true) if tenant.client.as_ref().is_some_and(|client| client.has_salvaged(&run.site, node.inode)) => {
-                    run.site.tell(format_args!("the absent {path} is salvaged"))
-                }
+                // `failover` asks only buckets, but the client that wrote or merged the bytes may have them in its cache.
+                (false, true) if is_salvaged(node.inode) => run.site.tell(format_args!("the absent {path} is salvaged")),
                 (false, true) => run.site.find(format_args!("{path}, inode {}, is named as absent, and can be read", node.inode)),
                 _ => {}
             }
