@@ -70,3 +70,5 @@ pub use context::Context;
 pub use deployment::{Deployment, Directory, Location};
 pub use error::{Error, ErrorKind, io_error, io_failed};
 pub use volume_error::volume_error;
+#[doc(hidden)]
+pub use volume_error::with_quota;

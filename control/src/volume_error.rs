@@ -17,7 +17,7 @@ pub fn volume_error(path: &str, error: &FsError) -> Error {
 }
 
 /// Lets the fix name the quota, if one has caused the error.
-pub(crate) fn with_quota(failure: Error, volume: &Volume, error: &FsError) -> Error {
+pub fn with_quota(failure: Error, volume: &Volume, error: &FsError) -> Error {
     let reason = volume.session().last_quota_refusal().filter(|_| error.is(ErrorKind::QuotaExceeded));
     Error { fix: reason.unwrap_or(failure.fix), ..failure }
 }

@@ -1,6 +1,7 @@
 //! Where the directories of a tree lie, and how operators have placed them. A restore reads that first, and gives it to the same paths
 //! afterwards, whether it has replaced the tree or not.
 
+use super::restore::NOTED_WITHIN;
 use super::zones::directory_at;
 use crate::zones::moves::Moving;
 use crate::zones::paths::{PathNames, Primary, paths_in};
@@ -73,18 +74,19 @@ impl Placement {
     pub async fn apply(&self, zones: &[Deployment], client: &Volume, (tree, aside): (&str, &str), gathered: &[Vec<u8>]) {
         let applied = async {
             self.set_rules(client, tree).await?;
+            if gathered.is_empty() && !self.is_pinned(tree.as_bytes()) && below(&self.pinned, tree).next().is_none() {
+                return Ok(());
+            }
             let now = Placement::read(zones).await?;
             let moves = self.moves_from(&now, tree.as_bytes(), gathered);
             for path in &moves {
                 self.move_back(zones, client, path).await?;
             }
-            let now = if moves.is_empty() { now } else { Placement::read(zones).await? };
-            // An operator may have moved these, so they are only named.
-            for path in self.dragged(&now, [tree, aside].map(str::as_bytes)) {
-                let zone = self.zone_of(path);
-                let (path, command) = (quoted(path), move_command(client, path, zone));
-                zones[0].context.note(&format!("{path} has left zone {zone}, perhaps for a hard link; {command} takes it back"));
-            }
+            let now = match moves.is_empty() {
+                true => Some(now),
+                false => tokio::time::timeout(NOTED_WITHIN, Placement::read(zones)).await.ok().and_then(Result::ok),
+            };
+            self.note_displaced(&zones[0], client, now.as_ref(), [tree, aside].map(str::as_bytes));
             Ok::<_, Error>(())
         };
         if let Err(error) = applied.await {
@@ -132,8 +134,21 @@ impl Placement {
         Ok(())
     }
 
+    /// An operator may have moved these directories meanwhile, so they are only named. `now` is `None` if it could not be read.
+    fn note_displaced(&self, deployment: &Deployment, client: &Volume, now: Option<&Placement>, own: [&[u8]; 2]) {
+        let Some(now) = now else {
+            let doubt = "it is not known whether hard links have taken other pinned directories along";
+            return deployment.context.note(&format!("{doubt}: a zone does not answer; see `farshore status`"));
+        };
+        for path in self.displaced(now, own) {
+            let zone = self.zone_of(path);
+            let (path, command) = (quoted(path), move_command(client, path, zone));
+            deployment.context.note(&format!("{path} has left zone {zone}, perhaps for a hard link; {command} takes it back"));
+        }
+    }
+
     /// The directories of other pinned trees that have changed their zones. One that may be a new one of a spreading parent is left out.
-    fn dragged<'a>(&'a self, now: &'a Placement, own: [&[u8]; 2]) -> BTreeSet<&'a Vec<u8>> {
+    fn displaced<'a>(&'a self, now: &'a Placement, own: [&[u8]; 2]) -> BTreeSet<&'a Vec<u8>> {
         let is_spread = |path| upwards(path).nth(1).is_some_and(|parent| now.spreading.contains(parent));
         let mut paths = BTreeSet::from_iter(now.zones.keys().filter(|path| self.zones.contains_key(*path) || !is_spread(path)));
         paths.retain(|path| self.is_pinned(path) && self.zone_of(path) != now.zone_of(path));
@@ -198,10 +213,10 @@ mod tests {
     }
 
     #[test]
-    fn only_directories_of_other_pinned_trees_are_named_as_dragged() {
+    fn only_directories_of_other_pinned_trees_are_named_as_displaced() {
         let before = placement(&[("/o", 2)], &["/o"]);
         let mut now = placement(&[("/o", 2), ("/o/sub", 0), ("/o/t", 0), ("/o/t.old", 0), ("/o/home/new", 1), ("/free", 1)], &[]);
         now.spreading.insert("/o/home".into());
-        assert_eq!(Vec::from_iter(before.dragged(&now, [b"/o/t", b"/o/t.old"])), [b"/o/sub"]);
+        assert_eq!(Vec::from_iter(before.displaced(&now, [b"/o/t", b"/o/t.old"])), [b"/o/sub"]);
     }
 }

@@ -14,11 +14,11 @@ use farshore_client::{FsError, Volume};
 use farshore_types::name::printable;
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
 use farshore_types::trash::name_in_trash;
-use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, RenameMode};
+use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
 use std::time::Duration;
 
 /// A finished restore waits so long for zones that it needs only for its notes.
-const NOTED_WITHIN: Duration = Duration::from_secs(15);
+pub(super) const NOTED_WITHIN: Duration = Duration::from_secs(15);
 
 pub(super) async fn copy_back(
     deployment: &Deployment,
@@ -99,7 +99,9 @@ impl Restorer<'_> {
     /// The copy is made under the name that the present tree gets, and an exchange puts both into their places.
     async fn replace(&self, place: Place<'_>, aside: Place<'_>) -> Result<Cloned, Error> {
         let Restorer { deployment, client, source, interruption, .. } = *self;
-        let all = if client.zone_count() > 1 { deployment.zones().await? } else { Vec::new() };
+        let kind = client.getattr(source).await.map_err(|error| volume_error(&self.shown, &error))?.kind;
+        // Only directories are placed, and the placement is read for the whole volume.
+        let all = if client.zone_count() > 1 && kind == NodeKind::Directory { deployment.zones().await? } else { Vec::new() };
         let (placement, paths) = (Placement::read(&all).await?, (place.path, aside.path));
         let cloned = self.copy(aside).await?;
         let repairs =
@@ -107,16 +109,15 @@ impl Restorer<'_> {
         let leftovers = format!("{} may be mixed with its copy {}{repairs}", place.path, aside.path);
         interruption.defer(leftovers.clone());
         let anchors = deployment.anchors().await?;
-        let (gathering, mut gathered) = (Gathering { zones: &all, paths, interruption }, Vec::new());
+        let trees = if all.is_empty() { Vec::new() } else { anchored_trees(client, &anchors, paths).await? };
+        let gathered = Vec::from_iter(trees.iter().map(|(anchor, _)| anchor.as_bytes().to_vec()));
         let exchanged = async {
-            let trees = if all.is_empty() { Vec::new() } else { anchored_trees(client, &anchors, paths).await? };
             // No zone remembers where a pinned directory belongs, and a kill gives no time to say it.
             if !trees.is_empty() && !repairs.is_empty() {
                 deployment.context.note(&printable(&format!("if the restore is killed from now on, {leftovers}")));
             }
             for (anchor, trees) in trees {
-                gathered.push(anchor.as_bytes().to_vec());
-                gathering.gather(client, &anchor, trees).await?;
+                Gathering { zones: &all, paths, interruption }.gather(client, &anchor, trees).await?;
             }
             let shown = format!("the exchange of {} and its restored copy {}", place.path, aside.path);
             let failed = |error: FsError| match error.is(ErrorKind::Protected) {

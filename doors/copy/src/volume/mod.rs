@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use farshore_client::paths::{Links, Walk};
 use farshore_client::{FsError, Volume};
 use farshore_control::drafts::{DRAFT, Drafts, is_abandoned};
-use farshore_control::{Deployment, volume_error};
+use farshore_control::{Deployment, volume_error, with_quota};
 use farshore_server::names;
 use farshore_types::name::quoted;
 use farshore_types::{Attr, ErrorKind as Refusal, Ino, InodeFlags, Locked, NewNode, NodeKind, Query, QueryReply, Xattr};
@@ -124,11 +124,7 @@ impl VolumeDirectory {
         } else {
             ErrorKind::Entry
         };
-        let mut failure = volume_error(&self.shown(key), error);
-        if let Some(reason) = self.volume.session().last_quota_refusal().filter(|_| error.is(Refusal::QuotaExceeded)) {
-            failure.fix = reason;
-        }
-        Error::of(kind, failure)
+        Error::of(kind, with_quota(volume_error(&self.shown(key), error), &self.volume, error))
     }
 
     /// A new file without a name ends with its session, as in a failover. Another attempt makes another one.
