@@ -19,7 +19,7 @@ const OWED_MAX: usize = 2048;
 const NEEDED_MAX: usize = 1 << 18;
 /// The pause before notices that must wait are looked at again.
 const WITHHELD: Duration = Duration::from_secs(1);
-/// The result of a search is used for so many times as long as it took, because a region that is down keeps its backlog for days.
+/// The pause after a search, in multiples of its duration. A region that is down keeps its backlog for days, and each search reads all of it.
 const REST_FACTOR: u64 = 9;
 
 /// The borrowed slices that must not be repaid yet.

@@ -180,13 +180,19 @@ fn law_32_moved_files_are_repacked_listed_salvaged_and_written_off() {
     assert_old_bytes(&quiet(&world, "later"));
 }
 
-#[test]
-fn law_32_a_repayment_waits_only_while_a_region_without_nodes_lacks_the_copy_of_a_borrowed_slice() {
+/// Three zones, and the region `guest`, which has only a bucket.
+fn with_guest() -> World {
     fuse::require_fuse();
     let world = start_from(3, || topology::without_mirror(SMALL));
     world.worker(PRIMARY);
     let bucket = world.scratch("guest");
     world.operate(PRIMARY, &format!("replication enable demo --region guest --bucket file://{} --wait", bucket.display())).done();
+    world
+}
+
+#[test]
+fn law_32_a_repayment_waits_only_while_a_region_without_nodes_lacks_the_copy_of_a_borrowed_slice() {
+    let world = with_guest();
     let near = quiet(&world, "near");
     let add = |name: &str, records: usize| append(&near.join(name), &vec![7; records * RECORD]);
     let lent = || listed(&world, "/used_bytes")[1].take();
@@ -208,4 +214,24 @@ fn law_32_a_repayment_waits_only_while_a_region_without_nodes_lacks_the_copy_of_
     assert_eq!(lent(), RECORD);
     run(&world, PRIMARY, "replication resume demo --target guest");
     wait_until("the other repayment", lent, |bytes| *bytes == 0);
+}
+
+#[test]
+fn law_32_two_zones_that_have_lent_each_other_an_uncopied_merge_do_not_wait_for_each_other() {
+    let world = with_guest();
+    let near = quiet(&world, "near");
+    let (logs, used) = (["z1/d/log", "z2/d/log"].map(|name| near.join(name)), || listed(&world, "/used_bytes"));
+    let place = |zones: [u16; 2]| ["/z1/d", "/z2/d"].into_iter().zip(zones).for_each(|(path, zone)| move_to(&world, path, zone));
+    for log in &logs {
+        fs::create_dir(log.parent().unwrap()).unwrap();
+        append(log, &[7; RECORD]);
+    }
+    place([2, 1]);
+    run(&world, PRIMARY, "replication pause demo --target guest");
+    // Each zone copies the borrowed record, and withholds its repayment. Then it lends the copy to the zone that waits for that.
+    logs.iter().for_each(|log| append(log, &[7; RECORD]));
+    place([1, 2]);
+    wait_until("each zone to keep its record and its copy", used, |used| *used == json!([0, 3 * RECORD, 3 * RECORD]));
+    logs.iter().for_each(|log| fs::write(log, b"").unwrap());
+    wait_until("all four repayments", used, |used| *used == json!([0, 0, 0]));
 }
