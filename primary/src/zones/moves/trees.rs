@@ -131,9 +131,9 @@ impl Errand {
         let _turn = self.log.link.observations.zones.mover.turn.lock().await;
         let (mut pass, visits) = (Pass { stayed, ..self.begin_pass(order).await? }, self.read(farshore_meta::visits)?);
         while let Some((ino, zone)) = pass.open.pop_front() {
-            if zone == order.to {
+            if zone == order.to || visits.iter().any(|visit| (visit.directory, visit.home) == (ino, order.to)) {
                 self.look_below((ino, zone), order.to, &mut pass.open).await?;
-            } else if !visits.iter().any(|visit| (visit.directory, visit.home) == (ino, order.to)) {
+            } else {
                 pass.stayed.entry(ino).or_insert((zone, Obstacle::Restless));
             }
         }

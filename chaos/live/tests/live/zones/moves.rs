@@ -10,7 +10,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::mpsc::{RecvTimeoutError, TryRecvError, channel};
 use std::time::Duration;
 
 fn mount(world: &World, name: &str, region: &str, flags: &[&str]) -> Mount {
@@ -219,4 +219,34 @@ fn law_44_a_moved_file_lives_while_anybody_holds_it_open_and_its_blocks_go_after
     wait_for("the block of the closed file to go", 4 * SOON, || (world.blocks(PRIMARY).len() < 4).then_some(()));
     assert_eq!(held.map(|file| std::io::read_to_string(file).unwrap()), ["0\n", "1\n", "2\n"]);
     wait_for("the other blocks to go", 4 * SOON, || world.blocks(PRIMARY).is_empty().then_some(()));
+}
+
+#[test]
+fn a_move_ends_although_a_program_keeps_bringing_directories_into_its_tree_and_names_those_that_stay() {
+    fuse::require_fuse();
+    let world = start_from(3, || topology::without_mirror(SMALL));
+    let near = mount(&world, "near", PRIMARY, &[]);
+    let (outside, tree) = (near.join("z1"), near.join("z2"));
+    let stayed = || {
+        let mut moved = world.operate(PRIMARY, "zone move demo:/z2 --to 2 --json").json();
+        moved["stayed"].take().as_array().unwrap().clone()
+    };
+    let (bringing, ended) = channel::<()>();
+    let bring = move || {
+        for name in (0..).map(|number: u32| number.to_string()).take_while(|_| ended.try_recv() == Err(TryRecvError::Empty)) {
+            // A directory that is renamed keeps its zone.
+            fs::create_dir(outside.join(&name)).and_then(|()| fs::rename(outside.join(&name), tree.join(&name))).unwrap();
+        }
+    };
+    let named = std::thread::scope(|scope| {
+        let _bringing = (bringing, scope.spawn(bring));
+        wait_until("a move that gives up", stayed, |stayed| !stayed.is_empty())
+    });
+    for directory in &named {
+        assert!(directory["path"].as_str().unwrap().starts_with("/z2/") && directory["zone"] != 2, "{directory}");
+        assert!(directory["reason"].as_str().unwrap().starts_with("programs keep bringing"), "{directory}");
+    }
+    assert_eq!(stayed(), [Value::Null; 0]);
+    assert_eq!(listed(&world, "/placed")[2], json!(["/z2"]));
+    world.cli(&["fsck", "demo"]).done();
 }
