@@ -3,6 +3,7 @@
 use crate::Error;
 use farshore_client::{FsError, Volume};
 use farshore_types::ErrorKind;
+use farshore_types::quota::QuotaTarget;
 
 /// The error of a failed operation, with its path as it is to be shown.
 pub fn volume_error(path: &str, error: &FsError) -> Error {
@@ -18,6 +19,10 @@ pub fn volume_error(path: &str, error: &FsError) -> Error {
 
 /// Lets the fix name the quota, if one has caused the error.
 pub fn with_quota(failure: Error, volume: &Volume, error: &FsError) -> Error {
-    let reason = volume.session().last_quota_refusal().filter(|_| error.is(ErrorKind::QuotaExceeded));
+    // The volume's quota gives the same error as a full disk.
+    let is_of_volume =
+        |reason: &str| error.is(ErrorKind::NoSpace) && reason.contains(&format!("quota of {}", QuotaTarget::Volume));
+    let reason =
+        volume.session().last_quota_refusal().filter(|reason| error.is(ErrorKind::QuotaExceeded) || is_of_volume(reason));
     Error { fix: reason.unwrap_or(failure.fix), ..failure }
 }

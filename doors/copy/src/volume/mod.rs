@@ -211,16 +211,17 @@ impl Store for VolumeDirectory {
 
     async fn prepare(&self, missing: Missing) -> Result<(), Error> {
         let found = self.follow(&self.path, if missing == Missing::Create { names::making() } else { Walk::default() }).await;
-        let cause = match found {
+        let cannot_open = |cause: &str| farshore_control::Error::failed(format!("cannot open {}: {cause}", self.shown(b"")), "");
+        let failure = match found {
             Err(error) if error.is(Refusal::NotFound) && missing == Missing::Accept => return Ok(()),
-            Err(error) => error.to_string(),
-            Ok(attr) if attr.kind != NodeKind::Directory => "each side of a sync is a directory, and this is none".to_owned(),
+            Err(error) => with_quota(cannot_open(&error.to_string()), &self.volume, &error),
+            Ok(attr) if attr.kind != NodeKind::Directory => cannot_open("each side of a sync is a directory, and this is none"),
             Ok(attr) => {
                 self.top.get_or_init(|| attr.ino);
                 return Ok(());
             }
         };
-        Err(Error::new(ErrorKind::General, format!("cannot open {}: {cause}", self.shown(b""))))
+        Err(Error::of(ErrorKind::General, failure))
     }
 
     fn list(&self, scan: Scan) -> Listing {

@@ -176,3 +176,15 @@ fn law_39_a_token_evicts_what_was_removed_along_a_chain_of_zones() {
     assert_eq!(site.json("trash empty demo --yes --token own.token")["count"], 5);
     assert_eq!(site.json("trash list demo")["count"], 1);
 }
+
+#[test]
+fn cp_and_sync_name_the_quota_of_the_volume_and_one_that_refuses_their_destination() {
+    let site = Site::start("");
+    std::fs::write(site.world.scratch("source").join("file"), "text").unwrap();
+    site.run("quota set demo:/z2 --inodes 1");
+    site.refused("sync source demo:/z2/new/deep", "(/z2) has too little room");
+    site.run("quota set demo --path / --inodes 1");
+    for line in ["cp -r source demo:/copy", "sync source demo:/"] {
+        site.refused(line, "the quota of the volume has too little room");
+    }
+}
