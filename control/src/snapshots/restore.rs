@@ -40,18 +40,13 @@ pub(super) async fn copy_back(
     let shown = format!("{from} in the snapshot {}", snapshot.name);
     let source = walk(client, snapshot.top, &inside, &shown).await?;
     let parent = walk(client, Ino::ROOT, &way, &format!("the directory of {to}")).await?;
-    let is_taken = match client.lookup(parent, name.as_bytes()).await {
-        Ok(_) => true,
-        Err(error) if error.is(ErrorKind::NotFound) => false,
-        Err(error) => return Err(volume_error(to, &error)),
-    };
+    let is_taken = exists(client, parent, name).await.map_err(|error| volume_error(to, &error))?;
     if is_taken && !restore.replace {
         return Err(Error::refused(format!("{to} exists"), "name another place with --to, or move it aside with --replace"));
     }
     let directory: String = way.iter().flat_map(|name| ["/", *name]).collect();
     let place = Place { parent, name, path: &format!("{directory}/{name}") };
-    let suffix = timed_name(".replaced", now());
-    let name = &(name[..name.floor_char_boundary(MAX_NAME - suffix.len())].to_owned() + &suffix);
+    let name = &name_aside(client, parent, name).await.map_err(|error| volume_error(to, &error))?;
     let aside = Place { parent, name, path: &format!("{directory}/{name}") };
     let restored =
         SnapshotRestored { path: to.to_owned(), replaced: is_taken.then(|| aside.path.to_owned()), inodes: 0, bytes: 0 };
@@ -64,6 +59,26 @@ pub(super) async fn copy_back(
         deployment.note_absent(client.record(), place.path).await;
     }
     Ok(SnapshotRestored { inodes, bytes, ..restored })
+}
+
+async fn exists(client: &Volume, parent: Ino, name: &str) -> Result<bool, FsError> {
+    match client.lookup(parent, name.as_bytes()).await {
+        Err(error) if error.is(ErrorKind::NotFound) => Ok(false),
+        found => found.map(|_| true),
+    }
+}
+
+/// A free name for what a restore replaces. The time in it counts whole seconds, so a quick second restore adds a number.
+async fn name_aside(client: &Volume, parent: Ino, name: &str) -> Result<String, FsError> {
+    let (timed, mut number) = (timed_name(".replaced", now()), 1);
+    loop {
+        let suffix = if number == 1 { timed.clone() } else { format!("{timed}-{number}") };
+        let aside = name[..name.floor_char_boundary(MAX_NAME - suffix.len())].to_owned() + &suffix;
+        if !exists(client, parent, &aside).await? {
+            return Ok(aside);
+        }
+        number += 1;
+    }
 }
 
 #[derive(Clone, Copy)]

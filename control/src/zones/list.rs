@@ -12,9 +12,10 @@ use farshore_types::name::{printable, text};
 use farshore_types::zone::{ZoneId, top_name};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall};
 use farshore_wire::view::VolumeView;
+use farshore_wire::zone::PartPage;
 use futures::future::try_join_all;
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Most directories of each kind that are named for one zone, and most that the text shows. The rest are counted.
@@ -77,10 +78,8 @@ impl Deployment {
         let (cluster, mut names) = (Cluster::new(&part, Some(&primary)), PathNames::new(&part).in_region(&primary));
         let groups = cluster.zones().await?;
         let mut zones = try_join_all(Vec::from_iter(groups.iter().map(|group| line_of(group, &primary)))).await?;
-        for line in &mut zones {
-            if groups.len() > 1 && line.used_inodes.is_some() {
-                line.name_directories(&cluster, &mut names).await?;
-            }
+        if groups.len() > 1 {
+            name_directories(&mut zones, &cluster, &mut names).await?;
         }
         let (mut moves, mut balancing) = (Vec::new(), None);
         if groups.len() > 1 && zones[0].used_inodes.is_some() {
@@ -118,30 +117,44 @@ async fn ask(group: &Deployment, region: &str) -> Result<(ZoneCluster, Option<Vo
     }
 }
 
+/// A directory that visits another zone has its pin and its spreading listed in the zone to which it returns.
+async fn name_directories(lines: &mut [ZoneLine], cluster: &Cluster, names: &mut PathNames) -> Result<(), Error> {
+    let mut homes = BTreeMap::new();
+    for zone in Vec::from_iter(lines.iter().filter(|line| line.used_inodes.is_some()).map(|line| ZoneId(line.zone))) {
+        let parts = trees::parts(cluster, zone).await?;
+        // Zone 0 knows all visits, and comes first. A zone that was added just now has no line.
+        homes.extend(parts.visitors.iter().copied().filter(|(_, home)| usize::from(home.0) < lines.len()));
+        let line = &mut lines[usize::from(zone.0)];
+        line.name_tops(&parts, names).await;
+        line.more_spreading = parts.spreading.len().saturating_sub(NAMED_MAX);
+        line.more_pinned = parts.pinned.len().saturating_sub(NAMED_MAX);
+        for (inos, is_pin) in [(parts.spreading, false), (parts.pinned, true)] {
+            for (ino, path) in paths_in(cluster, zone, &inos[..inos.len().min(NAMED_MAX)]).await? {
+                let line = &mut lines[usize::from(homes.get(&ino).unwrap_or(&zone).0)];
+                let named = if is_pin { &mut line.pinned } else { &mut line.spreading };
+                named.push(text(&names.of(zone, &path).await));
+            }
+        }
+    }
+    lines.iter_mut().flat_map(|line| [&mut line.spreading, &mut line.pinned]).for_each(|named| named.sort());
+    Ok(())
+}
+
 impl ZoneLine {
-    async fn name_directories(&mut self, cluster: &Cluster, names: &mut PathNames) -> Result<(), Error> {
+    async fn name_tops(&mut self, parts: &PartPage, names: &mut PathNames) {
         let zone = ZoneId(self.zone);
-        let mut parts = trees::parts(cluster, zone).await?;
-        parts.tops.retain(|top| !top.is_held && parts.in_snapshots.binary_search(&top.ino).is_err());
-        self.more_placed = parts.tops.len().saturating_sub(NAMED_MAX);
-        self.more_spreading = parts.spreading.len().saturating_sub(NAMED_MAX);
-        self.more_pinned = parts.pinned.len().saturating_sub(NAMED_MAX);
-        parts.tops.truncate(NAMED_MAX);
-        for above in BTreeSet::from_iter(parts.tops.iter().map(|top| top.above)) {
-            let tops = Vec::from_iter(parts.tops.iter().filter(|top| top.above == above).map(|top| top.ino));
+        let mut shown =
+            Vec::from_iter(parts.tops.iter().filter(|top| !top.is_held && parts.in_snapshots.binary_search(&top.ino).is_err()));
+        self.more_placed = shown.len().saturating_sub(NAMED_MAX);
+        shown.truncate(NAMED_MAX);
+        for above in BTreeSet::from_iter(shown.iter().map(|top| top.above)) {
+            let tops = Vec::from_iter(shown.iter().filter(|top| top.above == above).map(|top| top.ino));
             names.learn(above, &tops).await;
             for top in tops {
                 self.placed.push(text(&names.of(zone, &[b"/", &top_name(above, top)[..]].concat()).await));
             }
         }
-        for (inos, named) in [(parts.spreading, &mut self.spreading), (parts.pinned, &mut self.pinned)] {
-            for path in paths_in(cluster, zone, &inos[..inos.len().min(NAMED_MAX)]).await?.values() {
-                named.push(text(&names.of(zone, path).await));
-            }
-            named.sort();
-        }
         self.placed.sort();
-        Ok(())
     }
 }
 

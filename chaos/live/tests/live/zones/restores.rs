@@ -68,9 +68,10 @@ fn a_restore_keeps_the_placement_of_a_tree_and_of_its_visitors_and_names_a_pin_t
 
     // The root visits no zone, so `deep` visits it. Its many files make the visit last longer.
     site.sh("touch $(seq -f z1/d/deep/%g 200)");
-    wait_for("a visit to be seen", SOON, || {
+    wait_for("a visit to be seen, with the pin at home", SOON, || {
         site.sh("touch guest; mv guest z1/d/deep/");
-        (listed(&site.world, "/pinned") != before[1]).then_some(())
+        let [placed, pinned, _] = placement(&site);
+        (placed != before[0] && pinned == before[1]).then_some(())
     });
     site.run(&restore("/z1/d"));
     site.sh("rm -r z1/d.replaced-*");
@@ -97,6 +98,17 @@ fn a_file_that_is_restored_into_another_zone_leaves_nothing_in_the_trash() {
     assert_eq!(site.sh("cat z2/* z1/g; ls -A"), "old\nold\ntied\nz1\nz2");
     assert_eq!(site.json("trash list demo")["entries"], json!([]));
     site.run("fsck demo");
+}
+
+#[test]
+fn a_file_is_replaced_although_the_name_for_the_old_one_is_taken() {
+    let mut site = Site::start("");
+    site.run("snapshot create demo before");
+    site.sh(
+        "echo new > z1/f; for second in $(seq 0 120); do : > z1/f.replaced-$(date -ud \"$second seconds\" +%Y%m%dT%H%M%SZ); done",
+    );
+    site.run("snapshot restore demo before --path /z1/f --replace");
+    assert_eq!(site.sh("cat z1/f z1/f.replaced-*Z-2"), "old\nnew");
 }
 
 #[test]
