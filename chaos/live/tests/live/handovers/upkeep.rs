@@ -44,6 +44,28 @@ fn assert_absent(files: &Value) {
     assert_eq!(*ranges("/log"), json!([{ "offset": RECORDS * RECORD, "length": RECORD }]));
 }
 
+/// A world whose mirror gets no more blocks.
+fn paused() -> World {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    world.wait_recoverable();
+    run(&world, PRIMARY, "replication pause demo");
+    world
+}
+
+/// A mount that has no cache, and neither merges nor salvages.
+fn quiet(world: &World, name: &str) -> Mount {
+    world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() })
+}
+
+/// Returns a new mount once it has merged the file `merged`.
+fn merge(world: &World) -> Mount {
+    let first_block = || run(world, PRIMARY, "info demo:/merged --blocks")["blocks"][0]["block"].as_str().unwrap().to_owned();
+    let (before, merger) = (first_block(), mount_near(world, "merger"));
+    wait_until("the file to be merged", first_block, |now| *now != before);
+    merger
+}
+
 #[test]
 fn law_32_what_the_mirror_had_is_read_after_merges_appends_and_a_failover() {
     fuse::require_fuse();
@@ -96,8 +118,7 @@ fn law_32_a_merged_file_is_not_named_as_absent_for_an_older_block_of_another_fil
     fuse::require_fuse();
     let world = World::start(SINGLE);
     let content = Random::new(4).bytes(PIECES * BLOCK);
-    let quiet = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
-    let near = quiet("near");
+    let near = quiet(&world, "near");
     write_durably(&near.join("lost"), b"text").unwrap();
     world.blocks(PRIMARY).into_values().for_each(|file| fs::remove_file(file).unwrap());
     write_in_pieces(&near.join("merged"), &content, BLOCK);
@@ -113,18 +134,14 @@ fn law_32_a_merged_file_is_not_named_as_absent_for_an_older_block_of_another_fil
     wait_follows(&world, MIRROR, PRIMARY);
     world.kill_region(PRIMARY);
     assert_eq!(paths(&run(&world, MIRROR, FAILOVER)["absent"]), BTreeSet::from(["lost"]));
-    assert!(fs::read(quiet("reader").join("merged")).unwrap() == content);
+    assert!(fs::read(quiet(&world, "reader").join("merged")).unwrap() == content);
 }
 
 /// A worker leaves this state if a merge drops the blocks while it copies them.
 #[test]
 fn law_32_a_merged_file_is_not_named_as_absent_if_its_sources_were_copied_unnoticed() {
-    fuse::require_fuse();
-    let world = World::start(SINGLE);
-    world.wait_recoverable();
-    run(&world, PRIMARY, "replication pause demo");
+    let world = paused();
     let content = Random::new(6).bytes(PIECES * BLOCK);
-    let quiet = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
     let caching = |flags| world.mount(MountSpec { name: "near", flags, ..MountSpec::default() });
     let near = caching(&["--no-bgjob"]);
     write_in_pieces(&near.join("merged"), &content, BLOCK);
@@ -135,38 +152,29 @@ fn law_32_a_merged_file_is_not_named_as_absent_if_its_sources_were_copied_unnoti
         let copy = world.bucket_dir(MIRROR).join(file.strip_prefix(world.bucket_dir(PRIMARY)).unwrap());
         fs::create_dir_all(copy.parent().unwrap()).and_then(|()| fs::copy(file, copy)).unwrap();
     }
-    let first_block = || run(&world, PRIMARY, "info demo:/merged --blocks")["blocks"][0]["block"].as_str().unwrap().to_owned();
-    let (before, merger) = (first_block(), mount_near(&world, "merger"));
-    wait_until("the file to be merged", first_block, |now| *now != before);
-    merger.unmount();
+    merge(&world).unmount();
     wait_follows(&world, MIRROR, PRIMARY);
     world.kill_region(PRIMARY);
     let expected = json!([{ "offset": 0, "length": BLOCK }]);
     assert_eq!(run(&world, MIRROR, "failover demo --to eu-west --dry-run")["metadata"]["absent"][0]["ranges"], expected);
     assert_eq!(run(&world, MIRROR, FAILOVER)["absent"][0]["ranges"], expected);
-    assert!(read_direct(&quiet("reader").join("merged"), BLOCK..content.len()).as_deref() == Ok(&content[BLOCK..]));
+    assert!(read_direct(&quiet(&world, "reader").join("merged"), BLOCK..content.len()).as_deref() == Ok(&content[BLOCK..]));
 
     // A salvage also takes the absent block, from the cache of the mount that has it.
     run(&world, MIRROR, "config demo --bucket us-east=eu-west");
     let _near = caching(&[]);
     wait_until("the salvage", || world.client_logs(), |logs| logs.contains("salvaged from older slices"));
-    assert!(fs::read(quiet("later").join("merged")).unwrap() == content);
+    assert!(fs::read(quiet(&world, "later").join("merged")).unwrap() == content);
 }
 
 #[test]
 fn law_32_the_mount_that_merged_a_file_of_another_salvages_it_from_its_cache_after_it_is_named_as_absent() {
-    fuse::require_fuse();
-    let world = World::start(SINGLE);
-    world.wait_recoverable();
-    run(&world, PRIMARY, "replication pause demo");
+    let world = paused();
     let content = Random::new(7).bytes(PIECES * BLOCK);
-    let quiet = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
-    let writer = quiet("writer");
+    let writer = quiet(&world, "writer");
     write_in_pieces(&writer.join("merged"), &content, BLOCK);
     writer.unmount();
-    let first_block = || run(&world, PRIMARY, "info demo:/merged --blocks")["blocks"][0]["block"].as_str().unwrap().to_owned();
-    let (before, _merger) = (first_block(), mount_near(&world, "merger"));
-    wait_until("the file to be merged", first_block, |now| *now != before);
+    let _merger = merge(&world);
     wait_follows(&world, MIRROR, PRIMARY);
     world.kill_region(PRIMARY);
     assert!(world.blocks(MIRROR).is_empty(), "no bucket that is left has a byte of the file");
@@ -174,7 +182,7 @@ fn law_32_the_mount_that_merged_a_file_of_another_salvages_it_from_its_cache_aft
 
     run(&world, MIRROR, "config demo --bucket us-east=eu-west");
     wait_until("the salvage", || world.client_logs(), |logs| logs.contains("salvaged from older slices"));
-    assert!(fs::read(quiet("later").join("merged")).unwrap() == content);
+    assert!(fs::read(quiet(&world, "later").join("merged")).unwrap() == content);
 }
 
 #[test]
