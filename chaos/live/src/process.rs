@@ -1,5 +1,6 @@
 //! Signals to processes, and programs that must end within a deadline.
 
+use crate::world::SOON;
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::path::Path;
@@ -66,12 +67,29 @@ fn whole(file: &mut File) -> Vec<u8> {
     bytes
 }
 
-/// Sends a signal; `false` if there is no such process.
+/// Sends a signal; `false` if there is no such process. After SIGSTOP it returns only when the process has stopped.
 pub fn signal(pid: u32, signal: libc::c_int) -> bool {
-    let pid = libc::pid_t::try_from(pid).expect("a process's number fits");
+    let target = libc::pid_t::try_from(pid).expect("a process's number fits");
     assert!(pid > 1, "a signal to {pid} would reach more than one process");
     // SAFETY: kill accesses no memory of this process.
-    unsafe { libc::kill(pid, signal) == 0 }
+    let exists = unsafe { libc::kill(target, signal) == 0 };
+    let end = Instant::now() + SOON;
+    while exists && signal == libc::SIGSTOP && is_alive(pid) && !is_stopped(pid) {
+        assert!(Instant::now() < end, "process {pid} does not stop");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    exists
+}
+
+/// The kernel gives SIGSTOP to one thread, which stops all others. Until that one gets a processor, they go on serving.
+fn is_stopped(pid: u32) -> bool {
+    let mut threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.any(|thread| state(&thread.path()) == Some('T'))
+}
+
+/// The letter for the state of the process or thread that has this directory in `/proc` (proc_pid_stat(5)).
+fn state(directory: &Path) -> Option<char> {
+    std::fs::read_to_string(directory.join("stat")).ok()?.rsplit(") ").next()?.chars().next()
 }
 
 /// Whether the process runs the program at `binary`. If not, its id was reused, and the process must not be killed.
@@ -86,8 +104,7 @@ fn is_program(exe: &Path, binary: &Path) -> bool {
 
 /// Whether a process exists and is not a zombie. A killed process exists, and holds its ports, until its last thread has ended.
 pub fn is_alive(pid: u32) -> bool {
-    let state = std::fs::read_to_string(format!("/proc/{pid}/stat"));
-    let runs = state.is_ok_and(|text| text.rsplit(") ").next().is_some_and(|rest| !rest.starts_with(['Z', 'X'])));
+    let runs = state(Path::new(&format!("/proc/{pid}"))).is_some_and(|state| !matches!(state, 'Z' | 'X'));
     runs || std::fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|threads| threads.count() > 1)
 }
 
@@ -134,6 +151,15 @@ mod tests {
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(!runs(child.id(), &sleep));
+    }
+
+    #[test]
+    fn a_process_has_stopped_when_its_signal_returns() {
+        let child = Running(Command::new("sleep").arg("100").spawn().unwrap());
+        for _ in 0..100 {
+            assert!(signal(child.0.id(), libc::SIGSTOP) && is_stopped(child.0.id()));
+            assert!(signal(child.0.id(), libc::SIGCONT) && !is_stopped(child.0.id()));
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod troubles;
 
 use crate::console::{console_metrics, log_in};
+use crate::handovers::wait_until;
 use crate::restart::get;
 use farshore_live::browser::Browser;
 use farshore_live::interface::Outputs;
@@ -36,7 +37,8 @@ fn journals(world: &World) -> Vec<Value> {
 
 /// Waits until the mount's journal is listed and meets a condition.
 fn wait_journal(world: &World, mount: &Mount, what: &str, is: impl Fn(&Value) -> bool) -> Value {
-    wait_for(what, SOON, || journals(world).into_iter().find(|it| it["mount"] == mount.path().to_str().unwrap() && is(it)))
+    let is_wanted = |it: &Value| it["mount"] == mount.path().to_str().unwrap() && is(it);
+    wait_until(what, || journals(world), |all| all.iter().any(is_wanted)).into_iter().find(is_wanted).unwrap()
 }
 
 fn has_data(journal: &Value) -> bool {
