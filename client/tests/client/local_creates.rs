@@ -9,10 +9,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-async fn holder(world: &World) -> Arc<Volume> {
+async fn holder_with_timers(world: &World) -> Arc<Volume> {
     let mut config = world.config("us-east");
     config.durable = Durable::AtClose;
     Volume::connect(config).await.unwrap()
+}
+
+async fn holder(world: &World) -> Arc<Volume> {
+    let volume = holder_with_timers(world).await;
+    volume.hold_creation_timers();
+    volume
 }
 
 async fn directory(volume: &Volume, parent: Ino, name: &str) -> Ino {
@@ -29,7 +35,6 @@ async fn holding() -> (World, Arc<Volume>, Ino) {
 
 /// Creates a file that the cluster does not know of yet.
 async fn create_locally(world: &World, volume: &Volume, dir: Ino, name: &str) -> FileHandle {
-    // The client creates a file locally only right after a message from the cluster.
     volume.statfs().await.unwrap();
     let (file, attr) = volume.create(dir, name.as_bytes(), 0o640, (5, 6), READ_WRITE).await.unwrap();
     assert_eq!((attr.ino, attr.mode, attr.uid, attr.gid, attr.size), (file.ino(), 0o640, 5, 6, 0));
@@ -116,15 +121,31 @@ async fn what_was_committed_with_a_creation_is_not_undone_by_its_answer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_held_file_comes_to_the_cluster_by_itself() {
-    let (world, one, dir) = holding().await;
-    let files = [create_locally(&world, &one, dir, "a").await, create_locally(&world, &one, dir, "b").await];
-    until("both files", || at_cluster(&world, dir, "a").is_some() && at_cluster(&world, dir, "b").is_some()).await;
-    for file in files {
+    let world = World::start().await;
+    let one = holder_with_timers(&world).await;
+    let (dir, mut files) = (directory(&one, Ino::ROOT, "dir").await, Vec::new());
+    for name in (0..100).map(|number| number.to_string()) {
+        // The client creates a file locally only right after a message from the cluster, which a busy machine can prevent.
+        one.statfs().await.unwrap();
+        let (file, _) = one.create(dir, name.as_bytes(), 0o600, (0, 0), READ_WRITE).await.unwrap();
+        files.extend(at_cluster(&world, dir, &name).is_none().then_some((name, file)));
+        if files.len() == 2 {
+            break;
+        }
+    }
+    assert_eq!(files.len(), 2, "no files are held");
+    until("both files", || files.iter().all(|(name, _)| at_cluster(&world, dir, name).is_some())).await;
+    for (_, file) in files {
         one.write(&file, 0, Bytes::from_static(b"late")).await.unwrap();
         one.fsync(&file).await.unwrap();
         assert_eq!(read(&one, file.ino()).await, b"late");
         one.release(file).await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_held_file_is_sent_by_the_fsync_of_its_directory_and_by_a_shutdown() {
+    let (world, one, dir) = holding().await;
     // The fsync of a directory waits only for files that were created in it.
     let other = directory(&one, Ino::ROOT, "other").await;
     create_locally(&world, &one, other, "elsewhere").await;
