@@ -126,13 +126,21 @@ async fn name_directories(lines: &mut [ZoneLine], cluster: &Cluster, names: &mut
         homes.extend(parts.visitors.iter().copied().filter(|(_, home)| usize::from(home.0) < lines.len()));
         let line = &mut lines[usize::from(zone.0)];
         line.name_tops(&parts, names).await;
-        line.more_spreading = parts.spreading.len().saturating_sub(NAMED_MAX);
-        line.more_pinned = parts.pinned.len().saturating_sub(NAMED_MAX);
         for (inos, is_pin) in [(parts.spreading, false), (parts.pinned, true)] {
-            for (ino, path) in paths_in(cluster, zone, &inos[..inos.len().min(NAMED_MAX)]).await? {
-                let line = &mut lines[usize::from(homes.get(&ino).unwrap_or(&zone).0)];
-                let named = if is_pin { &mut line.pinned } else { &mut line.spreading };
-                named.push(text(&names.of(zone, &path).await));
+            let mut by_home = BTreeMap::<_, Vec<_>>::new();
+            inos.into_iter().for_each(|ino| by_home.entry(*homes.get(&ino).unwrap_or(&zone)).or_default().push(ino));
+            for (home, inos) in by_home {
+                let line = &mut lines[usize::from(home.0)];
+                let (named, more) = if is_pin {
+                    (&mut line.pinned, &mut line.more_pinned)
+                } else {
+                    (&mut line.spreading, &mut line.more_spreading)
+                };
+                let (first, rest) = inos.split_at(inos.len().min(NAMED_MAX - named.len()));
+                *more += rest.len();
+                for path in paths_in(cluster, zone, first).await?.into_values() {
+                    named.push(text(&names.of(zone, &path).await));
+                }
             }
         }
     }
