@@ -11,8 +11,8 @@ use super::tree::{self, Tree};
 use crate::encryption::make_key;
 use crate::import::Source;
 use crate::zones::moves::any_below;
-use farshore_live::wait_for;
 use farshore_live::world::{MIRROR, SOON};
+use farshore_live::{Output, wait_for};
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
@@ -140,18 +140,24 @@ fn add_zone(stage: &mut Stage) {
 fn move_tenant(stage: &mut Stage) {
     let (site, tenant) = (stage.site, format!("tenants/{}", TENANTS[stage.random.below(TENANTS.len() as u64) as usize]));
     let inspector = site.inspect();
+    let check_move = |path: &str, said: Output| {
+        // Its programs may keep renaming directories of other zones into it.
+        if !said.status.success() && !said.text().contains("programs keep") {
+            site.find(format_args!("{path} does not move: {}{}", said.text(), said.stderr));
+        }
+    };
     for _ in 0..4 {
         let directory = any_below(inspector.join(&tenant), stage.random);
         let path = format!("demo:/{}", directory.strip_prefix(inspector.path()).unwrap().display());
         let said = site.world.cli_in(site.primary(), &["zone", "move", &path, "--to", &stage.random.below(3).to_string()]);
-        // The directory may be gone by now, or its programs may keep renaming others into it.
-        if !said.status.success() && !said.stderr.contains("has no directory") && !said.text().contains("programs keep") {
-            site.find(format_args!("{path} does not move: {}{}", said.text(), said.stderr));
+        // The directory may be gone by now.
+        if !said.stderr.contains("has no directory") {
+            check_move(&path, said);
         }
         stage.let_pass(200, 800);
     }
     if stage.chance(5) {
-        site.run(&format!("zone move demo:/{tenant} --to {}", stage.random.below(3)));
+        check_move(&tenant, site.attempt(&format!("zone move demo:/{tenant} --to {}", stage.random.below(3))));
     }
 }
 
