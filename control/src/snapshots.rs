@@ -4,6 +4,7 @@
 
 mod in_place;
 mod interruption;
+mod notes;
 mod placement;
 mod restore;
 mod zones;

@@ -19,10 +19,13 @@ pub fn volume_error(path: &str, error: &FsError) -> Error {
 
 /// Lets the fix name the quota, if one has caused the error.
 pub fn with_quota(failure: Error, volume: &Volume, error: &FsError) -> Error {
-    // The volume's quota gives the same error as a full disk.
+    Error { fix: quota_refusal(volume, error).unwrap_or(failure.fix), ..failure }
+}
+
+/// What the cluster has said about the quota that has caused an error.
+pub(crate) fn quota_refusal(volume: &Volume, error: &FsError) -> Option<String> {
+    // The volume's quota gives the same error as a full disk. Nodes name a quota only in words.
     let is_of_volume =
         |reason: &str| error.is(ErrorKind::NoSpace) && reason.contains(&format!("quota of {}", QuotaTarget::Volume));
-    let reason =
-        volume.session().last_quota_refusal().filter(|reason| error.is(ErrorKind::QuotaExceeded) || is_of_volume(reason));
-    Error { fix: reason.unwrap_or(failure.fix), ..failure }
+    volume.session().last_quota_refusal().filter(|reason| error.is(ErrorKind::QuotaExceeded) || is_of_volume(reason))
 }

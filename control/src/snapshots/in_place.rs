@@ -57,7 +57,8 @@ async fn is_stranger(client: &Volume, (ino, first_path): (Ino, &str), source: In
     Ok(born.is_none() || born != there.btime)
 }
 
-/// Exchanges the entries `name` and `copy` of a directory. After a refusal, such as by a quota, both trees are as they were.
+/// Exchanges the entries `name` and `copy` of a directory. After a refusal, such as by a quota, both trees are as they were. Any failure that
+/// leaves them otherwise has the kind `Io`.
 pub(super) async fn exchange(
     client: &Volume,
     (anchors, strangers): (&[Anchor], &BTreeSet<Ino>),
@@ -99,8 +100,9 @@ pub(super) async fn exchange(
         }
         make_all(client, moves).await?;
         for (present, restored) in pairs.iter().rev() {
-            take_attributes(client, present.0.ino, restored).await?;
-            take_attributes(client, restored.0.ino, present).await?;
+            let failed = |error| half_done("the files are restored, but not all attributes of their directories", &error);
+            take_attributes(client, present.0.ino, restored).await.map_err(failed)?;
+            take_attributes(client, restored.0.ino, present).await.map_err(failed)?;
             twins.extend([(present.0.ino, restored.0.ino), (restored.0.ino, present.0.ino)]);
         }
         Ok(())
@@ -110,6 +112,10 @@ pub(super) async fn exchange(
         outcome = outcome.and(client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await.map(drop));
     }
     outcome
+}
+
+fn half_done(outcome: &str, cause: &FsError) -> FsError {
+    FsError::refused(ErrorKind::Io, format!("{outcome}: {cause}"))
 }
 
 /// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.
@@ -214,10 +220,7 @@ async fn make_all(client: &Volume, mut moves: Vec<Move>) -> Result<(), FsError> 
             let back: Vec<Move> = made.into_iter().rev().map(|step| Move { from: step.to, to: step.from, ..step }).collect();
             return match make(client, &back).await.into_iter().find_map(Result::err) {
                 None => Err(error),
-                Some(_) => Err(FsError::new(
-                    error.kind,
-                    format!("the trees stay mixed until the command is repeated: {}", error.context),
-                )),
+                Some(_) => Err(half_done("the trees stay mixed until the command is repeated", &error)),
             };
         }
     }

@@ -1,7 +1,7 @@
 //! Where the directories of a tree lie, and how operators have placed them. A restore reads that first, and gives it to the same paths
 //! afterwards, whether it has replaced the tree or not.
 
-use super::restore::NOTED_WITHIN;
+use super::notes::read_for_note;
 use super::zones::directory_at;
 use crate::zones::moves::Moving;
 use crate::zones::paths::{PathNames, Primary, paths_in};
@@ -82,11 +82,15 @@ impl Placement {
             for path in &moves {
                 self.move_back(zones, client, path).await?;
             }
-            let now = match moves.is_empty() {
-                true => Some(now),
-                false => tokio::time::timeout(NOTED_WITHIN, Placement::read(zones)).await.ok().and_then(Result::ok),
+            let question = "hard links have taken other pinned directories along";
+            let now = if moves.is_empty() {
+                Some(now)
+            } else {
+                read_for_note(&zones[0], client, question, Placement::read(zones)).await
             };
-            self.note_displaced(&zones[0], client, now.as_ref(), [tree, aside].map(str::as_bytes));
+            if let Some(now) = now {
+                self.note_displaced(&zones[0], client, &now, [tree, aside].map(str::as_bytes));
+            }
             Ok::<_, Error>(())
         };
         if let Err(error) = applied.await {
@@ -134,12 +138,8 @@ impl Placement {
         Ok(())
     }
 
-    /// An operator may have moved these directories meanwhile, so they are only named. `now` is `None` if it could not be read.
-    fn note_displaced(&self, deployment: &Deployment, client: &Volume, now: Option<&Placement>, own: [&[u8]; 2]) {
-        let Some(now) = now else {
-            let doubt = "it is not known whether hard links have taken other pinned directories along";
-            return deployment.context.note(&format!("{doubt}: a zone does not answer; see `farshore status`"));
-        };
+    /// An operator may have moved these directories meanwhile, so they are only named.
+    fn note_displaced(&self, deployment: &Deployment, client: &Volume, now: &Placement, own: [&[u8]; 2]) {
         for path in self.displaced(now, own) {
             let zone = self.zone_of(path);
             let (path, command) = (quoted(path), move_command(client, path, zone));

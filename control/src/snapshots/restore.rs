@@ -1,13 +1,14 @@
 //! Clones a file or a tree out of a snapshot, and puts the copy in its place.
 
 use super::interruption::{Interruption, not_replaced};
+use super::notes::read_for_note;
 use super::placement::Placement;
 use super::zones::{Gathering, anchored_trees};
 use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now};
 use crate::anchors::Anchor;
 use crate::clones::{Cloned, explained, try_clone};
 use crate::drafts::draft_name;
-use crate::volume_error::with_quota;
+use crate::volume_error::quota_refusal;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::Walk;
 use farshore_client::{FsError, Volume};
@@ -15,10 +16,6 @@ use farshore_types::name::printable;
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
 use farshore_types::trash::name_in_trash;
 use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
-use std::time::Duration;
-
-/// A finished restore waits so long for zones that it needs only for its notes.
-pub(super) const NOTED_WITHIN: Duration = Duration::from_secs(15);
 
 pub(super) async fn copy_back(
     deployment: &Deployment,
@@ -46,15 +43,20 @@ pub(super) async fn copy_back(
     }
     let directory: String = way.iter().flat_map(|name| ["/", *name]).collect();
     let place = Place { parent, name, path: &format!("{directory}/{name}") };
-    let name = &name_aside(client, parent, name).await.map_err(|error| volume_error(to, &error))?;
-    let aside = Place { parent, name, path: &format!("{directory}/{name}") };
-    let restored =
-        SnapshotRestored { path: to.to_owned(), replaced: is_taken.then(|| aside.path.to_owned()), inodes: 0, bytes: 0 };
+    let aside = match is_taken {
+        true => Some(name_aside(client, parent, name).await.map_err(|error| volume_error(to, &error))?),
+        false => None,
+    };
+    let replaced = aside.as_ref().map(|name| format!("{directory}/{name}"));
+    let restored = SnapshotRestored { path: to.to_owned(), replaced, inodes: 0, bytes: 0 };
     if is_preview {
         return Ok(restored);
     }
     let restorer = Restorer { deployment, client, snapshot, source, shown, interruption };
-    let Cloned { inodes, bytes, .. } = if is_taken { restorer.replace(place, aside).await? } else { restorer.add(place).await? };
+    let Cloned { inodes, bytes, .. } = match aside.as_ref().zip(restored.replaced.as_ref()) {
+        Some((name, path)) => restorer.replace(place, Place { parent, name, path }).await?,
+        None => restorer.add(place).await?,
+    };
     if client.may_have_lost_blocks() {
         deployment.note_absent(client.record(), place.path).await;
     }
@@ -114,9 +116,10 @@ impl Restorer<'_> {
     /// The copy is made under the name that the present tree gets, and an exchange puts both into their places.
     async fn replace(&self, place: Place<'_>, aside: Place<'_>) -> Result<Cloned, Error> {
         let Restorer { deployment, client, source, interruption, .. } = *self;
-        let kind = client.getattr(source).await.map_err(|error| volume_error(&self.shown, &error))?.kind;
         // Only directories are placed, and the placement is read for the whole volume.
-        let all = if client.zone_count() > 1 && kind == NodeKind::Directory { deployment.zones().await? } else { Vec::new() };
+        let is_placed = client.zone_count() > 1
+            && client.getattr(source).await.map_err(|error| volume_error(&self.shown, &error))?.kind == NodeKind::Directory;
+        let all = if is_placed { deployment.zones().await? } else { Vec::new() };
         let (placement, paths) = (Placement::read(&all).await?, (place.path, aside.path));
         let cloned = self.copy(aside).await?;
         let repairs =
@@ -135,9 +138,12 @@ impl Restorer<'_> {
                 Gathering { zones: &all, paths, interruption }.gather(client, &anchor, trees).await?;
             }
             let shown = format!("the exchange of {} and its restored copy {}", place.path, aside.path);
-            let failed = |error: FsError| match error.is(ErrorKind::Protected) {
-                true => not_replaced(paths, "it or its directory is immutable or append-only (see `lsattr`)"),
-                false => with_quota(volume_error(&shown, &error), client, &error),
+            let failed = |error: FsError| match quota_refusal(client, &error) {
+                Some(reason) => not_replaced(paths, &reason),
+                None if error.is(ErrorKind::Protected) => {
+                    not_replaced(paths, "it or its directory is immutable or append-only (see `lsattr`)")
+                }
+                None => volume_error(&shown, &error),
             };
             let strangers = in_place::strangers(client, &anchors, source, place.path).await.map_err(failed)?;
             interruption.check(paths)?;
@@ -212,14 +218,7 @@ impl Restorer<'_> {
             let (anchors, top) = (anchors.await?, place.ino(client).await?);
             in_place::note_detached(deployment, client, &anchors, (place.path, top), replaced).await
         };
-        let patience = if client.zone_count() > 1 { NOTED_WITHIN } else { Duration::MAX };
-        let cause = match tokio::time::timeout(patience, noted).await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => error.what,
-            Err(_) => "a zone does not answer".to_owned(),
-        };
-        let doubt = "it is not known whether former tokens and quotas reach the restored tree";
-        deployment.context.note(&format!("{doubt}: {cause}; see `farshore status`"));
+        read_for_note(deployment, client, "former tokens and quotas reach the restored tree", noted).await;
     }
 }
 

@@ -22,6 +22,7 @@ fn subject(kv: &dyn KvRead, target: QuotaTarget, grant: &Grant) -> Result<String
     Ok(whole.map_or_else(|| target.to_string(), |path| format!("{target} ({path})")))
 }
 
+/// Clients recognise the volume's quota by "quota of the volume".
 fn full(subject: &str) -> String {
     format!("the quota of {subject} has too little room; see `farshore quota list`")
 }

@@ -101,6 +101,19 @@ fn a_file_that_is_restored_into_another_zone_leaves_nothing_in_the_trash() {
 }
 
 #[test]
+fn a_restore_that_a_quota_refuses_changes_nothing_and_says_to_remove_its_copy() {
+    let mut site = Site::start("");
+    site.sh("mkdir z2/q; touch z2/q/a z2/q/b z2/q/c");
+    site.run("snapshot create demo before");
+    site.sh("rm z2/q/b z2/q/c");
+    site.run("quota set demo:/z2/q --inodes 2");
+    let refused = site.world.operate(PRIMARY, "snapshot restore demo before --path /z2/q --replace");
+    let parts = ["/z2/q is not replaced", "(/z2/q) has too little room", "remove the restored copy /z2/q.replaced-"];
+    assert!(!refused.status.success() && parts.iter().all(|part| refused.stderr.contains(part)), "{}", refused.stderr);
+    assert_eq!(site.sh("ls z2/q; ls z2/q.replaced-*"), "a\na\nb\nc");
+}
+
+#[test]
 fn a_file_is_replaced_although_the_name_for_the_old_one_is_taken() {
     let mut site = Site::start("");
     site.run("snapshot create demo before");
