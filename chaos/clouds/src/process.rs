@@ -6,6 +6,7 @@
 use crate::Server;
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
+use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -45,6 +46,12 @@ impl Server for Process {
     fn set_stopped(&self, is_stopped: bool) {
         // SAFETY: the call takes no pointers. Nobody has waited for the child, so the id is still its own.
         unsafe { libc::kill(self.child.id() as libc::pid_t, if is_stopped { libc::SIGSTOP } else { libc::SIGCONT }) };
+        if is_stopped {
+            // The signal reaches one thread, and the others serve until that one runs. The parent is told when all have stopped.
+            let (mut info, until) = (MaybeUninit::uninit(), libc::WSTOPPED | libc::WEXITED | libc::WNOWAIT);
+            // SAFETY: the call only writes to `info`, which has room for it. With WNOWAIT it reaps nobody.
+            unsafe { libc::waitid(libc::P_PID, self.child.id(), info.as_mut_ptr(), until) };
+        }
     }
 }
 
