@@ -369,6 +369,17 @@ impl Session {
         self.first().contact.is_cut_off(now_us) || self.stream().shared.contact.is_cut_off(now_us)
     }
 
+    /// For tests, which a busy machine can hold up at any point: the cache takes the last contact for recent, and no timer sends a file that
+    /// was created locally.
+    #[doc(hidden)]
+    pub fn hold_timers(&self) {
+        self.common.holds_timers.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn holds_timers(&self) -> bool {
+        self.common.holds_timers.load(Ordering::Relaxed)
+    }
+
     /// Asks the driver to end the session, and does not wait.
     pub(crate) fn close(&self) {
         self.router.closed.send_replace(true);

@@ -55,6 +55,8 @@ pub(super) struct Common {
     pub usage: Usage,
     pub quotas: Mutex<QuotaReasons>,
     pub lead: watch::Sender<Lead>,
+    /// See [`super::Session::hold_timers`].
+    pub holds_timers: AtomicBool,
 }
 
 impl Common {
@@ -81,6 +83,7 @@ impl Common {
             usage: Usage::default(),
             quotas: Mutex::default(),
             lead: watch::Sender::new(Lead::new()),
+            holds_timers: AtomicBool::new(false),
         }
     }
 

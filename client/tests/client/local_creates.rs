@@ -17,7 +17,7 @@ async fn holder_with_timers(world: &World) -> Arc<Volume> {
 
 async fn holder(world: &World) -> Arc<Volume> {
     let volume = holder_with_timers(world).await;
-    volume.hold_creation_timers();
+    volume.session().hold_timers();
     volume
 }
 
@@ -35,7 +35,6 @@ async fn holding() -> (World, Arc<Volume>, Ino) {
 
 /// Creates a file that the cluster does not know of yet.
 async fn create_locally(world: &World, volume: &Volume, dir: Ino, name: &str) -> FileHandle {
-    volume.statfs().await.unwrap();
     let (file, attr) = volume.create(dir, name.as_bytes(), 0o640, (5, 6), READ_WRITE).await.unwrap();
     assert_eq!((attr.ino, attr.mode, attr.uid, attr.gid, attr.size), (file.ino(), 0o640, 5, 6, 0));
     assert_eq!(at_cluster(world, dir, name), None, "{name} is not held");

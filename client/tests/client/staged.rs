@@ -284,12 +284,12 @@ async fn a_new_file_that_the_cluster_never_heard_of_is_copied_into_its_directory
     let mut config = hard(&world);
     config.durable = Durable::AtClose;
     let volume = Volume::connect(config).await.unwrap();
+    volume.session().hold_timers();
     let dir = volume.make(Ino::ROOT, b"dir", NewNode::Directory, 0o755, 0, 0).await.unwrap().ino;
     let create = async |name: &str| volume.create(dir, name.as_bytes(), 0o640, (0, 0), READ_WRITE).await.unwrap().0;
     // Brings inode numbers for the next ones.
     volume.release(create("first").await).await.unwrap();
     let (state, session) = (&world.cluster.state, world.cluster.state.only_session());
-    volume.statfs().await.unwrap();
     *state.faults.deaf_to.lock().unwrap() = Some(session);
     let handle = create("new").await;
     let data = pattern(6, 1000);

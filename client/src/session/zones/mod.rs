@@ -103,7 +103,7 @@ impl Session {
         let cut_off = shared.contact.is_cut_off(now_us) || self.first().contact.is_cut_off(now_us);
         ZoneContact {
             zone: shared.zone,
-            silent_for: shared.contact.silent_for(now_us),
+            silent_for: if self.holds_timers() { Duration::ZERO } else { shared.contact.silent_for(now_us) },
             cut_off,
             index: LogIndex(shared.highest_index()),
         }

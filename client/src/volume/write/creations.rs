@@ -12,9 +12,9 @@
 
 use crate::error::FsError;
 use crate::session::{Done, OpError, Session, while_awake};
+use crate::volume::cache_time;
 use crate::volume::observer::CacheObserver;
 use crate::volume::table::OpenInode;
-use crate::volume::{Volume, cache_time};
 use farshore_macros::SendSync;
 use farshore_types::xattr::XATTRS_SINCE;
 use farshore_types::zone::ZoneId;
@@ -101,16 +101,6 @@ pub(in crate::volume) struct Creations {
     releasing: tokio::sync::Mutex<()>,
     /// Signals that a creation waits to be sent.
     waits: Notify,
-    /// See [`Volume::hold_creation_timers`].
-    holds_timers: AtomicBool,
-}
-
-impl Volume {
-    /// For tests, which a busy machine can hold up at any point: time alone neither sends a creation nor keeps one from being local.
-    #[doc(hidden)]
-    pub fn hold_creation_timers(&self) {
-        self.creations.holds_timers.store(true, Ordering::Relaxed);
-    }
 }
 
 impl Creation {
@@ -165,8 +155,8 @@ impl Creation {
 
 impl Creations {
     pub fn new(session: Arc<Session>, caches: Arc<CacheObserver>, call_timeout: Duration) -> Arc<Creations> {
-        let (pending, numbers, sending, releasing, waits, holds_timers) = Default::default();
-        Arc::new(Creations { session, caches, call_timeout, pending, numbers, sending, releasing, waits, holds_timers })
+        let (pending, numbers, sending, releasing, waits) = Default::default();
+        Arc::new(Creations { session, caches, call_timeout, pending, numbers, sending, releasing, waits })
     }
 
     fn zone_of(&self, ino: Ino) -> ZoneId {
@@ -186,11 +176,7 @@ impl Creations {
         if name.len() > MAX_NAME {
             return None;
         }
-        let mut moment = cache_time(&self.session, parent);
-        if self.holds_timers.load(Ordering::Relaxed) {
-            moment.primary_silent_for = Duration::ZERO;
-        }
-        self.caches.metadata.may_create_locally(parent, name, gid, moment)
+        self.caches.metadata.may_create_locally(parent, name, gid, cache_time(&self.session, parent))
     }
 
     /// Creates a file that the cluster does not know of yet, and opens its inode with `enter`. Returns `None` if the
@@ -236,7 +222,7 @@ impl Creations {
         self.caches.metadata.created_locally(&attr);
         inode.begin_creation(creation.clone());
         pending.insert(ino, creation);
-        if !self.holds_timers.load(Ordering::Relaxed) {
+        if !self.session.holds_timers() {
             self.waits.notify_one();
         }
         Some(LocalFile { inode, history, attr })
