@@ -7,7 +7,7 @@ use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::Ino;
 use farshore_types::name::quoted;
-use farshore_types::quota::QuotaTarget;
+use farshore_types::quota::{Amount, QuotaTarget};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use std::time::Duration;
@@ -21,6 +21,8 @@ pub(crate) struct Anchor {
     pub what: String,
     /// The path for which a token was made.
     pub first_path: Option<String>,
+    /// The most that a quota allows below it.
+    pub limit: Option<Amount>,
 }
 
 impl Deployment {
@@ -33,10 +35,14 @@ impl Deployment {
             ino: token.grant.root,
             what: format!("the token {}", token.id),
             first_path: Some(token.subdir),
+            limit: None,
         });
         let limited =
             self.quotas(None).await?.quotas.into_iter().filter(|quota| quota.is_of(QuotaTarget::Directory(Ino(quota.id))));
-        let of_quotas = limited.map(|quota| Anchor { ino: Ino(quota.id), what: "the quota".to_owned(), first_path: None });
+        let of_quotas = limited.map(|quota| {
+            let [bytes, inodes] = [quota.max_bytes, quota.max_inodes].map(|max| max.unwrap_or(u64::MAX));
+            Anchor { ino: Ino(quota.id), what: "the quota".to_owned(), first_path: None, limit: Some(Amount { bytes, inodes }) }
+        });
         Ok(of_tokens.chain(of_quotas).collect())
     }
 

@@ -3,11 +3,13 @@
 //! An [anchor](crate::anchors) stays where it is, with the directories above it, and exchanges its entries and its attributes with its copy.
 //! Mounts that are confined to it go on. A tree without anchors takes one rename.
 
+use super::interruption::not_replaced;
 use crate::anchors::Anchor;
+use crate::volume_error::quota_refusal;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::Walk;
-use farshore_client::{FsError, SetAttr, Volume};
-use farshore_types::name::{is_at_or_below, quoted};
+use farshore_client::{FsError, FsErrorKind, SetAttr, Volume};
+use farshore_types::name::{is_at_or_below, printable, quoted};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode, TimeChange, Xattr};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
@@ -57,25 +59,77 @@ async fn is_stranger(client: &Volume, (ino, first_path): (Ino, &str), source: In
     Ok(born.is_none() || born != there.btime)
 }
 
-/// Exchanges the entries `name` and `copy` of a directory. After a refusal, such as by a quota, both trees are as they were. Any failure that
-/// leaves them otherwise has the kind `Io`.
+/// How far an exchange has come that did not succeed.
+pub(super) enum Unfinished {
+    /// The restored files do not fit the quota of this directory, so no name was moved.
+    TooLarge(Ino),
+    /// A reading has failed, or the only rename.
+    Failed(FsError),
+    /// Names were moved, and have gone back. They may have taken along what programs wrote meanwhile.
+    Undone(FsError),
+    /// The copy has some or all of the present files.
+    Mixed(FsError),
+}
+
+impl From<FsError> for Unfinished {
+    fn from(error: FsError) -> Unfinished {
+        Unfinished::Failed(error)
+    }
+}
+
+impl Unfinished {
+    /// `paths` are those of the tree and of its copy.
+    pub async fn explain(self, client: &Volume, paths @ (path, copy): (&str, &str)) -> Error {
+        let cause = |error: &FsError| quota_refusal(client, error).unwrap_or_else(|| error.to_string());
+        let (what, fix) = match self {
+            Unfinished::TooLarge(ino) => {
+                let limited = client.path_of(ino).await.ok().flatten().unwrap_or_else(|| format!("directory {ino}"));
+                return not_replaced(paths, &format!("the restored files do not fit the quota of {limited}"));
+            }
+            Unfinished::Failed(error) if error.is(ErrorKind::Protected) => {
+                return not_replaced(paths, "it or its directory is immutable or append-only (see `lsattr`)");
+            }
+            Unfinished::Failed(error) => {
+                return volume_error(&format!("the exchange of {path} and its restored copy {copy}"), &error);
+            }
+            Unfinished::Undone(error) => (
+                format!("{path} is not replaced: {}", cause(&error)),
+                format!("remove the restored copy {copy}, but first take from it what programs have just written into {path}"),
+            ),
+            Unfinished::Mixed(error) => (
+                format!("{path} is mixed with its restored copy: {}", cause(&error)),
+                format!("keep {copy}, which has files that were in {path}; remove the cause, and repeat the command"),
+            ),
+        };
+        Error::failed(printable(&what), printable(&fix))
+    }
+}
+
+/// Exchanges the entries `name` and `copy` of a directory.
 pub(super) async fn exchange(
     client: &Volume,
     (anchors, strangers): (&[Anchor], &BTreeSet<Ino>),
     parent: Ino,
     name: &str,
     copy: &str,
-) -> Result<(), FsError> {
+) -> Result<(), Unfinished> {
     let staying = &with_ancestors(client, &Vec::from_iter(anchors.iter().map(|anchor| anchor.ino))).await? - strangers;
     let (present, restored) = (client.lookup(parent, name.as_bytes()).await?, client.lookup(parent, copy.as_bytes()).await?);
     let stays = |present: &Attr, restored: &Attr| staying.contains(&present.ino) && restored.kind == NodeKind::Directory;
     if !stays(&present, &restored) {
-        return client.rename(parent, copy.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await;
+        return Ok(client.rename(parent, copy.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await?);
     }
+    let limits = BTreeMap::from_iter(anchors.iter().filter_map(|anchor| Some((anchor.ino, anchor.limit?))));
     let (mut open, mut pairs) = (vec![(present, restored)], vec![]);
     let (mut leaving, mut exchanged, mut coming, mut protected) = (vec![], vec![], vec![], BTreeMap::new());
     while let Some((present, restored)) = open.pop() {
         let (here, there) = (present.ino, restored.ino);
+        // A directory that is above its quota would not take back the names that have left it.
+        if let Some(limit) = limits.get(&here)
+            && client.usage(there).await?.tree.is_some_and(|tree| tree.bytes > limit.bytes || tree.inodes > limit.inodes)
+        {
+            return Err(Unfinished::TooLarge(here));
+        }
         let (owns, mut others) = (entries(client, here).await?, entries(client, there).await?);
         let flags =
             owns.values().chain(others.values()).chain([&present, &restored]).map(|attr| (attr.ino, attr.flags.protections()));
@@ -100,22 +154,18 @@ pub(super) async fn exchange(
         }
         make_all(client, moves).await?;
         for (present, restored) in pairs.iter().rev() {
-            let failed = |error| half_done("the files are restored, but not all attributes of their directories", &error);
-            take_attributes(client, present.0.ino, restored).await.map_err(failed)?;
-            take_attributes(client, restored.0.ino, present).await.map_err(failed)?;
+            take_attributes(client, present.0.ino, restored).await.map_err(Unfinished::Mixed)?;
+            take_attributes(client, restored.0.ino, present).await.map_err(Unfinished::Mixed)?;
             twins.extend([(present.0.ino, restored.0.ino), (restored.0.ino, present.0.ino)]);
         }
         Ok(())
     };
     let mut outcome = outcome.await;
     for (ino, flags) in protected {
-        outcome = outcome.and(client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await.map(drop));
+        let protected = client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await;
+        outcome = outcome.and(protected.map(drop).map_err(Unfinished::Mixed));
     }
     outcome
-}
-
-fn half_done(outcome: &str, cause: &FsError) -> FsError {
-    FsError::refused(ErrorKind::Io, format!("{outcome}: {cause}"))
 }
 
 /// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.
@@ -136,7 +186,7 @@ pub(super) async fn note_detached(
             break;
         }
     }
-    for Anchor { ino, what, first_path } in anchors {
+    for Anchor { ino, what, first_path, .. } in anchors {
         let former = match first_path {
             Some(first) => Some(first.as_bytes()).filter(|first| is_at_or_below(first, path.as_bytes())),
             None => removed.get(ino).map(Vec::as_slice),
@@ -202,8 +252,8 @@ async fn take_attributes(client: &Volume, ino: Ino, (attr, xattrs): &Described) 
 }
 
 /// Makes the moves in their order. Those that a quota refuses are repeated as long as others free room.
-async fn make_all(client: &Volume, mut moves: Vec<Move>) -> Result<(), FsError> {
-    let mut made = vec![];
+async fn make_all(client: &Volume, mut moves: Vec<Move>) -> Result<(), Unfinished> {
+    let (mut made, mut is_certain) = (vec![], true);
     while !moves.is_empty() {
         let (before, mut refusal) = (made.len(), None);
         let outcomes = make(client, &moves).await;
@@ -211,6 +261,7 @@ async fn make_all(client: &Volume, mut moves: Vec<Move>) -> Result<(), FsError> 
             match outcome {
                 Ok(()) => made.push(step),
                 Err(error) => {
+                    is_certain &= matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::Io);
                     refusal = refusal.filter(|known: &FsError| !known.is(ErrorKind::QuotaExceeded)).or(Some(error));
                     moves.push(step);
                 }
@@ -218,10 +269,8 @@ async fn make_all(client: &Volume, mut moves: Vec<Move>) -> Result<(), FsError> 
         }
         if let Some(error) = refusal.filter(|error| !error.is(ErrorKind::QuotaExceeded) || made.len() == before) {
             let back: Vec<Move> = made.into_iter().rev().map(|step| Move { from: step.to, to: step.from, ..step }).collect();
-            return match make(client, &back).await.into_iter().find_map(Result::err) {
-                None => Err(error),
-                Some(_) => Err(half_done("the trees stay mixed until the command is repeated", &error)),
-            };
+            let is_undone = make(client, &back).await.iter().all(Result::is_ok) && is_certain;
+            return Err(if is_undone { Unfinished::Undone(error) } else { Unfinished::Mixed(error) });
         }
     }
     Ok(())

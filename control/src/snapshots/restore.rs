@@ -1,6 +1,6 @@
 //! Clones a file or a tree out of a snapshot, and puts the copy in its place.
 
-use super::interruption::{Interruption, not_replaced};
+use super::interruption::Interruption;
 use super::notes::read_for_note;
 use super::placement::Placement;
 use super::zones::{Gathering, anchored_trees};
@@ -8,7 +8,6 @@ use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now}
 use crate::anchors::Anchor;
 use crate::clones::{Cloned, explained, try_clone};
 use crate::drafts::draft_name;
-use crate::volume_error::quota_refusal;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::paths::Walk;
 use farshore_client::{FsError, Volume};
@@ -137,17 +136,17 @@ impl Restorer<'_> {
             for (anchor, trees) in trees {
                 Gathering { zones: &all, paths, interruption }.gather(client, &anchor, trees).await?;
             }
-            let shown = format!("the exchange of {} and its restored copy {}", place.path, aside.path);
-            let failed = |error: FsError| match quota_refusal(client, &error) {
-                Some(reason) => not_replaced(paths, &reason),
-                None if error.is(ErrorKind::Protected) => {
-                    not_replaced(paths, "it or its directory is immutable or append-only (see `lsattr`)")
+            let outcome = match in_place::strangers(client, &anchors, source, place.path).await {
+                Ok(strangers) => {
+                    interruption.check(paths)?;
+                    in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await
                 }
-                None => volume_error(&shown, &error),
+                Err(error) => Err(error.into()),
             };
-            let strangers = in_place::strangers(client, &anchors, source, place.path).await.map_err(failed)?;
-            interruption.check(paths)?;
-            in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await.map_err(failed)
+            match outcome {
+                Ok(()) => Ok(()),
+                Err(unfinished) => Err(unfinished.explain(client, paths).await),
+            }
         };
         let exchanged = exchanged.await;
         placement.apply(&all, client, paths, &gathered).await;

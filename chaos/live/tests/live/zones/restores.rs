@@ -105,12 +105,35 @@ fn a_restore_that_a_quota_refuses_changes_nothing_and_says_to_remove_its_copy() 
     let mut site = Site::start("");
     site.sh("mkdir z2/q; touch z2/q/a z2/q/b z2/q/c");
     site.run("snapshot create demo before");
-    site.sh("rm z2/q/b z2/q/c");
-    site.run("quota set demo:/z2/q --inodes 2");
+    site.sh("rm z2/q/b z2/q/c; touch z2/q/x");
+    let restore = "snapshot restore demo before --path /z2/q --replace";
+    // The directory is above its limit, and then at it.
+    for limit in [1, 2] {
+        site.run(&format!("quota set demo:/z2/q --inodes {limit}"));
+        let refused = site.world.operate(PRIMARY, restore);
+        assert_eq!(site.sh("(cd z2; echo q/*; ls q.replaced-*; rm -r q.replaced-*)"), "q/a q/x\na\nb\nc");
+        let parts = ["/z2/q is not replaced", "do not fit the quota of /z2/q", "remove the restored copy /z2/q.replaced-"];
+        assert!(!refused.status.success() && parts.iter().all(|part| refused.stderr.contains(part)), "{}", refused.stderr);
+    }
+    site.run("quota set demo:/z2/q --inodes 9");
+    site.sh("touch z2/q/y z2/q/z");
+    site.run("quota set demo:/z2/q --inodes 3");
+    site.run(restore);
+    assert_eq!(site.sh("ls z2/q"), "a\nb\nc");
+}
+
+#[test]
+fn a_restore_whose_renames_are_refused_takes_them_back_and_warns_of_new_writes() {
+    let mut site = Site::start("");
+    site.sh("(mkdir -p z2/q/many; cd z2/q; echo old > a; touch many/1; head -c 20K /dev/zero > large)");
+    site.run("snapshot create demo before");
+    // Both trees just fit. But one exchange needs the space that the other frees, and that one needs the inode that the first frees.
+    site.sh("(cd z2/q; echo new > a; rm -r many large; mkdir large; touch large/1; head -c 20K /dev/zero > many)");
+    site.run("quota set demo:/z2/q --inodes 4 --capacity 32KiB");
     let refused = site.world.operate(PRIMARY, "snapshot restore demo before --path /z2/q --replace");
-    let parts = ["/z2/q is not replaced", "(/z2/q) has too little room", "remove the restored copy /z2/q.replaced-"];
+    let parts = ["/z2/q is not replaced", "(/z2/q) has too little room", "what programs have just written into /z2/q"];
     assert!(!refused.status.success() && parts.iter().all(|part| refused.stderr.contains(part)), "{}", refused.stderr);
-    assert_eq!(site.sh("ls z2/q; ls z2/q.replaced-*"), "a\na\nb\nc");
+    assert_eq!(site.sh("cat z2/q/a z2/q.replaced-*/a"), "new\nold");
 }
 
 #[test]
