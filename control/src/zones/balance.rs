@@ -69,6 +69,7 @@ impl fmt::Display for BalancePlan {
             let weight = match measure {
                 Measure::Load => format!("{} a second", counted(*amount, "request")),
                 Measure::Size => counted(*amount, "inode"),
+                _ => amount.to_string(),
             };
             writeln!(f, "{} {verb} from zone {from} to zone {to}: about {weight}", printable(path))?;
         }

@@ -150,6 +150,8 @@ impl Errand {
                 let inos = link.observations.zones.traffic.locked().last_period(link.host.boot_us()).1.clone();
                 Ok((inos.into_iter().map(|ino| farshore_meta::way_to(kv, ino)).collect::<Result<_, _>>()?, None))
             }
+            // An empty sample gives the balancer nothing to move.
+            _ => Ok((Vec::new(), None)),
         })?;
         Ok(Answer::Sample(ways, next))
     }
