@@ -83,6 +83,8 @@ impl Journal {
                 all.push(Explanation { kept, lost: (kept..self.acknowledged()).collect() });
             }
             let Some(last) = self.entries.last().filter(|_| kept + 1 < count) else { continue };
+            // If the last change writes beyond the end of a file whose data is lost, it leaves a hole.
+            versions.extend(versions.get(1).map(|next| with_new_files_empty(tree, next)));
             let mut on_top: Vec<Tree> = versions.iter().map(|tree| self.last_change_in(tree).applied_to(tree)).collect();
             if last.error.is_some() && last.change.has_steps() {
                 on_top.extend(versions);
@@ -176,6 +178,15 @@ fn is_between(found: &Tree, trees: &[Tree]) -> bool {
     })
 }
 
+/// The tree `next` at the moment at which the files that `tree` lacks have their names, and no data yet.
+fn with_new_files_empty(tree: &Tree, next: &Tree) -> Tree {
+    let mut begun = next.clone();
+    for (_, node) in begun.iter_mut().filter(|(path, node)| !tree.contains_key(*path) && node.bytes().is_some()) {
+        node.content = Content::Bytes([].into());
+    }
+    begun
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -228,6 +239,20 @@ mod tests {
         journal.record(Entry { change, error: None, is_durable: true });
         let found = Tree::from([("a".to_owned(), journal.tree()["b"].clone())]);
         assert_eq!(journal.explain(&found).pop(), Some(Explanation { kept: 2, lost: vec![2, 3] }));
+    }
+
+    #[test]
+    fn the_last_write_leaves_a_hole_in_a_file_whose_data_is_lost() {
+        let mut journal = journal();
+        let change = Change::Write { path: "c".into(), offset: 2, data: text(b"!") };
+        journal.record(Entry { change, error: None, is_durable: true });
+        let explain = |bytes: &[u8]| {
+            let mut found = journal.tree().clone();
+            found.get_mut("c").unwrap().content = text(bytes);
+            journal.explain(&found)
+        };
+        assert_eq!(explain(b"\0\0!"), [Explanation { kept: 3, lost: vec![3] }]);
+        assert_eq!(explain(b"\0\0d"), []);
     }
 
     #[test]
