@@ -1,5 +1,6 @@
 //! Tests the built binary: its exit codes, and the errors of `up` before anything is started.
 
+use farshore_live::topology::free_port;
 use farshore_live::{process, wait_for};
 use std::fs::File;
 use std::io::{Read, Write};
@@ -34,8 +35,7 @@ fn refused(args: &[&str], code: i32, says: &[&str]) -> String {
 /// The default topology on distinct ports that were free a moment ago.
 fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
     let ports: Vec<&str> = TOPOLOGY.split("127.0.0.1:").skip(1).map(|rest| rest.split('"').next().unwrap()).collect();
-    let held: Vec<TcpListener> = ports.iter().map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    let free: Vec<u16> = held.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
+    let free: Vec<u16> = ports.iter().map(|_| free_port()).collect();
     let mut pieces = TOPOLOGY.split("127.0.0.1:");
     let mut text = pieces.next().unwrap().to_owned();
     for (piece, port) in pieces.zip(&free) {
@@ -257,7 +257,7 @@ fn a_worker_serves_its_own_metrics_also_while_it_waits_for_its_cluster() {
     for region in ["us-east", "eu-west"] {
         std::fs::write(dir.join("secrets").join(format!("{region}.json")), r#"{"access_key":"a","secret_key":"s"}"#).unwrap();
     }
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     let mut command = Command::new(env!("CARGO_BIN_EXE_farshore"));
     command.args(["worker", "demo", "--region", "us-east", "--metrics", &format!("127.0.0.1:{port}")]);
     command.args(["--topology", &topology, "--dir"]).arg(&dir).env_remove("RUST_LOG");

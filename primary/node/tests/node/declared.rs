@@ -5,7 +5,6 @@ use farshore_node::{Deployment, Directory, ErrorKind, configure};
 use farshore_types::topology::Topology;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::doctor::Severity;
-use std::net::TcpListener;
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(60);
@@ -13,7 +12,7 @@ const WITHIN: Duration = Duration::from_secs(60);
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_runs_from_a_topology_and_examines_its_machine_without_the_command_line() {
     let temp = tempfile::tempdir().unwrap();
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let (_reserved, address) = crate::reserve_address();
     let text = format!(
         "format = 1\nname = \"demo\"\n[region.here]\nnodes = [{{ name = \"one\", listen = \"{address}\" }}]\n\
          bucket = {{ url = \"file://{}/bucket\" }}\n[volume.demo]\ninitial_primary = \"here\"\n",

@@ -1,7 +1,7 @@
 //! Several volumes behind one listener: each has its own group, which starts, fails and is removed alone.
 
 use farshore_control::deployment::tls;
-use farshore_node::{Deployment, Directory, RunError, configure_volumes, run_volumes};
+use farshore_node::{Deployment, Directory, configure_volumes, run_volumes};
 use farshore_types::topology::Topology;
 use farshore_types::{Grant, Token, TokenId, Uuid};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health, NewMember};
@@ -9,29 +9,30 @@ use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::tls::{Holder, Identity, Material};
 use farshore_wire::token;
 use std::fs;
-use std::net::TcpListener;
+use std::panic::Location;
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// What stops a node, and its task.
-type Running = (oneshot::Sender<()>, JoinHandle<Result<(), RunError>>);
+type Running = (oneshot::Sender<()>, JoinHandle<()>);
 
 /// The nodes `n0`, `n1` and so on of one region, in this process.
 struct Nodes {
     temp: tempfile::TempDir,
     addresses: Vec<String>,
+    _reserved: Vec<TcpSocket>,
     running: Vec<Running>,
 }
 
 impl Nodes {
     async fn start(count: usize, volumes: &[&str]) -> Nodes {
-        let ports: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addresses = ports.into_iter().map(|port| port.local_addr().unwrap().to_string()).collect();
-        let mut nodes = Nodes { temp: tempfile::tempdir().unwrap(), addresses, running: vec![] };
+        let (reserved, addresses) = (0..count).map(|_| crate::reserve_address()).unzip();
+        let mut nodes = Nodes { temp: tempfile::tempdir().unwrap(), addresses, _reserved: reserved, running: vec![] };
         nodes.declare(volumes, "");
         let deployment = nodes.deployment();
         deployment.dir.create().unwrap();
@@ -64,14 +65,16 @@ impl Nodes {
         for volumes in futures::future::join_all(names.iter().map(|name| configure_volumes(&deployment, name))).await {
             let (stop, stopped) = oneshot::channel::<()>();
             let shutdown = Box::pin(async { stopped.await.unwrap_or_default() });
-            self.running.push((stop, tokio::spawn(run_volumes(volumes.unwrap(), shutdown))));
+            let run = run_volumes(volumes.unwrap(), shutdown);
+            // A node that does not start shows only as a wait that never ends, so its error is printed at once.
+            self.running.push((stop, tokio::spawn(async { run.await.unwrap() })));
         }
     }
 
     async fn stop(&mut self) {
         for (stop, task) in std::mem::take(&mut self.running) {
             stop.send(()).unwrap();
-            tokio::time::timeout(WITHIN, task).await.unwrap().unwrap().unwrap();
+            tokio::time::timeout(WITHIN, task).await.unwrap().unwrap();
         }
     }
 
@@ -120,8 +123,10 @@ impl Nodes {
     }
 }
 
-async fn until<T>(attempt: impl AsyncFn() -> Option<T>) -> T {
-    let repeated = async {
+#[track_caller]
+fn until<T>(attempt: impl AsyncFn() -> Option<T>) -> impl Future<Output = T> {
+    let caller = Location::caller();
+    let repeated = async move {
         loop {
             if let Some(found) = attempt().await {
                 return found;
@@ -129,7 +134,7 @@ async fn until<T>(attempt: impl AsyncFn() -> Option<T>) -> T {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(WITHIN, repeated).await.unwrap()
+    async move { tokio::time::timeout(WITHIN, repeated).await.unwrap_or_else(|_| panic!("the wait at {caller} has not ended")) }
 }
 
 #[track_caller]

@@ -7,3 +7,11 @@ mod bucket_witness;
 mod declared;
 mod groups;
 mod witness;
+
+/// An address for a node. Until the socket is dropped, the kernel gives its port to no other test, but the node can listen there.
+fn reserve_address() -> (tokio::net::TcpSocket, String) {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).and_then(|()| socket.bind(([127, 0, 0, 1], 0).into())).unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    (socket, address)
+}
