@@ -125,16 +125,23 @@ fn law_9_a_session_passes_ends_and_goes_stale_in_all_zones_together() {
     assert_eq!(fs::read_to_string(first.join("z2/log")).unwrap(), "one\ntwo\nthree\nfour\n");
 }
 
+/// Defines `stop()` and `resume()` in Python, for the node of zone 1. The node serves until it has taken the signal, so `stop` waits.
+fn python_signals(world: &World) -> String {
+    let (pid, stop, resume) = (world.pids()["use-s"], libc::SIGSTOP, libc::SIGCONT);
+    format!(
+        "import os; stopped = lambda: ') T ' in open('/proc/{pid}/stat').read(); \
+         stop = lambda: (os.kill({pid}, {stop}), any(iter(stopped, True))); resume = lambda: os.kill({pid}, {resume})"
+    )
+}
+
 /// Stops zone 1 twice: before a new file gets its inode number there, and before another one is sent.
 fn new_files_hold_up_no_other_zone(world: &World, shell: &mut Shell) {
     let script = format!(
-        "import os, threading, time; os.mkdir('z1/d'); os.mkdir('d'); d = os.open('z1/d', os.O_RDONLY); \
+        "{}; import threading, time; os.mkdir('z1/d'); os.mkdir('d'); d = os.open('z1/d', os.O_RDONLY); \
          new = lambda name: os.open(name, os.O_CREAT | os.O_WRONLY, dir_fd=d); first = threading.Thread(target=new, args=['a']); \
-         os.kill({0}, {1}); first.start(); time.sleep(0.1); open('d/a', 'w').close(); os.kill({0}, {2}); first.join(); \
-         new('b'); os.kill({0}, {1}); os.rename('d/a', 'd/b'); os.kill({0}, {2})",
-        world.pids()["use-s"],
-        libc::SIGSTOP,
-        libc::SIGCONT
+         stop(); first.start(); time.sleep(0.1); open('d/a', 'w').close(); resume(); first.join(); \
+         new('b'); stop(); os.rename('d/a', 'd/b'); resume()",
+        python_signals(world)
     );
     assert_eq!(run(shell, &format!("python3 -c \"{script}\" && echo d/* z1/d/*")), "d/b z1/d/a z1/d/b");
 }
@@ -148,11 +155,9 @@ fn a_dead_zone_holds_up_neither_statfs_nor_listings_nor_the_changes_of_others() 
     let blocks = |mount: &Mount| writeback::shell(mount, "echo $(( $(timeout 10 stat -f -c '%b - %f' .) ))");
     // While zone 1 is stopped, the first block of `f` waits for its slice id, and `g` needs the only slot for uploads.
     let script = format!(
-        "import os; f = open('z1/file', 'wb', 0); f.write(b'x'); os.kill({0}, {1}); f.write(bytes(20 * 4096 - 1)); \
-         g = open('beside', 'wb', 0); g.write(b'x'); os.fsync(g.fileno()); g.truncate(0); os.kill({0}, {2}); f.close()",
-        world.pids()["use-s"],
-        libc::SIGSTOP,
-        libc::SIGCONT
+        "{}; f = open('z1/file', 'wb', 0); f.write(b'x'); stop(); f.write(bytes(20 * 4096 - 1)); \
+         g = open('beside', 'wb', 0); g.write(b'x'); os.fsync(g.fileno()); g.truncate(0); resume(); f.close()",
+        python_signals(&world)
     );
     let uploader = mount(&world, "uploader", PRIMARY, &["--max-uploads", "1"]);
     run(&mut Shell::start(uploader.path()), &format!("python3 -c \"{script}\""));
