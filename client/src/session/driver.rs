@@ -201,7 +201,7 @@ impl Driver {
         loop {
             let discovery = self.discover(std::mem::take(&mut was_redirected));
             let link = tokio::select! {
-                _ = closed.wait_for(|closed| *closed) => return,
+                () = self.closed_between_hellos() => return,
                 () = retirement(self.config.identity.clone(), self.config.volume.clone(), self.config.mirror.clone()) => {
                     self.leave_mirror("the mirror was removed");
                     continue;
@@ -245,6 +245,19 @@ impl Driver {
             tokio::select! {
                 _ = closed.wait_for(|closed| *closed) => return,
                 _ = tokio::time::sleep(wait) => {}
+            }
+        }
+    }
+
+    /// Ends when the session is closed. A writer's hello that is under way may open a session, which would then last for a lease. So it
+    /// gets a moment for its welcome, after which the driver says goodbye.
+    fn closed_between_hellos(&self) -> impl Future<Output = ()> + use<> {
+        let (mut closed, mut tried, shared) = (self.closed.clone(), self.tried.subscribe(), self.shared.clone());
+        let is_writer = self.config.kind == v1::hello::Kind::Writer;
+        async move {
+            drop(closed.wait_for(|closed| *closed).await);
+            if is_writer && !shared.orders.is_detached() {
+                drop(tokio::time::timeout(link::GOODBYE_TIMEOUT, tried.wait_for(String::is_empty)).await);
             }
         }
     }

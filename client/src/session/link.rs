@@ -37,7 +37,7 @@ const LEASE_MIN: Duration = Duration::from_secs(1);
 /// Most leader hints in a row that are followed without a delay. With more, the nodes only refer to each other.
 const HINTS_MAX: u32 = 4;
 /// Time limit for sending the goodbye, and for the end of the stream after it.
-const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An established stream.
 pub(crate) struct Link {

@@ -447,10 +447,16 @@ async fn an_append_that_waits_for_room_while_the_connection_is_renewed_goes_to_t
     assert_eq!(read_all(&world.client("us-east").await, "log").await, b"firstsecond");
 }
 
-/// The mock sends another frame after a goodbye, and ends the session only a moment later.
+/// The mock sends another frame after a goodbye, and ends the session only a moment later. The first shutdown comes before the welcome.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shutdown_returns_only_after_its_session_has_ended() {
     let world = World::start().await;
-    world.client("us-east").await.shutdown().await.unwrap();
-    assert!(world.cluster.state.read(|kv| farshore_meta::sessions(kv).unwrap().is_empty()));
+    let has_session = || world.cluster.state.read(|kv| !farshore_meta::sessions(kv).unwrap().is_empty());
+    for is_late in [true, false] {
+        world.cluster.state.faults.welcomes_late.store(is_late, Ordering::Relaxed);
+        let volume = world.client("us-east").await;
+        until("the session is open", has_session).await;
+        volume.shutdown().await.unwrap();
+        assert!(!has_session(), "late welcome: {is_late}");
+    }
 }

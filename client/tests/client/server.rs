@@ -45,6 +45,8 @@ pub struct Faults {
     pub loses_renewals: AtomicBool,
     /// Do not answer hellos.
     pub loses_hellos: AtomicBool,
+    /// Open a writer's session at once, and welcome it a moment later.
+    pub welcomes_late: AtomicBool,
     /// Send welcomes without a version of the state machine, and end a stream that brings an operation of a later version than the first.
     /// Refuse to commit compressed slices, as that version does.
     pub names_no_version: AtomicBool,

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 const OUTGOING_MAX: usize = 1024;
 /// A session is closed so long after its goodbye, and another frame comes first. A client must not take that frame for the end.
 const CLOSE_DELAY: Duration = Duration::from_millis(20);
+const WELCOME_DELAY: Duration = Duration::from_millis(200);
 
 pub(super) struct Node(pub Arc<State>);
 
@@ -79,6 +80,9 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
                 Control::OpenSessionWith { session, info, token: None, fields }
             };
             state.apply(SharedBody::Control(open)).outcomes[0].clone().unwrap();
+        }
+        if state.faults.welcomes_late.load(Ordering::Relaxed) {
+            tokio::time::sleep(WELCOME_DELAY).await;
         }
     }
     let Rank { epoch, failovers } = rank;
