@@ -3,6 +3,7 @@
 //! The group's bits of an inode with an ACL are the ACL's mask, and may allow too much without it. So only the owner has access while the
 //! ACL changes, and that stays so if the new one cannot be set.
 
+pub use crate::volume::OWNER_BITS;
 use crate::{FsError, SetAttr, Volume};
 use farshore_macros::boxed;
 use farshore_types::xattr::{ACCESS_ACL, CAPABILITY};
@@ -11,8 +12,6 @@ use farshore_types::{Attr, SET_GID, Xattr, XattrMode};
 /// The bits of a mode for the group and for others.
 pub const SHARED_BITS: u16 = 0o077;
 const SET_ID: u16 = 0o6000;
-/// The bits that a directory has until its entries are written.
-pub const OWNER_BITS: u16 = 0o700;
 /// The owner needs this bit to set an attribute in `user.`.
 const OWNER_WRITES: u16 = 0o200;
 

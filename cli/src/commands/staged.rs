@@ -271,7 +271,7 @@ async fn upload(world: &Deployment, name: &str, directory: Option<PathBuf>, take
     let (files, count) = (staged.files + kept.files, staged.bytes + kept.bytes);
     print(&format!("{}, {} uploaded from {}\n", counted(files, "file"), bytes(count), directory.display()));
     for path in &staged.conflicts {
-        print(&format!("conflict copy {}: the file was changed or removed meanwhile\n", path.escape_debug()));
+        print(&format!("conflict copy {}: {}\n", path.escape_debug(), render::NOT_UPLOADED));
     }
     for path in &kept.conflicts {
         print(&format!("conflict directory {}: {}\n", path.escape_debug(), render::NOT_REPLAYED));

@@ -10,6 +10,6 @@ mod verdict;
 
 pub use lag::lag;
 pub use replication::{blocks, full_sync, replication, workers};
-pub use staged::{NOT_REPLAYED, staged};
+pub use staged::{NOT_REPLAYED, NOT_UPLOADED, staged};
 pub use status::{old_clients, status};
 pub use verdict::verdicts;

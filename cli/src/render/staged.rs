@@ -5,6 +5,8 @@ use farshore_wire::view::StagedView;
 
 /// What a journal's conflict directory is.
 pub const NOT_REPLAYED: &str = "it has the files of a journal that could not be committed, and not-applied.txt lists its changes";
+/// Why staged data has become a conflict copy.
+pub const NOT_UPLOADED: &str = "the file was changed or removed meanwhile, or the data was written under a lock";
 
 /// A table of the staged data, and the conflict copies; empty if there is neither.
 pub fn staged(reports: &[StagedView]) -> String {
@@ -26,7 +28,7 @@ pub fn staged(reports: &[StagedView]) -> String {
             if path.contains(&format!("/conflict-{id}")) {
                 text.push_str(&format!("{id}  conflict directory {path}: {NOT_REPLAYED}\n"));
             } else {
-                text.push_str(&format!("{id}  conflict copy {path}: the file was changed or removed meanwhile\n"));
+                text.push_str(&format!("{id}  conflict copy {path}: {NOT_UPLOADED}\n"));
             }
         }
     }
@@ -66,7 +68,7 @@ mod tests {
 NOT COMMITTED  FILES  BYTES    SINCE                 HOST   MOUNT  KEPT IN
 01234567       2      3.0 MiB  2026-11-20T14:02:31Z  gpu-1  /data  /cache/staged
 fedcba98       2      3.0 MiB  2026-11-20T14:02:31Z  gpu-1  -      memory only
-01234567  conflict copy /a\\u{1b}.conflict: the file was changed or removed meanwhile
+01234567  conflict copy /a\\u{1b}.conflict: the file was changed or removed meanwhile, or the data was written under a lock
 ";
         assert_eq!(staged(&[waits, in_memory, copied]), expected);
         assert_eq!(staged(&[]), "");

@@ -45,8 +45,8 @@ pub(crate) use pipelined::{PendingAnswer, TOGETHER_MAX};
 pub(crate) use region::RegionConfig;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{PausedSession, SessionState, Vacancy};
-pub(crate) use zones::ZoneContact;
 pub use zones::histories;
+pub(crate) use zones::{MOVED, ZoneContact};
 
 use crate::config::ClientConfig;
 use crate::error::ConnectError;

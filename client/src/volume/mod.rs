@@ -27,7 +27,7 @@ pub use consistency::Reading;
 pub use files::{FileHandle, OpenFlags};
 #[cfg(feature = "fuse")]
 pub(crate) use locks::LockOutcome;
-pub use names::attributes::SetAttr;
+pub use names::attributes::{OWNER_BITS, SetAttr};
 pub(crate) use names::entries::PAGE;
 pub use names::entries::StatFs;
 #[cfg(feature = "fuse")]

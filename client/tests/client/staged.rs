@@ -169,6 +169,24 @@ async fn a_copy_lies_beside_its_file_also_if_the_directory_has_an_odd_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_is_open_only_to_its_owner_if_its_private_directory_is_gone() {
+    let world = World::start().await;
+    let volume = client(&world).await;
+    let dir = volume.make(Ino::ROOT, b"private", NewNode::Directory, 0o700, 0, 0).await.unwrap().ino;
+    let (handle, _) = volume.create(dir, b"a", 0o644, (0, 0), READ_WRITE).await.unwrap();
+    world.break_bucket("us-east");
+    volume.write(&handle, 0, Bytes::from_static(b"data")).await.unwrap();
+    volume.shutdown().await.unwrap_err();
+    drop((handle, volume));
+    world.mend_bucket("us-east");
+    let next = world.client("us-east").await;
+    next.unlink(dir, b"a").await.unwrap();
+    next.rmdir(Ino::ROOT, b"private").await.unwrap();
+    let [copy] = next.upload_staged(&world.cache_dir()).await.unwrap().conflicts.try_into().unwrap();
+    assert_eq!(next.lookup(Ino::ROOT, &copy.as_bytes()[1..]).await.unwrap().mode, 0o600);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_10_data_whose_commit_was_not_heard_is_not_committed_again() {
     let world = World::start().await;
     let volume = client(&world).await;

@@ -1,7 +1,7 @@
 //! Mishaps around a mount: it starts too early, its cache is full, files have holes, and others remove what it uses.
 
 use farshore_live::world::PRIMARY;
-use farshore_live::{LoopDisk, MountSpec, World, WorldOptions, fuse, process, require_loop_disks, wait_for};
+use farshore_live::{LoopDisk, MountSpec, World, WorldOptions, fuse, process, require_loop_disks, topology, wait_for};
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::fd::AsRawFd;
@@ -74,11 +74,11 @@ fn a_hole_in_a_file_takes_no_room_on_its_way_into_the_volume_and_back() {
 }
 
 /// Copies a file into a mount whose bucket is dead, kills the mount when the data is staged, and starts the bucket.
-fn killed_in_a_bad_hour(world: &World, meanwhile: impl FnOnce(&Path)) -> Vec<u8> {
+fn killed_in_a_bad_hour(world: &World, flags: &[&str], meanwhile: impl FnOnce(&Path)) -> Vec<u8> {
     let source = world.scratch("source").join("data");
     let data: Vec<u8> = (0..3_000_000u32).map(|n| (n % 251) as u8).collect();
     fs::write(&source, &data).unwrap();
-    let flags = ["--no-bgjob", "--cache-writes"];
+    let flags = [&["--no-bgjob", "--cache-writes"], flags].concat();
     let mut mount = world.mount(MountSpec { name: "dies", flags: &flags, ..MountSpec::default() });
     for name in 0..12 {
         fs::copy(&source, mount.join(name.to_string())).unwrap();
@@ -100,7 +100,7 @@ fn a_cache_that_has_filled_its_disk_makes_room_for_data_that_waits() {
     require_loop_disks();
     let world = World::start(SMALL);
     let disk = LoopDisk::new(&world.scratch("disk").join("image"), 32, &world.scratch("cache-dies"));
-    let data = killed_in_a_bad_hour(&world, |_| {});
+    let data = killed_in_a_bad_hour(&world, &[], |_| {});
     let next = world.mount(MountSpec { name: "dies", flags: &["--no-bgjob"], ..MountSpec::default() });
     wait_nothing_staged(&world);
     assert!(fs::read(next.join("last")).unwrap() == data);
@@ -112,7 +112,7 @@ fn a_cache_that_has_filled_its_disk_makes_room_for_data_that_waits() {
 fn staged_data_that_a_quota_refuses_stays_until_there_is_room() {
     fuse::require_fuse();
     let world = World::start(SMALL);
-    let data = killed_in_a_bad_hour(&world, |_| {});
+    let data = killed_in_a_bad_hour(&world, &[], |_| {});
     let upload = format!("staged upload demo --cache-dir {}", world.scratch("cache-dies").display());
     world.operate(PRIMARY, "quota set demo --uid 0 --capacity 1MiB").done();
     let refused = world.operate(PRIMARY, &upload);
@@ -122,11 +122,40 @@ fn staged_data_that_a_quota_refuses_stays_until_there_is_room() {
     assert!(world.operate(PRIMARY, "cat demo:/last").done().stdout == data);
 }
 
+/// Uploads what a killed mount has staged for a file that `remove` takes away, and expects a copy in the file's directory.
+fn expect_a_copy_after(world: &World, (directory, flags): (&str, &[&str]), remove: impl FnOnce()) {
+    fuse::require_fuse();
+    let data = killed_in_a_bad_hour(world, flags, |_| {});
+    remove();
+    let run = |line: &str| world.operate(PRIMARY, line).done();
+    run(&format!("staged upload demo --cache-dir {} {}", world.scratch("cache-dies").display(), flags.join(" ")));
+    let names = run(&format!("ls demo:{directory}")).text();
+    let copy = names.split_whitespace().find(|name| name.starts_with("last.conflict-")).expect(&names);
+    assert!(run(&format!("cat demo:{directory}{copy}")).stdout == data);
+}
+
+#[test]
+fn staged_data_of_a_file_in_the_trash_becomes_a_copy_where_the_file_was() {
+    let world = World::start_from(|| topology::with_trash(SMALL));
+    expect_a_copy_after(&world, ("/", &[]), || drop(world.operate(PRIMARY, "rm demo:/last").done()));
+}
+
+#[test]
+fn a_confined_client_copies_the_staged_data_of_a_file_that_it_can_no_longer_see() {
+    let world = World::start(SMALL);
+    world.operate(PRIMARY, &format!("cp -r {} demo:/team", world.scratch("empty").display())).done();
+    world.operate(PRIMARY, "token create demo --read-write --subdir /team --out team.token").done();
+    expect_a_copy_after(&world, ("/team/", &["--token", "team.token"]), || {
+        let all = world.mount(MountSpec { name: "all", ..MountSpec::default() });
+        fs::rename(all.join("team/last"), all.join("outside")).unwrap();
+    });
+}
+
 #[test]
 fn a_file_that_was_removed_in_a_bad_hour_does_not_come_back_after_a_crash() {
     fuse::require_fuse();
     let world = World::start(SMALL);
-    killed_in_a_bad_hour(&world, |mount| {
+    killed_in_a_bad_hour(&world, &[], |mount| {
         fs::remove_file(mount.join("last")).unwrap();
         wait_nothing_staged(&world);
     });

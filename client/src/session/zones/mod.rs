@@ -13,7 +13,7 @@ mod usage;
 
 pub(super) use follow::{OUTDATED, Ties};
 pub(super) use lead::{Appeal, Lead};
-use moved::MOVED;
+pub(crate) use moved::MOVED;
 pub(super) use moved::refusal;
 pub(super) use places::Places;
 pub(super) use router::{Router, Stream};

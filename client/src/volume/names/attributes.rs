@@ -18,6 +18,8 @@ use farshore_types::{Attr, Ino, InodeFlags, LogIndex, Op, Query, Reply, TimeChan
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+/// The bits of a mode for the owner. A copy of a directory has only these until its entries are written.
+pub const OWNER_BITS: u16 = 0o700;
 /// The set-user-id and set-group-id bits of a mode.
 const SET_ID: u16 = 0o6000;
 /// Approximate limit for the delay of a change.

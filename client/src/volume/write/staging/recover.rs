@@ -16,12 +16,12 @@ use crate::volume::names::entries::unexpected;
 use crate::volume::read::content::READ_MAX;
 use crate::volume::write::buffer::CommitFailure;
 use crate::volume::write::staging;
-use crate::volume::{OpenFlags, Volume, Walk};
+use crate::volume::{OWNER_BITS, OpenFlags, Volume, Walk};
 use bytes::Bytes;
 use farshore_macros::boxed;
 use farshore_types::{
-    Attr, ErrorKind, Ino, MAX_NAME, MAX_STAGED_TEXT, NewSlice, NodeKind, Op, Query, QueryReply, RenameMode, Reply, SliceId,
-    StagedData, Uuid, file_offset,
+    Attr, ErrorKind, Ino, InodeFlags, MAX_NAME, MAX_STAGED_TEXT, NewSlice, NodeKind, Op, Query, QueryReply, RenameMode, Reply,
+    SliceId, StagedData, Uuid, file_offset,
 };
 use std::collections::BTreeSet;
 use std::io;
@@ -310,7 +310,7 @@ impl Volume {
         now: Option<Attr>,
     ) -> Result<String, FsError> {
         let ino = file.record.ino;
-        let (parent, name) = self.conflict_location(&file.record).await?;
+        let (parent, name, is_beside) = self.conflict_location(&file.record, now.is_some()).await?;
         let above = self.path_for_log(parent).await;
         let (above, original) = (above.trim_end_matches('/'), name);
         let name = conflict_name(&original, directory.id, ino);
@@ -327,7 +327,8 @@ impl Volume {
             Err(error) if !error.is(ErrorKind::NotFound) => return Err(error),
             _ => {}
         }
-        let mode = attr.mode_without_acl();
+        // The file's own directory may have kept others out.
+        let mode = attr.mode_without_acl() & if is_beside { u16::MAX } else { OWNER_BITS };
         let (handle, _) = self.create(parent, part.as_bytes(), mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await?;
         for serial in file.slices.keys().copied().collect::<Vec<_>>() {
             if let Some((record, data)) = read(directory, &mut file, serial).await? {
@@ -340,7 +341,9 @@ impl Volume {
             Err(error) if error.is(ErrorKind::Exists) => self.unlink(parent, part.as_bytes()).await?,
             renamed => renamed?,
         }
-        tracing::warn!("{original} was changed or removed after data had been written to it, which is now in {copy}");
+        tracing::warn!(
+            "data of {original} is now in {copy}: the file was changed or removed meanwhile, or the data was written under a lock"
+        );
         let listed = if copy.len() <= MAX_STAGED_TEXT { copy.clone() } else { String::from_utf8_lossy(name).into_owned() };
         self.report(directory.id, Some(StagedData { conflicts: vec![listed], ..StagedData::default() })).await?;
         let serials = file.slices.keys().copied().collect();
@@ -349,9 +352,12 @@ impl Volume {
     }
 
     /// The directory for a conflict copy, and the name of the file as text: where the file is, or was. If that directory is gone, or
-    /// its flags would refuse the copy's rename, the next one above it.
-    async fn conflict_location(&self, file: &FileRecord) -> Result<(Ino, String), FsError> {
-        let path = self.path_of(file.ino).await?.or_else(|| file.path.clone());
+    /// its flags would refuse the copy's rename, the next one above it. Also says whether it is the file's own directory.
+    async fn conflict_location(&self, file: &FileRecord, exists: bool) -> Result<(Ino, String, bool), FsError> {
+        // For a removed file, the cluster would name its place in the trash, or refuse to answer a confined client.
+        let (path, present) =
+            if exists { (self.path_of(file.ino).await?, self.parent(file.ino).await.ok()) } else { (None, None) };
+        let path = path.or_else(|| file.path.clone());
         let (above, name) = path.as_deref().and_then(|path| path.rsplit_once('/')).unwrap_or_default();
         let name = match &file.created {
             _ if !name.is_empty() => name.to_owned(),
@@ -359,26 +365,31 @@ impl Volume {
             None => format!("inode-{}", file.ino),
         };
         // A path is text, and none is found in very large directories. The number of the directory leads to it in any case.
-        let present = self.parent(file.ino).await.ok();
         match present.or(file.parent) {
-            Some(parent) if self.takes_copies(parent).await? => Ok((parent, name)),
-            _ => Ok((self.nearest_directory(above).await?, name)),
+            Some(parent) if self.is_fit_directory(parent).await? => Ok((parent, name, true)),
+            _ => Ok((self.nearest_directory(above).await?, name, false)),
         }
     }
 
-    async fn takes_copies(&self, ino: Ino) -> Result<bool, FsError> {
+    /// Whether an inode is a directory that still exists, and allows copies.
+    async fn is_fit_directory(&self, ino: Ino) -> Result<bool, FsError> {
         match self.ask_attr(Query::GetAttr { ino }, || format!("attributes of {ino}")).await {
-            Ok(attr) => Ok(attr.kind == NodeKind::Directory && attr.nlink > 0 && attr.flags.protections().is_empty()),
+            Ok(attr) => Ok(attr.kind == NodeKind::Directory && attr.nlink > 0 && allows_copies(&attr)),
             Err(error) if error.is(ErrorKind::Stale) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// The deepest directory on a path that still exists, and is neither immutable nor append-only.
+    /// The deepest directory on a path that still exists, and allows copies.
     async fn nearest_directory(&self, path: &str) -> Result<Ino, FsError> {
         let directories = self.walk(Ino::ROOT, path.as_bytes(), Walk::default()).await.directories()?;
-        Ok(directories.iter().rfind(|attr| attr.flags.protections().is_empty()).map_or(Ino::ROOT, |attr| attr.ino))
+        Ok(directories.iter().rfind(|attr| allows_copies(attr)).map_or(Ino::ROOT, |attr| attr.ino))
     }
+}
+
+/// Whether a directory is neither immutable nor append-only, and lies outside the trash.
+fn allows_copies(directory: &Attr) -> bool {
+    directory.flags.protections().is_empty() && !directory.flags.has_any(InodeFlags::TRASH)
 }
 
 /// Reads a slice. Puts a damaged one aside, and returns `None`.

@@ -8,7 +8,7 @@ use super::uploads::Prepared;
 use crate::backoff;
 use crate::error::FsError;
 use crate::invalidation::Invalidation;
-use crate::session::{Done, OpError, TOGETHER_MAX};
+use crate::session::{Done, MOVED, OpError, TOGETHER_MAX};
 use crate::volume::write::buffer::CommitFailure;
 use farshore_types::{ErrorKind, JournalAction, Locked, Reply};
 use farshore_wire::boot_us;
@@ -237,6 +237,7 @@ impl Journal {
                 });
                 Ok(())
             }
+            Err(MOVED) => Err(Stop::Conflict("one of their files or directories has moved to another zone".to_owned())),
             Err(error) => Err(match self.journals.uploads.commit_failed(error) {
                 CommitFailure::Refused(ErrorKind::Changed) => {
                     Stop::Conflict("another client has changed the same file".to_owned())
