@@ -6,7 +6,9 @@ mod in_place;
 mod interruption;
 mod notes;
 mod placement;
+mod renames;
 mod restore;
+mod unfinished;
 mod zones;
 
 use crate::deployment::running::{call_primary, call_primary_extended};

@@ -3,7 +3,6 @@
 use crate::Error;
 use farshore_client::{FsError, Volume};
 use farshore_types::ErrorKind;
-use farshore_types::quota::QuotaTarget;
 
 /// The error of a failed operation, with its path as it is to be shown.
 pub fn volume_error(path: &str, error: &FsError) -> Error {
@@ -19,13 +18,5 @@ pub fn volume_error(path: &str, error: &FsError) -> Error {
 
 /// Lets the fix name the quota, if one has caused the error.
 pub fn with_quota(failure: Error, volume: &Volume, error: &FsError) -> Error {
-    Error { fix: quota_refusal(volume, error).unwrap_or(failure.fix), ..failure }
-}
-
-/// What the cluster has said about the quota that has caused an error.
-pub(crate) fn quota_refusal(volume: &Volume, error: &FsError) -> Option<String> {
-    // The volume's quota gives the same error as a full disk. Nodes name a quota only in words.
-    let is_of_volume =
-        |reason: &str| error.is(ErrorKind::NoSpace) && reason.contains(&format!("quota of {}", QuotaTarget::Volume));
-    volume.session().last_quota_refusal().filter(|reason| error.is(ErrorKind::QuotaExceeded) || is_of_volume(reason))
+    Error { fix: volume.session().quota_refusal(error).unwrap_or(failure.fix), ..failure }
 }

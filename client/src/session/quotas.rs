@@ -2,9 +2,11 @@
 
 use super::zones::Router;
 use super::{Common, Session};
+use crate::error::FsError;
 use farshore_types::name::printable;
+use farshore_types::quota::QuotaTarget;
 use farshore_types::zone::ZoneId;
-use farshore_types::{Ino, Locked, Query, QueryReply};
+use farshore_types::{ErrorKind, Ino, Locked, Query, QueryReply};
 use futures::future::BoxFuture;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -82,6 +84,10 @@ impl Common {
 }
 
 impl Session {
+    /// A quota's refusal recalls the room that mounts with write-back have reserved. They get these pauses to give it back.
+    #[doc(hidden)]
+    pub const RECALL_PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
+
     /// Records that the client itself has refused a write beyond a file's greatest length.
     pub(crate) async fn refused_length(&self, file: Ino) {
         let reason = self.common.quotas.locked().files.remove(&file);
@@ -90,9 +96,12 @@ impl Session {
         }
     }
 
-    /// Why a quota has last refused a change of this client. The nodes of an earlier release do not say that.
+    /// What the cluster has said about the quota that has caused an error. The nodes of an earlier release say nothing.
     #[doc(hidden)]
-    pub fn last_quota_refusal(&self) -> Option<String> {
-        self.common.quotas.locked().last.clone()
+    pub fn quota_refusal(&self, error: &FsError) -> Option<String> {
+        // The volume's quota gives the same error as a full disk. Nodes name a quota only in words.
+        let is_of_volume =
+            |reason: &str| error.is(ErrorKind::NoSpace) && reason.contains(&format!("quota of {}", QuotaTarget::Volume));
+        self.common.quotas.locked().last.clone().filter(|reason| error.is(ErrorKind::QuotaExceeded) || is_of_volume(reason))
     }
 }

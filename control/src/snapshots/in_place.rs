@@ -3,32 +3,25 @@
 //! An [anchor](crate::anchors) stays where it is, with the directories above it, and exchanges its entries and its attributes with its copy.
 //! Mounts that are confined to it go on. A tree without anchors takes one rename.
 
-use super::interruption::not_replaced;
+use super::renames::{AT_ONCE, Rename, make_all};
+use super::unfinished::Unfinished;
 use crate::anchors::Anchor;
-use crate::volume_error::quota_refusal;
 use crate::{Deployment, Error, volume_error};
+use farshore_client::copies::{Attributes, OWNER_BITS, SHARED_BITS};
 use farshore_client::paths::Walk;
-use farshore_client::{FsError, FsErrorKind, SetAttr, Volume};
-use farshore_types::name::{is_at_or_below, printable, quoted};
+use farshore_client::{FsError, SetAttr, Volume};
+use farshore_types::name::{is_at_or_below, quoted};
+use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode, TimeChange, Xattr};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Requests that are under way at once.
-const AT_ONCE: usize = 256;
-
-/// A name that goes from one directory to another.
-struct Move {
-    from: Ino,
-    to: Ino,
-    name: Vec<u8>,
-    mode: RenameMode,
-}
-
 /// A directory with its extended attributes.
 type Described = (Attr, Arc<[Xattr]>);
+/// A new user and a new group; `None` keeps the present one.
+type Owners = (Option<u32>, Option<u32>);
 
 /// The directories with a token that have come to the place of another directory of the snapshot. They must not get that one's entries,
 /// which their tokens never reached (law 36). `source` is the snapshot's tree, which is restored at `path`.
@@ -59,52 +52,6 @@ async fn is_stranger(client: &Volume, (ino, first_path): (Ino, &str), source: In
     Ok(born.is_none() || born != there.btime)
 }
 
-/// How far an exchange has come that did not succeed.
-pub(super) enum Unfinished {
-    /// The restored files do not fit the quota of this directory, so no name was moved.
-    TooLarge(Ino),
-    /// A reading has failed, or the only rename.
-    Failed(FsError),
-    /// Names were moved, and have gone back. They may have taken along what programs wrote meanwhile.
-    Undone(FsError),
-    /// The copy has some or all of the present files.
-    Mixed(FsError),
-}
-
-impl From<FsError> for Unfinished {
-    fn from(error: FsError) -> Unfinished {
-        Unfinished::Failed(error)
-    }
-}
-
-impl Unfinished {
-    /// `paths` are those of the tree and of its copy.
-    pub async fn explain(self, client: &Volume, paths @ (path, copy): (&str, &str)) -> Error {
-        let cause = |error: &FsError| quota_refusal(client, error).unwrap_or_else(|| error.to_string());
-        let (what, fix) = match self {
-            Unfinished::TooLarge(ino) => {
-                let limited = client.path_of(ino).await.ok().flatten().unwrap_or_else(|| format!("directory {ino}"));
-                return not_replaced(paths, &format!("the restored files do not fit the quota of {limited}"));
-            }
-            Unfinished::Failed(error) if error.is(ErrorKind::Protected) => {
-                return not_replaced(paths, "it or its directory is immutable or append-only (see `lsattr`)");
-            }
-            Unfinished::Failed(error) => {
-                return volume_error(&format!("the exchange of {path} and its restored copy {copy}"), &error);
-            }
-            Unfinished::Undone(error) => (
-                format!("{path} is not replaced: {}", cause(&error)),
-                format!("remove the restored copy {copy}, but first take from it what programs have just written into {path}"),
-            ),
-            Unfinished::Mixed(error) => (
-                format!("{path} is mixed with its restored copy: {}", cause(&error)),
-                format!("keep {copy}, which has files that were in {path}; remove the cause, and repeat the command"),
-            ),
-        };
-        Error::failed(printable(&what), printable(&fix))
-    }
-}
-
 /// Exchanges the entries `name` and `copy` of a directory.
 pub(super) async fn exchange(
     client: &Volume,
@@ -117,18 +64,19 @@ pub(super) async fn exchange(
     let (present, restored) = (client.lookup(parent, name.as_bytes()).await?, client.lookup(parent, copy.as_bytes()).await?);
     let stays = |present: &Attr, restored: &Attr| staying.contains(&present.ino) && restored.kind == NodeKind::Directory;
     if !stays(&present, &restored) {
+        // Both names stay in their directory, so no quota can refuse this.
         return Ok(client.rename(parent, copy.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await?);
     }
     let limits = BTreeMap::from_iter(anchors.iter().filter_map(|anchor| Some((anchor.ino, anchor.limit?))));
-    let (mut open, mut pairs) = (vec![(present, restored)], vec![]);
+    let (mut open, mut pairs, mut too_large) = (vec![(present, restored)], vec![], vec![]);
     let (mut leaving, mut exchanged, mut coming, mut protected) = (vec![], vec![], vec![], BTreeMap::new());
     while let Some((present, restored)) = open.pop() {
         let (here, there) = (present.ino, restored.ino);
         // A directory that is above its quota would not take back the names that have left it.
         if let Some(limit) = limits.get(&here)
-            && client.usage(there).await?.tree.is_some_and(|tree| tree.bytes > limit.bytes || tree.inodes > limit.inodes)
+            && let Some(needed) = client.usage(there).await?.tree.filter(|tree| !limit.covers(*tree))
         {
-            return Err(Unfinished::TooLarge(here));
+            too_large.push((here, needed));
         }
         let (owns, mut others) = (entries(client, here).await?, entries(client, there).await?);
         let flags =
@@ -137,33 +85,49 @@ pub(super) async fn exchange(
         for (name, own) in owns {
             match others.remove(&name) {
                 Some(other) if stays(&own, &other) => open.push((own, other)),
-                Some(_) => exchanged.push(Move { from: here, to: there, name, mode: RenameMode::Exchange }),
-                None => leaving.push(Move { from: here, to: there, name, mode: RenameMode::NoReplace }),
+                Some(_) => exchanged.push(Rename::between(here, there, name, RenameMode::Exchange)),
+                None => leaving.push(Rename::between(here, there, name, RenameMode::NoReplace)),
             }
         }
-        coming.extend(others.into_keys().map(|name| Move { from: there, to: here, name, mode: RenameMode::NoReplace }));
+        coming.extend(others.into_keys().map(|name| Rename::between(there, here, name, RenameMode::NoReplace)));
         pairs.push((describe(client, present).await?, describe(client, restored).await?));
     }
+    if !too_large.is_empty() {
+        return Err(Unfinished::TooLarge(too_large));
+    }
     // What frees room in a quota comes first.
-    let moves = [leaving, exchanged, coming].into_iter().flatten().collect();
-    let mut twins = BTreeMap::new();
+    let renames = [leaving, exchanged, coming].into_iter().flatten().collect();
+    let (mut twins, mut narrowed) = (BTreeMap::new(), Vec::new());
     let outcome = async {
         // No immutable or append-only inode can be renamed.
         for ino in protected.keys() {
             client.set_flags(*ino, InodeFlags::default()).await?;
         }
-        make_all(client, moves).await?;
+        for (present, restored) in &pairs {
+            close_copy(client, &restored.0, present.0.uid).await?;
+            let mode = mode_for_both(present, restored);
+            if mode != present.0.mode {
+                narrowed.push(&present.0);
+                chmod(client, present.0.ino, mode).await?;
+            }
+        }
+        make_all(client, renames).await?;
         for (present, restored) in pairs.iter().rev() {
-            take_attributes(client, present.0.ino, restored).await.map_err(Unfinished::Mixed)?;
-            take_attributes(client, restored.0.ino, present).await.map_err(Unfinished::Mixed)?;
+            exchange_attributes(client, present, restored).await.map_err(Unfinished::Mixed)?;
             twins.extend([(present.0.ino, restored.0.ino), (restored.0.ino, present.0.ino)]);
         }
         Ok(())
     };
     let mut outcome = outcome.await;
+    if let Err(Unfinished::Failed(_) | Unfinished::Undone(_)) = outcome {
+        for attr in narrowed {
+            // The first error is the one to report, and a mode that stays narrow gives nobody access.
+            let _ = chmod(client, attr.ino, attr.mode).await;
+        }
+    }
     for (ino, flags) in protected {
-        let protected = client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await;
-        outcome = outcome.and(protected.map(drop).map_err(Unfinished::Mixed));
+        let set = client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await;
+        outcome = outcome.and(set.map(drop).map_err(Unfinished::Mixed));
     }
     outcome
 }
@@ -245,43 +209,63 @@ async fn describe(client: &Volume, attr: Attr) -> Result<Described, FsError> {
     Ok((attr, xattrs))
 }
 
-async fn take_attributes(client: &Volume, ino: Ino, (attr, xattrs): &Described) -> Result<(), FsError> {
-    let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));
-    let change = SetAttr { mode: Some(attr.mode), uid: Some(attr.uid), gid: Some(attr.gid), atime, mtime, size: None };
-    client.replace_xattrs(&client.setattr(ino, change).await?, xattrs, |_| true).await
+async fn chmod(client: &Volume, ino: Ino, mode: u16) -> Result<(), FsError> {
+    client.setattr(ino, SetAttr { mode: Some(mode), ..SetAttr::default() }).await.map(drop)
 }
 
-/// Makes the moves in their order. Those that a quota refuses are repeated as long as others free room.
-async fn make_all(client: &Volume, mut moves: Vec<Move>) -> Result<(), Unfinished> {
-    let (mut made, mut is_certain) = (vec![], true);
-    while !moves.is_empty() {
-        let (before, mut refusal) = (made.len(), None);
-        let outcomes = make(client, &moves).await;
-        for (step, outcome) in std::mem::take(&mut moves).into_iter().zip(outcomes) {
-            match outcome {
-                Ok(()) => made.push(step),
-                Err(error) => {
-                    is_certain &= matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::Io);
-                    refusal = refusal.filter(|known: &FsError| !known.is(ErrorKind::QuotaExceeded)).or(Some(error));
-                    moves.push(step);
-                }
-            }
-        }
-        if let Some(error) = refusal.filter(|error| !error.is(ErrorKind::QuotaExceeded) || made.len() == before) {
-            let back: Vec<Move> = made.into_iter().rev().map(|step| Move { from: step.to, to: step.from, ..step }).collect();
-            let is_undone = make(client, &back).await.iter().all(Result::is_ok) && is_certain;
-            return Err(if is_undone { Unfinished::Undone(error) } else { Unfinished::Mixed(error) });
+/// The mode of a present directory while it has entries of both trees. It grants only what the restored directory grants too (law 36).
+fn mode_for_both((present, own): &Described, (restored, others): &Described) -> u16 {
+    let acl = |xattrs: &[Xattr]| xattrs.iter().find(|xattr| xattr.name == ACCESS_ACL).cloned();
+    let everybody = restored.mode_without_acl() >> 3 & restored.mode & 0o7;
+    let owner = if present.uid == restored.uid { OWNER_BITS } else { everybody << 6 };
+    let is_alike = present.gid == restored.gid && acl(own) == acl(others);
+    let shared = if is_alike { restored.mode & SHARED_BITS } else { everybody << 3 | everybody };
+    present.mode & (!(OWNER_BITS | SHARED_BITS) | owner | shared)
+}
+
+/// The copy gets the present entries, which the snapshot's users must not reach. So it is open only to root, or else to the present owner.
+async fn close_copy(client: &Volume, copy: &Attr, present: u32) -> Result<(), FsError> {
+    chmod(client, copy.ino, copy.mode & !SHARED_BITS).await?;
+    if [0, present].contains(&copy.uid) {
+        return Ok(());
+    }
+    let give = |uid| client.setattr(copy.ino, SetAttr { uid: Some(uid), ..SetAttr::default() });
+    match give(0).await {
+        Err(error) if error.is(ErrorKind::QuotaExceeded) => give(present).await.map(drop),
+        given => given.map(drop),
+    }
+}
+
+/// A group whose quota is full must give one directory up before it gets the other. So root's group has the copy meanwhile.
+async fn exchange_attributes(client: &Volume, present: &Described, restored: &Described) -> Result<(), FsError> {
+    let (copy, Attr { uid, gid, .. }) = (restored.0.ino, &restored.0);
+    let former = (Some(present.0.uid).filter(|former| former != uid), Some(present.0.gid).filter(|former| former != gid));
+    chown_if_room(client, copy, (None, former.1.and(Some(0)))).await?;
+    take_attributes(client, present.0.ino, restored, (Some(*uid), Some(*gid))).await?;
+    chown_if_room(client, copy, former).await?;
+    let (mut attr, mut xattrs) = present.clone();
+    // Another group would get the rights of the present one, whose members would get those of all others.
+    if client.getattr(copy).await?.gid != attr.gid {
+        attr.mode &= OWNER_BITS;
+        xattrs = xattrs.iter().filter(|xattr| xattr.name != ACCESS_ACL).cloned().collect();
+    }
+    take_attributes(client, copy, &(attr, xattrs), (None, None)).await
+}
+
+/// Gives an inode to a user and to a group, each of which takes it only if its quota has room.
+async fn chown_if_room(client: &Volume, ino: Ino, (uid, gid): Owners) -> Result<(), FsError> {
+    let nothing = SetAttr::default();
+    for change in [SetAttr { uid, ..nothing }, SetAttr { gid, ..nothing }].into_iter().filter(|change| *change != nothing) {
+        match client.setattr(ino, change).await {
+            Err(error) if !error.is(ErrorKind::QuotaExceeded) => return Err(error),
+            _ => {}
         }
     }
     Ok(())
 }
 
-async fn make(client: &Volume, moves: &[Move]) -> Vec<Result<(), FsError>> {
-    let mut outcomes = Vec::with_capacity(moves.len());
-    for batch in moves.chunks(AT_ONCE) {
-        let renames: Vec<_> =
-            batch.iter().map(|Move { from, to, name, mode }| client.rename(*from, name, *to, name, *mode)).collect();
-        outcomes.extend(join_all(renames).await);
-    }
-    outcomes
+async fn take_attributes(client: &Volume, ino: Ino, (attr, xattrs): &Described, (uid, gid): Owners) -> Result<(), FsError> {
+    let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));
+    let change = SetAttr { mode: Some(attr.mode), uid, gid, atime, mtime, size: None };
+    Attributes { change, xattrs: xattrs.to_vec(), replaces: Some(|_| true) }.give_to(client, &client.getattr(ino).await?).await
 }

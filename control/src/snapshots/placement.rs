@@ -143,7 +143,9 @@ impl Placement {
         for path in self.displaced(now, own) {
             let zone = self.zone_of(path);
             let (path, command) = (quoted(path), move_command(client, path, zone));
-            deployment.context.note(&format!("{path} has left zone {zone}, perhaps for a hard link; {command} takes it back"));
+            deployment
+                .context
+                .note(&format!("{path} has left zone {zone}, perhaps by a move or for a hard link; {command} takes it back"));
         }
     }
 

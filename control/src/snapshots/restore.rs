@@ -136,14 +136,12 @@ impl Restorer<'_> {
             for (anchor, trees) in trees {
                 Gathering { zones: &all, paths, interruption }.gather(client, &anchor, trees).await?;
             }
-            let outcome = match in_place::strangers(client, &anchors, source, place.path).await {
-                Ok(strangers) => {
-                    interruption.check(paths)?;
-                    in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await
-                }
-                Err(error) => Err(error.into()),
+            interruption.check(paths)?;
+            let outcome = async {
+                let strangers = in_place::strangers(client, &anchors, source, place.path).await?;
+                in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await
             };
-            match outcome {
+            match outcome.await {
                 Ok(()) => Ok(()),
                 Err(unfinished) => Err(unfinished.explain(client, paths).await),
             }

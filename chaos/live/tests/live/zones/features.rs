@@ -15,7 +15,7 @@ const FILES: [&str; 3] = ["/z1/d/deep/back/f", "/z1/d/deep/f", "/z1/f"];
 
 pub(super) struct Site {
     pub shell: Shell,
-    mount: Mount,
+    pub mount: Mount,
     pub world: World,
 }
 

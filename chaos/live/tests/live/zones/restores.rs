@@ -9,7 +9,9 @@ use farshore_types::topology::bucket_process;
 use farshore_types::zone::MAX_MOVES;
 use serde_json::json;
 use std::ffi::OsStr;
+use std::fs;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 
 /// Extended attributes make the working directory too heavy for a transfer sooner than names do.
 const MAKE_HEAVY: &str = "python3 -c \"import os; \
@@ -112,7 +114,7 @@ fn a_restore_that_a_quota_refuses_changes_nothing_and_says_to_remove_its_copy() 
         site.run(&format!("quota set demo:/z2/q --inodes {limit}"));
         let refused = site.world.operate(PRIMARY, restore);
         assert_eq!(site.sh("(cd z2; echo q/*; ls q.replaced-*; rm -r q.replaced-*)"), "q/a q/x\na\nb\nc");
-        let parts = ["/z2/q is not replaced", "do not fit the quota of /z2/q", "remove the restored copy /z2/q.replaced-"];
+        let parts = ["do not fit the quota of /z2/q", "remove the restored copy /z2/q.replaced-", "allow 12 KiB and 3 inodes"];
         assert!(!refused.status.success() && parts.iter().all(|part| refused.stderr.contains(part)), "{}", refused.stderr);
     }
     site.run("quota set demo:/z2/q --inodes 9");
@@ -123,17 +125,118 @@ fn a_restore_that_a_quota_refuses_changes_nothing_and_says_to_remove_its_copy() 
 }
 
 #[test]
-fn a_restore_whose_renames_are_refused_takes_them_back_and_warns_of_new_writes() {
+fn a_restore_names_all_quotas_that_are_too_small_and_exchanges_owners_whose_quotas_are_full() {
+    let mut site = Site::start("");
+    site.sh("mkdir -p z2/q/in; touch z2/q/in/a z2/q/in/b; chown 71:81 z2/q; chown 73 z2/q/in");
+    site.run("snapshot create demo before");
+    site.sh("chown 72:82 z2/q; chown 74 z2/q/in; touch owned; chown 74 owned");
+    // The copy fills the quotas of the restored owners, and user 74 is above its quota.
+    for target in ["--path /z2/q", "--path /z2/q/in", "--uid 71", "--uid 72", "--uid 74", "--gid 81", "--gid 82"] {
+        site.run(&format!("quota set demo {target} --inodes 1"));
+    }
+    let restore = "snapshot restore demo before --path /z2/q --replace";
+    site.refused(restore, "quota of /z2/q allow 12 KiB and 3 inodes, let the quota of /z2/q/in allow 8 KiB and 2 inodes");
+    site.sh("rm -r z2/q.replaced-*");
+    for line in ["trash empty demo --yes", "quota set demo:/z2/q --inodes 3", "quota set demo:/z2/q/in --inodes 2", restore] {
+        site.run(line);
+    }
+    assert_eq!(site.sh("echo $(stat -c %u:%g z2/q z2/q/in z2/q.replaced-* z2/q.replaced-*/in)"), "71:81 73:0 72:82 0:0");
+}
+
+#[test]
+fn a_restore_exchanges_owners_although_root_has_no_room_for_the_directories_that_it_sets_aside() {
+    let mut site = Site::start("");
+    site.sh("mkdir -p z2/q/in; chown -R 71:81 z2/q; chmod 750 z2/q");
+    site.run("snapshot create demo before");
+    site.sh("touch owned; chown -R 72:82 z2/q owned; chmod 770 z2/q");
+    for target in ["--path /z2/q/in", "--gid 82", "--gid 0"] {
+        site.run(&format!("quota set demo {target} --inodes 1"));
+    }
+    // Root's group gets room for one of the two directories, and group 82 takes neither.
+    let used = site.json("quota get demo --gid 0")["used_inodes"].as_u64().unwrap();
+    site.run(&format!("quota set demo --gid 0 --inodes {}", used + 1));
+    site.run("snapshot restore demo before --path /z2/q --replace");
+    assert_eq!(site.sh("echo $(stat -c %u:%g:%a z2/q z2/q.replaced-*)"), "71:81:750 72:81:700");
+    assert_eq!(site.sh("echo $(stat -c %u:%g:%a z2/q/in z2/q.replaced-*/in)"), "71:81:755 72:0:700");
+    site.run("quota check demo");
+}
+
+#[test]
+fn the_snapshot_s_owner_never_gets_a_directory_that_is_set_aside() {
+    let mut site = Site::start("");
+    site.sh("mkdir -p z2/q/in; touch z2/q/old; chown -R 71 z2/q; chmod 700 z2/q/in z2/q");
+    site.run("snapshot create demo before");
+    site.sh("mv z2/q/old z2/q/new; chown -R 72 z2/q; chmod 755 z2/q/in z2/q");
+    for target in ["--path /z2/q/in", "--uid 72", "--uid 0"] {
+        site.run(&format!("quota set demo {target} --inodes 1"));
+    }
+    // Root gets room for one of the two directories, and user 72 takes neither.
+    let used = site.json("quota get demo --uid 0")["used_inodes"].as_u64().unwrap();
+    site.run(&format!("quota set demo --uid 0 --inodes {}", used + 1));
+    let restore = "snapshot restore demo before --path /z2/q --replace";
+    site.refused(restore, "the quotas of root and of the present owner have no room");
+    assert_eq!(site.sh("rm -r z2/q.replaced-*; echo $(stat -c %u:%a z2/q; ls z2/q)"), "72:755 in new");
+    for line in ["trash empty demo --yes", "quota set demo --uid 72 --inodes 4", restore] {
+        site.run(line);
+    }
+    assert_eq!(site.sh("echo $(stat -c %u z2/q z2/q.replaced-* z2/q.replaced-*/in; ls z2/q)"), "71 72 72 in old");
+}
+
+#[test]
+fn law_36_no_directory_is_open_to_others_while_it_has_the_files_of_a_private_one() {
+    let mut site = Site::start("");
+    site.sh("mkdir -m 755 z2/closed; mkdir -m 700 z2/opened; (cd z2/opened; touch $(seq 300))");
+    site.run("snapshot create demo before");
+    site.sh("chmod 700 z2/closed; (cd z2/closed; touch $(seq 300)); rm z2/opened/*; chmod 755 z2/opened");
+    for name in ["closed", "opened"] {
+        site.run(&format!("quota set demo:/z2/{name} --inodes 999"));
+        let (world, restore) = (&site.world, format!("snapshot restore demo before --path /z2/{name} --replace"));
+        std::thread::scope(|scope| {
+            let restoring = scope.spawn(|| world.operate(PRIMARY, &restore).done());
+            while !restoring.is_finished() {
+                // Only the directory that gets the files is watched, because the other one opens once they have left.
+                let is_target = |it: &str| if name == "opened" { it == name } else { it.starts_with("closed.replaced") };
+                for entry in fs::read_dir(site.mount.join("z2")).unwrap().flatten() {
+                    if is_target(&entry.file_name().to_string_lossy()) && entry.path().join("1").exists() {
+                        assert_eq!(entry.metadata().unwrap().mode() & 0o777, 0o700, "{entry:?}");
+                    }
+                }
+            }
+        });
+    }
+    assert_eq!(site.sh("echo $(stat -c %a z2/closed z2/closed.replaced-* z2/opened z2/opened.replaced-*)"), "755 700 700 755");
+}
+
+#[test]
+fn one_rename_replaces_a_file_in_a_full_quota_but_not_an_immutable_file() {
+    let mut site = Site::start("");
+    site.run("snapshot create demo before");
+    site.sh("echo new > z1/d/deep/back/f; chattr +i z1/d/deep/back/f");
+    // The copy takes the last inode.
+    site.run("quota set demo:/z1/d/deep/back --inodes 2");
+    let restore = "snapshot restore demo before --path /z1/d/deep/back/f --replace";
+    let refused = site.world.operate(PRIMARY, restore);
+    let parts = ["/back/f is not replaced", "immutable", "remove the restored copy /z1/d/deep/back/f.replaced-"];
+    assert!(!refused.status.success() && parts.iter().all(|part| refused.stderr.contains(part)), "{}", refused.stderr);
+    assert_eq!(site.sh("(cd z1/d/deep/back; cat f f.replaced-*; rm f.replaced-*; chattr -i f)"), "new\nold");
+    site.run(restore);
+    assert_eq!(site.sh("(cd z1/d/deep/back; cat f f.replaced-*)"), "old\nnew");
+}
+
+#[test]
+fn a_snapshot_that_just_fits_is_restored_although_its_exchanges_need_each_other_s_room() {
     let mut site = Site::start("");
     site.sh("(mkdir -p z2/q/many; cd z2/q; echo old > a; touch many/1; head -c 20K /dev/zero > large)");
     site.run("snapshot create demo before");
-    // Both trees just fit. But one exchange needs the space that the other frees, and that one needs the inode that the first frees.
-    site.sh("(cd z2/q; echo new > a; rm -r many large; mkdir large; touch large/1; head -c 20K /dev/zero > many)");
+    // The directory is above its quota, so `extra` could not come back. One exchange needs the space that the other frees, and that one needs
+    // the inode that the first frees.
+    site.sh("(cd z2/q; echo new > a; rm -r many large; mkdir large; touch large/1 extra; head -c 20K /dev/zero > many)");
     site.run("quota set demo:/z2/q --inodes 4 --capacity 32KiB");
-    let refused = site.world.operate(PRIMARY, "snapshot restore demo before --path /z2/q --replace");
-    let parts = ["/z2/q is not replaced", "(/z2/q) has too little room", "what programs have just written into /z2/q"];
-    assert!(!refused.status.success() && parts.iter().all(|part| refused.stderr.contains(part)), "{}", refused.stderr);
-    assert_eq!(site.sh("cat z2/q/a z2/q.replaced-*/a"), "new\nold");
+    site.run("snapshot restore demo before --path /z2/q --replace");
+    let mut list = |tree: &str| site.sh(&format!("(cd {tree}; echo $(find . -mindepth 1 | sort) $(cat a))"));
+    assert_eq!(list("z2/q"), "./a ./large ./many ./many/1 old");
+    assert_eq!(list("z2/q.replaced-*"), "./a ./extra ./large ./large/1 ./many new");
+    site.run("quota check demo");
 }
 
 #[test]
@@ -153,8 +256,10 @@ fn behind_a_blocked_move_a_cancelled_one_fails_its_restore_and_a_refused_one_lea
     let world = start_from(2, || topology::without_mirror(SMALL) + "[clients]\nsession_lease = \"20m\"\n");
     let (run, bucket) = (|line: &str| world.operate(PRIMARY, line), bucket_process(PRIMARY));
     let writer = world.mount(MountSpec { name: "writer", flags: KEEPING, within: Some(15 * SOON), ..MountSpec::default() });
-    shell(&writer, "mkdir blocked late z1/q; sync .");
-    for line in ["quota set demo:/z1/q --inodes 9", "snapshot create demo before", "ls demo:/late"] {
+    shell(&writer, "mkdir blocked late z1/q z1/q/a; touch z1/q/a/1 z1/q/b; sync .");
+    run("snapshot create demo before").done();
+    shell(&writer, "rm -r z1/q/a z1/q/b; touch z1/q/a; sync .");
+    for line in ["quota set demo:/z1/q --inodes 9", "ls demo:/z1/q", "ls demo:/late"] {
         run(line).done();
     }
     world.pause(&bucket);
@@ -164,12 +269,15 @@ fn behind_a_blocked_move_a_cancelled_one_fails_its_restore_and_a_refused_one_lea
     run("zone move demo:/blocked --to 1 --no-wait").done();
 
     let moves = || run("zone list demo --json").done().json()["moves"].take();
-    let said = std::thread::scope(|scope| {
-        let restoring = scope.spawn(|| run("snapshot restore demo before --path /z1/q --replace"));
-        wait_for("the restore to wait for its move", SOON, || column(&moves(), "path").contains(&"/z1/q").then_some(()));
-        run("zone move demo:/z1/q --cancel").done();
-        restoring.join().unwrap().stderr
-    });
+    let restore_while = |meanwhile: &dyn Fn()| {
+        std::thread::scope(|scope| {
+            let restoring = scope.spawn(|| run("snapshot restore demo before --path /z1/q --replace"));
+            wait_for("the restore to wait for its move", SOON, || column(&moves(), "path").contains(&"/z1/q").then_some(()));
+            meanwhile();
+            restoring.join().unwrap().stderr
+        })
+    };
+    let said = restore_while(&|| drop(run("zone move demo:/z1/q --cancel").done()));
     assert!(said.contains("/z1/q is not replaced, because the move of /z1/q was cancelled"), "{said}");
 
     (1..MAX_MOVES).for_each(|number| drop(run(&format!("zone move demo:/z1 --to {} --no-wait", number % 2)).done()));
@@ -178,7 +286,20 @@ fn behind_a_blocked_move_a_cancelled_one_fails_its_restore_and_a_refused_one_lea
     assert!(said.contains("256 moves are waiting"), "{said}");
     assert_eq!(listed(&world, "/pinned"), pinned);
     run("zone move demo:/z1 --cancel").done();
-    writer.resume();
+
+    // The restore has read the former limit. So it begins, divides the exchange of `a`, and must take all its steps back.
+    let said = restore_while(&|| {
+        // The limit holds at once, but its command waits for the writer's journal.
+        std::thread::scope(|scope| {
+            scope.spawn(|| run("quota set demo:/z1/q --inodes 1").done());
+            let limit = || run("quota list demo --json").done().json()["quotas"][0]["max_inodes"].take();
+            wait_for("the lower limit", SOON, || (limit() == 1).then_some(()));
+            writer.resume();
+        });
+    });
+    let parts = ["/z1/q is not replaced", "(/z1/q) has too little room", "have just written into /z1/q", "raise the quota"];
+    assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+    assert_eq!(shell(&writer, "find z1/q -type f; find z1 -name '.restoring*'"), "z1/q/a\n");
     wait_for("the blocked move to end", SOON, || (moves() == json!([])).then_some(()));
     assert_eq!(run("cat demo:/blocked/file").done().text(), "kept\n");
 }

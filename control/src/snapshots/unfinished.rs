@@ -1,0 +1,91 @@
+//! Says what a failed exchange of a tree and its restored copy has left behind, and what to do.
+
+use super::interruption::not_replaced;
+use crate::{Error, volume_error};
+use farshore_client::{FsError, FsErrorKind, Volume};
+use farshore_types::name::printable;
+use farshore_types::quota::Amount;
+use farshore_types::{ErrorKind, Ino};
+
+/// Most quotas that one error names.
+const NAMED_MAX: usize = 10;
+
+/// How far an exchange has come that did not succeed.
+pub(super) enum Unfinished {
+    /// The restored files need more than the quotas of these directories allow. So no name was moved.
+    TooLarge(Vec<(Ino, Amount)>),
+    /// A step before the first rename has failed, or the only rename.
+    Failed(FsError),
+    /// Names were moved, and have gone back. They may have taken along what programs wrote meanwhile.
+    Undone(FsError),
+    /// The copy has some or all of the present files.
+    Mixed(FsError),
+}
+
+impl From<FsError> for Unfinished {
+    fn from(error: FsError) -> Unfinished {
+        Unfinished::Failed(error)
+    }
+}
+
+impl Unfinished {
+    /// `paths` are those of the tree and of its copy.
+    pub async fn explain(self, client: &Volume, paths @ (path, copy): (&str, &str)) -> Error {
+        let cause = |error: &FsError| client.session().quota_refusal(error).unwrap_or_else(|| error.to_string());
+        let retry = |error: &FsError| match error.is(ErrorKind::QuotaExceeded) {
+            true => format!("stop the programs that write into {path} or raise the quota, and repeat the command"),
+            false => "remove the cause, and repeat the command".to_owned(),
+        };
+        let (what, fix) = match self {
+            Unfinished::TooLarge(all) => {
+                let (mut limited, mut raises) = (Vec::new(), String::new());
+                let more = all.len().checked_sub(NAMED_MAX).filter(|more| *more > 0);
+                for (ino, Amount { bytes, inodes }) in all.into_iter().take(NAMED_MAX) {
+                    let shown = client.path_of(ino).await.ok().flatten().unwrap_or_else(|| format!("directory {ino}"));
+                    raises += &format!("let the quota of {shown} allow {} KiB and {inodes} inodes, ", bytes.div_ceil(1024));
+                    limited.push(shown);
+                }
+                limited.extend(more.map(|more| format!("{more} more")));
+                (
+                    format!(
+                        "{path} is not replaced, because the restored files do not fit the quota of {}",
+                        limited.join(" and of ")
+                    ),
+                    format!("remove the restored copy {copy}, {raises}and repeat the command"),
+                )
+            }
+            Unfinished::Failed(error) if had_no_effect(&error) => {
+                let reason = match error.kind {
+                    FsErrorKind::Refused(ErrorKind::Protected) => {
+                        "it or its directory is immutable or append-only (see `lsattr`)"
+                    }
+                    FsErrorKind::Refused(ErrorKind::NotFound) => "a program has removed or renamed it, a part of it or its copy",
+                    FsErrorKind::Refused(ErrorKind::QuotaExceeded) => {
+                        "the quotas of root and of the present owner have no room for a directory that is set aside; raise one of them"
+                    }
+                    _ => &format!("the exchange was refused ({error})"),
+                };
+                return not_replaced(paths, reason);
+            }
+            Unfinished::Failed(error) => {
+                return volume_error(&format!("the exchange of {path} and its restored copy {copy}"), &error);
+            }
+            Unfinished::Undone(error) => (
+                format!("{path} is not replaced: {}", cause(&error)),
+                format!(
+                    "remove the restored copy {copy}, but first take from it what programs have just written into {path}; {}",
+                    retry(&error)
+                ),
+            ),
+            Unfinished::Mixed(error) => (
+                format!("{path} is mixed with its restored copy: {}", cause(&error)),
+                format!("keep {copy}, which has files that were in {path}; {}", retry(&error)),
+            ),
+        };
+        Error::failed(printable(&what), printable(&fix))
+    }
+}
+
+pub(super) fn had_no_effect(error: &FsError) -> bool {
+    matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::Io)
+}
