@@ -5,7 +5,7 @@
 use super::entries::unexpected;
 use crate::backoff;
 use crate::error::{FsError, FsErrorKind};
-use crate::session::OpError;
+use crate::session::{OpError, Session};
 use crate::volume::Volume;
 use crate::volume::zones::ATTEMPTS_MAX;
 use farshore_types::name::quoted;
@@ -21,6 +21,9 @@ const AGAIN_MAX: Duration = Duration::from_millis(200);
 /// The longest time for which a trunk gets no step while its branches do. The cluster gives it up after a minute.
 const TRUNK_SILENCE: Duration = Duration::from_secs(10);
 
+/// A clone that a quota has refused begins anew, so one that has run for so long is not repeated.
+const REPEATED_WITHIN: Duration = Duration::from_secs(10);
+
 /// One clone.
 struct Cloning<'a> {
     volume: &'a Volume,
@@ -35,12 +38,34 @@ impl Volume {
     ///
     /// The cluster removes an unfinished copy after an error, at the end of the session, and a minute after this future was dropped. Fails
     /// with `Unsupported` on a volume of version 1, and with `Unreadable` if a file has lost a block, unless it lies in a snapshot.
+    ///
+    /// If a quota refuses the copy, clients with write-back get a few seconds to give back the room that they have reserved. The copy then
+    /// begins anew, and so does its progress.
     pub async fn clone_tree(
         &self,
         source: Ino,
         (parent, name): (Ino, &[u8]),
         cloner: Cloner,
         mut report: impl FnMut(CloneProgress),
+    ) -> Result<Attr, FsError> {
+        let is_by_quota = |error: &FsError| error.is(ErrorKind::QuotaExceeded) || self.session.quota_refusal(error).is_some();
+        let (began, mut pauses) = (Instant::now(), Session::RECALL_PAUSES.into_iter());
+        loop {
+            match (self.clone_once(source, (parent, name), cloner.clone(), &mut report).await, pauses.next()) {
+                (Err(error), Some(pause)) if is_by_quota(&error) && began.elapsed() < REPEATED_WITHIN => {
+                    tokio::time::sleep(pause).await;
+                }
+                (cloned, _) => return cloned,
+            }
+        }
+    }
+
+    async fn clone_once(
+        &self,
+        source: Ino,
+        (parent, name): (Ino, &[u8]),
+        cloner: Cloner,
+        report: &mut impl FnMut(CloneProgress),
     ) -> Result<Attr, FsError> {
         let context = format!("clone {source} as {} in {parent}", quoted(name));
         self.writable(|| context.clone())?;
@@ -61,7 +86,7 @@ impl Volume {
         let begun = Box::pin(cloning.begin(source, &begin)).await?;
         let clone = begun[0].clone;
         let done = async {
-            Box::pin(cloning.complete(begun, &mut report)).await?;
+            Box::pin(cloning.complete(begun, report)).await?;
             self.change_attr(Op::CloneTree(CloneAction::Finish { clone, parent, name: name.to_vec() }), || context.clone()).await
         };
         match done.await {

@@ -6,6 +6,7 @@ use farshore_live::{MountSpec, World, WorldOptions, fuse, wait_for};
 use farshore_types::topology::bucket_process;
 use serde_json::Value;
 use std::process::Stdio;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 const LIMIT: u64 = 10 << 20;
@@ -78,4 +79,45 @@ fn law_10_a_quota_recalls_a_journal_and_the_next_one_keeps_back_only_what_it_has
     let found = shell(&reader, "cd team; ls; cat early; cat kept large last | wc -c");
     assert_eq!(found, format!("early\nkept\nlarge\nlast\nearly\n{}\n", LIMIT - 4096));
     world.operate(PRIMARY, "quota check demo").done();
+}
+
+#[test]
+fn a_restore_gets_the_room_that_a_journal_has_reserved() {
+    fuse::require_fuse();
+    let world = World::start(WorldOptions { nodes: 1, block_size: "64KiB" });
+    let writer = world.mount(MountSpec { name: "writer", flags: KEEPING, ..MountSpec::default() });
+    let run = |line: &str| drop(world.operate(PRIMARY, line).done());
+    shell(&writer, "mkdir -p team/restored team/other; truncate -s 95M team/restored/large; sync .");
+    run("snapshot create demo before");
+    shell(&writer, "rm team/restored/large; sync .");
+    run("quota set demo --path /team --capacity 100MiB");
+    wait_for("a reservation that leaves too little for the file", SOON, || {
+        shell(&writer, "mktemp -p team/other; sync .");
+        (quotas(&world)["reserved_bytes"].as_u64() > Some(5 << 20)).then_some(())
+    });
+    run("snapshot restore demo before --path /team/restored --replace");
+    assert_eq!(shell(&writer, "ls team/restored"), "large\n");
+}
+
+#[test]
+fn a_clone_gets_the_room_of_a_mount_that_keeps_writing() {
+    fuse::require_fuse();
+    let world = World::start(WorldOptions { nodes: 1, block_size: "64KiB" });
+    let writer = world.mount(MountSpec { name: "writer", flags: KEEPING, ..MountSpec::default() });
+    shell(&writer, "mkdir -p team/copies team/other; truncate -s 95M large; sync .");
+    world.operate(PRIMARY, "quota set demo --path /team --capacity 100MiB").done();
+    std::thread::scope(|scope| {
+        let (_writing, ended) = channel::<()>();
+        let other = writer.join("team/other");
+        scope.spawn(move || {
+            for number in
+                (0..5).cycle().take_while(|_| ended.recv_timeout(Duration::from_millis(5)) == Err(RecvTimeoutError::Timeout))
+            {
+                std::fs::write(other.join(number.to_string()), "a").unwrap();
+            }
+        });
+        let is_reserved = || quotas(&world)["reserved_bytes"].as_u64() > Some(5 << 20);
+        wait_for("a reservation that leaves too little for the file", SOON, || is_reserved().then_some(()));
+        world.operate(PRIMARY, "clone demo:/large demo:/team/copies/large").done();
+    });
 }

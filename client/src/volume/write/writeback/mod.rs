@@ -30,8 +30,9 @@ use crate::invalidation::Invalidation;
 use crate::session::{Session, while_awake};
 use bytes::Bytes;
 use farshore_macros::SendSync;
+use farshore_types::quota::WHOLE_JOURNAL;
 use farshore_types::zone::ZoneId;
-use farshore_types::{Attr, Ino, KEPT_TRUNCATIONS_SINCE, Locked, LogTime, NodeKind, Op, Outcome};
+use farshore_types::{Attr, Ino, KEPT_TRUNCATIONS_SINCE, Locked, LogTime, NodeKind, Op, Outcome, Uuid};
 use farshore_wire::boot_us;
 use journal::{Attempt, Conflict, Journal};
 use std::collections::HashMap;
@@ -45,6 +46,9 @@ use tokio::time::Instant;
 const AVOID_FOR: Duration = Duration::from_secs(2);
 /// The same for a directory that has too many names for a lease.
 const AVOID_LARGE_FOR: Duration = Duration::from_secs(60);
+/// If the cluster recalls two journals within this time, another writer is trying to get their reserved room. The client then asks for no lease
+/// for as long. This outlasts [`Session::RECALL_PAUSES`].
+const YIELD_FOR: Duration = Duration::from_secs(3);
 /// Most inodes that are avoided. At this bound all are forgotten.
 const AVOIDED_MAX: usize = 4096;
 /// Most plans for one operation. A rename may need four leases, a quota all of them again, and a full disk one more attempt.
@@ -57,7 +61,10 @@ const FREED_MIN: u64 = 64 << 20;
 struct Barred {
     /// How many operations on each go directly to the cluster. The answer to a lease might lack them.
     direct: HashMap<Ino, usize>,
+    /// [`WHOLE_JOURNAL`] stands for all inodes.
     avoided: HashMap<Ino, Instant>,
+    /// The journal that the cluster has last recalled, and when.
+    recalled: Option<(Uuid, Instant)>,
 }
 
 #[derive(SendSync)]
@@ -181,7 +188,12 @@ impl WriteBack {
         };
         if reason == Unleased::NeedsNextJournal {
             journal.change(WriteBackState::end);
-            return journal.finished(self.journals.stalled_after).await.is_ok();
+            let is_finished = journal.finished(self.journals.stalled_after).await.is_ok();
+            // This client has caused the recall itself.
+            let mut barred = self.barred.locked();
+            barred.recalled = None;
+            barred.avoided.remove(&WHOLE_JOURNAL);
+            return is_finished;
         }
         self.avoid(ino, if reason == Unleased::Large { AVOID_LARGE_FOR } else { AVOID_FOR });
         self.explanations.give(&self.journals.session, ino, reason).await;
@@ -203,7 +215,8 @@ impl WriteBack {
     }
 
     fn is_avoided(&self, ino: Ino) -> bool {
-        self.barred.locked().avoided.get(&ino).is_some_and(|until| Instant::now() < *until)
+        let barred = self.barred.locked();
+        [ino, WHOLE_JOURNAL].iter().filter_map(|ino| barred.avoided.get(ino)).any(|until| Instant::now() < *until)
     }
 
     /// The present journal. Begins one in this zone if there is none.
@@ -333,9 +346,14 @@ impl WriteBack {
     pub fn invalidated(&self, items: &[Invalidation]) {
         let Some(journal) = self.current() else { return };
         for item in items {
-            if let Invalidation::Inode(ino) = item
-                && journal.change(|state| state.wanted(*ino, boot_us()))
-            {
+            let Invalidation::Inode(ino) = item else { continue };
+            if *ino == WHOLE_JOURNAL {
+                let before = self.barred.locked().recalled.replace((journal.id, Instant::now()));
+                if before.is_some_and(|(id, at)| id != journal.id && at.elapsed() < YIELD_FOR) {
+                    self.avoid(WHOLE_JOURNAL, YIELD_FOR);
+                }
+            }
+            if journal.change(|state| state.wanted(*ino, boot_us())) {
                 self.avoid(*ino, AVOID_FOR);
             }
         }
