@@ -1,10 +1,10 @@
 //! Sets, lists and deletes quotas, and adds up trees (decision 0124).
 
 use crate::deployment::running::call_primary;
-use crate::zones::anchors::{are_announced, exchange_usage, is_announced};
+use crate::zones::anchors::{are_announced, exchange_usage, is_announced, quota_directories};
 use crate::zones::paths::{PathNames, Primary};
 use crate::{Deployment, Error, connect};
-use farshore_client::paths::resolve;
+use farshore_client::paths::{Links, Walk};
 use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::name::{quoted, text};
@@ -25,8 +25,8 @@ const COUNT_WITHIN: Duration = Duration::from_secs(24 * 3600);
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// After this wait, the operator is told that a quota is set already.
 const NOTE_AFTER: Duration = Duration::from_secs(3);
-/// How often the zones are asked for a directory, which may move from one that is asked later to one that has answered.
-const READINGS: usize = 2;
+/// How often the zones are asked for a directory that has a quota. It may move from one that is asked later to one that has answered.
+const READINGS_MAX: usize = 16;
 
 /// What a quota limits, as an operator names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,8 +63,12 @@ impl Deployment {
         let zones = self.for_volume(volume)?.zones().await?;
         exchange_usage(&zones).await?;
         let (mut all, mut names) = (QuotaList::default(), PathNames::asking(Primary(&zones)));
-        let (readings, mut seen) = (if zones.len() > 1 { READINGS } else { 1 }, BTreeSet::new());
-        for (at, zone) in zones.iter().cycle().take(readings * zones.len()).enumerate() {
+        let (directories, mut seen) = (quota_directories(&zones).await?, BTreeSet::new());
+        for (at, zone) in zones.iter().cycle().take(READINGS_MAX * zones.len()).enumerate() {
+            let mut wanted = directories.iter().map(|ino| QuotaView::name_of(QuotaTarget::Directory(*ino)));
+            if at >= zones.len() && wanted.all(|(kind, id)| seen.contains(&(kind.to_owned(), id))) {
+                break;
+            }
             let mut list = zone.quota_list().await?;
             list.quotas.retain(|quota| seen.insert((quota.kind.clone(), quota.id)));
             for path in list.quotas.iter_mut().filter_map(|quota| quota.path.as_mut()) {
@@ -187,8 +191,13 @@ impl Deployment {
     /// A quota with its path in the volume, after the zone that lists it. That is `home`, unless its directory has just moved.
     #[boxed]
     async fn find_quota(&self, home: &Deployment, target: QuotaTarget) -> Result<Option<(ZoneId, QuotaView)>, Error> {
-        let zones = if matches!(target, QuotaTarget::Directory(_)) { self.zones().await? } else { Vec::new() };
-        for zone in [home].into_iter().chain(zones.iter().cycle().take(READINGS * zones.len())) {
+        let zones = self.zones().await?;
+        let may_have_moved = match target {
+            QuotaTarget::Directory(ino) => quota_directories(&zones).await?.contains(&ino),
+            _ => false,
+        };
+        let further = if may_have_moved { READINGS_MAX * zones.len() } else { 0 };
+        for zone in [home].into_iter().chain(zones.iter().cycle().take(further)) {
             let Some(mut quota) = zone.quota_list().await?.quotas.into_iter().find(|quota| quota.is_of(target)) else { continue };
             if let Some(path) = &mut quota.path {
                 *path = PathNames::new(zone).of_text(zone.zone(), path).await;
@@ -207,30 +216,40 @@ impl Deployment {
             ExactSubject::Path(path) => path,
         };
         let (zone, within) = self.locate_path(path).await?;
-        let Ok(within) = String::from_utf8(within) else { return Ok((zone, self.quota_target_by_client(path).await?)) };
+        // The operator's call takes only text.
+        let Ok(within) = String::from_utf8(within) else {
+            return Ok((zone, self.quota_target_by_client(path, Links::OnTheWay).await?));
+        };
         match call_primary(&zone, &AdminCall::QuotaTarget { path: within.clone() }).await {
             Ok(AdminAnswer::QuotaTarget { target }) => Ok((zone, target)),
             Ok(other) => Err(unexpected("the primary", &other).into()),
-            // A directory on the way has moved meanwhile, which a client follows.
-            Err(error) if error.kind == crate::ErrorKind::Refused && self.locate_path(path).await?.1 != within.as_bytes() => {
-                Ok((zone, self.quota_target_by_client(path).await?))
+            Err(error) => {
+                // A directory on the way may have left the zone, and may even be back. A client follows it.
+                if error.kind == crate::ErrorKind::Refused
+                    && self.zones().await?.len() > 1
+                    && let Ok(target) = self.quota_target_by_client(path, Links::Never).await
+                {
+                    return Ok((zone, target));
+                }
+                Err(Error { what: error.what.replace(&within, &text(path)), ..error })
             }
-            Err(error) => Err(Error { what: error.what.replace(&within, &text(path)), ..error }),
         }
     }
 
-    /// The operator's call takes only text, so a client looks up any other path.
     #[boxed]
-    async fn quota_target_by_client(&self, path: &[u8]) -> Result<QuotaTarget, Error> {
+    async fn quota_target_by_client(&self, path: &[u8], links: Links) -> Result<QuotaTarget, Error> {
         let client = connect::for_metadata(self, self.volume(None)?).await?;
-        let found = resolve(&client, path, false).await;
+        let found = client.walk(Ino::ROOT, path, Walk { links, ..Walk::default() }).await.directory();
         // It has written nothing, so an error loses nothing.
         let _ = client.shutdown().await;
         let refused = |what: String| Error::refused(what, "name a directory from the volume's root");
-        match found.map_err(|error| refused(error.to_string()))? {
-            attr if attr.kind != NodeKind::Directory => Err(refused(format!("{} is no directory", quoted(path)))),
-            attr if attr.ino == Ino::ROOT => Ok(QuotaTarget::Volume),
-            attr => Ok(QuotaTarget::Directory(attr.ino)),
+        match found {
+            Ok(Ino::ROOT) => Ok(QuotaTarget::Volume),
+            Ok(ino) => Ok(QuotaTarget::Directory(ino)),
+            Err(error) if error.is(farshore_types::ErrorKind::NotDirectory) => {
+                Err(refused(format!("{} is no directory", quoted(path))))
+            }
+            Err(error) => Err(refused(format!("{}: {error}", quoted(path)))),
         }
     }
 }

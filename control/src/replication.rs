@@ -1,7 +1,9 @@
 //! Steers the copies of blocks into the regions' buckets: pauses, limits, retries and write-offs.
 
 use crate::observe::Observer;
+use crate::observe::zones::with_path;
 use crate::text::bytes;
+use crate::zones::paths::ATTEMPTS_MAX;
 use crate::{Context, Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
@@ -103,20 +105,16 @@ impl Steering {
     #[boxed]
     async fn send(&self, context: &Context, observer: &Observer, region: &RegionSpec) -> Result<Option<u64>, AdminError> {
         let (keeper, name) = observer.keeper(region).await?;
-        let (all, mut steering) = (observer.zones(keeper).await?, self.clone());
-        let zones = match &mut steering {
+        let all = observer.zones(keeper).await?;
+        let zones = match self {
             // The other zones get these from zone 0.
             Steering::Pause(_) | Steering::Resume | Steering::Limit { .. } => vec![ZoneId::FIRST],
-            Steering::WriteOff { path, .. } => {
-                let (zone, within) = observer.locate(keeper, all.len(), path).await?;
-                *path = within;
-                vec![zone]
-            }
+            Steering::WriteOff { path, .. } => return self.send_to_file(observer, (keeper, name), (all.len(), path)).await,
             _ => all.clone(),
         };
         let (mut asked, mut blocks) = (vec![], None);
         for zone in zones {
-            let call = steering.call(name.clone());
+            let call = self.call(name.clone());
             asked.push(observer.ask_keeper_in(zone, keeper, move |_| call.clone()));
         }
         for answer in join_all(asked).await {
@@ -135,6 +133,27 @@ impl Steering {
             }
         }
         Ok(blocks)
+    }
+
+    /// Sends a write-off to the zone of its file. It is repeated after a refusal, because the file may have left that zone meanwhile.
+    async fn send_to_file(
+        &self,
+        observer: &Observer,
+        (keeper, region): (&RegionSpec, Option<String>),
+        (zones, file): (usize, &[u8]),
+    ) -> Result<Option<u64>, AdminError> {
+        let mut attempts = 1..ATTEMPTS_MAX;
+        loop {
+            let ((zone, within), mut call) = (observer.locate(keeper, zones, file).await?, self.call(region.clone()));
+            if let AdminCall::WriteOff { path, .. } = &mut call {
+                path.clone_from(&within);
+            }
+            match observer.ask_keeper_in(zone, keeper, move |_| call.clone()).await {
+                Err(AdminError::Failed { .. }) if zones > 1 && attempts.next().is_some() => {}
+                Err(error) => return Err(with_path(error, &within, file)),
+                Ok(answer) => return Ok(if let AdminAnswer::Count { count } = answer { Some(count) } else { None }),
+            }
+        }
     }
 
     /// Waits briefly until a further zone has begun or ended the pause too.

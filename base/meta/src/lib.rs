@@ -101,7 +101,7 @@ pub use query::{
     session, session_ids, sessions, staged_reports,
 };
 pub use quotas::shares::{Statements, counts_usage, news_from_elsewhere, statements, tally};
-pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quotas, quotas_count_orphans, tightest_quota};
+pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quota_directories, quotas, quotas_count_orphans, tightest_quota};
 pub use recount::loans::{BorrowedPage, borrowed_slices};
 pub use recount::{MAX_FAULTS, recount, recount_within};
 #[cfg(feature = "test-support")]

@@ -37,3 +37,14 @@ pub(crate) async fn are_announced(zones: &[Deployment], directory: Ino) -> Resul
 pub(crate) async fn exchange_usage(zones: &[Deployment]) -> Result<bool, Error> {
     Ok(whether_all(zones, ExtendedCall::Tally).await? && whether_all(zones, ExtendedCall::Tally).await?)
 }
+
+/// The directories with a quota that the zones must list between them. One zone alone is not asked, since its list is whole.
+pub(crate) async fn quota_directories(zones: &[Deployment]) -> Result<Vec<Ino>, Error> {
+    if zones.len() == 1 {
+        return Ok(vec![]);
+    }
+    match Primary(zones).ask_zone(ZoneId::FIRST, ExtendedCall::QuotaDirectories).await? {
+        ExtendedAnswer::Directories { inos } => Ok(inos),
+        _ => Err(wrong_answer(ZoneId::FIRST)),
+    }
+}

@@ -21,7 +21,7 @@ const ASKED_MAX: usize = 1024;
 /// Most answers that are remembered. At the bound all are forgotten.
 const REMEMBERED_MAX: usize = 1 << 20;
 /// How often a path is followed, because a directory on it may have changed its zone between two calls.
-const ATTEMPTS_MAX: usize = 4;
+pub(crate) const ATTEMPTS_MAX: usize = 4;
 
 /// Calls the leader of any zone in one cluster.
 pub trait AskZone: Send + Sync {

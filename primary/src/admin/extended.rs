@@ -55,6 +55,9 @@ impl Admin {
             ExtendedCall::Resolve { path } => self.resolve(path),
             ExtendedCall::Announced { directory } => self.announced(directory).await,
             ExtendedCall::Tally => Box::pin(self.tally()).await,
+            ExtendedCall::QuotaDirectories => {
+                Ok(ExtendedAnswer::Directories { inos: self.state.read(farshore_meta::quota_directories)? })
+            }
             ExtendedCall::Move { directory, to, pins } => Box::pin(self.request_move(directory, to, pins)).await,
             ExtendedCall::MoveCancel { number } => self.change_moves(MoveChange::End { number, end: MoveEnd::Cancelled }).await,
             ExtendedCall::Moves => self.moves(),

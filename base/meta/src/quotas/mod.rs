@@ -178,6 +178,17 @@ pub fn quotas(kv: &dyn KvRead) -> Result<Quotas, StorageError> {
     Ok(Quotas { quotas: listed, is_counting: accounting.phase != Phase::Complete, reserved, recalled_journals })
 }
 
+/// The directories that have a quota, also those that another zone lists.
+pub fn quota_directories(kv: &dyn KvRead) -> Result<Vec<Ino>, StorageError> {
+    let (all, mut found) = (Key::tag(key::QUOTA_TAG), Vec::new());
+    for row in SharedRead::rows(&kv, &all, &all.end())? {
+        if let QuotaTarget::Directory(ino) = target_of(row?.0)? {
+            found.push(ino);
+        }
+    }
+    Ok(found)
+}
+
 pub(crate) fn records(shared: &impl SharedRead, phase: Phase) -> Result<Vec<QuotaRecord>, StorageError> {
     let (all, mut found) = (Key::tag(key::QUOTA_TAG), Vec::new());
     for row in shared.rows(&all, &all.end())? {

@@ -76,6 +76,8 @@ pub enum ExtendedCall {
     Balance { run: u64, dry_run: bool },
     /// Says whether the balancer acts by itself.
     Balancing { on: bool },
+    /// Asks zone 0 for the directories that have a quota, in whichever zone they are.
+    QuotaDirectories,
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -156,5 +158,8 @@ pub enum ExtendedAnswer {
     },
     Plan {
         moves: Option<Vec<PlannedMove>>,
+    },
+    Directories {
+        inos: Vec<Ino>,
     },
 }

@@ -22,12 +22,18 @@ fn figures(lag: &Value) -> (u64, u64) {
 
 /// The console's response to a request for a path.
 pub fn console(world: &World, path: &str) -> String {
+    logged_in(world)(path)
+}
+
+/// Logs in to the console, and returns a function that gets its response for a path.
+pub fn logged_in(world: &World) -> impl Fn(&str) -> String + use<> {
     let link = world.cli(&["console", "--link"]).done().text();
     let (address, login) = link.trim().strip_prefix("http://").and_then(|rest| rest.split_at_checked(rest.find('/')?)).unwrap();
     let answer = get(address, login);
     let cookie = answer.split_once("set-cookie: ").and_then(|(_, rest)| rest.split(';').next()).expect(&answer);
     assert!(get(address, login).starts_with("HTTP/1.1 401"), "a link works once");
-    get_with(address, path, &format!("Cookie: {cookie}\r\n"))
+    let (address, headers) = (address.to_owned(), format!("Cookie: {cookie}\r\n"));
+    move |path| get_with(&address, path, &headers)
 }
 
 /// The response of the HTTP server at `address` to a request for a path.

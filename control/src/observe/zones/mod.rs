@@ -14,6 +14,7 @@ use crate::zones::paths::{AskZone, PathNames, locate_with};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::Locked;
+use farshore_types::name::text;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
@@ -46,6 +47,16 @@ pub(crate) fn named(zone: ZoneId, error: AdminError) -> AdminError {
         _ if zone.is_first() || error.is_missing_path() => error,
         _ if error.is_transient() => AdminError::NotYet { address, message },
         _ => AdminError::Failed { address, message },
+    }
+}
+
+/// Puts the volume's path into an error that names the one `within` a zone.
+pub(crate) fn with_path(error: AdminError, within: &[u8], path: &[u8]) -> AdminError {
+    match error {
+        AdminError::Failed { address, message } => {
+            AdminError::Failed { address, message: message.replace(&text(within), &text(path)) }
+        }
+        other => other,
     }
 }
 

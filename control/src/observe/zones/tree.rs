@@ -1,8 +1,9 @@
 //! Lists a directory with the sizes of its trees. A zone counts only down to its junctions, so the parts below are added.
 
-use super::{ClusterZones, named};
+use super::{ClusterZones, named, with_path};
 use crate::Error;
 use crate::observe::Observer;
+use crate::zones::paths::ATTEMPTS_MAX;
 use crate::zones::trees::{Subtree, subtrees_with};
 use farshore_macros::boxed;
 use farshore_types::name::names_of;
@@ -20,7 +21,24 @@ impl Observer {
     #[doc(hidden)]
     #[boxed]
     pub async fn tree(&self, cluster: &RegionSpec, path: &[u8]) -> Result<TreeView, Error> {
-        let subtrees = subtrees_with(&ClusterZones(self, cluster), self.zones(cluster).await?.len(), path).await?;
+        let (zones, count) = (ClusterZones(self, cluster), self.zones(cluster).await?.len());
+        let (mut subtrees, mut attempts) = (subtrees_with(&zones, count, path).await?, 1..ATTEMPTS_MAX);
+        loop {
+            let mut view = self.sum(cluster, path, &subtrees).await;
+            // A directory that has changed its zone meanwhile is missing, or counted twice.
+            let before = std::mem::replace(&mut subtrees, subtrees_with(&zones, count, path).await?);
+            let has_changed = before != subtrees;
+            if has_changed && attempts.next().is_some() {
+                continue;
+            }
+            for entry in view.iter_mut().flat_map(|view| &mut view.entries) {
+                entry.at_least |= has_changed && entry.is_directory;
+            }
+            return view;
+        }
+    }
+
+    async fn sum(&self, cluster: &RegionSpec, path: &[u8], subtrees: &[Subtree]) -> Result<TreeView, Error> {
         let asked: Vec<_> = subtrees.iter().take(1 + COUNTED_MAX).map(|tree| self.listing(cluster, tree)).collect();
         let mut listings = join_all(asked).await.into_iter();
         let mut all = listings.next().expect("the directory itself is a subtree")?;
@@ -41,7 +59,7 @@ impl Observer {
         match self.ask_in(tree.zone, cluster, &AdminCall::Tree { path: tree.within.clone() }).await {
             Ok(AdminAnswer::Tree(view)) => Ok(view),
             Ok(other) => Err(unexpected(&cluster.name, &other)),
-            Err(error) => Err(named(tree.zone, error)),
+            Err(error) => Err(named(tree.zone, with_path(error, &tree.within, &tree.path))),
         }
     }
 }

@@ -1,10 +1,15 @@
 //! Trees move while they are in use, and programs rename and link between zones (law 44).
 
-use super::{SMALL, listed, start_from};
+use super::{SMALL, listed, pin, start_from, with_zones};
 use crate::handovers::wait_until;
 use crate::locks::run;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Mount, MountSpec, Random, Shell, World, WorldOptions, differential, fuse, topology, tree, wait_for};
+use farshore_live::{
+    LineSpec, Mount, MountSpec, Random, Shell, World, WorldOptions, differential, fuse, topology, tree, wait_for,
+};
+use farshore_types::Ino;
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -219,6 +224,90 @@ fn law_44_a_moved_file_lives_while_anybody_holds_it_open_and_its_blocks_go_after
     wait_for("the block of the closed file to go", 4 * SOON, || (world.blocks(PRIMARY).len() < 4).then_some(()));
     assert_eq!(held.map(|file| std::io::read_to_string(file).unwrap()), ["0\n", "1\n", "2\n"]);
     wait_for("the other blocks to go", 4 * SOON, || world.blocks(PRIMARY).is_empty().then_some(()));
+}
+
+#[test]
+fn commands_find_a_quota_whose_directory_keeps_moving() {
+    let line = LineSpec { delay: Duration::from_millis(30), ..LineSpec::default() };
+    let world = World::start_apart_from(|| with_zones(&topology::made(SMALL), 3), line);
+    pin(&world, "/top", 1);
+    let quota = world.operate(PRIMARY, "quota set demo --path /top --inodes 4321 --json").done().json();
+    let directory = Ino(quota["id"].as_u64().unwrap());
+    std::thread::scope(|scope| {
+        // These ask from the other region, so the directory moves several times between two of their calls.
+        let lines = ["quota list demo --json", "quota get demo --path /top --json"].into_iter().cycle().take(32);
+        let asking = Vec::from_iter(lines.map(|line| scope.spawn(|| world.operate(MIRROR, line).done().text())));
+        for zone in [2, 1].into_iter().cycle().take_while(|_| !asking.iter().all(|it| it.is_finished())) {
+            // The command would wait for the other region's nodes at each call.
+            let mut call = ExtendedCall::Move { directory, to: ZoneId(zone), pins: true };
+            while let ExtendedAnswer::Moves { moves, .. } =
+                wait_for("zone 0 to answer", SOON, || world.call_extended(PRIMARY, &call).ok())
+                && moves.iter().any(|it| it.end.is_none())
+            {
+                call = ExtendedCall::Moves;
+            }
+        }
+        for said in asking.into_iter().map(|it| it.join().unwrap()) {
+            assert!(said.contains("4321"), "{said}");
+        }
+    });
+}
+
+#[test]
+fn commands_find_a_path_whose_directory_changes_its_zone_between_their_calls() {
+    fuse::require_fuse();
+    let line = LineSpec { delay: Duration::from_millis(15), ..LineSpec::default() };
+    let world = World::start_apart_from(|| with_zones(&topology::made(SMALL), 3), line);
+    pin(&world, "/top", 1);
+    let near = mount(&world, "near", PRIMARY, &[]);
+    fs::create_dir(near.join("top/d")).and_then(|()| fs::write(near.join("top/file"), "")).unwrap();
+    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    // Each asks the cluster of the other region, which leaves time for a move between two calls.
+    let commands = [
+        (MIRROR, "zone move demo:/top/d --cancel", "no move of this directory"),
+        (PRIMARY, "replication write-off demo:/top/file --target eu-west --undo", "0 blocks"),
+    ];
+    for round in 0..12 {
+        std::thread::scope(|scope| {
+            for (region, line, expected) in commands {
+                let world = &world;
+                scope.spawn(move || {
+                    let said = world.operate(region, line);
+                    let said = said.text() + &said.stderr;
+                    assert!(said.contains(expected), "{said}");
+                });
+            }
+            std::thread::sleep(Duration::from_millis(25) * u32::from(round));
+            move_to(&world, "/top", 2 - round % 2);
+        });
+    }
+    let refused = world.operate(PRIMARY, "zone move demo:/top/file --to 2");
+    assert!(refused.stderr.contains("has no directory"), "{}", refused.stderr);
+    let missing = world.operate(PRIMARY, "replication write-off demo:/top/none --target eu-west --undo").text();
+    assert!(missing.contains("the volume has no /top/none"), "{missing}");
+}
+
+#[test]
+fn the_console_counts_a_tree_while_it_moves() {
+    fuse::require_fuse();
+    let world = start_from(3, || topology::without_mirror(SMALL));
+    let near = mount(&world, "near", PRIMARY, &[]);
+    fs::create_dir_all(near.join("z1/d")).and_then(|()| fs::write(near.join("z1/d/file"), [7; 1000])).unwrap();
+    let get = crate::lag::logged_in(&world);
+    let console = |path| wait_until("the console to know the primary", || get(path), |said| !said.contains("is the primary"));
+    for round in 0..20 {
+        std::thread::scope(|scope| {
+            let mover = scope.spawn(|| move_to(&world, "/z1/d", 2 - round % 2));
+            while !mover.is_finished() {
+                // The root, and `z1/d` in hexadecimal.
+                for tree in ["/api/v1/tree", "/api/v1/tree?path=7a31/64"].map(console) {
+                    assert_eq!(tree.matches(r#""bytes":1000"#).count(), 1, "{tree}");
+                }
+            }
+        });
+    }
+    let missing = console("/api/v1/tree?path=7a31/6e6f");
+    assert!(missing.contains("no z1/no;") && !missing.contains("/@"), "{missing}");
 }
 
 #[test]
