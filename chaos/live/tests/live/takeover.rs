@@ -279,6 +279,7 @@ fn law_9_a_file_that_a_failover_has_lost_stays_stale_through_a_takeover() {
     writer.unmount();
     let lost = open(&a.join("lost"));
     assert_eq!(content(&lost), "lost");
+    crate::handovers::wait_follows(&world, MIRROR, PRIMARY);
     world.kill_region(PRIMARY);
     world.operate(MIRROR, &format!("failover demo --to {MIRROR} --at data --confirm-dead {PRIMARY}")).done();
     wait_for("the mount to follow", SOON, || fs::create_dir(a.join("after")).ok());

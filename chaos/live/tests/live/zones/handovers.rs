@@ -26,7 +26,8 @@ fn write(mount: &Mount, name: &str) {
 
 /// Lets two mounts take turns, and cuts the mirror off meanwhile. Returns the names in the order in which they were written.
 fn write_through_a_cut(world: &World, mounts: [&Mount; 2], round: u64) -> Vec<String> {
-    let (written, end) = (AtomicUsize::new(0), AtomicUsize::new(20 * FILES));
+    // The first value of `end` only stops the writer of a test that has failed.
+    let (written, end) = (AtomicUsize::new(0), AtomicUsize::new(300 * FILES));
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for number in (0..).take_while(|number| *number < end.load(Ordering::Relaxed)) {
@@ -199,6 +200,8 @@ fn law_22_the_manifest_and_its_export_follow_lost_renames_of_placed_directories(
     let rename = |from: &str, to: &str| fs::rename(near.join(from), near.join(to)).unwrap();
     world.wait_recoverable();
     run(&world, PRIMARY, "replication pause demo");
+    // The file with the first lost write may keep its name.
+    write(&near, "first");
     write_durably(&near.join("z1/f"), b"moved/old/f").unwrap();
     fs::create_dir(near.join("parent")).unwrap();
     rename("z1", "parent/old");
@@ -213,7 +216,11 @@ fn law_22_the_manifest_and_its_export_follow_lost_renames_of_placed_directories(
     world.start_region(PRIMARY);
     let manifest = complete_manifest(&world);
     let written = manifest["lines"].as_array().unwrap().iter().filter(|line| line["operation"] == "write");
-    assert_eq!(Vec::from_iter(written.map(|line| line["path"].clone())), ["/z1/f", "/z1/f", "/moved/old/g"], "{manifest}");
+    assert_eq!(
+        Vec::from_iter(written.map(|line| line["path"].clone())),
+        ["/first", "/z1/f", "/z1/f", "/moved/old/g"],
+        "{manifest}"
+    );
     let survivor = mount_near(&world, "survivor");
     fs::rename(survivor.join("z1"), survivor.join("later")).unwrap();
     assert_eq!(complete_manifest(&world)["lines"], manifest["lines"]);

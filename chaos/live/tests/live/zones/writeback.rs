@@ -103,10 +103,10 @@ fn law_9_journals_are_saved_after_a_failover_also_if_it_has_undone_their_zone() 
     fuse::require_fuse();
     let world = start(2);
     let [staying, undone, mut killed] = ["staying", "undone", "killed"].map(|name| mount(&world, name, KEEPING));
-    shell(&staying, "mkdir z1/d; sync z1/d");
+    shell(&staying, "mkdir z1/d; touch file; sync z1/d file");
     world.wait_recoverable();
-    // The failover goes back to before this file, whose block no worker copies.
-    shell(&undone, "echo uncopied >file; sync file");
+    // The failover goes back to before this write, whose block no worker copies. A new file might or might not keep its name.
+    shell(&undone, "echo uncopied >>file; sync file");
     world.operate(PRIMARY, "zone add demo").done();
     pin(&world, "/z2", 2);
     pin(&world, "/beside", 2);
@@ -125,7 +125,7 @@ fn law_9_journals_are_saved_after_a_failover_also_if_it_has_undone_their_zone() 
     wait_for("the data of all three journals", SOON, || {
         (shell(&other, "find . -type f -exec grep -hx '[a-z]*' {} + | sort") == "killed\nstaying\nundone\n").then_some(())
     });
-    assert_eq!(shell(&other, "ls | grep -v conflict-"), "z1\n");
+    assert_eq!(shell(&other, "ls | grep -v conflict-; cat file"), "file\nz1\n");
     wait_for("the mount to write again", SOON, || std::fs::write(undone.join("z1/after"), "after").ok());
     assert_eq!(shell(&other, "cat z1/after"), "after");
 }
