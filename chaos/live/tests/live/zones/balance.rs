@@ -53,7 +53,8 @@ fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_t
         wait_for("the load to be measured", LOADED_WITHIN, || (loads()[0] > LIGHT).then_some(()));
         assert_eq!(plan()["plan"], json!([]), "all is pinned");
         run("zone pin demo:/jobs --release");
-        let planned = plan();
+        // On a busy machine, the load may have been light again in the last period.
+        let planned = wait_for("a plan", LOADED_WITHIN, || Some(plan()).filter(|it| it["plan"] != json!([])));
         assert_eq!(super::features::column(&planned["plan"], "path"), ["/jobs/b", "/jobs/c", "/jobs/d"]);
         assert_eq!((&planned["balancing"], listed(&world, "/placed")), (&json!(false), json!([[], [], [], []])));
         outputs.record("zone balance", &planned);

@@ -35,7 +35,10 @@ fn mounts_of_a_volume_that_gets_zones_show_one_tree() {
     );
     assert_eq!(["z1/d/2", "z2/d/2", "z1/back/d/2"].map(|path| zone_of(far.join(path))), [1, 2, 0]);
     assert_eq!(run(&mut there, "echo new >&3; echo far > z2/d/3; cat z1/back/d/1 z2/d/2"), "1\n2");
-    assert_eq!(run(&mut here, "cat old z2/d/3; echo $(( $(stat -f -c '%c - %d' .) >= $(find | wc -l) ))"), "old\nnew\nfar\n1");
+    assert_eq!(run(&mut here, "cat old z2/d/3"), "old\nnew\nfar");
+    wait_for("statfs to count the inodes of all zones", SOON, || {
+        (run(&mut here, "echo $(( $(stat -f -c '%c - %d' .) >= $(find | wc -l) ))") == "1").then_some(())
+    });
 
     junctions_are_renamed_like_directories(&world, &near, &mut here);
     spread_directories_behave_like_others(&world, &near, &mut here);

@@ -97,7 +97,12 @@ fn refusals_name_the_quota_and_the_dead_zone() {
         [1, 1, 0],
         "{log}"
     );
-    assert!(log.lines().any(|line| line.contains("refused written data") && line.contains("make ")), "{log}");
+    // The mount creates a file itself only if it has just heard from the cluster, which a stall can prevent.
+    wait_for("the log to name a refused creation", SOON, || {
+        let is_named = world.client_logs().lines().any(|line| line.contains("refused written data") && line.contains("make "));
+        assert!(is_named || fails(&mut shell, "rm -r few/d; mkdir few/d; dd if=/dev/zero of=few/d/f count=1 conv=fsync"));
+        is_named.then_some(())
+    });
 
     world.kill_node("use-s");
     let takeover = format!(
