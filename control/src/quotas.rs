@@ -18,6 +18,7 @@ use futures::StreamExt;
 use futures::future::try_join_all;
 use serde::Serialize;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::time::Duration;
 
 /// How long the count of a volume's usage may usually take.
@@ -44,6 +45,16 @@ pub enum ExactSubject {
     Path(Vec<u8>),
     User(u32),
     Group(u32),
+}
+
+impl ExactSubject {
+    /// The error for a subject without a quota. It names a directory by its path, of which `target` has only the number.
+    fn no_quota(&self, target: QuotaTarget) -> Error {
+        match (self, target) {
+            (ExactSubject::Path(path), QuotaTarget::Directory(_)) => no_quota(quoted(path)),
+            _ => no_quota(target),
+        }
+    }
 }
 
 impl QuotaSubject {
@@ -94,7 +105,7 @@ impl Deployment {
         let whole = self.for_volume(volume)?;
         let (deployment, target) = whole.quota_target(subject).await?;
         exchange_usage(&whole.zones().await?).await?;
-        whole.find_quota(&deployment, target).await?.map(|(_, quota)| quota).ok_or_else(|| no_quota(target))
+        whole.find_quota(&deployment, target).await?.map(|(_, quota)| quota).ok_or_else(|| subject.no_quota(target))
     }
 
     /// Creates or changes a quota. `None` leaves a limit as it is, and 0 lifts it. Returns when the quota is exact: usage is counted, and
@@ -133,7 +144,7 @@ impl Deployment {
                 exact.await?
             }
         }
-        whole.find_quota(&deployment, target).await?.map(|(_, quota)| quota).ok_or_else(|| no_quota(target))
+        whole.find_quota(&deployment, target).await?.map(|(_, quota)| quota).ok_or_else(|| subject.no_quota(target))
     }
 
     /// Makes the checks of [`Deployment::set_quota`], and changes nothing. Returns the quota that would be changed, if there is one.
@@ -172,7 +183,7 @@ impl Deployment {
     pub async fn delete_quota_of(&self, volume: Option<&str>, subject: &ExactSubject) -> Result<QuotaView, Error> {
         let whole = self.for_volume(volume)?;
         let (deployment, target) = whole.quota_target(subject).await?;
-        let (home, quota) = whole.find_quota(&deployment, target).await?.ok_or_else(|| no_quota(target))?;
+        let (home, quota) = whole.find_quota(&deployment, target).await?.ok_or_else(|| subject.no_quota(target))?;
         let zones = whole.zones().await?;
         call_primary(&zones[0], &AdminCall::Quota { change: QuotaChange::Delete { target } }).await?;
         // Only the quota's own zone lists it, also in a manifest, so that one must have the change.
@@ -191,20 +202,28 @@ impl Deployment {
     /// A quota with its path in the volume, after the zone that lists it. That is `home`, unless its directory has just moved.
     #[boxed]
     async fn find_quota(&self, home: &Deployment, target: QuotaTarget) -> Result<Option<(ZoneId, QuotaView)>, Error> {
+        if let Some(quota) = home.listed_quota(target).await? {
+            return Ok(Some((home.zone(), quota)));
+        }
+        let QuotaTarget::Directory(ino) = target else { return Ok(None) };
         let zones = self.zones().await?;
-        let may_have_moved = match target {
-            QuotaTarget::Directory(ino) => quota_directories(&zones).await?.contains(&ino),
-            _ => false,
-        };
-        let further = if may_have_moved { READINGS_MAX * zones.len() } else { 0 };
-        for zone in [home].into_iter().chain(zones.iter().cycle().take(further)) {
-            let Some(mut quota) = zone.quota_list().await?.quotas.into_iter().find(|quota| quota.is_of(target)) else { continue };
-            if let Some(path) = &mut quota.path {
-                *path = PathNames::new(zone).of_text(zone.zone(), path).await;
+        if quota_directories(&zones).await?.contains(&ino) {
+            for zone in zones.iter().cycle().take(READINGS_MAX * zones.len()) {
+                if let Some(quota) = zone.listed_quota(target).await? {
+                    return Ok(Some((zone.zone(), quota)));
+                }
             }
-            return Ok(Some((zone.zone(), quota)));
         }
         Ok(None)
+    }
+
+    /// A quota with its path in the volume, if this zone lists it.
+    async fn listed_quota(&self, target: QuotaTarget) -> Result<Option<QuotaView>, Error> {
+        let mut quota = self.quota_list().await?.quotas.into_iter().find(|quota| quota.is_of(target));
+        if let Some(path) = quota.as_mut().and_then(|quota| quota.path.as_mut()) {
+            *path = PathNames::new(self).of_text(self.zone(), path).await;
+        }
+        Ok(quota)
     }
 
     /// The zone that lists the subject's quota, and the subject's name there.
@@ -300,8 +319,8 @@ pub fn parse_capacity(text: &str) -> Result<u64, &'static str> {
     size.ok_or("write a size such as 500MiB or 2TiB")
 }
 
-fn no_quota(target: QuotaTarget) -> Error {
-    Error::refused(format!("{target} has no quota"), "`farshore quota list` shows those that exist")
+fn no_quota(subject: impl Display) -> Error {
+    Error::refused(format!("{subject} has no quota"), "`farshore quota list` shows those that exist")
 }
 
 /// The totals of a tree, as a quota counts them: every name below a directory, or a file itself.

@@ -177,6 +177,7 @@ fn snapshots_come_back_in_their_zone(site: &mut Site) {
     assert_eq!(site.sh(&describe("z2")), before);
     assert_eq!(site.run("cat demo:/link --token z2.token"), "old\n");
     assert_eq!(site.json("quota get demo:/z2")["used_inodes"], 3);
+    site.refused("quota get demo:/z1/d", "/z1/d has no quota");
 
     site.sh("rm -r z2");
     site.run("trash empty demo --yes");
