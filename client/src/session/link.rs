@@ -36,7 +36,7 @@ const LEARNED_MAX: usize = 16;
 const LEASE_MIN: Duration = Duration::from_secs(1);
 /// Most leader hints in a row that are followed without a delay. With more, the nodes only refer to each other.
 const HINTS_MAX: u32 = 4;
-/// Time limit for sending the goodbye, and for the end of the stream after it.
+/// Time limit for sending the goodbye, for the end of the stream after it, and for a welcome that is under way when the session closes.
 pub(super) const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An established stream.
