@@ -216,11 +216,17 @@ async fn chmod(client: &Volume, ino: Ino, mode: u16) -> Result<(), FsError> {
 /// The mode of a present directory while it has entries of both trees. It grants only what the restored directory grants too (law 36).
 fn mode_for_both((present, own): &Described, (restored, others): &Described) -> u16 {
     let acl = |xattrs: &[Xattr]| xattrs.iter().find(|xattr| xattr.name == ACCESS_ACL).cloned();
-    let everybody = restored.mode_without_acl() >> 3 & restored.mode & 0o7;
-    let owner = if present.uid == restored.uid { OWNER_BITS } else { everybody << 6 };
-    let is_alike = present.gid == restored.gid && acl(own) == acl(others);
-    let shared = if is_alike { restored.mode & SHARED_BITS } else { everybody << 3 | everybody };
-    present.mode & (!(OWNER_BITS | SHARED_BITS) | owner | shared)
+    // The rights that the restored directory gives to any user, as those of the owner, the group and others.
+    let (group, other) = ((restored.mode_without_acl() >> 3) & 0o7, restored.mode & 0o7);
+    let mut allowed = (group & other) * 0o111;
+    if present.uid == restored.uid {
+        allowed |= OWNER_BITS;
+    }
+    if present.gid == restored.gid && acl(own) == acl(others) {
+        allowed |= restored.mode & SHARED_BITS;
+    }
+    let withheld = (OWNER_BITS | SHARED_BITS) & !allowed;
+    present.mode & !withheld
 }
 
 /// The copy gets the present entries, which the snapshot's users must not reach. So it is open only to root, or else to the present owner.
@@ -268,4 +274,38 @@ async fn take_attributes(client: &Volume, ino: Ino, (attr, xattrs): &Described, 
     let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));
     let change = SetAttr { mode: Some(attr.mode), uid, gid, atime, mtime, size: None };
     Attributes { change, xattrs: xattrs.to_vec(), replaces: Some(|_| true) }.give_to(client, &client.getattr(ino).await?).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn directory(mode: u16, (uid, gid): (u32, u32), acl: Option<&str>) -> Described {
+        let flags = if acl.is_some() { InodeFlags::ACCESS_ACL } else { InodeFlags::default() };
+        let xattrs = acl.map(|value| Xattr { name: ACCESS_ACL.into(), value: value.into() });
+        (Attr { mode, uid, gid, flags, ..Attr::zero(Ino::ROOT, NodeKind::Directory) }, xattrs.into_iter().collect())
+    }
+
+    #[test]
+    fn law_36_a_directory_with_entries_of_both_trees_admits_only_those_whom_both_admit() {
+        let (plain, with_acl) = (directory(0o2775, (1, 1), None), directory(0o775, (1, 1), Some("ours")));
+        for (present, restored, expected) in [
+            (&plain, directory(0o777, (1, 1), None), 0o2775),
+            (&plain, directory(0o750, (1, 1), None), 0o2750),
+            // Another owner.
+            (&plain, directory(0o750, (2, 1), None), 0o2050),
+            (&plain, directory(0o755, (2, 1), None), 0o2555),
+            // Another group. In the last case, its members would count as others.
+            (&plain, directory(0o770, (1, 2), None), 0o2700),
+            (&plain, directory(0o775, (1, 2), None), 0o2755),
+            (&plain, directory(0o705, (1, 2), None), 0o2700),
+            // The restored ACL may shut out a user, and the present one may admit one.
+            (&plain, directory(0o775, (1, 1), Some("theirs")), 0o2700),
+            (&with_acl, directory(0o775, (1, 1), Some("theirs")), 0o700),
+            (&with_acl, directory(0o770, (1, 1), None), 0o700),
+            (&with_acl, directory(0o775, (1, 1), Some("ours")), 0o775),
+        ] {
+            assert_eq!(mode_for_both(present, &restored), expected, "{present:?} {restored:?}");
+        }
+    }
 }

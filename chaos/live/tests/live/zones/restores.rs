@@ -12,6 +12,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 /// Extended attributes make the working directory too heavy for a transfer sooner than names do.
 const MAKE_HEAVY: &str = "python3 -c \"import os; \
@@ -182,29 +183,53 @@ fn the_snapshot_s_owner_never_gets_a_directory_that_is_set_aside() {
     assert_eq!(site.sh("echo $(stat -c %u z2/q z2/q.replaced-* z2/q.replaced-*/in; ls z2/q)"), "71 72 72 in old");
 }
 
+/// The directory that gets the private files in a restore.
+#[derive(Clone, Copy, PartialEq)]
+enum Receiver {
+    Present,
+    Copy,
+}
+
+/// Restores `z2/NAME`, and expects the receiver to be private whenever it has a file. Returns whether this was seen before the end of the
+/// exchange, at which the other directory opens.
+fn watch_restore(site: &Site, name: &str, receiver: Receiver) -> bool {
+    let (world, restore) = (&site.world, format!("snapshot restore demo before --path /z2/{name} --replace"));
+    let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o777;
+    std::thread::scope(|scope| {
+        let (restoring, mut is_seen) = (scope.spawn(|| world.operate(PRIMARY, &restore).done()), false);
+        while !restoring.is_finished() {
+            let mut names =
+                fs::read_dir(site.mount.join("z2")).unwrap().flatten().filter_map(|it| it.file_name().into_string().ok());
+            let Some(copy) = names.find(|it| it.starts_with(&format!("{name}.replaced"))) else { continue };
+            let pair = if receiver == Receiver::Present { [name, &copy] } else { [&copy, name] };
+            let [gets, gives] = pair.map(|it| site.mount.join("z2").join(it));
+            if gets.join("1").exists() {
+                assert_eq!(mode(&gets), 0o700, "{gets:?}");
+                is_seen |= mode(&gives) == 0o700;
+            }
+        }
+        is_seen
+    })
+}
+
 #[test]
 fn law_36_no_directory_is_open_to_others_while_it_has_the_files_of_a_private_one() {
     let mut site = Site::start("");
     site.sh("mkdir -m 755 z2/closed; mkdir -m 700 z2/opened; (cd z2/opened; touch $(seq 300))");
     site.run("snapshot create demo before");
-    site.sh("chmod 700 z2/closed; (cd z2/closed; touch $(seq 300)); rm z2/opened/*; chmod 755 z2/opened");
-    for name in ["closed", "opened"] {
+    for (name, change, receiver, modes) in [
+        ("closed", "chmod 700 .; touch $(seq 300)", Receiver::Copy, "755 700"),
+        ("opened", "rm *; chmod 755 .", Receiver::Present, "700 755"),
+    ] {
         site.run(&format!("quota set demo:/z2/{name} --inodes 999"));
-        let (world, restore) = (&site.world, format!("snapshot restore demo before --path /z2/{name} --replace"));
-        std::thread::scope(|scope| {
-            let restoring = scope.spawn(|| world.operate(PRIMARY, &restore).done());
-            while !restoring.is_finished() {
-                // Only the directory that gets the files is watched, because the other one opens once they have left.
-                let is_target = |it: &str| if name == "opened" { it == name } else { it.starts_with("closed.replaced") };
-                for entry in fs::read_dir(site.mount.join("z2")).unwrap().flatten() {
-                    if is_target(&entry.file_name().to_string_lossy()) && entry.path().join("1").exists() {
-                        assert_eq!(entry.metadata().unwrap().mode() & 0o777, 0o700, "{entry:?}");
-                    }
-                }
-            }
+        // On a busy machine, a whole exchange can pass between two looks.
+        let is_seen = (0..10).any(|_| {
+            site.sh(&format!("rm -rf z2/*.replaced-*; (cd z2/{name}; {change})"));
+            watch_restore(&site, name, receiver)
         });
+        assert!(is_seen, "no exchange of {name} was seen under way");
+        assert_eq!(site.sh(&format!("echo $(stat -c %a z2/{name} z2/{name}.replaced-*)")), modes);
     }
-    assert_eq!(site.sh("echo $(stat -c %a z2/closed z2/closed.replaced-* z2/opened z2/opened.replaced-*)"), "755 700 700 755");
 }
 
 #[test]
