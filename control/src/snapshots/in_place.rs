@@ -3,25 +3,18 @@
 //! An [anchor](crate::anchors) stays where it is, with the directories above it, and exchanges its entries and its attributes with its copy.
 //! Mounts that are confined to it go on. A tree without anchors takes one rename.
 
+use super::attributes::{describe, exchange_attributes, narrow, reopen, settle};
 use super::renames::{AT_ONCE, Rename, make_all};
 use super::unfinished::Unfinished;
 use crate::anchors::Anchor;
 use crate::{Deployment, Error, volume_error};
-use farshore_client::copies::{Attributes, OWNER_BITS, SHARED_BITS};
 use farshore_client::paths::Walk;
-use farshore_client::{FsError, SetAttr, Volume};
+use farshore_client::{FsError, Volume};
 use farshore_types::name::{is_at_or_below, quoted};
-use farshore_types::xattr::ACCESS_ACL;
-use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode, TimeChange, Xattr};
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
-
-/// A directory with its extended attributes.
-type Described = (Attr, Arc<[Xattr]>);
-/// A new user and a new group; `None` keeps the present one.
-type Owners = (Option<u32>, Option<u32>);
 
 /// The directories with a token that have come to the place of another directory of the snapshot. They must not get that one's entries,
 /// which their tokens never reached (law 36). `source` is the snapshot's tree, which is restored at `path`.
@@ -54,6 +47,7 @@ async fn is_stranger(client: &Volume, (ino, first_path): (Ino, &str), source: In
 
 /// Exchanges the entries `name` and `copy` of a directory.
 pub(super) async fn exchange(
+    deployment: &Deployment,
     client: &Volume,
     (anchors, strangers): (&[Anchor], &BTreeSet<Ino>),
     parent: Ino,
@@ -103,15 +97,11 @@ pub(super) async fn exchange(
         for ino in protected.keys() {
             client.set_flags(*ino, InodeFlags::default()).await?;
         }
-        for (present, restored) in &pairs {
-            close_copy(client, &restored.0, present.0.uid).await?;
-            let mode = mode_for_both(present, restored);
-            if mode != present.0.mode {
-                narrowed.push(&present.0);
-                chmod(client, present.0.ino, mode).await?;
-            }
-        }
-        make_all(client, renames).await?;
+        narrow(client, &pairs, &mut narrowed).await?;
+        settle(&pairs).await;
+        let renamed = make_all(client, renames).await;
+        settle(&pairs).await;
+        renamed?;
         for (present, restored) in pairs.iter().rev() {
             exchange_attributes(client, present, restored).await.map_err(Unfinished::Mixed)?;
             twins.extend([(present.0.ino, restored.0.ino), (restored.0.ino, present.0.ino)]);
@@ -120,10 +110,7 @@ pub(super) async fn exchange(
     };
     let mut outcome = outcome.await;
     if let Err(Unfinished::Failed(_) | Unfinished::Undone(_)) = outcome {
-        for attr in narrowed {
-            // The first error is the one to report, and a mode that stays narrow gives nobody access.
-            let _ = chmod(client, attr.ino, attr.mode).await;
-        }
+        reopen(deployment, client, &narrowed).await;
     }
     for (ino, flags) in protected {
         let set = client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await;
@@ -202,110 +189,4 @@ async fn with_ancestors(client: &Volume, anchors: &[Ino]) -> Result<BTreeSet<Ino
 
 async fn entries(client: &Volume, directory: Ino) -> Result<BTreeMap<Vec<u8>, Attr>, FsError> {
     Volume::entries(client, directory, None).map_ok(|entry| (entry.name, entry.attr)).boxed().try_collect().await
-}
-
-async fn describe(client: &Volume, attr: Attr) -> Result<Described, FsError> {
-    let xattrs = client.xattrs(&attr).await?;
-    Ok((attr, xattrs))
-}
-
-async fn chmod(client: &Volume, ino: Ino, mode: u16) -> Result<(), FsError> {
-    client.setattr(ino, SetAttr { mode: Some(mode), ..SetAttr::default() }).await.map(drop)
-}
-
-/// The mode of a present directory while it has entries of both trees. It grants only what the restored directory grants too (law 36).
-fn mode_for_both((present, own): &Described, (restored, others): &Described) -> u16 {
-    let acl = |xattrs: &[Xattr]| xattrs.iter().find(|xattr| xattr.name == ACCESS_ACL).cloned();
-    // The rights that the restored directory gives to any user, as those of the owner, the group and others.
-    let (group, other) = ((restored.mode_without_acl() >> 3) & 0o7, restored.mode & 0o7);
-    let mut allowed = (group & other) * 0o111;
-    if present.uid == restored.uid {
-        allowed |= OWNER_BITS;
-    }
-    if present.gid == restored.gid && acl(own) == acl(others) {
-        allowed |= restored.mode & SHARED_BITS;
-    }
-    let withheld = (OWNER_BITS | SHARED_BITS) & !allowed;
-    present.mode & !withheld
-}
-
-/// The copy gets the present entries, which the snapshot's users must not reach. So it is open only to root, or else to the present owner.
-async fn close_copy(client: &Volume, copy: &Attr, present: u32) -> Result<(), FsError> {
-    chmod(client, copy.ino, copy.mode & !SHARED_BITS).await?;
-    if [0, present].contains(&copy.uid) {
-        return Ok(());
-    }
-    let give = |uid| client.setattr(copy.ino, SetAttr { uid: Some(uid), ..SetAttr::default() });
-    match give(0).await {
-        Err(error) if error.is(ErrorKind::QuotaExceeded) => give(present).await.map(drop),
-        given => given.map(drop),
-    }
-}
-
-/// A group whose quota is full must give one directory up before it gets the other. So root's group has the copy meanwhile.
-async fn exchange_attributes(client: &Volume, present: &Described, restored: &Described) -> Result<(), FsError> {
-    let (copy, Attr { uid, gid, .. }) = (restored.0.ino, &restored.0);
-    let former = (Some(present.0.uid).filter(|former| former != uid), Some(present.0.gid).filter(|former| former != gid));
-    chown_if_room(client, copy, (None, former.1.and(Some(0)))).await?;
-    take_attributes(client, present.0.ino, restored, (Some(*uid), Some(*gid))).await?;
-    chown_if_room(client, copy, former).await?;
-    let (mut attr, mut xattrs) = present.clone();
-    // Another group would get the rights of the present one, whose members would get those of all others.
-    if client.getattr(copy).await?.gid != attr.gid {
-        attr.mode &= OWNER_BITS;
-        xattrs = xattrs.iter().filter(|xattr| xattr.name != ACCESS_ACL).cloned().collect();
-    }
-    take_attributes(client, copy, &(attr, xattrs), (None, None)).await
-}
-
-/// Gives an inode to a user and to a group, each of which takes it only if its quota has room.
-async fn chown_if_room(client: &Volume, ino: Ino, (uid, gid): Owners) -> Result<(), FsError> {
-    let nothing = SetAttr::default();
-    for change in [SetAttr { uid, ..nothing }, SetAttr { gid, ..nothing }].into_iter().filter(|change| *change != nothing) {
-        match client.setattr(ino, change).await {
-            Err(error) if !error.is(ErrorKind::QuotaExceeded) => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
-async fn take_attributes(client: &Volume, ino: Ino, (attr, xattrs): &Described, (uid, gid): Owners) -> Result<(), FsError> {
-    let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));
-    let change = SetAttr { mode: Some(attr.mode), uid, gid, atime, mtime, size: None };
-    Attributes { change, xattrs: xattrs.to_vec(), replaces: Some(|_| true) }.give_to(client, &client.getattr(ino).await?).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn directory(mode: u16, (uid, gid): (u32, u32), acl: Option<&str>) -> Described {
-        let flags = if acl.is_some() { InodeFlags::ACCESS_ACL } else { InodeFlags::default() };
-        let xattrs = acl.map(|value| Xattr { name: ACCESS_ACL.into(), value: value.into() });
-        (Attr { mode, uid, gid, flags, ..Attr::zero(Ino::ROOT, NodeKind::Directory) }, xattrs.into_iter().collect())
-    }
-
-    #[test]
-    fn law_36_a_directory_with_entries_of_both_trees_admits_only_those_whom_both_admit() {
-        let (plain, with_acl) = (directory(0o2775, (1, 1), None), directory(0o775, (1, 1), Some("ours")));
-        for (present, restored, expected) in [
-            (&plain, directory(0o777, (1, 1), None), 0o2775),
-            (&plain, directory(0o750, (1, 1), None), 0o2750),
-            // Another owner.
-            (&plain, directory(0o750, (2, 1), None), 0o2050),
-            (&plain, directory(0o755, (2, 1), None), 0o2555),
-            // Another group. In the last case, its members would count as others.
-            (&plain, directory(0o770, (1, 2), None), 0o2700),
-            (&plain, directory(0o775, (1, 2), None), 0o2755),
-            (&plain, directory(0o705, (1, 2), None), 0o2700),
-            // The restored ACL may shut out a user, and the present one may admit one.
-            (&plain, directory(0o775, (1, 1), Some("theirs")), 0o2700),
-            (&with_acl, directory(0o775, (1, 1), Some("theirs")), 0o700),
-            (&with_acl, directory(0o770, (1, 1), None), 0o700),
-            (&with_acl, directory(0o775, (1, 1), Some("ours")), 0o775),
-        ] {
-            assert_eq!(mode_for_both(present, &restored), expected, "{present:?} {restored:?}");
-        }
-    }
 }

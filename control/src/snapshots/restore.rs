@@ -139,7 +139,7 @@ impl Restorer<'_> {
             interruption.check(paths)?;
             let outcome = async {
                 let strangers = in_place::strangers(client, &anchors, source, place.path).await?;
-                in_place::exchange(client, (&anchors, &strangers), place.parent, place.name, aside.name).await
+                in_place::exchange(deployment, client, (&anchors, &strangers), place.parent, place.name, aside.name).await
             };
             match outcome.await {
                 Ok(()) => Ok(()),

@@ -61,7 +61,7 @@ impl Unfinished {
                     }
                     FsErrorKind::Refused(ErrorKind::NotFound) => "a program has removed or renamed it, a part of it or its copy",
                     FsErrorKind::Refused(ErrorKind::QuotaExceeded) => {
-                        "the quotas of root and of the present owner have no room for a directory that is set aside; raise one of them"
+                        "root's quota has no room for the directories whose owners change; raise it"
                     }
                     _ => &format!("the exchange was refused ({error})"),
                 };

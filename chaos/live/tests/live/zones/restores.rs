@@ -13,6 +13,7 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// Extended attributes make the working directory too heavy for a transfer sooner than names do.
 const MAKE_HEAVY: &str = "python3 -c \"import os; \
@@ -163,23 +164,31 @@ fn a_restore_exchanges_owners_although_root_has_no_room_for_the_directories_that
 }
 
 #[test]
-fn the_snapshot_s_owner_never_gets_a_directory_that_is_set_aside() {
+fn a_restore_needs_room_in_root_s_quota_for_directories_whose_owners_change() {
     let mut site = Site::start("");
     site.sh("mkdir -p z2/q/in; touch z2/q/old; chown -R 71 z2/q; chmod 700 z2/q/in z2/q");
     site.run("snapshot create demo before");
     site.sh("mv z2/q/old z2/q/new; chown -R 72 z2/q; chmod 755 z2/q/in z2/q");
-    for target in ["--path /z2/q/in", "--uid 72", "--uid 0"] {
+    for target in ["--path /z2/q/in", "--uid 0"] {
         site.run(&format!("quota set demo {target} --inodes 1"));
     }
-    // Root gets room for one of the two directories, and user 72 takes neither.
-    let used = site.json("quota get demo --uid 0")["used_inodes"].as_u64().unwrap();
-    site.run(&format!("quota set demo --uid 0 --inodes {}", used + 1));
     let restore = "snapshot restore demo before --path /z2/q --replace";
-    site.refused(restore, "the quotas of root and of the present owner have no room");
-    assert_eq!(site.sh("rm -r z2/q.replaced-*; echo $(stat -c %u:%a z2/q; ls z2/q)"), "72:755 in new");
-    for line in ["trash empty demo --yes", "quota set demo --uid 72 --inodes 4", restore] {
-        site.run(line);
-    }
+    // Root gets room for both copies, and for one of the two present directories.
+    let fail = |site: &mut Site| {
+        let used = site.json("quota get demo --uid 0")["used_inodes"].as_u64().unwrap();
+        site.run(&format!("quota set demo --uid 0 --inodes {}", used + 3));
+        let said = site.world.operate(PRIMARY, restore).stderr;
+        assert!(said.contains("root's quota has no room"), "{said}");
+        (said, site.sh("rm -r z2/q.replaced-*; echo $(stat -c %u:%a z2/q z2/q/in; ls z2/q)"))
+    };
+    assert_eq!(fail(&mut site).1, "72:755 72:755 in new");
+
+    site.run("quota set demo --uid 72 --inodes 1");
+    let (said, left) = fail(&mut site);
+    assert!(said.contains("/z2/q could not get back its owner 72") && left == "0:755 72:755 in new", "{said} {left}");
+    ["quota delete demo --uid 72", "quota delete demo --uid 0"].iter().for_each(|line| drop(site.run(line)));
+    site.sh("chown 72 z2/q");
+    site.run(restore);
     assert_eq!(site.sh("echo $(stat -c %u z2/q z2/q.replaced-* z2/q.replaced-*/in; ls z2/q)"), "71 72 72 in old");
 }
 
@@ -190,22 +199,29 @@ enum Receiver {
     Copy,
 }
 
-/// Restores `z2/NAME`, and expects the receiver to be private whenever it has a file. Returns whether this was seen before the end of the
-/// exchange, at which the other directory opens.
+/// Restores `z2/NAME`, and expects the receiver to be root's alone whenever it has a file. Returns whether this was seen before the end of
+/// the exchange, at which the other directory opens.
 fn watch_restore(site: &Site, name: &str, receiver: Receiver) -> bool {
     let (world, restore) = (&site.world, format!("snapshot restore demo before --path /z2/{name} --replace"));
-    let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o777;
+    let access = |path: &Path| fs::metadata(path).map(|it| (it.mode() & 0o777, it.uid())).unwrap();
     std::thread::scope(|scope| {
-        let (restoring, mut is_seen) = (scope.spawn(|| world.operate(PRIMARY, &restore).done()), false);
+        let (restoring, mut is_seen, mut open_at) = (scope.spawn(|| world.operate(PRIMARY, &restore).done()), false, None);
         while !restoring.is_finished() {
             let mut names =
                 fs::read_dir(site.mount.join("z2")).unwrap().flatten().filter_map(|it| it.file_name().into_string().ok());
             let Some(copy) = names.find(|it| it.starts_with(&format!("{name}.replaced"))) else { continue };
             let pair = if receiver == Receiver::Present { [name, &copy] } else { [&copy, name] };
-            let [gets, gives] = pair.map(|it| site.mount.join("z2").join(it));
+            let ([gets, gives], began) = (pair.map(|it| site.mount.join("z2").join(it)), Instant::now());
             if gets.join("1").exists() {
-                assert_eq!(mode(&gets), 0o700, "{gets:?}");
-                is_seen |= mode(&gives) == 0o700;
+                assert_eq!(access(&gets), (0o700, 0), "{gets:?}");
+                // The restore pauses for longer than a client uses an old mode. This mount's view may be a second old too.
+                assert!(
+                    open_at.is_none_or(|at: Instant| at.elapsed() > Duration::from_millis(500)),
+                    "{gets:?} was open just now"
+                );
+                is_seen |= access(&gives).0 == 0o700;
+            } else if access(&gets).0 != 0o700 {
+                open_at = Some(began);
             }
         }
         is_seen
@@ -215,11 +231,11 @@ fn watch_restore(site: &Site, name: &str, receiver: Receiver) -> bool {
 #[test]
 fn law_36_no_directory_is_open_to_others_while_it_has_the_files_of_a_private_one() {
     let mut site = Site::start("");
-    site.sh("mkdir -m 755 z2/closed; mkdir -m 700 z2/opened; (cd z2/opened; touch $(seq 300))");
+    site.sh("mkdir -m 755 z2/closed; chown 71 z2/closed; mkdir -m 700 z2/opened; (cd z2/opened; touch $(seq 300))");
     site.run("snapshot create demo before");
     for (name, change, receiver, modes) in [
-        ("closed", "chmod 700 .; touch $(seq 300)", Receiver::Copy, "755 700"),
-        ("opened", "rm *; chmod 755 .", Receiver::Present, "700 755"),
+        ("closed", "chown 0 .; chmod 700 .; touch $(seq 300)", Receiver::Copy, "71:755 0:700"),
+        ("opened", "rm *; chown 72 .; chmod 755 .", Receiver::Present, "0:700 72:755"),
     ] {
         site.run(&format!("quota set demo:/z2/{name} --inodes 999"));
         // On a busy machine, a whole exchange can pass between two looks.
@@ -228,7 +244,7 @@ fn law_36_no_directory_is_open_to_others_while_it_has_the_files_of_a_private_one
             watch_restore(&site, name, receiver)
         });
         assert!(is_seen, "no exchange of {name} was seen under way");
-        assert_eq!(site.sh(&format!("echo $(stat -c %a z2/{name} z2/{name}.replaced-*)")), modes);
+        assert_eq!(site.sh(&format!("echo $(stat -c %u:%a z2/{name} z2/{name}.replaced-*)")), modes);
     }
 }
 
