@@ -8,6 +8,7 @@ use farshore_client::{FsError, SetAttr, Volume};
 use farshore_types::name::quoted;
 use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Attr, ErrorKind, Ino, TimeChange, Xattr};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,26 +33,47 @@ fn acl((_, xattrs): &Described) -> Option<&Xattr> {
     xattrs.iter().find(|xattr| xattr.name == ACCESS_ACL)
 }
 
-/// Closes the copies, and narrows the present directories, whose former attributes it adds to `narrowed`.
-pub(super) async fn narrow<'a>(client: &Volume, pairs: &'a [Pair], narrowed: &mut Vec<&'a Attr>) -> Result<(), FsError> {
-    // An owner could widen the mode again, so root has both directories unless they belong to the same user.
-    let change = |own: &Attr, other: &Attr, mode: u16| SetAttr {
-        mode: (mode != own.mode).then_some(mode),
-        uid: (own.uid != other.uid && own.uid != 0).then_some(0),
-        ..SetAttr::default()
-    };
-    // The copies come first, because nothing need be taken back if root has no room for them.
-    for ((present, _), (copy, _)) in pairs {
-        client.setattr(copy.ino, change(copy, present, copy.mode & !SHARED_BITS)).await?;
-    }
-    for (present, restored) in pairs {
-        let change = change(&present.0, &restored.0, mode_for_both(present, restored));
-        if change != SetAttr::default() {
-            narrowed.push(&present.0);
-            client.setattr(present.0.ino, change).await?;
-        }
+/// Closes the copies, narrows the present directories, and waits until all clients know. `narrowed` gets the present ones that have changed,
+/// as they were.
+pub(super) async fn narrow<'a>(
+    client: &Volume,
+    pairs: &'a [Pair],
+    narrowed: &mut BTreeMap<Ino, &'a Attr>,
+) -> Result<(), FsError> {
+    narrow_once(client, pairs, narrowed).await?;
+    settle(pairs).await;
+    // Until a former owner's mount had learnt of the new owner, it still allowed a chmod.
+    if pairs.iter().any(|(present, restored)| present.0.uid != restored.0.uid) && narrow_once(client, pairs, narrowed).await? {
+        settle(pairs).await;
     }
     Ok(())
+}
+
+/// Returns whether anything had to change.
+async fn narrow_once<'a>(client: &Volume, pairs: &'a [Pair], narrowed: &mut BTreeMap<Ino, &'a Attr>) -> Result<bool, FsError> {
+    // An owner could widen the mode again, so root has both directories unless they belong to the same user.
+    let change = |(present, restored): &Pair, now: &Attr, mode: u16| {
+        let uid = (present.0.uid != restored.0.uid && now.uid != 0).then_some(0);
+        (uid.is_some() || mode != now.mode).then(|| SetAttr { mode: Some(mode), uid, ..SetAttr::default() })
+    };
+    let mut has_changed = false;
+    // The copies come first, because nothing need be taken back if root has no room for them.
+    for pair @ (_, (copy, _)) in pairs {
+        let now = client.getattr(copy.ino).await?;
+        if let Some(change) = change(pair, &now, now.mode & !SHARED_BITS) {
+            has_changed = true;
+            client.setattr(now.ino, change).await?;
+        }
+    }
+    for pair @ ((present, _), restored) in pairs {
+        let now = describe(client, client.getattr(present.ino).await?).await?;
+        if let Some(change) = change(pair, &now.0, mode_for_both(&now, restored)) {
+            has_changed = true;
+            narrowed.insert(present.ino, present);
+            client.setattr(present.ino, change).await?;
+        }
+    }
+    Ok(has_changed)
 }
 
 /// The mode of a present directory while it has entries of both trees. It grants only what the restored directory grants too.
@@ -77,8 +99,8 @@ pub(super) async fn settle(pairs: &[Pair]) {
 }
 
 /// Takes [`narrow`] back after a failure, which stays the error to report.
-pub(super) async fn reopen(deployment: &Deployment, client: &Volume, narrowed: &[&Attr]) {
-    for Attr { ino, mode, uid, .. } in narrowed {
+pub(super) async fn reopen(deployment: &Deployment, client: &Volume, narrowed: BTreeMap<Ino, &Attr>) {
+    for Attr { ino, mode, uid, .. } in narrowed.into_values() {
         // An owner that is above its quota does not take the directory back, which must not keep the mode narrow.
         let opened = client.setattr(*ino, SetAttr { mode: Some(*mode), ..SetAttr::default() }).await;
         let owned = client.setattr(*ino, SetAttr { uid: Some(*uid), ..SetAttr::default() }).await;

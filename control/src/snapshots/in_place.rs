@@ -91,14 +91,13 @@ pub(super) async fn exchange(
     }
     // What frees room in a quota comes first.
     let renames = [leaving, exchanged, coming].into_iter().flatten().collect();
-    let (mut twins, mut narrowed) = (BTreeMap::new(), Vec::new());
+    let (mut twins, mut narrowed) = (BTreeMap::new(), BTreeMap::new());
     let outcome = async {
         // No immutable or append-only inode can be renamed.
         for ino in protected.keys() {
             client.set_flags(*ino, InodeFlags::default()).await?;
         }
         narrow(client, &pairs, &mut narrowed).await?;
-        settle(&pairs).await;
         let renamed = make_all(client, renames).await;
         settle(&pairs).await;
         renamed?;
@@ -110,7 +109,7 @@ pub(super) async fn exchange(
     };
     let mut outcome = outcome.await;
     if let Err(Unfinished::Failed(_) | Unfinished::Undone(_)) = outcome {
-        reopen(deployment, client, &narrowed).await;
+        reopen(deployment, client, narrowed).await;
     }
     for (ino, flags) in protected {
         let set = client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await;

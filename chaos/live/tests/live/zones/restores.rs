@@ -11,7 +11,7 @@ use serde_json::json;
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -246,6 +246,35 @@ fn law_36_no_directory_is_open_to_others_while_it_has_the_files_of_a_private_one
         assert!(is_seen, "no exchange of {name} was seen under way");
         assert_eq!(site.sh(&format!("echo $(stat -c %u:%a z2/{name} z2/{name}.replaced-*)")), modes);
     }
+}
+
+/// Root's chmod stands for one that the former owner's mount has allowed before it learnt of the new owner.
+#[test]
+fn law_36_a_restore_takes_back_a_chmod_that_arrives_just_after_it_has_taken_the_directory() {
+    let mut site = Site::start("");
+    site.sh("mkdir -m 700 z2/q; touch z2/q/private; chown 71 z2/q");
+    site.run("snapshot create demo before");
+    site.run("quota set demo:/z2/q --inodes 9");
+    let directory = site.mount.join("z2/q");
+    // On a busy machine, the chmod can come later than any mount would allow it.
+    let was_timely = (0..10).any(|_| {
+        site.sh("rm z2/q/private; chown 72 z2/q");
+        let world = &site.world;
+        std::thread::scope(|scope| {
+            let mut owned_at = Instant::now();
+            let restoring = scope.spawn(|| world.operate(PRIMARY, "snapshot restore demo before --path /z2/q --replace").done());
+            while let (began, 72, false) = (Instant::now(), directory.metadata().unwrap().uid(), restoring.is_finished()) {
+                owned_at = began;
+            }
+            fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
+            let is_timely = owned_at.elapsed() < Duration::from_millis(500);
+            while is_timely && !restoring.is_finished() {
+                assert!(!directory.join("private").exists() || directory.metadata().unwrap().mode() & 0o777 == 0o700);
+            }
+            is_timely
+        })
+    });
+    assert!(was_timely, "no chmod came in time");
 }
 
 #[test]
