@@ -20,7 +20,7 @@ const STICKY: u16 = 0o1000;
 /// A directory with its extended attributes.
 type Described = (Attr, Arc<[Xattr]>);
 /// A present directory, and its restored copy.
-type Pair = (Described, Described);
+pub(super) type Pair = (Described, Described);
 /// A new user and a new group; `None` keeps the present one.
 type Owners = (Option<u32>, Option<u32>);
 

@@ -3,7 +3,7 @@
 //! An [anchor](crate::anchors) stays where it is, with the directories above it, and exchanges its entries and its attributes with its copy.
 //! Mounts that are confined to it go on. A tree without anchors takes one rename.
 
-use super::attributes::{describe, exchange_attributes, narrow, reopen, settle};
+use super::attributes::{Pair, describe, exchange_attributes, narrow, reopen, settle};
 use super::renames::{AT_ONCE, Rename, make_all};
 use super::unfinished::Unfinished;
 use crate::anchors::Anchor;
@@ -63,7 +63,7 @@ pub(super) async fn exchange(
     }
     let limits = BTreeMap::from_iter(anchors.iter().filter_map(|anchor| Some((anchor.ino, anchor.limit?))));
     let (mut open, mut pairs, mut too_large) = (vec![(present, restored)], vec![], vec![]);
-    let (mut leaving, mut exchanged, mut coming, mut protected) = (vec![], vec![], vec![], BTreeMap::new());
+    let mut protected = BTreeMap::new();
     while let Some((present, restored)) = open.pop() {
         let (here, there) = (present.ino, restored.ino);
         // A directory that is above its quota would not take back the names that have left it.
@@ -76,21 +76,14 @@ pub(super) async fn exchange(
         let flags =
             owns.values().chain(others.values()).chain([&present, &restored]).map(|attr| (attr.ino, attr.flags.protections()));
         protected.extend(flags.filter(|(_, flags)| !flags.is_empty()));
-        for (name, own) in owns {
-            match others.remove(&name) {
-                Some(other) if stays(&own, &other) => open.push((own, other)),
-                Some(_) => exchanged.push(Rename::between(here, there, name, RenameMode::Exchange)),
-                None => leaving.push(Rename::between(here, there, name, RenameMode::NoReplace)),
-            }
-        }
-        coming.extend(others.into_keys().map(|name| Rename::between(there, here, name, RenameMode::NoReplace)));
+        open.extend(
+            owns.into_iter().filter_map(|(name, own)| others.remove(&name).filter(|it| stays(&own, it)).map(|it| (own, it))),
+        );
         pairs.push((describe(client, present).await?, describe(client, restored).await?));
     }
     if !too_large.is_empty() {
         return Err(Unfinished::TooLarge(too_large));
     }
-    // What frees room in a quota comes first.
-    let renames = [leaving, exchanged, coming].into_iter().flatten().collect();
     let (mut twins, mut narrowed) = (BTreeMap::new(), BTreeMap::new());
     let outcome = async {
         // No immutable or append-only inode can be renamed.
@@ -98,7 +91,8 @@ pub(super) async fn exchange(
             client.set_flags(*ino, InodeFlags::default()).await?;
         }
         narrow(client, &pairs, &mut narrowed).await?;
-        let renamed = make_all(client, renames).await;
+        // Programs have had time to change the entries, so these are listed again.
+        let renamed = make_all(client, plan_renames(client, &pairs).await?).await;
         settle(&pairs).await;
         renamed?;
         for (present, restored) in pairs.iter().rev() {
@@ -116,6 +110,29 @@ pub(super) async fn exchange(
         outcome = outcome.and(set.map(drop).map_err(Unfinished::Mixed));
     }
     outcome
+}
+
+/// The renames that exchange all entries of these directories, except for the directories themselves.
+async fn plan_renames(client: &Volume, pairs: &[Pair]) -> Result<Vec<Rename>, FsError> {
+    let staying = BTreeSet::from_iter(pairs.iter().map(|((present, _), (restored, _))| (present.ino, restored.ino)));
+    let (mut leaving, mut exchanged, mut coming, mut in_place) = (vec![], vec![], vec![], 0);
+    for &(here, there) in &staying {
+        let mut others = entries(client, there).await?;
+        for (name, own) in entries(client, here).await? {
+            match others.remove(&name) {
+                Some(other) if staying.contains(&(own.ino, other.ino)) => in_place += 1,
+                Some(_) => exchanged.push(Rename::between(here, there, name, RenameMode::Exchange)),
+                None => leaving.push(Rename::between(here, there, name, RenameMode::NoReplace)),
+            }
+        }
+        coming.extend(others.into_keys().map(|name| Rename::between(there, here, name, RenameMode::NoReplace)));
+    }
+    // Each pair but the top one lies in another. If it has lost its name there, its directories would change places as well as entries.
+    if in_place + 1 != pairs.len() {
+        return Err(FsError::refused(ErrorKind::NotFound, "a directory that was to stay in place"));
+    }
+    // What frees room in a quota comes first.
+    Ok([leaving, exchanged, coming].into_iter().flatten().collect())
 }
 
 /// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.

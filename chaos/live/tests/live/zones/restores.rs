@@ -4,7 +4,7 @@ use super::features::{Site, column};
 use super::{SMALL, listed, start_from};
 use crate::writeback::{KEEPING, shell};
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{MountSpec, fuse, process, topology, wait_for};
+use farshore_live::{MountSpec, Output, fuse, process, topology, wait_for};
 use farshore_types::topology::bucket_process;
 use farshore_types::zone::MAX_MOVES;
 use serde_json::json;
@@ -248,33 +248,50 @@ fn law_36_no_directory_is_open_to_others_while_it_has_the_files_of_a_private_one
     }
 }
 
-/// Root's chmod stands for one that the former owner's mount has allowed before it learnt of the new owner.
-#[test]
-fn law_36_a_restore_takes_back_a_chmod_that_arrives_just_after_it_has_taken_the_directory() {
-    let mut site = Site::start("");
-    site.sh("mkdir -m 700 z2/q; touch z2/q/private; chown 71 z2/q");
-    site.run("snapshot create demo before");
-    site.run("quota set demo:/z2/q --inodes 9");
-    let directory = site.mount.join("z2/q");
-    // On a busy machine, the chmod can come later than any mount would allow it.
-    let was_timely = (0..10).any(|_| {
-        site.sh("rm z2/q/private; chown 72 z2/q");
-        let world = &site.world;
+/// Restores a private directory whose owner has changed, and returns its path with the command's output. Just after the restore has taken
+/// the directory, root renames an entry to `late` and widens the mode, as the former owner's mount would still allow.
+fn restore_with_late_changes(site: &mut Site, entry: &str) -> (String, Output) {
+    let timely = (0..10).find_map(|attempt| {
+        let path = format!("z2/{attempt}");
+        site.sh(&format!("mkdir -m 700 {path} {path}/limited; touch {path}/private; chown 71 {path}"));
+        site.run(&format!("snapshot create demo before-{attempt}"));
+        site.run(&format!("quota set demo:/{path}/limited --inodes 9"));
+        site.sh(&format!("rm {path}/private; touch {path}/early; chown 72 {path}"));
+        let (world, directory) = (&site.world, site.mount.join(&path));
+        let restore = format!("snapshot restore demo before-{attempt} --path /{path} --replace");
         std::thread::scope(|scope| {
             let mut owned_at = Instant::now();
-            let restoring = scope.spawn(|| world.operate(PRIMARY, "snapshot restore demo before --path /z2/q --replace").done());
+            let restoring = scope.spawn(|| world.operate(PRIMARY, &restore));
             while let (began, 72, false) = (Instant::now(), directory.metadata().unwrap().uid(), restoring.is_finished()) {
                 owned_at = began;
             }
+            let renamed = fs::rename(directory.join(entry), directory.join("late"));
             fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
-            let is_timely = owned_at.elapsed() < Duration::from_millis(500);
+            // On a busy machine, the changes can come later than any mount would allow them.
+            let is_timely = renamed.is_ok() && owned_at.elapsed() < Duration::from_millis(500);
             while is_timely && !restoring.is_finished() {
                 assert!(!directory.join("private").exists() || directory.metadata().unwrap().mode() & 0o777 == 0o700);
             }
-            is_timely
+            is_timely.then(|| (path, restoring.join().unwrap()))
         })
     });
-    assert!(was_timely, "no chmod came in time");
+    timely.expect("the changes never came in time")
+}
+
+#[test]
+fn law_36_a_restore_takes_back_a_late_chmod_and_follows_a_late_rename() {
+    let mut site = Site::start("");
+    let (path, output) = restore_with_late_changes(&mut site, "early");
+    output.done();
+    assert_eq!(site.sh(&format!("echo $(ls {path}; ls {path}.replaced-*)")), "limited private late limited");
+}
+
+#[test]
+fn a_restore_changes_nothing_if_a_directory_with_a_quota_is_renamed_during_its_pause() {
+    let mut site = Site::start("");
+    let (path, output) = restore_with_late_changes(&mut site, "limited");
+    assert!(!output.status.success() && output.stderr.contains("a program has removed or renamed"), "{}", output.stderr);
+    assert_eq!(site.sh(&format!("echo $(stat -c %u {path}; ls {path})")), "72 early late");
 }
 
 #[test]
