@@ -53,6 +53,12 @@ impl InvalidationStream {
         }
     }
 
+    /// Waits until something was published since the last call. Only one task may call this at a time.
+    #[cfg(feature = "fuse")]
+    pub(crate) async fn arrived(&self) {
+        self.queue.arrived.notified().await;
+    }
+
     /// The next invalidation, if one is queued.
     pub fn try_next(&self) -> Option<Invalidation> {
         self.queue.lock().pop_front()

@@ -32,7 +32,7 @@ const MAX_BACKGROUND: u16 = 64;
 /// Kernel features that the mount requests. It works without them.
 ///
 /// `FUSE_AUTO_INVAL_DATA` is not among them: the kernel would drop all pages of a file after each write, which moves the file's time.
-/// When another client has changed a file, [`notify`](super::notify) or the next open has its pages dropped.
+/// When another client has changed a file, [`invalidations`](super::invalidations) or the next open has its pages dropped.
 const OPTIONAL_CAPABILITIES: [InitFlags; 5] = [
     InitFlags::FUSE_DO_READDIRPLUS.union(InitFlags::FUSE_READDIRPLUS_AUTO),
     InitFlags::FUSE_PARALLEL_DIROPS,

@@ -1,30 +1,54 @@
 //! Open directories: the kernel's requests on top of [`Cursor`].
+//!
+//! A program may take any time to go through a page, and the kernel takes the attributes in a listing for those of the present. So an entry
+//! that a change has overtaken is listed without them (law 29).
 
 use super::attr::{GENERATION, file_attr, file_type};
 use super::caller::{Caller, Thread};
+use super::changes::Stamp;
 use super::cursor::{At, Cursor, DOTS, PageRequest};
 use super::shared::{Answer, Shared, errno_of_names};
-use crate::Volume;
 use crate::fs::Need;
 use farshore_types::{Attr, DirEntry, Ino, InodeFlags, NodeKind};
 use fuser::{Errno, FileAttr, FileHandle, FopenFlags, INodeNo, ReplyDirectory, ReplyDirectoryPlus, ReplyOpen, Request};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
+
+/// A directory that is open through this mount.
+pub(super) struct OpenDirectory {
+    pub cursor: Cursor,
+    last_page: Option<Page>,
+}
+
+impl OpenDirectory {
+    pub fn new(cursor: Cursor) -> OpenDirectory {
+        OpenDirectory { cursor, last_page: None }
+    }
+}
+
+/// Where and when entries were read.
+pub(super) struct Page {
+    directory: Ino,
+    /// The name before the first entry.
+    after: Option<Vec<u8>>,
+    asked: Stamp,
+    arrived: Instant,
+}
 
 /// A reply that takes entries until it is full.
 pub(super) trait Listing: Answer {
     /// Adds an entry; `next` is the position after it. Returns `true` if the entry did not fit.
-    fn add(&mut self, shared: &Shared, entry: &DirEntry, next: u64) -> bool;
+    fn add(&mut self, shared: &Shared, page: &Page, entry: &DirEntry, next: u64) -> bool;
     /// As [`Listing::add`], for an entry of which only the name, the number and the kind are known.
     fn add_name(&mut self, entry: &DirEntry, next: u64) -> bool;
     fn send(self);
 }
 
 impl Listing for ReplyDirectory {
-    fn add(&mut self, _: &Shared, entry: &DirEntry, next: u64) -> bool {
+    fn add(&mut self, _: &Shared, _: &Page, entry: &DirEntry, next: u64) -> bool {
         self.add_name(entry, next)
     }
 
@@ -38,19 +62,13 @@ impl Listing for ReplyDirectory {
 }
 
 impl Listing for ReplyDirectoryPlus {
-    fn add(&mut self, shared: &Shared, entry: &DirEntry, next: u64) -> bool {
-        let attr = &entry.attr;
-        shared.kernel.attributes_sent(attr);
-        ReplyDirectoryPlus::add_with_ttls(
-            self,
-            INodeNo(attr.ino.0),
-            next,
-            OsStr::from_bytes(&entry.name),
-            &shared.attr_ttl(),
-            &shared.entry_ttl(attr),
-            &file_attr(attr),
-            GENERATION,
-        )
+    fn add(&mut self, shared: &Shared, page: &Page, entry: &DirEntry, next: u64) -> bool {
+        let [Some(attr_ttl), Some(entry_ttl)] = shared.send_entry((page.directory, &entry.name), &entry.attr, page.asked) else {
+            return self.add_name(entry, next);
+        };
+        let (attr, age) = (file_attr(&entry.attr), page.arrived.elapsed());
+        let (attr_ttl, entry_ttl) = (attr_ttl.saturating_sub(age), entry_ttl.saturating_sub(age));
+        self.add_with_ttls(attr.ino, next, OsStr::from_bytes(&entry.name), &attr_ttl, &entry_ttl, &attr, GENERATION)
     }
 
     /// FUSE has the node 0 for this, but fuser would send that as `d_ino` too, and programs skip such entries. An impossible size has the
@@ -70,17 +88,19 @@ fn dot(name: &[u8], ino: Ino) -> DirEntry {
     DirEntry { name: name.to_vec(), attr: Attr::zero(ino, NodeKind::Directory) }
 }
 
-/// Reads one page for a cursor. It asks no subdirectory's zone, which may be down, and on which the session would then depend.
-async fn read_page(volume: &Volume, (thread, ino): (Thread, Ino), cursor: &mut Cursor, wanted: PageRequest) -> Result<(), Errno> {
-    let (entries, more) =
-        volume.readdir_for(thread.0, ino, wanted.after.clone(), wanted.limit, false).await.map_err(errno_of_names)?;
-    cursor.take(&wanted, entries, more);
-    Ok(())
-}
-
 impl Shared {
+    /// Reads one page for a cursor. It asks no subdirectory's zone, which may be down, and on which the session would then depend.
+    async fn read_page(&self, (thread, ino): (Thread, Ino), open: &mut OpenDirectory, wanted: PageRequest) -> Result<(), Errno> {
+        let asked = self.kernel.changes.stamp();
+        let (entries, more) =
+            self.volume.readdir_for(thread.0, ino, wanted.after.clone(), wanted.limit, false).await.map_err(errno_of_names)?;
+        open.cursor.take(&wanted, entries, more);
+        open.last_page = Some(Page { directory: ino, after: wanted.after, asked, arrived: Instant::now() });
+        Ok(())
+    }
+
     pub(super) fn opendir(self: &Arc<Self>, reply: ReplyOpen) {
-        match self.dirs.insert(Mutex::new(Cursor::default())) {
+        match self.dirs.insert(Mutex::new(OpenDirectory::new(Cursor::default()))) {
             Ok(number) => reply.opened(FileHandle(number), FopenFlags::empty()),
             Err(_) => reply.fail(Errno::ENFILE),
         }
@@ -113,7 +133,7 @@ impl Shared {
         reply: &mut R,
     ) -> Result<(), Errno> {
         let directory = self.dirs.get(handle.0).ok_or(Errno::EBADF)?;
-        let mut cursor = directory.lock().await;
+        let mut open = directory.lock().await;
         if offset < DOTS {
             // Requests the first page and the parent at the same time.
             let parent =
@@ -122,25 +142,29 @@ impl Shared {
                 if offset > 0 {
                     return Ok(());
                 }
-                cursor.rewind();
-                read_page(&self.volume, (thread, ino), &mut cursor, PageRequest::first()).await
+                open.cursor.rewind();
+                self.read_page((thread, ino), &mut open, PageRequest::first()).await
             };
             let (parent, ()) = tokio::try_join!(parent, first)?;
-            if offset == 0 && reply.add(self, &dot(b".", ino), 1) {
+            if offset == 0 && reply.add_name(&dot(b".", ino), 1) {
                 return Ok(());
             }
-            if reply.add(self, &dot(b"..", parent), DOTS) {
+            if reply.add_name(&dot(b"..", parent), DOTS) {
                 return Ok(());
             }
         }
         let mut position = offset.max(DOTS);
         let mut is_empty = true;
         loop {
-            let wanted = match cursor.at(position) {
+            let wanted = match open.cursor.at(position) {
                 At::End => return Ok(()),
                 At::Entry(entry, next) => {
                     let is_beside = !entry.attr.flags.has_any(InodeFlags::JUNCTION);
-                    let is_full = if is_beside { reply.add(self, entry, next) } else { reply.add_name(entry, next) };
+                    let is_on = |page: &&Page| page.after.as_ref().is_none_or(|after| entry.name > *after);
+                    let is_full = match open.last_page.as_ref().filter(is_on).filter(|_| is_beside) {
+                        Some(page) => reply.add(self, page, entry, next),
+                        None => reply.add_name(entry, next),
+                    };
                     if is_full {
                         return Ok(());
                     }
@@ -150,7 +174,7 @@ impl Shared {
                 At::Read(_) if !is_empty => return Ok(()),
                 At::Read(wanted) => wanted,
             };
-            read_page(&self.volume, (thread, ino), &mut cursor, wanted).await?;
+            self.read_page((thread, ino), &mut open, wanted).await?;
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Open files: open, create, write, flush, fsync, release.
+//! Open files: open, create, release.
 //!
 //! Close-to-open consistency of the kernel's caches: if an open finds another version of the file than that of the
-//! cached pages, the kernel drops the pages (no `FOPEN_KEEP_CACHE`). If it finds newer attributes than the kernel was
-//! sent, the mount invalidates those before it answers.
+//! cached pages, the kernel drops the pages (no `FOPEN_KEEP_CACHE`). It does so after the answer, so every open asks for that until a read or a release
+//! shows that one of them is complete. If the kernel may have attributes of another version, the mount invalidates those before it answers.
 //!
 //! A name that the kernel has cached may lead to an inode that is gone. The mount then answers ESTALE, so that the
 //! kernel looks the name up again and repeats the call, which [`super::retries`] helps.
@@ -10,27 +10,19 @@
 use super::ROOT_UID;
 use super::attr::{GENERATION, file_attr};
 use super::caller::{Caller, Thread, Writers};
+use super::kernel_cache::PageDrop;
 use super::retries::{CHANGES_MAX, Retry};
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
-use bytes::Bytes;
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, Locked, NewNode};
-use fuser::{
-    Errno, FileHandle, FopenFlags, LockOwner, OpenAccMode, OpenFlags, ReplyCreate, ReplyEmpty, ReplyOpen, ReplyWrite, Request,
-    WriteFlags,
-};
+use fuser::{Errno, FileHandle, FopenFlags, OpenAccMode, OpenFlags, ReplyCreate, ReplyEmpty, ReplyOpen, Request};
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 /// The flag that the kernel adds to the open of execve(2).
 const FMODE_EXEC: i32 = 0x20;
-
-/// How long close(2) waits for the commit if only other living processes have written to the file.
-const BYSTANDER_WAITS: Duration = Duration::from_millis(100);
-/// How long close(2) waits while nothing moves, if the caller is in a PID namespace that this process does not see.
-const UNSEEN_CLOSE_WAITS: Duration = Duration::from_secs(30);
 
 /// A file that is open through this mount.
 #[derive(Debug)]
@@ -47,10 +39,12 @@ pub(super) struct OpenFile {
     pub only_unlocks: bool,
     /// The version of the file for which a lock through this handle last dropped the kernel's pages.
     pub locked_version: AtomicU64,
+    /// The [`PageDrop`] that its open has asked of the kernel. It is 0 if there is none, or once that is known to be complete.
+    pub page_drop: AtomicU64,
 }
 
 impl OpenFile {
-    fn new(handle: crate::FileHandle, appends_here: bool, attr: &Attr) -> OpenFile {
+    fn new(handle: crate::FileHandle, appends_here: bool, attr: &Attr, page_drop: Option<PageDrop>) -> OpenFile {
         let is_direct = !flags_of_appender(handle.flags(), attr).is_empty();
         OpenFile {
             handle,
@@ -59,6 +53,7 @@ impl OpenFile {
             is_direct,
             only_unlocks: false,
             locked_version: AtomicU64::new(0),
+            page_drop: AtomicU64::new(page_drop.map_or(0, PageDrop::get)),
         }
     }
 
@@ -124,6 +119,13 @@ impl Shared {
         self.files.get(handle.0).ok_or(Errno::EBADF)
     }
 
+    /// To be called for a request that the kernel sends only after it has completed the file's open.
+    pub(super) fn open_completed(&self, file: &OpenFile) {
+        if let Some(drop) = PageDrop::new(file.page_drop.swap(0, Ordering::AcqRel)) {
+            self.kernel.dropped(file.handle.ino(), drop);
+        }
+    }
+
     /// Gives an open file its handle number. If too many files are open, or the mount is ending, releases the file and fails.
     async fn number(&self, file: OpenFile) -> Result<FileHandle, Errno> {
         let ino = file.handle.ino();
@@ -163,19 +165,23 @@ impl Shared {
                 shared.accessed(ino, Some(&attr));
             }
             let mut answer = flags_of_appender(wanted, &attr);
-            if shared.kernel.open(ino, attr.version) {
+            let page_drop = shared.kernel.open(ino, attr.version);
+            if page_drop.is_none() {
                 answer |= FopenFlags::FOPEN_KEEP_CACHE;
             }
             // Without a flush, the locks that are taken through this file end only when the kernel releases it.
             if !wanted.write && !shared.volume.has_locks(ino) {
                 answer |= FopenFlags::FOPEN_NOFLUSH;
             }
-            let number =
-                shared.number(OpenFile { only_unlocks: !wanted.write, ..OpenFile::new(handle, appends_here, &attr) }).await?;
+            let file = OpenFile { only_unlocks: !wanted.write, ..OpenFile::new(handle, appends_here, &attr, page_drop) };
+            let number = shared.number(file).await?;
             if !shared.kernel.has_attributes_of(ino, attr.version)
                 && let Some(attributes) = shared.attributes.get()
             {
+                shared.kernel.changed(ino);
+                let since = shared.kernel.changes.stamp();
                 attributes.forget(ino).await;
+                shared.kernel.attributes_dropped(&attr, since);
             }
             Ok((number, answer))
         };
@@ -242,163 +248,40 @@ impl Shared {
         let (thread, (uid, gid)) = (Thread(request.pid()), self.owner(request, owner));
         let (wanted, appends_here) = open_flags(flags, uid);
         let permit = self.permit(request, || Need::Make(parent, NewNode::File));
+        let since = self.kernel.changes.stamp();
         let work = async move {
             permit.check().await?;
             let mode = shared.new_mode(parent, mode_and_umask).await?;
-            let (handle, attr) = match name {
-                Some(name) => shared.create_named((thread, (uid, gid)), (parent, &name), (mode, flags, wanted)).await?,
+            let (handle, attr) = match &name {
+                Some(name) => shared.create_named((thread, (uid, gid)), (parent, name), (mode, flags, wanted)).await?,
                 None => shared.volume.create_unnamed(parent, mode, (uid, gid), wanted).await.map_err(errno_of_names)?,
             };
-            shared.kernel.open(attr.ino, attr.version);
-            let number = shared.number(OpenFile::new(handle, appends_here, &attr)).await?;
-            Ok((shared, number, attr))
-        };
-        let done = move |reply: ReplyCreate, (shared, number, attr): (Arc<Shared>, FileHandle, Attr)| {
-            shared.kernel.attributes_sent(&attr);
-            let (attr_ttl, entry_ttl) = (&shared.attr_ttl(), &shared.entry_ttl(&attr));
-            reply.created_with_ttls(attr_ttl, entry_ttl, &file_attr(&attr), GENERATION, number, flags_of_appender(wanted, &attr));
-        };
-        self.answer_or(request, reply, work, done, |(shared, number, _)| shared.release_abandoned(number));
-    }
-
-    /// Answers on this thread if the data fits into the write buffer, which saves a copy of the data. `present` are the flags of the open
-    /// file as they are for this write: fcntl(2) may have cleared `O_APPEND`, and pwritev2(2) may add `O_DSYNC`.
-    pub(super) fn write(
-        self: &Arc<Self>,
-        request: &Request,
-        handle: FileHandle,
-        offset: u64,
-        data: &[u8],
-        (flags, present): (WriteFlags, OpenFlags),
-        reply: ReplyWrite,
-    ) {
-        let written = |length: usize| u32::try_from(length).expect("a write request has at most 1 MiB");
-        let file = match self.file(handle) {
-            Ok(file) => file,
-            Err(errno) => return reply.fail(errno),
-        };
-        let caller = Caller::of(request);
-        let is_of_cache = flags.contains(WriteFlags::FUSE_WRITE_CACHE);
-        if !is_of_cache {
-            if self.ending.has_begun() {
-                return reply.fail(Errno::EIO);
-            }
-            file.writers.add(caller.thread);
-        }
-        let appends = (file.appends_here || file.handle.flags().append) && !is_of_cache && present.0 & libc::O_APPEND != 0;
-        // The kernel follows a synchronous write with an fsync only on the way through the page cache.
-        let is_synchronous = file.is_direct && present.0 & libc::O_DSYNC != 0;
-        let clears_set_id = flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) && self.may_have_set_id(file.handle.ino());
-        // A full block is uploaded by a task.
-        let runtime = self.runtime.enter();
-        let is_plain = appends == file.handle.flags().append && !clears_set_id && !is_synchronous;
-        let done = if is_plain { self.volume.write_now(&file.handle, offset, data) } else { None };
-        drop(runtime);
-        // Not every kernel drops the pages that such a write outdates.
-        let bypassed = Some(file.handle.ino()).filter(|_| file.is_direct);
-        if let Some(length) = done.filter(|_| !bypassed.is_some_and(|ino| self.kernel.bypassed(ino))) {
-            if is_of_cache {
-                self.ending.pages_taken();
-            }
-            return reply.written(written(length));
-        }
-        let (shared, data) = (self.clone(), Bytes::copy_from_slice(data));
-        let to_commit = is_synchronous.then(|| file.handle.clone());
-        let work = async move {
-            if clears_set_id {
-                shared.clear_set_id(file.handle.ino()).await?;
-            }
-            match done {
-                Some(length) => Ok(length),
-                None if appends => shared.volume.append(&file.handle, data).await.map_err(errno),
-                None => shared.volume.write_at(&file.handle, offset, data).await.map_err(errno),
-            }
-        };
-        // A program that gets EINTR may repeat the write, so an interrupted write that still waits must not happen.
-        self.admit(reply, move |shared, reply| async move {
-            let write = async { shared.wait_for(caller, work).await? };
-            let done = if is_of_cache { shared.ending.take_pages(write).await } else { write.await };
-            if let Some(ino) = bypassed.filter(|ino| shared.kernel.bypassed(*ino)) {
-                shared.drop_pages(ino, offset).await;
-            }
-            let done = match (done, to_commit) {
-                (Ok(length), Some(handle)) => shared.commit_write(caller, handle).await.map(|()| length),
-                (done, _) => done,
+            let page_drop = shared.kernel.open(attr.ino, attr.version);
+            let number = shared.number(OpenFile::new(handle, appends_here, &attr, page_drop)).await?;
+            let ttls = match name {
+                Some(name) => shared.send_entry((parent, &name), &attr, since),
+                None => [shared.send_attributes(&attr, since), None],
             };
-            match done {
-                Ok(length) => reply.written(written(length)),
-                Err(errno) => reply.fail(errno),
-            }
-        });
-    }
-
-    /// Commits a synchronous write. The commit goes on if the caller gives up. That is not EINTR, after which it would append the data again.
-    async fn commit_write(&self, caller: Caller, handle: crate::FileHandle) -> Result<(), Errno> {
-        let volume = self.volume.clone();
-        let commit = self.runtime.spawn(async move { volume.fsync(&handle).await.map_err(errno) });
-        self.wait_for(caller, commit).await.ok().and_then(Result::ok).unwrap_or(Err(Errno::EIO))
-    }
-
-    /// Makes the kernel drop a file's attributes, and write back and drop its pages from `offset` on.
-    pub(super) async fn drop_pages(&self, ino: Ino, offset: u64) {
-        if let Some(attributes) = self.attributes.get() {
-            attributes.forget_with_pages(ino, offset).await;
-        }
-    }
-
-    /// Waits for new files that the mount has not sent yet. All other changes of names were durable before they were
-    /// answered (law 24).
-    pub(super) fn fsyncdir(self: &Arc<Self>, request: &Request, dir: Ino, reply: ReplyEmpty) {
-        let shared = self.clone();
-        let work = async move { shared.volume.fsync_names(dir).await.map_err(errno) };
-        self.answer(request, reply, work, |reply, ()| reply.ok());
-    }
-
-    /// Commits written data when a descriptor is closed. A child process closes inherited descriptors during exec, and meanwhile the kernel
-    /// blocks every program that lists processes. So a process waits only [`BYSTANDER_WAITS`] for data that other living processes have
-    /// written. If that commit fails, the writer gets the error at its next call.
-    pub(super) fn flush(self: &Arc<Self>, request: &Request, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
-        let shared = self.clone();
-        let caller = Caller::of(request);
-        let work = async move {
-            let file = shared.file(handle)?;
-            if !caller.thread.is_bystander_of(&file.writers).await {
-                let flushed = if file.only_unlocks { Ok(()) } else { shared.volume.flush(&file.handle).await };
-                let unlocked = shared.unlock_at_close(&file, owner, caller.thread).await;
-                return flushed.map_err(errno).and(unlocked);
-            }
-            shared.unlock_at_close(&file, owner, caller.thread).await?;
-            let volume = shared.volume.clone();
-            let flush = shared.runtime.spawn(async move { volume.flush_for_writer(&file.handle).await });
-            // The flush goes on after the timeout.
-            let _ = tokio::time::timeout(BYSTANDER_WAITS, flush).await;
-            Ok(())
+            shared.kernel.changed(parent);
+            shared.changed_to(&attr);
+            Ok((shared, number, attr, ttls.map(Option::unwrap_or_default)))
         };
-        if caller.thread.is_seen() {
-            return self.answer(request, reply, work, |reply, ()| reply.ok());
-        }
-        // The caller may be a killed process, which nothing else could free. The commit goes on.
-        let (shared, work) = (self.clone(), self.runtime.spawn(work));
-        let bounded = async move {
-            tokio::select! {
-                done = work => done.unwrap_or(Err(Errno::EIO)),
-                () = shared.volume.stalled(UNSEEN_CLOSE_WAITS) => Err(Errno::EIO),
-            }
+        let done = move |reply: ReplyCreate, (_, number, attr, [attr_ttl, entry_ttl]): (_, _, Attr, [Duration; 2])| {
+            reply.created_with_ttls(
+                &attr_ttl,
+                &entry_ttl,
+                &file_attr(&attr),
+                GENERATION,
+                number,
+                flags_of_appender(wanted, &attr),
+            );
         };
-        self.answer(request, reply, bounded, |reply, ()| reply.ok());
-    }
-
-    pub(super) fn fsync(self: &Arc<Self>, request: &Request, handle: FileHandle, reply: ReplyEmpty) {
-        let shared = self.clone();
-        let work = async move {
-            let file = shared.file(handle)?;
-            shared.volume.fsync(&file.handle).await.map_err(errno)
-        };
-        self.answer(request, reply, work, |reply, ()| reply.ok());
+        self.answer_or(request, reply, work, done, |(shared, number, ..)| shared.release_abandoned(number));
     }
 
     pub(super) fn release(self: &Arc<Self>, handle: FileHandle, reply: ReplyEmpty) {
         let Some(file) = self.files.remove(handle.0) else { return reply.fail(Errno::EBADF) };
+        self.open_completed(&file);
         self.kernel.close(file.handle.ino());
         self.admit(reply, move |shared, reply| async move {
             // Nobody waits for the answer, since close(2) returns the result of flush. But the kernel lets only a few such

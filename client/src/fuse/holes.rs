@@ -50,6 +50,7 @@ impl Shared {
                 Allocation::Reserve { extend: false } => volume.extend(&file.handle, 0).await,
                 Allocation::Punch { extend } => volume.punch(&file.handle, offset, length, extend).await,
             };
+            shared.kernel.changed(file.handle.ino());
             done.map_err(errno)
         };
         self.answer(request, reply, work, |reply, ()| reply.ok());

@@ -12,7 +12,7 @@ use super::interrupts::Interrupt;
 use super::shared::{Answer, Shared, errno};
 use super::takeover::Waiter;
 use crate::volume::LockOutcome;
-use farshore_types::{FileLock, LockAction, LockFamily, LockMode};
+use farshore_types::{FileLock, LockAction, LockFamily, LockMode, LogIndex};
 use fuser::{Errno, FileHandle, LockOwner, ReplyEmpty, ReplyLock, Request};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -102,14 +102,20 @@ impl Shared {
         };
         match outcome.map_err(errno)? {
             LockOutcome::Locked(_) => Err(Errno::EAGAIN),
-            LockOutcome::Done(Some(version)) if file.locked_version.load(Ordering::Acquire) != version.0 => {
-                tokio::select! {
-                    () = self.drop_pages(file.handle.ino(), 0) => file.locked_version.store(version.0, Ordering::Release),
-                    errno = self.stops(caller, &interrupt) => return Err(errno),
-                }
-                Ok(())
-            }
-            LockOutcome::Done(_) => Ok(()),
+            LockOutcome::Done(None) => Ok(()),
+            LockOutcome::Done(Some(version)) => tokio::select! {
+                () = self.catch_up(&file, version) => Ok(()),
+                errno = self.stops(caller, &interrupt) => Err(errno),
+            },
+        }
+    }
+
+    /// Makes the kernel drop all that is older than the grant of a lock: names, attributes, and the pages of the locked file.
+    async fn catch_up(&self, file: &OpenFile, version: LogIndex) {
+        self.invalidations.completed().await;
+        if file.locked_version.load(Ordering::Acquire) != version.0 {
+            self.drop_pages(file.handle.ino(), 0).await;
+            file.locked_version.store(version.0, Ordering::Release);
         }
     }
 

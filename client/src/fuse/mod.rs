@@ -9,7 +9,8 @@
 //! Rules:
 //! - A thread that reads requests never waits for the network or a disk. It answers what needs only memory. Work that has to wait moves
 //!   to tokio with the owned reply (`eager`; `read` has one exception). At most `shared::IN_FLIGHT_MAX` requests run at a time (law 27).
-//! - Threads that answer no requests send invalidations to the kernel (law 29); see `notify`.
+//! - Threads that answer no requests send invalidations to the kernel (law 29); see `invalidations`.
+//! - The kernel caches no answer that a change has overtaken (law 29); see `changes`.
 //! - The kernel checks permissions (`default_permissions`). The mount clears set-id bits; see `set_id`.
 //! - The mount does not accept atomic `O_TRUNC`. So the kernel sends a separate truncation.
 //! - The kernel's write-back cache is off, so the size and mtime of a file always come from the volume.
@@ -24,10 +25,11 @@
 //! | `locks` | the locks of flock(2) and fcntl(2) |
 //! | `attr`, `set_id` | conversion of attributes; clearing the set-id bits |
 //! | `namespace`, `removed` | names: lookup, make, remove, rename, link; inodes that have lost their names |
-//! | `file`, `handles`, `read` | open files; the read paths |
+//! | `file`, `handles`, `read`, `write` | open files; the read paths; writes and their commits |
 //! | `xattrs`, `chattr`, `summaries` | extended attributes and ACLs; the flags of chattr(1); which inodes have none of them |
 //! | `dir`, `cursor` | open directories |
-//! | `kernel_cache`, `notify` | what the kernel may have cached; invalidations |
+//! | `kernel_cache`, `kernel_names`, `changes` | what the kernel may have cached, and which answers it may cache |
+//! | `invalidations`, `notify` | invalidations after changes by other clients; those for which a request waits |
 //! | `profile` | the span of each request; how many of each kind there were, how long they took, and how many failed |
 //! | `control` | commands of the mount's owner |
 //! | `takeover` | passing a running mount to another process |
@@ -36,6 +38,7 @@ mod adapter;
 mod atime;
 mod attr;
 mod caller;
+mod changes;
 mod chattr;
 mod connection;
 mod control;
@@ -48,8 +51,10 @@ mod flags;
 mod handles;
 mod holes;
 mod interrupts;
+mod invalidations;
 mod kernel;
 mod kernel_cache;
+mod kernel_names;
 mod locks;
 mod mount;
 mod namespace;
@@ -67,6 +72,7 @@ mod sharing;
 mod squash;
 mod summaries;
 mod takeover;
+mod write;
 mod xattrs;
 
 pub use control::{ControlError, MountControl};

@@ -10,12 +10,12 @@ use super::connection::Connection;
 use super::ending::EndError;
 use super::flags::MountFlags;
 use super::kernel::{self, DEVICE, HELPER};
-use super::notify::{self, Attributes, Queue};
+use super::notify::Attributes;
 use super::root::Root;
 use super::settings::{AtimeMode, MountSettings};
 use super::shared::Shared;
 use super::{atime, open_cache, read};
-use crate::{InvalidationStream, Volume};
+use crate::Volume;
 use farshore_macros::boxed;
 use fuser::{Config, MountOption, Notifier, Session, SessionACL};
 use rustix::mount::UnmountFlags;
@@ -117,7 +117,6 @@ pub struct Mounted {
     pub(super) shared: Arc<Shared>,
     /// Locked during an unmount and during a takeover.
     pub(super) exclusive: tokio::sync::Mutex<()>,
-    queue: Arc<Queue>,
     ended: watch::Sender<bool>,
     forwarding: tokio::task::JoinHandle<()>,
 }
@@ -143,26 +142,17 @@ pub fn mount_configured(
     let runtime = Handle::try_current().map_err(|_| MountError::NoRuntime)?;
     let point = check_directory(dir)?;
     check_device()?;
-    let shared = Shared::new(volume.clone(), runtime, settings);
-    // Subscribes before the first request, so that no change to data in the kernel's caches is missed.
-    let invalidations = volume.subscribe();
+    let shared = Shared::new(volume, runtime, settings);
     let setup = Setup::of(&options, flags);
     let session = start_session(Adapter { shared: shared.clone() }, &point, &options.fsname, setup)?;
-    serve(shared, session, invalidations, point, setup)
+    serve(shared, session, point, setup)
 }
 
 /// Starts the threads and the tasks of a mount.
-pub(super) fn serve(
-    shared: Arc<Shared>,
-    session: Session<Adapter>,
-    invalidations: InvalidationStream,
-    point: PathBuf,
-    setup: Setup,
-) -> Result<Mounted, MountError> {
+pub(super) fn serve(shared: Arc<Shared>, session: Session<Adapter>, point: PathBuf, setup: Setup) -> Result<Mounted, MountError> {
     let (runtime, settings, descriptor) = (shared.runtime.clone(), shared.settings, session.as_fd().as_raw_fd());
     let thread = |source| MountError::Thread { source };
-    let queue = Arc::new(Queue::default());
-    notify::start(queue.clone(), session.notifier(), shared.kernel.clone(), Root(settings.root)).map_err(thread)?;
+    shared.invalidations.start(&session.notifier(), Root(settings.root)).map_err(thread)?;
     let attributes = Attributes::start(session.notifier(), Root(settings.root)).map_err(thread)?;
     assert!(shared.attributes.set(attributes).is_ok(), "a mount has one session");
     let (connection, notifier) = (Connection::of(&point), session.notifier());
@@ -171,13 +161,13 @@ pub(super) fn serve(
         tracing::debug!("the kernel reads ahead as it does by default: {error}");
     }
     let ended = watch::Sender::new(false);
-    let (serving, queue_of_session, end) = (shared.clone(), queue.clone(), EndsOnDrop(ended.clone()));
+    let (serving, end) = (shared.clone(), EndsOnDrop(ended.clone()));
     let serve = move || {
         if let Err(error) = session.run() {
             tracing::warn!("the mount's session ended with an error: {error}");
         }
         serving.close();
-        queue_of_session.close();
+        serving.invalidations.close();
         drop(end);
     };
     std::thread::Builder::new().name("farshore-fuse".into()).spawn(serve).map_err(thread)?;
@@ -188,15 +178,13 @@ pub(super) fn serve(
     if settings.atime != AtimeMode::Noatime {
         runtime.spawn(atime::send(shared.clone()));
     }
-    let (forward_to, of_mount) = (queue.clone(), shared.clone());
+    let of_mount = shared.clone();
     let forwarding = runtime.spawn(async move {
         of_mount.takeover.completed().await;
-        loop {
-            forward_to.push(invalidations.next().await);
-        }
+        of_mount.invalidations.forward().await;
     });
     let exclusive = Default::default();
-    Ok(Mounted { point, connection, notifier, descriptor, setup, shared, exclusive, queue, ended, forwarding })
+    Ok(Mounted { point, connection, notifier, descriptor, setup, shared, exclusive, ended, forwarding })
 }
 
 /// Says that the mount has ended, also if the thread of its session panics.
@@ -326,7 +314,7 @@ impl Mounted {
             Ok(()) => self.wait().await,
             Err(_) => tracing::info!("the mount on {} is still in use, and ends with this process", self.point.display()),
         }
-        self.queue.close();
+        self.shared.invalidations.close();
         self.forwarding.abort();
     }
 
@@ -340,7 +328,7 @@ impl Mounted {
     pub(super) fn let_go(&self) {
         self.shared.ending.let_go();
         self.shared.close();
-        self.queue.close();
+        self.shared.invalidations.close();
         self.forwarding.abort();
         self.ended.send_replace(true);
     }

@@ -2,13 +2,15 @@
 
 use super::attr::{Changes, GENERATION, file_attr, statx_attr};
 use super::caller::Thread;
+use super::changes::Subject;
 use super::file::gone;
+use super::kernel_names::Name;
 use super::removed::Removed;
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
 use crate::volume::Remover;
 use crate::{FsError, SetAttr, StatFs};
-use farshore_types::{Attr, Ino, MAX_NAME, NewNode, Op, RenameMode};
+use farshore_types::{Attr, Ino, MAX_NAME, NewNode, NodeKind, Op, RenameMode};
 use fuser::{
     Errno, FileHandle, Owner, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyStatx, Request,
 };
@@ -20,6 +22,17 @@ use std::time::Duration;
 const STATFS_BLOCK: u32 = 4096;
 /// Free inodes in the answer of statfs.
 const FREE_INODES: u64 = 1 << 30;
+
+/// How long a lookup waits for the kernel to drop the old name of a directory that has moved. If the caller is renaming the directory back, it
+/// has locked the old parent. The name then goes when the kernel has given up its first attempt, and before the second one.
+const OLD_NAME_WITHIN: Duration = Duration::from_millis(500);
+
+/// What a request does to the inode with whose attributes it is answered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    Reads,
+    Changes,
+}
 
 /// The node that mknod creates for a mode and a device number; `None` for a type that mknod cannot create.
 fn node_of(mode: u32, rdev: u32) -> Option<NewNode> {
@@ -59,12 +72,18 @@ impl Shared {
         self: &Arc<Self>,
         request: &Request,
         reply: ReplyEntry,
+        (parent, name): (Ino, Vec<u8>),
+        effect: Effect,
         work: impl Future<Output = Result<Attr, Errno>> + Send + 'static,
     ) {
-        let shared = self.clone();
+        let (shared, since) = (self.clone(), self.kernel.changes.stamp());
         self.answer(request, reply, work, move |reply, attr: Attr| {
-            shared.kernel.attributes_sent(&attr);
-            reply.entry_with_ttls(&shared.attr_ttl(), &shared.entry_ttl(&attr), &file_attr(&attr), GENERATION);
+            let [attr_ttl, entry_ttl] = shared.send_entry((parent, &name), &attr, since).map(Option::unwrap_or_default);
+            if effect == Effect::Changes {
+                shared.kernel.changed(parent);
+                shared.changed_to(&attr);
+            }
+            reply.entry_with_ttls(&attr_ttl, &entry_ttl, &file_attr(&attr), GENERATION);
         });
     }
 
@@ -72,13 +91,23 @@ impl Shared {
         self: &Arc<Self>,
         request: &Request,
         reply: ReplyAttr,
+        effect: Effect,
         work: impl Future<Output = Result<Attr, Errno>> + Send + 'static,
     ) {
-        let shared = self.clone();
+        let (shared, since) = (self.clone(), self.kernel.changes.stamp());
         self.answer(request, reply, work, move |reply, attr: Attr| {
-            shared.kernel.attributes_sent(&attr);
-            reply.attr(&shared.attr_ttl(), &file_attr(&attr));
+            let ttl = shared.send_attributes(&attr, since).unwrap_or_default();
+            if effect == Effect::Changes {
+                shared.changed_to(&attr);
+            }
+            reply.attr(&ttl, &file_attr(&attr));
         });
+    }
+
+    /// Records that a request has changed an inode, which now has these attributes.
+    pub(super) fn changed_to(&self, attr: &Attr) {
+        self.kernel.changed(attr.ino);
+        self.kernel.summaries.learn(attr);
     }
 
     pub(super) fn lookup(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, reply: ReplyEntry) {
@@ -86,12 +115,20 @@ impl Shared {
             return reply.fail(Errno::ENAMETOOLONG);
         }
         let (shared, thread, permit) = (self.clone(), Thread(request.pid()), self.permit(request, || Need::Search(parent)));
-        self.entry(request, reply, async move {
+        self.entry(request, reply, (parent, name.clone()), Effect::Reads, async move {
             permit.check().await?;
-            if shared.retries.is_resolving(thread) {
-                return Box::pin(shared.look_up_again(thread, parent, &name)).await.map_err(errno_of_names);
+            let found = match shared.retries.is_resolving(thread) {
+                true => Box::pin(shared.look_up_again(thread, parent, &name)).await,
+                false => shared.volume.lookup(parent, &name).await,
+            };
+            let attr =
+                found.map_err(errno_of_names).inspect_err(|_| shared.kernel.changes.record(Subject::Name(parent, &name)))?;
+            if attr.kind == NodeKind::Directory
+                && let Some(old) = shared.kernel.names.name_elsewhere(attr.ino, parent)
+            {
+                let _ = tokio::time::timeout(OLD_NAME_WITHIN, shared.invalidations.drop_name(old)).await;
             }
-            shared.volume.lookup(parent, &name).await.map_err(errno_of_names)
+            Ok(attr)
         });
     }
 
@@ -99,7 +136,7 @@ impl Shared {
         let (shared, thread) = (self.clone(), Thread(request.pid()));
         // The kernel also asks this for the permissions of an open.
         let work = async move { shared.present_attr(ino).await.inspect_err(|errno| shared.retries.note(thread, *errno)) };
-        self.attributes(request, reply, work);
+        self.attributes(request, reply, Effect::Reads, work);
     }
 
     pub(super) async fn present_attr(&self, ino: Ino) -> Result<Attr, Errno> {
@@ -109,13 +146,13 @@ impl Shared {
 
     /// As getattr, with the birth time. The kernel also sends this right after a lookup, whose answer has no room for that.
     pub(super) fn statx(self: &Arc<Self>, request: &Request, ino: Ino, flags: u32, reply: ReplyStatx) {
-        let (shared, ttl) = (self.clone(), self.attr_ttl());
+        let (shared, since) = (self.clone(), self.kernel.changes.stamp());
         let done = move |reply: ReplyStatx, (attr, age): (Attr, Duration)| {
-            shared.kernel.attributes_sent(&attr);
+            let ttl = shared.send_attributes(&attr, since).unwrap_or_default();
             reply.statx(&ttl.saturating_sub(age), &statx_attr(&attr));
         };
         let is_forced = flags & libc::AT_STATX_FORCE_SYNC as u32 != 0;
-        if let Some(found) = self.volume.just_found(ino).filter(|(_, age)| *age < ttl && !is_forced) {
+        if let Some(found) = self.volume.just_found(ino).filter(|(_, age)| *age < self.attr_ttl() && !is_forced) {
             return done(reply, found);
         }
         let shared = self.clone();
@@ -124,7 +161,7 @@ impl Shared {
 
     /// Keeps an inode that another client has removed, with the attributes that the kernel was sent last.
     ///
-    /// When the kernel asks for the attributes, it has no name of the inode any more: [`notify`](super::notify) drops names before
+    /// When the kernel asks for the attributes, it has no name of the inode any more: [`invalidations`](super::invalidations) drops names before
     /// attributes. A setattr may still arrive through such a stale name, so only getattr calls this.
     fn removed_by_others(&self, ino: Ino) -> Option<Attr> {
         let attr = Attr { nlink: 0, ..self.kernel.last_attributes(ino)? };
@@ -155,12 +192,12 @@ impl Shared {
         let shared = self.clone();
         if size.is_none() && changes.is_empty() {
             let (uid, _) = self.ids(request);
-            return self.attributes(request, reply, async move { shared.set_nothing(uid, ino).await });
+            return self.attributes(request, reply, Effect::Changes, async move { shared.set_nothing(uid, ino).await });
         }
         let Changes { mode, uid, gid, atime, mtime } = changes;
         let change = SetAttr { mode, uid, gid, size, atime, mtime };
         let permit = self.permit(request, || Need::Change { ino, change, is_open: handle.is_some() });
-        self.attributes(request, reply, async move {
+        self.attributes(request, reply, Effect::Changes, async move {
             permit.check().await?;
             if atime.is_some() {
                 shared.accesses.cancel(ino);
@@ -193,7 +230,7 @@ impl Shared {
     ) {
         let (shared, (uid, gid)) = (self.clone(), self.owner(request, owner));
         let permit = self.permit(request, || Need::Make(parent, node.clone()));
-        self.entry(request, reply, async move {
+        self.entry(request, reply, (parent, name.clone()), Effect::Changes, async move {
             permit.check().await?;
             let mode = shared.new_mode(parent, mode).await?;
             shared.volume.make(parent, &name, node, mode, uid, gid).await.map_err(errno_of_names)
@@ -244,7 +281,18 @@ impl Shared {
         let remover = Remover { thread: request.pid(), process_of: |thread| Thread(thread).process() };
         let work = async move {
             permit.check().await?;
-            shared.volume.change_names(op, remover).await.map_err(errno_of_names)
+            let names: Vec<Name> = op.names().into_iter().map(|(parent, name)| (parent, name.into())).collect();
+            let is_exchange = matches!(op, Op::Rename { mode: RenameMode::Exchange, .. });
+            if let [from, to] = &names[..] {
+                shared.kernel.names.renaming(from, to);
+            }
+            let removed = shared.volume.change_names(op, remover).await;
+            names.iter().for_each(|(parent, name)| shared.kernel.name_changed(*parent, name));
+            shared.kernel.changes.record(Subject::LinkCounts);
+            if let (Ok([from, to]), true) = (<[Name; 2]>::try_from(names), removed.is_ok()) {
+                shared.kernel.names.renamed(from, to, is_exchange);
+            }
+            removed.map_err(errno_of_names)
         };
         let shared = self.clone();
         self.answer(request, reply, work, move |reply, removed| {
@@ -283,7 +331,7 @@ impl Shared {
     pub(super) fn link(self: &Arc<Self>, request: &Request, ino: Ino, new_parent: Ino, new_name: Vec<u8>, reply: ReplyEntry) {
         let volume = self.volume.clone();
         let permit = self.permit(request, || Need::Names(Op::Link { ino, new_parent, new_name: new_name.clone() }));
-        self.entry(request, reply, async move {
+        self.entry(request, reply, (new_parent, new_name.clone()), Effect::Changes, async move {
             permit.check().await?;
             volume.link(ino, new_parent, &new_name).await.map_err(errno_of_names)
         });

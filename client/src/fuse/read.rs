@@ -79,6 +79,7 @@ impl Shared {
             Ok(file) => file,
             Err(errno) => return reply.fail(errno),
         };
+        self.open_completed(&file);
         // Reading ahead starts tasks.
         let runtime = self.runtime.enter();
         let left = BUFFER.with_borrow_mut(|buffer| match self.volume.read_now(&file.handle, offset, size, buffer) {

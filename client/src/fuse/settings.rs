@@ -1,5 +1,6 @@
 //! What a mount shows and how long it trusts its caches, beyond the kernel's flags.
 
+use super::changes::Stamp;
 use super::shared::Shared;
 use farshore_types::{Attr, Ino, NodeKind};
 use std::time::Duration;
@@ -59,8 +60,24 @@ impl Shared {
         self.ttl(self.settings.attr_cache)
     }
 
+    /// Records attributes that were asked for at `since`, and are sent now. Returns their time, or `None` if a change has overtaken them.
+    pub(super) fn send_attributes(&self, attr: &Attr, since: Stamp) -> Option<Duration> {
+        self.invalidations.receive();
+        let is_current = self.kernel.send_attributes(attr, since);
+        if is_current {
+            self.kernel.summaries.learn(attr);
+        }
+        is_current.then(|| self.attr_ttl())
+    }
+
+    /// The same for a name and its attributes. Returns the time of the attributes first.
+    pub(super) fn send_entry(&self, name: (Ino, &[u8]), attr: &Attr, since: Stamp) -> [Option<Duration>; 2] {
+        let (attr_ttl, entry_ttl) = (self.send_attributes(attr, since), self.entry_ttl(attr));
+        [attr_ttl, self.kernel.names.send(name, attr, entry_ttl, (&self.kernel.changes, since)).then_some(entry_ttl)]
+    }
+
     /// How long the kernel may use a name of this inode.
-    pub(super) fn entry_ttl(&self, attr: &Attr) -> Duration {
+    fn entry_ttl(&self, attr: &Attr) -> Duration {
         if self.retries.holds(attr.ino) {
             return Duration::ZERO;
         }

@@ -12,11 +12,12 @@ use super::atime::Accesses;
 use super::caller::{Caller, LATE_AFTER};
 use super::connection::Connection;
 use super::control::Controls;
-use super::cursor::Cursor;
+use super::dir::OpenDirectory;
 use super::ending::Ending;
 use super::file::{OpenFile, Reopens};
 use super::handles::Table;
 use super::interrupts::Interrupts;
+use super::invalidations::Invalidations;
 use super::kernel_cache::KernelCache;
 use super::notify::Attributes;
 use super::open_cache::OpenCache;
@@ -54,11 +55,12 @@ pub(super) struct Shared {
     pub open_cache: OpenCache,
     pub accesses: Accesses,
     pub files: Table<OpenFile>,
-    pub dirs: Table<tokio::sync::Mutex<Cursor>>,
+    pub dirs: Table<tokio::sync::Mutex<OpenDirectory>>,
     pub disk_reads: PendingReads<Read>,
     pub controls: Controls,
     pub profile: Profile,
     pub kernel: Arc<KernelCache>,
+    pub invalidations: Arc<Invalidations>,
     pub removed: Removed,
     pub reopens: Reopens,
     pub retries: Retries,
@@ -152,8 +154,11 @@ pub(super) fn errno_of_names(error: FsError) -> Errno {
 
 impl Shared {
     pub fn new(volume: Arc<Volume>, runtime: Handle, settings: MountSettings) -> Arc<Shared> {
+        let kernel = Arc::new(KernelCache::new(volume.metadata_cache()));
         Arc::new(Shared {
-            kernel: Arc::new(KernelCache::new(volume.metadata_cache())),
+            // Subscribes before the first request, so that no change to data in the kernel's caches is missed.
+            invalidations: Arc::new(Invalidations::new(volume.subscribe(), kernel.clone())),
+            kernel,
             volume,
             runtime,
             settings,

@@ -23,7 +23,9 @@ impl Shared {
                 return Ok(None);
             }
             shared.clear_set_id_for(uid, target.handle.ino()).await?;
-            shared.volume.share_range((&source.handle, from), (&target.handle, to), length).await.map_err(errno)
+            let done = shared.volume.share_range((&source.handle, from), (&target.handle, to), length).await;
+            shared.kernel.changed(target.handle.ino());
+            done.map_err(errno)
         };
         // Leaving the copy to the kernel is not counted as a failure.
         self.answer(request, reply, work, |reply, done: Option<u64>| match done {

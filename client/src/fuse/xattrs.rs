@@ -192,7 +192,7 @@ impl Shared {
 
     /// Takes the attributes after a change whose answer cannot carry them to the kernel.
     pub(super) async fn changed_aside(&self, attr: &Attr) {
-        self.kernel.summaries.learn(attr);
+        self.changed_to(attr);
         if let Some(attributes) = self.attributes.get() {
             attributes.forget(attr.ino).await;
         }

@@ -22,6 +22,8 @@ mod takeover;
 pub(crate) mod write;
 mod zones;
 
+#[cfg(feature = "fuse")]
+pub(crate) use cache::AGE_MAX;
 pub use cache::ATTRIBUTE_TTL;
 pub use consistency::Reading;
 pub use files::{FileHandle, OpenFlags};
@@ -184,15 +186,7 @@ impl Volume {
 /// The current time and the state of the stream to the inode's zone, for the metadata cache.
 fn cache_time(session: &Session, ino: Ino) -> CacheTime {
     let (ZoneContact { zone, silent_for, cut_off, index }, region) = (session.contact_for(ino), session.region_contact());
-    let moment = CacheTime {
-        now: Instant::now(),
-        silent_for,
-        primary_silent_for: silent_for,
-        is_far: region.is_some(),
-        cut_off,
-        zone,
-        index,
-    };
+    let moment = CacheTime { now: Instant::now(), silent_for, primary_silent_for: silent_for, cut_off, zone, index };
     let Some(region) = region.filter(|region| region.source == Source::Region) else { return moment };
     // The session has counted the region's silence into the age of its state.
     let silent_for = if region.serves { Duration::ZERO } else { Duration::MAX };

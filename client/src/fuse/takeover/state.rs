@@ -7,6 +7,7 @@ use super::waiters::Waiter;
 use crate::FileHandle;
 use crate::fuse::caller::{Thread, Writers};
 use crate::fuse::cursor::{Cursor, Positions};
+use crate::fuse::dir::OpenDirectory;
 use crate::fuse::file::OpenFile;
 use crate::fuse::shared::Shared;
 use crate::volume::{Adoption, VolumeState};
@@ -52,8 +53,8 @@ impl Shared {
             FileState { number, appends_here, is_direct, only_unlocks }
         });
         let (files, mut dirs) = (files.collect(), Vec::new());
-        for (number, cursor) in self.dirs.all() {
-            dirs.push((number, cursor.lock().await.positions()));
+        for (number, directory) in self.dirs.all() {
+            dirs.push((number, directory.lock().await.cursor.positions()));
         }
         let (next_file, next_dir, reopens) = (self.files.next_number(), self.dirs.next_number(), self.reopens.0.locked().clone());
         State { volume, next_file, next_dir, files, dirs, removed: self.removed.all(), reopens, waiters }
@@ -66,11 +67,14 @@ impl Shared {
         for FileState { number, appends_here, is_direct, only_unlocks } in state.files {
             let handle = handles.remove(&number).ok_or_else(|| io::Error::other("the mount's state lacks an open file"))?;
             self.kernel.open(handle.ino(), LogIndex(0));
-            let (writers, locked_version) = (Writers::default(), AtomicU64::new(0));
-            files.push((number, OpenFile { handle, appends_here, writers, is_direct, only_unlocks, locked_version }));
+            let (writers, locked_version, page_drop) = (Writers::default(), AtomicU64::new(0), AtomicU64::new(0));
+            files.push((number, OpenFile { handle, appends_here, writers, is_direct, only_unlocks, locked_version, page_drop }));
         }
         self.files.restore(state.next_file, files);
-        let dirs = state.dirs.into_iter().map(|(number, positions)| (number, Cursor::with_positions(positions).into()));
+        let dirs = state
+            .dirs
+            .into_iter()
+            .map(|(number, positions)| (number, OpenDirectory::new(Cursor::with_positions(positions)).into()));
         self.dirs.restore(state.next_dir, dirs.collect());
         state.removed.into_iter().for_each(|attr| self.removed.keep(attr));
         *self.reopens.0.locked() = state.reopens;

@@ -48,8 +48,7 @@ pub async fn take_over(
         return Err(TakeoverError::Differs(difference));
     }
     let parked = shared.takeover.readers.close();
-    let invalidations = volume.subscribe();
-    let mounted = mount::serve(shared.clone(), session, invalidations, point, setup)?;
+    let mounted = mount::serve(shared.clone(), session, point, setup)?;
 
     channel.send(&Step::Pause).await?;
     let state = within(STATE_WITHIN, channel.receive::<Result<State, String>>()).await?.map_err(TakeoverError::Refused)?;
@@ -67,6 +66,7 @@ pub async fn take_over(
     // The old process closes the socket when it has disconnected from the cluster. Until then the two would displace each other there.
     let _ = timeout(STEP_WITHIN, channel.closed()).await;
     adoption.complete();
+    shared.invalidations.doubt_names();
     shared.takeover.is_pending.send_replace(false);
     drop(parked);
     Ok(mounted)

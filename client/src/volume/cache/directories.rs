@@ -1,8 +1,7 @@
 //! The attributes of directories in which this client works, and all names of those that it has created.
 //!
 //! Programs that unpack or copy a tree look up every name before they create it. As long as no other client touches a directory
-//! that this client has created, it has only names that this client created. Only the cluster decides whether a name is free, so it
-//! still has to accept every creation.
+//! that this client has created, it has only names that this client created. That is certain while this client has the directory's lease.
 //!
 //! The kernel asks for a directory's attributes after every change of a name in it. A directory has the times of the last file that
 //! was created or removed there. So only the first of these questions goes to the cluster, and others after a pause.

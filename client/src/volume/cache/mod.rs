@@ -20,8 +20,8 @@
 //! | attributes of a name | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client has listed the name within `AGE_MAX`; since then nobody changed the name or its inode, and no other client the directory |
 //! | length and attributes for reads and appends | the inode is open, and no other client changed it since the query |
 //! | slices of a chunk | the same, and this client committed nothing to the inode since the query; or the inode has the version that they were asked for at an earlier open, and the chunk needed no merge then |
-//! | whether a name is missing | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client created the directory, no other client has touched it, no operation of this client there has failed, and this client has never tried to create the name; a client with two streams also has a lease on the directory |
-//! | whether a file may be created locally | the name is missing; this client has a lease on the directory, and the connection has lasted since |
+//! | whether a name is missing | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client created the directory, no other client has touched it, no operation of this client there has failed, and this client has never tried to create the name; it has a lease on the directory, and the connection has lasted since |
+//! | whether a file may be created locally | the name is missing, and the directory has no default ACL and is not immutable |
 //! | the kernel's names and attributes | for `ATTRIBUTE_TTL`; an open drops attributes of another version (`KernelCache`) |
 //! | the kernel's pages | the file has the same version as at its last open (`KernelCache`) |
 //!
@@ -71,7 +71,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// Largest age of the names and attributes that a program is shown, as `docs/concepts/SEMANTICS.md` promises.
-const AGE_MAX: Duration = Duration::from_secs(1);
+pub(crate) const AGE_MAX: Duration = Duration::from_secs(1);
 /// The cache shows something only if a message from the cluster arrived within this time. Invalidations for all earlier
 /// changes arrived before that message.
 const CONTACT_AGE_MAX: Duration = Duration::from_millis(100);
@@ -151,10 +151,10 @@ impl MetadataCache {
         inode.slices(chunk).or_else(|| self.lists.get(ino, chunk, inode.current_version()?))
     }
 
-    /// Whether the directory certainly has no such name.
+    /// Whether the directory certainly has no such name. Without a lease, another client may have made it while its invalidation is on its way.
     pub fn lacks_name(&self, dir: Ino, name: &[u8], moment: CacheTime) -> bool {
         let state = self.state();
-        moment.has_heard_primary() && state.directories.lacks(dir, name) && (!moment.is_far || state.leases.is_reliable(dir))
+        moment.has_heard_primary() && state.directories.lacks(dir, name) && state.leases.is_reliable(dir)
     }
 
     /// Whether this client may create a file of this name before the cluster knows of it. Returns the file's group, for

@@ -14,8 +14,6 @@ pub(crate) struct CacheTime {
     /// Time since the last message from the cluster that takes changes. Only that one recalls leases, and watches the directories that
     /// this client has created.
     pub primary_silent_for: Duration,
-    /// Whether the client has two streams. A change may then be acknowledged to others long before its invalidation arrives here.
-    pub is_far: bool,
     /// Whether this client or the cluster was silent for longer than a session lease. Nothing in the cache counts then (law 11).
     pub cut_off: bool,
     /// The zone of the inode in question. Indexes of different zones cannot be compared.

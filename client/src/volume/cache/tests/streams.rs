@@ -7,21 +7,13 @@ impl CacheTime {
     /// A moment right after a message from the only cluster.
     pub(super) fn after_contact(index: LogIndex) -> CacheTime {
         let (silent_for, primary_silent_for) = (Duration::ZERO, Duration::ZERO);
-        CacheTime {
-            now: Instant::now(),
-            silent_for,
-            primary_silent_for,
-            is_far: false,
-            cut_off: false,
-            zone: Default::default(),
-            index,
-        }
+        CacheTime { now: Instant::now(), silent_for, primary_silent_for, cut_off: false, zone: Default::default(), index }
     }
 }
 
 #[test]
 fn a_lease_counts_only_while_the_primary_is_heard_however_well_the_region_answers() {
-    let (cache, far) = (with_dir(), CacheTime { is_far: true, ..fresh(1) });
+    let (cache, far) = (with_dir(), fresh(1));
     let usable = |moment| {
         let may_create = cache.may_create_locally(DIR, NAME, 0, moment).is_some();
         [may_create, cache.lacks_name(DIR, NAME, moment), cache.attributes(DIR, moment).is_some()]
@@ -31,9 +23,9 @@ fn a_lease_counts_only_while_the_primary_is_heard_however_well_the_region_answer
 }
 
 #[test]
-fn without_a_lease_a_far_client_asks_for_missing_names_also_in_its_own_directory() {
+fn law_29_without_a_lease_a_client_asks_for_missing_names_also_in_its_own_directory() {
     let cache = MetadataCache::default();
     let op = Op::Make { parent: Ino::ROOT, name: b"dir".to_vec(), node: NewNode::Directory, mode: 0o755, uid: 0, gid: 0 };
     cache.end(&op, cache.begin(&op), Outcome::Done(&Reply::Attr(dir())), fresh(1));
-    assert_eq!([false, true].map(|is_far| cache.lacks_name(DIR, NAME, CacheTime { is_far, ..fresh(1) })), [true, false]);
+    assert!(!cache.lacks_name(DIR, NAME, fresh(1)));
 }
