@@ -28,10 +28,6 @@ const FMODE_EXEC: i32 = 0x20;
 #[derive(Debug)]
 pub(super) struct OpenFile {
     pub handle: crate::FileHandle,
-    /// Whether the adapter, not the volume's handle, decides which writes are appends. It does so for files that are open
-    /// for appending and reading. Such a file may be mapped, and the pages of a mapping must be written at their own
-    /// offsets.
-    pub appends_here: bool,
     pub writers: Writers,
     /// Whether its writes bypass the page cache.
     pub is_direct: bool,
@@ -44,11 +40,10 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
-    fn new(handle: crate::FileHandle, appends_here: bool, attr: &Attr, page_drop: Option<PageDrop>) -> OpenFile {
+    fn new(handle: crate::FileHandle, attr: &Attr, page_drop: Option<PageDrop>) -> OpenFile {
         let is_direct = !flags_of_appender(handle.flags(), attr).is_empty();
         OpenFile {
             handle,
-            appends_here,
             writers: Writers::default(),
             is_direct,
             only_unlocks: false,
@@ -86,19 +81,17 @@ impl Reopens {
     }
 }
 
-/// Converts the flags of an open. Also returns [`OpenFile::appends_here`].
-fn open_flags(flags: OpenFlags, uid: u32) -> (crate::OpenFlags, bool) {
+/// Converts the flags of an open. A file that is also read may be mapped, and the pages of a mapping are written at their own offsets. So
+/// its handle does not append, and each write says whether it does.
+fn open_flags(flags: OpenFlags, uid: u32) -> crate::OpenFlags {
     let mode = flags.acc_mode();
-    let append = flags.0 & libc::O_APPEND != 0;
-    let appends_here = append && mode == OpenAccMode::O_RDWR;
-    let ours = crate::OpenFlags {
+    crate::OpenFlags {
         read: mode != OpenAccMode::O_WRONLY,
         write: mode != OpenAccMode::O_RDONLY,
-        append: append && !appends_here,
+        append: flags.0 & libc::O_APPEND != 0 && mode != OpenAccMode::O_RDWR,
         truncate: false,
         keep_set_id: uid == ROOT_UID,
-    };
-    (ours, appends_here)
+    }
 }
 
 /// Lets a file that only appends bypass the page cache, which would split a write at the border of a page into two requests. The kernel
@@ -143,7 +136,7 @@ impl Shared {
 
     pub(super) fn open(self: &Arc<Self>, request: &Request, ino: Ino, flags: OpenFlags, reply: ReplyOpen) {
         let shared = self.clone();
-        let (wanted, appends_here) = open_flags(flags, self.ids(request).0);
+        let wanted = open_flags(flags, self.ids(request).0);
         let caller = Caller::of(request);
         let permit = self.permit(request, || match flags.0 & FMODE_EXEC {
             0 => Need::Open { ino, read: wanted.read, write: wanted.write },
@@ -173,7 +166,7 @@ impl Shared {
             if !wanted.write && !shared.volume.has_locks(ino) {
                 answer |= FopenFlags::FOPEN_NOFLUSH;
             }
-            let file = OpenFile { only_unlocks: !wanted.write, ..OpenFile::new(handle, appends_here, &attr, page_drop) };
+            let file = OpenFile { only_unlocks: !wanted.write, ..OpenFile::new(handle, &attr, page_drop) };
             let number = shared.number(file).await?;
             if !shared.kernel.has_attributes_of(ino, attr.version)
                 && let Some(attributes) = shared.attributes.get()
@@ -246,7 +239,7 @@ impl Shared {
     ) {
         let shared = self.clone();
         let (thread, (uid, gid)) = (Thread(request.pid()), self.owner(request, owner));
-        let (wanted, appends_here) = open_flags(flags, uid);
+        let wanted = open_flags(flags, uid);
         let permit = self.permit(request, || Need::Make(parent, NewNode::File));
         let since = self.kernel.changes.stamp();
         let work = async move {
@@ -257,7 +250,7 @@ impl Shared {
                 None => shared.volume.create_unnamed(parent, mode, (uid, gid), wanted).await.map_err(errno_of_names)?,
             };
             let page_drop = shared.kernel.open(attr.ino, attr.version);
-            let number = shared.number(OpenFile::new(handle, appends_here, &attr, page_drop)).await?;
+            let number = shared.number(OpenFile::new(handle, &attr, page_drop)).await?;
             let ttls = match name {
                 Some(name) => shared.send_entry((parent, &name), &attr, since),
                 None => [shared.send_attributes(&attr, since), None],
@@ -336,13 +329,12 @@ mod tests {
 
     #[test]
     fn flags_of_an_open_are_taken_apart() {
-        let (read, here) = open_flags(OpenFlags(libc::O_RDONLY), 1000);
-        assert!(read.read && !read.write && !read.append && !read.keep_set_id && !here);
-        let (write, here) = open_flags(OpenFlags(libc::O_WRONLY | libc::O_APPEND), 0);
-        assert!(!write.read && write.write && write.append && write.keep_set_id && !here);
-        let (both, here) = open_flags(OpenFlags(libc::O_RDWR | libc::O_APPEND), 1000);
-        assert!(both.read && both.write && here, "a file that may be mapped appends in the adapter");
-        assert!(!both.append && !both.truncate);
+        let read = open_flags(OpenFlags(libc::O_RDONLY), 1000);
+        assert!(read.read && !read.write && !read.append && !read.keep_set_id);
+        let write = open_flags(OpenFlags(libc::O_WRONLY | libc::O_APPEND), 0);
+        assert!(!write.read && write.write && write.append && write.keep_set_id);
+        let both = open_flags(OpenFlags(libc::O_RDWR | libc::O_APPEND), 1000);
+        assert!(both.read && both.write && !both.append && !both.truncate);
     }
 
     #[test]

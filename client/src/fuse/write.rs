@@ -15,7 +15,7 @@ const UNSEEN_CLOSE_WAITS: Duration = Duration::from_secs(30);
 
 impl Shared {
     /// Answers on this thread if the data fits into the write buffer, which saves a copy of the data. `present` are the flags of the open
-    /// file as they are for this write: fcntl(2) may have cleared `O_APPEND`, and pwritev2(2) may add `O_DSYNC`.
+    /// file as they are for this write: fcntl(2) may have set or cleared `O_APPEND`, and pwritev2(2) may add `O_DSYNC`.
     pub(super) fn write(
         self: &Arc<Self>,
         request: &Request,
@@ -38,7 +38,7 @@ impl Shared {
             }
             file.writers.add(caller.thread);
         }
-        let appends = (file.appends_here || file.handle.flags().append) && !is_of_cache && present.0 & libc::O_APPEND != 0;
+        let appends = !is_of_cache && present.0 & libc::O_APPEND != 0;
         // The kernel follows a synchronous write with an fsync only on the way through the page cache.
         let is_synchronous = file.is_direct && present.0 & libc::O_DSYNC != 0;
         let clears_set_id = flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) && self.may_have_set_id(file.handle.ino());

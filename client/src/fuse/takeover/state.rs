@@ -35,6 +35,7 @@ pub(super) struct State {
 #[derive(Debug, Serialize, Deserialize)]
 struct FileState {
     number: u64,
+    /// Whether its writes may append. A process of version 3 needs this, and all later ones let any write append.
     appends_here: bool,
     is_direct: bool,
     only_unlocks: bool,
@@ -49,8 +50,8 @@ impl Shared {
     /// No request may run.
     pub(super) async fn state(&self, volume: VolumeState, waiters: Vec<Waiter>) -> State {
         let files = self.files.all().into_iter().map(|(number, file)| {
-            let OpenFile { appends_here, is_direct, only_unlocks, .. } = *file;
-            FileState { number, appends_here, is_direct, only_unlocks }
+            let OpenFile { is_direct, only_unlocks, .. } = *file;
+            FileState { number, appends_here: true, is_direct, only_unlocks }
         });
         let (files, mut dirs) = (files.collect(), Vec::new());
         for (number, directory) in self.dirs.all() {
@@ -64,11 +65,11 @@ impl Shared {
     pub(super) async fn restore(&self, state: State) -> io::Result<(Adoption, Vec<Waiter>)> {
         let (adoption, mut handles) = self.volume.adopt(state.volume).await.map_err(io::Error::other)?;
         let mut files = Vec::new();
-        for FileState { number, appends_here, is_direct, only_unlocks } in state.files {
+        for FileState { number, is_direct, only_unlocks, .. } in state.files {
             let handle = handles.remove(&number).ok_or_else(|| io::Error::other("the mount's state lacks an open file"))?;
             self.kernel.open(handle.ino(), LogIndex(0));
             let (writers, locked_version, page_drop) = (Writers::default(), AtomicU64::new(0), AtomicU64::new(0));
-            files.push((number, OpenFile { handle, appends_here, writers, is_direct, only_unlocks, locked_version, page_drop }));
+            files.push((number, OpenFile { handle, writers, is_direct, only_unlocks, locked_version, page_drop }));
         }
         self.files.restore(state.next_file, files);
         let dirs = state
