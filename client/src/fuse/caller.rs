@@ -20,9 +20,8 @@ const FIRST_CHECK: Duration = Duration::from_millis(100);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A request without an answer after this time is late.
 pub(super) const LATE_AFTER: Duration = Duration::from_secs(10);
-/// How long an exiting process waits for the commit of files that it left open. The kernel drops all signals for such a process, so nobody
-/// could interrupt the wait. The mount commits the data later.
-const EXIT_WITHIN: Duration = Duration::from_secs(2);
+/// After this time the mount looks whether the caller is exiting. The kernel drops all signals for such a process, so the mount must end its wait.
+const EXIT_CHECK: Duration = Duration::from_secs(2);
 
 /// Signals that do not end a program without a handler: they are ignored, or stop and continue it.
 const NOTICES: [libc::c_int; 8] =
@@ -80,8 +79,9 @@ impl Caller {
         Caller { is_read: true, ..Caller::of(request) }
     }
 
-    /// Returns when a signal asks the thread to end, or its process exits. Calls `late` after [`LATE_AFTER`], and keeps the returned guard.
-    pub async fn gives_up<T>(self, interrupts: &Interrupts, late: impl FnOnce() -> T) {
+    /// Returns when a signal asks the thread to end. If its process exits, returns when `exit` does, which is told whether a signal has killed
+    /// the process. Calls `late` after [`LATE_AFTER`], and keeps the returned guard.
+    pub async fn gives_up<T, F: Future>(self, interrupts: &Interrupts, exit: impl FnOnce(bool) -> F, late: impl FnOnce() -> T) {
         let interrupt = interrupts.listen(self.request);
         let is_signalled = async {
             if self.is_read && self.thread.is_seen() {
@@ -92,18 +92,21 @@ impl Caller {
             self.ends().await;
         };
         let exits = async {
-            tokio::time::sleep(EXIT_WITHIN).await;
+            tokio::time::sleep(EXIT_CHECK).await;
             // A thread that waits for a request cannot begin to exit, so one look is enough.
-            if self.thread.status().await.is_some_and(|status| is_exiting(&status)) {
-                return;
-            }
-            tokio::time::sleep(LATE_AFTER - EXIT_WITHIN).await;
+            let status = self.thread.status().await.filter(|status| is_exiting(status))?;
+            Box::pin(exit(was_killed(&status))).await;
+            Some(())
+        };
+        let is_late = async {
+            tokio::time::sleep(LATE_AFTER).await;
             let _is_late = late();
             std::future::pending::<()>().await;
         };
         tokio::select! {
             () = is_signalled => {}
-            () = exits => {}
+            Some(()) = exits => {}
+            () = is_late => {}
         }
     }
 
@@ -159,14 +162,25 @@ fn is_exiting(status: &str) -> bool {
     !status.lines().any(|line| line.starts_with("VmSize:"))
 }
 
+/// Whether a process exits because another one, or a terminal, has sent it a signal. That signal stays pending. The threads of any process
+/// that exits may have a SIGKILL of their own.
+fn was_killed(status: &str) -> bool {
+    has_ending_signal(status, &["ShdPnd"])
+}
+
 /// Whether a pending signal kills the thread, or asks it to end. The kernel turns most fatal signals into SIGKILL.
 fn is_asked_to_end(status: &str) -> bool {
+    has_ending_signal(status, &["SigPnd", "ShdPnd"])
+}
+
+/// `sets` names the lines of the status with the pending signals that count.
+fn has_ending_signal(status: &str, sets: &[&str]) -> bool {
     let mask = |name: &str| {
         let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
     };
     let all = |signals: &[libc::c_int]| signals.iter().fold(0_u64, |all, signal| all | 1 << (signal - 1));
-    let arriving = (mask("SigPnd") | mask("ShdPnd")) & !mask("SigBlk") & !mask("SigIgn");
+    let arriving = sets.iter().fold(0, |all, set| all | mask(set)) & !mask("SigBlk") & !mask("SigIgn");
     let caught = mask("SigCgt");
     arriving & ((caught & all(&END_SIGNALS)) | (!caught & !all(&NOTICES))) != 0
 }
@@ -249,6 +263,8 @@ mod tests {
     fn a_process_that_ends_does_not_wait_for_ever() {
         let ends = status(NONE, NONE, NONE, NONE, NONE).replace("VmSize", "Threads");
         assert!(is_exiting(&ends) && !is_exiting(&status(NONE, NONE, NONE, NONE, NONE)));
+        assert!(was_killed(&status(NONE, INTERRUPT, NONE, NONE, NONE)));
+        assert!(!was_killed(&status(KILL, NONE, NONE, NONE, NONE)), "another of its threads has called exit");
     }
 
     #[test]

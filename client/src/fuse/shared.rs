@@ -269,7 +269,16 @@ impl Shared {
             biased;
             done = run => done,
             () = self.closed() => Err(Errno::EIO),
-            () = caller.gives_up(&self.interrupts, || Late::begin(self)) => Err(Errno::EINTR),
+            () = caller.gives_up(&self.interrupts, |was_killed| self.end_exit(was_killed), || Late::begin(self)) => Err(Errno::EINTR),
         }
+    }
+
+    /// Returns when a process may exit although its files are not committed. Unless it was killed, it waits as `close` does, until the
+    /// data has stalled. Whoever waits for the process may take the data for safe, so it is staged first.
+    async fn end_exit(&self, was_killed: bool) {
+        if !was_killed {
+            self.volume.until_stalled().await;
+        }
+        self.volume.stage_uncommitted().await;
     }
 }

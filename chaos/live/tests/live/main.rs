@@ -21,6 +21,7 @@ mod disks;
 mod doctor;
 mod documents;
 mod encryption;
+mod exits;
 mod field;
 mod first_hour;
 mod fsck;

@@ -141,6 +141,18 @@ impl Volume {
         self.uploads.progress.during(patience, std::future::pending::<()>()).await;
     }
 
+    /// Returns when written data has stalled, or nothing has moved for as long.
+    #[cfg(feature = "fuse")]
+    pub(crate) async fn until_stalled(&self) {
+        self.stall_monitor.until_stalled().await;
+    }
+
+    /// Stages all data that is not committed. That goes on if the caller drops the future.
+    #[cfg(feature = "fuse")]
+    pub(crate) async fn stage_uncommitted(&self) {
+        let _ = tokio::spawn(self.stall_monitor.clone().stage_now()).await;
+    }
+
     /// Runs one step of the shutdown. Returns `None` if written data stops making progress.
     pub(crate) async fn while_moving<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         self.stall_monitor.while_moving(work).await

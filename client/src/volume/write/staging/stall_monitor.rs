@@ -271,6 +271,25 @@ impl StallMonitor {
         self.clear().await;
     }
 
+    /// Returns when written data has stalled, or nothing has moved for as long since the call.
+    #[cfg(feature = "fuse")]
+    pub async fn until_stalled(&self) {
+        let began = Instant::now();
+        let moves = || self.uploads.progress.still_since(began) < self.stalled_after;
+        while moves() && self.stalled_for(self.uploads.failing_for()).is_none() {
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Stages what is not committed, for a program that will not wait for the commit.
+    #[cfg(feature = "fuse")]
+    pub async fn stage_now(self: Arc<Self>) {
+        let has_left = self.has_left.lock().await;
+        if !*has_left && let DirtySummary { sentence, files: 1.., .. } = self.stage_all().await {
+            tracing::warn!("a program has ended before its data was committed: {sentence}");
+        }
+    }
+
     /// Runs one step of the shutdown to completion. Returns `None` if written data stops making progress.
     pub async fn while_moving<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let since = *self.stopping.get_or_init(Instant::now);
