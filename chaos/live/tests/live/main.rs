@@ -10,6 +10,7 @@ mod buckets;
 mod cache_groups;
 mod carried;
 mod clouds;
+mod coherence;
 mod commands;
 mod compression;
 mod console;

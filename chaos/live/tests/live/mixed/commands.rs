@@ -6,13 +6,13 @@ use super::features::Feature::*;
 use super::journal::Journal;
 use super::past::assert_same;
 use super::run::{Run, Stage, TENANTS, read_tenants};
-use super::site::Site;
+use super::site::{MOUNTED_MAX, Site};
 use super::tree::{self, Tree};
 use crate::encryption::make_key;
 use crate::import::Source;
 use crate::zones::moves::any_below;
 use farshore_live::world::{MIRROR, SOON};
-use farshore_live::{Output, wait_for};
+use farshore_live::{MountSpec, Output, wait_for};
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
@@ -35,6 +35,7 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("added zone", add_zone).needs(&[Close, Zones]),
     Event::under_load("moved tenant", move_tenant).needs(&[Zones]).weight(4),
     Event::under_load("balanced zones", balance_zones).needs(&[Zones]),
+    Event::under_load("racing programs", race_programs),
     Event::whole("takeover", take_mounts_over),
     Event::whole("snapshot", take_snapshot).weight(2),
     Event::whole("restore in place", restore_in_place).weight(2),
@@ -46,6 +47,14 @@ fn switch_over(stage: &mut Stage) {
     stage.site.run(&format!("switchover demo --to {} --timeout 2m", stage.site.mirror()));
     stage.site.exchange_roles();
     stage.let_pass(500, 1500);
+}
+
+/// The programs of the second mount run in either region.
+fn race_programs(stage: &mut Stage) {
+    let (site, is_far) = (stage.site, stage.chance(5));
+    let (name, region) = (site.fresh("racing"), if is_far { site.mirror() } else { site.primary() });
+    let second = site.world.mount(MountSpec { name: &name, region: Some(region), flags: &[], within: Some(MOUNTED_MAX) });
+    crate::coherence::findings([&site.inspect(), &second], &name, 2).iter().for_each(|finding| site.find(finding));
 }
 
 fn steer_copies(stage: &mut Stage) {
