@@ -16,6 +16,8 @@ pub enum FsErrorKind {
     BadHandle,
     /// The client was shut down.
     Closed,
+    /// The lock would not exclude those whom it is meant to exclude. The context says why.
+    LockRefused,
 }
 
 /// A failed operation of the file system.
@@ -38,6 +40,7 @@ impl fmt::Display for Reason<'_> {
             FsErrorKind::Unreadable => ErrorKind::Io.fmt(f),
             FsErrorKind::BadHandle => f.write_str("the handle is not open for this operation"),
             FsErrorKind::Closed => f.write_str("the client was shut down"),
+            FsErrorKind::LockRefused => f.write_str("the lock is refused"),
         }
     }
 }
@@ -98,7 +101,7 @@ impl FsError {
     pub fn is_general(&self) -> bool {
         match self.kind {
             FsErrorKind::Unknown | FsErrorKind::Closed => true,
-            FsErrorKind::BadHandle | FsErrorKind::Unreadable => false,
+            FsErrorKind::BadHandle | FsErrorKind::Unreadable | FsErrorKind::LockRefused => false,
             FsErrorKind::Refused(kind) => matches!(
                 kind,
                 ErrorKind::ReadOnly | ErrorKind::NoSpace | ErrorKind::Unavailable | ErrorKind::NotLeader | ErrorKind::Fenced
@@ -114,6 +117,7 @@ impl FsError {
             FsErrorKind::Unknown | FsErrorKind::Unreadable => libc::EIO,
             FsErrorKind::BadHandle => libc::EBADF,
             FsErrorKind::Closed => libc::ESHUTDOWN,
+            FsErrorKind::LockRefused => libc::ENOLCK,
         }
     }
 }

@@ -83,7 +83,7 @@ pub use header::{Header, RosterMember, blocks_kept_from, chain_at, digest, heade
 pub use holes::MAX_SCANNED;
 pub use jobs::next_job;
 pub use journals::{JournalRecord, LeaseInTheWay, journals, lease_holder, leases_in_the_way};
-pub use locks::{locked_files, locks_of};
+pub use locks::{held_against, locked_files, locks_of};
 pub use moves::cargo::{CargoCursor, CargoPage, MAX_CARGO_BYTES, cargo_page};
 pub use moves::loans::{borrowers, loans_kept_until, notices, notified_zones};
 pub use moves::places::{

@@ -4,11 +4,16 @@ use crate::key;
 use crate::kv::{KvRead, StorageError};
 use crate::row::key_id;
 use crate::txn::SharedRead;
-use farshore_types::{Ino, LockTable, SessionId};
+use farshore_types::{FileLock, Ino, LockTable, SessionId, SessionLock};
 
 /// The locks that are held on a file, and the requests that wait for them.
 pub fn locks_of(kv: &dyn KvRead, ino: Ino) -> Result<LockTable, StorageError> {
     Ok(kv.row(&key::locks(ino))?.unwrap_or_default())
+}
+
+/// The held locks that conflict with one of a client that has no session.
+pub fn held_against(kv: &dyn KvRead, ino: Ino, lock: FileLock) -> Result<Vec<SessionLock>, StorageError> {
+    Ok(locks_of(kv, ino)?.holders_against(&SessionLock { session: SessionId::default(), lock }).collect())
 }
 
 /// The files on which a session holds a lock or waits for one, in order of numbers, at most `limit`.

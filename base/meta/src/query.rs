@@ -66,6 +66,11 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
             }
             Ok(QueryReply::Usage(view))
         }
+        Query::TestLock { ino, lock } => {
+            let version = inode(kv, *ino)?.shown_version();
+            let against = crate::locks::held_against(kv, *ino, *lock)?.first().map(|held| held.lock.anonymous());
+            Ok(QueryReply::TestLock { against, version })
+        }
         Query::StatFs => {
             let volume = volume(kv)?.ok_or(ErrorKind::NotFound)?;
             let usage: Usage = kv.row(key::USAGE)?.unwrap_or_default();

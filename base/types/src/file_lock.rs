@@ -49,6 +49,11 @@ impl FileLock {
         FileLock { family, owner, pid: 0, mode: LockMode::Exclusive, start: 0, end: LOCK_TO_END }
     }
 
+    /// The lock as other clients see it. Its owner and its process mean nothing on another machine.
+    pub fn anonymous(self) -> FileLock {
+        FileLock { owner: 0, pid: 0, ..self }
+    }
+
     /// Whether both are of one family and have a byte in common.
     pub fn overlaps(&self, other: &FileLock) -> bool {
         self.family == other.family && self.start <= other.end && other.start <= self.end
@@ -160,7 +165,8 @@ impl LockTable {
         Ok(against)
     }
 
-    fn holders_against<'a>(&'a self, request: &'a SessionLock) -> impl Iterator<Item = SessionLock> + 'a {
+    /// The held locks that conflict with a request.
+    pub fn holders_against<'a>(&'a self, request: &'a SessionLock) -> impl Iterator<Item = SessionLock> + 'a {
         self.held.iter().copied().filter(move |held| held.conflicts_with(request))
     }
 

@@ -411,6 +411,11 @@ pub enum Query {
     Usage {
         ino: Ino,
     },
+    /// Which held lock conflicts with this one, for a client that has no session and so can take none.
+    TestLock {
+        ino: Ino,
+        lock: crate::FileLock,
+    },
 }
 
 /// One entry of a directory.
@@ -454,4 +459,9 @@ pub enum QueryReply {
         xattrs: Vec<crate::Xattr>,
     },
     Usage(crate::quota::UsageView),
+    /// A lock that is in the way, if one is, and the file's version in the same state.
+    TestLock {
+        against: Option<crate::FileLock>,
+        version: LogIndex,
+    },
 }

@@ -175,6 +175,7 @@ macro_rules! subject {
             | Query::Usage { ino }
             | Query::ReadDir { ino, .. }
             | Query::Slices { ino, .. }
+            | Query::TestLock { ino, .. }
             | Query::Seek { ino, .. }
             | Query::Sources { ino, .. }
             | Query::Parent { ino }

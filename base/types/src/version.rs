@@ -15,7 +15,7 @@ use crate::{Control, ErrorKind, JobId, Op, Query, SessionField, Setting};
 /// The version of the empty history, and the oldest one that a node reads.
 pub const FIRST_VERSION: u32 = 1;
 /// The highest version that this build knows.
-pub const MACHINE_VERSION: u32 = 3;
+pub const MACHINE_VERSION: u32 = 4;
 /// The version from which on the volume's time follows a clock that is set back (law 6).
 pub const SET_TIME_SINCE: u32 = 3;
 
@@ -36,6 +36,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies. \
              Write-back removes and overwrites files in batches, and small files can share objects. A volume can have several zones.",
         ),
+        4 => Some("A lock on a read-only mount waits for the locks of writers."),
         _ => None,
     }
 }
@@ -158,6 +159,7 @@ impl Query {
     pub fn since(&self) -> u32 {
         match self {
             Query::Usage { .. } => crate::quota::QUOTAS_SINCE,
+            Query::TestLock { .. } => 4,
             Query::Seek { .. } => 2,
             Query::Lookup { .. }
             | Query::GetAttr { .. }

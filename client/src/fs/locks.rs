@@ -9,8 +9,8 @@ use std::ops::{Bound, RangeBounds};
 /// those on ranges are the OFD locks of fcntl(2). As on Linux, the two kinds do not conflict with each other.
 ///
 /// After a lock is taken, reads see all that earlier holders wrote. Releasing it first commits what was written to the file. A read-only
-/// client's locks exclude only its own files. If the future of a waiting call is dropped, the call leaves the queue, but it may have got the
-/// lock just then.
+/// client refuses exclusive locks, and shows a file as it was at the grant while it holds a shared one. If the future of a waiting call is
+/// dropped, the call leaves the queue, but it may have got the lock just then.
 ///
 /// If the client's session ends while it holds a lock, calls on the file fail with `ESTALE`. If the lock was exclusive, so do calls on all
 /// files that are open for writing, and the client refuses every change with `EIO` until the lock is released or its file is closed.

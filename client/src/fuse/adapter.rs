@@ -70,9 +70,8 @@ impl Filesystem for Adapter {
                 tracing::debug!("the kernel does not support all of {wish:?}");
             }
         }
-        // The kernel keeps the locks of a read-only mount, which so depends on no other region.
         let locks = InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS;
-        if !self.shared.volume.is_read_only() && config.add_capabilities(locks).is_err() {
+        if config.add_capabilities(locks).is_err() {
             tracing::warn!("the kernel does not pass locks on, so other mounts do not see the locks of this one");
         }
         let super::MountSettings { idmap, root_squash, .. } = self.shared.settings;

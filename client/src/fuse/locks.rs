@@ -1,4 +1,4 @@
-//! The locks of flock(2) and fcntl(2) (law 33). A read-only mount leaves them to the kernel.
+//! The locks of flock(2) and fcntl(2) (law 33).
 //!
 //! The kernel sends no unlock when a file is closed. A process's POSIX locks end at the flush of any of its descriptors. Locks of an open
 //! file, which are those of flock(2) and OFD locks, end when the volume releases its handle.

@@ -139,6 +139,9 @@ pub(super) fn errno(error: FsError) -> Errno {
         // The read path has logged this error already, with a rate limit.
         return Errno::EIO;
     }
+    if error.kind == FsErrorKind::LockRefused {
+        tracing::warn!("{error}");
+    }
     if matches!(number, libc::EIO | libc::ESHUTDOWN) {
         tracing::warn!("answered with an input or output error: {error}");
         return Errno::EIO;

@@ -400,6 +400,9 @@ impl Volume {
             self.cache().add_pending_times(&mut attr);
         }
         let Some(inode) = self.open.get(attr.ino) else { return self.kept_attr(attr.ino).unwrap_or(attr) };
+        if let Some(locked) = inode.locks.version() {
+            return locked.over(attr);
+        }
         let (end, (modified, is_dirty), dirty) = (inode.writer.dirty_end(), inode.writer.modified(), inode.dirty_attributes());
         let buffered = inode.writer.uncommitted_bytes();
         // A commit may have taken data out of the buffer after the cluster had answered. The cache then has the newer attributes.
@@ -434,7 +437,7 @@ impl Volume {
 
     /// Attributes on which reads and appends may rely. Asks the cluster if other clients may have changed the inode.
     pub(super) async fn attr_of(&self, inode: &OpenInode) -> Result<Attr, FsError> {
-        match self.kept_attr(inode.ino) {
+        match inode.locks.version().map(|locked| locked.content_attributes()).or_else(|| self.kept_attr(inode.ino)) {
             Some(attr) => Ok(attr),
             None => self.committed_attr_of(inode).await,
         }

@@ -40,8 +40,7 @@ impl Apply<'_> {
         others.into_iter().for_each(|holder| self.event(Event::LockContended { holder }));
         Ok(match (against.first(), attr) {
             (Some(own), _) if own.session == session => Reply::Locked(own.lock),
-            // The owner and the process mean nothing on another machine.
-            (Some(other), _) => Reply::Locked(FileLock { owner: 0, pid: 0, ..other.lock }),
+            (Some(other), _) => Reply::Locked(other.lock.anonymous()),
             (None, Some(attr)) if action != LockAction::Test => Reply::Attr(attr),
             (None, _) => Reply::Done,
         })

@@ -187,8 +187,8 @@ fn what_a_token_has_made_is_in_the_audit_log_copies_mirrors_restores_and_the_los
     assert_eq!(locked_paths(&world), ["/kept", "/team/early", "/team/log"]);
     wait_until_shown(&far.join("team/tree"), "getfacl -n dir", &last);
     world.kill_region(PRIMARY);
-    // A mirror's locks need no other region, and do not meet the primary's.
-    run(far.path(), "exec 3< kept; flock -n 3; refused '' flock -n kept true");
+    // A mirror's locks need no other region, and yield to the exclusive ones that the primary has granted.
+    run(far.path(), "flock -s -n team/tree/dir/plain true; refused '' flock -s -n kept true");
     far.unmount();
     let local = world.scratch("local");
     let outputs = "--export local/export --manifest local/manifest";

@@ -68,6 +68,7 @@ fn law_33_mounts_exclude_each_other_in_order_and_see_what_the_last_holder_wrote(
     an_unlock_commits_a_mapping_of_another_descriptor(&a, &b);
     a_close_that_ends_a_lock_commits_the_other_files_of_its_process(&a, &b);
     the_largest_appends_are_whole(&a, &b);
+    a_flag_that_is_set_later_appends_too(&a, &b);
     an_appender_follows_its_other_flags(&a, &b);
 
     let (mut first, mut second) = (Shell::start(a.path()), Shell::start(b.path()));
@@ -94,8 +95,7 @@ fn law_33_mounts_exclude_each_other_in_order_and_see_what_the_last_holder_wrote(
     world.wait_recoverable();
     let mirror = world.mount(MountSpec { name: "mirror", region: Some(MIRROR), flags: &["--read-only"], ..MountSpec::default() });
     let mut reader = Shell::start(mirror.path());
-    run(&mut reader, "exec 3< lock; flock -n 3");
-    assert!(fails(&mut reader, "flock -n lock true"), "a mirror's locks hold among its own programs");
+    assert!(fails(&mut reader, "flock -s -n lock true"), "a mirror knows the locks of writers");
     drop(reader);
     mirror.unmount();
 
@@ -181,6 +181,20 @@ fn eight_contenders_count_without_an_error(a: &Mount, b: &Mount) {
 }
 
 /// A synchronous append is committed when it returns, and a file whose `O_APPEND` was cleared is written at the offset.
+fn a_flag_that_is_set_later_appends_too(a: &Mount, b: &Mount) {
+    let mut files = [a, b].map(|mount| open(&mount.join("later")));
+    for file in &files {
+        // SAFETY: the descriptor is open.
+        assert_eq!(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETFL, libc::O_APPEND) }, 0);
+    }
+    for (file, record) in files.iter_mut().zip(["first\n", "second\n"]) {
+        file.write_all(record.as_bytes()).unwrap();
+    }
+    files.iter().for_each(|file| file.sync_all().unwrap());
+    let text = std::fs::read_to_string(a.join("later")).unwrap();
+    assert!(["first\nsecond\n", "second\nfirst\n"].contains(&&*text), "{text:?}");
+}
+
 fn an_appender_follows_its_other_flags(a: &Mount, b: &Mount) {
     for reads in [false, true] {
         let name = format!("journal-{reads}");

@@ -66,6 +66,7 @@ mod power;
 mod promises;
 mod protocols;
 mod python;
+mod refused_locks;
 mod restart;
 mod rewind;
 mod rolling_upgrade;

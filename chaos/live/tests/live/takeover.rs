@@ -251,16 +251,17 @@ fn mounts_with_tokens_are_taken_over_in_both_regions() {
     let (mut reader, mut writer) = (Shell::start(far.path()), Shell::start(near.path()));
     let read = File::open(far.join("file")).unwrap();
     assert_eq!(content(&read), "first");
-    run(&mut reader, "exec 3< file; flock 3");
+    run(&mut reader, "exec 3< file; flock -s 3");
     run(&mut writer, "exec 3>> file; flock 3; printf ' second' >&3");
 
     is_refused(&world, &near, "--takeover", "use a token with the same rights");
     near.take_over(&world, MountSpec { name: "near", flags: &["--token", "tokens/new"], ..MountSpec::default() });
     far.take_over(&world, of_mirror);
-    run(&mut reader, "! flock -n file true");
     run(&mut writer, "! flock -n file true && printf ' third' >&3 && exec 3>&-");
+    world.wait_recoverable();
+    assert_eq!(run(&mut reader, "! flock -s -n file true && stat -c %s file"), "5", "the lock still holds the file as it was");
+    run(&mut reader, "exec 3<&-; flock -s file true");
     wait_for("the open file to show the change", SOON, || (content(&read) == "first second third").then_some(()));
-    run(&mut reader, "exec 3<&-; flock file true");
     drop((reader, writer, read));
     [near, far].into_iter().for_each(Mount::unmount);
 }

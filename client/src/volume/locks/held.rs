@@ -3,6 +3,7 @@
 //! The client cannot know which data a lock protects: a database's lock also covers its journal, and a lock file covers anything. So after
 //! it has lost an exclusive lock, the client is *fenced*. It changes nothing in the volume until the lock's owner has let go of it.
 
+use super::LockedVersion;
 use crate::volume::table::{OpenInode, OpenInodes};
 use farshore_types::{ErrorKind, FileLock, LockAction, LockFamily, LockMode, LockTable, Locked, SessionId, SessionLock};
 use std::collections::{BTreeMap, HashMap};
@@ -30,6 +31,8 @@ pub(super) struct OwnLocks {
     pub keeper: Keeper,
     /// The handle through which each owner last took a lock. The end of that handle releases the owner's locks.
     pub handles: BTreeMap<(LockFamily, u64), usize>,
+    /// What a read-only client shows of the file while it holds a lock.
+    pub version: Option<Arc<LockedVersion>>,
 }
 
 impl OwnLocks {
@@ -73,6 +76,11 @@ impl InodeLocks {
         self.own.locked()
     }
 
+    /// The version of the file that this client must show, because it is read-only and holds a lock.
+    pub fn version(&self) -> Option<Arc<LockedVersion>> {
+        self.own().version.clone()
+    }
+
     /// Whether this client holds a lock on the file.
     pub fn has_any(&self) -> bool {
         !self.own().table.held.is_empty()
@@ -99,7 +107,7 @@ impl LockedFiles {
         let result = change(&mut own);
         let (address, was_lost) = (Arc::as_ptr(inode) as usize, own.keeper == Keeper::Lost);
         if own.table.is_empty() {
-            own.keeper = Keeper::Client;
+            (own.keeper, own.version) = (Keeper::Client, None);
             inodes.remove(&address);
         } else if own.keeper != Keeper::Client {
             inodes.insert(address, inode.clone());

@@ -1,16 +1,20 @@
 //! Advisory locks on open files (law 33, decision 0110).
 //!
-//! The cluster keeps the locks. Taking one revalidates the file's cached state, and releasing one first commits the file's changes. A
-//! read-only client keeps its locks to itself, and so does every client while the volume is at version 1.
+//! The cluster keeps the locks. Taking one revalidates the file's cached state, and releasing one first commits the file's changes. While the
+//! volume is at version 1, every client keeps its locks to itself.
 //!
-//! `request` carries out one request, and `held` records the locks that this client holds.
+//! `request` carries out one request, and `held` records the locks that this client holds. `read_only` has the locks of a client that cannot
+//! take any at the cluster, and `wal` keeps SQLite's WAL mode to one client.
 
 mod held;
+mod read_only;
 mod request;
 #[cfg(feature = "fuse")]
 mod takeover;
+mod wal;
 
 pub(super) use held::{InodeLocks, LockedFiles};
+pub(super) use read_only::LockedVersion;
 #[cfg(feature = "fuse")]
 pub(super) use takeover::LocksState;
 
@@ -112,6 +116,7 @@ impl Volume {
         let request = LockRequest {
             session: self.session.clone(),
             open: self.open.clone(),
+            caches: self.caches.clone(),
             inode: handle.inode().clone(),
             handle: handle.clone(),
             is_read_only: self.is_read_only(),

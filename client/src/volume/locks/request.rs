@@ -13,8 +13,9 @@ use crate::volume::cache_time;
 use crate::volume::files::FileHandle;
 use crate::volume::names::attributes::commit_in_background;
 use crate::volume::names::entries::unexpected;
+use crate::volume::observer::CacheObserver;
 use crate::volume::table::{OpenInode, OpenInodes};
-use farshore_types::{Attr, ErrorKind, FileLock, LockAction, LockFamily, LockMode, Op, Reply};
+use farshore_types::{ErrorKind, FileLock, LockAction, LockFamily, LockMode, LogIndex, Op, Reply};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -27,6 +28,7 @@ const REPEAT_MAX: Duration = Duration::from_secs(4);
 pub(super) struct LockRequest {
     pub session: Arc<Session>,
     pub open: Arc<OpenInodes>,
+    pub caches: Arc<CacheObserver>,
     pub inode: Arc<OpenInode>,
     /// The handle through which the request came.
     pub handle: FileHandle,
@@ -109,6 +111,11 @@ impl LockRequest {
         if downgrades && action != LockAction::Test {
             self.commit().await?;
         }
+        self.claim_wal_index(lock, action).await?;
+        if self.is_read_only { self.attempt_read_only(lock, action).await } else { self.attempt_writable(lock, action).await }
+    }
+
+    pub(super) async fn attempt_writable(&self, lock: FileLock, action: LockAction) -> LockAnswer {
         loop {
             // The end of a session raises the generation first, and strands files after that.
             let generation = self.session.generation();
@@ -192,11 +199,14 @@ impl LockRequest {
         own.keeper == Keeper::Client && (!own.table.is_empty() || self.is_read_only || !self.session.knows(since))
     }
 
-    fn apply_here(&self, lock: FileLock, action: LockAction) -> LockAnswer {
-        let (against, wakes) = self
-            .open
-            .locked
-            .change(&self.inode, |own| (own.apply(lock, action, self.handle.id()), !own.table.ready().is_empty()));
+    pub(super) fn apply_here(&self, lock: FileLock, action: LockAction) -> LockAnswer {
+        let shown = self.inode.locks.version();
+        let (against, wakes) = self.open.locked.change(&self.inode, |own| {
+            (own.apply(lock, action, self.handle.id()), own.table.is_empty() || !own.table.ready().is_empty())
+        });
+        if let Some(shown) = shown.filter(|_| self.inode.locks.version().is_none()) {
+            self.leave_version(&shown);
+        }
         if wakes {
             self.inode.locks.ready.notify_waiters();
         }
@@ -211,7 +221,7 @@ impl LockRequest {
 
         let (outcome, recorded) = match self.session.call_in(op.into(), generation).await.map_err(failed)?.reply {
             Reply::Attr(attr) => {
-                self.revalidate(&attr);
+                self.revalidate(attr.version);
                 (LockOutcome::Done(Some(attr.version)), Some(LockAction::Try))
             }
             Reply::Done => (LockOutcome::Done(None), Some(action).filter(|action| *action == LockAction::Unlock)),
@@ -233,14 +243,20 @@ impl LockRequest {
     }
 
     /// Drops what is cached of the file, unless it has the version at which the lock was taken.
-    fn revalidate(&self, attr: &Attr) {
-        let cached = self.open.cache.content_attributes(attr.ino, cache_time(&self.session, attr.ino));
-        if cached.is_none_or(|cached| cached.version < attr.version) {
-            self.open.cache.invalidated(&Invalidation::Inode(attr.ino));
+    pub(super) fn revalidate(&self, version: LogIndex) {
+        let ino = self.inode.ino;
+        let cached = self.open.cache.content_attributes(ino, cache_time(&self.session, ino));
+        if cached.is_none_or(|cached| cached.version < version) {
+            self.open.cache.invalidated(&Invalidation::Inode(ino));
         }
     }
 
-    fn context(&self) -> String {
+    /// The error for a lock that would not exclude. `why` also names the fix.
+    pub(super) fn refusal(&self, why: &str) -> FsError {
+        FsError::new(FsErrorKind::LockRefused, format!("{}: {why}", self.context()))
+    }
+
+    pub(super) fn context(&self) -> String {
         format!("lock on inode {}", self.inode.ino)
     }
 }

@@ -1,10 +1,11 @@
 //! Passes this client's record of its locks to another process. The cluster's table stays as it is, because the session does.
 
-use super::held::Keeper;
+use super::LockedVersion;
+use super::held::{Keeper, OwnLocks};
 use crate::volume::Volume;
 use crate::volume::files::FileHandle;
 use crate::volume::table::OpenInode;
-use farshore_types::{LockFamily, LockTable};
+use farshore_types::{Attr, LockFamily, LockTable};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -18,6 +19,9 @@ pub(in crate::volume) struct LocksState {
     table: LockTable,
     /// Each owner, with the number of the handle whose end releases its locks.
     owners: Vec<(LockFamily, u64, u64)>,
+    /// The attributes of the [`LockedVersion`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    version: Option<Attr>,
 }
 
 impl OpenInode {
@@ -30,7 +34,8 @@ impl OpenInode {
     pub(in crate::volume) fn locks_state(&self, numbers: &HashMap<usize, u64>) -> Option<LocksState> {
         let own = self.locks.own();
         let owners = own.handles.iter().filter_map(|((family, owner), id)| Some((*family, *owner, *numbers.get(id)?))).collect();
-        (!own.table.is_empty()).then(|| LocksState { is_local: own.keeper == Keeper::Client, table: own.table.clone(), owners })
+        let (is_local, version) = (own.keeper == Keeper::Client, own.version.as_ref().map(|version| version.attr.clone()));
+        (!own.table.is_empty()).then(|| LocksState { is_local, table: own.table.clone(), owners, version })
     }
 }
 
@@ -55,6 +60,7 @@ impl Volume {
         let keeper = if state.is_local { Keeper::Client } else { Keeper::Session(self.session.generation()) };
         let owners = state.owners.into_iter();
         let owners = owners.filter_map(|(family, owner, number)| Some(((family, owner), handles.get(&number)?.id()))).collect();
-        self.open.locked.change(inode, |own| (own.table, own.keeper, own.handles) = (state.table, keeper, owners));
+        let version = state.version.map(|attr| Arc::new(LockedVersion::new(attr, Vec::new())));
+        self.open.locked.change(inode, |own| *own = OwnLocks { table: state.table, keeper, handles: owners, version });
     }
 }

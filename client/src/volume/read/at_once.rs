@@ -63,8 +63,9 @@ impl Volume {
         if self.keeps_data(inode.ino) {
             return None;
         }
-        let moment = self.cache_time(inode.ino);
-        let committed = self.cache().content_attributes(inode.ino, moment).filter(|attr| !inode.lacks_reference(attr))?.size;
+        let attr = inode.locks.version().map(|locked| locked.content_attributes());
+        let attr = attr.or_else(|| self.cache().content_attributes(inode.ino, self.cache_time(inode.ino)));
+        let committed = attr.filter(|attr| !inode.lacks_reference(attr))?.size;
         if is_dirty || end.min(dirty_end) > committed {
             return None;
         }
@@ -77,7 +78,7 @@ impl Volume {
         if end > start + CHUNK_SIZE {
             return None;
         }
-        let slices = self.imported_views(inode, chunk).or_else(|| self.cache().slices(inode.ino, chunk, moment))?;
+        let slices = self.known_slices(inode, chunk)?;
         let segments = self.cut(inode, &slices, offset - start, end - start).ok()?;
         let in_answer = |at: u32| (start + u64::from(at) - offset) as u32;
         let mut fragments: Vec<Fragment> =

@@ -125,6 +125,7 @@ impl Volume {
                 // The slice list may be old, for example after a pause, and its blocks deleted. Asks the leader for the current list, once
                 // (law 14). This applies even if a bucket is silent, which may never have had the old blocks.
                 self.cache().discard(inode.ino);
+                inode.locks.version().inspect(|locked| locked.forget_slices());
                 self.attr_of(inode).await?;
             }
             let current = self.fragments(inode, offset, length).await?;
@@ -177,8 +178,11 @@ impl Volume {
     }
 
     /// The slices of a chunk, if they need no query.
-    fn known_slices(&self, inode: &OpenInode, chunk: u32) -> Option<Arc<[ExtentView]>> {
-        self.imported_views(inode, chunk).or_else(|| self.cache().slices(inode.ino, chunk, self.cache_time(inode.ino)))
+    pub(super) fn known_slices(&self, inode: &OpenInode, chunk: u32) -> Option<Arc<[ExtentView]>> {
+        self.imported_views(inode, chunk).or_else(|| match inode.locks.version() {
+            Some(locked) => locked.slices(chunk),
+            None => self.cache().slices(inode.ino, chunk, self.cache_time(inode.ino)),
+        })
     }
 
     pub(in crate::volume) async fn slices_of(&self, inode: &OpenInode, chunk: u32) -> Result<Arc<[ExtentView]>, FsError> {
@@ -192,6 +196,9 @@ impl Volume {
             QueryReply::Slices(slices) => {
                 let slices: Arc<[ExtentView]> = slices.into();
                 self.cache().slices_answered(ino, chunk, slices.clone(), since);
+                if let Some(locked) = inode.locks.version() {
+                    locked.add_slices(chunk, slices.clone(), &self.ask_attr(Query::GetAttr { ino }, context).await?)?;
+                }
                 Ok(slices)
             }
             other => Err(unexpected(&other, context())),

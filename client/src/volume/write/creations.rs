@@ -329,7 +329,7 @@ impl Creations {
             | Query::PathOf { ino }
             | Query::ReadLink { ino }
             | Query::Xattrs { ino } => creation.inode.ino == *ino,
-            Query::Seek { ino, .. } | Query::Usage { ino } => creation.inode.ino == *ino,
+            Query::Seek { ino, .. } | Query::TestLock { ino, .. } | Query::Usage { ino } => creation.inode.ino == *ino,
             Query::Close { .. } | Query::StatFs | Query::NextMerge | Query::Sources { .. } | Query::Endangered { .. } => false,
         };
         let _ = self.wait_where(concerns).await;

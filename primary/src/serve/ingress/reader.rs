@@ -215,6 +215,9 @@ fn answer(node: &Arc<Node>, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Opti
     }
     let result = farshore_meta::query_within(kv, &asked.query, asked.grant.root)?;
     let result = asked.capabilities.downgrade_answer(&asked.query, result);
+    if let (&Query::TestLock { ino, lock }, Ok(QueryReply::TestLock { against: Some(_), .. })) = (&asked.query, &result) {
+        farshore_meta::held_against(kv, ino, lock)?.iter().for_each(|held| node.registry.needs_end_of(held.session));
+    }
     if let Query::Open { ino } = asked.query {
         let refused = match &result {
             // Only a session that holds an unlinked inode open may open it again, because the purger may be deleting it.

@@ -92,6 +92,14 @@ fn law_26_what_a_client_learns_of_quotas_has_golden_bytes() {
 }
 
 #[test]
+fn law_26_the_test_of_a_lock_has_golden_bytes() {
+    let lock = farshore_types::FileLock { end: 3, ..farshore_types::FileLock::whole(farshore_types::LockFamily::Record, 2) };
+    assert_eq!(hex(&postcard::to_stdvec(&Query::TestLock { ino: Ino(7), lock }).unwrap()), "1007010200010003");
+    let reply = QueryReply::TestLock { against: Some(lock), version: farshore_types::LogIndex(9) };
+    assert_eq!(hex(&postcard::to_stdvec(&reply).unwrap()), "0e0101020001000309");
+}
+
+#[test]
 fn law_26_the_count_of_usage_has_golden_bytes() {
     let mut h = History::newest();
     h.control(Control::Quota(QuotaChange::Set { target: QuotaTarget::Volume, bytes: None, inodes: Some(9) })).unwrap();
