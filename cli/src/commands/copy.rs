@@ -22,8 +22,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub const CP_HELP: &str = "\
-A file appears under its name only when it is complete. One that is there with the same size, mode and time of modification is not copied \
-again, so a copy that was broken off can be repeated and goes on with the rest.
+A file appears under its name only when it is complete. One that is there with the same size, mode and time is compared, and is not copied \
+again if its bytes are the same too. So a copy that was broken off can be repeated and goes on with the rest.
 
 Copied are files, directories, symbolic links, FIFOs, sockets and devices with their modes, extended attributes, ACLs and capabilities, and the \
 times of files and directories; not their owners, set-id bits, SELinux labels and the flags of chattr. \
@@ -48,7 +48,7 @@ pub struct CpArgs {
     /// Copy directories with everything in them
     #[arg(short = 'r', short_alias = 'R')]
     pub recursive: bool,
-    /// Copy also files that are there with the same size, mode and time
+    /// Copy every file again, without comparing it
     #[arg(short = 'I', long)]
     pub ignore_times: bool,
     #[command(flatten)]

@@ -54,6 +54,50 @@ pub(crate) fn is_hole(data: &[u8]) -> bool {
     data.chunks(ZEROS.len()).all(|chunk| *chunk == ZEROS[..chunk.len()])
 }
 
+/// The part of a file that is still to be compared: a hole, data, and the further segments.
+struct Rest {
+    hole: u64,
+    data: Bytes,
+    /// The offset at which `data` ends.
+    end: u64,
+    segments: Segments,
+}
+
+impl Rest {
+    /// The length of the hole or of the data that comes next; 0 at the end of the file.
+    async fn next_length(&mut self) -> Result<u64, Error> {
+        while self.hole == 0
+            && self.data.is_empty()
+            && let Some((offset, data)) = self.segments.try_next().await?
+        {
+            (self.hole, self.end, self.data) = (offset - self.end, offset + data.len() as u64, data);
+        }
+        Ok(if self.hole > 0 { self.hole } else { self.data.len() as u64 })
+    }
+
+    /// A hole gives no bytes.
+    fn take(&mut self, length: u64) -> Bytes {
+        if self.hole == 0 {
+            return self.data.split_to(length as usize);
+        }
+        self.hole -= length;
+        Bytes::new()
+    }
+}
+
+/// Whether two files have the same bytes, wherever their holes are. Reads no hole.
+pub(crate) async fn are_equal(one: Segments, other: Segments) -> Result<bool, Error> {
+    let [mut one, mut other] = [one, other].map(|segments| Rest { hole: 0, data: Bytes::new(), end: 0, segments });
+    loop {
+        let lengths = futures::future::try_join(one.next_length(), other.next_length()).await?;
+        let length @ 1.. = lengths.0.min(lengths.1) else { return Ok(lengths == (0, 0)) };
+        let (left, right) = (one.take(length), other.take(length));
+        if left != right && !(is_hole(&left) && is_hole(&right)) {
+            return Ok(false);
+        }
+    }
+}
+
 /// How a file is cut into parts.
 #[derive(Clone, Copy)]
 struct Cut {
@@ -168,6 +212,25 @@ impl Budget {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn files_are_equal_by_their_bytes_and_their_length_wherever_their_holes_are() {
+        let file = |parts: &[(u64, &'static str)]| {
+            stream::iter(Vec::from_iter(parts.iter().map(|(offset, data)| Ok((*offset, Bytes::from(*data)))))).boxed()
+        };
+        let sparse = [(0, "ab"), (4, "c"), (7, "")];
+        for (other, expected) in [
+            (&[(0, "a"), (1, "b\0\0c\0\0")][..], true),
+            (&[(0, "ab\0"), (3, ""), (4, "c\0"), (7, "")], true),
+            (&[(0, "ab\0xc\0\0")], false),
+            (&[(0, "ab"), (7, "")], false),
+            (&[(0, "ab"), (4, "c"), (8, "")], false),
+            (&[], false),
+        ] {
+            assert_eq!(are_equal(file(&sparse), file(other)).await, Ok(expected), "{other:?}");
+            assert_eq!(are_equal(file(other), file(&sparse)).await, Ok(expected), "{other:?}");
+        }
+    }
 
     #[test]
     fn parts_cover_a_file_and_are_never_too_many() {

@@ -66,7 +66,7 @@ impl Item {
 pub struct Cp {
     /// A directory that exists.
     pub destination: Arc<dyn Store>,
-    /// Whether files are also copied that are there with the same size, mode and time.
+    /// Whether files are also copied that are there with the same size, mode, time and bytes.
     pub ignores_times: bool,
     /// The devices of the volume's mounts on this machine, through which a tree may lead to its own copy.
     pub mounts: Vec<u64>,

@@ -35,6 +35,10 @@ impl Error {
         Error::new(kind, if error.fix.is_empty() { error.what } else { format!("{}; {}", error.what, error.fix) })
     }
 
+    pub(crate) fn ends_run(&self) -> bool {
+        matches!(self.kind, ErrorKind::General | ErrorKind::Stopped)
+    }
+
     pub(crate) fn stopped() -> Error {
         Error::new(ErrorKind::Stopped, "the sync was stopped")
     }

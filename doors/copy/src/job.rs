@@ -1,6 +1,6 @@
 //! The work on single entries: copy, compare, delete. A dry run reports the same events, and changes nothing.
 
-use crate::content::Budget;
+use crate::content::{Budget, are_equal};
 use crate::entry::broken_rule;
 use crate::options::{Action, CP_MODE};
 use crate::stack::Stack;
@@ -102,7 +102,7 @@ impl Job {
     }
 
     pub fn fail(&self, error: Error) {
-        if matches!(error.kind, ErrorKind::General | ErrorKind::Stopped) {
+        if error.ends_run() {
             return self.monitor.end(error);
         }
         self.monitor.report(Event::Failed(&error));
@@ -142,7 +142,10 @@ impl Job {
         let action = if is_taken && self.destination.is_damaged(&source.key).await? { Action::Copy } else { action };
         match (action, there) {
             (Action::Accept, Some(there)) => self.accept(source, there).await,
-            (Action::Compare, Some(there)) if self.is_equal(source, there).await? => self.accept(source, there).await,
+            (Action::Compare, Some(there)) if self.is_equal(source, there).await? => {
+                self.redate(source, there).await;
+                self.accept(source, there).await
+            }
             _ => match self.copy(source, there).await {
                 Err(error) if error.kind == ErrorKind::InTheWay && self.options.delete_dst => self.postponed.blocked.push(source),
                 Err(error) if error.kind == ErrorKind::InTheWay && self.is_marker(source).await => {
@@ -164,18 +167,30 @@ impl Job {
         is_empty_object && self.destination.stat(&directory, false).await.is_ok_and(|there| there.is_some())
     }
 
-    /// A copy that has vanished differs from its source.
+    /// What cannot be compared counts as different. So a copy that cannot be read is replaced, and such a source fails when it is copied.
     async fn is_equal(&self, source: &Entry, there: &Entry) -> Result<bool, Error> {
         let compare = async {
             if source.kind == Kind::Link {
                 return Ok(self.source.read_link(source).await? == self.destination.read_link(there).await?);
             }
-            let one = self.source.open(source, !self.options.links).await?;
-            let is_equal = self.budget.compare(one, self.destination.open(there, false).await?).await?;
+            let is_equal = if self.command == Command::Cp {
+                are_equal(self.source.read(source), self.destination.read(there)).await?
+            } else {
+                let one = self.source.open(source, !self.options.links).await?;
+                self.budget.compare(one, self.destination.open(there, false).await?).await?
+            };
             self.monitor.count(|counts| counts.checked += 1);
             Ok::<_, Error>(is_equal)
         };
-        compare.await.or_else(|error| if error.kind == ErrorKind::Gone { Ok(false) } else { Err(error) })
+        compare.await.or_else(|error| if error.ends_run() { Err(error) } else { Ok(false) })
+    }
+
+    /// Gives an equal file the time of its source, so that the next sync need not read it. If that fails, the next one compares again.
+    async fn redate(&self, source: &Entry, there: &Entry) {
+        if source.kind == Kind::File && source.modified != there.modified && !self.options.dry {
+            let change = SetAttr { mtime: Some(TimeChange::At(source.modified)), ..SetAttr::default() };
+            let _ = self.destination.set_attributes(&there.key, Attributes { change, ..Attributes::default() }).await;
+        }
     }
 
     async fn accept(&self, source: &Entry, there: &Entry) -> Result<(), Error> {
@@ -357,13 +372,10 @@ impl Job {
         Ok(())
     }
 
-    /// A copy gets the time of its source last, so only a file with another time must be read.
     async fn has_copy(&self, source: &Entry) -> Result<bool, Error> {
         match self.destination.stat(&source.key, false).await? {
-            Some(there) if (there.kind, there.size) != (source.kind, source.size) => Ok(false),
-            Some(there) if source.kind == Kind::File && there.modified == source.modified => Ok(true),
-            Some(there) => self.is_equal(source, &there).await,
-            None => Ok(false),
+            Some(there) if (there.kind, there.size) == (source.kind, source.size) => self.is_equal(source, &there).await,
+            _ => Ok(false),
         }
     }
 

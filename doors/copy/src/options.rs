@@ -6,11 +6,13 @@ use std::num::{NonZeroU16, NonZeroU64};
 /// When an entry of the destination is replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Replace {
+    /// If the sizes differ, or the times and the bytes.
     #[default]
+    IfChanged,
     IfSizeDiffers,
-    /// If the source's time is later, in whole seconds.
+    /// If the source's time is later. Within one second, which is all that a bucket tells, as `IfChanged` unless it is earlier.
     IfNewer,
-    /// As `cp` does: `always`, or unless the size, the mode and the time are the same. Directories and links are always made again.
+    /// As `cp` does: `always`, or unless the size, the mode, the time and the bytes are the same. Directories and links are always made again.
     IfAttributesDiffer {
         always: bool,
     },
@@ -28,6 +30,7 @@ pub struct Options {
     pub perms: bool,
     pub links: bool,
     pub delete_dst: bool,
+    pub allow_empty_source: bool,
     pub delete_src: bool,
     pub delete_src_after: bool,
     pub check_all: bool,
@@ -49,6 +52,7 @@ impl Default for Options {
             perms: false,
             links: false,
             delete_dst: false,
+            allow_empty_source: false,
             delete_src: false,
             delete_src_after: false,
             check_all: false,
@@ -82,6 +86,12 @@ fn is_copy(source: &Entry, there: &Entry) -> bool {
     mode(source) == mode(there) && (is_file || matches!(source.kind, Kind::Special(..)))
 }
 
+/// Whether the times say that `there` was copied from this version. A file gets the time of its source, and an object that of its upload.
+fn is_dated_as_copy(source: &Entry, there: &Entry) -> bool {
+    let is_object = there.permissions.is_none();
+    if is_object { source.modified.secs < there.modified.secs } else { source.modified == there.modified }
+}
+
 impl Options {
     pub(crate) fn deletes_sources(&self) -> bool {
         self.delete_src || self.delete_src_after
@@ -90,17 +100,25 @@ impl Options {
     pub(crate) fn decide(&self, source: &Entry, there: Option<&Entry>) -> Action {
         let Some(there) = there else { return if self.existing { Action::Skip } else { Action::Copy } };
         let is_alike = (source.kind, source.size) == (there.kind, there.size);
-        // A move that is repeated must also delete the sources that it has copied before, and only those.
-        let compares = self.check_all || self.delete_src_after || source.kind == Kind::Link;
+        // Only the bytes prove that a source may be deleted.
+        let compares = self.check_all
+            || self.deletes_sources()
+            || source.kind == Kind::Link
+            || (self.replace != Replace::IfSizeDiffers && !is_dated_as_copy(source, there));
         match self.replace {
             Replace::Never => Action::Skip,
-            Replace::IfAttributesDiffer { always: false } if is_alike && is_copy(source, there) => Action::Accept,
+            Replace::IfAttributesDiffer { always: false } if is_alike && is_copy(source, there) => {
+                if source.kind == Kind::File {
+                    Action::Compare
+                } else {
+                    Action::Accept
+                }
+            }
             Replace::IfAttributesDiffer { .. } => Action::Copy,
             _ if is_alike && source.kind == Kind::Directory => Action::Accept,
             Replace::Always => Action::Copy,
             Replace::IfNewer if source.modified.secs > there.modified.secs => Action::Copy,
-            Replace::IfNewer if source.modified.secs < there.modified.secs => Action::Skip,
-            Replace::IfNewer if !is_alike && !self.check_all => Action::Skip,
+            Replace::IfNewer if source.modified < there.modified => Action::Skip,
             _ if !is_alike => Action::Copy,
             _ if compares => Action::Compare,
             _ => Action::Accept,

@@ -6,7 +6,7 @@ use crate::options::Action;
 use crate::store::TOP;
 use crate::{Entry, Error, ErrorKind, Event, Kind};
 use farshore_types::pack::MAX_PACKED_BYTES;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -28,6 +28,7 @@ pub(crate) async fn run(job: Job, pairs: Pairs) -> Result<(), Error> {
         unentered: vec![],
         left_out: None,
         taken: 0,
+        has_extras: false,
     };
     if let Err(error) = run.phases(pairs).await {
         run.job.monitor.end(error);
@@ -58,6 +59,8 @@ struct Run {
     left_out: Option<Vec<u8>>,
     /// Entries that count towards the limit.
     taken: u64,
+    /// Whether something is to be deleted in the destination.
+    has_extras: bool,
 }
 
 impl Run {
@@ -96,11 +99,15 @@ impl Run {
     }
 
     /// Starts the copies. Says whether all of the source could be listed.
-    async fn compare(&mut self, mut pairs: Pairs) -> Result<bool, Error> {
-        let (job, mut is_complete) = (self.job.clone(), true);
+    async fn compare(&mut self, pairs: Pairs) -> Result<bool, Error> {
+        let (job, mut pairs, mut is_complete, mut has_source) = (self.job.clone(), pairs.fuse(), true, false);
+        let is_content =
+            |pair: &Pair| matches!(pair, Pair::Source(source, _) if source.kind != Kind::Directory || job.options.dirs);
         while job.options.limit.is_none_or(|limit| self.taken < limit) {
             let is_left_out = |entry: &Entry| self.left_out.as_ref().is_some_and(|directory| entry.key.starts_with(directory));
-            match job.monitor.unless_ended(pairs.try_next()).await?? {
+            let pair = job.monitor.unless_ended(pairs.try_next()).await??;
+            has_source |= pair.as_ref().is_some_and(is_content);
+            match pair {
                 None => break,
                 Some(Pair::Gap(error)) => {
                     is_complete = false;
@@ -112,6 +119,14 @@ impl Run {
                     self.start(self.slots_of(&source), |job| async move { job.look_and_bring(&source).await }).await?
                 }
                 Some(Pair::OnlyDestination(there)) => self.meet_extra(&there).await?,
+            }
+        }
+        // A mistyped prefix and a disk that is not mounted look like this. The limit may have ended the loop before the source's first entry.
+        if is_complete && self.has_extras && !has_source && !job.options.allow_empty_source {
+            let rest = pairs.try_any(|pair| std::future::ready(is_content(&pair)));
+            if !job.monitor.unless_ended(rest).await?? {
+                let message = "nothing was deleted, because the source is empty; check its name, or add --allow-empty-source";
+                return Err(Error::new(ErrorKind::General, message));
             }
         }
         Ok(is_complete)
@@ -176,7 +191,7 @@ impl Run {
             return Ok(());
         }
         if options.delete_dst && shadow != Some(false) {
-            self.taken += 1;
+            (self.taken, self.has_extras) = (self.taken + 1, true);
             // Only root can delete in a read-only directory.
             self.unentered.retain(|(directory, _)| there.key.starts_with(&directory.key));
             for (directory, its) in self.unentered.drain(..) {

@@ -67,6 +67,32 @@ fn a_tree_passes_through_all_nine_pairs_and_a_mirror() {
 }
 
 #[test]
+fn a_change_that_keeps_the_size_and_the_time_is_neither_left_out_nor_deleted() {
+    let script = r#"
+        mkdir from; change() { echo $1 >from/f; touch -d @${2:-1000} from/f; }
+        change 1; farshore sync from demo:/in
+        change 2 999; farshore sync from demo:/in; farshore cat demo:/in/f
+        change 3 999; farshore sync from demo:/in --delete-src; farshore cat demo:/in/f; ls from
+        change 4 999; farshore cp from/f demo:/in; farshore cat demo:/in/f
+        change 5 999; farshore cp demo:/in/f from; cat from/f
+        change 66 999.5; farshore sync from demo:/in --update; farshore cat demo:/in/f
+        change 77; farshore sync from demo:/in --size-only; farshore cat demo:/in/f
+    "#;
+    let world = World::start(ONE_NODE);
+    assert_eq!(process::succeed(&mut world.script(PRIMARY, script), 5 * SOON), "2\n3\nf\n4\n4\n66\n66\n");
+}
+
+#[test]
+fn a_mistyped_prefix_deletes_nothing() {
+    let world = World::start(ONE_NODE);
+    fs::write(world.scratch("to").join("file"), "kept").unwrap();
+    let mistyped = format!("{}/mistyped", world.bucket_url(PRIMARY));
+    let refused = process::run(&mut command(&world, &mistyped, "to", "--delete-dst"), SOON);
+    assert!(refused.status.code() == Some(1) && refused.stderr.contains("the source is empty"), "{}", refused.stderr);
+    assert_eq!(sync(&world, &mistyped, "to", "--delete-dst --allow-empty-source")["deleted_dst"], 1);
+}
+
+#[test]
 fn a_volume_keeps_links_and_permissions_and_no_link_leads_out_of_its_directory() {
     let world = World::start(ONE_NODE);
     let (source, plain) = (world.scratch("source"), world.scratch("plain/way"));

@@ -25,6 +25,9 @@ pub struct Args {
     /// Replace a file if its source is newer, whatever their sizes
     #[arg(short, long)]
     update: bool,
+    /// Replace a file only if its size differs, as `juicefs sync` does
+    #[arg(long, conflicts_with_all = ["update", "force_update", "ignore_existing"])]
+    size_only: bool,
     /// Replace every file
     #[arg(short, long)]
     force_update: bool,
@@ -46,7 +49,10 @@ pub struct Args {
     /// Delete what only the destination has
     #[arg(long, alias = "deleteDst")]
     delete_dst: bool,
-    /// Delete from the source what the destination had already
+    /// Do that also if the source is empty
+    #[arg(long, requires = "delete_dst")]
+    allow_empty_source: bool,
+    /// Delete from the source what the destination had already, with the same bytes
     #[arg(long, alias = "deleteSrc")]
     delete_src: bool,
     /// Delete from the source what has been copied
@@ -137,8 +143,12 @@ fn size(text: &str) -> Result<u64, &'static str> {
 
 impl Args {
     pub fn options(&self) -> Result<Options, CliError> {
-        let replace =
-            [(self.ignore_existing, Replace::Never), (self.force_update, Replace::Always), (self.update, Replace::IfNewer)];
+        let replace = [
+            (self.ignore_existing, Replace::Never),
+            (self.force_update, Replace::Always),
+            (self.update, Replace::IfNewer),
+            (self.size_only, Replace::IfSizeDiffers),
+        ];
         Ok(Options {
             selection: self.selection()?,
             replace: replace.into_iter().find_map(|(is_set, replace)| is_set.then_some(replace)).unwrap_or_default(),
@@ -147,6 +157,7 @@ impl Args {
             perms: self.perms,
             links: self.links,
             delete_dst: self.delete_dst,
+            allow_empty_source: self.allow_empty_source,
             delete_src: self.delete_src,
             delete_src_after: self.delete_src_after,
             check_all: self.check_all,

@@ -24,7 +24,7 @@ const CLEANUP_MAX: Duration = Duration::from_secs(30);
 const SESSION_END_MAX: Duration = Duration::from_secs(2);
 
 pub const HELP: &str = "\
-Copies what is in SRC into DST. A file that is there with the same size is not copied again, unless a flag says so. A file appears under its name \
+Copies what is in SRC into DST. A file that is there with the same size is compared, unless its time shows that it is a copy. A file appears under its name \
 only when it is complete, so a sync can be broken off and repeated. Deletions come last, and only if both sides could be listed. \
 What cannot be copied is named, and the exit code is then 1.";
 

@@ -48,6 +48,20 @@ async fn names_markers_and_bounds_pass_through_a_bucket() {
 }
 
 #[tokio::test]
+async fn a_change_that_keeps_the_size_passes_through_a_bucket() {
+    let (served, source, back) = (Served::start().await, Tree::of("f="), Tree::of("f=0"));
+    for content in ["1", "2"] {
+        fs::write(source.path("f"), content).unwrap();
+        back.touch("f", 1000);
+        assert_eq!(run(source.store(), served.store("").await, |_| {}).await.done().copied, 1);
+        run(served.store("").await, back.store(), |_| {}).await.done();
+        assert_eq!(back.words(), source.words());
+    }
+    source.touch("f", 1000);
+    assert_eq!(run(source.store(), served.store("").await, |_| {}).await.done().checked, 0, "the object is later");
+}
+
+#[tokio::test]
 async fn an_upload_that_fails_leaves_the_old_object_and_no_part_but_those_of_others() {
     let (served, source) = (Served::start().await, Tree::of(""));
     let objects = served.objects().await;
@@ -83,6 +97,7 @@ async fn a_second_page_that_is_refused_cut_short_or_out_of_order_deletes_nothing
         (page("n", ""), "m=x n=x"),
     ] {
         let (first, destination) = (first.clone(), Tree::of("a=d m=x n=x z=d"));
+        ["m", "n"].into_iter().for_each(|name| destination.touch(name, 0));
         let address = serve(move |head| if head.contains("continuation-token") { second.clone() } else { first.clone() }).await;
         let source = Arc::new(Bucket::open(&url(address, ""), keys()).await.unwrap());
         let outcome = run(source, destination.store(), |it| it.delete_dst = true).await;

@@ -24,10 +24,18 @@ async fn a_hole_is_neither_read_nor_written() {
     file.write_all_at(b"middle", LENGTH / 2).unwrap();
     file.set_len(LENGTH).unwrap();
     cp(&tree.path("from"), &tree, "to").await;
+    assert_eq!(cp(&tree.path("from"), &tree, "to").await.skipped, 1);
     let (to, mut middle) = (fs::File::open(tree.path("to")).unwrap(), [0; 6]);
     to.read_exact_at(&mut middle, LENGTH / 2).unwrap();
     assert_eq!((to.metadata().unwrap().len(), &middle), (LENGTH, b"middle"));
     assert!(to.metadata().unwrap().blocks() * 512 <= 8 << 20);
+}
+
+#[tokio::test]
+async fn a_file_with_the_size_and_the_time_of_its_copy_is_copied_if_its_bytes_differ() {
+    let tree = Tree::of("from=new to=old");
+    ["from", "to"].into_iter().for_each(|name| tree.touch(name, 1000));
+    assert_eq!((cp(&tree.path("from"), &tree, "to").await.copied, tree.words().as_str()), (1, "from=new to=new"));
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use futures::{StreamExt, TryStreamExt};
 use std::fs;
 use std::num::NonZero;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 type Set = fn(&mut Options);
 
@@ -22,23 +22,25 @@ fn contents(tree: &Tree) -> String {
 }
 
 #[tokio::test]
-async fn each_flag_chooses_the_files_that_juicefs_chooses_and_a_dry_run_predicts_them() {
+async fn each_flag_chooses_its_files_and_a_dry_run_predicts_them() {
     const ALL: &str = "ass bs css dx es fs";
-    let cases: [(Set, &str, &str); 15] = [
-        (|_| {}, ALL, "ass bd css dx ed fs gd"),
-        (|it| it.replace = Replace::IfNewer, ALL, "ad bs cd dx ed fs gd"),
+    let cases: [(Set, &str, &str); 17] = [
+        (|_| {}, ALL, "ass bs css dx ed fs gd"),
+        (|it| it.replace = Replace::IfSizeDiffers, ALL, "ass bd css dx ed fs gd"),
+        (|it| it.replace = Replace::IfNewer, ALL, "ass bs cd dx ed fs gd"),
         (|it| it.replace = Replace::Always, ALL, "ass bs css dx es fs gd"),
         (|it| it.replace = Replace::Never, ALL, "ad bd cd dx ed fs gd"),
-        (|it| it.existing = true, ALL, "ass bd css dx ed gd"),
+        (|it| it.existing = true, ALL, "ass bs css dx ed gd"),
         (|it| it.check_all = true, ALL, "ass bs css dx es fs gd"),
         (|it| (it.check_all, it.replace) = (true, Replace::IfNewer), ALL, "ass bs cd dx es fs gd"),
-        (|it| it.delete_dst = true, ALL, "ass bd css dx ed fs"),
-        (|it| it.delete_src = true, "ass css fs", "ass bd css dx ed fs gd"),
+        (|it| it.delete_dst = true, ALL, "ass bs css dx ed fs"),
+        (|it| it.delete_src = true, "ass bs css es fs", "ass bs css dx es fs gd"),
+        (|it| (it.delete_src, it.replace) = (true, Replace::IfSizeDiffers), "ass bs css es fs", "ass bs css dx es fs gd"),
         (|it| (it.delete_src, it.check_all) = (true, true), "ass bs css es fs", "ass bs css dx es fs gd"),
         (|it| it.delete_src_after = true, "", "ass bs css dx es fs gd"),
-        (|it| (it.limit, it.delete_dst) = (Some(2), true), ALL, "ass bd cd dx ed gd"),
+        (|it| (it.limit, it.delete_dst) = (Some(2), true), ALL, "ass bs cd dx ed gd"),
         (|it| (it.selection.start, it.selection.end) = (b"c-older".into(), Some(b"f-new".into())), ALL, "ad bd css dx ed fs gd"),
-        (|it| (it.selection.sizes, it.delete_dst) = (0..=1, true), ALL, "ad bd cd dx ed fs"),
+        (|it| (it.selection.sizes, it.delete_dst) = (0..=1, true), ALL, "ad bs cd dx ed fs"),
         (|it| it.selection.times = 0..=999, ALL, "ad bd css dx ed gd"),
     ];
     for (number, (set, left, copied)) in cases.into_iter().enumerate() {
@@ -56,6 +58,28 @@ async fn each_flag_chooses_the_files_that_juicefs_chooses_and_a_dry_run_predicts
         let counts = run(source.store(), destination.store(), set).await.done();
         assert_eq!((contents(&source).as_str(), contents(&destination).as_str()), (left, copied), "{number}");
         assert_eq!(Counts { checked: counts.checked, ..predicted }, counts, "{number}");
+    }
+}
+
+#[tokio::test]
+async fn within_one_second_update_copies_a_later_change_and_keeps_a_later_copy() {
+    let (source, destination) = (Tree::of("changed=s earlier=ss grown=ss"), Tree::of("changed=d earlier=d grown=d"));
+    for (name, millis) in [("changed", 600), ("earlier", 400), ("grown", 600)] {
+        for (tree, millis) in [(&source, millis), (&destination, 500)] {
+            fs::File::open(tree.path(name)).unwrap().set_modified(UNIX_EPOCH + Duration::from_millis(millis)).unwrap();
+        }
+    }
+    run(source.store(), destination.store(), |it| it.replace = Replace::IfNewer).await.done();
+    assert_eq!(destination.words(), "changed=s earlier=d grown=ss");
+}
+
+#[tokio::test]
+async fn an_equal_file_with_another_time_is_compared_once() {
+    let (source, destination) = (Tree::of("f=x"), Tree::of("f=x"));
+    source.touch("f", 1000);
+    for checked in [1, 0] {
+        let counts = run(source.store(), destination.store(), |_| {}).await.done();
+        assert_eq!((counts.checked, counts.copied), (checked, 0));
     }
 }
 

@@ -38,6 +38,7 @@ async fn canned(reply: impl Fn(&str) -> String + Send + Sync + 'static) -> Arc<d
 async fn a_service_that_lists_by_directories_is_read_whole_and_nothing_of_it_is_overwritten() {
     let bucket = canned(|head| by_directories(head, "a lib/1 lib/2 lib/3/x lib/3.y lib-x/b lib.rs z")).await;
     let (all, part) = (Tree::of("lib.rs=d gone=d"), Tree::of(""));
+    all.touch("lib.rs", 0);
     run(bucket.clone(), all.store(), |it| it.delete_dst = true).await.done();
     assert_eq!(all.words(), "a=x lib-x/b=x lib.rs=d lib/1=x lib/2=x lib/3.y=x lib/3/x=x z=x");
     let bounds = (b"lib.rs".to_vec(), Some(b"lib/2".to_vec()));

@@ -1,7 +1,7 @@
 //! The memory of a sync over generated listings. The runtime has one thread, whose allocations are counted.
 
 use crate::support::{Planted, Tree, run};
-use farshore_treesync::{Entry, Kind, Listing};
+use farshore_treesync::{Entry, Kind, Listing, Options, Replace};
 use farshore_types::Timestamp;
 use futures::{StreamExt, stream};
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -43,14 +43,15 @@ fn generated(keys: u64, step: u64) -> Listing {
     stream::iter((0..keys).map(move |number| Ok(entry(number * step)))).boxed()
 }
 
-/// Half of the source's keys are copied and half deleted, as are half of the destination's.
+/// The source's keys are moved, and half of the destination's are deleted.
 async fn most_bytes(keys: u64, source: fn(u64) -> Listing) -> isize {
     let tree = Tree::of("");
     let (from, to) =
         (Planted::listing(tree.store(), move |_| source(keys)), Planted::listing(tree.store(), move |_| generated(keys, 2)));
     USED.set((0, 0));
-    let counts = run(from, to, |it| (it.dry, it.delete_dst, it.delete_src) = (true, true, true)).await.done();
-    assert_eq!([counts.copied, counts.deleted_dst, counts.deleted_src], [keys / 2; 3]);
+    let set = |it: &mut Options| (it.dry, it.delete_dst, it.delete_src_after, it.replace) = (true, true, true, Replace::Always);
+    let counts = run(from, to, set).await.done();
+    assert_eq!([counts.copied, counts.deleted_dst, counts.deleted_src], [keys, keys / 2, keys]);
     USED.get().1
 }
 

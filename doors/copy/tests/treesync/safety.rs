@@ -37,6 +37,26 @@ async fn a_listing_that_fails_at_any_point_deletes_nothing() {
 }
 
 #[tokio::test]
+async fn an_empty_source_deletes_nothing_unless_that_is_allowed() {
+    let (served, bare, destination) = (Served::start().await, Tree::of("lost+found/"), Tree::of("a=d b=d c=d"));
+    for source in [served.store("mistyped").await, bare.store()] {
+        for (dry, limit) in [(false, None), (true, None), (false, Some(1))] {
+            let outcome =
+                run(source.clone(), destination.store(), |it| (it.delete_dst, it.dry, it.limit) = (true, dry, limit)).await;
+            assert!(outcome.ended.unwrap_err().message.contains("--allow-empty-source"));
+            assert_eq!((destination.words().as_str(), outcome.counts.deleted_dst), ("a=d b=d c=d", 0));
+        }
+    }
+    let late = Tree::of("z=s");
+    run(late.store(), destination.store(), |it| (it.delete_dst, it.limit) = (true, Some(1))).await.done();
+    assert_eq!(destination.words(), "b=d c=d");
+    for allows in [true, false] {
+        run(bare.store(), destination.store(), |it| (it.delete_dst, it.allow_empty_source) = (true, allows)).await.done();
+        assert_eq!(destination.words(), "");
+    }
+}
+
+#[tokio::test]
 async fn a_directory_that_is_renamed_during_the_listing_keeps_its_copy_and_the_rest_is_copied() {
     let (source, destination) = (Tree::of("m/f=x z=s"), Tree::of("m/f=x"));
     let (from, to) = (source.path("m"), source.path("a"));
@@ -107,11 +127,12 @@ async fn a_file_that_changes_is_not_published_half_and_stays_in_the_source() {
 #[tokio::test]
 async fn law_38_a_source_stays_if_the_destination_has_undone_its_copy() {
     let (source, destination) = (Tree::of("gone=s kept=s other=s"), Tree::of(""));
-    source.touch("other", 1);
+    source.touch("other", 0);
     let (gone, other) = (destination.path("gone"), destination.path("other"));
     let undoing = Planted::undoing(destination.store(), move || {
         let _ = fs::remove_file(&gone);
         fs::write(&other, "d").unwrap();
+        fs::File::open(&other).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     });
     let outcome = run(source.store(), undoing, |it| it.delete_src_after = true).await;
     assert_eq!(outcome.failures.matches("the destination does not have its content").count(), 2, "{}", outcome.failures);
