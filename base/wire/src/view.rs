@@ -176,6 +176,27 @@ pub struct LagView {
     pub has_imports: bool,
 }
 
+impl LagView {
+    /// The part that every client may see. It names no other client, no operator, no path and no quota.
+    pub fn watermarks(self) -> LagView {
+        let line = |line: RegionLag| RegionLag {
+            region: line.region,
+            role: line.role,
+            committed: line.committed,
+            mirror_applied: line.mirror_applied,
+            recoverable: line.recoverable,
+            blocks_behind: line.blocks_behind,
+            age_seconds: line.age_seconds,
+            diverged: line.diverged,
+            pause: line.pause.map(|pause| PauseView { by: String::new(), reason: String::new(), ..pause }),
+            ..RegionLag::default()
+        };
+        let LagView { volume, observer, stale, epoch, failovers, primary, regions, .. } = self;
+        let regions = regions.into_iter().map(line).collect();
+        LagView { volume, observer, stale, epoch, failovers, primary, regions, ..LagView::default() }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeView {
     pub name: String,

@@ -76,11 +76,10 @@ pub async fn resolve_as(word: &OsStr, last: LastLink, mut world: DeploymentArgs)
     let described = socket::describe_with_root(mount).await;
     let (described, root) = described.map_err(|why| CliError::failed(format!("the mount of {shown}: {why}"), MEND))?;
     if world.topology.is_none() && world.dir.is_none() {
-        let option = |name: &str| described.options.iter().find_map(|option| option.strip_prefix(name)).map(PathBuf::from);
-        (world.topology, world.dir) = (option("topology="), option("dir="));
+        (world.topology, world.dir) = (described.path("topology"), described.path("dir"));
         // A client's machine has nothing but the mount's token.
         if world.names_nothing() && !registry::has(mount.volume()) {
-            world.token = option("token=");
+            world.token = described.path("token");
         }
     }
     let mut whole = OsString::from(format!("{}:{}", mount.volume(), root.trim_end_matches('/')));

@@ -16,6 +16,7 @@ use farshore_client::{Consistency, Reading, Volume};
 use farshore_types::{KeptBack, counted};
 use serde::{Deserialize, Serialize};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines, Take};
@@ -60,6 +61,13 @@ pub struct Description {
     /// How it reads at present. `None` if it always reads at one cluster, and from an older program, to which no consistency may be sent.
     #[serde(default)]
     pub reading: Option<Reading>,
+}
+
+impl Description {
+    /// The file or directory that an option names.
+    pub fn path(&self, name: &str) -> Option<PathBuf> {
+        self.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('=')).map(PathBuf::from)
+    }
 }
 
 impl Description {

@@ -2,10 +2,14 @@
 
 use super::clusters::Clusters;
 use super::copier::Copier;
+use crate::deployment::running::call_primary_extended;
 use crate::observe::Observer;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
+use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use farshore_wire::view::{LagView, RegionLag};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,23 +21,22 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 impl Deployment {
     /// Returns when every mirror can be recovered to the volume's present state, with its data. Copies blocks meanwhile if nobody else
-    /// does. A caller who is no operator cannot learn that, and gets a note that says so. `failovers` is their number when the changes
-    /// that matter began; the wait fails if there was another.
+    /// does, and the caller's token may. `failovers` is their number when the changes that matter began; the wait fails if there was another.
     #[boxed]
     pub async fn wait_until_safe(&self, volume: Option<&str>, failovers: Option<u32>) -> Result<(), Error> {
         let (clusters, mut copier) = (Clusters::of(self, volume)?, Copier::default());
         if clusters.deployment.topology.clusters().count() < 2 {
             return Ok(());
         }
+        let mut observer = clusters.deployment.observer(None)?;
         // A primary that does not answer is the wait's business.
-        if clusters.deployment.is_operator(None).await.is_ok_and(|is_operator| !is_operator) {
-            clusters.remark(&format!(
-                "it is not known whether the mirrors of {} have its changes, so a failover may undo them: that takes an operator's token",
-                clusters.volume
-            ));
-            return Ok(());
+        observer.sees_only_watermarks = clusters.deployment.is_operator(None).await.is_ok_and(|is_operator| !is_operator);
+        if observer.sees_only_watermarks
+            && call_primary_extended(&clusters.deployment, &ExtendedCall::Watermarks).await?.is_none()
+        {
+            let what = format!("the nodes of {} tell only operators whether the mirrors have its changes", clusters.volume);
+            return Err(Error::failed(what, "upgrade the nodes, or use an operator's token"));
         }
-        let observer = clusters.deployment.observer(None)?;
         let waited = wait(&clusters, &observer, &mut copier, failovers).await;
         copier.stop().await;
         waited
@@ -81,11 +84,21 @@ async fn wait(clusters: &Clusters, observer: &Observer, copier: &mut Copier, bef
         if progress.1.elapsed() > STILL_MAX {
             return Err(unsafe_yet(&why));
         }
-        for region in behind.iter().filter(|line| line.outage.is_none()).filter_map(|line| topology.region(&line.region)) {
-            copier.help(clusters, region).await;
+        for line in behind.iter().filter(|line| line.outage.is_none()) {
+            let Some(region) = topology.region(&line.region) else { continue };
+            if !observer.sees_only_watermarks {
+                copier.help(clusters, region).await;
+            } else if line.blocks_behind > Some(0) && wants_worker(observer, region).await {
+                copier.start(clusters, region);
+            }
         }
         wait.pause(why, LOOK_EVERY).await?;
     }
+}
+
+async fn wants_worker(observer: &Observer, region: &RegionSpec) -> bool {
+    let answer = observer.ask_extended_in(ZoneId::FIRST, region, &ExtendedCall::Watermarks).await;
+    matches!(answer, Ok(ExtendedAnswer::Watermarks { wants_worker: true, .. }))
 }
 
 fn committed(view: &LagView) -> Option<u64> {

@@ -102,6 +102,8 @@ pub struct Observer {
     volume: String,
     /// The zone that gets single calls. The views of the observer of zone 0 cover all zones.
     pub(crate) zone: ZoneId,
+    /// Whether it asks for the watermarks in place of the lag, as a caller must who is no operator.
+    pub(crate) sees_only_watermarks: bool,
     /// By region: when its cluster has last said that it has one zone.
     single_at: Mutex<BTreeMap<String, Instant>>,
     /// By region: the addresses that its zone 0 has last named for each further zone.
@@ -124,6 +126,7 @@ impl Observer {
             topology,
             volume: volume.to_owned(),
             zone,
+            sees_only_watermarks: false,
             single_at: Mutex::default(),
             zone_addresses: Mutex::default(),
             client,
@@ -225,6 +228,12 @@ impl Observer {
     /// As [`Observer::ask`], in any zone.
     #[boxed]
     pub(crate) async fn ask_in(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+        if self.sees_only_watermarks && *call == AdminCall::Lag {
+            return match self.ask_extended_in(zone, region, &ExtendedCall::Watermarks).await? {
+                ExtendedAnswer::Watermarks { view, .. } => Ok(AdminAnswer::Lag(*view)),
+                other => Err(unexpected(&region.name, &other)),
+            };
+        }
         let (client, group) = (self.client.for_zone(zone), (region.name.clone(), zone));
         let known = self.leaders.locked().get(&group).cloned();
         if let Some(address) = known {

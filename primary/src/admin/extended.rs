@@ -63,6 +63,10 @@ impl Admin {
             ExtendedCall::Moves => self.moves(),
             ExtendedCall::Balance { run, dry_run } => self.balance(run, dry_run),
             ExtendedCall::Balancing { on } => self.change_moves(MoveChange::Balancing(on)).await,
+            ExtendedCall::Watermarks => Ok(ExtendedAnswer::Watermarks {
+                view: Box::new(self.figures.lag().await?.watermarks()),
+                wants_worker: grant.may_work() && self.figures.own()?.workers == 0,
+            }),
             other => Err(Failure::Message(format!("{UNKNOWN_CALL}: {other:?}"))),
         }
     }

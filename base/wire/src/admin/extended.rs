@@ -5,6 +5,7 @@ use crate::base64::Base64;
 use crate::garbage::{GarbageCursor, GarbagePage};
 use crate::handover::{LackingBlock, LackingCursor};
 use crate::inventory::{FilePage, WalkCursor};
+use crate::view::LagView;
 use crate::zone::{Crossing, Loan, PartPage, ZoneView};
 use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
@@ -78,6 +79,8 @@ pub enum ExtendedCall {
     Balancing { on: bool },
     /// Asks zone 0 for the directories that have a quota, in whichever zone they are.
     QuotaDirectories,
+    /// As [`super::AdminCall::Lag`], with only what shows how far the regions have come. Every token may make this call.
+    Watermarks,
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -161,5 +164,10 @@ pub enum ExtendedAnswer {
     },
     Directories {
         inos: Vec<Ino>,
+    },
+    Watermarks {
+        view: Box<LagView>,
+        /// Whether no worker is connected to this cluster, and the caller's token may be one.
+        wants_worker: bool,
     },
 }

@@ -6,14 +6,15 @@ use crate::commands::paths::{self, Where};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::CliError;
 use crate::files::{self, Remote};
-use crate::mounting;
-use crate::output::note;
-use farshore_client::{Volume, fuse};
+use crate::mounting::socket;
+use farshore_client::Volume;
+use farshore_client::fuse::{self, MountLine};
 use farshore_objects::{BucketUrl, Credentials, as_url};
 use farshore_treesync::{Bucket, Directory, Store, VolumeDirectory};
 use farshore_types::Scheme;
 use farshore_types::name::quoted;
 use std::ffi::OsStr;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -101,28 +102,27 @@ pub async fn open_for_move(path: &Path, args: &Args, clients: &mut Vec<Arc<Volum
         if !mount.point.starts_with(directory.path()) && !directory.path().starts_with(&mount.point) {
             continue;
         }
-        let volume = volume_of(&mount.point, args).await.inspect_err(|error| {
+        let (client, volume) = volume_of(&mount, args).await.map_err(|error| {
             let point = quoted(mount.point.as_os_str().as_encoded_bytes());
-            note(&format!(
-                "warning: a failover may undo what is copied into {point}, whose mirrors cannot be seen: {}",
-                error.what
-            ));
-        });
-        clients.extend(volume.iter().map(|(client, _)| client.clone()));
-        directory.add_mount((&mount.point, mount.device()), volume.ok().map(|(_, store)| store));
+            let what = format!("nothing was moved, because the mirrors of the mount {point} cannot be seen: {}", error.what);
+            CliError::failed(what, "name a token of its volume with --token, or write the destination as VOLUME:/PATH")
+        })?;
+        clients.push(client);
+        directory.add_mount((&mount.point, mount.device()), volume);
     }
     Ok(Arc::new(directory))
 }
 
-async fn volume_of(point: &Path, args: &Args) -> Result<(Arc<Volume>, VolumeDirectory), CliError> {
-    // The command's own topology may be another one, with a volume of the same name.
-    let of_mount = DeploymentArgs { topology: None, dir: None, ..args.at.world.clone() };
-    let (path, world) = mounting::path::resolve(point.as_os_str(), of_mount).await?;
-    if world.topology.is_none() && world.dir.is_none() {
-        return Err(CliError::failed("it was mounted without a topology", ""));
+/// Connects as the mount has. The command's own topology may be another one, with a volume of the same name.
+async fn volume_of(mount: &MountLine, args: &Args) -> Result<(Arc<Volume>, VolumeDirectory), CliError> {
+    let described = socket::describe(mount).await.map_err(|why| CliError::failed(why, ""))?;
+    let token = described.path("token").filter(|file| File::open(file).is_ok()).or(args.at.world.token.clone());
+    let world = DeploymentArgs { topology: described.path("topology"), dir: described.path("dir"), token };
+    if world == DeploymentArgs::default() {
+        return Err(CliError::failed("this user cannot read its token", ""));
     }
-    let (deployment, client) = paths::connect_in_deployment(&Where { region: None, world }, None, &path.volume, false).await?;
-    Ok((client.clone(), VolumeDirectory::new(client, &path.volume, &[]).of_deployment(deployment)))
+    let (deployment, client) = paths::connect_in_deployment(&Where { region: None, world }, None, mount.volume(), false).await?;
+    Ok((client.clone(), VolumeDirectory::new(client, mount.volume(), &[]).of_deployment(deployment)))
 }
 
 /// Gives the keys to each bucket that has no credentials of its own.

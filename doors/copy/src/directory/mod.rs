@@ -40,7 +40,7 @@ pub struct Directory {
 struct Mount {
     point: PathBuf,
     device: u64,
-    volume: Option<VolumeDirectory>,
+    volume: VolumeDirectory,
 }
 
 impl Directory {
@@ -78,9 +78,8 @@ impl Directory {
         &self.top.path
     }
 
-    /// Says that a mount of Farshore has all or a part of the directory. With its volume, sources are deleted only when no failover can undo
-    /// their copies.
-    pub fn add_mount(&mut self, (point, device): (&Path, u64), volume: Option<VolumeDirectory>) {
+    /// Says that a mount of Farshore has all or a part of the directory. Sources are then deleted only when no failover can undo their copies.
+    pub fn add_mount(&mut self, (point, device): (&Path, u64), volume: VolumeDirectory) {
         self.mounts.push(Mount { point: point.to_owned(), device, volume });
     }
 
@@ -211,10 +210,10 @@ impl Store for Directory {
 
     /// A mount shows the volume's inode numbers.
     async fn is_damaged(&self, key: &[u8]) -> Result<bool, Error> {
-        let volumes = self.mounts.iter().filter_map(|mount| Some((mount.device, mount.volume.as_ref()?)));
-        for (device, store) in volumes.filter(|(_, store)| store.volume.may_have_lost_blocks()).collect::<Vec<_>>() {
+        let doubtful = self.mounts.iter().filter(|mount| mount.volume.volume.may_have_lost_blocks());
+        for Mount { device, volume: store, .. } in doubtful.collect::<Vec<_>>() {
             let found = self.call("look at", key, |top, key| top.open(key, OFlags::PATH, false)?.metadata()).await?;
-            if found.dev() == device {
+            if found.dev() == *device {
                 return store.volume.has_lost_blocks(Ino(found.ino())).await.map_err(|error| store.failed(key, &error));
             }
         }
@@ -251,8 +250,8 @@ impl Store for Directory {
             points.iter().filter_map(|point| File::open(point).ok()).try_for_each(|mount| mount.sync_all())
         };
         self.call("flush", b"", sync).await?;
-        for volume in self.mounts.iter().filter_map(|mount| mount.volume.as_ref()).collect::<Vec<_>>() {
-            volume.persist().await?;
+        for mount in &self.mounts {
+            mount.volume.persist().await?;
         }
         Ok(())
     }

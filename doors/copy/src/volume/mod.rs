@@ -99,6 +99,13 @@ impl VolumeDirectory {
     pub(crate) async fn wait_until_safe(&self, otherwise: &str) -> Result<(), Error> {
         let unsafe_yet = |why: String| Error::new(ErrorKind::General, format!("{otherwise}, because {why}"));
         if let Some(deployment) = &self.deployment {
+            let mut clusters = self.volume.record().present().filter(|region| region.cluster.is_some());
+            if let Some(region) = clusters.find(|region| deployment.topology.clusters().all(|known| known.name != region.name)) {
+                return Err(unsafe_yet(format!(
+                    "the topology lacks the nodes of {}; use the present one, or a token",
+                    region.name
+                )));
+            }
             let waited = deployment.wait_until_safe(Some(&self.name), Some(self.failovers)).await;
             waited.map_err(|error| unsafe_yet(error.to_string()))?;
         }

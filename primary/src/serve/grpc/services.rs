@@ -412,8 +412,8 @@ impl NodeService {
     ) -> Result<Result<ExtendedAnswer, AdminAnswer>, Status> {
         let (Group { node, host, .. }, principal) = self.authenticate(caller, header.as_ref())?;
         let grant = access::permit(principal, &call).map_err(Status::permission_denied)?;
-        // Observers ask for the zones all the time.
-        if !matches!(call, ExtendedCall::Zone) {
+        // Observers make these calls all the time.
+        if !matches!(call, ExtendedCall::Zone | ExtendedCall::Watermarks) {
             host.wake();
         }
         // In a task of its own, so that a caller who hangs up does not prevent the record.

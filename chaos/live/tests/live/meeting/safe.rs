@@ -6,8 +6,9 @@ use crate::encryption::encrypted_world;
 use crate::handovers::wait_follows;
 use crate::import::Source;
 use crate::keeping::Beside;
-use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{World, fuse, topology};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{World, fuse, process, topology};
+use farshore_wire::admin::ExtendedCall;
 use serde_json::json;
 use std::fs;
 
@@ -97,6 +98,42 @@ fn law_37_a_sync_into_a_mount_deletes_its_source_only_when_the_mirror_has_the_co
     assert!(!source.exists());
     world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
     assert_eq!(world.operate(MIRROR, "cat demo:/in/file").done().text(), "text");
+}
+
+#[test]
+fn law_37_a_sync_waits_for_the_mirror_with_the_token_of_a_tenant_and_in_a_mount_with_only_that() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    world.operate(PRIMARY, "token create demo --read-write --out all.token").done();
+    world.operate(PRIMARY, "token create demo --read-write --subdir /team --out team.token").done();
+    let mount = super::mount(&world, "team", &["--token", "team.token"]);
+    let source = world.scratch("moved").join("file");
+    let moves = ["demo:/all --token all.token", "demo:/in --token team.token", mount.path().to_str().unwrap()];
+    let sync = |to: &str| {
+        fs::write(&source, "text").unwrap();
+        let mut command = world.command(&["sync", "moved", "--delete-src-after"]);
+        process::run(command.args(to.split(' ')).env_remove("FARSHORE_TOPOLOGY").env_remove("FARSHORE_DIR"), 4 * SOON)
+    };
+    world.operate(PRIMARY, "replication pause demo --reason private").done();
+    for to in moves {
+        let paused = sync(to);
+        assert!(source.exists() && paused.stderr.contains("copying to eu-west is paused"), "{to}: {}", paused.stderr);
+    }
+    let shown = format!("{:?}", world.call_extended(MIRROR, &ExtendedCall::Watermarks).unwrap());
+    assert!(shown.contains("PauseView") && !shown.contains("private"), "{shown}");
+
+    // At first no worker runs. Only the token for the whole volume may copy the blocks itself.
+    world.operate(PRIMARY, "replication resume demo").done();
+    for to in moves {
+        let moved = sync(to);
+        assert!(moved.status.success() && !source.exists(), "{to}: {}", moved.stderr);
+        if to == moves[0] {
+            world.worker(MIRROR);
+        }
+    }
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east").done();
+    assert_eq!(world.operate(MIRROR, "cat demo:/all/file demo:/team/in/file demo:/team/file").done().text(), "text".repeat(3));
 }
 
 #[test]
