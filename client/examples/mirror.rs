@@ -1,17 +1,18 @@
 //! Reads a file in a mirror's region, through a cache on disk: `mirror URL TOKEN_FILE REGION CACHE_DIR PATH`.
 
-use farshore_client::ConnectOptions;
+use farshore_client::{ConnectOptions, Consistency};
 use std::error::Error;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
 pub async fn run(url: &str, token: &Path, region: &str, cache: &Path, path: &str) -> Result<Vec<u8>, Box<dyn Error>> {
-    let options = ConnectOptions::new().region(region).read_only(true);
+    let options = ConnectOptions::new().region(region).read_only(true).consistency(Consistency::Region);
     let options = options.cache([cache], 1 << 30).call_timeout(Duration::from_secs(30));
     let fs = options.connect(url, token).await?;
 
-    // The mirror's own nodes answer. A block that has not reached its bucket yet comes from another region's.
+    // With this consistency the mirror's own nodes answer, also without the primary, so the file may be an earlier version. A block that
+    // has not reached the region's bucket yet comes from another one.
     let data = fs.read(path).await?;
 
     fs.shutdown().await?;

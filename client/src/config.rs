@@ -70,16 +70,6 @@ pub enum MetadataChoice {
 }
 
 impl MetadataChoice {
-    /// The same choice with this consistency; `None` if it cannot give exactly that one.
-    pub fn with_consistency(self, consistency: Consistency) -> Option<MetadataChoice> {
-        match (self, consistency) {
-            (MetadataChoice::Region { region, .. }, _) => Some(MetadataChoice::Region { region, consistency }),
-            (same @ MetadataChoice::Primary, Consistency::CloseToOpen) => Some(same),
-            (same @ MetadataChoice::Mirror { .. }, Consistency::Region) => Some(same),
-            _ => None,
-        }
-    }
-
     /// Whether the client works while its region cannot reach the primary. Then the region need not be in the newest epoch either.
     pub fn reads_without_primary(&self) -> bool {
         matches!(self, MetadataChoice::Mirror { .. } | MetadataChoice::Region { consistency: Consistency::Region, .. })

@@ -29,6 +29,8 @@ pub struct ClientOptions {
     pub region: Option<String>,
     pub read_only: bool,
     pub flip: bool,
+    /// The client has this one, or is refused.
+    pub consistency: Consistency,
     /// `--bucket` and its keys.
     pub bucket: GivenBucket,
     /// `--bucket2` and its keys.
@@ -45,27 +47,11 @@ pub struct GivenBucket {
 /// The configuration of a client with these options. Asks the clusters which region is primary now.
 #[boxed]
 pub async fn config(deployment: &Deployment, volume: &VolumeSpec, options: &ClientOptions) -> Result<ClientConfig, Error> {
-    config_with(deployment, volume, options, None).await
-}
-
-/// As [`config`]. If a consistency is given, the client has that one or is refused.
-#[boxed]
-pub async fn config_with(
-    deployment: &Deployment,
-    volume: &VolumeSpec,
-    options: &ClientOptions,
-    consistency: Option<Consistency>,
-) -> Result<ClientConfig, Error> {
     let deployment = &deployment.for_volume(Some(&volume.name))?;
     options.check(deployment)?;
-    let reader = options.region.as_deref().filter(|_| options.read_only || consistency == Some(Consistency::Region));
+    let reader = options.region.as_deref().filter(|_| options.consistency == Consistency::Region);
     let found = discover(deployment, volume, DEFAULT_CALL_TIMEOUT, reader).await?;
     let mut config = configure(deployment, volume, options, &found.primary)?;
-    if let Some(wanted) = consistency {
-        let what = format!("--consistency {wanted}: this client always reads at one cluster, which cannot give that");
-        let fix = "leave --consistency out, or name a region that has nodes with --region, without --flip and --read-only";
-        config.metadata = config.metadata.with_consistency(wanted).ok_or_else(|| Error::invalid(what, fix))?;
-    }
     responsive_first(&mut config.clusters, &found);
     config.encryption_key = deployment.key_of(&volume.name);
     config.call_timeout = deployment.context.for_each_call(config.call_timeout);
@@ -76,7 +62,13 @@ pub async fn config_with(
     Ok(config)
 }
 
-/// The same for a client that reads and writes no file's content, and so needs no key of an encrypted volume.
+/// The weakest consistency that a client in this region can have. With it, a reader depends on no other region.
+pub fn weakest_consistency(deployment: &Deployment, region: Option<&str>) -> Consistency {
+    let has_cluster = deployment.topology.clusters().any(|cluster| Some(cluster.name.as_str()) == region);
+    if has_cluster { Consistency::Region } else { Consistency::CloseToOpen }
+}
+
+/// The configuration of a client that reads and writes no file's content, and so needs no key of an encrypted volume.
 pub fn without_key(config: ClientConfig) -> ClientConfig {
     ClientConfig { encryption_key: None, key_is_optional: true, ..config }
 }
@@ -284,7 +276,10 @@ fn choose_placement(deployment: &Deployment, options: &ClientOptions, primary: &
     let has_cluster = !deployment.region(&region)?.nodes.is_empty();
     let (is_named, read_only, flip) = (options.region.is_some(), options.read_only, options.flip);
     let wanted = connecting::Placement { region: &region, is_named, has_cluster, read_only, flip };
-    let metadata = wanted.choice(primary);
+    let metadata = wanted.choice(options.consistency).ok_or_else(|| {
+        let what = format!("--consistency {}: this client reads at the primary, which cannot give that", options.consistency);
+        Error::invalid(what, "leave --consistency out, or name a region that has nodes with --region, without --flip")
+    })?;
     Ok(Placement { region, metadata })
 }
 
@@ -356,17 +351,14 @@ mod tests {
             choose_placement(&deployment, &options, "us-east")
                 .map(|placement| (placement.region, placement.metadata, options.read_only))
         };
-        let mirror = MetadataChoice::Mirror { region: "eu-west".into() };
         assert_eq!(placed(options(None, false, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, false));
         assert_eq!(placed(options(None, false, true)).unwrap(), ("eu-west".into(), MetadataChoice::Primary, false));
         assert_eq!(placed(options(Some("eu-west"), false, true)).unwrap(), ("eu-west".into(), MetadataChoice::Primary, false));
-        assert_eq!(placed(options(Some("eu-west"), true, false)).unwrap(), ("eu-west".into(), mirror, true));
-        let stays = MetadataChoice::Mirror { region: "us-east".into() };
-        assert_eq!(placed(options(Some("us-east"), true, false)).unwrap(), ("us-east".into(), stays, true));
         assert_eq!(placed(options(None, true, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, true));
         for region in ["us-east", "eu-west"] {
             let both = MetadataChoice::Region { region: region.into(), consistency: Consistency::CloseToOpen };
             assert_eq!(placed(options(Some(region), false, false)).unwrap(), (region.into(), both, false));
+            assert_eq!(placed(options(Some(region), true, false)).unwrap(), (region.into(), MetadataChoice::Primary, true));
         }
         for bad in [options(Some("us-east"), false, true), options(None, true, true), options(Some("x"), false, false)] {
             let error = placed(bad).unwrap_err();
@@ -466,10 +458,10 @@ mod tests {
         let mirror = MetadataChoice::Mirror { region: "us-east".into() };
         assert_eq!(configured(options(None, false, false)).await.unwrap(), ("eu-west".into(), MetadataChoice::Primary));
         assert_eq!(configured(options(None, false, true)).await.unwrap(), ("us-east".into(), MetadataChoice::Primary));
-        assert_eq!(configured(options(Some("us-east"), true, false)).await.unwrap(), ("us-east".into(), mirror));
-        let weak = async |options: ClientOptions| config_with(&deployment, volume, &options, Some(Consistency::Region)).await;
+        let weak = |options: ClientOptions| configured(ClientOptions { consistency: Consistency::Region, ..options });
+        assert_eq!(weak(options(Some("us-east"), true, false)).await.unwrap(), ("us-east".into(), mirror));
         let both = MetadataChoice::Region { region: "eu-west".into(), consistency: Consistency::Region };
-        assert_eq!(weak(options(Some("eu-west"), false, false)).await.unwrap().metadata, both);
+        assert_eq!(weak(options(Some("eu-west"), false, false)).await.unwrap().1, both);
         let refused = weak(options(None, false, true)).await.unwrap_err();
         assert!(refused.kind == crate::ErrorKind::Invalid && refused.fix.contains("--region"), "{refused}");
     }

@@ -32,7 +32,7 @@ class FarshoreFileSystem(Base):
     token: the file that ``farshore token create`` has written. The default is ``$FARSHORE_TOKEN``.
     nodes: the nodes to ask first, as ``HOST:PORT,HOST:PORT``. The default is those in the token file.
     region: the region in which the program runs, whose bucket and metadata it uses. The default is the primary's.
-    consistency: what a writer in a ``region`` sees of other regions. The default is close-to-open.
+    consistency: what a client in a ``region`` sees of other regions. The default is close-to-open.
     read_only: refuses all changes.
     cache_dir: one or more directories for a cache on disk, which processes and mounts may share.
     cache_size: the most bytes in that cache.

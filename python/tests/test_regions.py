@@ -22,7 +22,7 @@ def test_a_mirror_serves_its_readers_without_the_primary(fs: FarshoreFileSystem,
     fs.pipe_file(f"{top}/near", content(1_500_000))
     far.pipe_file(f"{top}/far", far.cat_file(f"{top}/near")[::-1])
     assert fs.cat_file(f"{top}/far") == content(1_500_000)[::-1]
-    reader = FarshoreFileSystem(make_token("--read-only")[0], region=MIRROR)
+    reader = FarshoreFileSystem(make_token("--read-only")[0], region=MIRROR, consistency="region")
     wait_until_copied()
     with paused("use-", PRIMARY):
         assert reader.cat_file(f"{top}/near") == content(1_500_000)

@@ -63,7 +63,9 @@ pub struct Args {
 
 async fn config(args: &Args) -> Result<ClientConfig, CliError> {
     let (world, name) = args.at.world.location().of_client(&args.volume, DEFAULT_CALL_TIMEOUT).await?;
-    let options = ClientOptions { region: args.at.region.clone(), read_only: true, ..ClientOptions::default() };
+    // A member serves only blocks, which never change, so it need not depend on the primary.
+    let weakest = connect::weakest_consistency(&world, args.at.region.as_deref());
+    let options = ClientOptions { consistency: args.at.consistency.map_or(weakest, Into::into), ..args.at.client(true) };
     let mut config = connect::without_key(connect::config(&world, world.volume(Some(&name))?, &options).await?);
     args.cache.apply(&world, &mut config)?;
     (config.cache_group, config.background_jobs) = (args.group.options(true), false);

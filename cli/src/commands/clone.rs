@@ -44,7 +44,7 @@ pub async fn run(args: Args) -> Done {
             "a clone stays in its volume; copy with `farshore cp`",
         ));
     }
-    let at = Where { region: args.at.region.clone(), world: if files::is_remote(&args.source) { world_of_to } else { world } };
+    let at = Where { world: if files::is_remote(&args.source) { world_of_to } else { world }, ..args.at.clone() };
     let cloner = Caller::process().with_umask(umask()).cloner(args.preserve);
     let progress = Progress::new(Unit::Steps, args.json);
     progress.begin("cloning", None);

@@ -1,5 +1,6 @@
 //! `farshore ls | rm | stat`, and what they have in common with `cp` and `cat`: a client without a mount.
 
+use super::consistency::Mode;
 use crate::deployment_args::{DeploymentArgs, KeyArgs};
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::files::{self, Drafts, ENTRIES_AT_ONCE, Remote, Tally};
@@ -21,11 +22,14 @@ use std::time::Duration;
 const CLEANUP_MAX: Duration = Duration::from_millis(800);
 
 /// Where the files are read.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub struct Where {
     /// The region of this machine, whose nodes and bucket are used first [default: the primary region]
     #[arg(long)]
     pub region: Option<String>,
+    /// What it sees of changes in other regions; `region` needs --region [default: close-to-open]
+    #[arg(long, value_name = "MODE", value_enum)]
+    pub consistency: Option<Mode>,
     #[command(flatten)]
     pub world: DeploymentArgs,
 }
@@ -132,8 +136,7 @@ pub async fn connect_in_deployment(
     let (world, _) = at.world.location().of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let world = world.with_encryption_key(key.and_then(KeyArgs::file));
     let volume = world.volume(Some(volume))?;
-    let client_options = ClientOptions { region: at.region.clone(), read_only: !writes, ..ClientOptions::default() };
-    let mut config = connect::config(&world, volume, &client_options).await?;
+    let mut config = connect::config(&world, volume, &at.client(!writes)).await?;
     config.background_jobs = false;
     // A copy counts a file as done only at its close, so the file need not be durable earlier.
     config.durable = Durable::AtClose;
@@ -152,6 +155,11 @@ pub fn parse_all(words: &[OsString]) -> Result<(String, Vec<Remote>), CliError> 
 }
 
 impl Where {
+    pub fn client(&self, read_only: bool) -> ClientOptions {
+        let consistency = self.consistency.map(Into::into).unwrap_or_default();
+        ClientOptions { region: self.region.clone(), consistency, read_only, ..ClientOptions::default() }
+    }
+
     /// Replaces each path in a mount by `VOLUME:/PATH`, and takes the mount's deployment unless the command names one.
     pub async fn resolve(&mut self, words: &mut [OsString], last: LastLink) -> Result<(), CliError> {
         let (given, mut found) = (self.world.clone(), None);

@@ -9,7 +9,7 @@ use crate::exporter::MetricsArgs;
 use crate::output::try_print;
 use crate::shutdown;
 use farshore_client::{DEFAULT_CALL_TIMEOUT, Volume};
-use farshore_control::connect::{self, ClientOptions};
+use farshore_control::connect;
 use farshore_control::{Error, ErrorKind, Location};
 use farshore_server::{AccountError, Accounts, Connect, ListenError, Listener, TlsFiles};
 use farshore_types::Access;
@@ -80,8 +80,7 @@ impl ServerArgs {
         let (world, name) = location.of_client(&self.volume, DEFAULT_CALL_TIMEOUT).await?;
         let (file, world) = (world.token_file()?.unwrap_or_default(), world.with_encryption_key(self.key.file()));
         let read_only = self.read_only || file.access == Some(Access::ReadOnly);
-        let options = ClientOptions { region: self.at.region.clone(), read_only, ..ClientOptions::default() };
-        let mut config = connect::config(&world, world.volume(Some(&name))?, &options).await?;
+        let mut config = connect::config(&world, world.volume(Some(&name))?, &self.at.client(read_only)).await?;
         self.cache.apply(&world, &mut config).map_err(|error| Error::invalid(error.what, error.mend))?;
         config.cache_group = GroupArgs { cache_group: self.cache_group.clone(), ..GroupArgs::default() }.options(false);
         config.background_jobs = is_own && !self.no_bgjob && file.background_jobs != Some(false);

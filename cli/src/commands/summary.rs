@@ -23,7 +23,7 @@ pub struct Args {
 
 pub async fn run(args: Args) -> Done {
     let (place, world) = resolve(&args.path, args.at.world.clone()).await?;
-    let at = Where { region: args.at.region.clone(), world };
+    let at = Where { world, ..args.at.clone() };
     let work = async |volume: &Volume| -> Result<Summary, CliError> {
         let top = files::resolve(volume, &place).await?;
         summary(volume, &top).await.map_err(|error| files::failed(&place.shown(), &error))

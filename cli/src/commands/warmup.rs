@@ -9,7 +9,7 @@ use crate::progress::{Progress, Unit};
 use crate::shutdown;
 use farshore_client::fuse::{ControlError, MountControl};
 use farshore_client::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork, Volume};
-use farshore_control::connect::{self, ClientOptions};
+use farshore_control::connect;
 use farshore_disk::text;
 use farshore_types::counted;
 use farshore_types::name::text;
@@ -265,8 +265,8 @@ async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Resu
     let (volume, paths) = parse_all(paths)?;
     let connecting = async {
         let (world, _) = args.at.world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
-        let client_options = ClientOptions { region: args.at.region.clone(), read_only: true, ..ClientOptions::default() };
-        let mut config = connect::without_key(connect::config(&world, world.volume(Some(&volume))?, &client_options).await?);
+        let mut config =
+            connect::without_key(connect::config(&world, world.volume(Some(&volume))?, &args.at.client(true)).await?);
         config.cache_group =
             crate::commands::cache::GroupArgs { cache_group: args.cache_group.clone(), ..Default::default() }.options(false);
         config.background_jobs = false;

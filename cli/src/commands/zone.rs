@@ -189,7 +189,7 @@ async fn balance(BalanceArgs { dry_run, on, off, of }: BalanceArgs) -> Done {
 async fn pin(args: PinArgs) -> Done {
     let last = if args.to.is_some() { LastLink::Kept } else { LastLink::Followed };
     let (path, world) = resolve_as(&args.path, last, args.at.world.clone()).await?;
-    let at = Where { region: args.at.region.clone(), world };
+    let at = Where { world, ..args.at.clone() };
     let connecting = async { Ok(connect_in_deployment(&at, None, &path.volume, true).await?.1) };
     let work = async |volume: &Arc<Volume>| -> Result<(u16, bool), CliError> {
         let directory = match args.to {

@@ -251,7 +251,7 @@ fn check_all(world: &mut DemoWorld, tree: &Tree) -> Result<Vec<String>, Failed> 
         std::fs::create_dir_all(&out)?;
         for name in ["first", "second"] {
             let to = out.join(name).to_string_lossy().into_owned();
-            world.run(&["cp", "-r", &format!("demo:/{name}"), &to, "--region", AWAY])?;
+            world.run(&["cp", "-r", &format!("demo:/{name}"), &to, "--region", AWAY, "--consistency", "region"])?;
         }
         out
     };

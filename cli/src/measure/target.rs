@@ -10,7 +10,7 @@ use crate::error::CliError;
 use crate::files::{self, Remote};
 use crate::shutdown;
 use farshore_client::Volume;
-use farshore_control::connect::{self, ClientOptions};
+use farshore_control::connect;
 use farshore_types::{NodeKind, name};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -104,8 +104,7 @@ async fn on_volume<W: Workload>(
 async fn open(target: &TargetArgs, path: &Remote) -> Result<Arc<Volume>, CliError> {
     let (world, _) = target.at.world.location().of_client(&path.volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let world = world.with_encryption_key(target.key.file());
-    let client_options = ClientOptions { region: target.at.region.clone(), ..ClientOptions::default() };
-    let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &client_options).await?;
+    let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &target.at.client(false)).await?;
     config.background_jobs = false;
     let volume = connect::connect(&world.context, config).await?;
     // The figures are those of the cluster, and not of this process's memory.

@@ -1,6 +1,7 @@
 //! Asks nodes for a volume's regions, and decides which cluster and which nodes a client uses.
 
 use crate::config::{ClusterEndpoints, MetadataChoice};
+use crate::session::streams::Consistency;
 use farshore_macros::boxed;
 use farshore_types::VolumeRecord;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -68,23 +69,16 @@ pub struct Placement<'a> {
 }
 
 impl Placement<'_> {
-    /// Where the client gets metadata while `primary` is primary. A writer that names a region with a cluster reads there, also after
-    /// a switchover.
-    pub fn choice(&self, primary: &str) -> MetadataChoice {
-        let reads_in_region = self.is_named && self.has_cluster && !self.flip && !self.read_only;
-        let in_region = || MetadataChoice::Region { region: self.region.to_owned(), consistency: Default::default() };
-        self.metadata(primary).filter(|_| !reads_in_region).unwrap_or_else(in_region)
-    }
-
-    /// The one cluster that can serve the client while `primary` is primary. `None` for a writer in a mirror's region, which needs two.
-    pub fn metadata(&self, primary: &str) -> Option<MetadataChoice> {
-        // A reader that names the primary's region stays there after a switchover.
-        let stays = self.read_only && self.is_named;
-        // A region that has only a bucket has no metadata of its own, so its clients use the primary's, and may write.
-        if self.has_cluster && !self.flip && (self.region != primary || stays) {
-            return self.read_only.then(|| MetadataChoice::Mirror { region: self.region.to_owned() });
+    /// Where the client gets metadata with this consistency; `None` if it cannot have that one. A client that reads in its region stays
+    /// there after a switchover.
+    pub fn choice(&self, consistency: Consistency) -> Option<MetadataChoice> {
+        let (region, is_local) = (self.region.to_owned(), self.is_named && self.has_cluster && !self.flip);
+        match consistency {
+            _ if is_local && !self.read_only => Some(MetadataChoice::Region { region, consistency }),
+            // A mirror can vouch for its state only under promises, which the primary gives for the sessions of writers.
+            Consistency::CloseToOpen => Some(MetadataChoice::Primary),
+            Consistency::Region => is_local.then_some(MetadataChoice::Mirror { region }),
         }
-        Some(MetadataChoice::Primary)
     }
 }
 

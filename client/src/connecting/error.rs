@@ -112,7 +112,7 @@ impl AccessError {
             }
             AccessError::UnknownRegion { known, .. } => format!("name one of {}", known.join(", ")),
             AccessError::Consistency { .. } => {
-                "leave `consistency` out, or connect read-write with a `region` that has metadata nodes".to_owned()
+                "leave `consistency` out, or connect with a `region` that has metadata nodes".to_owned()
             }
             AccessError::Mirror { primary, .. } => {
                 format!("connect read-only, or write from there with `bucket_region` (the primary is {primary})")

@@ -28,7 +28,7 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 pub struct ConnectOptions {
     region: Option<String>,
     flip: bool,
-    consistency: Option<Consistency>,
+    consistency: Consistency,
     read_only: bool,
     connect_timeout: Duration,
     call_timeout: Duration,
@@ -47,7 +47,7 @@ impl Default for ConnectOptions {
         ConnectOptions {
             region: None,
             flip: false,
-            consistency: None,
+            consistency: Consistency::default(),
             read_only: false,
             connect_timeout: DEFAULT_CALL_TIMEOUT,
             call_timeout: DEFAULT_CALL_TIMEOUT,
@@ -69,8 +69,8 @@ impl ConnectOptions {
         ConnectOptions::default()
     }
 
-    /// The region in which the program runs. The client uses that region's bucket first, and that region's metadata. Its changes go to the
-    /// primary, wherever that is.
+    /// The region in which the program runs. The client uses that region's bucket first, and that region's metadata as far as its
+    /// [`consistency`](Self::consistency) allows. Its changes go to the primary, wherever that is.
     pub fn region(self, region: impl Into<String>) -> ConnectOptions {
         ConnectOptions { region: Some(region.into()), flip: false, ..self }
     }
@@ -81,10 +81,10 @@ impl ConnectOptions {
         ConnectOptions { region: Some(region.into()), flip: true, ..self }
     }
 
-    /// What a client that writes in a [`region`](Self::region) sees of changes in other regions. The default is close-to-open.
-    /// [`Volume::set_consistency`] changes it later.
+    /// What a client in a [`region`](Self::region) sees of changes in other regions. The default is close-to-open, for which a read-only
+    /// client asks the primary. [`Volume::set_consistency`] changes that of a writer later.
     pub fn consistency(self, consistency: Consistency) -> ConnectOptions {
-        ConnectOptions { consistency: Some(consistency), ..self }
+        ConnectOptions { consistency, ..self }
     }
 
     /// Refuses all changes. A client with a read-only token always does.
@@ -179,16 +179,13 @@ impl ConnectOptions {
         let mut clusters = clusters_of(&record);
         let nodes: Vec<String> = clusters.iter().flat_map(|cluster| cluster.nodes.clone()).collect();
         let read_only = self.read_only || access.is_read_only;
-        let needs_primary = self.flip || !(read_only || self.consistency == Some(Consistency::Region));
+        let needs_primary = self.flip || self.consistency != Consistency::Region;
         let found = client.discover(&nodes, self.region.as_deref().filter(|_| !needs_primary)).await?;
         responsive_first(&mut clusters, &found);
         let own = named.map_or_else(|| region_of(&record, &found.primary), Ok)?;
         let (is_named, has_cluster) = (named.is_some(), own.cluster.is_some());
         let placement = Placement { region: &own.name, is_named, has_cluster, read_only, flip: self.flip };
-        let metadata = match (placement.choice(&found.primary), self.consistency) {
-            (choice, Some(wanted)) => choice.with_consistency(wanted).ok_or(AccessError::Consistency { wanted })?,
-            (choice, None) => choice,
-        };
+        let metadata = placement.choice(self.consistency).ok_or(AccessError::Consistency { wanted: self.consistency })?;
         let buckets = buckets_of(&record, &own.name, token)?;
         Ok(ClientConfig {
             // A mirror serves its readers also before it has reached the newest epoch.

@@ -98,7 +98,7 @@ fn only_the_key_opens_a_volume_whose_blocks_are_copied_without_it_and_a_changed_
         assert!(rotated.status.success() && rotated.stdout.len() == 65, "{}", rotated.stderr);
     }
     assert!(stored() == before, "no data is rewritten");
-    let cat = |key: &Path| format!("cat demo:/twin --region {MIRROR} --encrypt-rsa-key {}", key.display());
+    let cat = |key: &Path| format!("cat demo:/twin --region {MIRROR} --consistency region --encrypt-rsa-key {}", key.display());
     assert_refused(&world, &cat(&hidden), "is not a key of this volume");
     assert_refused(&world, &cat(&locked), "has a passphrase");
     assert!(with("FARSHORE_RSA_PASSPHRASE", "wrong", cat(&locked)).stderr.contains("does not open with this passphrase"));
@@ -187,7 +187,7 @@ fn a_backup_hides_names_and_is_restored_with_the_key_and_a_failover_exports_what
     world.stop_workers();
     put("lost");
     wait_for("the mirror to have the entry", SOON, || {
-        world.operate(MIRROR, "stat demo:/lost --region eu-west").status.success().then_some(())
+        world.operate(MIRROR, "stat demo:/lost --region eu-west --consistency region").status.success().then_some(())
     });
     world.kill_node("use-a");
     let old = keys.path().join("old.pem");

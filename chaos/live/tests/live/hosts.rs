@@ -182,7 +182,7 @@ fn a_mirror_joins_whose_node_was_started_first(hosts: &Hosts) {
     // The mount gets the new bucket with a new token in its file.
     hosts.run("office", "farshore apply && farshore token create files --read-write --out app.token");
     wait_complete(hosts, "asia");
-    assert_eq!(hosts.run("office", "farshore cat files:/three --region asia --token app.token"), "three\n");
+    assert_eq!(hosts.run("office", "farshore cat files:/three --region asia --consistency region --token app.token"), "three\n");
 }
 
 #[test]

@@ -67,5 +67,8 @@ fn law_20_a_mirror_goes_back_to_what_it_was_and_follows_again() {
     world.up();
     let (index, _) = stand_alike(&world);
     assert!(index >= history[5].0, "the primary's history is what it was");
-    assert_eq!(world.cli(&["cat", "demo:/file5", "--region", "eu-west"]).done().stdout, b"content of round 5");
+    assert_eq!(
+        world.cli(&["cat", "demo:/file5", "--region", "eu-west", "--consistency", "region"]).done().stdout,
+        b"content of round 5"
+    );
 }

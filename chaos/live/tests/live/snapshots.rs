@@ -47,7 +47,18 @@ fn assert_rounds(world: &World, source: &Path, rounds: usize, region: &str) {
     let out = world.scratch(&format!("out-{region}"));
     for round in 1..=rounds {
         let to = out.join(format!("round-{round}"));
-        world.cli(&["cp", "-r", &format!("demo:/round-{round}"), &to.to_string_lossy(), "--region", region]).done();
+        world
+            .cli(&[
+                "cp",
+                "-r",
+                &format!("demo:/round-{round}"),
+                &to.to_string_lossy(),
+                "--region",
+                region,
+                "--consistency",
+                "region",
+            ])
+            .done();
         tree::assert_equal(source, &to);
     }
 }
@@ -67,7 +78,7 @@ fn a_mirror_that_was_away_for_too_long_takes_a_snapshot_and_is_equal() {
     world.wait_recoverable();
     assert!(log_of(&world, "euw-a").contains("taking a snapshot of the primary"), "the log was there all the time");
     assert_rounds(&world, &source, rounds, "eu-west");
-    let gone = world.cli(&["ls", "demo:/round-0", "--region", "eu-west"]);
+    let gone = world.cli(&["ls", "demo:/round-0", "--region", "eu-west", "--consistency", "region"]);
     assert!(!gone.status.success(), "what was removed meanwhile is not there");
     assert_eq!(world.lag_of("eu-west")["diverged"], false);
 }
@@ -148,6 +159,6 @@ fn law_25_a_leader_that_began_with_a_snapshot_serves_a_mirror_that_has_less() {
     assert!(!took, "the mirror was forced into a full snapshot");
     assert_eq!(world.lag_of("eu-west")["diverged"], false);
     let out = world.scratch("out");
-    world.cli(&["cp", "-r", "demo:/after", &out.to_string_lossy(), "--region", "eu-west"]).done();
+    world.cli(&["cp", "-r", "demo:/after", &out.to_string_lossy(), "--region", "eu-west", "--consistency", "region"]).done();
     tree::assert_equal(&source, &out.join("after"));
 }

@@ -31,7 +31,7 @@ pub struct Args {
     /// The region of this machine: its bucket is used first, and its nodes answer reads of metadata [default: the primary region]
     #[arg(long)]
     pub region: Option<String>,
-    /// What a mount that writes in a mirror's region sees of changes in other regions [default: close-to-open]
+    /// What a mount in a mirror's region sees of changes in other regions [default: close-to-open; with --read-only: region]
     #[arg(long, value_name = "MODE", value_enum)]
     pub consistency: Option<Mode>,
     /// Mount read-only; with the region of a mirror, its metadata is read there too

@@ -28,13 +28,19 @@ pub(super) async fn config(world: &Deployment, name: &str, args: &Args) -> Resul
         region: args.region.clone(),
         read_only: args.flags().is_read_only() || token.access == Some(Access::ReadOnly),
         flip: args.flip,
+        consistency: match args.consistency {
+            Some(mode) => mode.into(),
+            // The flag asks for the mirror's state, whereas a token that cannot write asks for nothing.
+            None if args.flags().is_read_only() => connect::weakest_consistency(world, args.region.as_deref()),
+            None => Consistency::CloseToOpen,
+        },
         bucket: match &args.credentials {
             Some(source) => GivenBucket { url: args.bucket.clone(), keys: Some(source.read()?) },
             None => given(&args.bucket, [&args.access_key, &args.secret_key], [ENV_ACCESS, ENV_SECRET])?,
         },
         bucket2: given(&args.bucket2, [&args.access_key2, &args.secret_key2], [ENV_ACCESS2, ENV_SECRET2])?,
     };
-    let mut config = connect::config_with(world, volume, &client_options, args.consistency.map(Into::into)).await?;
+    let mut config = connect::config(world, volume, &client_options).await?;
     args.cache.apply(world, &mut config)?;
     config.cache_group = args.group.options(!args.no_sharing);
     config.cache_writes = args.cache_writes;

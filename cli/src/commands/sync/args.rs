@@ -1,6 +1,7 @@
 //! The flags of `farshore sync`, which have the names and the meanings of `juicefs sync`.
 
 use crate::bucket_args::{self, KeyPairArgs, Source};
+use crate::commands::consistency::Mode;
 use crate::commands::mount::rate;
 use crate::commands::paths::Where;
 use crate::deployment_args::KeyArgs;
@@ -143,6 +144,10 @@ fn size(text: &str) -> Result<u64, &'static str> {
 
 impl Args {
     pub fn options(&self) -> Result<Options, CliError> {
+        if self.at.consistency == Some(Mode::Region) && (self.delete_dst || self.delete_src || self.delete_src_after) {
+            let what = "with --consistency region a sync may see an earlier state, so it deletes nothing";
+            return Err(CliError::usage(what, "leave --consistency out"));
+        }
         let replace = [
             (self.ignore_existing, Replace::Never),
             (self.force_update, Replace::Always),

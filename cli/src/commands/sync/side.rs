@@ -121,7 +121,8 @@ async fn volume_of(mount: &MountLine, args: &Args) -> Result<(Arc<Volume>, Volum
     if world == DeploymentArgs::default() {
         return Err(CliError::failed("this user cannot read its token", ""));
     }
-    let (deployment, client) = paths::connect_in_deployment(&Where { region: None, world }, None, mount.volume(), false).await?;
+    let (deployment, client) =
+        paths::connect_in_deployment(&Where { world, ..Where::default() }, None, mount.volume(), false).await?;
     Ok((client.clone(), VolumeDirectory::new(client, mount.volume(), &[]).of_deployment(deployment)))
 }
 

@@ -119,7 +119,7 @@ pub fn put(world: &World, region: &str, name: &str) {
 
 #[track_caller]
 pub fn assert_has(world: &World, region: &str, name: &str) {
-    assert_eq!(world.operate(region, &format!("cat demo:/{name} --region {region}")).done().text(), name);
+    assert_eq!(world.operate(region, &format!("cat demo:/{name} --region {region} --consistency region")).done().text(), name);
 }
 
 /// A file that another process is writing, so that no `close` of this one commits it or waits for it.

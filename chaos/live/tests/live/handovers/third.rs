@@ -46,7 +46,7 @@ fn law_22_a_target_behind_another_needs_force_and_the_other_regions_follow_it() 
     put(&world, MIRROR, "after");
     wait_follows(&world, THIRD, MIRROR);
     assert_has(&world, THIRD, "after");
-    refused(&world, "cat demo:/ahead --region ap-south", 1);
+    refused(&world, "cat demo:/ahead --region ap-south --consistency region", 1);
     let manifest = run(&world, MIRROR, "manifest show demo");
     assert!(paths(&manifest["lines"]).contains("ahead") && manifest["complete"] == false, "{manifest}");
 
@@ -82,8 +82,10 @@ fn law_20_a_third_region_keeps_a_revocation_when_a_failover_at_data_rewinds_it()
 
     run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east --force");
     wait_follows(&world, THIRD, MIRROR);
-    refused(&world, "ls demo:/uncopied --region ap-south", 1);
-    let lists = |region: &str, name: &str| world.operate(region, &format!("ls demo:/ --region {region} --token {name}.token"));
+    refused(&world, "ls demo:/uncopied --region ap-south --consistency region", 1);
+    let lists = |region: &str, name: &str| {
+        world.operate(region, &format!("ls demo:/ --region {region} --consistency region --token {name}.token"))
+    };
     let assert_denied = |region: &str| {
         let denied = lists(region, "revoked");
         assert!(!denied.status.success() && denied.stderr.contains("revoked"), "{region}: {}", denied.stderr);

@@ -53,6 +53,9 @@ fn clones_and_copied_ranges_add_no_slice_and_outlive_their_source() {
     assert!(fs::read(mount.join("second/link")).unwrap() == content);
     assert_eq!(mount.join("copy/link").metadata().unwrap().nlink(), 2);
     world.wait_recoverable();
-    assert!(world.operate(MIRROR, &format!("cat demo:/second/below/file --region {MIRROR}")).done().stdout == content);
+    assert!(
+        world.operate(MIRROR, &format!("cat demo:/second/below/file --region {MIRROR} --consistency region")).done().stdout
+            == content
+    );
     script.outputs.check("json-clones.txt");
 }

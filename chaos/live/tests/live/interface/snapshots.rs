@@ -23,7 +23,10 @@ fn a_snapshot_is_read_only_reaches_the_mirror_and_can_be_restored() {
     assert_eq!(wait_for("the snapshot in the mount", SOON, || fs::read(&kept).ok()), b"old");
     assert_eq!(fs::write(&kept, "other").unwrap_err().raw_os_error(), Some(libc::EPERM));
     world.wait_recoverable();
-    assert_eq!(world.operate(MIRROR, &format!("cat demo:/.snapshots/one/d/f --region {MIRROR}")).done().stdout, b"old");
+    assert_eq!(
+        world.operate(MIRROR, &format!("cat demo:/.snapshots/one/d/f --region {MIRROR} --consistency region")).done().stdout,
+        b"old"
+    );
 
     let refused = world.operate(PRIMARY, "snapshot restore demo one --path /d");
     assert!(!refused.status.success() && refused.stderr.contains("--replace"), "{refused:?}");

@@ -5,6 +5,7 @@ mod clocks;
 mod kept_back;
 mod lost_bytes;
 mod neighbours;
+mod readers;
 mod recoveries;
 mod restores;
 mod safe;

@@ -25,7 +25,7 @@ fn write(world: &World, path: &str) {
 }
 
 fn wait_readable(world: &World, region: &str, path: &str) {
-    let read = || world.operate(region, &format!("cat demo:{path} --region {region}")).text();
+    let read = || world.operate(region, &format!("cat demo:{path} --region {region} --consistency region")).text();
     wait_for(&format!("{path} in {region}"), SOON, || (read() == path).then_some(()));
 }
 
@@ -70,7 +70,7 @@ fn a_mounted_volume_gains_zones_and_gets_back_those_that_a_failover_has_undone()
     outputs.record("apply", &json!({ "zones": run(&world, "apply --no-doctor --json").json()["zones"] }));
     pin(&world, "/lost", 2);
     wait_for("the mirror to show zone 2", SOON, || {
-        world.operate(MIRROR, "ls demo:/lost --region eu-west").status.success().then_some(())
+        world.operate(MIRROR, "ls demo:/lost --region eu-west --consistency region").status.success().then_some(())
     });
     world.kill_node("use-a");
     run(&world, "failover demo --to eu-west --at data --confirm-dead us-east");
