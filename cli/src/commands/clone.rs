@@ -15,9 +15,6 @@ use std::sync::Arc;
 
 pub const HELP: &str = "The copy shares all blocks with its source, and appears when it is complete. Later writes to either leave the other as it is.";
 
-/// The umask where the kernel does not tell it.
-const USUAL_UMASK: u16 = 0o022;
-
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// VOLUME:/PATH, or a path in a mount
@@ -45,7 +42,7 @@ pub async fn run(args: Args) -> Done {
         ));
     }
     let at = Where { world: if files::is_remote(&args.source) { world_of_to } else { world }, ..args.at.clone() };
-    let cloner = Caller::process().with_umask(umask()).cloner(args.preserve);
+    let cloner = Caller::process().with_umask(farshore_treesync::umask()).cloner(args.preserve);
     let progress = Progress::new(Unit::Steps, args.json);
     progress.begin("cloning", None);
     let mut deployment = None;
@@ -67,11 +64,4 @@ pub async fn run(args: Args) -> Done {
         deployment.note_lost_journals(Some(&from.volume), "the clone").await;
     }
     Ok(EXIT_DONE)
-}
-
-/// The process's umask. umask(2) would tell it only by changing it for all threads.
-pub(super) fn umask() -> u16 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let text = status.lines().find_map(|line| line.strip_prefix("Umask:"));
-    text.and_then(|text| u16::from_str_radix(text.trim(), 8).ok()).unwrap_or(USUAL_UMASK)
 }

@@ -11,7 +11,7 @@ use crate::progress::{Progress, Unit};
 use farshore_client::imported::ImportCredentials;
 use farshore_objects::{BucketUrl, Credentials, as_url};
 use farshore_treesync::import::{Counts, Options, Outcome, import};
-use farshore_treesync::{Error, ErrorKind, VolumeDirectory};
+use farshore_treesync::{Error, ErrorKind, VolumeDirectory, umask};
 use std::cell::OnceCell;
 use std::ffi::OsString;
 
@@ -31,9 +31,9 @@ pub struct Args {
     /// Copy the bytes into the volume, also those of files that were imported before
     #[arg(long)]
     copy: bool,
-    /// The mode of new files, in octal
-    #[arg(long, default_value = "444", value_parser = mode)]
-    mode: u16,
+    /// The mode of new files, in octal [default: 444 without the bits of the umask]
+    #[arg(long, value_parser = mode)]
+    mode: Option<u16>,
     /// Handle so many files at once
     #[arg(short = 'p', long, value_name = "COUNT", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=THREADS_MAX))]
     threads: u16,
@@ -65,7 +65,7 @@ pub async fn run(mut args: Args) -> Done {
         return Err(CliError::usage("an encrypted volume takes only copies", "add --copy, or leave --encrypt-rsa-key out"));
     }
     let (path, credentials) = (files::parse(&args.path)?, credentials(&args, &url)?);
-    let options = Options { copy: args.copy, mode: args.mode, threads: args.threads.into() };
+    let options = Options { copy: args.copy, mode: args.mode.unwrap_or(0o444 & !umask()), threads: args.threads.into() };
     let (progress, mut counts) = (Progress::new(Unit::Steps, false), Counts::default());
     let report = |outcome: Outcome| {
         counts.add(&outcome);

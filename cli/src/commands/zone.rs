@@ -227,7 +227,8 @@ async fn make_in(volume: &Volume, path: &Remote, zone: u16) -> Result<Attr, CliE
     // A new directory could take the name of the trash or of the snapshots.
     if files::resolve(volume, path).await.is_err() {
         let ((_, parent, name), caller) = (files::parent_of(volume, path).await?, Caller::process());
-        match volume.make_directory_in(zone, parent, &name, 0o777 & !super::clone::umask(), caller.uid(), caller.gid()).await {
+        match volume.make_directory_in(zone, parent, &name, 0o777 & !farshore_treesync::umask(), caller.uid(), caller.gid()).await
+        {
             Err(error) if error.is(ErrorKind::Exists) => {}
             made => return made.map_err(|error| explained(path, &error)),
         }

@@ -3,7 +3,8 @@
 //! It looks each key up in the destination, and lists nothing there. So a few files go quickly into a large tree, and a new directory costs
 //! no lookups at all.
 
-use crate::job::{Command, Job, MODE_KEPT, acl};
+use crate::job::{Command, Job, MODE_KEPT};
+use crate::limit::{mode_without_acl, umask};
 use crate::merge::{Pair, Pairs};
 use crate::store::TOP;
 use crate::{
@@ -11,7 +12,6 @@ use crate::{
     Replace, Scan, Segments, Store, run,
 };
 use farshore_client::SetAttr;
-use farshore_client::copies::SHARED_BITS;
 use farshore_server::names::FILE_MODE;
 use farshore_types::name::quoted;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -111,7 +111,7 @@ impl Cp {
         let there = self.destination.stat(name, false).await?.filter(|there| there.kind == Kind::File);
         let mode = match &there {
             Some(there) => mode_without_acl(&*self.destination, there).await? & MODE_KEPT,
-            None => FILE_MODE,
+            None => FILE_MODE & !umask(),
         };
         let attributes = Attributes { change: SetAttr { mode: Some(mode), ..SetAttr::default() }, ..Attributes::default() };
         write(&*self.destination, (name, there.as_ref()), segments, attributes, &self.monitor).await
@@ -181,12 +181,6 @@ impl Lookups {
         let top = self.destination.stat(if self.top.is_empty() { TOP } else { &self.top }, false).await?;
         Ok(top.is_some_and(|top| is_in_volume(top.identity) && top.identity.1 == directory.identity.1))
     }
-}
-
-/// The mode that allows no more than a file does, without its ACL.
-async fn mode_without_acl(store: &dyn Store, file: &Entry) -> Result<u16, Error> {
-    let mode = file.permissions.map_or(0, |it| it.mode);
-    Ok(if acl(&store.xattrs(file).await?).is_some() { mode & !SHARED_BITS } else { mode })
 }
 
 /// Writes a file in place of what is `there`, and returns its length. It gets the owner of a file that it replaces. It gets that one's group

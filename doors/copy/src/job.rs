@@ -2,10 +2,11 @@
 
 use crate::content::{Budget, are_equal};
 use crate::entry::broken_rule;
+use crate::limit::limit_of;
 use crate::options::{Action, CP_MODE};
 use crate::stack::Stack;
 use crate::store::TOP;
-use crate::{Attributes, Entry, Error, ErrorKind, Event, Inherit, Kind, Monitor, Options, Replace, Store, cp};
+use crate::{Attributes, Entry, Error, ErrorKind, Event, Inherit, Kind, Limit, Monitor, Options, Replace, Store, cp};
 use farshore_client::SetAttr;
 use farshore_client::copies::OWNER_BITS;
 use farshore_types::name::quoted;
@@ -88,6 +89,17 @@ impl Job {
 
     pub fn keeps_modes(&self) -> bool {
         self.options.perms || self.command == Command::Cp
+    }
+
+    /// What the copy of an entry may allow, if it gets no mode of its own.
+    async fn limit(&self, source: &Entry) -> Result<Limit, Error> {
+        let applies = !self.keeps_modes() && self.destination.is_file_system();
+        if applies { limit_of(&*self.source, source).await } else { Ok(Limit::NONE) }
+    }
+
+    /// Whether a directory must be [entered](Job::enter_directory). The others are made on the way to their entries, many at once.
+    pub async fn must_enter(&self, source: &Entry, there: Option<&Entry>) -> bool {
+        self.keeps_modes() || (there.is_none() && !self.limit(source).await.is_ok_and(|limit| !limit.exceeds_umask()))
     }
 
     /// Takes the outcome of the work on one entry.
@@ -241,7 +253,7 @@ impl Job {
             _ if self.command == Command::Cp => return self.stream_file(source, there).await,
             _ => return self.copy_file(source, there).await,
         };
-        self.destination.make(&source.key, node, self.attributes(source).await?).await?;
+        self.destination.make(&source.key, node, self.attributes(source).await?, Limit::NONE).await?;
         Ok(source.clone())
     }
 
@@ -260,7 +272,7 @@ impl Job {
                 return Ok(false);
             }
         }
-        match async { self.destination.make(&source.key, NewNode::Directory, wanted?).await }.await {
+        match async { self.destination.make(&source.key, NewNode::Directory, wanted?, self.limit(source).await?).await }.await {
             // Such a failure is reported with the directory's entries, or at the end.
             Err(error) if there.is_some() && error.kind != ErrorKind::General => Ok(true),
             made => made.map(|()| true),
@@ -280,6 +292,9 @@ impl Job {
         match self.open_directory(source, there).await {
             Ok(false) => Ok(()),
             Err(error) if error.kind == ErrorKind::General => Err(error),
+            // Its first entry would make it with the usual mode, which nothing would correct.
+            Err(error) if error.kind == ErrorKind::Again && !self.keeps_modes() => Err(error),
+            Err(error) if error.kind == ErrorKind::InTheWay && self.options.delete_dst => self.postponed.blocked.push(source),
             _ => self.postponed.directories.push(source),
         }
     }
@@ -329,10 +344,9 @@ impl Job {
         let (key, mut attributes) = (&source.key, self.attributes(reader.entry()).await?);
         let old = there.filter(|there| there.kind == Kind::File).and_then(|there| there.permissions);
         attributes.change.mode = attributes.change.mode.or(old.map(|it| it.mode & MODE_KEPT));
+        let inherit = if self.options.perms { Inherit::Nothing } else { Inherit::Access(self.limit(reader.entry()).await?) };
         let content = self.budget.content(reader.clone(), self.destination.is_file_system()).await?;
-        self.destination
-            .write(key, content, attributes, if self.options.perms { Inherit::Nothing } else { Inherit::Access })
-            .await?;
+        self.destination.write(key, content, attributes, inherit).await?;
         if self.options.check_all || self.options.check_new {
             let is_equal = match self.destination.stat(key, false).await? {
                 Some(copy) => self.budget.compare(reader.clone(), self.destination.open(&copy, false).await?).await?,

@@ -3,6 +3,7 @@
 use crate::job::{Command, Deletions, Job};
 use crate::merge::{Pair, Pairs};
 use crate::options::Action;
+use crate::stack::Stack;
 use crate::store::TOP;
 use crate::{Entry, Error, ErrorKind, Event, Kind};
 use farshore_types::pack::MAX_PACKED_BYTES;
@@ -53,7 +54,7 @@ struct Run {
     packs: bool,
     /// Those that the merge has not passed yet. Each one's name is a prefix of the next one's.
     shadows: Vec<Shadow>,
-    /// If modes are kept: the directories above the present key in which nothing was copied yet, each with the destination's.
+    /// The directories above the present key that must be entered, and in which nothing was copied yet, each with the destination's.
     unentered: Vec<(Entry, Option<Entry>)>,
     /// The last directory that `cp` could not make. Its entries are passed over, whereas a sync counts each as failed.
     left_out: Option<Vec<u8>>,
@@ -77,10 +78,7 @@ impl Run {
         if is_complete {
             self.delete(&postponed.extras, Job::delete_extra).await?;
         }
-        while let Some(entry) = postponed.blocked.pop()? {
-            self.start(self.slots_of(&entry), |job| async move { job.copy(&entry, None).await }).await?;
-        }
-        self.drain().await?;
+        self.copy_blocked().await?;
         while let Some(entry) = postponed.directories.pop()? {
             job.monitor.outcome()?;
             job.settle(job.finish_directory(&entry).await);
@@ -96,6 +94,23 @@ impl Run {
             return Err(Error::new(ErrorKind::General, "a failover may have undone some of the copies; repeat the command"));
         }
         self.delete(&postponed.sources, Job::delete_source).await
+    }
+
+    /// Copies what the deleted entries were in the way of. It keeps their order, so that a directory has its mode before its entries.
+    async fn copy_blocked(&mut self) -> Result<(), Error> {
+        let (job, in_order) = (self.job.clone(), Stack::default());
+        while let Some(entry) = job.postponed.blocked.pop()? {
+            in_order.push(&entry)?;
+        }
+        while let Some(entry) = in_order.pop()? {
+            if entry.kind == Kind::Directory {
+                job.enter_directory(&entry, None).await?;
+            }
+            if entry.kind != Kind::Directory || job.options.dirs {
+                self.start(self.slots_of(&entry), |job| async move { job.copy(&entry, None).await }).await?;
+            }
+        }
+        self.drain().await
     }
 
     /// Starts the copies. Says whether all of the source could be listed.
@@ -143,7 +158,7 @@ impl Run {
             self.shadows.push(Shadow { prefix: [&source.key[..], b"/"].concat(), is_copied: is_selected && !is_ignored });
         }
         self.unentered.retain(|(directory, _)| source.key.starts_with(&directory.key));
-        if source.kind == Kind::Directory && job.keeps_modes() {
+        if source.kind == Kind::Directory && job.must_enter(&source, there.as_ref()).await {
             self.unentered.push((source.clone(), there.clone()));
         }
         if source.kind == Kind::Directory && !options.dirs {

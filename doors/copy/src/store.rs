@@ -1,6 +1,6 @@
 //! The trait that each side of a copy implements.
 
-use crate::{Attributes, Content, Entry, Error, ErrorKind, Selection};
+use crate::{Attributes, Content, Entry, Error, ErrorKind, Limit, Selection};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_objects::Verifier;
@@ -25,7 +25,7 @@ pub(crate) const TOP: &[u8] = b"./";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
     Refuse,
-    Create,
+    Create(Limit),
     /// List nothing.
     Accept,
 }
@@ -64,8 +64,8 @@ pub enum Inherit {
     Nothing,
     /// This owner, and perhaps this group, as far as the user may give them.
     Owner(u32, Option<u32>),
-    /// Its owner, its group and its ACL (law 36). The attributes have its mode.
-    Access,
+    /// Its owner, its group and its ACL (law 36). The attributes have its mode. A file that replaces none stays within the limit.
+    Access(Limit),
 }
 
 /// One version of a file or an object.
@@ -132,8 +132,8 @@ pub trait Store: Send + Sync {
     async fn write(&self, key: &[u8], content: Content, attributes: Attributes, inherit: Inherit) -> Result<(), Error>;
 
     /// Makes anything but a file, in place of anything but a directory. A directory may exist, and is left
-    /// [unfinished](Attributes::unfinished).
-    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes) -> Result<(), Error>;
+    /// [unfinished](Attributes::unfinished). A new one stays within the limit, unless the attributes have its mode.
+    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes, limit: Limit) -> Result<(), Error>;
 
     async fn set_attributes(&self, key: &[u8], attributes: Attributes) -> Result<(), Error>;
 

@@ -1,9 +1,12 @@
 //! `farshore sync`: makes one tree of files or objects like another. docs/guides/SYNC.md is its manual.
 
 use crate::job::{Command, Job};
+use crate::limit::limit_of;
 use crate::merge::merge;
 use crate::store::TOP;
-use crate::{Attributes, Content, Error, ErrorKind, Inherit, Markers, Missing, Monitor, Options, OwnNames, Scan, Store, run};
+use crate::{
+    Attributes, Content, Error, ErrorKind, Inherit, Limit, Markers, Missing, Monitor, Options, OwnNames, Scan, Store, run,
+};
 use farshore_control::drafts::draft_name;
 use std::sync::Arc;
 
@@ -17,7 +20,12 @@ pub async fn sync(
 ) -> Result<(), Error> {
     check(&*source, &*destination, &options)?;
     source.prepare(Missing::Refuse).await?;
-    destination.prepare(if options.dry { Missing::Accept } else { Missing::Create }).await?;
+    let top = if source.is_file_system() { source.stat(TOP, false).await? } else { None };
+    let limit = match &top {
+        Some(top) => limit_of(&*source, top).await?,
+        None => Limit::NONE,
+    };
+    destination.prepare(if options.dry { Missing::Accept } else { Missing::Create(limit) }).await?;
     if options.deletes_sources() && !options.dry {
         check_alias(&*source, &*destination).await?;
     }

@@ -4,7 +4,9 @@ mod listing;
 mod sort;
 mod uploads;
 
-use crate::{Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Listing, Missing, PART_BYTES, Reader, Scan, Store};
+use crate::{
+    Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Limit, Listing, Missing, PART_BYTES, Reader, Scan, Store,
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_control::drafts::draft_name;
@@ -164,7 +166,7 @@ impl Store for Bucket {
         self.write_large(name, content).await
     }
 
-    async fn make(&self, key: &[u8], node: NewNode, _: Attributes) -> Result<(), Error> {
+    async fn make(&self, key: &[u8], node: NewNode, _: Attributes, _: Limit) -> Result<(), Error> {
         if node != NewNode::Directory {
             return Err(no_links());
         }

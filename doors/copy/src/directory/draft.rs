@@ -1,7 +1,7 @@
 //! Local files, links and special files that appear whole. Each is made under a temporary name, and then renamed.
 
 use super::attributes::{self, offer, xattrs};
-use super::top::{Top, decode_device};
+use super::top::{Top, decode_device, mode_in};
 use crate::job::is_acl;
 use crate::{Attributes, Inherit};
 use farshore_client::copies::SHARED_BITS;
@@ -74,7 +74,10 @@ pub(super) struct Draft {
 impl Draft {
     pub fn create(top: &Top, key: &[u8], attributes: Attributes, inherit: Inherit) -> io::Result<Draft> {
         let (temporary, flags) = (Temporary::new(top, key)?, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC);
-        let mode = Mode::from(if attributes.change.mode.is_some() { PRIVATE } else { 0o666 });
+        let mode = Mode::from(match inherit {
+            Inherit::Access(limit) if attributes.change.mode.is_none() => u32::from(mode_in(&temporary.parent, limit)?) & 0o666,
+            _ => PRIVATE,
+        });
         Ok(Draft { file: fs::openat(&temporary.parent, &temporary.name, flags, mode)?.into(), temporary, attributes, inherit })
     }
 
@@ -88,7 +91,7 @@ impl Draft {
         flush(&self.file)?;
         match (self.inherit, self.attributes.change.mode) {
             (Inherit::Owner(uid, gid), _) => drop(self.give_away(uid, gid)),
-            (Inherit::Access, Some(mode)) if self.take_access().is_err() => {
+            (Inherit::Access(_), Some(mode)) if self.take_access().is_err() => {
                 self.attributes.change.mode = Some(mode & !SHARED_BITS)
             }
             _ => {}

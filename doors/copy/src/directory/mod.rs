@@ -11,7 +11,7 @@ mod top;
 
 use crate::store::TOP;
 use crate::{
-    Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Listing, Missing, Reader, Scan, Segments, Store,
+    Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Limit, Listing, Missing, Reader, Scan, Segments, Store,
     VolumeDirectory, walk,
 };
 use async_trait::async_trait;
@@ -29,7 +29,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use top::{Top, entry_of};
+use top::{Top, entry_of, mode_in};
 
 pub struct Directory {
     top: Arc<Top>,
@@ -182,12 +182,13 @@ impl Store for Directory {
         }
     }
 
-    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes) -> Result<(), Error> {
+    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes, limit: Limit) -> Result<(), Error> {
         if node != NewNode::Directory {
             return self.create(key, move |top, key| draft::make(top, key, &node, &attributes)).await;
         }
         let make = move |top: &Top, key: &[u8]| {
-            let ((parent, name), mode) = (top.parent(key, true)?, attributes.closed_mode().unwrap_or(0o777) | OWNER_BITS);
+            let (parent, name) = top.parent(key, true)?;
+            let mode = attributes.closed_mode().map_or_else(|| mode_in(&parent, limit), Ok)? | OWNER_BITS;
             fs::mkdirat(parent, name, Mode::from(u32::from(mode)))
                 .or_else(|error| (error == Errno::EXIST).then_some(()).ok_or(error))?;
             let directory = top.open_inode(key, false)?;

@@ -3,17 +3,18 @@
 use super::attributes;
 use crate::entry::split;
 use crate::store::TOP;
-use crate::{Entry, Error, ErrorKind, Kind, Missing, Permissions};
+use crate::{Entry, Error, ErrorKind, Kind, Limit, Missing, Permissions};
+use farshore_client::copies::OWNER_BITS;
 use farshore_control::drafts::Drafts;
 use farshore_types::name::quoted;
 use farshore_types::{NodeKind, Timestamp};
 use rustix::fs::{self, Mode, OFlags};
 use rustix::io::Errno;
-use std::fs::{File, Metadata};
+use std::fs::{DirBuilder, File, Metadata};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -62,14 +63,21 @@ impl Top {
         let open = || self.open_itself();
         let opened = match (open(), missing) {
             (Err(error), Missing::Accept) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            (Err(error), Missing::Create) if error.kind() == io::ErrorKind::NotFound => {
-                std::fs::create_dir_all(&self.path).and_then(|()| open())
+            (Err(error), Missing::Create(limit)) if error.kind() == io::ErrorKind::NotFound => {
+                self.create(limit).and_then(|()| open())
             }
             (opened, _) => opened,
         };
         let opened = opened.map_err(|error| no_directory(&self.path, &error))?;
         self.opened.get_or_init(|| Arc::new(opened));
         Ok(())
+    }
+
+    fn create(&self, limit: Limit) -> io::Result<()> {
+        let above = self.path.parent().ok_or(Errno::NOENT)?;
+        std::fs::create_dir_all(above)?;
+        let mode = mode_in(fs::open(above, DIRECTORY, Mode::empty())?, limit)? | OWNER_BITS;
+        DirBuilder::new().recursive(true).mode(mode.into()).create(&self.path)
     }
 
     pub fn directory(&self) -> io::Result<Arc<OwnedFd>> {
@@ -122,6 +130,12 @@ impl Top {
         };
         Error::of(kind, farshore_control::io_failed(&format!("{verb} {}", self.shown(key)), error))
     }
+}
+
+/// The bits that a new entry of this directory may have. The kernel applies the umask or a default ACL to them.
+pub(super) fn mode_in(directory: impl AsFd, limit: Limit) -> io::Result<u16> {
+    let found = fs::fstat(directory)?;
+    Ok(limit.in_directory(found.st_mode as u16, found.st_gid))
 }
 
 pub(super) fn entry_of(key: Vec<u8>, found: &Metadata) -> Entry {

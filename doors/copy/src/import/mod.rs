@@ -6,7 +6,7 @@
 mod file;
 
 use crate::merge::{Pair, merge};
-use crate::{Bucket, Entry, Error, ErrorKind, Kind, Markers, Missing, OwnNames, Scan, Store, VolumeDirectory};
+use crate::{Bucket, Entry, Error, ErrorKind, Kind, Limit, Markers, Missing, OwnNames, Scan, Store, VolumeDirectory};
 use farshore_client::Volume;
 use farshore_client::imported::is_same_bucket;
 use farshore_objects::{BucketUrl, Credentials};
@@ -77,7 +77,7 @@ pub async fn import(
     let mut objects = source.list(scan.clone()).try_filter(move |entry| future::ready(is_wanted(entry)));
     // A bucket that cannot be listed leaves no directory behind.
     let first = objects.try_next().await?;
-    destination.prepare(Missing::Create).await?;
+    destination.prepare(Missing::Create(Limit::NONE)).await?;
     let pairs = merge(stream::iter(first.map(Ok)).chain(objects).boxed(), destination.list(scan.clone()), scan.selection, true);
     let importer = &Importer { url: url.clone(), source, destination, options };
     let steps = pairs.map_ok(async |pair| {

@@ -8,12 +8,14 @@ mod reading;
 mod writing;
 
 use crate::entry::{is_own, is_portable, names as names_of, split};
+use crate::limit::umask;
 use crate::store::TOP;
 use crate::{
-    Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Listing, Missing, Permissions, Reader, Scan, Segments, Store,
-    walk,
+    Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Limit, Listing, Missing, Permissions, Reader, Scan, Segments,
+    Store, walk,
 };
 use async_trait::async_trait;
+use farshore_client::copies::OWNER_BITS;
 use farshore_client::paths::{Links, Walk};
 use farshore_client::{FsError, Volume};
 use farshore_control::drafts::{DRAFT, Drafts, is_abandoned};
@@ -160,7 +162,7 @@ impl VolumeDirectory {
             }
             _ => {}
         }
-        let how = Walk { makes: names::making().makes.filter(|_| creates), ..Walk::default() };
+        let how = Walk { makes: making(names::DIRECTORY_MODE & !umask()).makes.filter(|_| creates), ..Walk::default() };
         let parent = self.volume.walk(top, above, how).await.directory()?;
         self.remember(above, parent);
         Ok((parent, name))
@@ -182,10 +184,27 @@ impl VolumeDirectory {
         self.follow(path, Walk::default()).await
     }
 
+    /// Finds or makes the top, and the directories above it.
+    async fn create(&self, limit: Limit) -> Result<Attr, FsError> {
+        let above = self.follow(&split(&self.path).0.join(&b'/'), making(names::DIRECTORY_MODE & !umask())).await?;
+        self.follow(&self.path, making(directory_mode(&above, limit))).await
+    }
+
     async fn follow(&self, path: &[u8], how: Walk) -> Result<Attr, FsError> {
         let trail = self.volume.walk(Ino::ROOT, path, Walk { links: Links::All, ..how }).await;
         Ok(trail.end()?.expect("a walk that follows links looks at its top").clone())
     }
+}
+
+/// The walk that makes missing directories with this mode.
+fn making(mode: u16) -> Walk {
+    Walk { makes: Some((mode | OWNER_BITS, farshore_client::process_owner())), is_current: true, ..Walk::default() }
+}
+
+/// The mode of a new directory in `parent`.
+fn directory_mode(parent: &Attr, limit: Limit) -> u16 {
+    let umask = if parent.flags.has_any(InodeFlags::DEFAULT_ACL) { 0 } else { umask() };
+    names::DIRECTORY_MODE & limit.in_directory(parent.mode, parent.gid) & !umask
 }
 
 fn entry_of(key: Vec<u8>, attr: &Attr) -> Entry {
@@ -217,7 +236,7 @@ impl Store for VolumeDirectory {
     }
 
     async fn prepare(&self, missing: Missing) -> Result<(), Error> {
-        let found = self.follow(&self.path, if missing == Missing::Create { names::making() } else { Walk::default() }).await;
+        let found = if let Missing::Create(limit) = missing { self.create(limit).await } else { self.resolve(&self.path).await };
         let cannot_open = |cause: &str| farshore_control::Error::failed(format!("cannot open {}: {cause}", self.shown(b"")), "");
         let failure = match found {
             Err(error) if error.is(Refusal::NotFound) && missing == Missing::Accept => return Ok(()),
@@ -278,9 +297,9 @@ impl Store for VolumeDirectory {
         self.write_file(key, content, attributes, inherit).await
     }
 
-    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes) -> Result<(), Error> {
+    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes, limit: Limit) -> Result<(), Error> {
         let made = match node {
-            NewNode::Directory => self.make_directory(key, &attributes).await,
+            NewNode::Directory => self.make_directory(key, &attributes, limit).await,
             node => self.make_node(key, node, &attributes).await,
         };
         made.map_err(|error| self.not_created(key, &error))

@@ -1,8 +1,9 @@
 //! Makes the entries of a volume's directory, so that each appears whole.
 
-use super::VolumeDirectory;
+use super::{VolumeDirectory, directory_mode};
+use crate::limit::umask;
 use crate::store::TOP;
-use crate::{Attributes, Content, Error, Inherit};
+use crate::{Attributes, Content, Error, Inherit, Limit};
 use farshore_client::FsError;
 use farshore_client::copies::OWNER_BITS;
 use farshore_control::drafts::{Drafts, draft_name};
@@ -43,10 +44,15 @@ impl VolumeDirectory {
                 None => Draft::create(&self.volume, parent).await,
             }
             .map_err(failed)?;
+            if let Inherit::Access(limit) = inherit {
+                let created = &draft.created;
+                let umask = if created.flags.has_any(InodeFlags::ACCESS_ACL) { 0 } else { umask() };
+                attributes.change.mode.get_or_insert(created.mode & limit.with_group(created.gid) & !umask);
+            }
             let published = async {
                 let outcome = self.fill(key, &draft, content, &attributes).await?;
                 let published = match inherit {
-                    Inherit::Access => draft.overwrite(parent, name, &Expected::Anything).await,
+                    Inherit::Access(_) => draft.overwrite(parent, name, &Expected::Anything).await,
                     _ => draft.publish(parent, name, &Expected::Anything).await,
                 };
                 published.and(outcome).map_err(failed)
@@ -87,12 +93,15 @@ impl VolumeDirectory {
         draft.flush().await.map(|()| outcome).map_err(failed)
     }
 
-    pub(super) async fn make_directory(&self, key: &[u8], attributes: &Attributes) -> Result<(), FsError> {
+    pub(super) async fn make_directory(&self, key: &[u8], attributes: &Attributes, limit: Limit) -> Result<(), FsError> {
         let mut made = Err(FsError::refused(Refusal::Exists, "make the top"));
         if key != TOP {
             let ((parent, name), (uid, gid)) = (self.parent(key, true).await?, farshore_client::process_owner());
-            let mode = attributes.closed_mode().map_or(names::DIRECTORY_MODE, |mode| mode | OWNER_BITS);
-            made = self.volume.make(parent, name, NewNode::Directory, mode, uid, gid).await;
+            let mode = match attributes.closed_mode() {
+                Some(mode) => mode,
+                None => directory_mode(&self.volume.getattr(parent).await?, limit),
+            };
+            made = self.volume.make(parent, name, NewNode::Directory, mode | OWNER_BITS, uid, gid).await;
         }
         let attr = match made {
             Err(error) if error.is(Refusal::Exists) => self.find(key, false).await?,

@@ -132,6 +132,19 @@ async fn times_are_always_copied_and_modes_with_perms() {
 }
 
 #[tokio::test]
+async fn law_36_without_perms_a_new_copy_allows_no_more_than_its_source() {
+    const MODES: [(&str, u32); 5] = [("", 0o700), ("a", 0o700), ("a/b", 0o700), ("a/b/file", 0o600), ("a/fixed", 0o400)];
+    for (dirs, old) in [(false, ""), (true, ""), (false, "new/a=in-the-way"), (true, "new/a=in-the-way")] {
+        let (source, destination) = (Tree::of("a/b/file=s a/fixed=s"), Tree::of(old));
+        MODES.iter().for_each(|(name, mode)| fs::set_permissions(source.path(name), fs::Permissions::from_mode(*mode)).unwrap());
+        run(source.store(), destination.below("new"), |it| (it.dirs, it.delete_dst) = (dirs, true)).await.done();
+        let modes = MODES.map(|(name, _)| (name, fs::metadata(destination.path("new").join(name)).unwrap().mode() & 0o7777));
+        let new = usize::from(!old.is_empty());
+        assert_eq!(modes[new..], MODES[new..], "{dirs} {old}");
+    }
+}
+
+#[tokio::test]
 async fn law_36_perms_keeps_the_modes_of_all_directories_and_of_the_top() {
     const MODES: [(&str, u32); 3] = [("", 0o710), ("team", 0o700), ("team/deep", 0o550)];
     for dirs in [false, true] {

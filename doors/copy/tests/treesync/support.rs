@@ -199,8 +199,8 @@ impl Store for Planted {
         self.store.write(key, (self.content)(content), attributes, inherit).await
     }
 
-    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes) -> Result<(), Error> {
-        self.store.make(key, node, attributes).await
+    async fn make(&self, key: &[u8], node: NewNode, attributes: Attributes, limit: Limit) -> Result<(), Error> {
+        self.store.make(key, node, attributes, limit).await
     }
 
     async fn set_attributes(&self, key: &[u8], attributes: Attributes) -> Result<(), Error> {

@@ -1,8 +1,9 @@
 //! No door and no copy widens access (law 36). `protocols` has the cases of single requests.
 
 use super::{SINGLE, gateway, mount, shell};
+use crate::import::Source;
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{World, fuse, wait_for};
+use farshore_live::{World, fuse, process, wait_for};
 use std::fs;
 
 const FRESH: &[&str] = &["--attr-cache", "0", "--entry-cache", "0", "--dir-entry-cache", "0"];
@@ -62,6 +63,27 @@ fn law_36_sync_and_cp_keep_acls_and_owners() {
         ["640 1000 0\n"; 2],
         "the old group had no access"
     );
+}
+
+#[test]
+fn law_36_a_new_copy_allows_no_more_than_its_source_and_the_umask() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let (mount, bucket) = (mount(&world, "all", FRESH), Source::embedded(&world).listed(&world));
+    bucket.put("deep/file", "text");
+    let script = r#"
+        modes() { (cd $1; find . | sort | xargs stat -c %a | xargs); }
+        umask 022; mkdir -p open/deep closed/own; touch open/deep/file closed/acl closed/group closed/own/file
+        chmod 700 closed closed/own; chmod 600 closed/own/file; chmod 640 closed/group; chgrp 1001 closed/group; setfacl -m u:1001:- closed/acl
+        farshore sync closed demo:/a/in; farshore sync demo:/a/in a/out; farshore sync closed a/direct; farshore sync open demo:/b
+        modes $MOUNT/a; modes a/out; modes a/direct; modes $MOUNT/b
+        umask 077
+        farshore sync open demo:/c/in; farshore sync demo:/b c; farshore cp - demo:/c/piped; farshore import $BUCKET demo:/d
+        modes $MOUNT/c; modes c; modes $MOUNT/d
+    "#;
+    let said = process::succeed(world.script(PRIMARY, script).env("MOUNT", mount.path()).env("BUCKET", &bucket.url), 5 * SOON);
+    let (closed, masked) = ("700 600 600 700 600", ["700 700 700 600 600", "700 700 600", "700 700 400"]);
+    assert_eq!(Vec::from_iter(said.lines()), [&[&format!("755 {closed}"), closed, closed, "755 755 644"][..], &masked].concat());
 }
 
 #[test]
