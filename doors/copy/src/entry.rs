@@ -19,6 +19,8 @@ pub enum Kind {
     Special(NodeKind, u32),
     /// A symbolic link that was to be followed, and leads nowhere or in a circle.
     BrokenLink,
+    /// A symbolic link that was to be followed, and leads out of its store.
+    UnsafeLink,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

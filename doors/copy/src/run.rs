@@ -6,6 +6,7 @@ use crate::options::Action;
 use crate::stack::Stack;
 use crate::store::TOP;
 use crate::{Entry, Error, ErrorKind, Event, Kind};
+use farshore_types::name::quoted;
 use farshore_types::pack::MAX_PACKED_BYTES;
 use futures::{StreamExt, TryStreamExt};
 use std::sync::Arc;
@@ -152,7 +153,8 @@ impl Run {
         let job = self.job.clone();
         let (options, monitor) = (&job.options, &job.monitor);
         let is_selected = options.selection.selects(&source);
-        let is_ignored = job.command == Command::Sync && matches!(source.kind, Kind::Special(..) | Kind::BrokenLink);
+        let is_ignored =
+            job.command == Command::Sync && matches!(source.kind, Kind::Special(..) | Kind::BrokenLink | Kind::UnsafeLink);
         if source.kind != Kind::Directory && options.delete_dst {
             self.shadows.retain(|shadow| shadow.prefix > source.key);
             self.shadows.push(Shadow { prefix: [&source.key[..], b"/"].concat(), is_copied: is_selected && !is_ignored });
@@ -165,6 +167,13 @@ impl Run {
             return Ok(());
         } else if !is_selected {
             monitor.count(|counts| counts.excluded += 1);
+            return Ok(());
+        } else if source.kind == Kind::UnsafeLink {
+            let fix = "copy it as a link with --links, follow it with --copy-unsafe-links, or exclude it";
+            job.fail(Error::new(
+                ErrorKind::Entry,
+                format!("{} is a link that leads out of the source; {fix}", quoted(&source.key)),
+            ));
             return Ok(());
         } else if is_ignored {
             monitor.report(Event::Ignored(&source));

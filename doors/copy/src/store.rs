@@ -92,7 +92,8 @@ pub trait Reader: Send + Sync {
     }
 }
 
-/// A tree of files or objects. No change follows a symbolic link, and each creates the directories above its key. The caller checks keys.
+/// A tree of files or objects. No change follows a symbolic link, and each creates the directories above its key. A read follows none out
+/// of the tree, unless the store was made to. The caller checks keys.
 #[async_trait]
 pub trait Store: Send + Sync {
     /// Where the store is, with a slash at the end. Two stores overlap if one's place begins with the other's.

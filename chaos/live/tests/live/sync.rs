@@ -100,13 +100,23 @@ fn a_volume_keeps_links_and_permissions_and_no_link_leads_out_of_its_directory()
     fs::create_dir(source.join("empty")).unwrap();
     fs::File::create(source.join("holes")).unwrap().set_len(9 << 20).unwrap();
     symlink("/outside", source.join("way")).unwrap();
+    symlink("d0/../../outside/x", source.join("up")).unwrap();
+    symlink("d0/../d1/f1", source.join("around")).unwrap();
+    fs::write(world.scratch("outside").join("x"), "private").unwrap();
     symlink(".", source.join("circle")).unwrap();
     fs::write(plain.join("x"), "kept").unwrap();
     sync(&world, "plain/way", "demo:/outside", "");
     sync(&world, "source", "demo:/in", "--links --perms --dirs");
     sync(&world, "demo:/in", "back", "--links --perms --dirs");
     tree::assert_equal(&source, &world.scratch("back"));
-    sync(&world, "demo:/in", "followed", "");
+    for from in ["source", "demo:/in"] {
+        let refused = world.operate(PRIMARY, &format!("sync {from} followed"));
+        assert!(refused.status.code() == Some(1) && refused.stderr.contains("up is a link that leads out"), "{refused:?}");
+        let copied = ["around", "way/x", "up"].map(|name| world.scratch("followed").join(name).exists());
+        assert_eq!(copied, [true, false, false], "{from}");
+        fs::remove_dir_all(world.scratch("followed")).unwrap();
+    }
+    sync(&world, "demo:/in", "followed", "--copy-unsafe-links");
     assert_eq!(fs::read(world.scratch("followed").join("way/x")).unwrap(), b"kept");
 
     fs::write(plain.join("x"), "replaced").unwrap();

@@ -68,6 +68,9 @@ pub struct Args {
     /// Copy symbolic links as links, and do not follow them
     #[arg(short, long)]
     links: bool,
+    /// Also follow symbolic links that lead out of the source
+    #[arg(long, conflicts_with = "links")]
+    pub copy_unsafe_links: bool,
     /// Print what would be done, and change nothing
     #[arg(long, alias = "dry-run")]
     pub dry: bool,

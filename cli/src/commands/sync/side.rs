@@ -80,7 +80,11 @@ impl Side {
         (role, writes): (Role, bool),
         clients: &mut Vec<Arc<Volume>>,
     ) -> Result<Arc<dyn Store>, CliError> {
+        let follows_unsafe_links = args.copy_unsafe_links && role == Role::Source;
         Ok(match self {
+            Side::Directory(path) if follows_unsafe_links => {
+                Arc::new(Directory::with_unsafe_links(&path).map_err(super::failed)?)
+            }
             Side::Directory(path) => Arc::new(Directory::new(&path).map_err(super::failed)?),
             Side::Bucket(url, credentials) => Arc::new(Bucket::open(&url, credentials).await.map_err(super::failed)?),
             Side::Volume(path) => {
@@ -89,7 +93,8 @@ impl Side {
                 if role == Role::Source {
                     deployment.note_lost_journals(Some(&path.volume), "the copy").await;
                 }
-                Arc::new(VolumeDirectory::new(volume, &path.volume, &path.parts).of_deployment(deployment))
+                let store = VolumeDirectory::new(volume, &path.volume, &path.parts).of_deployment(deployment);
+                Arc::new(store.with_unsafe_links(follows_unsafe_links))
             }
         })
     }

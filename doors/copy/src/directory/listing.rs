@@ -10,6 +10,7 @@ use crate::{Entry, Error, Kind};
 use farshore_control::drafts::is_abandoned;
 use farshore_types::Timestamp;
 use rustix::fs::{self, AtFlags, Dir, Mode, OFlags};
+use rustix::io::Errno;
 use std::collections::BinaryHeap;
 use std::fs::{File, Metadata};
 use std::io;
@@ -63,18 +64,20 @@ impl Tree for Names {
             directory => directory.map_err(|error| self.top.failed("list", b"", &error))?,
         };
         let cursor = Cursor::new(directory.clone(), vec![]);
-        let found = self.call(b"", move || stat(&directory, b".", OFlags::empty())).await?;
+        let found = self.call(b"", move || stat(&directory, b".")).await?;
         Ok(Some((cursor, (found.dev(), found.ino()))))
     }
 
     async fn enter(&self, parent: &Cursor, child: &Child) -> Result<Cursor, Error> {
         let (above, name, key) =
             (parent.directory.clone(), child.entry.key.clone(), [&parent.key[..], &child.entry.key, b"/"].concat());
-        let flags = OFlags::PATH
-            | OFlags::DIRECTORY
-            | OFlags::CLOEXEC
-            | if child.is_followed { OFlags::empty() } else { OFlags::NOFOLLOW };
-        let directory = self.call(&key, move || Ok(fs::openat(above, name, flags, Mode::empty())?)).await?;
+        let (top, path, is_followed) = (self.top.clone(), key.clone(), child.is_followed);
+        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let open = move || match is_followed {
+            true => top.open(&path, flags, true).map(OwnedFd::from),
+            false => Ok(fs::openat(above, name, flags | OFlags::NOFOLLOW, Mode::empty())?),
+        };
+        let directory = self.call(&key, open).await?;
         Ok(Cursor::new(Arc::new(directory), key))
     }
 
@@ -87,8 +90,12 @@ impl Tree for Names {
             cursor.after = cursor.names.first().filter(|_| cursor.names.len() == most).cloned();
         }
         let (directory, names) = (cursor.directory.clone(), cursor.names.split_off(cursor.names.len().saturating_sub(PAGE)));
+        let (top, key) = (self.top.clone(), cursor.key.clone());
         let page = move || {
-            names.into_iter().rev().filter_map(|name| child(&directory, name.into(), follows_links).transpose()).collect()
+            let children = names.into_iter().rev().filter_map(|name| child(&directory, name.into()).transpose());
+            let follow =
+                |child: Child| if follows_links && child.entry.kind == Kind::Link { followed(&top, &key, child) } else { child };
+            children.map(|child| child.map(follow)).collect()
         };
         self.call(&cursor.key, page).await.map(Some)
     }
@@ -104,7 +111,7 @@ pub(super) fn sweep(directory: File) -> io::Result<()> {
     let directory = OwnedFd::from(directory);
     for found in Dir::read_from(&directory)? {
         let name = found?.file_name().to_bytes().to_vec();
-        if is_own(&name) && child(&directory, name.clone(), false)?.is_some_and(|left| is_abandoned(&name, left.changed)) {
+        if is_own(&name) && child(&directory, name.clone())?.is_some_and(|left| is_abandoned(&name, left.changed)) {
             let _ = fs::unlinkat(&directory, name, AtFlags::empty());
         }
     }
@@ -131,22 +138,27 @@ fn smallest(directory: &OwnedFd, after: &[u8], most: usize) -> io::Result<Vec<Bo
     Ok(names)
 }
 
-fn stat(directory: &OwnedFd, name: &[u8], flags: OFlags) -> io::Result<Metadata> {
-    File::from(fs::openat(directory.as_fd(), name, flags | OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?).metadata()
+fn stat(directory: &OwnedFd, name: &[u8]) -> io::Result<Metadata> {
+    File::from(fs::openat(directory.as_fd(), name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?).metadata()
 }
 
 /// `None` if the name was removed meanwhile.
-fn child(directory: &OwnedFd, name: Vec<u8>, follows_links: bool) -> io::Result<Option<Child>> {
-    let own = match stat(directory, &name, OFlags::NOFOLLOW) {
+fn child(directory: &OwnedFd, name: Vec<u8>) -> io::Result<Option<Child>> {
+    let found = match stat(directory, &name) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        own => own?,
+        found => found?,
     };
-    let is_followed = follows_links && own.is_symlink();
-    let found = if is_followed { stat(directory, &name, OFlags::empty()).unwrap_or(own) } else { own };
-    let entry = entry_of(name, &found);
-    let kind = if is_followed && entry.kind == Kind::Link { Kind::BrokenLink } else { entry.kind };
-    let changed = Timestamp { secs: found.ctime(), nanos: 0 };
-    Ok(Some(Child { entry: Entry { kind, ..entry }, is_followed, changed }))
+    Ok(Some(Child { entry: entry_of(name, &found), is_followed: false, changed: Timestamp { secs: found.ctime(), nanos: 0 } }))
+}
+
+/// What a link leads to, which is in the directory with this key.
+fn followed(top: &Top, directory: &[u8], link: Child) -> Child {
+    let entry = match top.open(&[directory, &link.entry.key].concat(), OFlags::PATH, true).and_then(|file| file.metadata()) {
+        Ok(found) => entry_of(link.entry.key, &found),
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::XDEV) => Entry { kind: Kind::UnsafeLink, ..link.entry },
+        Err(_) => Entry { kind: Kind::BrokenLink, ..link.entry },
+    };
+    Child { entry, is_followed: true, changed: link.changed }
 }
 
 #[cfg(test)]

@@ -49,6 +49,13 @@ impl Directory {
         Top::new(path).map(Directory::of)
     }
 
+    /// As [`Directory::new`]. A read follows symbolic links wherever they lead.
+    pub fn with_unsafe_links(path: &Path) -> Result<Directory, Error> {
+        let mut top = Top::new(path)?;
+        top.follows_unsafe_links = true;
+        Ok(Directory::of(top))
+    }
+
     fn of(top: Top) -> Directory {
         Directory { top: Arc::new(top), mounts: Vec::new() }
     }

@@ -10,6 +10,7 @@ use farshore_types::name::quoted;
 use farshore_types::{NodeKind, Timestamp};
 use rustix::fs::{self, Mode, OFlags};
 use rustix::io::Errno;
+use std::ffi::OsStr;
 use std::fs::{DirBuilder, File, Metadata};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -28,6 +29,8 @@ pub(super) struct Top {
     is_as_given: bool,
     /// Whether the one file that is read from it may be reached by a symbolic link.
     pub follows_file: bool,
+    /// Whether symbolic links may lead out of it.
+    pub follows_unsafe_links: bool,
     pub drafts: Arc<Drafts>,
     /// Unset while the directory does not exist.
     opened: OnceLock<Arc<OwnedFd>>,
@@ -48,11 +51,18 @@ fn no_directory(path: &Path, error: &io::Error) -> Error {
 impl Top {
     pub fn new(path: &Path) -> Result<Top, Error> {
         let path = std::path::absolute(path).and_then(|path| resolved(&path)).map_err(|error| no_directory(path, &error))?;
-        Ok(Top { is_as_given: false, ..Top::as_given(&path, Arc::default()) })
+        Ok(Top { is_as_given: false, follows_unsafe_links: false, ..Top::as_given(&path, Arc::default()) })
     }
 
     pub fn as_given(path: &Path, drafts: Arc<Drafts>) -> Top {
-        Top { path: path.to_owned(), is_as_given: true, follows_file: false, drafts, opened: OnceLock::new() }
+        Top {
+            path: path.to_owned(),
+            is_as_given: true,
+            follows_file: false,
+            follows_unsafe_links: true,
+            drafts,
+            opened: OnceLock::new(),
+        }
     }
 
     fn open_itself(&self) -> io::Result<OwnedFd> {
@@ -104,7 +114,23 @@ impl Top {
         Ok((parent, name))
     }
 
+    /// Opens what the links in a key lead to, or fails with `EXDEV` if that is outside. The open itself follows no link, so it stays
+    /// inside even if somebody changes one meanwhile.
+    fn open_inside(&self, key: &[u8], flags: OFlags) -> io::Result<File> {
+        match self.open(key, flags, false) {
+            Ok(file) if file.metadata()?.is_symlink() => {}
+            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::LOOP | Errno::NOTDIR)) => {}
+            plain => return plain,
+        }
+        let real = self.path.join(OsStr::from_bytes(key)).canonicalize()?;
+        let below = real.strip_prefix(&self.path).map_err(|_| Errno::XDEV)?.as_os_str().as_bytes();
+        self.open(if below.is_empty() { TOP } else { below }, flags, false)
+    }
+
     pub fn open(&self, key: &[u8], flags: OFlags, follows_links: bool) -> io::Result<File> {
+        if follows_links && !self.follows_unsafe_links {
+            return self.open_inside(key, flags);
+        }
         let (parent, name) = if follows_links { (self.directory()?, key) } else { self.parent(key, false)? };
         let links = if follows_links { OFlags::empty() } else { OFlags::NOFOLLOW };
         let kind = if key.ends_with(b"/") { OFlags::DIRECTORY } else { OFlags::empty() };

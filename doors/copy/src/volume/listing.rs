@@ -2,7 +2,7 @@
 
 use super::{VolumeDirectory, entry_of};
 use crate::walk::{Child, Identity, PAGE, Tree};
-use crate::{Entry, Error, Kind};
+use crate::{Error, Kind};
 use farshore_types::{DirEntry, Ino, NodeKind};
 
 pub(crate) struct Cursor {
@@ -36,19 +36,18 @@ impl Tree for VolumeDirectory {
         let (entries, more) = page.map_err(|error| self.failed(&cursor.key, &error))?;
         (cursor.after, cursor.has_ended) = (entries.last().map(|last| last.name.clone()), !more);
         let mut children = Vec::with_capacity(entries.len());
-        for DirEntry { name, mut attr } in entries {
-            let is_followed = follows_links && attr.kind == NodeKind::Symlink;
+        for DirEntry { name, attr } in entries {
+            let (is_followed, mut entry) = (follows_links && attr.kind == NodeKind::Symlink, entry_of(name, &attr));
             if is_followed {
-                let key = [&cursor.key[..], &name].concat();
-                match self.find(&key, true).await {
-                    Ok(found) => attr = found,
-                    Err(error) if error.is_missing() => {}
+                let key = [&cursor.key[..], &entry.key].concat();
+                match self.find_inside(&key).await {
+                    Ok(Some(found)) => entry = entry_of(entry.key, &found),
+                    Ok(None) => entry.kind = Kind::UnsafeLink,
+                    Err(error) if error.is_missing() => entry.kind = Kind::BrokenLink,
                     Err(error) => return Err(self.failed(&key, &error)),
                 }
             }
-            let entry = entry_of(name, &attr);
-            let kind = if is_followed && entry.kind == Kind::Link { Kind::BrokenLink } else { entry.kind };
-            children.push(Child { entry: Entry { kind, ..entry }, is_followed, changed: attr.ctime });
+            children.push(Child { entry, is_followed, changed: attr.ctime });
         }
         Ok(Some(children))
     }

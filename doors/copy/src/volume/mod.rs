@@ -51,6 +51,7 @@ pub struct VolumeDirectory {
     /// The volume's failovers before anything was written.
     failovers: u32,
     for_cp: Option<Arc<ForCp>>,
+    follows_unsafe_links: bool,
 }
 
 impl VolumeDirectory {
@@ -65,6 +66,7 @@ impl VolumeDirectory {
             top: Arc::default(),
             deployment: None,
             for_cp: None,
+            follows_unsafe_links: false,
         }
     }
 
@@ -79,6 +81,11 @@ impl VolumeDirectory {
     /// The destination of a `cp`, which may use any name. It notes its unfinished files in `drafts`.
     pub fn for_cp(self, drafts: Arc<Drafts>) -> VolumeDirectory {
         VolumeDirectory { for_cp: Some(Arc::new(ForCp { drafts, directories: Mutex::default() })), ..self }
+    }
+
+    /// A read follows symbolic links wherever they lead in the volume.
+    pub fn with_unsafe_links(self, follows_unsafe_links: bool) -> VolumeDirectory {
+        VolumeDirectory { follows_unsafe_links, ..self }
     }
 
     fn drafts(&self) -> Option<&Drafts> {
@@ -173,10 +180,25 @@ impl VolumeDirectory {
             return self.resolve(&self.path).await;
         }
         if follows_links {
-            return self.resolve(&[&self.path, key].concat()).await;
+            let outside = || FsError::refused(Refusal::NotPermitted, "follow a link out of the source");
+            return self.find_inside(key).await?.ok_or_else(outside);
         }
         let (parent, name) = self.parent(key, false).await?;
         self.volume.lookup_current(parent, name).await
+    }
+
+    /// What the links in a key lead to; `None` if that is outside, and they may not lead there.
+    async fn find_inside(&self, key: &[u8]) -> Result<Option<Attr>, FsError> {
+        let how = Walk { links: Links::All, ..Walk::default() };
+        let trail = self.volume.walk(Ino::ROOT, &[&self.path, key].concat(), how).await;
+        // `..` and an absolute link return to a directory that the walk has passed, so this ends as the path without links.
+        let mut path = Vec::new();
+        for attr in &trail.reached {
+            path.truncate(path.iter().position(|above| *above == attr.ino).unwrap_or(path.len()));
+            path.push(attr.ino);
+        }
+        let is_inside = self.follows_unsafe_links || self.top.get().is_some_and(|top| path.contains(top));
+        Ok(trail.end()?.filter(|_| is_inside).cloned())
     }
 
     /// Follows links. An absolute one begins at the volume's root.

@@ -1,10 +1,12 @@
 //! What a sync must never destroy, and where it must never write.
 
 use crate::support::{Planted, Served, Tree, run};
-use farshore_treesync::{Content, Error, ErrorKind, Listing, Options, PART_BYTES};
+use farshore_treesync::{Content, Directory, Error, ErrorKind, Listing, Options, PART_BYTES};
 use futures::{StreamExt, stream};
 use std::fs;
 use std::num::NonZero;
+use std::os::unix::fs::symlink;
+use std::sync::Arc;
 
 fn deleting(options: &mut Options) {
     (options.delete_dst, options.delete_src) = (true, true);
@@ -94,6 +96,24 @@ async fn links_in_the_destination_lead_nowhere() {
 }
 
 #[tokio::test]
+async fn law_36_no_link_leads_out_of_the_source_even_if_it_appears_after_the_listing() {
+    let tree = Tree::of("in/around>../in/f in/chain>file in/f=s in/file>../out/f in/tree>../out out/f=private");
+    symlink(tree.path("in/f"), tree.path("in/absolute")).unwrap();
+    let destination = Tree::of("tree/kept=d");
+    let outcome = run(tree.below("in"), destination.store(), |it| it.delete_dst = true).await;
+    assert_eq!(outcome.failures.matches("leads out of the source").count(), 3, "{}", outcome.failures);
+    assert_eq!(destination.words(), "absolute=s around=s f=s tree/kept=d");
+
+    let (tree, destination) = (Tree::of("in/f=s link>../out/f out/f=private"), Tree::of(""));
+    let (link, file) = (tree.path("link"), tree.path("in/f"));
+    let exchanging = Planted::listing(tree.below("in"), move |listing| {
+        let (link, file) = (link.clone(), file.clone());
+        listing.inspect(move |_| fs::rename(&link, &file).unwrap()).boxed()
+    });
+    assert_eq!((run(exchanging, destination.store(), |_| {}).await.counts.failed, destination.words().as_str()), (1, ""));
+}
+
+#[tokio::test]
 async fn a_source_is_not_deleted_as_its_own_copy_or_behind_a_link() {
     const ALL: &str = "a/f=x alias>a from/link>../a";
     let tree = Tree::of(ALL);
@@ -101,7 +121,8 @@ async fn a_source_is_not_deleted_as_its_own_copy_or_behind_a_link() {
     for destination in [tree.below("a"), tree.below("alias"), tree.below("alias/new"), tree.store(), disguised] {
         assert_eq!(run(tree.below("a"), destination, deleting).await.ended.unwrap_err().kind, ErrorKind::Usage);
     }
-    let outcome = run(tree.below("from"), Tree::of("link/f=x").store(), |it| it.delete_src_after = true).await;
+    let following = Arc::new(Directory::with_unsafe_links(&tree.path("from")).unwrap());
+    let outcome = run(following, Tree::of("link/f=x").store(), |it| it.delete_src_after = true).await;
     assert!(outcome.failures.contains("behind a symbolic link"), "{}", outcome.failures);
     assert_eq!(tree.words(), ALL);
 }
