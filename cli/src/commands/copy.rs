@@ -5,7 +5,7 @@ use super::mount::fsname;
 use super::paths::{Where, connect, connect_in_deployment, parse_all, so_far, with_client};
 use crate::error::{CliError, Done, io_error};
 use crate::files::{self, Drafts, Failure, OutputFile, Remote, Tally};
-use crate::mounting::path::LastLink;
+use crate::mounting::path::{LastLink, touches_volume};
 use crate::progress::{Progress, Unit};
 use crate::world::mounts;
 use farshore_client::{Volume, fuse};
@@ -27,6 +27,7 @@ again if its bytes are the same too. So a copy that was broken off can be repeat
 
 Copied are files, directories, symbolic links, FIFOs, sockets and devices with their modes, extended attributes, ACLs and capabilities, and the \
 times of files and directories; not their owners, set-id bits, SELinux labels and the flags of chattr. \
+Devices, capabilities and other attributes that only root can set leave a volume only with --privileged. \
 Each hard link becomes a file of its own. Holes stay holes. What cannot be copied is named, and the exit code is then 1.";
 
 #[derive(Debug, clap::Args)]
@@ -51,6 +52,9 @@ pub struct CpArgs {
     /// Copy every file again, without comparing it
     #[arg(short = 'I', long)]
     pub ignore_times: bool,
+    /// Also copy devices, capabilities and the attributes in security. and trusted. out of a volume, where every holder of a token can make them
+    #[arg(long)]
+    pub privileged: bool,
     #[command(flatten)]
     pub key: crate::deployment_args::KeyArgs,
     #[command(flatten)]
@@ -114,6 +118,8 @@ async fn choose_side(CpArgs { paths, at, recursive, .. }: &mut CpArgs) {
 
 pub async fn cp(mut args: CpArgs) -> Done {
     choose_side(&mut args).await;
+    let is_local = |path: &OsString| !files::is_remote(path) && !touches_volume(Path::new(path));
+    args.privileged |= args.paths[..args.paths.len() - 1].iter().all(is_local);
     let (to, from) = args.paths.split_last().expect("clap asks for two paths at least");
     // A progress bar would be mixed into the file's content on the terminal.
     let prints = to == "-" && std::io::stdout().is_terminal();
@@ -293,7 +299,7 @@ fn engine(args: &CpArgs, destination: Arc<dyn Store>, mounts: Vec<u64>, tally: &
         Event::Failed(error) => drop(tally.leave_out(error.clone())),
         _ => {}
     });
-    Cp { destination, ignores_times: args.ignore_times, mounts, monitor: Arc::new(monitor) }
+    Cp { destination, ignores_times: args.ignore_times, privileged: args.privileged, mounts, monitor: Arc::new(monitor) }
 }
 
 /// The name under which a copy of a path appears in a directory. `None` for paths such as `.`, whose content is copied.

@@ -5,7 +5,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, io_error};
 use crate::files::{self, Remote};
 use crate::world::registry;
-use farshore_client::fuse;
+use farshore_client::fuse::{self, MountLine};
 use farshore_types::name::quoted;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -37,6 +37,18 @@ fn split_real(path: &Path, last: LastLink) -> io::Result<(PathBuf, PathBuf)> {
     let (parent, name) = path.parent().zip(path.file_name()).ok_or(missing)?;
     let (real, rest) = split_real(if parent.as_os_str().is_empty() { Path::new(".") } else { parent }, LastLink::Followed)?;
     Ok((real, rest.join(name)))
+}
+
+/// The mounts that have all or a part of a tree. Its path is absolute, and has no links.
+pub fn mounts_with(tree: &Path) -> impl Iterator<Item = MountLine> {
+    fuse::our_mounts().into_iter().filter(move |mount| mount.point.starts_with(tree) || tree.starts_with(&mount.point))
+}
+
+/// Whether a volume has all or a part of a tree. Whoever has a token can then have given its files any owner and any privilege.
+pub fn touches_volume(tree: &Path) -> bool {
+    // `cp -r` copies a link itself, and everything else follows it.
+    let real = [LastLink::Followed, LastLink::Kept].map(|last| split_real(tree, last).map(|(real, rest)| real.join(rest)));
+    real.iter().flatten().any(|real| mounts_with(real).next().is_some())
 }
 
 /// Refuses a path in a mount that names a directory otherwise than by its own name, as rm(1) does.

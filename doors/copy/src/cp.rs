@@ -68,6 +68,8 @@ pub struct Cp {
     pub destination: Arc<dyn Store>,
     /// Whether files are also copied that are there with the same size, mode, time and bytes.
     pub ignores_times: bool,
+    /// See [`Options::privileged`].
+    pub privileged: bool,
     /// The devices of the volume's mounts on this machine, through which a tree may lead to its own copy.
     pub mounts: Vec<u64>,
     pub monitor: Arc<Monitor>,
@@ -79,7 +81,11 @@ impl Cp {
         self.destination.prepare(Missing::Refuse).await?;
         self.destination.sweep(TOP).await;
         let options = Options { dirs: true, links: true, threads: FILES_AT_ONCE, ..Options::default() };
-        let options = Options { replace: Replace::IfAttributesDiffer { always: self.ignores_times }, ..options };
+        let options = Options {
+            replace: Replace::IfAttributesDiffer { always: self.ignores_times },
+            privileged: self.privileged,
+            ..options
+        };
         let copying = async {
             for item in items {
                 let job =

@@ -10,8 +10,8 @@ use crate::{Attributes, Entry, Error, ErrorKind, Event, Inherit, Kind, Limit, Mo
 use farshore_client::SetAttr;
 use farshore_client::copies::OWNER_BITS;
 use farshore_types::name::quoted;
-use farshore_types::xattr::ACCESS_ACL;
-use farshore_types::{NewNode, TimeChange, Xattr};
+use farshore_types::xattr::{ACCESS_ACL, Namespace};
+use farshore_types::{NewNode, NodeKind, TimeChange, Xattr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -206,7 +206,7 @@ impl Job {
     }
 
     async fn accept(&self, source: &Entry, there: &Entry) -> Result<(), Error> {
-        if self.options.perms && source.kind != Kind::Link && source.permissions != there.permissions {
+        if self.options.perms && source.kind != Kind::Link && self.options.permissions(source) != there.permissions {
             match source.kind {
                 _ if self.options.dry => {}
                 Kind::Directory => self.postponed.directories.push(source)?,
@@ -249,6 +249,10 @@ impl Job {
             _ if self.options.dry => return Ok(source.clone()),
             Kind::Directory => return self.open_directory(source, there).await.map(|_| source.clone()),
             Kind::Link => NewNode::Symlink(self.source.read_link(source).await?),
+            Kind::Special(NodeKind::BlockDevice | NodeKind::CharDevice, _) if !self.options.privileged => {
+                let fix = "add --privileged if you trust all who can write to the volume";
+                return Err(Error::new(ErrorKind::Entry, format!("{} is a device; {fix}", quoted(&source.key))));
+            }
             Kind::Special(kind, device) => NewNode::of(kind, device, Vec::new()),
             _ if self.command == Command::Cp => return self.stream_file(source, there).await,
             _ => return self.copy_file(source, there).await,
@@ -312,12 +316,15 @@ impl Job {
     async fn attributes(&self, source: &Entry) -> Result<Attributes, Error> {
         let is_timed = matches!(source.kind, Kind::File | Kind::Directory) && source.key != TOP;
         let mut change = SetAttr { mtime: is_timed.then_some(TimeChange::At(source.modified)), ..SetAttr::default() };
-        let Some(permissions) = source.permissions.filter(|_| self.keeps_modes()) else {
+        let Some(permissions) = self.options.permissions(source).filter(|_| self.keeps_modes()) else {
             return Ok(Attributes { change, ..Attributes::default() });
         };
         let mut xattrs = self.source.xattrs(source).await?;
         if self.command == Command::Cp {
             change.mode = Some(permissions.mode & CP_MODE);
+            xattrs.retain(|xattr| {
+                self.options.privileged || matches!(Namespace::of(&xattr.name), Ok(Namespace::User | Namespace::Acl))
+            });
         } else {
             (change.mode, change.uid, change.gid) = (Some(permissions.mode), Some(permissions.uid), Some(permissions.gid));
             xattrs.retain(|xattr| is_acl(&xattr.name));

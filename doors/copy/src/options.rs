@@ -1,6 +1,6 @@
 //! The options of a sync, and what they decide for one key.
 
-use crate::{Entry, Kind, Selection};
+use crate::{Entry, Kind, Permissions, Selection};
 use std::num::{NonZeroU16, NonZeroU64};
 
 /// When an entry of the destination is replaced.
@@ -28,6 +28,8 @@ pub struct Options {
     pub existing: bool,
     pub dirs: bool,
     pub perms: bool,
+    /// Whether a copy may give privileges: by set-id bits with `perms`, and in `cp` by being a device or by attributes that only root can set.
+    pub privileged: bool,
     pub links: bool,
     pub delete_dst: bool,
     pub allow_empty_source: bool,
@@ -50,6 +52,7 @@ impl Default for Options {
             existing: false,
             dirs: false,
             perms: false,
+            privileged: false,
             links: false,
             delete_dst: false,
             allow_empty_source: false,
@@ -95,6 +98,12 @@ fn is_dated_as_copy(source: &Entry, there: &Entry) -> bool {
 impl Options {
     pub(crate) fn deletes_sources(&self) -> bool {
         self.delete_src || self.delete_src_after
+    }
+
+    /// The permissions that `perms` gives a copy. The set-group-id bit of a directory is no privilege.
+    pub(crate) fn permissions(&self, source: &Entry) -> Option<Permissions> {
+        let bits = if self.privileged || source.kind == Kind::Directory { u16::MAX } else { CP_MODE };
+        source.permissions.map(|it| Permissions { mode: it.mode & bits, ..it })
     }
 
     pub(crate) fn decide(&self, source: &Entry, there: Option<&Entry>) -> Action {

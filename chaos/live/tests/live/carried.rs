@@ -67,7 +67,7 @@ fn a_copy_shares_its_blocks(world: &World, team: &Mount) {
 fn copies_are_the_same(world: &World, team: &Mount) {
     run(team.path(), "cp -a tree by-cp; rsync -aAXS tree/ by-rsync");
     let down = world.scratch("local").join("down");
-    world.operate(PRIMARY, "cp -r demo:/tree local/down --token team.token").done();
+    world.operate(PRIMARY, "cp -r demo:/tree local/down --privileged --token team.token").done();
     world.operate(PRIMARY, "cp -r local/down demo:/up --token team.token").done();
     let expected = describe(&team.join("tree"));
     for copy in [team.join("by-cp"), team.join("by-rsync"), down, team.join("up")] {

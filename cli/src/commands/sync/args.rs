@@ -65,6 +65,9 @@ pub struct Args {
     /// Copy modes, owners and groups
     #[arg(long)]
     perms: bool,
+    /// Also copy set-id bits out of a volume or its mount, where every holder of a token can set them
+    #[arg(long, requires = "perms")]
+    privileged: bool,
     /// Copy symbolic links as links, and do not follow them
     #[arg(short, long)]
     links: bool,
@@ -163,6 +166,7 @@ impl Args {
             existing: self.existing,
             dirs: self.dirs,
             perms: self.perms,
+            privileged: self.privileged,
             links: self.links,
             delete_dst: self.delete_dst,
             allow_empty_source: self.allow_empty_source,

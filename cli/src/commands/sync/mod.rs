@@ -6,6 +6,7 @@ mod side;
 pub use args::Args;
 
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
+use crate::mounting::path::touches_volume;
 use crate::output::{bytes, note, print_json, try_print};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
@@ -29,9 +30,10 @@ only when it is complete, so a sync can be broken off and repeated. Deletions co
 What cannot be copied is named, and the exit code is then 1.";
 
 pub async fn run(args: Args) -> Done {
-    let options = args.options()?;
+    let mut options = args.options()?;
     let mut source = Side::parse(&args.src, args.src_credentials.as_ref(), "--src-credentials")?;
     let mut destination = Side::parse(&args.dst, args.dst_credentials.as_ref(), "--dst-credentials")?;
+    options.privileged |= matches!(&source, Side::Directory(path) if !touches_volume(path));
     if let Some(keys) = args.keys.get()?.or(args.credentials.clone()) {
         side::give_keys([&mut source, &mut destination], &keys.read()?)?;
     }

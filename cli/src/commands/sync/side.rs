@@ -6,9 +6,10 @@ use crate::commands::paths::{self, Where};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::CliError;
 use crate::files::{self, Remote};
+use crate::mounting::path::mounts_with;
 use crate::mounting::socket;
 use farshore_client::Volume;
-use farshore_client::fuse::{self, MountLine};
+use farshore_client::fuse::MountLine;
 use farshore_objects::{BucketUrl, Credentials, as_url};
 use farshore_treesync::{Bucket, Directory, Store, VolumeDirectory};
 use farshore_types::Scheme;
@@ -103,10 +104,7 @@ impl Side {
 /// Opens the destination of a sync that deletes its sources. It may lie in a mount, or have mounts in it (law 37).
 pub async fn open_for_move(path: &Path, args: &Args, clients: &mut Vec<Arc<Volume>>) -> Result<Arc<dyn Store>, CliError> {
     let mut directory = Directory::new(path).map_err(super::failed)?;
-    for mount in fuse::our_mounts() {
-        if !mount.point.starts_with(directory.path()) && !directory.path().starts_with(&mount.point) {
-            continue;
-        }
+    for mount in Vec::from_iter(mounts_with(directory.path())) {
         let (client, volume) = volume_of(&mount, args).await.map_err(|error| {
             let point = quoted(mount.point.as_os_str().as_encoded_bytes());
             let what = format!("nothing was moved, because the mirrors of the mount {point} cannot be seen: {}", error.what);

@@ -87,6 +87,27 @@ fn law_36_a_new_copy_allows_no_more_than_its_source_and_the_umask() {
 }
 
 #[test]
+fn law_36_a_copy_out_of_a_volume_gives_no_privilege_unless_it_is_asked_to() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let mount = mount(&world, "all", FRESH);
+    let script = r#"
+        show() { echo $(ls $1) $(stat -c %a $1 $1/program) $(getfattr -m '^user|^trusted|capability' $1/program | grep -v '^#'); }
+        umask 022; mkdir -m 2755 tree; cd tree; mknod null c 1 3; echo text >program; chmod 6755 program
+        setcap cap_net_raw+ep program; setfattr -n trusted.a program; setfattr -n user.b program; cd ..
+        farshore cp -r tree demo:/; farshore sync tree demo:/ids --perms
+        farshore cp -r demo:/tree plain || echo refused; show plain
+        farshore cp -r $MOUNT/tree demo:/twin || echo refused; show $MOUNT/twin
+        farshore cp -r demo:/tree asked --privileged; show asked
+        farshore sync demo:/ids one --perms; show one; farshore sync $MOUNT/ids two --perms; show two
+        farshore sync demo:/ids one --perms --privileged; show one
+    "#;
+    let said = process::succeed(world.script(PRIMARY, script).env("MOUNT", mount.path()), 5 * SOON);
+    let (plain, synced) = ("refused\nprogram 755 755 user.b\n".repeat(2), "program 2755 755\n".repeat(2));
+    assert_eq!(said, format!("{plain}null program 755 755 security.capability trusted.a user.b\n{synced}program 2755 6755\n"));
+}
+
+#[test]
 fn law_36_sync_gives_an_existing_directory_the_acl_that_shuts_a_user_out() {
     let world = World::start(SINGLE);
     let top = world.scratch("trees");
