@@ -27,6 +27,7 @@ again if its bytes are the same too. So a copy that was broken off can be repeat
 
 Copied are files, directories, symbolic links, FIFOs, sockets and devices with their modes, extended attributes, ACLs and capabilities, and the \
 times of files and directories; not their owners, set-id bits, SELinux labels and the flags of chattr. \
+The umask applies to what has no ACL, unless you give --preserve. \
 Devices, capabilities and other attributes that only root can set leave a volume only with --privileged. \
 Each hard link becomes a file of its own. Holes stay holes. What cannot be copied is named, and the exit code is then 1.";
 
@@ -52,6 +53,9 @@ pub struct CpArgs {
     /// Copy every file again, without comparing it
     #[arg(short = 'I', long)]
     pub ignore_times: bool,
+    /// Copy modes as they are, without applying the umask
+    #[arg(short = 'p', long)]
+    pub preserve: bool,
     /// Also copy devices, capabilities and the attributes in security. and trusted. out of a volume, where every holder of a token can make them
     #[arg(long)]
     pub privileged: bool,
@@ -299,7 +303,14 @@ fn engine(args: &CpArgs, destination: Arc<dyn Store>, mounts: Vec<u64>, tally: &
         Event::Failed(error) => drop(tally.leave_out(error.clone())),
         _ => {}
     });
-    Cp { destination, ignores_times: args.ignore_times, privileged: args.privileged, mounts, monitor: Arc::new(monitor) }
+    Cp {
+        destination,
+        ignores_times: args.ignore_times,
+        preserves_modes: args.preserve,
+        privileged: args.privileged,
+        mounts,
+        monitor: Arc::new(monitor),
+    }
 }
 
 /// The name under which a copy of a path appears in a directory. `None` for paths such as `.`, whose content is copied.

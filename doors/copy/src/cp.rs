@@ -68,6 +68,8 @@ pub struct Cp {
     pub destination: Arc<dyn Store>,
     /// Whether files are also copied that are there with the same size, mode, time and bytes.
     pub ignores_times: bool,
+    /// Whether modes keep the bits of the umask.
+    pub preserves_modes: bool,
     /// See [`Options::privileged`].
     pub privileged: bool,
     /// The devices of the volume's mounts on this machine, through which a tree may lead to its own copy.
@@ -80,7 +82,8 @@ impl Cp {
     pub async fn copy(&self, items: &[Item]) -> Result<(), Error> {
         self.destination.prepare(Missing::Refuse).await?;
         self.destination.sweep(TOP).await;
-        let options = Options { dirs: true, links: true, threads: FILES_AT_ONCE, ..Options::default() };
+        let umask = if self.preserves_modes { 0 } else { umask() };
+        let options = Options { umask, dirs: true, links: true, threads: FILES_AT_ONCE, ..Options::default() };
         let options = Options {
             replace: Replace::IfAttributesDiffer { always: self.ignores_times },
             privileged: self.privileged,

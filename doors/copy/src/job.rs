@@ -216,9 +216,9 @@ impl Job {
         } else {
             self.monitor.report(Event::Unchanged(source));
             if self.command == Command::Cp {
-                let mut attributes = self.attributes(source).await?;
-                attributes.change.mode = there.permissions.map(|it| it.mode);
-                if there.may_have_xattrs || !attributes.xattrs.is_empty() {
+                let (mut attributes, mode) = (self.attributes(source).await?, there.permissions.map(|it| it.mode));
+                attributes.change.mode = attributes.change.mode.zip(mode).map(|(new, old)| new | old & !CP_MODE);
+                if there.may_have_xattrs || !attributes.xattrs.is_empty() || attributes.change.mode != mode {
                     self.amend(there, attributes).await?;
                 }
             }
@@ -269,7 +269,7 @@ impl Job {
             let is_open = source.permissions.is_none_or(|it| it.mode & OWNER_BITS == OWNER_BITS);
             // An ACL that cannot be read counts as different, so that the attempt to copy it reports the failure.
             let is_alike = match (&wanted, self.destination.xattrs(there).await) {
-                (Ok(wanted), Ok(xattrs)) => self.has_same_bits(source, there) && acl(&wanted.xattrs) == acl(&xattrs),
+                (Ok(wanted), Ok(xattrs)) => self.has_same_bits(source, wanted, there) && acl(&wanted.xattrs) == acl(&xattrs),
                 _ => false,
             };
             if if is_alike { is_open } else { self.options.replace == Replace::Never } {
@@ -283,9 +283,9 @@ impl Job {
         }
     }
 
-    fn has_same_bits(&self, source: &Entry, there: &Entry) -> bool {
-        let mode = |entry: &Entry| entry.permissions.map(|it| it.mode & CP_MODE);
-        if self.command == Command::Cp { mode(source) == mode(there) } else { source.permissions == there.permissions }
+    fn has_same_bits(&self, source: &Entry, wanted: &Attributes, there: &Entry) -> bool {
+        let mode = there.permissions.map(|it| it.mode & CP_MODE);
+        if self.command == Command::Cp { wanted.change.mode == mode } else { source.permissions == there.permissions }
     }
 
     /// [Opens](Job::open_directory) a directory that is not copied itself, before anything in it is.
@@ -321,7 +321,8 @@ impl Job {
         };
         let mut xattrs = self.source.xattrs(source).await?;
         if self.command == Command::Cp {
-            change.mode = Some(permissions.mode & CP_MODE);
+            let umask = if acl(&xattrs).is_some() { 0 } else { self.options.umask };
+            change.mode = Some(permissions.mode & CP_MODE & !umask);
             xattrs.retain(|xattr| {
                 self.options.privileged || matches!(Namespace::of(&xattr.name), Ok(Namespace::User | Namespace::Acl))
             });

@@ -28,6 +28,8 @@ pub struct Options {
     pub existing: bool,
     pub dirs: bool,
     pub perms: bool,
+    /// The bits that `cp` takes from modes.
+    pub umask: u16,
     /// Whether a copy may give privileges: by set-id bits with `perms`, and in `cp` by being a device or by attributes that only root can set.
     pub privileged: bool,
     pub links: bool,
@@ -52,6 +54,7 @@ impl Default for Options {
             existing: false,
             dirs: false,
             perms: false,
+            umask: 0,
             privileged: false,
             links: false,
             delete_dst: false,
@@ -83,8 +86,9 @@ pub(crate) enum Action {
 /// The bits of a mode that `cp` keeps. The copy may have another owner, so it gets no set-id bits.
 pub(crate) const CP_MODE: u16 = 0o1777;
 
-fn is_copy(source: &Entry, there: &Entry) -> bool {
-    let mode = |entry: &Entry| entry.permissions.map(|it| it.mode & CP_MODE);
+/// The bits of the umask do not count, because they depend on the ACL. A copy that is accepted gets the right ones.
+fn is_copy(source: &Entry, there: &Entry, umask: u16) -> bool {
+    let mode = |entry: &Entry| entry.permissions.map(|it| it.mode & CP_MODE & !umask);
     let is_file = source.kind == Kind::File && source.modified == there.modified;
     mode(source) == mode(there) && (is_file || matches!(source.kind, Kind::Special(..)))
 }
@@ -116,12 +120,8 @@ impl Options {
             || (self.replace != Replace::IfSizeDiffers && !is_dated_as_copy(source, there));
         match self.replace {
             Replace::Never => Action::Skip,
-            Replace::IfAttributesDiffer { always: false } if is_alike && is_copy(source, there) => {
-                if source.kind == Kind::File {
-                    Action::Compare
-                } else {
-                    Action::Accept
-                }
+            Replace::IfAttributesDiffer { always: false } if is_alike && is_copy(source, there, self.umask) => {
+                if source.kind == Kind::File { Action::Compare } else { Action::Accept }
             }
             Replace::IfAttributesDiffer { .. } => Action::Copy,
             _ if is_alike && source.kind == Kind::Directory => Action::Accept,

@@ -166,6 +166,7 @@ impl Args {
             existing: self.existing,
             dirs: self.dirs,
             perms: self.perms,
+            umask: 0,
             privileged: self.privileged,
             links: self.links,
             delete_dst: self.delete_dst,

@@ -10,7 +10,14 @@ use std::sync::Arc;
 
 async fn cp(from: &Path, into: &Tree, name: &str) -> Counts {
     let ((source, entry), monitor) = (Directory::find(from, true).unwrap(), Arc::new(Monitor::new(|_| {})));
-    let cp = Cp { destination: into.store(), ignores_times: false, privileged: false, mounts: vec![], monitor: monitor.clone() };
+    let cp = Cp {
+        destination: into.store(),
+        ignores_times: false,
+        preserves_modes: false,
+        privileged: false,
+        mounts: vec![],
+        monitor: monitor.clone(),
+    };
     cp.copy(&[Item { source: Arc::new(source), entry, name: Some(name.into()), path: vec![] }]).await.unwrap();
     monitor.counts()
 }

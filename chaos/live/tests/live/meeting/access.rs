@@ -80,10 +80,16 @@ fn law_36_a_new_copy_allows_no_more_than_its_source_and_the_umask() {
         umask 077
         farshore sync open demo:/c/in; farshore sync demo:/b c; farshore cp - demo:/c/piped; farshore import $BUCKET demo:/d
         modes $MOUNT/c; modes c; modes $MOUNT/d
+        farshore cp -r open demo:/e; modes $MOUNT/e; farshore cp -r demo:/b e; modes e; farshore cp -rp demo:/b f; modes f
+        farshore cp -r demo:/b/deep f; modes f
     "#;
     let said = process::succeed(world.script(PRIMARY, script).env("MOUNT", mount.path()).env("BUCKET", &bucket.url), 5 * SOON);
     let (closed, masked) = ("700 600 600 700 600", ["700 700 700 600 600", "700 700 600", "700 700 400"]);
-    assert_eq!(Vec::from_iter(said.lines()), [&[&format!("755 {closed}"), closed, closed, "755 755 644"][..], &masked].concat());
+    let copied = ["700 700 600", "700 700 600", "755 755 644", "755 700 600"];
+    assert_eq!(
+        Vec::from_iter(said.lines()),
+        [&[&format!("755 {closed}"), closed, closed, "755 755 644"][..], &masked, &copied].concat()
+    );
 }
 
 #[test]
