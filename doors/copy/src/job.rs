@@ -205,8 +205,13 @@ impl Job {
         }
     }
 
+    async fn has_permissions(&self, source: &Entry, there: &Entry) -> Result<bool, Error> {
+        Ok(self.options.permissions(source) == there.permissions
+            && acl(&self.source.xattrs(source).await?) == acl(&self.destination.xattrs(there).await?))
+    }
+
     async fn accept(&self, source: &Entry, there: &Entry) -> Result<(), Error> {
-        if self.options.perms && source.kind != Kind::Link && self.options.permissions(source) != there.permissions {
+        if self.options.perms && source.kind != Kind::Link && !self.has_permissions(source, there).await? {
             match source.kind {
                 _ if self.options.dry => {}
                 Kind::Directory => self.postponed.directories.push(source)?,

@@ -114,12 +114,15 @@ fn law_36_a_copy_out_of_a_volume_gives_no_privilege_unless_it_is_asked_to() {
 }
 
 #[test]
-fn law_36_sync_gives_an_existing_directory_the_acl_that_shuts_a_user_out() {
+fn law_36_sync_gives_an_existing_directory_or_file_the_acl_that_shuts_a_user_out() {
     let world = World::start(SINGLE);
     let top = world.scratch("trees");
     shell(&top, "mkdir -p from/deep to/deep; echo text > from/deep/file; setfacl -m u:1001:--- from from/deep");
     world.operate(PRIMARY, "sync trees/from trees/to --perms").done();
     assert_eq!(shell(&top.join("to"), "getfacl -n . deep"), shell(&top.join("from"), "getfacl -n . deep"));
+    shell(&top, "setfacl -m u:1001:--- from/deep/file");
+    world.operate(PRIMARY, "sync trees/from trees/to --perms").done();
+    assert_eq!(shell(&top.join("to"), "getfacl -n deep/file"), shell(&top.join("from"), "getfacl -n deep/file"));
 }
 
 #[test]
