@@ -6,9 +6,9 @@
 //! - an open file can be read after its name was removed;
 //! - bytes past the end of a file do not exist, and bytes of a hole are zeros.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -98,7 +98,8 @@ impl DiskFile for File {
 impl Disk for OsDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
-        std::fs::create_dir_all(dir)?;
+        // A node's logs and checkpoints have the names, the attributes and the link targets of all files.
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         // The parent's entry must be durable too, or a power cut loses the directory with its contents.
         missing.iter().rev().try_for_each(|made| self.sync_dir(parent_of(made)))
     }

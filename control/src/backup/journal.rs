@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 const MAGIC: &str = "farshore-restore-1";
@@ -117,7 +118,7 @@ impl Journal {
     /// Records the plan, unless an earlier run has. Returns `false` if the directory takes no files; the restore then has no journal.
     pub fn begin(&mut self, plan: Plan) -> Result<bool, Error> {
         if self.file.is_none() {
-            self.file = match OpenOptions::new().create_new(true).append(true).open(&self.path) {
+            self.file = match OpenOptions::new().create_new(true).append(true).mode(0o600).open(&self.path) {
                 Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => {
                     return Ok(false);
                 }

@@ -10,6 +10,8 @@
 //! The store never retries a failed fsync. It discards a file that could not be fsynced. After a failed fsync of a directory it
 //! refuses all writes.
 //!
+//! A block has its file's bytes but not its mode. So a user who could not be a client, because it may not write the lock, reads nothing.
+//!
 //! Several processes may share a directory ([`Sharing::Shared`]). A server needs it for itself, because a reader could otherwise
 //! see another process's object before its name is durable.
 
@@ -32,9 +34,10 @@ pub use write::{Condition, Parked, Published, Writer};
 use farshore_types::Locked;
 use flushes::Flushes;
 use std::collections::HashSet;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::io::ErrorKind;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, RwLock};
@@ -64,6 +67,8 @@ pub enum Sharing {
 pub struct Store {
     root: PathBuf,
     sharing: Sharing,
+    /// The mode of an object's file, before the umask.
+    file_mode: u32,
     /// Set by the first failed fsync of a directory, never cleared.
     writes_refused: AtomicBool,
     key_locks: Vec<RwLock<()>>,
@@ -85,6 +90,7 @@ impl Store {
         let root = root.canonicalize().map_err(StoreError::io("resolve", root))?;
         mark(&root)?;
         let lock = lock(&root, sharing)?;
+        let closed = close(&root, &lock).map_err(StoreError::io("examine", &root))?;
         let temporary = root.join(TEMPORARY_NAME);
         fs::create_dir_all(&temporary).map_err(StoreError::io("create", &temporary))?;
         temporary::remove_abandoned(&temporary)?;
@@ -95,6 +101,7 @@ impl Store {
             durable_directories: Mutex::default(),
             root,
             sharing,
+            file_mode: 0o666 & !closed,
             writes_refused: AtomicBool::new(false),
             key_locks: (0..KEY_LOCKS).map(|_| RwLock::new(())).collect(),
             flushes: Flushes::default(),
@@ -181,6 +188,18 @@ fn mark(root: &Path) -> Result<(), StoreError> {
         }
     }
     farshore_disk::write_durably(&marker, MARKER, 0o666).map_err(StoreError::io("write", &marker))
+}
+
+/// Closes a directory that others may read although they may not write the lock, and then also to a group that may not. That hides the
+/// objects which it has already too. Returns the bits that new objects must lack because only the directory's owner can close it.
+fn close(root: &Path, lock: &File) -> std::io::Result<u32> {
+    const GROUP: u32 = 0o070;
+    const OTHERS: u32 = 0o007;
+    let (writers, mode) = (lock.metadata()?.mode() & 0o222, fs::metadata(root)?.mode() & 0o7777);
+    let strangers: u32 = [GROUP, OTHERS].into_iter().filter(|class| writers & class == 0).sum();
+    let is_closed =
+        mode & strangers & OTHERS == 0 || fs::set_permissions(root, Permissions::from_mode(mode & !strangers)).is_ok();
+    Ok(if is_closed { 0 } else { strangers })
 }
 
 fn lock(root: &Path, sharing: Sharing) -> Result<File, StoreError> {

@@ -8,7 +8,7 @@ use super::{Store, StoreError, TEMPORARY_NAME};
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::ops::Deref;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
@@ -41,7 +41,7 @@ impl Temporary {
         for _ in 0..NAMES_TRIED_MAX {
             let sequence = store.temporary_sequence.fetch_add(1, Ordering::Relaxed);
             let path = directory.join(format!("{:016x}-{sequence}", store.temporary_origin));
-            let file = match File::options().read(true).write(true).create_new(true).open(&path) {
+            let file = match File::options().read(true).write(true).create_new(true).mode(store.file_mode).open(&path) {
                 Ok(file) => file,
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
                 Err(error) => return Err(StoreError::io("create", &path)(error)),

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use farshore_objects::store::{Condition, Published, Sharing, Store, StoreError};
 use farshore_objects::{Bucket, BucketError, BucketUrl, PutOutcome, open};
 use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -100,6 +102,21 @@ fn opening_removes_what_the_dead_left_and_nothing_of_the_living() {
     let end = living.publish("k", writer, None, BTreeMap::new(), 1, &Condition::Absent).unwrap();
     assert_eq!(end.0, Published::Stored);
     assert_eq!(other.read("k").unwrap().all().unwrap(), b"data");
+}
+
+#[test]
+fn law_36_a_directory_is_closed_to_those_who_cannot_be_its_clients() {
+    let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+    // The lock has the mode that the umask of the first client has left.
+    for (lock, before, after) in [(0o644, 0o755, 0o700), (0o664, 0o2775, 0o2770), (0o666, 0o777, 0o777), (0o644, 0o750, 0o750)] {
+        let directory = TempDir::new().unwrap();
+        let root = directory.path();
+        fs::write(root.join(".lock"), "").unwrap();
+        set_mode(&root.join(".lock"), lock);
+        set_mode(root, before);
+        Store::open(root, Sharing::Shared).unwrap();
+        assert_eq!(root.metadata().unwrap().permissions().mode() & 0o7777, after, "{lock:o} {before:o}");
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod access;
 mod clocks;
+mod closed;
 mod kept_back;
 mod lost_bytes;
 mod neighbours;

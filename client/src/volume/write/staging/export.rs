@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// Most characters of a file's name that its export keeps. With the inode number they fit into any name.
@@ -107,7 +107,7 @@ impl Export {
 
     /// Exports one file, or skips it. Fails only if the directory `to` cannot be made.
     fn add(&mut self, to: &Path, name: &str, pieces: impl Iterator<Item = Piece>) -> io::Result<()> {
-        fs::create_dir_all(to)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(to)?;
         let written = self.write(to, name, pieces);
         self.or_skip(&to.join(name), written);
         Ok(())
