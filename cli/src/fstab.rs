@@ -171,7 +171,7 @@ pub fn update(source: &str, point: &Path, options: &str) -> Result<(), CliError>
         let linked = std::env::current_exe().and_then(|exe| std::os::unix::fs::symlink(exe, helper));
         linked.map_err(|error| io_error("make", helper, &error))?;
     }
-    farshore_disk::write_durably(fstab, text.as_bytes(), 0o644).map_err(|error| io_error("write", fstab, &error))
+    farshore_disk::rewrite_durably(fstab, text.as_bytes(), 0o644).map_err(|error| io_error("write", fstab, &error))
 }
 
 /// The table with this mount, in place of an earlier one of Farshore on the same directory.

@@ -4,7 +4,10 @@
 //! Both the control plane and the crates that move data write such files. `types` is the only other crate that both may use, and
 //! it does no I/O. This crate depends on `std` and `libc` alone.
 
+mod rewrite;
 pub mod text;
+
+pub use rewrite::rewrite_durably;
 
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
@@ -25,9 +28,20 @@ pub fn write_durably_with(
     mode: u32,
     before_rename: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
+    replace(path, bytes, mode, |_| Ok(()), before_rename)
+}
+
+/// `prepare` gets the new file while it is empty.
+fn replace(
+    path: &Path,
+    bytes: &[u8],
+    mode: u32,
+    prepare: impl FnOnce(&File) -> io::Result<()>,
+    before_rename: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
     let temporary = temporary_path(path);
     if let Err(error) =
-        write_synced(&temporary, bytes, mode).and_then(|()| before_rename()).and_then(|()| fs::rename(&temporary, path))
+        write_synced(&temporary, bytes, mode, prepare).and_then(|()| before_rename()).and_then(|()| fs::rename(&temporary, path))
     {
         // A leftover temporary file does no harm, and the caller needs the first error.
         let _ = fs::remove_file(&temporary);
@@ -58,8 +72,9 @@ fn temporary_path(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn write_synced(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+fn write_synced(path: &Path, bytes: &[u8], mode: u32, prepare: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
     let mut file = OpenOptions::new().create_new(true).write(true).mode(mode).open(path)?;
+    prepare(&file)?;
     file.write_all(bytes)?;
     file.sync_all()
 }

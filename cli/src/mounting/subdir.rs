@@ -1,5 +1,6 @@
 //! `--subdir`: the directory of a volume that a mount shows as its root. The mount keeps that directory if it is moved.
 
+use crate::commands::clone::umask;
 use crate::error::CliError;
 use crate::output::note;
 use farshore_client::Volume;
@@ -8,7 +9,7 @@ use farshore_client::paths::{self, Links, PathError, Walk};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use std::sync::Arc;
 
-/// The mode of the directories that a mount makes.
+/// The mode of the directories that a mount makes, before the umask.
 const MODE: u16 = 0o755;
 
 pub struct Subdir {
@@ -68,7 +69,7 @@ impl Subdir {
 
 /// Makes the directories of an absolute path that do not exist. Other mounts may make them at the same time.
 async fn make(volume: &Volume, path: &str, owner: (u32, u32)) -> Result<Attr, PathError> {
-    let how = Walk { links: Links::All, makes: Some((MODE, owner)), ..Walk::default() };
+    let how = Walk { links: Links::All, makes: Some((MODE & !umask(), owner)), ..Walk::default() };
     let trail = volume.walk(Ino::ROOT, path.as_bytes(), how).await;
     trail.end().map_err(|source| PathError::Volume { path: path.into(), source })?;
     paths::resolve(volume, path.as_bytes(), true).await

@@ -119,11 +119,8 @@ impl Deployment {
 
     /// Writes a changed topology to the deployment's file, if it has one, and notes the file's name followed by `change`.
     pub(crate) fn write_topology(&self, text: &str, change: &str) -> Result<(), Error> {
-        use std::os::unix::fs::PermissionsExt;
         let Some(file) = self.file.as_ref().filter(|_| text != self.topology.text) else { return Ok(()) };
-        let write =
-            || farshore_disk::write_durably(&file.canonicalize()?, text.as_bytes(), file.metadata()?.permissions().mode());
-        write().map_err(|error| crate::io_error("write", file, &error))?;
+        farshore_disk::rewrite_durably(file, text.as_bytes(), 0o644).map_err(|error| crate::io_error("write", file, &error))?;
         self.context.note(&format!("{} {change}", file.display()));
         Ok(())
     }

@@ -8,7 +8,7 @@ use super::host::Host;
 use super::{key_copies, stored};
 use crate::deployment::{Directory, bootstrap, hosts};
 use crate::{Deployment, Error, io_error};
-use farshore_disk::{text, write_durably};
+use farshore_disk::{rewrite_durably, text};
 use farshore_macros::boxed;
 use farshore_types::topology::{Credentials, Topology};
 use farshore_wire::admin_client::AdminClient;
@@ -52,8 +52,8 @@ fn replace(file: &Path, old: Option<&String>, new: &String, mode: u32) -> Result
         return Ok(false);
     }
     let is_edited = file.exists() && present.as_ref() != old;
-    let file = if is_edited { newer_than(file) } else { file.canonicalize().unwrap_or_else(|_| file.to_owned()) };
-    write_durably(&file, new.as_bytes(), mode).map(|()| !is_edited).map_err(|error| io_error("write", &file, &error))
+    let file = if is_edited { newer_than(file) } else { file.to_owned() };
+    rewrite_durably(&file, new.as_bytes(), mode).map(|()| !is_edited).map_err(|error| io_error("write", &file, &error))
 }
 
 impl Declaration {

@@ -199,7 +199,7 @@ fn cache_times_access_times_and_limits_take_effect() {
     traffic_and_memory_keep_to_their_limits(&world);
 }
 
-const HOST: &str = r#"cp -a /etc etc && : >etc/fstab && mount --bind etc /etc
+const HOST: &str = r#"cp -a /etc etc && : >etc/fstab && chmod 640 etc/fstab && chgrp 7 etc/fstab && mount --bind etc /etc
 nobody() { (cd files && setpriv --reuid 65534 --regid 65534 --clear-groups "$@"); }
 says 'bound it with --writeback-size' farshore mount demo files --max-uploads=50 --upload-delay=1h --update-fstab
 says 'write --soft' mount -f -t farshore -o io-retries=3 demo files
@@ -209,6 +209,10 @@ says 'where the volume is to be mounted' farshore mount demo files -d --log file
 
 farshore mount demo files -d --update-fstab --subdir /app --log my.log --max-uploads=50 -o allow_other,no-bgjob,suid,dev | grep my.log
 grep "_netdev,subdir=/app,log=$PWD/my.log,.*max-uploads=50,.*suid,dev 0 0" /etc/fstab
+[ "$(stat -c %a:%g /etc/fstab)" = 640:7 ]
+(umask 077; farshore mount demo closed -d --subdir /closed -o no-bgjob)
+[ "$(stat -c %a closed)" = 700 ]
+farshore umount closed
 cp /usr/bin/id files/id && chmod 4755 files/id && mknod files/null c 1 3
 mkdir -m 700 files/private && echo secret >files/private/file
 mkdir -m 1777 files/shared && echo theirs >files/shared/theirs

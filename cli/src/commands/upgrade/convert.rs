@@ -12,7 +12,7 @@ use farshore_control::Deployment;
 use farshore_control::deployment::dir::Directory;
 use farshore_control::deployment::record::Record;
 use farshore_control::deployment::tls;
-use farshore_disk::{sync_directory, write_durably};
+use farshore_disk::{rewrite_durably, sync_directory, write_durably};
 use farshore_legacy::{Error, RELEASE, Summary};
 use farshore_types::NodeId;
 use farshore_types::counted;
@@ -182,8 +182,7 @@ fn edit_topology(file: &Path, name: &str) -> Result<bool, CliError> {
     }
     let edited = with_anonymous_api(&text);
     if edited != text {
-        let mode = fs::metadata(file).map_err(failed)?.mode() & 0o777;
-        write_durably(&file.canonicalize().map_err(failed)?, edited.as_bytes(), mode).map_err(failed)?;
+        rewrite_durably(file, edited.as_bytes(), 0o644).map_err(failed)?;
     }
     Ok(edited != text)
 }
