@@ -50,6 +50,9 @@ pub struct Args {
     /// Leave out the snapshots, the trash and the quotas, which a restore of / otherwise brings back
     #[arg(long)]
     files_only: bool,
+    /// Allow NAME to be a volume without encryption although VOLUME is encrypted; its buckets then have the files in the clear
+    #[arg(long)]
+    decrypt: bool,
     #[command(flatten)]
     key: KeyArgs,
     #[command(flatten)]
@@ -83,9 +86,10 @@ pub async fn run(args: Args) -> Done {
     }
 }
 
-async fn restore(Args { volume, at, name, path, from, files_only, key, world }: Args) -> Done {
+async fn restore(Args { volume, at, name, path, from, files_only, decrypt, key, world }: Args) -> Done {
     let place = Place::of(Some(volume), ("--path", path), world).await?;
-    let options = RestoreOptions { volume: place.name(), name, at, path: place.text_or_root()?, from, directory: ".".into() };
+    let options =
+        RestoreOptions { volume: place.name(), name, at, path: place.text_or_root()?, from, directory: ".".into(), decrypt };
     let deployment = place.world.location().running()?.with_encryption_key(key.file());
     let restored =
         if files_only { deployment.restore_files(&options, &Up).await? } else { deployment.restore(&options, &Up).await? };

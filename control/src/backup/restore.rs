@@ -41,6 +41,8 @@ pub struct RestoreOptions {
     pub from: Option<String>,
     /// The directory of this machine that gets the journal `NAME.restore`, and the directory `NAME` of a new deployment.
     pub directory: PathBuf,
+    /// Whether the backup of an encrypted volume may be restored into a volume that is declared without encryption.
+    pub decrypt: bool,
 }
 
 /// The moment that a restore is asked for.
@@ -105,6 +107,12 @@ impl Deployment {
         let mut chosen =
             replayed.map_err(|error| if journal.plan.is_some() { begin_anew(error.what, &journal) } else { error })?;
         let record = record_of(&chosen.moment)?;
+        if record.encrypted && !options.decrypt && self.topology.volume(name).is_some_and(|new| new.encryption.is_none()) {
+            return Err(Error::refused(
+                format!("{volume} is encrypted and {name} is not, so the restored files would be stored in the clear"),
+                "restore into a new volume that is declared with `encryption`, or add --decrypt",
+            ));
+        }
         let buckets = Buckets::new(self, &record).patient().decoding(chosen.moment.codec.clone());
         if options.at.is_none()
             && journal.plan.is_none()
@@ -136,9 +144,6 @@ impl Deployment {
             // The key that was given is that of the backup.
             None => self.for_volume(Some(name))?.with_encryption_key(None),
         };
-        if record.encrypted && target.volume(None)?.encryption.is_none() {
-            self.context.note(&format!("{volume} is encrypted and {name} is not, so the restored files are stored in the clear"));
-        }
         let is_whole = top.ino == Ino::ROOT && !files_only;
         let counts = copy(&moment, &buckets, &journal, Top { path, attr: top, is_whole }, &target).await?;
         let partial_files = counts.partial.into_inner();

@@ -212,6 +212,20 @@ fn a_backup_hides_names_and_is_restored_with_the_key_and_a_failover_exports_what
 }
 
 #[test]
+fn law_36_a_backup_is_restored_in_the_clear_only_on_request() {
+    let (world, _keys) = encrypted_world(&backup_to(PRIMARY));
+    fs::write(world.scratch("").join("file"), text(1000)).unwrap();
+    world.operate(PRIMARY, "cp file demo:/").done();
+    world.operate(PRIMARY, "format plain --primary us-east").done();
+    let (at, at_us) = now();
+    wait_busy(&world, "the moment to be listed", || is_listed(&world, at_us));
+    assert_refused(&world, &format!("restore demo --at {at} --as plain"), "add --decrypt");
+    assert_eq!(files_with(&world.bucket_dir(PRIMARY), CANARY), Vec::<PathBuf>::new());
+    world.operate(PRIMARY, &format!("restore demo --at {at} --as plain --decrypt")).done();
+    assert!(world.operate(PRIMARY, "cat plain:/file").done().stdout == text(1000));
+}
+
+#[test]
 fn format_makes_an_encrypted_volume_in_shards_and_a_plain_volume_takes_no_key() {
     let world = World::start(LARGE_BLOCKS);
     let (key, single) = (world.scratch("keys").join("key.pem"), Beside(&world, world.scratch("single")));
