@@ -19,6 +19,8 @@ use tonic::{Request, Response, Status};
 const CAPABILITIES: [i32; 6] = [1, 2, 5, 7, 8, 9];
 /// Pods run as any user.
 const CLAIM_MODE: u16 = 0o777;
+/// So only the directory of all claims keeps the users of other mounts out of them.
+const TOP_MODE: u16 = 0o700;
 
 pub struct ControllerOptions {
     /// The deployment, with an operator's rights.
@@ -78,13 +80,26 @@ impl ControllerOptions {
         Ok(all.into_iter().rfind(|snapshot| snapshot.name == id && id.starts_with(claims::SNAPSHOT_PREFIX)))
     }
 
+    /// Makes the directory of all claims, and closes it if it is open to all users. A group that an operator has let in stays.
+    async fn close_top(&self) -> Result<(), Status> {
+        self.files.create_dir_all(claims::TOP).await.map_err(internal)?;
+        let top = self.files.metadata(claims::TOP).await.map_err(internal)?;
+        if top.uid != 0 {
+            self.files.set_owner(claims::TOP, Some(0), None).await.map_err(internal)?;
+        }
+        if top.uid != 0 || top.mode & 0o007 != 0 {
+            self.files.set_permissions(claims::TOP, TOP_MODE).await.map_err(internal)?;
+        }
+        Ok(())
+    }
+
     /// Makes a claim's directory, which appears with all its content.
     async fn fill(&self, id: &str, source: Option<&source::Of>, bytes: u64) -> Result<(), Status> {
         let fits = |used: u64| match used <= bytes {
             true => Ok(()),
             false => Err(Status::out_of_range(format!("the source has {used} bytes; ask for at least so many"))),
         };
-        self.files.create_dir_all(claims::TOP).await.map_err(internal)?;
+        self.close_top().await?;
         match source {
             None => self.files.create_dir(id).await.map_err(internal),
             Some(source::Of::Volume(Id { id: source })) => {
@@ -167,6 +182,9 @@ impl ControllerOptions {
         let Some((region, _)) = node.split_once('/').filter(|(region, _)| self.deployment.region(region).is_ok()) else {
             return Err(Status::not_found(format!("the node {node:?} is in no region of the volume; see its driver's --region")));
         };
+        if claims::is_claim(id) {
+            self.close_top().await?;
+        }
         let access = if is_read_only { Access::ReadOnly } else { Access::ReadWrite };
         if self.tokens_of(id, node).await?.iter().any(|token| token.access != access) {
             return Err(Status::already_exists("the node has the volume with another access"));

@@ -5,6 +5,7 @@ use rustix::fs::StatVfs;
 use rustix::mount::{self, MountFlags, UnmountFlags};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tonic::Status;
 
@@ -59,7 +60,7 @@ pub(crate) fn bind(source: &Path, target: &Path, is_read_only: bool) -> io::Resu
         return Ok(mount::mount_bind(source, target)?);
     }
     // A mount reaches the host's namespace with the flags that it is made with, and a remount does not. So it is made of a read-only one.
-    let private = tempfile::tempdir()?.keep();
+    let private = tempfile::Builder::new().permissions(std::fs::Permissions::from_mode(0o700)).tempdir()?.keep();
     let between = private.join("mount");
     let bound = std::fs::create_dir(&between).and_then(|()| {
         // These three flags have the same numbers in both calls.

@@ -148,6 +148,7 @@ async fn a_claim_has_a_quota_and_outlasts_its_drivers_and_a_switchover() {
     let claim = create(&controller, "pvc-1", MIB, None).await.unwrap();
     assert_eq!(create(&controller, "pvc-1", MIB, None).await.unwrap(), claim);
     assert_eq!(create(&controller, "pvc-1", 2 * MIB, None).await.unwrap_err().code(), Code::AlreadyExists);
+    assert_eq!(world.operate(PRIMARY, "stat demo:/claims --json").done().json()["mode"], "0700");
     let writer = Pod::start(&kubelet, (&controller, &near), &claim, used(Mode::MultiNodeMultiWriter, &[])).await;
     let reader =
         Pod::start(&kubelet, (&controller, &far), &claim, used(Mode::MultiNodeReaderOnly, &["cache-group=g", "no-sharing"]))
