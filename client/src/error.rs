@@ -8,6 +8,8 @@ use std::fmt;
 pub enum FsErrorKind {
     /// The cluster refused the operation, or the client did for the same reason.
     Refused(ErrorKind),
+    /// The permissions of a file do not allow it to the user for whom a server acts.
+    Forbidden,
     /// No answer arrived in time. The operation may or may not have taken effect (law 10).
     Unknown,
     /// No bucket gives a block of the file. The log names the file and the block.
@@ -36,6 +38,7 @@ impl fmt::Display for Reason<'_> {
         match &self.0.kind {
             _ if self.0.crosses_zones() => f.write_str("only a copy can cross it"),
             FsErrorKind::Refused(kind) => kind.fmt(f),
+            FsErrorKind::Forbidden => f.write_str("the key's user lacks this right"),
             FsErrorKind::Unknown => f.write_str("no answer in time; the operation may or may not have taken effect"),
             FsErrorKind::Unreadable => ErrorKind::Io.fmt(f),
             FsErrorKind::BadHandle => f.write_str("the handle is not open for this operation"),
@@ -101,7 +104,7 @@ impl FsError {
     pub fn is_general(&self) -> bool {
         match self.kind {
             FsErrorKind::Unknown | FsErrorKind::Closed => true,
-            FsErrorKind::BadHandle | FsErrorKind::Unreadable | FsErrorKind::LockRefused => false,
+            FsErrorKind::BadHandle | FsErrorKind::Forbidden | FsErrorKind::Unreadable | FsErrorKind::LockRefused => false,
             FsErrorKind::Refused(kind) => matches!(
                 kind,
                 ErrorKind::ReadOnly | ErrorKind::NoSpace | ErrorKind::Unavailable | ErrorKind::NotLeader | ErrorKind::Fenced
@@ -115,6 +118,7 @@ impl FsError {
             _ if self.crosses_zones() => libc::EXDEV,
             FsErrorKind::Refused(kind) => errno_of(kind),
             FsErrorKind::Unknown | FsErrorKind::Unreadable => libc::EIO,
+            FsErrorKind::Forbidden => libc::EACCES,
             FsErrorKind::BadHandle => libc::EBADF,
             FsErrorKind::Closed => libc::ESHUTDOWN,
             FsErrorKind::LockRefused => libc::ENOLCK,

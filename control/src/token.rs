@@ -46,6 +46,8 @@ pub struct TokenOptions {
     pub expires: Option<Duration>,
     /// Whether its clients copy blocks and merge small writes. Only those of a read-write token can.
     pub background_jobs: bool,
+    /// The user whose permissions its keys have at a gateway or a WebDAV server. Without one, those check no permissions.
+    pub gateway_user: Option<token::GatewayUser>,
     /// Its purpose. The default is the name of its file.
     pub name: Option<String>,
     /// Credentials for the buckets of some regions, by the region's name, instead of the topology's.
@@ -66,6 +68,7 @@ impl TokenOptions {
             from: vec![],
             expires: None,
             background_jobs: true,
+            gateway_user: None,
             name: None,
             credentials: vec![],
             certificate: None,
@@ -189,6 +192,7 @@ impl Deployment {
         let mut file = TokenFile::of(certificate(part, options, &name_of(options))?).with_secret(String::new());
         file.nodes = all_addresses(&part.topology);
         (file.access, file.background_jobs) = (Some(options.access), Some(has_background_jobs(options)));
+        file.gateway_user.clone_from(&options.gateway_user);
         file.buckets = bucket_keys(part, options)?;
         Ok(file)
     }

@@ -56,6 +56,8 @@ pub struct TokenFile {
     /// The access that the token allows, so that a client does not try more. Clusters do not rely on this field.
     pub access: Option<Access>,
     pub background_jobs: Option<bool>,
+    /// A program that does not know this key refuses the file, so no server accepts its keys without checking.
+    pub gateway_user: Option<GatewayUser>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     token: String,
     authority: String,
@@ -63,6 +65,34 @@ pub struct TokenFile {
     key: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub buckets: Vec<BucketKeys>,
+}
+
+/// The user as whom the keys of a token act at a gateway or a WebDAV server. It is written `UID:GID`, with further groups after commas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct GatewayUser {
+    pub uid: u32,
+    pub gid: u32,
+    pub groups: Vec<u32>,
+}
+
+impl TryFrom<String> for GatewayUser {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<GatewayUser, Self::Error> {
+        const FORM: &str = "write the numbers as UID:GID, with further groups after commas, such as 1000:100,27";
+        // The highest number means "no change" to chown(2).
+        let id = |text: &str| text.parse().ok().filter(|id| *id != u32::MAX).ok_or(FORM);
+        let (uid, groups) = text.split_once(':').ok_or(FORM)?;
+        let mut groups = groups.split(',').map(id).collect::<Result<Vec<u32>, _>>()?;
+        Ok(GatewayUser { uid: id(uid)?, gid: groups.remove(0), groups })
+    }
+}
+
+impl From<GatewayUser> for String {
+    fn from(GatewayUser { uid, gid, groups }: GatewayUser) -> String {
+        groups.iter().fold(format!("{uid}:{gid}"), |text, group| format!("{text},{group}"))
+    }
 }
 
 /// The keys for the bucket at one URL.
@@ -164,6 +194,11 @@ mod tests {
         let golden = "farshore_token = 1\nworld = \"w\"\nnodes = [\"h:1\"]\naccess = \"read-only\"\nbackground_jobs = false\n\
                       token = \"canary\"\nauthority = \"a\"\ncertificate = \"c\"\nkey = \"k\"\n\n[[buckets]]\nurl = \"s3://b\"\nkeys = \"x\"\n";
         assert!(read(golden).is_ok_and(|file| file.text().ends_with(golden)));
+        let with_user = |user: &str| golden.replace("token = \"canary", &format!("gateway_user = \"{user}\"\ntoken = \"canary"));
+        let file = read(&with_user("1000:100,4,27")).unwrap();
+        assert_eq!(file.gateway_user, Some(GatewayUser { uid: 1000, gid: 100, groups: vec![4, 27] }));
+        assert!(file.text().ends_with(&with_user("1000:100,4,27")));
+        assert!(["", "1000", "ada:100", "1000:", "1:2,", "4294967295:1"].iter().all(|wrong| read(&with_user(wrong)).is_err()));
         farshore_mutate::each(golden.as_bytes(), |bytes| toml::from_slice::<TokenFile>(bytes).is_ok());
         for (broken, says) in [(golden.replace("\"canary\"", "canary"), "line 6"), (golden.replace("= 1", "= 2"), "format 2")] {
             let error = read(&broken).map(drop).unwrap_err().to_string();

@@ -11,8 +11,9 @@ use crate::shutdown;
 use farshore_client::{DEFAULT_CALL_TIMEOUT, Volume};
 use farshore_control::connect;
 use farshore_control::{Error, ErrorKind, Location};
-use farshore_server::{AccountError, Accounts, Connect, ListenError, Listener, TlsFiles};
+use farshore_server::{AccountError, Accounts, Connect, ListenError, Listener, Login, TlsFiles};
 use farshore_types::Access;
+use farshore_wire::token::GatewayUser;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -73,8 +74,8 @@ pub struct Protocol {
 }
 
 impl ServerArgs {
-    /// Connects the server's own client, or that of a token.
-    async fn connect(&self, verb: &str, token: Option<PathBuf>) -> Result<Arc<Volume>, Error> {
+    /// Connects the server's own client, or that of a token. Also returns the user in its token's file.
+    async fn connect(&self, verb: &str, token: Option<PathBuf>) -> Result<(Arc<Volume>, Option<GatewayUser>), Error> {
         let (is_own, location) = (token.is_none(), self.at.world.location_for(true));
         let location = Location { token: token.or(location.token.clone()), ..location };
         let (world, name) = location.of_client(&self.volume, DEFAULT_CALL_TIMEOUT).await?;
@@ -85,7 +86,9 @@ impl ServerArgs {
         config.cache_group = GroupArgs { cache_group: self.cache_group.clone(), ..GroupArgs::default() }.options(false);
         config.background_jobs = is_own && !self.no_bgjob && file.background_jobs != Some(false);
         (config.mount, config.options) = (self.address.to_string(), self.metrics.append_to(verb));
-        connect::connect(&world.context, config).await.inspect(|volume| self.metadata.apply(volume))
+        let volume = connect::connect(&world.context, config).await?;
+        self.metadata.apply(&volume);
+        Ok((volume, file.gateway_user))
     }
 
     fn own_keys(&self, [name, secret]: [&str; 2]) -> Result<Option<(String, String)>, CliError> {
@@ -123,8 +126,8 @@ impl ServerArgs {
         args.tokens.iter().try_for_each(|dir| std::fs::read_dir(dir).map(drop).map_err(|error| io_error("read", dir, &error)))?;
         let listener = args.listen().await?;
         args.metrics.serve().await?;
-        let volume = tokio::select! {
-            volume = args.connect(verb, None) => volume?,
+        let (volume, user) = tokio::select! {
+            connected = args.connect(verb, None) => connected?,
             () = &mut ended => return Ok(EXIT_DONE),
         };
         let usable = match volume.has_xattrs() {
@@ -138,9 +141,11 @@ impl ServerArgs {
                 ErrorKind::Unavailable | ErrorKind::TimedOut => AccountError::Unavailable(error.what),
                 _ => AccountError::Refused(error.what),
             };
-            async move { args.connect(verb, Some(token)).await.map_err(failed) }.boxed()
+            async move { args.connect(verb, Some(token)).await.map(|(volume, _)| volume).map_err(failed) }.boxed()
         });
-        let accounts = Accounts::new(volume, own, args.tokens.clone().map(|directory| (directory, connect)));
+        let own = own.map(|(access, secret)| Login { access, secret, user });
+        let accounts =
+            Accounts::new(volume, own, args.tokens.clone().map(|directory| (directory, connect)), farshore_treesync::umask());
         if usable.is_ok() {
             try_print(&format!("{name} is served at {}\n", listener.url()));
             serve(listener, accounts.clone(), ended).await;

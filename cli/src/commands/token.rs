@@ -10,6 +10,7 @@ use farshore_control::Deployment;
 use farshore_control::token::{CertificateFiles, TokenOptions};
 use farshore_objects::Credentials;
 use farshore_types::Access;
+use farshore_wire::token::GatewayUser;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -79,6 +80,10 @@ pub struct CreateArgs {
     /// only those of the whole volume copy
     #[arg(long)]
     no_background_jobs: bool,
+    /// At a gateway or a WebDAV server, its keys have the permissions of this user, who owns their new files; further groups follow
+    /// after commas. It does not restrict whoever has the file [default: no permissions are checked]
+    #[arg(long, value_name = "UID:GID", value_parser = |text: &str| GatewayUser::try_from(text.to_owned()))]
+    gateway_user: Option<GatewayUser>,
     /// The token's purpose [default: the name of its file]
     #[arg(long)]
     name: Option<String>,
@@ -148,6 +153,7 @@ fn options(args: &CreateArgs, place: &Place) -> Result<TokenOptions, CliError> {
     options.from.clone_from(&args.from);
     options.expires = args.expires;
     options.background_jobs = !args.no_background_jobs;
+    options.gateway_user.clone_from(&args.gateway_user);
     options.name.clone_from(&args.name);
     options.certificate =
         args.certificate.clone().zip(args.key.clone()).map(|(certificate, key)| CertificateFiles { certificate, key });

@@ -1,11 +1,11 @@
 //! `--subdir`: the directory of a volume that a mount shows as its root. The mount keeps that directory if it is moved.
 
-use crate::commands::clone::umask;
 use crate::error::CliError;
 use crate::output::note;
 use farshore_client::Volume;
 use farshore_client::fs::Caller;
 use farshore_client::paths::{self, Links, PathError, Walk};
+use farshore_treesync::umask;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use std::sync::Arc;
 

@@ -40,6 +40,7 @@ mod names;
 mod need;
 mod open;
 mod stream;
+mod uses;
 mod xattrs;
 
 pub use crate::error::Cause;
@@ -53,6 +54,8 @@ pub use metadata::Metadata;
 pub(crate) use need::Need;
 pub use open::OpenOptions;
 pub use stream::FileStream;
+#[doc(hidden)]
+pub use uses::Use;
 
 use crate::error::FsError;
 use crate::paths;

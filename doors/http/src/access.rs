@@ -1,5 +1,6 @@
 //! Who may use a file or a directory: its owner, its group, its permission bits and its ACL. What replaces it gets the same (law 36).
 
+use crate::actor::OWNER_BITS;
 use farshore_client::copies::Attributes;
 use farshore_client::{FsError, SetAttr, Volume};
 use farshore_macros::boxed;
@@ -37,6 +38,13 @@ impl Access {
         };
         let change = SetAttr { mode: Some(mode), uid: Some(attr.uid), gid: Some(attr.gid), ..SetAttr::default() };
         Ok(Access(Attributes { change, xattrs, replaces: Some(grants_access) }))
+    }
+
+    /// The same, without what the group, others and the ACL's entries may do.
+    pub(crate) fn for_owner_alone(mut self) -> Access {
+        self.0.xattrs.clear();
+        self.0.change.mode = self.0.change.mode.map(|mode| mode & OWNER_BITS);
+        self
     }
 
     /// Gives an inode this access, in place of its own ACL and capabilities.

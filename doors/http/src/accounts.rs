@@ -3,10 +3,11 @@
 //! Each token file in a directory gives one pair, and gets a client of its own when it is first used. So the cluster enforces the token's
 //! rights, its audit log names the token, and a revocation takes effect as it does for a mount.
 
+use crate::Actor;
 use farshore_client::Volume;
 use farshore_macros::boxed;
 use farshore_types::Locked;
-use farshore_wire::token::TokenFile;
+use farshore_wire::token::{GatewayUser, TokenFile};
 use futures::future::{BoxFuture, join_all};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -30,8 +31,16 @@ pub enum AccountError {
 /// Connects a client with the token in a file.
 pub type Connect = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<Volume>, AccountError>> + Send + Sync>;
 
+/// A pair of keys, and the user as whom it acts.
+#[derive(Default, PartialEq)]
+pub struct Login {
+    pub access: String,
+    pub secret: String,
+    pub user: Option<GatewayUser>,
+}
+
 pub struct Account {
-    secret: String,
+    login: Login,
     token: PathBuf,
     volume: OnceCell<Arc<Volume>>,
 }
@@ -39,12 +48,12 @@ pub struct Account {
 impl Account {
     /// Not to be printed.
     pub fn secret(&self) -> &str {
-        &self.secret
+        &self.login.secret
     }
 
     /// The time that this takes does not depend on how much of `secret` is right.
     pub fn has_secret(&self, secret: &[u8]) -> bool {
-        blake3::hash(secret) == blake3::hash(self.secret.as_bytes())
+        blake3::hash(secret) == blake3::hash(self.login.secret.as_bytes())
     }
 
     async fn shutdown(&self) {
@@ -64,23 +73,24 @@ struct Known {
 
 pub struct Accounts {
     own_volume: Arc<Volume>,
-    own: Option<(String, Arc<Account>)>,
+    own: Option<Arc<Account>>,
     tokens: Option<(PathBuf, Connect)>,
     known: Mutex<Known>,
+    umask: u16,
 }
 
 /// The keys of each token file in a directory. Other files are passed over.
-fn read_directory(directory: &Path) -> std::io::Result<Vec<((String, String), PathBuf)>> {
+fn read_directory(directory: &Path) -> std::io::Result<Vec<(Login, PathBuf)>> {
     let files = std::fs::read_dir(directory)?.flatten().map(|entry| entry.path()).filter(|path| path.is_file());
-    Ok(files.filter_map(|path| Some((TokenFile::read(&path).ok()?.access_keys()?, path))).collect())
+    let login = |file: TokenFile| file.access_keys().map(|(access, secret)| Login { access, secret, user: file.gateway_user });
+    Ok(files.filter_map(|path| Some((login(TokenFile::read(&path).ok()?)?, path))).collect())
 }
 
 impl Accounts {
-    /// `own` is a pair of keys that has the rights of the server's own client.
-    pub fn new(own_volume: Arc<Volume>, own: Option<(String, String)>, tokens: Option<(PathBuf, Connect)>) -> Arc<Accounts> {
-        let account = |secret| Arc::new(Account { secret, token: PathBuf::new(), volume: own_volume.clone().into() });
-        let own = own.map(|(access, secret)| (access, account(secret)));
-        Arc::new(Accounts { own_volume, own, tokens, known: Mutex::default() })
+    /// `own` is a pair of keys that has the rights of the server's own client. `umask` applies to what any account makes.
+    pub fn new(own_volume: Arc<Volume>, own: Option<Login>, tokens: Option<(PathBuf, Connect)>, umask: u16) -> Arc<Accounts> {
+        let own = own.map(|login| Arc::new(Account { login, token: PathBuf::new(), volume: own_volume.clone().into() }));
+        Arc::new(Accounts { own_volume, own, tokens, known: Mutex::default(), umask })
     }
 
     /// The server's own client.
@@ -89,7 +99,7 @@ impl Accounts {
     }
 
     pub fn find(&self, access_key: &str) -> Option<Arc<Account>> {
-        if let Some((_, own)) = self.own.as_ref().filter(|(own, _)| own == access_key) {
+        if let Some(own) = self.own.as_ref().filter(|own| own.login.access == access_key) {
             return Some(own.clone());
         }
         let ((directory, _), mut known) = (self.tokens.as_ref()?, self.known.locked());
@@ -112,6 +122,10 @@ impl Accounts {
         account.volume.get_or_try_init(connect).await.cloned()
     }
 
+    pub fn actor(&self, account: &Account) -> Actor {
+        Actor::of(account.login.user.as_ref()).with_umask(self.umask)
+    }
+
     /// The clients that are connected.
     pub fn volumes(&self) -> Vec<Arc<Volume>> {
         let known = self.known.locked();
@@ -122,19 +136,19 @@ impl Accounts {
     #[boxed]
     pub async fn shutdown(&self) {
         let accounts: Vec<Arc<Account>> = self.known.locked().of_tokens.values().cloned().collect();
-        let own = Account { secret: String::new(), token: PathBuf::new(), volume: self.own_volume.clone().into() };
+        let own = Account { login: Login::default(), token: PathBuf::new(), volume: self.own_volume.clone().into() };
         join_all(accounts.iter().map(|account| &**account).chain([&own]).map(Account::shutdown)).await;
     }
 }
 
 impl Known {
-    fn follow(&mut self, found: Vec<((String, String), PathBuf)>) {
+    fn follow(&mut self, found: Vec<(Login, PathBuf)>) {
         let mut before = std::mem::take(&mut self.of_tokens);
-        for ((access, secret), token) in found {
-            if let Entry::Vacant(place) = self.of_tokens.entry(access.clone()) {
-                let is_same = before.get(&access).is_some_and(|known| known.secret == secret && known.token == token);
-                let kept = is_same.then(|| before.remove(&access)).flatten();
-                place.insert(kept.unwrap_or_else(|| Arc::new(Account { secret, token, volume: OnceCell::new() })));
+        for (login, token) in found {
+            if let Entry::Vacant(place) = self.of_tokens.entry(login.access.clone()) {
+                let is_same = before.get(&login.access).is_some_and(|known| known.login == login && known.token == token);
+                let kept = is_same.then(|| before.remove(&login.access)).flatten();
+                place.insert(kept.unwrap_or_else(|| Arc::new(Account { login, token, volume: OnceCell::new() })));
             }
         }
         for gone in before.into_values() {

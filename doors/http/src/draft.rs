@@ -1,9 +1,10 @@
 //! A new file that appears whole or not at all. Usually it has no name until it is complete, so it ends with a program that is killed.
 
-use crate::Access;
 use crate::names::{self, FILE_MODE, OWN_PREFIX};
 use crate::reader::{Opened, Reader};
+use crate::{Access, Actor};
 use bytes::Bytes;
+use farshore_client::fs::Use;
 use farshore_client::{FsError, OpenFlags, Volume};
 use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind, RenameMode, XattrMode};
@@ -28,22 +29,23 @@ pub struct Draft {
     aside: Option<(Ino, Vec<u8>)>,
     /// How many failovers the volume had when the file was begun.
     failovers: u32,
+    actor: Actor,
 }
 
 impl Draft {
     /// The file inherits its group and its ACL from `directory`, and counts in that one's quotas.
     #[boxed]
     pub async fn create(volume: &Arc<Volume>, directory: Ino) -> Result<Draft, FsError> {
-        Draft::create_copy(volume, directory, &[]).await
+        Draft::create_as(volume, Actor::default(), directory, &[]).await
     }
 
-    /// As [`Draft::create`], for content of `sources`. The file allows its group and others no more than each of these does (law 36).
+    /// As [`Draft::create`], for an actor and the content of `sources`. The file allows its group and others no more than each of these does (law 36).
     #[boxed]
-    pub async fn create_copy(volume: &Arc<Volume>, directory: Ino, sources: &[&Attr]) -> Result<Draft, FsError> {
-        let (mode, owner) = names::access_of_copy(volume, directory, FILE_MODE, sources).await?;
+    pub async fn create_as(volume: &Arc<Volume>, actor: Actor, directory: Ino, sources: &[&Attr]) -> Result<Draft, FsError> {
+        let (mode, owner) = (actor.new_mode(volume, directory, FILE_MODE, sources).await?, actor.owner());
         let failovers = volume.failovers();
         let (handle, created) = volume.create_unnamed(directory, mode, owner, OpenFlags::READ_WRITE).await?;
-        Ok(Draft { opened: Opened { volume: volume.clone(), handle }, created, aside: None, failovers })
+        Ok(Draft { opened: Opened { volume: volume.clone(), handle }, created, aside: None, failovers, actor })
     }
 
     /// A draft with a temporary name, which a volume of version 1 can have too. It is published in place of [`Expected::Anything`].
@@ -62,6 +64,7 @@ impl Draft {
             created,
             aside: Some((directory, name.to_vec())),
             failovers,
+            actor: Actor::default(),
         })
     }
 
@@ -116,15 +119,18 @@ impl Draft {
         try_join_all(sets).await.map(drop)
     }
 
-    /// Gives the file the [`Access`] of the one that it replaces.
+    /// Gives the file the [`Access`] of the one that it replaces, or only the owner's part if its request is private.
     #[boxed]
     pub async fn inherit(&self, old: &Attr) -> Result<(), FsError> {
-        Access::of(&self.opened.volume, old).await?.give_to(&self.opened.volume, self.ino()).await
+        let access = Access::of(&self.opened.volume, old).await?;
+        let access = if self.actor.is_private { access.for_owner_alone() } else { access };
+        access.give_to(&self.opened.volume, self.ino()).await
     }
 
-    /// As [`Draft::publish`], and [inherits](Draft::inherit) from the file that has the name.
+    /// As [`Draft::publish`], and [inherits](Draft::inherit) from the file that has the name. Checks the actor's permissions.
     #[boxed]
     pub async fn overwrite(&mut self, parent: Ino, name: &[u8], expected: &Expected) -> Result<(), FsError> {
+        self.actor.check_at(&self.opened.volume, parent, Use::Create).await?;
         let old = match expected {
             Expected::Nothing => None,
             Expected::Version(old) => Some(old.clone()),
@@ -133,8 +139,11 @@ impl Draft {
                 published => return published,
             },
         };
-        if let Some(old) = old.filter(|old| old.kind == NodeKind::File) {
-            self.inherit(&old).await?;
+        if let Some(old) = old {
+            self.actor.check_replace(&self.opened.volume, parent, &old).await?;
+            if old.kind == NodeKind::File {
+                self.inherit(&old).await?;
+            }
         }
         self.publish(parent, name, expected).await
     }

@@ -3,9 +3,10 @@
 //! No symbolic link is followed, and `..` is no name, so no request leaves the directory in which it begins. Each lookup asks the cluster,
 //! because clients of HTTP expect to find at one server what they have just written at another.
 
+use crate::actor::{Actor, OWNER_BITS};
 use farshore_client::paths::{Links, Walk};
-use farshore_client::{FsError, Volume, process_owner};
-use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NewNode, NodeKind, SET_GID, Timestamp};
+use farshore_client::{FsError, SetAttr, Volume, process_owner};
+use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NodeKind, Timestamp};
 use std::time::{Duration, SystemTime};
 
 /// The beginning of the names that the servers keep for themselves.
@@ -47,38 +48,23 @@ pub async fn directories(volume: &Volume, top: Ino, names: &[impl AsRef<[u8]>]) 
 
 /// The directory at the end of these names.
 pub async fn directory(volume: &Volume, top: Ino, names: &[impl AsRef<[u8]>]) -> Result<Option<Ino>, FsError> {
-    let found = directories(volume, top, names).await?;
-    Ok((found.len() == names.len()).then(|| found.last().map_or(top, |attr| attr.ino)))
+    Ok(last_of(top, &directories(volume, top, names).await?, names.len()))
 }
 
-/// Fails with [`ErrorKind::Exists`] if the name is taken.
-pub async fn make_directory(volume: &Volume, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
-    make_directory_copy(volume, parent, name, &[]).await
+/// Where a path of so many names ends, if all its directories were found.
+pub(crate) fn last_of(top: Ino, found: &[Attr], names: usize) -> Option<Ino> {
+    (found.len() == names).then(|| found.last().map_or(top, |attr| attr.ino))
 }
 
-/// As [`make_directory`], for the entries of `sources`.
-pub async fn make_directory_copy(volume: &Volume, parent: Ino, name: &[u8], sources: &[&Attr]) -> Result<Attr, FsError> {
-    let (mode, (uid, gid)) = access_of_copy(volume, parent, DIRECTORY_MODE, sources).await?;
-    volume.make(parent, name, NewNode::Directory, mode, uid, gid).await
-}
-
-/// The mode and the owner of a new copy in `directory`. It allows its group and others no more than each of its sources does (law 36).
-pub(crate) async fn access_of_copy(
-    volume: &Volume,
-    directory: Ino,
-    mut mode: u16,
-    sources: &[&Attr],
-) -> Result<(u16, (u32, u32)), FsError> {
-    let (uid, mut gid) = process_owner();
-    if !sources.is_empty() {
-        gid = Some(volume.getattr(directory).await?).filter(|attr| attr.mode & SET_GID != 0).map_or(gid, |attr| attr.gid);
+/// Finds or makes a directory in the root that the servers keep for themselves. What it holds tells of private files, so it is closed to
+/// all users but the server's, also if one of them has made it first.
+pub async fn own_directory(volume: &Volume, name: &[u8]) -> Result<Ino, FsError> {
+    let (attr, _) = Actor::default().with_privacy(true).ensure_directory(volume, Ino::ROOT, name).await?;
+    let (uid, _) = process_owner();
+    if (attr.mode, attr.uid) != (OWNER_BITS, uid) {
+        volume.setattr(attr.ino, SetAttr { mode: Some(OWNER_BITS), uid: Some(uid), ..SetAttr::default() }).await?;
     }
-    for source in sources {
-        let allowed = source.mode_without_acl();
-        let of_group = if source.gid == gid { allowed & 0o070 } else { (allowed & 0o007) << 3 };
-        mode &= 0o700 | of_group | allowed & 0o007;
-    }
-    Ok((mode, (uid, gid)))
+    Ok(attr.ino)
 }
 
 /// The walk that makes missing directories.

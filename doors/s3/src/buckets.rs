@@ -1,9 +1,10 @@
 //! The buckets: the volume's root, or the directories in it.
 
 use crate::error::OrS3;
-use crate::place::{Bucket, remove_directory};
+use crate::place::Bucket;
 use farshore_client::Volume;
-use farshore_server::names;
+use farshore_client::fs::Use;
+use farshore_server::{Actor, names};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use futures::{StreamExt, TryStreamExt};
 use s3s::dto::{self, ListBucketsInput, ListBucketsOutput};
@@ -20,6 +21,9 @@ pub(crate) fn no_such_bucket() -> S3Error {
 /// The buckets that the client of one request sees.
 pub(crate) struct Buckets {
     pub volume: Arc<Volume>,
+    pub actor: Actor,
+    /// Whether the request has the ACL `private`.
+    pub is_private: bool,
     pub are_directories: bool,
 }
 
@@ -34,10 +38,14 @@ fn listed(name: &str, attr: &Attr) -> dto::Bucket {
 impl Buckets {
     pub async fn open(&self, name: &str) -> S3Result<Bucket> {
         let top = match self.are_directories {
-            true => names::directory(&self.volume, Ino::ROOT, &[name]).await.or_s3()?,
+            true => {
+                self.actor.check_at(&self.volume, Ino::ROOT, Use::Search).await.or_s3()?;
+                names::directory(&self.volume, Ino::ROOT, &[name]).await.or_s3()?
+            }
             false => (name == self.volume.record().name).then_some(Ino::ROOT),
         };
-        Ok(Bucket { volume: self.volume.clone(), name: name.to_owned(), top: top.ok_or_else(no_such_bucket)? })
+        let (volume, actor, is_private) = (self.volume.clone(), self.actor.clone(), self.is_private);
+        Ok(Bucket { volume, actor, is_private, name: name.to_owned(), top: top.ok_or_else(no_such_bucket)? })
     }
 
     pub async fn list(&self, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
@@ -46,6 +54,9 @@ impl Buckets {
         let limit = limit.ok_or_else(|| s3_error!(InvalidArgument, "max-buckets is from 1 to {LISTED_MAX}"))?;
         let is_wanted =
             |name: &&str| crate::is_bucket_name(name) && name.starts_with(input.prefix.as_deref().unwrap_or_default());
+        if self.are_directories {
+            self.actor.check_at(&self.volume, Ino::ROOT, Use::List).await.or_s3()?;
+        }
         let mut found = Vec::new();
         let mut entries =
             Volume::entries(self.volume.clone(), Ino::ROOT, input.continuation_token.map(String::into_bytes)).boxed();
@@ -70,7 +81,7 @@ impl Buckets {
         if !self.are_directories {
             return Err(self.open(name).await.map_or_else(|_| only_one(), |_| exists()));
         }
-        match names::make_directory(&self.volume, Ino::ROOT, name.as_bytes()).await {
+        match self.actor.with_privacy(self.is_private).make_directory(&self.volume, Ino::ROOT, name.as_bytes(), &[]).await {
             Err(error) if error.is(ErrorKind::Exists) => Err(exists()),
             made => made.map(drop).or_s3(),
         }
@@ -81,7 +92,8 @@ impl Buckets {
         if !self.are_directories {
             return Err(only_one());
         }
-        match remove_directory(&self.volume, Ino::ROOT, name, bucket.top).await {
+        let remove = async { bucket.remove_directory(Ino::ROOT, name, &self.volume.getattr(bucket.top).await?).await };
+        match remove.await {
             Err(error) if error.is(ErrorKind::NotEmpty) => Err(s3_error!(BucketNotEmpty, "the bucket's directory is not empty")),
             Err(error) if error.is_missing() => Err(no_such_bucket()),
             removed => removed.or_s3(),

@@ -53,8 +53,10 @@ pub(crate) async fn copy(buckets: &Buckets, request: S3Request<CopyObjectInput>)
     if is_same && !replaces_metadata && algorithm.is_none() {
         return Err(s3_error!(InvalidRequest, "a copy of an object onto itself must change its metadata"));
     }
-    let (old, new) =
-        (Description::of_xattrs(&xattrs), Description::of_request(&request.headers, input.metadata, input.tagging.as_deref())?);
+    let (old, new) = (
+        Description::of_xattrs(&xattrs),
+        Description::of_upload(&request.uri, &request.headers, input.metadata, input.tagging.as_deref())?,
+    );
     let tags = if replaces_tags { new.tags.clone() } else { old.tags.clone() };
     let description = Description { tags, ..if replaces_metadata { new } else { old } };
     let mut digests = Digests::of(&attr, &xattrs);

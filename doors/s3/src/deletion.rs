@@ -27,6 +27,11 @@ impl Required {
         *self != Required::default()
     }
 
+    /// Clients claim an object by deleting it with its ETag, so only one of them may succeed. A size or a time asks for no object.
+    pub fn check_missing(&self) -> S3Result<()> {
+        if self.etags.is_some() { Err(s3_error!(NoSuchKey, "If-Match needs an object")) } else { Ok(()) }
+    }
+
     pub fn check(&self, attr: &Attr, digests: &Digests) -> S3Result<()> {
         // A listing gives the time in milliseconds, and a header in seconds.
         let second = |ahead: i64| {

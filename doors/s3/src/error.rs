@@ -34,7 +34,9 @@ pub(crate) fn of_volume(error: &FsError) -> S3Error {
     let code = match error.kind {
         // The key's directory has come to lie in another zone, and no meeting came about. The next attempt begins there.
         _ if error.crosses_zones() => S3ErrorCode::ServiceUnavailable,
-        FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) => S3ErrorCode::AccessDenied,
+        FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) | FsErrorKind::Forbidden => {
+            S3ErrorCode::AccessDenied
+        }
         FsErrorKind::Refused(K::NotFound) => S3ErrorCode::NoSuchKey,
         FsErrorKind::Refused(K::NotDirectory) => {
             return own("ObjectParentIsFile", StatusCode::CONFLICT, "a part of the key names a file");

@@ -2,9 +2,9 @@
 
 use crate::checksum::Algorithm;
 use farshore_client::Volume;
-use farshore_server::{Account, AccountError, Accounts, HasFragment};
+use farshore_server::{Account, AccountError, Accounts, Actor, HasFragment};
 use http::header::{AUTHORIZATION, HOST};
-use http::{HeaderMap, Method, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use percent_encoding::percent_decode_str;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{S3Auth, SecretKey};
@@ -25,6 +25,20 @@ const UNSUPPORTED: [&str; 8] = [
     "x-amz-website-redirect-location",
     "x-amz-expected-bucket-owner",
     "x-amz-source-expected-bucket-owner",
+];
+
+/// What follows `x-amz-` in the parameters that stand for no header: those of the signature, and those that [`adopt_query`] passes over.
+const NO_HEADERS: [&str; 10] = [
+    "algorithm",
+    "content-sha256",
+    "credential",
+    "date",
+    "expires",
+    "security-token",
+    "signature",
+    "signedheaders",
+    "sdk-checksum-algorithm",
+    "tagging",
 ];
 
 /// The decoded pairs of a query, or of the header `x-amz-tagging`.
@@ -82,8 +96,38 @@ pub(crate) fn check_head<B>(request: &Request<B>) -> S3Result<()> {
     }
 }
 
+/// Makes a parameter count as the header of its name.
+pub(crate) fn adopt(headers: &mut HeaderMap, name: &str, value: &str) -> S3Result<()> {
+    let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+    let (name, value) = header.ok_or_else(|| s3_error!(InvalidArgument, "a parameter stands for a header that is malformed"))?;
+    match headers.insert(&name, value.clone()).is_some_and(|sent| sent != value) {
+        true => Err(s3_error!(SignatureDoesNotMatch, "the header {name} differs from the URL's")),
+        false => Ok(()),
+    }
+}
+
+/// SDKs move the headers of a presigned request into its query, all of which version 4 signs. As headers they are honoured or refused.
+///
+/// Metadata and tags stay in the query, because a header cannot carry all their characters. Amazon's SDK for JavaScript also adds the
+/// checksum of the empty body that it sees while it signs, which says nothing about the real one.
+pub(crate) fn adopt_query<B>(request: &mut Request<B>) -> S3Result<()> {
+    for (name, value) in pairs(request.uri().query().unwrap_or_default()) {
+        let name = name.to_lowercase();
+        let is_header = name.strip_prefix("x-amz-").is_some_and(|rest| !NO_HEADERS.contains(&rest) && !rest.starts_with("meta-"));
+        if is_header && (&*name, &*value) != ("x-amz-checksum-crc32", "AAAAAA==") {
+            adopt(request.headers_mut(), &name, &value)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether only the owner may use what the request writes.
+pub(crate) fn asks_privacy(headers: &HeaderMap) -> bool {
+    headers.get_all("x-amz-acl").iter().any(|acl| acl == "private")
+}
+
 pub(crate) fn check_supported(headers: &HeaderMap, query: &str) -> S3Result<()> {
-    let is_unsupported = |(name, value): &(&http::HeaderName, &http::HeaderValue)| match name.as_str() {
+    let is_unsupported = |(name, value): &(&HeaderName, &HeaderValue)| match name.as_str() {
         "x-amz-acl" => *value != "private" && *value != "bucket-owner-full-control",
         "x-amz-storage-class" => *value != "STANDARD",
         // A checksum that is not computed would pass for a verified one.
@@ -117,8 +161,8 @@ impl Keys {
         self.0.find(access_key).ok_or_else(|| s3_error!(InvalidAccessKeyId, "this gateway does not know the access key"))
     }
 
-    /// The client of an account whose secret a request has proven.
-    pub async fn volume(&self, account: &Account, method: &Method) -> S3Result<Arc<Volume>> {
+    /// The client and the actor of an account whose secret a request has proven.
+    pub async fn log_in(&self, account: &Account, method: &Method) -> S3Result<(Arc<Volume>, Actor)> {
         let volume = self.0.volume(account).await.map_err(|error| match error {
             AccountError::Refused(why) => s3_error!(AccessDenied, "{why}"),
             AccountError::Unavailable(why) => s3_error!(ServiceUnavailable, "{why}"),
@@ -126,7 +170,7 @@ impl Keys {
         if volume.is_read_only() && ![Method::GET, Method::HEAD].contains(method) {
             return Err(s3_error!(AccessDenied, "these keys can only read"));
         }
-        Ok(volume)
+        Ok((volume, self.0.actor(account)))
     }
 }
 
@@ -137,7 +181,7 @@ impl S3Auth for Keys {
     }
 }
 
-/// Gives a request whose signature is verified the client of its account.
+/// Gives a request whose signature is verified the client and the actor of its account.
 #[async_trait::async_trait]
 impl S3Access for Keys {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
@@ -145,8 +189,8 @@ impl S3Access for Keys {
         let account = verified.or_else(|| self.0.find(&context.credentials()?.access_key));
         let account = account.ok_or_else(|| s3_error!(AccessDenied, "the request is not signed"))?;
         check_supported(context.headers(), context.uri().query().unwrap_or_default())?;
-        let volume = self.volume(&account, context.method()).await?;
-        context.extensions_mut().insert(volume);
+        let logged_in = self.log_in(&account, context.method()).await?;
+        context.extensions_mut().insert(logged_in);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use crate::error::{OrS3, lacks_room};
 use crate::multipart::publish_part;
 use crate::place::{Bucket, Key, Upload};
 use crate::uploads::Multipart;
-use farshore_server::{Draft, Reader};
+use farshore_server::Reader;
 use farshore_types::Attr;
 use futures::{StreamExt, TryStreamExt};
 use s3s::{S3Result, s3_error};
@@ -88,7 +88,7 @@ impl<'a> Joining<'a> {
                 if object.attr.nlink == 0 {
                     let _ = volume.truncate(ino, start + attr.size).await;
                 }
-                let part = Draft::create_copy(volume, self.upload.attr.ino, &[attr]).await.or_s3()?;
+                let part = self.upload.begin_part(self.bucket, &[attr]).await.or_s3()?;
                 part.copy(0, &object, start..start + attr.size).await.or_s3()?;
                 publish_part(self.upload, part, numbers[at], digests).await?;
                 // The next completion needs this room sooner than the cluster removes a closed file.

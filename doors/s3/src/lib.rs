@@ -120,6 +120,7 @@ impl Gateway {
             return form::upload(self, request).await;
         }
         signature_v2::verify(&self.keys, self.hosts.bucket_of(request.headers()), &mut request)?;
+        guard::adopt_query(&mut request)?;
         let reached = service::Reached::default();
         request.extensions_mut().insert(reached.clone());
         match self.service.call(request.map(s3s::Body::http_body)).await {

@@ -6,7 +6,8 @@ use crate::place::{Bucket, is_implicit};
 use crate::walk::{Found, Tree, Walk};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use farshore_client::FsError;
+use farshore_client::fs::Use;
+use farshore_client::{FsError, Volume};
 use farshore_server::names;
 use farshore_types::NodeKind;
 use futures::future::try_join_all;
@@ -53,6 +54,11 @@ impl<'a> Asked<'a> {
         Some(&key[..self.prefix.len() + key[self.prefix.len()..].find(delimiter)? + delimiter.len()])
     }
 
+    /// What the listing does in the directory with this key. It shows no entry of those that only lead to its prefix.
+    fn use_of(&self, directory: &str) -> Use<'static> {
+        if self.prefix.strip_prefix(directory).is_some_and(|rest| rest.contains('/')) { Use::Search } else { Use::List }
+    }
+
     pub fn shown(&self, key: &str) -> String {
         if self.is_escaped { utf8_percent_encode(key, ESCAPED).to_string() } else { key.to_owned() }
     }
@@ -78,8 +84,18 @@ async fn is_object(bucket: &Bucket, directory: &Found) -> Result<bool, FsError> 
     Ok(was_put || !is_implicit(&xattrs) && bucket.volume.page(directory.attr.ino, None, 1).await?.0.is_empty())
 }
 
+/// A listing is refused if its user may not see all of it. Otherwise a client that mirrors it would delete what it lacks.
+async fn enter(bucket: &Bucket, asked: &Asked<'_>, walk: &mut Walk<'_, Volume>, directory: &Found) -> Result<(), FsError> {
+    match bucket.actor.check(&bucket.volume, &directory.attr, asked.use_of(&directory.key)).await {
+        Err(error) if error.is_missing() => Ok(()),
+        Err(error) => Err(error),
+        Ok(()) => walk.enter(directory).await,
+    }
+}
+
 /// One item more than the page has, if there is one.
 async fn items(bucket: &Bucket, asked: &Asked<'_>) -> Result<Vec<Item>, FsError> {
+    bucket.actor.check_at(&bucket.volume, bucket.top, asked.use_of("")).await?;
     let (mut walk, mut items) = (Walk::new(&*bucket.volume, bucket.top, asked.prefix.max(asked.after).into()).await?, Vec::new());
     while items.len() <= asked.limit
         && let Some(found) = walk.next(asked.limit + 1 - items.len()).await?
@@ -89,7 +105,7 @@ async fn items(bucket: &Bucket, asked: &Asked<'_>) -> Result<Vec<Item>, FsError>
             if !is_directory || !asked.prefix.starts_with(&found.key) {
                 break;
             }
-            walk.enter(&found).await?;
+            enter(bucket, asked, &mut walk, &found).await?;
         } else if let Some(common) = asked.common(&found.key) {
             if common != found.key || !is_directory {
                 // No key has the byte 255, so this is after all that have the common prefix.
@@ -98,7 +114,7 @@ async fn items(bucket: &Bucket, asked: &Asked<'_>) -> Result<Vec<Item>, FsError>
             items.extend((common > asked.after).then(|| Item::Prefix(common.to_owned())));
         } else {
             if is_directory {
-                walk.enter(&found).await?;
+                enter(bucket, asked, &mut walk, &found).await?;
             }
             if found.key.as_str() > asked.after && (!is_directory || is_object(bucket, &found).await?) {
                 items.push(Item::Object(found));
@@ -121,15 +137,15 @@ async fn page(bucket: &Bucket, asked: &Asked<'_>, names_owner: bool) -> S3Result
     items.truncate(asked.limit);
     let last = items.last().filter(|_| is_truncated).map(|(Item::Object(Found { key, .. }) | Item::Prefix(key))| key.clone());
     let object = async |Found { key, attr }: Found| {
-        let xattrs = match bucket.volume.xattrs(&attr).await {
+        let digests = match bucket.digests(&attr).await {
             // It was removed or replaced since it was listed.
-            Err(error) if error.is_missing() => Default::default(),
-            xattrs => xattrs.or_s3()?,
+            Err(error) if error.is_missing() => Digests::of(&attr, &[]),
+            digests => digests.or_s3()?,
         };
         S3Result::<_>::Ok(Object {
             key: Some(asked.shown(&key)),
             size: Some(if attr.kind == NodeKind::File { attr.size as i64 } else { 0 }),
-            e_tag: Digests::of(&attr, &xattrs).e_tag(),
+            e_tag: digests.e_tag(),
             last_modified: Some(names::system_time(attr.mtime).into()),
             storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
             owner: names_owner.then(|| Bucket::owner(&bucket.volume)),

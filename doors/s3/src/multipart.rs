@@ -46,9 +46,11 @@ pub(crate) async fn create(
         _ => return Err(s3_error!(InvalidRequest, "this type of checksum does not go with this algorithm")),
     };
     let description = Description::of_upload(&request.uri, &request.headers, input.metadata, input.tagging.as_deref())?;
-    let record = UploadRecord { top: bucket.top, key: input.key.clone(), description, algorithm, is_of_whole };
+    bucket.check_write(&key).await.or_s3()?;
+    let (top, is_private) = (bucket.top, bucket.is_private);
+    let record = UploadRecord { top, key: input.key.clone(), description, algorithm, is_of_whole, is_private };
     Ok(CreateMultipartUploadOutput {
-        upload_id: Some(Multipart::create(&bucket.volume, bucket.zone_of(&key).await?, &record).await.or_s3()?),
+        upload_id: Some(Multipart::create(bucket, bucket.zone_of(&key).await?, &record).await.or_s3()?),
         bucket: Some(input.bucket),
         key: Some(input.key),
         checksum_algorithm: algorithm.map(|it| ChecksumAlgorithm::from_static(it.name())),
@@ -63,7 +65,7 @@ async fn begin_part(bucket: &Bucket, key: &str, id: &str, number: i32, sources: 
         return Err(s3_error!(InvalidArgument, "a part's number is from 1 to {PARTS_MAX}"));
     }
     let upload = Multipart::find(bucket, key, id).await?;
-    let draft = unless_ended(Draft::create_copy(&bucket.volume, upload.attr.ino, sources).await)?;
+    let draft = unless_ended(upload.begin_part(bucket, sources).await)?;
     Ok((upload, draft))
 }
 
@@ -211,6 +213,7 @@ pub(crate) async fn complete(
             }
             // The parts that were copied from private files have narrower modes.
             let private: Vec<&Attr> = parts.iter().map(|(attr, _)| attr).filter(|attr| attr.mode != FILE_MODE).collect();
+            let bucket = &Bucket { is_private: upload.record.is_private, ..bucket.clone() };
             let object = bucket.begin(&key, &conditions, &private).await?;
             let mut joining = Joining::new(bucket, &upload, &parts, object);
             let assembled = assemble(&mut joining, etag, claimed, &conditions).await;

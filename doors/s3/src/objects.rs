@@ -6,6 +6,7 @@ use crate::content::{Claims, receive};
 use crate::description::{Description, Digests, TAGS, checked_tags, json};
 use crate::error::OrS3;
 use crate::place::Bucket;
+use farshore_client::fs::Use;
 use farshore_types::{ErrorKind, XattrMode};
 use s3s::dto::*;
 use s3s::{S3Request, S3Result, s3_error};
@@ -54,7 +55,9 @@ pub(crate) async fn tags(bucket: &Bucket, key: &str) -> S3Result<GetObjectTaggin
 
 pub(crate) async fn set_tags(bucket: &Bucket, key: &str, tags: Vec<Tag>) -> S3Result<()> {
     let tags = checked_tags(tags.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default())).collect())?;
-    let (ino, name) = (bucket.find(key).await?.0.ino, TAGS.as_bytes());
+    let (attr, _) = bucket.find(key).await?;
+    bucket.actor.check(&bucket.volume, &attr, Use::Describe).await.or_s3()?;
+    let (ino, name) = (attr.ino, TAGS.as_bytes());
     let changed = match tags.is_empty() {
         true => bucket.volume.remove_xattr(ino, name).await,
         false => bucket.volume.set_xattr(ino, name, json(&tags).as_bytes(), XattrMode::Set).await,

@@ -9,10 +9,11 @@ use crate::deletion::Required;
 use crate::description::{Description, Digests};
 use crate::error::{OrS3, of_volume};
 use crate::zones::EarlyDirectory;
+use farshore_client::fs::Use;
 use farshore_client::paths::IMPLICIT;
 use farshore_client::{FsError, Volume};
 use farshore_server::names::{self, OWN_PREFIX};
-use farshore_server::{Draft, Expected, Reader};
+use farshore_server::{Actor, Draft, Expected, Reader};
 use farshore_types::xattr::{ACCESS_ACL, DEFAULT_ACL};
 use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NodeKind, Xattr, XattrMode};
 use s3s::{S3Result, s3_error};
@@ -43,6 +44,9 @@ impl Key<'_> {
 #[derive(Clone)]
 pub(crate) struct Bucket {
     pub volume: Arc<Volume>,
+    pub actor: Actor,
+    /// Whether the request has the ACL `private`, which holds for its object and not for the directories above that.
+    pub is_private: bool,
     pub name: String,
     pub top: Ino,
 }
@@ -94,8 +98,39 @@ impl Bucket {
         Ok(key)
     }
 
+    /// Who makes the request's object.
+    pub fn author(&self) -> Actor {
+        self.actor.with_privacy(self.is_private)
+    }
+
     async fn parent(&self, key: &Key<'_>) -> S3Result<Ino> {
-        names::directory(&self.volume, self.top, &key.parents).await.or_s3()?.ok_or_else(no_such_key)
+        self.actor.directory(&self.volume, self.top, &key.parents).await.or_s3()?.ok_or_else(no_such_key)
+    }
+
+    async fn readable_xattrs(&self, attr: &Attr) -> Result<Arc<[Xattr]>, FsError> {
+        self.actor.check(&self.volume, attr, Use::Read).await?;
+        self.volume.xattrs(attr).await
+    }
+
+    /// An MD5 tells of the content, so a user who may not read a file gets the ETag that a mount's file would have.
+    pub async fn digests(&self, attr: &Attr) -> Result<Digests, FsError> {
+        let is_shown = self.actor.may_read(&self.volume, attr).await?;
+        Ok(Digests::of(attr, &if is_shown { self.volume.xattrs(attr).await? } else { Arc::default() }))
+    }
+
+    /// Refuses now what the publication of an object would refuse for lack of permission.
+    pub async fn check_write(&self, key: &Key<'_>) -> Result<(), FsError> {
+        if !self.actor.is_checked() {
+            return Ok(());
+        }
+        let above = self.actor.directories(&self.volume, self.top, &key.parents).await?;
+        let nearest = above.last().map_or(self.top, |attr| attr.ino);
+        if above.len() == key.parents.len()
+            && let Some(old) = names::entry(&self.volume, nearest, key.name.as_bytes()).await?
+        {
+            return self.author().check_replace(&self.volume, nearest, &old).await;
+        }
+        self.actor.check_at(&self.volume, nearest, Use::Create).await
     }
 
     /// The attributes of an object.
@@ -105,7 +140,7 @@ impl Bucket {
         for _ in 0..ATTEMPTS_MAX {
             let found = names::find(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
             let attr = found.filter(|attr| (attr.kind == NodeKind::Directory) == key.is_directory).ok_or_else(no_such_key)?;
-            match self.volume.xattrs(&attr).await {
+            match self.readable_xattrs(&attr).await {
                 // It was replaced since the lookup.
                 Err(error) if error.is_missing() => {}
                 Ok(xattrs) if key.is_directory && is_implicit(&xattrs) => return Err(no_such_key()),
@@ -123,14 +158,14 @@ impl Bucket {
         }
         let reader = Reader::find(&self.volume, self.parent(&names).await?, names.name.as_bytes()).await.or_s3()?;
         let reader = reader.ok_or_else(no_such_key)?;
-        Ok((reader.attr.clone(), self.volume.xattrs(&reader.attr).await.or_s3()?, Some(reader)))
+        Ok((reader.attr.clone(), self.readable_xattrs(&reader.attr).await.or_s3()?, Some(reader)))
     }
 
     /// Begins an object, whose content comes from `sources` if it is a copy. Refuses at once if the conditions do not hold now.
     pub async fn begin(&self, key: &Key<'_>, conditions: &Conditions, sources: &[&Attr]) -> S3Result<Upload> {
         let mut early = None;
         for _ in 0..ATTEMPTS_MAX {
-            let above = names::directories(&self.volume, self.top, &key.parents).await.or_s3()?;
+            let above = self.actor.directories(&self.volume, self.top, &key.parents).await.or_s3()?;
             let nearest = above.last().map_or(self.top, |attr| attr.ino);
             let parent = (above.len() == key.parents.len()).then_some(nearest);
             match parent {
@@ -143,7 +178,7 @@ impl Bucket {
                 self.make_directories(path).await?;
                 continue;
             }
-            match Draft::create_copy(&self.volume, nearest, sources).await {
+            match Draft::create_as(&self.volume, self.author(), nearest, sources).await {
                 Err(error) if error.is_missing() && above.is_empty() => return Err(crate::buckets::no_such_bucket()),
                 Err(error) if error.is_missing() => {}
                 draft => return Ok(Upload { draft: draft.or_s3()?, parent, early }),
@@ -160,10 +195,10 @@ impl Bucket {
         let Some(attr) = names::entry(&self.volume, parent, name.as_bytes()).await.or_s3()? else {
             return conditions.check_write(None).map(|()| Expected::Nothing);
         };
-        match self.volume.xattrs(&attr).await {
+        match self.digests(&attr).await {
             // The file is gone, so the write will begin again.
             Err(error) if error.is_missing() => {}
-            xattrs => conditions.check_write(Some(&Digests::of(&attr, &xattrs.or_s3()?).etag))?,
+            digests => conditions.check_write(Some(&digests.or_s3()?.etag))?,
         }
         Ok(Expected::Version(attr))
     }
@@ -222,17 +257,26 @@ impl Bucket {
     async fn make_directories(&self, names: &[&str]) -> S3Result<Ino> {
         let is_gone = |error: &FsError| error.is_missing() && !error.is(ErrorKind::NotDirectory);
         for _ in 0..ATTEMPTS_MAX {
-            let trail = self.volume.walk(self.top, names.join("/").as_bytes(), names::making()).await;
-            for attr in &trail.made {
+            let (mut here, mut made) = (self.top, Vec::new());
+            let walk = async {
+                for name in names {
+                    let (attr, is_new) = self.actor.ensure_directory(&self.volume, here, name.as_bytes()).await?;
+                    here = attr.ino;
+                    made.extend(is_new.then_some(attr));
+                }
+                Ok(())
+            };
+            let walked: Result<(), FsError> = walk.await;
+            for attr in &made {
                 if let Ok(xattrs) = self.volume.xattrs(attr).await {
                     // Without the attribute, which some tokens may not set, the directory only stays when it is empty.
                     let _ = self.volume.set_xattr(attr.ino, IMPLICIT.as_bytes(), &access_of(attr, &xattrs), XattrMode::Set).await;
                 }
             }
-            match trail.directory() {
-                Err(error) if is_gone(&error) && trail.reached.is_empty() => return Err(crate::buckets::no_such_bucket()),
+            match walked {
+                Err(error) if is_gone(&error) && here == self.top => return Err(crate::buckets::no_such_bucket()),
                 Err(error) if is_gone(&error) => {}
-                found => return found.or_s3(),
+                walked => return walked.map(|()| here).or_s3(),
             }
         }
         Err(contended())
@@ -241,33 +285,41 @@ impl Bucket {
     /// Stores an object whose key ends in a slash.
     pub async fn put_directory(&self, key: &Key<'_>, description: &Description) -> S3Result<()> {
         let parent = self.make_directories(&key.parents).await?;
-        let attr = names::ensure_directory(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
+        let (attr, _) = self.author().ensure_directory(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
+        self.actor.check(&self.volume, &attr, Use::Describe).await.or_s3()?;
         let xattrs = [description.xattrs(), vec![Digests::of_directory().xattr(&attr)]].concat();
         let xattrs: Vec<Xattr> =
             xattrs.into_iter().map(|(name, value)| Xattr { name: name.into(), value: value.into() }).collect();
         self.volume.replace_xattrs(&attr, &xattrs, Description::owns).await.or_s3()
     }
 
-    /// It is no error if there is no such object. A file that replaces the one which had what was `required` is judged anew.
+    /// A file that replaces the one which had what was `required` is judged anew.
     pub async fn delete(&self, key: &str, required: &Required) -> S3Result<()> {
         let key = Key::of(key);
-        let Some(parent) = names::directory(&self.volume, self.top, &key.parents).await.or_s3()? else { return Ok(()) };
+        let Some(parent) = self.actor.directory(&self.volume, self.top, &key.parents).await.or_s3()? else {
+            return required.check_missing();
+        };
         for _ in 0..ATTEMPTS_MAX {
             let (name, found) = (key.name.as_bytes(), names::find(&self.volume, parent, key.name.as_bytes()).await.or_s3()?);
-            let Some(attr) = found.filter(|attr| (attr.kind == NodeKind::Directory) == key.is_directory) else { return Ok(()) };
+            let Some(attr) = found.filter(|attr| (attr.kind == NodeKind::Directory) == key.is_directory) else {
+                return required.check_missing();
+            };
             if required.binds() {
-                match self.volume.xattrs(&attr).await {
+                match self.digests(&attr).await {
                     Err(error) if error.is_missing() => continue,
-                    xattrs => required.check(&attr, &Digests::of(&attr, &xattrs.or_s3()?))?,
+                    digests => required.check(&attr, &digests.or_s3()?)?,
                 }
             }
-            let removed = match key.is_directory {
-                true => self.delete_directory(parent, &key, &attr).await,
-                false if required.binds() => self.volume.unlink_inode(parent, name, attr.ino).await,
-                false => self.volume.unlink(parent, name).await,
+            let remove = async {
+                self.actor.check_at(&self.volume, parent, Use::Remove(&attr)).await?;
+                match key.is_directory {
+                    true => self.delete_directory(parent, &key, &attr).await,
+                    false if required.binds() => self.volume.unlink_inode(parent, name, attr.ino).await,
+                    false => self.volume.unlink(parent, name).await,
+                }
             };
-            match removed {
-                Err(error) if error.is(ErrorKind::Changed) => continue,
+            match remove.await {
+                Err(error) if error.is(ErrorKind::Changed) || error.is_missing() && required.binds() => continue,
                 Err(error) if !error.is_missing() => return Err(of_volume(&error)),
                 _ => self.prune(&key.parents).await,
             }
@@ -278,13 +330,14 @@ impl Bucket {
 
     /// A directory that is not empty stays for the objects below it, and goes with the last of them.
     async fn delete_directory(&self, parent: Ino, key: &Key<'_>, attr: &Attr) -> Result<(), FsError> {
-        let unless_full = async || match remove_directory(&self.volume, parent, key.name, attr.ino).await {
+        let unless_full = async || match self.remove_directory(parent, key.name, attr).await {
             Err(error) if error.is(ErrorKind::NotEmpty) => Ok(false),
             removed => removed.map(|()| true),
         };
         if unless_full().await? {
             return Ok(());
         }
+        self.actor.check(&self.volume, attr, Use::Describe).await?;
         let implicit = Xattr { name: IMPLICIT.into(), value: access_of(attr, &self.volume.xattrs(attr).await?) };
         self.volume.replace_xattrs(attr, &[implicit], Description::owns).await?;
         // The deletion of its last object may have looked at it before it had that attribute.
@@ -297,10 +350,27 @@ impl Bucket {
         for (depth, attr) in above.iter().enumerate().rev() {
             let parent = depth.checked_sub(1).map_or(self.top, |up| above[up].ino);
             let may_go = self.volume.xattrs(attr).await.is_ok_and(|xattrs| may_go(attr, &xattrs));
-            if !may_go || remove_directory(&self.volume, parent, path[depth], attr.ino).await.is_err() {
+            if !may_go || self.remove_directory(parent, path[depth], attr).await.is_err() {
                 return;
             }
         }
+    }
+
+    /// Removes a directory that is empty, except for what killed gateways have left in it.
+    pub async fn remove_directory(&self, parent: Ino, name: &str, attr: &Attr) -> Result<(), FsError> {
+        let (volume, ino) = (&self.volume, attr.ino);
+        self.actor.check_at(volume, parent, Use::Remove(attr)).await?;
+        let (entries, _) = volume.readdir(ino, None, ABANDONED_AT_ONCE).await?;
+        let is_old = |attr: &Attr| names::system_time(attr.ctime).elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
+        if !entries.iter().all(|entry| entry.name.starts_with(OWN_PREFIX.as_bytes()) && is_old(&entry.attr)) {
+            return Err(FsError::refused(ErrorKind::NotEmpty, format!("remove {name}")));
+        }
+        for entry in entries {
+            volume.unlink(ino, &entry.name).await?;
+        }
+        // Its objects were deleted by their keys, perhaps through other gateways, so no listing here says when its removal began.
+        volume.forget_listings(ino);
+        volume.rmdir(parent, name.as_bytes()).await
     }
 }
 
@@ -314,19 +384,4 @@ pub(crate) struct Upload {
 
 fn contended() -> s3s::S3Error {
     s3_error!(ConditionalRequestConflict, "other clients keep changing this key; repeat the request")
-}
-
-/// Removes a directory that is empty, except for what killed gateways have left in it.
-pub(crate) async fn remove_directory(volume: &Volume, parent: Ino, name: &str, ino: Ino) -> Result<(), FsError> {
-    let (entries, _) = volume.readdir(ino, None, ABANDONED_AT_ONCE).await?;
-    let is_old = |attr: &Attr| names::system_time(attr.ctime).elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
-    if !entries.iter().all(|entry| entry.name.starts_with(OWN_PREFIX.as_bytes()) && is_old(&entry.attr)) {
-        return Err(FsError::refused(ErrorKind::NotEmpty, format!("remove {name}")));
-    }
-    for entry in entries {
-        volume.unlink(ino, &entry.name).await?;
-    }
-    // Its objects were deleted by their keys, perhaps through other gateways, so no listing here says when its removal began.
-    volume.forget_listings(ino);
-    volume.rmdir(parent, name.as_bytes()).await
 }

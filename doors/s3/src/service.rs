@@ -1,7 +1,7 @@
 //! The operations that the gateway has. `s3s` answers all others with `NotImplemented`.
 
 use crate::buckets::{Buckets, REGION};
-use crate::{copy, deletion, listing, multipart, objects, reading};
+use crate::{copy, deletion, guard, listing, multipart, objects, reading};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use std::sync::Arc;
@@ -27,8 +27,8 @@ impl Service {
     /// `guard` has given the request its client.
     fn buckets<T>(&self, request: &S3Request<T>) -> S3Result<Buckets> {
         request.extensions.get::<Reached>().inspect(|reached| reached.0.store(true, Ordering::Relaxed));
-        let volume = request.extensions.get().cloned().ok_or_else(|| s3_error!(AccessDenied))?;
-        Ok(Buckets { volume, are_directories: self.multi_buckets })
+        let (volume, actor) = request.extensions.get().cloned().ok_or_else(|| s3_error!(AccessDenied))?;
+        Ok(Buckets { volume, actor, is_private: guard::asks_privacy(&request.headers), are_directories: self.multi_buckets })
     }
 }
 

@@ -3,10 +3,10 @@
 //! That version signs only some parameters, so a URL with any other is refused. The library would accept those, and any lifetime, and does not
 //! compare in constant time. So a verified request reaches it without its signature.
 
-use crate::guard::{EXPIRES_MAX, Keys, Verified, pairs};
+use crate::guard::{EXPIRES_MAX, Keys, Verified, adopt, pairs};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use http::{HeaderMap, HeaderName, Request};
 use ring::hmac;
 use s3s::{S3Result, s3_error};
 use std::collections::BTreeMap;
@@ -42,12 +42,7 @@ pub(crate) fn verify<B>(keys: &Keys, bucket: Option<String>, request: &mut Reque
         Some(_) => {}
     }
     for (name, value) in query.extract_if(.., |name, _| is_header(name)) {
-        let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
-        let (name, value) =
-            header.ok_or_else(|| s3_error!(InvalidArgument, "a parameter stands for a header that is malformed"))?;
-        if request.headers_mut().insert(&name, value.clone()).is_some_and(|sent| sent != value) {
-            return Err(s3_error!(SignatureDoesNotMatch, "the header {name} differs from the URL's"));
-        }
+        adopt(request.headers_mut(), &name, &value)?;
     }
     if let Some(name) = query.keys().find(|name| !SIGNED.split(' ').any(|signed| signed == *name)) {
         return Err(s3_error!(AccessDenied, "version 2 does not sign the parameter {name}; sign this URL with version 4 (s3v4)"));

@@ -11,8 +11,8 @@ use crate::checksum::Algorithm;
 use crate::description::{Description, json};
 use crate::error::OrS3;
 use crate::place::Bucket;
-use farshore_client::{FsError, SetAttr, Volume};
-use farshore_server::{Accounts, names};
+use farshore_client::{FsError, Volume};
+use farshore_server::{Accounts, Draft, names};
 use farshore_types::trash::{UPLOAD_XATTR as RECORD, UPLOADS_NAME as TOP};
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NewNode, Timestamp, XattrMode};
 use futures::future::try_join_all;
@@ -25,7 +25,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 const ZONE_PREFIX: &str = "zone-";
 const IDLE: &[u8] = b"user.s3.idle";
-/// Parts may be those of a private file, and ids show keys, so only the gateway's user enters an upload or lists them.
+/// Parts may be those of a private file, and ids show keys, so only the user who has begun an upload enters it.
 const UPLOAD_MODE: u16 = 0o700;
 /// An id shows so many characters of the end of its key.
 const KEY_SHOWN: usize = 160;
@@ -43,6 +43,9 @@ pub(crate) struct UploadRecord {
     pub algorithm: Option<Algorithm>,
     /// Whether the checksum is that of all bytes, and not that of the parts' checksums.
     pub is_of_whole: bool,
+    /// Whether the upload was begun with the ACL `private`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_private: bool,
 }
 
 pub(crate) struct Multipart {
@@ -90,19 +93,16 @@ fn zone_in_id(id: &str) -> Option<u16> {
 
 /// Finds or makes the directory at [`home_path`].
 async fn ensure_home(volume: &Volume, zone: Option<u16>) -> Result<Ino, FsError> {
-    let top = names::ensure_directory(volume, Ino::ROOT, TOP).await?;
-    if top.mode != UPLOAD_MODE {
-        volume.setattr(top.ino, SetAttr { mode: Some(UPLOAD_MODE), ..SetAttr::default() }).await?;
-    }
-    let Some(number) = zone else { return Ok(top.ino) };
+    let top = names::own_directory(volume, TOP).await?;
+    let Some(number) = zone else { return Ok(top) };
     let (path, (uid, gid)) = (home_path(zone), farshore_client::process_owner());
-    if names::entry(volume, top.ino, &path[1]).await?.is_none() {
-        match volume.make_directory_in(number, top.ino, &path[1], UPLOAD_MODE, uid, gid).await {
+    if names::entry(volume, top, &path[1]).await?.is_none() {
+        match volume.make_directory_in(number, top, &path[1], UPLOAD_MODE, uid, gid).await {
             Err(error) if !error.is(ErrorKind::Exists) => return Err(error),
             _ => {}
         }
     }
-    Ok(names::ensure_directory(volume, top.ino, &path[1..].join(&b'/')).await?.ino)
+    Ok(names::ensure_directory(volume, top, &path[1..].join(&b'/')).await?.ino)
 }
 
 /// The directories of the uploads of all zones, each with its parent.
@@ -121,13 +121,14 @@ async fn directories(volume: &Volume) -> Result<Vec<(Ino, DirEntry)>, FsError> {
 
 impl Multipart {
     /// Returns the id. Ids sort by their age. An id ends with its key, so that every list of lost files says whose part one is (law 35).
-    pub async fn create(volume: &Volume, zone: u16, record: &UploadRecord) -> Result<String, FsError> {
+    pub async fn create(bucket: &Bucket, zone: u16, record: &UploadRecord) -> Result<String, FsError> {
+        let volume = &bucket.volume;
         let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
         // A confined token cannot choose a zone, so the completion copies its parts if their key lies in another one.
         let named = if volume.is_confined() || zone == volume.zone_of(Ino::ROOT) { String::new() } else { format!("-{zone}") };
         let id = format!("{micros:016x}{:032x}{named}~{}", rand::random::<u128>(), in_id(&record.key));
         let home = ensure_home(volume, zone_in_id(&id)).await?;
-        let (uid, gid) = farshore_client::process_owner();
+        let (uid, gid) = bucket.actor.owner();
         let made = volume.make(home, id.as_bytes(), NewNode::Directory, UPLOAD_MODE, uid, gid).await?;
         volume.set_xattr(made.ino, RECORD, json(record).as_bytes(), XattrMode::Set).await.map(|_| id)
     }
@@ -140,6 +141,17 @@ impl Multipart {
         Ok(record.map(|record| Multipart { id: String::from_utf8_lossy(&name).into_owned(), attr, record, parent }))
     }
 
+    /// A user has only the uploads that it has begun.
+    fn is_of(&self, bucket: &Bucket) -> bool {
+        self.record.top == bucket.top && bucket.actor.acts_as_owner(&self.attr)
+    }
+
+    /// The completion narrows the object by the modes of its parts. So a part's mode leaves the umask to the object's directory.
+    pub async fn begin_part(&self, bucket: &Bucket, sources: &[&Attr]) -> Result<Draft, FsError> {
+        let actor = bucket.actor.with_umask(0).with_privacy(self.record.is_private);
+        Draft::create_as(&bucket.volume, actor, self.attr.ino, sources).await
+    }
+
     pub async fn find(bucket: &Bucket, key: &str, id: &str) -> S3Result<Multipart> {
         let mut home = Ino::ROOT;
         for name in home_path(zone_in_id(id)) {
@@ -147,7 +159,7 @@ impl Multipart {
         }
         let attr = names::find(&bucket.volume, home, id.as_bytes()).await.or_s3()?.ok_or_else(no_such_upload)?;
         let found = Multipart::read(&bucket.volume, home, DirEntry { name: id.into(), attr }).await.or_s3()?;
-        found.filter(|it| it.record.top == bucket.top && it.record.key == key).ok_or_else(no_such_upload)
+        found.filter(|it| it.is_of(bucket) && it.record.key == key).ok_or_else(no_such_upload)
     }
 
     /// The uploads into a bucket, in the order of their keys and then of their ids.
@@ -155,7 +167,7 @@ impl Multipart {
         let (volume, mut all) = (&bucket.volume, Vec::new());
         for page in directories(volume).await?.chunks(AT_ONCE) {
             let reads: Vec<_> = page.iter().map(|(home, entry)| Multipart::read(volume, *home, entry.clone())).collect();
-            all.extend(try_join_all(reads).await?.into_iter().flatten().filter(|it| it.record.top == bucket.top));
+            all.extend(try_join_all(reads).await?.into_iter().flatten().filter(|it| it.is_of(bucket)));
         }
         all.sort_by(|one, other| (&one.record.key, &one.id).cmp(&(&other.record.key, &other.id)));
         Ok(all)

@@ -7,6 +7,7 @@ use crate::refusal::Refusal;
 use crate::visit::Visit;
 use bytes::{Buf, Bytes};
 use dav_server::fs::{DavFile, DavMetaData, FsError as DavError, FsFuture, FsResult, OpenOptions};
+use farshore_client::fs::Use;
 use farshore_client::{FsError, Volume};
 use farshore_server::{Draft, Expected, Reader, names};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
@@ -28,7 +29,8 @@ fn unused<T: Send + 'static>() -> FsFuture<'static, T> {
 
 async fn open(visit: &Visit, path: &[Vec<u8>]) -> FsResult<Reader> {
     let (name, above) = path.split_last().ok_or(DavError::NotFound)?;
-    visit.of(Reader::find(&visit.volume, visit.directory(above).await?, name).await)?.ok_or(DavError::NotFound)
+    let reader = visit.of(Reader::find(&visit.volume, visit.directory(above).await?, name).await)?.ok_or(DavError::NotFound)?;
+    visit.of(visit.actor.check(&visit.volume, &reader.attr, Use::Read).await).map(|()| reader)
 }
 
 pub(crate) struct Download {
@@ -97,7 +99,8 @@ impl Upload {
         if seen.is_some() && !visit.saw_file() {
             return Err(visit.refuse(FsError::refused(ErrorKind::IsDirectory, "write a collection")));
         }
-        let (draft, is_lock) = (visit.of(Draft::create(&visit.volume, parent).await)?, visit.asked.method == "LOCK");
+        let draft = visit.of(Draft::create_as(&visit.volume, visit.actor.clone(), parent, &[]).await)?;
+        let is_lock = visit.asked.method == "LOCK";
         let mut expected = seen.clone().map_or(Expected::Nothing, Expected::Version);
         if options.truncate && !visit.asked.is_conditional {
             expected = Expected::Anything;
@@ -200,7 +203,7 @@ impl DavFile for Upload {
 pub(crate) async fn copy(visit: &Visit, from: Names, to: Names) -> FsResult<()> {
     let (source, (parent, name)) = (open(visit, &from).await?, visit.place(&to).await?);
     let copied = async {
-        let draft = Draft::create_copy(&visit.volume, parent, &[&source.attr]).await?;
+        let draft = Draft::create_as(&visit.volume, visit.actor.clone(), parent, &[&source.attr]).await?;
         draft.copy(0, &source, 0..source.attr.size).await?;
         properties::copy(&visit.volume, &source.attr, &draft.commit().await?).await?;
         publish(draft, (parent, name), if visit.asked.overwrites { &Expected::Anything } else { &Expected::Nothing }).await

@@ -9,6 +9,7 @@ use dav_server::fs::{
     DavDirEntry, DavFile, DavFileSystem, DavMetaData, DavProp, FsError as DavError, FsFuture, FsResult, FsStream, OpenOptions,
     ReadDirMeta,
 };
+use farshore_client::fs::Use;
 use farshore_client::{FsErrorKind, StatFs, Volume};
 use farshore_server::Access;
 use farshore_server::names::{self, system_time};
@@ -83,6 +84,7 @@ impl Visit {
 
     async fn list(&self, path: Names) -> FsResult<FsStream<Box<dyn DavDirEntry>>> {
         let (visit, directory) = (self.clone(), self.directory(&path).await?);
+        self.of(self.actor.check_at(&self.volume, directory, Use::List).await)?;
         let entries = self.entries(directory).try_filter(move |entry| ready(is_shown(directory, entry)));
         let remember = move |entry: DirEntry| {
             if visit.asked.method == "PROPFIND" {
@@ -96,10 +98,11 @@ impl Visit {
     async fn make_directory(&self, path: Names) -> FsResult<()> {
         let (parent, name) = self.place(&path).await?;
         let Some(below) = self.asked.destination.as_ref().and_then(|top| path.strip_prefix(&top[..])) else {
-            return self.of(names::make_directory(&self.volume, parent, name).await).map(drop);
+            return self.of(self.actor.make_directory(&self.volume, parent, name, &[]).await).map(drop);
         };
         let source = self.find(&[&self.asked.target[..], below].concat()).await?;
-        let made = self.of(names::make_directory_copy(&self.volume, parent, name, &[&source]).await)?;
+        self.of(self.actor.check(&self.volume, &source, Use::Read).await)?;
+        let made = self.of(self.actor.make_directory(&self.volume, parent, name, &[&source]).await)?;
         if let Some(old) = self.overwritten.get().filter(|_| below.is_empty()) {
             self.of(old.give_to(&self.volume, made.ino).await)?;
         }
@@ -110,8 +113,11 @@ impl Visit {
     /// The library has removed all that it was shown. The links and devices in the directory go with it.
     async fn remove_directory(&self, path: Names) -> FsResult<()> {
         let ((parent, name), directory) = (self.place(&path).await?, self.directory(&path).await?);
+        self.check_removal(parent, &path).await?;
         if self.asked.destination.as_ref() == Some(&path) {
-            let old = self.of(Access::of(&self.volume, &self.find(&path).await?).await)?;
+            let old = self.find(&path).await?;
+            self.of(self.actor.check_replace(&self.volume, parent, &old).await)?;
+            let old = self.of(Access::of(&self.volume, &old).await)?;
             self.overwritten.get_or_init(|| old);
         }
         self.check_move().await?;
@@ -125,9 +131,17 @@ impl Visit {
             if is_shown(directory, &entry) || entry.attr.kind == NodeKind::Directory {
                 return Err(DavError::Exists);
             }
+            self.of(self.actor.check_at(&self.volume, directory, Use::Remove(&entry.attr)).await)?;
             self.of(self.volume.unlink(directory, &entry.name).await)?;
         }
         self.of(self.volume.rmdir(parent, name).await)
+    }
+
+    async fn check_removal(&self, parent: Ino, path: &[Vec<u8>]) -> FsResult<()> {
+        if !self.actor.is_checked() {
+            return Ok(());
+        }
+        self.of(self.actor.check_at(&self.volume, parent, Use::Remove(&self.find(path).await?)).await)
     }
 
     async fn unlink(&self, path: Names) -> FsResult<()> {
@@ -136,6 +150,7 @@ impl Visit {
         if self.saw_file() && self.asked.destination.as_ref() == Some(&path) {
             return Ok(());
         }
+        self.check_removal(parent, &path).await?;
         self.check_move().await?;
         self.of(self.volume.unlink(parent, name).await)
     }
@@ -145,7 +160,9 @@ impl Visit {
         let mode = if self.asked.overwrites { RenameMode::Replace } else { RenameMode::NoReplace };
         let rename = || self.volume.rename(parent, name, new_parent, new_name, mode);
         let moved = self.find(&from).await?;
-        let Some(access) = self.access_for(&moved, (new_parent, new_name)).await? else { return self.of(rename().await) };
+        let access = self.access_for(&moved, (new_parent, new_name)).await?;
+        self.of(self.check_rename(&moved, (parent, new_parent), access.is_some()).await)?;
+        let Some(access) = access else { return self.of(rename().await) };
         // Its other names keep their access.
         if moved.kind == NodeKind::File && moved.nlink > 1 {
             content::copy(self, from.clone(), to.clone()).await?;
@@ -169,11 +186,11 @@ impl Visit {
         if moved.kind == NodeKind::Directory || !self.asked.overwrites {
             return Ok(self.overwritten.get().cloned());
         }
-        match self.of(names::entry(&self.volume, parent, name).await)? {
-            Some(old) if old.kind == NodeKind::File && old.ino != moved.ino => {
-                self.of(Access::of(&self.volume, &old).await).map(Some)
-            }
-            _ => Ok(None),
+        let Some(old) = self.of(names::entry(&self.volume, parent, name).await)? else { return Ok(None) };
+        self.of(self.actor.check_replace(&self.volume, parent, &old).await)?;
+        match old.kind == NodeKind::File && old.ino != moved.ino {
+            true => self.of(Access::of(&self.volume, &old).await).map(Some),
+            false => Ok(None),
         }
     }
 
@@ -230,12 +247,20 @@ impl DavFileSystem for Visit {
     }
 
     fn patch_props<'a>(&'a self, path: &'a DavPath, patch: Vec<(bool, DavProp)>) -> FsFuture<'a, Vec<(StatusCode, DavProp)>> {
-        Box::pin(async move { self.of(properties::patch(&self.volume, &self.find(&names_of(path)).await?, patch).await) })
+        Box::pin(async move {
+            let attr = self.find(&names_of(path)).await?;
+            self.of(self.actor.check(&self.volume, &attr, Use::Describe).await)?;
+            self.of(properties::patch(&self.volume, &attr, patch).await)
+        })
     }
 
     /// The library adds all of these to every answer, so `get_prop` would only repeat one.
     fn get_props<'a>(&'a self, path: &'a DavPath, _: bool) -> FsFuture<'a, Vec<DavProp>> {
-        Box::pin(async move { self.of(properties::all(&self.volume, &self.find(&names_of(path)).await?).await) })
+        Box::pin(async move {
+            let attr = self.find(&names_of(path)).await?;
+            let is_shown = self.of(self.actor.may_read(&self.volume, &attr).await)?;
+            if is_shown { self.of(properties::all(&self.volume, &attr).await) } else { Ok(Vec::new()) }
+        })
     }
 
     fn get_quota(&self) -> FsFuture<'_, (u64, Option<u64>)> {

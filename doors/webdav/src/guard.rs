@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dav_server::davpath::DavPath;
 use farshore_client::Volume;
-use farshore_server::{AccountError, Accounts};
+use farshore_server::{AccountError, Accounts, Actor};
 use http::header::{AUTHORIZATION, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Uri};
@@ -29,6 +29,8 @@ pub(crate) struct Asked {
     /// That of a COPY or a MOVE.
     pub destination: Option<Names>,
     pub overwrites: bool,
+    /// Whether it concerns the entries of a collection too.
+    pub has_depth: bool,
     /// Whether the request depends on the state of its target.
     pub is_conditional: bool,
 }
@@ -40,8 +42,8 @@ fn credentials(head: &Parts) -> Option<(String, Vec<u8>)> {
     Some((String::from_utf8(pair[..colon].to_vec()).ok()?, pair[colon + 1..].to_vec()))
 }
 
-/// Returns the user's name, and the client that has the user's rights.
-pub(crate) async fn log_in(accounts: &Accounts, head: &Parts) -> Result<(String, Arc<Volume>), Refusal> {
+/// Returns the login's name, the client that has its token's rights, and its actor.
+pub(crate) async fn log_in(accounts: &Accounts, head: &Parts) -> Result<(String, Arc<Volume>, Actor), Refusal> {
     let unknown = || Refusal::new(StatusCode::UNAUTHORIZED, "the user or the password is missing or wrong");
     let (user, password) = credentials(head).ok_or_else(unknown)?;
     let account = accounts.find(&user).filter(|account| account.has_secret(&password)).ok_or_else(unknown)?;
@@ -51,7 +53,7 @@ pub(crate) async fn log_in(accounts: &Accounts, head: &Parts) -> Result<(String,
     })?;
     match volume.is_read_only() && !matches!(head.method.as_str(), "GET" | "HEAD" | "OPTIONS" | "PROPFIND") {
         true => Err(Refusal::forbidden("this login can only read")),
-        false => Ok((user, volume)),
+        false => Ok((user, volume, accounts.actor(&account))),
     }
 }
 
@@ -95,6 +97,7 @@ pub(crate) fn check_head(head: &mut Parts) -> Result<Asked, Refusal> {
         target,
         destination,
         overwrites: !headers.get("overwrite").is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"f")),
+        has_depth: headers.get("depth").is_none_or(|depth| depth != "0"),
         is_conditional: names_etag
             || [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE].iter().any(|name| headers.contains_key(name)),
     })

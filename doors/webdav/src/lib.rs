@@ -9,6 +9,7 @@ mod flocks;
 mod guard;
 mod lock_table;
 mod locks;
+mod permissions;
 mod properties;
 mod refusal;
 mod visit;
@@ -60,13 +61,14 @@ fn whole(bytes: impl Into<Bytes>) -> UnsyncBoxBody<Bytes, io::Error> {
 
 async fn answer(accounts: &Accounts, flocks: Arc<Flocks>, request: Request<RequestBody>) -> Result<Answer, Refusal> {
     let (mut head, body) = request.into_parts();
-    let (user, volume) = guard::log_in(accounts, &head).await?;
+    let (user, volume, actor) = guard::log_in(accounts, &head).await?;
     let asked = guard::check_head(&mut head)?;
     let (body, document) = match [Method::PUT, Method::PATCH].contains(&head.method) {
         true => (body.boxed_unsync(), None),
         false => xml::receive(body).await.map(|(bytes, document)| (whole(bytes), document))?,
     };
-    let visit = Visit::new(volume, flocks, user.clone(), asked);
+    let visit = Visit::new((volume, actor), flocks, user.clone(), asked);
+    visit.check_request().await?;
     let config = DavHandler::builder().filesystem(Box::new(visit.clone())).locksystem(Box::new(visit.clone()));
     let handler = config.principal(user).autoindex(true).read_buf_size(READ_BYTES).build_handler();
     let (head, body) = handler.handle(Request::from_parts(head, body)).await.into_parts();

@@ -52,8 +52,8 @@ impl LockRecord {
     }
 
     async fn shard(&self, volume: &Volume) -> Result<Ino, FsError> {
-        let path = [TOP, b"/", &self.token.as_bytes()[self.token.len() - 1..]].concat();
-        Ok(names::ensure_directory(volume, Ino::ROOT, &path).await?.ino)
+        let name = &self.token.as_bytes()[self.token.len() - 1..];
+        Ok(names::ensure_directory(volume, names::own_directory(volume, TOP).await?, name).await?.ino)
     }
 
     fn attribute(&self) -> Vec<u8> {

@@ -3,6 +3,7 @@
 use crate::refusal::Refusal;
 use crate::visit::Visit;
 use dav_server::fs::DavProp;
+use farshore_client::fs::Use;
 use farshore_client::{FsError, SetAttr, Volume};
 use farshore_types::xattr::MAX_XATTR_NAME;
 use farshore_types::{Attr, ErrorKind, TimeChange, Timestamp, Xattr, XattrMode};
@@ -92,6 +93,7 @@ pub(crate) async fn set_windows_time(visit: &Visit, time: SystemTime, answer: &[
     let answer = String::from_utf8_lossy(answer);
     let is_done = answer.matches("HTTP/1.1 ").count() == answer.matches("HTTP/1.1 200").count();
     if let Some(Some(attr)) = visit.seen.get().filter(|_| is_done && visit.asked.method == "PROPPATCH") {
+        visit.actor.check(&visit.volume, attr, Use::Describe).await?;
         let secs = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
         let mtime = Some(TimeChange::At(Timestamp { secs, nanos: 0 }));
         visit.volume.setattr(attr.ino, SetAttr { mtime, ..SetAttr::default() }).await?;

@@ -49,7 +49,9 @@ impl From<FsError> for Refusal {
         use ErrorKind as K;
         let status = match error.kind {
             _ if error.crosses_zones() => return Refusal::between_zones(),
-            FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) => StatusCode::FORBIDDEN,
+            FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) | FsErrorKind::Forbidden => {
+                StatusCode::FORBIDDEN
+            }
             FsErrorKind::Refused(K::QuotaExceeded | K::NoSpace | K::XattrsFull | K::XattrTooLarge) => {
                 StatusCode::INSUFFICIENT_STORAGE
             }

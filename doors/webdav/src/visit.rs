@@ -9,7 +9,7 @@ use crate::lock_table::LockRecord;
 use crate::refusal::Refusal;
 use dav_server::fs::{FsError as DavError, FsResult};
 use farshore_client::{FsError, Volume};
-use farshore_server::{Access, names};
+use farshore_server::{Access, Actor, names};
 use farshore_types::{Attr, ErrorKind, Ino, Locked, MAX_NAME, NodeKind};
 use http::StatusCode;
 use std::collections::HashMap;
@@ -21,6 +21,7 @@ pub(crate) struct Visit(Arc<State>);
 
 pub(crate) struct State {
     pub volume: Arc<Volume>,
+    pub actor: Actor,
     pub flocks: Arc<Flocks>,
     pub user: String,
     pub asked: Asked,
@@ -53,9 +54,22 @@ impl std::fmt::Debug for Visit {
 }
 
 impl Visit {
-    pub fn new(volume: Arc<Volume>, flocks: Arc<Flocks>, user: String, asked: Asked) -> Visit {
+    pub fn new((volume, actor): (Arc<Volume>, Actor), flocks: Arc<Flocks>, user: String, asked: Asked) -> Visit {
         let (seen, overwritten, listed, locks, rehearsed, directories, failure) = Default::default();
-        Visit(Arc::new(State { volume, flocks, user, asked, seen, overwritten, listed, locks, rehearsed, directories, failure }))
+        Visit(Arc::new(State {
+            volume,
+            actor,
+            flocks,
+            user,
+            asked,
+            seen,
+            overwritten,
+            listed,
+            locks,
+            rehearsed,
+            directories,
+            failure,
+        }))
     }
 
     pub fn unless_failed(&self) -> Result<(), Refusal> {
@@ -80,7 +94,7 @@ impl Visit {
         self.unless_failed().map_err(|_| DavError::GeneralFailure)?;
         let known = |depth: usize| Some((depth, *self.directories.locked().get(&path[..depth])?));
         let (depth, top) = (1..=path.len()).rev().find_map(known).unwrap_or((0, Ino::ROOT));
-        let found = self.of(names::directory(&self.volume, top, &path[depth..]).await)?.ok_or(DavError::NotFound)?;
+        let found = self.of(self.actor.directory(&self.volume, top, &path[depth..]).await)?.ok_or(DavError::NotFound)?;
         self.directories.locked().insert(path.to_vec(), found);
         Ok(found)
     }

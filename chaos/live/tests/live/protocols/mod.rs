@@ -4,6 +4,7 @@ mod far;
 mod gateway;
 mod suites;
 mod units;
+mod users;
 mod webdav;
 
 use farshore_live::world::{PRIMARY, SOON};

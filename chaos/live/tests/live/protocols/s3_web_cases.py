@@ -133,6 +133,14 @@ class Requests(unittest.TestCase):
             at_once(lambda call: call(), calls)
             self.assertEqual(get("raced"), b"new")
 
+    def test_of_those_who_claim_an_object_by_deleting_it_one_wins(self):
+        for key in ["claimed", "claims/job"] * 2:
+            etag = s3.put_object(**B, Key=key, Body=b"job")["ETag"]
+            codes = at_once(lambda client, key=key, etag=etag: code(client.delete_object, Key=key, IfMatch=etag), [s3, far] * 4)
+            self.assertEqual(sorted(codes, key=str), ["NoSuchKey"] * 7 + [None])
+        many = s3.delete_objects(**B, Delete={"Objects": [{"Key": "claimed", "ETag": etag}, {"Key": "claims/job"}]})
+        self.assertEqual((many["Errors"][0]["Code"], many["Deleted"]), ("NoSuchKey", [{"Key": "claims/job"}]))
+
     def test_versions_are_listed_and_deleted_with_their_directories(self):
         for _ in range(5):
             keys = sorted(key for number in range(8) for key in [f"lake/{number}/", f"lake/{number}/f", f"lake/{number}/d/", f"lake/{number}/d/f"])
