@@ -20,6 +20,9 @@ pub const MAX_SESSIONS: u32 = 65_536;
 pub const MAX_SESSION_TEXT: usize = 4096;
 /// Mode of a new volume's root: every user may write, as on a new JuiceFS volume.
 const ROOT_MODE: u16 = 0o777;
+/// A volume that begins at this version also has the sticky bit there, so that no user removes or replaces another's names.
+const STICKY_ROOT_SINCE: u32 = 4;
+const STICKY: u16 = 0o1000;
 
 impl Apply<'_> {
     pub(super) fn control(&mut self, control: &Control, ledgers: &mut dyn SharedLedgers) -> Result<Reply, Fail> {
@@ -113,7 +116,7 @@ impl Apply<'_> {
         self.volume = Some(volume.clone());
         let root = Inode {
             body: Body::Directory { lease: None },
-            mode: ROOT_MODE,
+            mode: if self.header.version >= STICKY_ROOT_SINCE { ROOT_MODE | STICKY } else { ROOT_MODE },
             uid: 0,
             gid: 0,
             nlink: 2,

@@ -22,6 +22,17 @@ fn path(history: &History<Memory>, ino: Ino) -> Option<String> {
 }
 
 #[test]
+fn law_4_only_a_volume_that_begins_at_version_4_has_a_sticky_root() {
+    for (version, mode) in [(3, 0o777), (4, 0o1777)] {
+        let mut h = History::empty(Memory::new());
+        h.control(Control::Version(version)).unwrap();
+        h.control(Control::Format(volume())).unwrap();
+        assert_eq!(h.attr(Ino::ROOT).mode, mode);
+    }
+    assert_eq!(History::newest().attr(Ino::ROOT).mode, 0o777);
+}
+
+#[test]
 fn make_refuses_what_a_directory_cannot_hold() {
     let mut h = History::in_memory();
     let file = h.make(Ino::ROOT, "f", NewNode::File);

@@ -1,10 +1,19 @@
 //! What the users of a host, and those of a mount, are kept out of by default.
 
-use super::{SINGLE, shell};
+use super::{SINGLE, mount, shell};
 use crate::keeping::Beside;
-use farshore_live::World;
+use farshore_live::{World, fuse};
 use farshore_objects::store::{Condition, Sharing, Store};
 use std::collections::BTreeMap;
+
+#[test]
+fn law_36_no_user_replaces_the_names_of_another_at_the_top_of_a_new_volume() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let mount = mount(&world, "a", &["--allow-other"]);
+    let as_user = "setpriv --reuid 1001 --regid 1001 --clear-groups sh -c 'mkdir own; mv bin aside 2>/dev/null; mv own mine'";
+    assert_eq!(shell(mount.path(), &format!("mkdir bin; {as_user}; stat -c %a .; ls")).trim(), "1777\nbin\nmine");
+}
 
 #[test]
 fn law_36_other_users_read_neither_a_bucket_that_is_a_directory_nor_the_files_of_a_node() {
