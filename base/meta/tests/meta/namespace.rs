@@ -25,6 +25,7 @@ fn path(history: &History<Memory>, ino: Ino) -> Option<String> {
 fn law_4_only_a_volume_that_begins_at_version_4_has_a_sticky_root() {
     for (version, mode) in [(3, 0o777), (4, 0o1777)] {
         let mut h = History::empty(Memory::new());
+        h.start(US, 0);
         h.control(Control::Version(version)).unwrap();
         h.control(Control::Format(volume())).unwrap();
         assert_eq!(h.attr(Ino::ROOT).mode, mode);
