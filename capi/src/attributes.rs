@@ -36,7 +36,7 @@ impl From<&Attr> for Stat {
             NodeKind::BlockDevice => libc::S_IFBLK,
         };
         Stat {
-            inode: attr.ino.0,
+            inode: attr.ino.number(),
             version: attr.version.0,
             size: attr.size,
             atime_ms: milliseconds(attr.atime),
@@ -56,7 +56,7 @@ pub fn checked_mode(mode: i64) -> Result<u16> {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn farshore_getattr(client: i64, inode: u64, stat: *mut Stat) -> i64 {
     guard(|| {
-        let attr = on_volume(client, |volume| async move { Ok(volume.getattr(Ino(inode)).await?) })?;
+        let attr = on_volume(client, |volume| async move { Ok(volume.getattr(Ino::from_number(inode)).await?) })?;
         unsafe { store(stat, Stat::from(&attr)) }
     })
 }
@@ -84,13 +84,13 @@ pub extern "C" fn farshore_setattr(
             atime: given(atime_ms).map(time),
             mtime: given(mtime_ms).map(time),
         };
-        on_volume(client, |volume| async move { Ok(volume.setattr(Ino(inode), change).await.map(|_| 0)?) })
+        on_volume(client, |volume| async move { Ok(volume.setattr(Ino::from_number(inode), change).await.map(|_| 0)?) })
     })
 }
 
 /// Attributes with which the volume finds extended attributes that are at least as new as `version`. Those in its cache may be older.
 async fn at_least(volume: &Volume, inode: u64, version: u64) -> Result<Attr> {
-    let attr = volume.getattr(Ino(inode)).await?;
+    let attr = volume.getattr(Ino::from_number(inode)).await?;
     Ok(if attr.version.0 < version { Attr { version: LogIndex(version), flags: InodeFlags::XATTRS, ..attr } } else { attr })
 }
 
@@ -139,7 +139,10 @@ pub unsafe extern "C" fn farshore_setxattr(
             libc::XATTR_REPLACE => XattrMode::Replace,
             _ => return Err(Failure::invalid("the flags must be 0, XATTR_CREATE or XATTR_REPLACE")),
         };
-        on_volume(client, |volume| async move { Ok(volume.set_xattr(Ino(inode), &name, &value, mode).await.map(|_| 0)?) })
+        on_volume(
+            client,
+            |volume| async move { Ok(volume.set_xattr(Ino::from_number(inode), &name, &value, mode).await.map(|_| 0)?) },
+        )
     })
 }
 
@@ -147,6 +150,6 @@ pub unsafe extern "C" fn farshore_setxattr(
 pub unsafe extern "C" fn farshore_removexattr(client: i64, inode: u64, name: *const c_char) -> i64 {
     guard(|| {
         let name = unsafe { string(name) }?;
-        on_volume(client, |volume| async move { Ok(volume.remove_xattr(Ino(inode), &name).await.map(|_| 0)?) })
+        on_volume(client, |volume| async move { Ok(volume.remove_xattr(Ino::from_number(inode), &name).await.map(|_| 0)?) })
     })
 }

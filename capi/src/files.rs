@@ -39,7 +39,7 @@ pub unsafe extern "C" fn farshore_create(client: i64, parent: u64, name: *const 
     guard(|| {
         let (name, mode, flags) = (unsafe { string(name) }?, checked_mode(mode.into())?, flags_of(WRITE)?);
         on_volume(client, |volume| async move {
-            let (handle, _) = volume.create(Ino(parent), &name, mode, (uid, gid), flags).await?;
+            let (handle, _) = volume.create(Ino::from_number(parent), &name, mode, (uid, gid), flags).await?;
             Ok(FILES.insert(File { volume, handle }))
         })
     })
@@ -51,7 +51,7 @@ pub unsafe extern "C" fn farshore_open(client: i64, inode: u64, access: i32, sta
         not_null(stat)?;
         let flags = flags_of(access)?;
         let (file, attr) = on_volume(client, |volume| async move {
-            let (handle, attr) = volume.open(Ino(inode), flags).await?;
+            let (handle, attr) = volume.open(Ino::from_number(inode), flags).await?;
             Ok((File { volume, handle }, attr))
         })?;
         unsafe { store(stat, Stat::from(&attr)) }?;

@@ -28,7 +28,7 @@ impl From<PathError> for Failure {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn farshore_lookup(client: i64, parent: u64, name: *const c_char, current: i32, stat: *mut Stat) -> i64 {
     guard(|| {
-        let (parent, name) = (Ino(parent), unsafe { string(name) }?);
+        let (parent, name) = (Ino::from_number(parent), unsafe { string(name) }?);
         let attr = on_volume(client, |volume| async move {
             Ok(if current == 0 { volume.lookup(parent, &name).await } else { volume.lookup_current(parent, &name).await }?)
         })?;
@@ -48,7 +48,8 @@ pub unsafe extern "C" fn farshore_readdir(
     guard(|| {
         not_null(entries)?;
         let after = Some(unsafe { string(after) }?).filter(|after| !after.is_empty());
-        let (page, more) = on_volume(client, |volume| async move { Ok(volume.readdir(Ino(inode), after, count).await?) })?;
+        let (page, more) =
+            on_volume(client, |volume| async move { Ok(volume.readdir(Ino::from_number(inode), after, count).await?) })?;
         let filled = page.len().min(count as usize);
         for (at, found) in page[..filled].iter().enumerate() {
             let mut entry = Entry { stat: Stat::from(&found.attr), name: [0; _] };
@@ -63,7 +64,7 @@ pub unsafe extern "C" fn farshore_readdir(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn farshore_readlink(client: i64, inode: u64, buffer: *mut u8, capacity: u32) -> i64 {
     guard(|| {
-        let target = on_volume(client, |volume| async move { Ok(volume.readlink(Ino(inode)).await?) })?;
+        let target = on_volume(client, |volume| async move { Ok(volume.readlink(Ino::from_number(inode)).await?) })?;
         unsafe { fill(buffer, capacity, &target) }
     })
 }
@@ -80,7 +81,7 @@ pub unsafe extern "C" fn farshore_mkdir(
 ) -> i64 {
     guard(|| {
         not_null(stat)?;
-        let (parent, name, mode) = (Ino(parent), unsafe { string(name) }?, checked_mode(mode.into())?);
+        let (parent, name, mode) = (Ino::from_number(parent), unsafe { string(name) }?, checked_mode(mode.into())?);
         let attr =
             on_volume(client, |volume| async move { Ok(volume.make(parent, &name, NewNode::Directory, mode, uid, gid).await?) })?;
         unsafe { store(stat, Stat::from(&attr)) }
@@ -91,7 +92,7 @@ pub unsafe extern "C" fn farshore_mkdir(
 pub unsafe extern "C" fn farshore_unlink(client: i64, parent: u64, name: *const c_char) -> i64 {
     guard(|| {
         let name = unsafe { string(name) }?;
-        on_volume(client, |volume| async move { Ok(volume.unlink(Ino(parent), &name).await.map(|()| 0)?) })
+        on_volume(client, |volume| async move { Ok(volume.unlink(Ino::from_number(parent), &name).await.map(|()| 0)?) })
     })
 }
 
@@ -99,7 +100,7 @@ pub unsafe extern "C" fn farshore_unlink(client: i64, parent: u64, name: *const 
 pub unsafe extern "C" fn farshore_rmdir(client: i64, parent: u64, name: *const c_char) -> i64 {
     guard(|| {
         let name = unsafe { string(name) }?;
-        on_volume(client, |volume| async move { Ok(volume.rmdir(Ino(parent), &name).await.map(|()| 0)?) })
+        on_volume(client, |volume| async move { Ok(volume.rmdir(Ino::from_number(parent), &name).await.map(|()| 0)?) })
     })
 }
 
@@ -133,7 +134,7 @@ pub unsafe extern "C" fn farshore_rename(
         let (name, new_name) = unsafe { (string(name)?, string(new_name)?) };
         let mode = if replace == 0 { RenameMode::NoReplace } else { RenameMode::Replace };
         on_volume(client, |volume| async move {
-            volume.rename(Ino(parent), &name, Ino(new_parent), &new_name, mode).await?;
+            volume.rename(Ino::from_number(parent), &name, Ino::from_number(new_parent), &new_name, mode).await?;
             Ok(0)
         })
     })

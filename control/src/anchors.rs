@@ -37,11 +37,20 @@ impl Deployment {
             first_path: Some(token.subdir),
             limit: None,
         });
-        let limited =
-            self.quotas(None).await?.quotas.into_iter().filter(|quota| quota.is_of(QuotaTarget::Directory(Ino(quota.id))));
+        let limited = self
+            .quotas(None)
+            .await?
+            .quotas
+            .into_iter()
+            .filter(|quota| quota.is_of(QuotaTarget::Directory(Ino::from_number(quota.id))));
         let of_quotas = limited.map(|quota| {
             let [bytes, inodes] = [quota.max_bytes, quota.max_inodes].map(|max| max.unwrap_or(u64::MAX));
-            Anchor { ino: Ino(quota.id), what: "the quota".to_owned(), first_path: None, limit: Some(Amount { bytes, inodes }) }
+            Anchor {
+                ino: Ino::from_number(quota.id),
+                what: "the quota".to_owned(),
+                first_path: None,
+                limit: Some(Amount { bytes, inodes }),
+            }
         });
         Ok(of_tokens.chain(of_quotas).collect())
     }

@@ -53,7 +53,7 @@ pub(crate) async fn try_clone(
         report(progress);
     };
     let top = volume.clone_tree(source, (parent, name), cloner, note).await?;
-    Ok(Cloned { source: from.to_owned(), destination: to.to_owned(), ino: top.ino.0, inodes, bytes })
+    Ok(Cloned { source: from.to_owned(), destination: to.to_owned(), ino: top.ino.number(), inodes, bytes })
 }
 
 pub(crate) fn explained(volume: &Volume, from: &str, to: &str, error: &FsError) -> Error {

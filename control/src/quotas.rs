@@ -81,7 +81,7 @@ impl Deployment {
                 break;
             }
             let mut list = zone.quota_list().await?;
-            list.quotas.retain(|quota| seen.insert((quota.kind.clone(), quota.id)));
+            list.quotas.retain(|quota| seen.insert((quota.kind.clone(), Ino::from_number(quota.id).0)));
             for path in list.quotas.iter_mut().filter_map(|quota| quota.path.as_mut()) {
                 *path = names.of_text(zone.zone(), path).await;
             }

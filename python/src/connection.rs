@@ -49,7 +49,7 @@ impl Attributes {
             mode: format | u32::from(attr.mode),
             uid: attr.uid,
             gid: attr.gid,
-            ino: attr.ino.0,
+            ino: attr.ino.number(),
             nlink: attr.nlink,
             mtime: seconds(attr.mtime),
             created: seconds(attr.btime.unwrap_or(attr.ctime)),

@@ -26,10 +26,10 @@ newtype!(
     /// Position in one cluster's Raft log; never leaves that cluster (law 1).
     RaftIndex(u64)
 );
-newtype!(
-    /// Inode number: a slot (15 bits) and a counter (48 bits), except [`Ino::ROOT`] (law 7).
-    Ino(u64)
-);
+/// An inode's id: a slot (15 bits) and a counter (48 bits), except [`Ino::ROOT`] (law 7). Programs and people see its [`Ino::number`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Ino(pub u64);
 newtype!(
     /// Slice number: a slot (15 bits) and a counter (48 bits). The object names of the slice's blocks contain it (law 7).
     SliceId(u64)

@@ -24,6 +24,7 @@ pub mod foreign;
 mod holes;
 pub mod host;
 mod ids;
+mod ino_number;
 mod journal;
 mod keyring;
 mod limit;

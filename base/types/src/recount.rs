@@ -90,6 +90,7 @@ impl FaultKind {
 pub struct MetadataFault {
     pub kind: FaultKind,
     /// The inode that it concerns, if there is one.
+    #[serde(default, with = "crate::ino_number")]
     pub inode: Option<Ino>,
     /// A path of that inode, if the tree still gives one.
     pub path: Option<String>,

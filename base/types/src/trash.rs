@@ -46,9 +46,9 @@ pub fn hour_name(time: LogTime) -> String {
     rfc3339(time.0).split(':').next().unwrap_or_default().replace('T', "-")
 }
 
-/// The name in the trash of an inode that was `name` in the directory `parent`. The numbers make it unique, also if it is cut.
+/// The name in the trash of an inode that was `name` in the directory `parent`. The ids make it unique, also if it is cut.
 pub fn name_in_trash(parent: Ino, ino: Ino, name: &[u8]) -> Vec<u8> {
-    let mut listed = format!("{parent}-{ino}-").into_bytes();
+    let mut listed = format!("{}-{}-", parent.0, ino.0).into_bytes();
     listed.extend_from_slice(name);
     listed.truncate(MAX_NAME);
     listed

@@ -1,7 +1,8 @@
 //! Quotas as operators see them.
 
+use farshore_types::Ino;
 use farshore_types::quota::QuotaTarget;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// A quota counts as nearly full from this share of one of its limits on.
 pub const NEARLY_FULL: f64 = 0.9;
@@ -11,7 +12,8 @@ pub const NEARLY_FULL: f64 = 0.9;
 pub struct QuotaView {
     /// `volume`, `directory`, `user` or `group`.
     pub kind: String,
-    /// The inode of a directory, or the number of a user or a group; 0 for the volume.
+    /// The inode number of a directory, or the number of a user or a group; 0 for the volume.
+    #[serde(deserialize_with = "number")]
     pub id: u64,
     /// The present path of a directory; `None` for other kinds, and if it was not found.
     pub path: Option<String>,
@@ -22,8 +24,13 @@ pub struct QuotaView {
     pub max_inodes: Option<u64>,
 }
 
+/// A node sends the id of a directory, by which the commands of every release find its quota. Smaller values are their own numbers.
+fn number<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    Ok(Ino::from_number(u64::deserialize(from)?).number())
+}
+
 impl QuotaView {
-    /// The `kind` and the `id` of a target.
+    /// The `kind` and the `id` of a target, as a node sends them.
     pub fn name_of(target: QuotaTarget) -> (&'static str, u64) {
         match target {
             QuotaTarget::Volume => ("volume", 0),
@@ -34,7 +41,7 @@ impl QuotaView {
     }
 
     pub fn is_of(&self, target: QuotaTarget) -> bool {
-        (self.kind.as_str(), self.id) == QuotaView::name_of(target)
+        (self.kind.as_str(), Ino::from_number(self.id).0) == QuotaView::name_of(target)
     }
 
     /// What it limits, for people.

@@ -268,7 +268,7 @@ fn time_text(attr: &Attr) -> String {
 fn as_json(name: &[u8], attr: &Attr) -> serde_json::Value {
     let mut value = serde_json::json!({
         "name": text(name),
-        "ino": attr.ino.0,
+        "ino": attr.ino.number(),
         "kind": format!("{:?}", attr.kind).to_ascii_lowercase(),
         "mode": format!("{:04o}", attr.mode),
         "uid": attr.uid,

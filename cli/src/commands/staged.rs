@@ -156,9 +156,9 @@ fn list_staged_here(directory: &Path, json: bool) -> Result<(), CliError> {
     let listed = list_staged(directory);
     let listed = listed.map_err(|error| crate::error::io_error("read", directory, &error))?;
     if json {
-        let files = listed
-            .iter()
-            .map(|file| json!({ "id": file.staging.to_string(), "ino": file.ino, "path": file.path, "bytes": file.bytes }));
+        let files = listed.iter().map(
+            |file| json!({ "id": file.staging.to_string(), "ino": file.ino.number(), "path": file.path, "bytes": file.bytes }),
+        );
         print_json(&files.collect::<Vec<_>>());
         return Ok(());
     }

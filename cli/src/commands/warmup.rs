@@ -279,7 +279,7 @@ async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Resu
         let (mut targets, mut missing) = (vec![], 0);
         for path in &paths {
             match files::resolve_followed(client, path).await {
-                Ok(attr) => targets.push(CacheTarget { ino: attr.ino.0, path: text(&path.whole()) }),
+                Ok(attr) => targets.push(CacheTarget { ino: attr.ino.number(), path: text(&path.whole()) }),
                 Err(failure) if failure.general => return Err(failure.error),
                 Err(failure) => {
                     progress.print_error(&failure.error);

@@ -4,7 +4,6 @@
 use super::attr::Changes;
 use super::locks::{action_of, lock_of};
 use super::profile::{Operation, trace};
-use super::root::Root;
 use super::shared::{Answer, Shared};
 use super::xattrs::xattr_mode;
 use super::{chattr, control};
@@ -50,7 +49,7 @@ pub(super) struct Adapter {
 
 impl Adapter {
     fn ino(&self, node: INodeNo) -> Ino {
-        Root(self.shared.settings.root).ino(node)
+        self.shared.root().ino(node)
     }
 
     fn timed(&self, operation: Operation, request: &Request, inode: INodeNo, handler: impl FnOnce()) {

@@ -1,7 +1,8 @@
 //! Converts attributes between the volume's types and the kernel's. Pure.
 
+use super::root::Root;
 use farshore_types::{Attr, NodeKind, TimeChange, Timestamp};
-use fuser::{FileAttr, FileType, Generation, INodeNo, StatxAttr, TimeOrNow};
+use fuser::{FileAttr, FileType, Generation, StatxAttr, TimeOrNow};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Always the same: inode numbers are never issued twice in the life of a volume (law 7).
@@ -59,10 +60,10 @@ pub(super) fn file_type(kind: NodeKind) -> FileType {
 }
 
 /// Converts attributes for the kernel.
-pub(super) fn file_attr(attr: &Attr) -> FileAttr {
+pub(super) fn file_attr(attr: &Attr, root: Root) -> FileAttr {
     let ctime = system_time(attr.ctime);
     FileAttr {
-        ino: INodeNo(attr.ino.0),
+        ino: root.number(attr.ino),
         size: attr.size,
         blocks: attr.allocated().div_ceil(STAT_BLOCK),
         atime: system_time(attr.atime),
@@ -81,8 +82,8 @@ pub(super) fn file_attr(attr: &Attr) -> FileAttr {
 }
 
 /// The same with the birth time.
-pub(super) fn statx_attr(attr: &Attr) -> StatxAttr {
-    StatxAttr { btime: attr.btime.map(system_time), ..file_attr(attr).into() }
+pub(super) fn statx_attr(attr: &Attr, root: Root) -> StatxAttr {
+    StatxAttr { btime: attr.btime.map(system_time), ..file_attr(attr, root).into() }
 }
 
 /// Converts a time for the kernel. A time that `SystemTime` cannot express becomes 1970: a strange date is better than no answer.
@@ -133,8 +134,9 @@ mod tests {
 
     #[test]
     fn every_field_reaches_the_kernel() {
-        let converted = file_attr(&attr());
-        assert_eq!((converted.ino, converted.size, converted.blocks), (INodeNo(7), 1025, 3));
+        let root = Root::of(&Default::default());
+        let converted = file_attr(&attr(), root);
+        assert_eq!((converted.ino.0, converted.size, converted.blocks), (7, 1025, 3));
         assert_eq!((converted.perm, converted.nlink, converted.uid, converted.gid), (0o4755, 3, 1, 2));
         assert_eq!(converted.kind, FileType::RegularFile);
         assert_eq!(converted.atime, UNIX_EPOCH + Duration::new(5, 6));
@@ -148,7 +150,7 @@ mod tests {
             (NodeKind::BlockDevice, FileType::BlockDevice),
         ];
         for (ours, theirs) in kinds {
-            assert_eq!(file_attr(&Attr { kind: ours, ..attr() }).kind, theirs);
+            assert_eq!(file_attr(&Attr { kind: ours, ..attr() }, root).kind, theirs);
         }
     }
 

@@ -10,7 +10,7 @@ use super::cursor::{At, Cursor, DOTS, PageRequest};
 use super::shared::{Answer, Shared, errno_of_names};
 use crate::fs::Need;
 use farshore_types::{Attr, DirEntry, Ino, InodeFlags, NodeKind};
-use fuser::{Errno, FileAttr, FileHandle, FopenFlags, INodeNo, ReplyDirectory, ReplyDirectoryPlus, ReplyOpen, Request};
+use fuser::{Errno, FileAttr, FileHandle, FopenFlags, ReplyDirectory, ReplyDirectoryPlus, ReplyOpen, Request};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
@@ -43,17 +43,18 @@ pub(super) trait Listing: Answer {
     /// Adds an entry; `next` is the position after it. Returns `true` if the entry did not fit.
     fn add(&mut self, shared: &Shared, page: &Page, entry: &DirEntry, next: u64) -> bool;
     /// As [`Listing::add`], for an entry of which only the name, the number and the kind are known.
-    fn add_name(&mut self, entry: &DirEntry, next: u64) -> bool;
+    fn add_name(&mut self, shared: &Shared, entry: &DirEntry, next: u64) -> bool;
     fn send(self);
 }
 
 impl Listing for ReplyDirectory {
-    fn add(&mut self, _: &Shared, _: &Page, entry: &DirEntry, next: u64) -> bool {
-        self.add_name(entry, next)
+    fn add(&mut self, shared: &Shared, _: &Page, entry: &DirEntry, next: u64) -> bool {
+        self.add_name(shared, entry, next)
     }
 
-    fn add_name(&mut self, entry: &DirEntry, next: u64) -> bool {
-        ReplyDirectory::add(self, INodeNo(entry.attr.ino.0), next, file_type(entry.attr.kind), OsStr::from_bytes(&entry.name))
+    fn add_name(&mut self, shared: &Shared, entry: &DirEntry, next: u64) -> bool {
+        let number = shared.root().number(entry.attr.ino);
+        ReplyDirectory::add(self, number, next, file_type(entry.attr.kind), OsStr::from_bytes(&entry.name))
     }
 
     fn send(self) {
@@ -64,17 +65,17 @@ impl Listing for ReplyDirectory {
 impl Listing for ReplyDirectoryPlus {
     fn add(&mut self, shared: &Shared, page: &Page, entry: &DirEntry, next: u64) -> bool {
         let [Some(attr_ttl), Some(entry_ttl)] = shared.send_entry((page.directory, &entry.name), &entry.attr, page.asked) else {
-            return self.add_name(entry, next);
+            return self.add_name(shared, entry, next);
         };
-        let (attr, age) = (file_attr(&entry.attr), page.arrived.elapsed());
+        let (attr, age) = (file_attr(&entry.attr, shared.root()), page.arrived.elapsed());
         let (attr_ttl, entry_ttl) = (attr_ttl.saturating_sub(age), entry_ttl.saturating_sub(age));
         self.add_with_ttls(attr.ino, next, OsStr::from_bytes(&entry.name), &attr_ttl, &entry_ttl, &attr, GENERATION)
     }
 
     /// FUSE has the node 0 for this, but fuser would send that as `d_ino` too, and programs skip such entries. An impossible size has the
     /// same effect: the kernel lists the name, and discards the attributes (`fuse_invalid_attr`).
-    fn add_name(&mut self, entry: &DirEntry, next: u64) -> bool {
-        let attr = FileAttr { size: u64::MAX, ..file_attr(&entry.attr) };
+    fn add_name(&mut self, shared: &Shared, entry: &DirEntry, next: u64) -> bool {
+        let attr = FileAttr { size: u64::MAX, ..file_attr(&entry.attr, shared.root()) };
         ReplyDirectoryPlus::add(self, attr.ino, next, OsStr::from_bytes(&entry.name), &Duration::ZERO, &attr, GENERATION)
     }
 
@@ -146,10 +147,10 @@ impl Shared {
                 self.read_page((thread, ino), &mut open, PageRequest::first()).await
             };
             let (parent, ()) = tokio::try_join!(parent, first)?;
-            if offset == 0 && reply.add_name(&dot(b".", ino), 1) {
+            if offset == 0 && reply.add_name(self, &dot(b".", ino), 1) {
                 return Ok(());
             }
-            if reply.add_name(&dot(b"..", parent), DOTS) {
+            if reply.add_name(self, &dot(b"..", parent), DOTS) {
                 return Ok(());
             }
         }
@@ -163,7 +164,7 @@ impl Shared {
                     let is_on = |page: &&Page| page.after.as_ref().is_none_or(|after| entry.name > *after);
                     let is_full = match open.last_page.as_ref().filter(is_on).filter(|_| is_beside) {
                         Some(page) => reply.add(self, page, entry, next),
-                        None => reply.add_name(entry, next),
+                        None => reply.add_name(self, entry, next),
                     };
                     if is_full {
                         return Ok(());

@@ -11,7 +11,7 @@ use super::file::OpenFile;
 use super::shared::Shared;
 use crate::{FsError, FsErrorKind};
 use farshore_types::{ErrorKind, Ino};
-use fuser::{Errno, INodeNo, Notifier};
+use fuser::{Errno, Notifier};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -158,7 +158,8 @@ impl Shared {
             return;
         }
         let done = self.while_pages_move(async {
-            let invalidate = move || inodes.into_iter().try_for_each(|ino| notifier.inval_inode(INodeNo(ino.0), 0, 0));
+            let root = self.root();
+            let invalidate = move || inodes.into_iter().try_for_each(|ino| notifier.inval_inode(root.node(ino), 0, 0));
             let done = tokio::task::spawn_blocking(invalidate).await.unwrap_or_else(|error| Err(io::Error::other(error)));
             self.ending.quiet().await;
             done

@@ -259,16 +259,17 @@ impl Shared {
             shared.changed_to(&attr);
             Ok((shared, number, attr, ttls.map(Option::unwrap_or_default)))
         };
-        let done = move |reply: ReplyCreate, (_, number, attr, [attr_ttl, entry_ttl]): (_, _, Attr, [Duration; 2])| {
-            reply.created_with_ttls(
-                &attr_ttl,
-                &entry_ttl,
-                &file_attr(&attr),
-                GENERATION,
-                number,
-                flags_of_appender(wanted, &attr),
-            );
-        };
+        let done =
+            move |reply: ReplyCreate, (shared, number, attr, [attr_ttl, entry_ttl]): (Arc<Shared>, _, Attr, [Duration; 2])| {
+                reply.created_with_ttls(
+                    &attr_ttl,
+                    &entry_ttl,
+                    &file_attr(&attr, shared.root()),
+                    GENERATION,
+                    number,
+                    flags_of_appender(wanted, &attr),
+                );
+            };
         self.answer_or(request, reply, work, done, |(shared, number, ..)| shared.release_abandoned(number));
     }
 

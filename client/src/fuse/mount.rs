@@ -11,7 +11,6 @@ use super::ending::EndError;
 use super::flags::MountFlags;
 use super::kernel::{self, DEVICE, HELPER};
 use super::notify::Attributes;
-use super::root::Root;
 use super::settings::{AtimeMode, MountSettings};
 use super::shared::Shared;
 use super::{atime, open_cache, read};
@@ -152,8 +151,8 @@ pub fn mount_configured(
 pub(super) fn serve(shared: Arc<Shared>, session: Session<Adapter>, point: PathBuf, setup: Setup) -> Result<Mounted, MountError> {
     let (runtime, settings, descriptor) = (shared.runtime.clone(), shared.settings, session.as_fd().as_raw_fd());
     let thread = |source| MountError::Thread { source };
-    shared.invalidations.start(&session.notifier(), Root(settings.root)).map_err(thread)?;
-    let attributes = Attributes::start(session.notifier(), Root(settings.root)).map_err(thread)?;
+    shared.invalidations.start(&session.notifier(), shared.root()).map_err(thread)?;
+    let attributes = Attributes::start(session.notifier(), shared.root()).map_err(thread)?;
     assert!(shared.attributes.set(attributes).is_ok(), "a mount has one session");
     let (connection, notifier) = (Connection::of(&point), session.notifier());
     shared.connection.get_or_init(|| connection.clone());

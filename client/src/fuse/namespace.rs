@@ -83,7 +83,7 @@ impl Shared {
                 shared.kernel.changed(parent);
                 shared.changed_to(&attr);
             }
-            reply.entry_with_ttls(&attr_ttl, &entry_ttl, &file_attr(&attr), GENERATION);
+            reply.entry_with_ttls(&attr_ttl, &entry_ttl, &file_attr(&attr, shared.root()), GENERATION);
         });
     }
 
@@ -100,7 +100,7 @@ impl Shared {
             if effect == Effect::Changes {
                 shared.changed_to(&attr);
             }
-            reply.attr(&ttl, &file_attr(&attr));
+            reply.attr(&ttl, &file_attr(&attr, shared.root()));
         });
     }
 
@@ -149,7 +149,7 @@ impl Shared {
         let (shared, since) = (self.clone(), self.kernel.changes.stamp());
         let done = move |reply: ReplyStatx, (attr, age): (Attr, Duration)| {
             let ttl = shared.send_attributes(&attr, since).unwrap_or_default();
-            reply.statx(&ttl.saturating_sub(age), &statx_attr(&attr));
+            reply.statx(&ttl.saturating_sub(age), &statx_attr(&attr, shared.root()));
         };
         let is_forced = flags & libc::AT_STATX_FORCE_SYNC as u32 != 0;
         if let Some(found) = self.volume.just_found(ino).filter(|(_, age)| *age < self.attr_ttl() && !is_forced) {

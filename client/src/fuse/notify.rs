@@ -17,13 +17,14 @@ const ATTRIBUTES_MAX: usize = 1024;
 pub(super) struct Attributes {
     asked: mpsc::Sender<(Ino, oneshot::Sender<()>)>,
     notifier: Notifier,
+    root: Root,
 }
 
 impl Attributes {
     /// Starts the thread. It ends with the last clone of the returned value, or with the connection.
     pub fn start(notifier: Notifier, root: Root) -> io::Result<Attributes> {
         let (asked, mut asks) = mpsc::channel::<(Ino, oneshot::Sender<()>)>(ATTRIBUTES_MAX);
-        let attributes = Attributes { asked, notifier: notifier.clone() };
+        let attributes = Attributes { asked, notifier: notifier.clone(), root };
         let run = move || {
             while let Some((ino, done)) = asks.blocking_recv() {
                 // A negative offset invalidates only the attributes.
@@ -49,9 +50,9 @@ impl Attributes {
 
     /// As [`Attributes::forget_with_pages`], for `length` bytes or else up to the end.
     pub async fn forget_with_range(&self, ino: Ino, offset: u64, length: Option<u64>) {
-        let (notifier, length) = (self.notifier.clone(), length.unwrap_or(0) as i64);
+        let (notifier, node, length) = (self.notifier.clone(), self.root.node(ino), length.unwrap_or(0) as i64);
         // After an error the kernel has nothing of the inode, or the connection has ended.
-        let _ = tokio::task::spawn_blocking(move || notifier.inval_inode(fuser::INodeNo(ino.0), offset as i64, length)).await;
+        let _ = tokio::task::spawn_blocking(move || notifier.inval_inode(node, offset as i64, length)).await;
     }
 
     /// Waits until the kernel has dropped the inode's attributes, or the connection has ended.

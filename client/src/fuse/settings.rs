@@ -1,6 +1,7 @@
 //! What a mount shows and how long it trusts its caches, beyond the kernel's flags.
 
 use super::changes::Stamp;
+use super::root::Root;
 use super::shared::Shared;
 use farshore_types::{Attr, Ino, NodeKind};
 use std::time::Duration;
@@ -37,6 +38,9 @@ pub struct MountSettings {
     /// Whether the mount may be bound elsewhere with mapped ids. It needs `allow_other` and Linux 6.12. The kernel then names no callers,
     /// so `root_squash` cannot be set, and the mount must be able to see their processes.
     pub idmap: bool,
+    /// Whether the kernel knows inodes by their ids instead of their numbers. An earlier release has then made the mount, and a takeover
+    /// cannot change the nodes that the kernel has.
+    pub(super) shows_ids: bool,
 }
 
 impl Default for MountSettings {
@@ -50,11 +54,16 @@ impl Default for MountSettings {
             atime: AtimeMode::default(),
             root_squash: None,
             idmap: false,
+            shows_ids: false,
         }
     }
 }
 
 impl Shared {
+    pub(super) fn root(&self) -> Root {
+        Root::of(&self.settings)
+    }
+
     /// How long the kernel may use the attributes that it gets now.
     pub(super) fn attr_ttl(&self) -> Duration {
         self.ttl(self.settings.attr_cache)

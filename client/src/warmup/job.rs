@@ -115,7 +115,9 @@ impl Job {
     }
 
     async fn run(&self, targets: Vec<CacheTarget>) {
-        let inodes = || stream::iter(targets.clone()).flat_map(|it| self.volume.tree(Ino(it.ino), it.path.into_bytes())).boxed();
+        let inodes = || {
+            stream::iter(targets.clone()).flat_map(|it| self.volume.tree(Ino::from_number(it.ino), it.path.into_bytes())).boxed()
+        };
         let work =
             inodes().take_until(self.stopped()).for_each_concurrent(self.start.threads as usize, |(path, found)| async move {
                 match found {

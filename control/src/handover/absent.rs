@@ -8,7 +8,7 @@ use crate::text::{bytes, known};
 use farshore_macros::boxed;
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
-use farshore_types::{BlockKey, Epoch, Ino, LogIndex, VolumeRecord, counted, name};
+use farshore_types::{BlockKey, Epoch, LogIndex, VolumeRecord, counted, name};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::handover::{HandoverCall, LackingBlock, LackingCursor};
@@ -27,7 +27,7 @@ const RANGES_SHOWN: usize = 3;
 pub struct Gaps {
     /// `None` if the file lies too deep for a path.
     pub path: Option<String>,
-    pub inode: Ino,
+    pub inode: u64,
     pub bytes: u64,
     pub ranges: Vec<ByteRange>,
 }
@@ -198,7 +198,7 @@ async fn without_found_sources(
 pub fn by_file(blocks: Vec<LackingBlock>) -> Vec<Gaps> {
     let gaps = |block: LackingBlock| Gaps {
         path: block.path.as_deref().map(name::text),
-        inode: block.ino,
+        inode: block.ino.number(),
         bytes: 0,
         ranges: block.ranges,
     };
@@ -207,7 +207,7 @@ pub fn by_file(blocks: Vec<LackingBlock>) -> Vec<Gaps> {
 
 /// Lists each file once. Several zones may have issued the slices of one that has moved.
 pub fn united(all: impl IntoIterator<Item = Gaps>) -> Vec<Gaps> {
-    let mut files: BTreeMap<Ino, Gaps> = BTreeMap::new();
+    let mut files: BTreeMap<u64, Gaps> = BTreeMap::new();
     for gaps in all {
         let file = files.entry(gaps.inode).or_default();
         (file.inode, file.path) = (gaps.inode, gaps.path);
@@ -259,7 +259,7 @@ pub fn table(files: Option<&[Gaps]>, all: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{BlockKey, SliceId};
+    use farshore_types::{BlockKey, Ino, SliceId};
 
     fn block(ino: u64, offset: u64) -> LackingBlock {
         LackingBlock {

@@ -71,7 +71,7 @@ impl Digests {
             return Digests::of_directory();
         }
         let etag = || {
-            format!("{}-1", &blake3::hash(format!("{} {} {:?}", attr.ino, attr.version, attr.ctime).as_bytes()).to_hex()[..32])
+            format!("{}-1", &blake3::hash(format!("{} {} {:?}", attr.ino.0, attr.version, attr.ctime).as_bytes()).to_hex()[..32])
         };
         Digests::stored(attr, xattrs).unwrap_or_else(|| Digests { etag: etag(), checksum: None, parts: None })
     }

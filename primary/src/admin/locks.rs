@@ -37,5 +37,5 @@ fn view(ino: Ino, path: Option<String>, lock: FileLock, waiting: Option<u32>) ->
         LockFamily::Record => "fcntl",
     };
     let (exclusive, end) = (lock.mode == LockMode::Exclusive, Some(lock.end).filter(|end| *end < LOCK_TO_END));
-    LockView { inode: ino.0, path, kind: kind.to_owned(), exclusive, start: lock.start, end, pid: lock.pid, waiting }
+    LockView { inode: ino.number(), path, kind: kind.to_owned(), exclusive, start: lock.start, end, pid: lock.pid, waiting }
 }

@@ -270,6 +270,7 @@ fn with_files(
     paths.extend(moved.into_values().flatten());
     for view in &mut owed {
         view.path = view.inode.and_then(|ino| paths.get(&Ino(ino))).map(|path| farshore_types::name::text(path));
+        view.inode = view.inode.map(|id| Ino(id).number());
     }
     Ok((owed, more))
 }

@@ -28,7 +28,7 @@ pub const MAX_ZONES: u16 = 1 << ZONE_BITS;
 pub const FOUNDED: LogIndex = LogIndex(3);
 /// The top bits of an id's counter, which name the zone that has issued it (law 7).
 const ZONE_BITS: u32 = 10;
-const LOW_BITS: u32 = COUNTER_BITS - ZONE_BITS;
+pub(crate) const LOW_BITS: u32 = COUNTER_BITS - ZONE_BITS;
 
 /// A zone's number, below [`MAX_ZONES`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

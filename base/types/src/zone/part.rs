@@ -156,7 +156,7 @@ pub fn spread(name: &[u8], count: u16) -> ZoneId {
 /// The first name of the paths in a part, as its own zone knows them. No program sees it. `above` is the zone of its junction.
 /// A zone names an inode that has left it in the same way, so the name always means the path that the inode has in `above`.
 pub fn top_name(above: ZoneId, top: Ino) -> Vec<u8> {
-    format!("@{above}-{top}").into_bytes()
+    format!("@{above}-{}", top.0).into_bytes()
 }
 
 /// The inverse of [`top_name`].

@@ -41,6 +41,7 @@ pub async fn take_over(
     volume.getattr(Ino::ROOT).await.map_err(io::Error::other)?;
     let mut channel = Channel::new(stream)?;
     let old = receive_terms(&mut channel).await?;
+    let settings = MountSettings { shows_ids: !old.shows_numbers, ..settings };
     let (shared, setup) = (Shared::new(volume.clone(), Handle::current(), settings), Setup::of(&options, flags));
     shared.takeover.is_pending.send_replace(true);
     let (kernel, session, protocol) = StandIn::start(Adapter { shared: shared.clone() }, old.protocol, setup.config())?;

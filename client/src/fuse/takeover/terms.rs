@@ -23,6 +23,9 @@ pub(super) struct Terms {
     grant: Grant,
     /// What the process has agreed on with the kernel.
     pub protocol: Protocol,
+    /// Whether the kernel knows inodes by their numbers, and not by their ids. The new process goes on in the same way.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shows_numbers: bool,
 }
 
 impl Terms {
@@ -40,6 +43,7 @@ impl Terms {
             has_token: !config.identity.token().is_empty(),
             grant: shared.volume.session().grant(),
             protocol,
+            shows_numbers: !shared.settings.shows_ids,
         }
     }
 

@@ -222,7 +222,8 @@ impl Store for Directory {
         for Mount { device, volume: store, .. } in doubtful.collect::<Vec<_>>() {
             let found = self.call("look at", key, |top, key| top.open(key, OFlags::PATH, false)?.metadata()).await?;
             if found.dev() == *device {
-                return store.volume.has_lost_blocks(Ino(found.ino())).await.map_err(|error| store.failed(key, &error));
+                let ino = Ino::from_number(found.ino());
+                return store.volume.has_lost_blocks(ino).await.map_err(|error| store.failed(key, &error));
             }
         }
         Ok(false)

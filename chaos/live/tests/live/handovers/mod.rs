@@ -5,6 +5,7 @@ mod bare_tags;
 mod emptied;
 mod features;
 mod lost;
+mod numbers;
 mod older_copy;
 mod paused;
 mod recovered;

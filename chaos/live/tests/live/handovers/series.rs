@@ -159,7 +159,7 @@ fn fail_over(world: &World, from: &str, to: &str, trouble: Trouble, writer: &Wri
 fn wait_purge(world: &World, node: &str, mount: &Mount) {
     let (path, mut caller) = (mount.join("unheld"), Caller::open_at(world, node, [1; 16]));
     write_durably(&path, b"unheld").unwrap();
-    let ino = Ino(path.metadata().unwrap().ino());
+    let ino = Ino::from_number(path.metadata().unwrap().ino());
     assert!(caller.finds(ino));
     fs::remove_file(path).unwrap();
     wait_for("the file that nobody holds to be freed", SOON, || (!caller.finds(ino)).then_some(()));

@@ -51,7 +51,7 @@ pub fn pin(world: &World, path: &str, zone: u16) {
 
 /// The zone of a file in a mount.
 fn zone_of(path: impl AsRef<Path>) -> u16 {
-    ZoneId::of_id(path.as_ref().symlink_metadata().unwrap().ino()).0
+    ZoneId::of_id(farshore_types::Ino::from_number(path.as_ref().symlink_metadata().unwrap().ino()).0).0
 }
 
 /// What `zone list` has at a JSON pointer, for each zone.

@@ -273,11 +273,11 @@ fn lock(path: &Path) -> io::Result<Option<File>> {
 }
 
 fn file_name(ino: Ino) -> String {
-    format!("{ino}.file")
+    format!("{}.file", ino.0)
 }
 
 pub(super) fn slice_name(ino: Ino, serial: u64) -> String {
-    format!("{ino}-{serial}.slice")
+    format!("{}-{serial}.slice", ino.0)
 }
 
 fn parse_slice(name: &str) -> Option<(Ino, u64)> {

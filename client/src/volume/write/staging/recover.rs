@@ -79,7 +79,7 @@ fn local(error: io::Error) -> FsError {
 
 /// The name of the conflict copy of a file: unique for the staging directory and the file.
 fn conflict_name(name: &str, staging: Uuid, ino: Ino) -> String {
-    let suffix = format!(".conflict-{}-{ino}", &staging.to_string()[..8]);
+    let suffix = format!(".conflict-{}-{}", &staging.to_string()[..8], ino.0);
     let mut end = name.len().min(MAX_NAME - PART.len() - suffix.len());
     while !name.is_char_boundary(end) {
         end -= 1;
