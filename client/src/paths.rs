@@ -6,7 +6,7 @@ use crate::error::FsError;
 use crate::volume::{LINKS_MAX, PAGE, Volume, WalkError};
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NodeKind, RenameMode};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NodeKind};
 use futures::stream::{self, StreamExt};
 
 #[doc(hidden)]
@@ -14,8 +14,10 @@ pub use crate::volume::{Links, Walk};
 
 /// Names that a recursive removal removes at once.
 const REMOVALS_AT_ONCE: usize = 64;
-/// Depth limit of a recursive removal. The removal first moves a deeper directory up, so memory stays bounded for any tree.
-const DEPTH_MAX: usize = 64;
+/// A removal keeps the subdirectories of one page for each level. Below so many levels it lists [`DEEP_PAGE`] names at a time, so that a
+/// level takes little memory. It moves nothing, because the trash records where each name was (law 40).
+const SHALLOW_LEVELS: usize = 64;
+const DEEP_PAGE: u32 = 64;
 /// How often a directory is listed again because others have put names into it.
 const PASSES_MAX: u32 = 8;
 
@@ -132,7 +134,8 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
     async fn run(&mut self) -> Result<(), PathError> {
         while let Some(level) = self.levels.last_mut() {
             if let Some((name, ino)) = level.directories.pop() {
-                self.enter(name, ino).await?;
+                let below = Level::new(level.ino, name, ino);
+                self.levels.push(below);
             } else if level.more {
                 self.remove_page().await?;
             } else {
@@ -142,32 +145,15 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
         Ok(())
     }
 
-    /// Goes into a subdirectory, or moves it up to the first level if it is too deep and the zones allow that.
-    async fn enter(&mut self, name: Vec<u8>, ino: Ino) -> Result<(), PathError> {
-        let here = self.here().ino;
-        if self.levels.len() < DEPTH_MAX {
-            self.levels.push(Level::new(here, name, ino));
-            return Ok(());
-        }
-        // The name is unique, because inode numbers are never reused (law 7).
-        let moved = format!(".farshore-rm-{ino}").into_bytes();
-        match self.volume.rename(here, &name, self.levels[0].ino, &moved, RenameMode::Replace).await {
-            Ok(()) => self.levels[0].directories.push((moved, ino)),
-            Err(error) if error.crosses_zones() => self.levels.push(Level::new(here, name, ino)),
-            Err(error) => self.failed(Some(&name), error)?,
-        }
-        Ok(())
-    }
-
     /// Removes the next entries of the current directory that are no directories.
     async fn remove_page(&mut self) -> Result<(), PathError> {
-        let volume = self.volume;
+        let (volume, limit) = (self.volume, if self.levels.len() <= SHALLOW_LEVELS { PAGE } else { DEEP_PAGE });
         let level = self.here();
         let ino = level.ino;
         if level.after.is_none() && level.passes == 1 {
             volume.forget_listings(ino);
         }
-        let page = volume.readdir(ino, level.after.take(), PAGE).await;
+        let page = volume.readdir(ino, level.after.take(), limit).await;
         let (entries, more) = match page {
             Ok(page) => page,
             Err(error) => {

@@ -56,8 +56,8 @@ pub(super) struct Plan {
     pub links: Vec<TrashEntry>,
 }
 
-fn depth(entry: &TrashEntry) -> usize {
-    entry.path.as_ref().map_or(0, |path| path.split(|byte| *byte == b'/').count())
+fn depth_of(path: &[u8]) -> usize {
+    path.split(|byte| *byte == b'/').count()
 }
 
 impl Selection {
@@ -84,15 +84,34 @@ impl Selection {
         entry.path.as_ref().map_or(self.path.is_empty(), |path| is_at_or_below(path, &self.path))
     }
 
-    /// Whether a restore moves the entry if it is the newest: it is selected, or is a directory above the selection.
+    /// Whether a restore may move the entry: it is selected, is a directory above the selection, or may lie too deep in it for a path.
     pub fn may_need(&self, entry: &TrashEntry) -> bool {
         let is_above = |path: &[u8]| entry.kind == NodeKind::Directory && is_at_or_below(&self.path, path);
-        entry.path.as_deref().is_some_and(|path| self.has(entry) || is_above(path))
+        entry.path.as_deref().is_none_or(|path| self.has(entry) || is_above(path))
+    }
+
+    /// The depth of each selected directory among the candidates. One without a path is selected with the directory that it was in.
+    fn depths(&self, candidates: &[Removal]) -> BTreeMap<Ino, usize> {
+        let (mut depths, mut open, mut pathless) = (BTreeMap::new(), Vec::new(), BTreeMap::<Ino, Vec<Ino>>::new());
+        for Removal { entry, .. } in candidates.iter().filter(|removal| removal.entry.kind == NodeKind::Directory) {
+            match &entry.path {
+                Some(path) => open.extend(self.has(entry).then(|| (entry.ino, depth_of(path)))),
+                None => pathless.entry(entry.parent).or_default().push(entry.ino),
+            }
+        }
+        while let Some((directory, depth)) = open.pop() {
+            depths.insert(directory, depth);
+            open.extend(pathless.remove(&directory).into_iter().flatten().map(|below| (below, depth + 1)));
+        }
+        depths
     }
 
     /// `candidates` are the entries that [`Selection::may_need`] accepts.
     pub fn plan(&self, mut candidates: Vec<Removal>) -> Plan {
         let stays = |removal: &Removal| removal.is_earlier && removal.entry.path.as_ref() != Some(&self.path);
+        let depths = self.depths(&candidates);
+        candidates.retain(|Removal { entry, .. }| entry.path.is_some() || depths.contains_key(&entry.parent));
+        let depth = |entry: &TrashEntry| entry.path.as_deref().map_or_else(|| depths[&entry.parent] + 1, depth_of);
         candidates.sort_by_key(|removal| removal.zone);
         candidates.chunk_by_mut(|one, next| one.zone == next.zone).for_each(correct_times);
         candidates.sort_by_cached_key(|it| (depth(&it.entry), stays(it), Reverse((it.entry.removed, it.index, it.entry.ino))));
@@ -110,7 +129,7 @@ impl Selection {
         for removal in candidates {
             let (stays, Removal { entry, is_link, .. }) = (stays(&removal), removal);
             let has_directory = !parents.contains_key(&entry.parent) || planned.contains(&entry.parent);
-            if !self.has(&entry) {
+            if entry.path.is_some() && !self.has(&entry) {
                 if planned.contains(&entry.ino) {
                     levels.entry(depth(&entry)).or_default().push(entry);
                 }
@@ -185,6 +204,26 @@ mod tests {
             let selection = Selection::of(&TrashFilter { path: "/f".into(), ..TrashFilter::default() }).unwrap();
             let plan = selection.plan([11, 10].into_iter().zip(times).map(removal).collect());
             assert_eq!((plan.levels[0][0].ino, plan.older), (Ino(10), 1), "{times:?}");
+        }
+    }
+
+    #[test]
+    fn law_40_entries_that_lie_too_deep_for_a_path_come_back_with_their_directories() {
+        let (file, directory) = (NodeKind::File, NodeKind::Directory);
+        // The last two were removed from another tree.
+        let removed =
+            [(10, 11, file), (11, 12, directory), (12, 13, directory), (13, 1, directory), (20, 21, file), (21, 22, directory)];
+        let entries = removed.map(|(ino, parent, kind)| {
+            let (path, name, removed) = ((ino == 13).then(|| b"/a".to_vec()), b"a".to_vec(), LogTime(ino));
+            TrashEntry { ino: Ino(ino), kind, size: 0, uid: 0, removed, bin: Ino(9), parent: Ino(parent), name, path }
+        });
+        for path in ["/a", "/"] {
+            let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() }).unwrap();
+            let needed = entries.iter().filter(|entry| selection.may_need(entry)).cloned();
+            let plan = selection
+                .plan(needed.map(|entry| Removal { zone: 0, is_earlier: false, is_link: false, index: None, entry }).collect());
+            let levels = Vec::from_iter(plan.levels.iter().map(|level| Vec::from_iter(level.iter().map(|entry| entry.ino.0))));
+            assert_eq!(levels, [[13], [12], [11], [10]], "{path}");
         }
     }
 

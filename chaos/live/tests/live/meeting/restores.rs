@@ -15,6 +15,7 @@ const PROJECT: &str = "
     git -c user.name=a -c user.email=a@example.org commit -qm first
     rm src/dropped; mkdir gone; touch gone/file; rm -r gone
     ln src/main linked; echo outer > ../outer; ln ../outer inner; echo last > ../last; ln ../last kept";
+const UNCACHED: &[&str] = &["--attr-cache=0", "--entry-cache=0", "--dir-entry-cache=0"];
 const LIST: &str = "find p -printf '%p %y %m\\n' -type f -printf '%p %i %n\\n' -exec cksum {} + | sort";
 
 #[test]
@@ -50,6 +51,22 @@ fn law_40_a_removed_tree_comes_back_as_it_was_just_before_its_removal_with_every
         world.operate(PRIMARY, &format!("cat demo:/{path}")).done();
     }
     world.operate(PRIMARY, "fsck demo").done();
+}
+
+#[test]
+fn law_40_a_deep_tree_comes_back_as_it_was_from_the_trash_and_from_a_snapshot() {
+    fuse::require_fuse();
+    let world = World::start_from(|| topology::with_trash(SINGLE));
+    let (mount, run) = (mount(&world, "all", UNCACHED), |line: &str| drop(world.operate(PRIMARY, line).done()));
+    shell(mount.path(), &format!("deep=p{}; mkdir -p $deep; cd $deep; touch $(seq 70)", "/d".repeat(70)));
+    let list = || shell(mount.path(), "find p | sort");
+    let before = list();
+    run("snapshot create demo good");
+    for restore in ["trash restore demo:/p", "snapshot restore demo good --path /p"] {
+        run("rm -r demo:/p");
+        run(restore);
+        assert_eq!(list(), before, "{restore}");
+    }
 }
 
 #[test]
