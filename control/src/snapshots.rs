@@ -2,6 +2,7 @@
 //!
 //! A restore is a clone by an ordinary client. So it respects leases and quotas, appears whole, and is listed in a loss manifest.
 
+mod aside;
 mod attributes;
 mod in_place;
 mod interruption;

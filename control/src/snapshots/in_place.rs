@@ -1,10 +1,18 @@
-//! Exchanges a tree with its restored copy, so that its directories keep their tokens and quotas.
+//! Replaces a tree with its restored copy, so that its directories keep their tokens and quotas.
 //!
-//! An [anchor](crate::anchors) stays where it is, with the directories above it, and exchanges its entries and its attributes with its copy.
-//! Mounts that are confined to it go on. A tree without anchors takes one rename.
+//! An [anchor](crate::anchors) stays where it is, with the directories above it, and mounts that are confined to it go on. A tree without
+//! anchors takes one rename. Otherwise there are three stages:
+//!
+//! 1. The former entries leave for a [new tree](super::aside), which then gets the attributes of the directories that stay.
+//! 2. One rename exchanges the names of that tree and of the copy. From then on the former tree is set aside, and whole.
+//! 3. The directories that stay get the attributes of their copies, and then their entries.
+//!
+//! So no directory ever has entries of both trees (law 36), and a kill loses nothing. After one in the first stage, the next restore
+//! [takes that stage back](clear_away). After a later one, only files of the snapshot are missing.
 
-use super::attributes::{Pair, describe, exchange_attributes, narrow, reopen, settle};
-use super::renames::{AT_ONCE, Rename, make_all};
+use super::aside::{Aside, MARK, discard, make_closed, work_name};
+use super::attributes::{Described, close, describe, imitate, switch, times_of};
+use super::renames::{AT_ONCE, Mover, Protections, clear_flags, entries, protections, set_flags, with_suffix};
 use super::unfinished::Unfinished;
 use crate::anchors::Anchor;
 use crate::{Deployment, Error, volume_error};
@@ -13,126 +21,216 @@ use farshore_client::{FsError, Volume};
 use farshore_types::name::{is_at_or_below, quoted};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode};
 use futures::future::join_all;
-use futures::{StreamExt, TryStreamExt};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// The directories with a token that have come to the place of another directory of the snapshot. They must not get that one's entries,
-/// which their tokens never reached (law 36). `source` is the snapshot's tree, which is restored at `path`.
-pub(super) async fn strangers(client: &Volume, anchors: &[Anchor], source: Ino, path: &str) -> Result<BTreeSet<Ino>, FsError> {
-    let mut found = BTreeSet::new();
-    let tokens = Vec::from_iter(anchors.iter().filter_map(|anchor| Some((anchor.ino, anchor.first_path.as_deref()?))));
-    for batch in tokens.chunks(AT_ONCE) {
-        let looks: Vec<_> = batch.iter().map(|token| is_stranger(client, *token, source, path)).collect();
-        for ((ino, _), is_stranger) in batch.iter().zip(join_all(looks).await) {
-            match is_stranger {
-                Err(error) if error.is_gone() || error.is(ErrorKind::NotDirectory) => {}
-                is_stranger => found.extend(is_stranger?.then_some(*ino)),
+/// A directory that stays in place.
+struct Staying {
+    present: Attr,
+    copy: Described,
+    /// The position of its parent among those that stay, which is before its own; `None` for the top.
+    above: Option<usize>,
+    name: Vec<u8>,
+}
+
+/// A tree and its restored copy, which are entries of one directory.
+pub(super) struct Trees<'a> {
+    pub client: &'a Volume,
+    pub parent: Ino,
+    pub name: &'a str,
+    pub path: &'a str,
+    pub copy: &'a str,
+    /// The tree in the snapshot.
+    pub source: Ino,
+}
+
+impl Trees<'_> {
+    /// Puts the copy's files at the tree's name, and the tree's files at the copy's name.
+    pub async fn exchange(&self, deployment: &Deployment, anchors: &[Anchor]) -> Result<(), Unfinished> {
+        let (client, all) = (self.client, self.plan(anchors).await?);
+        let Some(top) = all.first() else { return Ok(self.exchange_copy_with(self.name.as_bytes()).await?) };
+        if !client.getattr(self.parent).await?.flags.protections().is_empty() {
+            return Err(FsError::refused(ErrorKind::Protected, self.path).into());
+        }
+        clear_flags(client, &protections(all.iter().map(|it| &it.copy.0))).await?;
+        for Staying { copy, .. } in &all {
+            close(client, copy.0.ino).await?;
+        }
+        let (destination, name) = (top.present.ino, work_name(top.present.ino));
+        let aside = Aside { parent: self.parent, destination, top: make_closed(client, self.parent, &name, destination).await? };
+        let staying = &BTreeSet::from_iter(all.iter().flat_map(|it| [it.present.ino, it.copy.0.ino]));
+        let mover = Mover { client, staying, record: None };
+        let former = match set_aside(Mover { record: Some(&aside), ..mover }, &aside, &all).await {
+            Ok(former) => former,
+            Err(error) => return Err(taken_back(aside.take_back(client, staying).await, error, Unfinished::Failed)),
+        };
+        if let Err(error) = self.exchange_copy_with(&name).await {
+            let undone = async {
+                // The outcome of the exchange may be unknown.
+                let is_unchanged = client.lookup_current(self.parent, &name).await?.ino == aside.top;
+                if is_unchanged { aside.take_back(client, staying).await } else { Err(error.clone()) }
+            };
+            return Err(taken_back(undone.await, error, Unfinished::Failed));
+        }
+        if let Err(error) = fill(mover, &aside, &all, &former).await {
+            return Err(taken_back(self.undo(mover, &aside, &all, &former).await, error, Unfinished::Undone));
+        }
+        for Staying { copy, above, name: own, .. } in all.iter().rev() {
+            let (parent, own) = above.map_or((self.parent, &name), |above| (all[above].copy.0.ino, own));
+            if let Err(error) = discard(client, parent, own, copy.0.ino).await {
+                let (name, path) = (quoted(&name), quoted(self.path.as_bytes()));
+                deployment.context.note(&format!("the directory {name} beside {path} is left over, and can be removed: {error}"));
+                break;
             }
-        }
-    }
-    Ok(found)
-}
-
-/// A directory is in its own place if its token was made for that path, or if the snapshot's directory there has its time of birth.
-async fn is_stranger(client: &Volume, (ino, first_path): (Ino, &str), source: Ino, path: &str) -> Result<bool, FsError> {
-    let Some(now) = client.path_of(ino).await? else { return Ok(false) };
-    if now == first_path || !is_at_or_below(now.as_bytes(), path.as_bytes()) {
-        return Ok(false);
-    }
-    let trail = client.walk(source, &now.as_bytes()[path.len()..], Walk::default()).await;
-    let there = trail.end()?.map_or(source, |attr| attr.ino);
-    let (there, born) = (client.getattr(there).await?, client.getattr(ino).await?.btime);
-    Ok(born.is_none() || born != there.btime)
-}
-
-/// Exchanges the entries `name` and `copy` of a directory.
-pub(super) async fn exchange(
-    deployment: &Deployment,
-    client: &Volume,
-    (anchors, strangers): (&[Anchor], &BTreeSet<Ino>),
-    parent: Ino,
-    name: &str,
-    copy: &str,
-) -> Result<(), Unfinished> {
-    let staying = &with_ancestors(client, &Vec::from_iter(anchors.iter().map(|anchor| anchor.ino))).await? - strangers;
-    let (present, restored) = (client.lookup(parent, name.as_bytes()).await?, client.lookup(parent, copy.as_bytes()).await?);
-    let stays = |present: &Attr, restored: &Attr| staying.contains(&present.ino) && restored.kind == NodeKind::Directory;
-    if !stays(&present, &restored) {
-        // Both names stay in their directory, so no quota can refuse this.
-        return Ok(client.rename(parent, copy.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await?);
-    }
-    let limits = BTreeMap::from_iter(anchors.iter().filter_map(|anchor| Some((anchor.ino, anchor.limit?))));
-    let (mut open, mut pairs, mut too_large) = (vec![(present, restored)], vec![], vec![]);
-    let mut protected = BTreeMap::new();
-    while let Some((present, restored)) = open.pop() {
-        let (here, there) = (present.ino, restored.ino);
-        // A directory that is above its quota would not take back the names that have left it.
-        if let Some(limit) = limits.get(&here)
-            && let Some(needed) = client.usage(there).await?.tree.filter(|tree| !limit.covers(*tree))
-        {
-            too_large.push((here, needed));
-        }
-        let (owns, mut others) = (entries(client, here).await?, entries(client, there).await?);
-        let flags =
-            owns.values().chain(others.values()).chain([&present, &restored]).map(|attr| (attr.ino, attr.flags.protections()));
-        protected.extend(flags.filter(|(_, flags)| !flags.is_empty()));
-        open.extend(
-            owns.into_iter().filter_map(|(name, own)| others.remove(&name).filter(|it| stays(&own, it)).map(|it| (own, it))),
-        );
-        pairs.push((describe(client, present).await?, describe(client, restored).await?));
-    }
-    if !too_large.is_empty() {
-        return Err(Unfinished::TooLarge(too_large));
-    }
-    let (mut twins, mut narrowed) = (BTreeMap::new(), BTreeMap::new());
-    let outcome = async {
-        // No immutable or append-only inode can be renamed.
-        for ino in protected.keys() {
-            client.set_flags(*ino, InodeFlags::default()).await?;
-        }
-        narrow(client, &pairs, &mut narrowed).await?;
-        // Programs have had time to change the entries, so these are listed again.
-        let renamed = make_all(client, plan_renames(client, &pairs).await?).await;
-        settle(&pairs).await;
-        renamed?;
-        for (present, restored) in pairs.iter().rev() {
-            exchange_attributes(client, present, restored).await.map_err(Unfinished::Mixed)?;
-            twins.extend([(present.0.ino, restored.0.ino), (restored.0.ino, present.0.ino)]);
         }
         Ok(())
-    };
-    let mut outcome = outcome.await;
-    if let Err(Unfinished::Failed(_) | Unfinished::Undone(_)) = outcome {
-        reopen(deployment, client, narrowed).await;
     }
-    for (ino, flags) in protected {
-        let set = client.set_flags(twins.get(&ino).copied().unwrap_or(ino), flags).await;
-        outcome = outcome.and(set.map(drop).map_err(Unfinished::Mixed));
+
+    /// Both names stay in their directory, so no quota can refuse this.
+    async fn exchange_copy_with(&self, name: &[u8]) -> Result<(), FsError> {
+        self.client.rename(self.parent, self.copy.as_bytes(), self.parent, name, RenameMode::Exchange).await
     }
-    outcome
+
+    /// Finds the directories that stay in place, from the top down. Changes nothing.
+    async fn plan(&self, anchors: &[Anchor]) -> Result<Vec<Staying>, Unfinished> {
+        let (client, mut all, mut too_large) = (self.client, Vec::new(), Vec::new());
+        let candidates = with_ancestors(client, &Vec::from_iter(anchors.iter().map(|anchor| anchor.ino))).await?;
+        let mut by_directory = BTreeMap::<Ino, Vec<&Anchor>>::new();
+        anchors.iter().for_each(|anchor| by_directory.entry(anchor.ino).or_default().push(anchor));
+        let top = client.lookup(self.parent, self.name.as_bytes()).await?;
+        // Each has the place of its copy, and its path below the top.
+        let mut open = vec![(top, None, (self.parent, self.copy.as_bytes().to_vec()), Vec::new())];
+        while let Some((present, above, (directory, name), below)) = open.pop() {
+            let copy = match client.lookup(directory, &name).await {
+                Err(error) if above.is_some() && error.is(ErrorKind::NotFound) => continue,
+                copy => copy?,
+            };
+            let own = by_directory.get(&present.ino).map_or(&[][..], Vec::as_slice);
+            let may_stay = candidates.contains(&present.ino) && copy.kind == NodeKind::Directory;
+            if !may_stay || self.is_stranger(&present, own, &below).await? {
+                continue;
+            }
+            // A directory that is above its quota would not take back the names that have left it.
+            if let Some(limit) = own.iter().find_map(|anchor| anchor.limit)
+                && let Some(needed) = client.usage(copy.ino).await?.tree.filter(|tree| !limit.covers(*tree))
+            {
+                too_large.push((present.ino, needed));
+            }
+            for entry in entries(client, present.ino).await?.into_iter().filter(|entry| candidates.contains(&entry.attr.ino)) {
+                let below = [&below, &b"/"[..], &entry.name].concat();
+                open.push((entry.attr, Some(all.len()), (copy.ino, entry.name), below));
+            }
+            all.push(Staying { present, copy: describe(client, copy.ino).await?, above, name });
+        }
+        if too_large.is_empty() { Ok(all) } else { Err(Unfinished::TooLarge(too_large)) }
+    }
+
+    /// Whether a directory with a token has come to the place of another directory of the snapshot. It must not get that one's entries, which
+    /// the token never reached (law 36). It is in its own place if its tokens were made for that path, or if the snapshot's directory there
+    /// has its time of birth.
+    async fn is_stranger(&self, present: &Attr, anchors: &[&Anchor], below: &[u8]) -> Result<bool, FsError> {
+        let path = [self.path.as_bytes(), below].concat();
+        if anchors.iter().filter_map(|anchor| anchor.first_path.as_ref()).all(|first| first.as_bytes() == path) {
+            return Ok(false);
+        }
+        let there = self.client.walk(self.source, below, Walk::default()).await.directory()?;
+        let (there, born) = (self.client.getattr(there).await?, self.client.getattr(present.ino).await?.btime);
+        Ok(born.is_none() || born != there.btime)
+    }
+
+    /// Takes all three stages back.
+    async fn undo(&self, mover: Mover<'_>, aside: &Aside, all: &[Staying], former: &[(Ino, Described)]) -> Result<(), FsError> {
+        let client = self.client;
+        for Staying { present, copy, .. } in all {
+            mover.move_entries(present.ino, copy.0.ino).await?;
+            client.set_flags(present.ino, InodeFlags::NONE).await?;
+        }
+        switch(client, &Vec::from_iter(former.iter().map(|(_, described)| (described.0.ino, described)))).await?;
+        set_flags(client, protections(former.iter().map(|(_, (attr, _))| attr))).await?;
+        client.set_flags(aside.top, InodeFlags::NONE).await?;
+        aside.mark(client, Vec::new()).await?;
+        self.exchange_copy_with(&work_name(aside.destination)).await?;
+        aside.take_back(client, mover.staying).await
+    }
 }
 
-/// The renames that exchange all entries of these directories, except for the directories themselves.
-async fn plan_renames(client: &Volume, pairs: &[Pair]) -> Result<Vec<Rename>, FsError> {
-    let staying = BTreeSet::from_iter(pairs.iter().map(|((present, _), (restored, _))| (present.ino, restored.ino)));
-    let (mut leaving, mut exchanged, mut coming, mut in_place) = (vec![], vec![], vec![], 0);
-    for &(here, there) in &staying {
-        let mut others = entries(client, there).await?;
-        for (name, own) in entries(client, here).await? {
-            match others.remove(&name) {
-                Some(other) if staying.contains(&(own.ino, other.ino)) => in_place += 1,
-                Some(_) => exchanged.push(Rename::between(here, there, name, RenameMode::Exchange)),
-                None => leaving.push(Rename::between(here, there, name, RenameMode::NoReplace)),
-            }
+/// The first stage. Returns each new directory with the one whose entries it has, as that was, and the top last.
+async fn set_aside(mover: Mover<'_>, aside: &Aside, all: &[Staying]) -> Result<Vec<(Ino, Described)>, FsError> {
+    let (client, mut made, mut former) = (mover.client, Vec::<Ino>::new(), Vec::new());
+    aside.mark(client, Vec::new()).await?;
+    for Staying { present, above, name, .. } in all {
+        made.push(match above {
+            Some(above) => make_closed(client, made[*above], name, present.ino).await?,
+            None => aside.top,
+        });
+    }
+    for (Staying { present, .. }, made) in all.iter().zip(&made) {
+        mover.move_entries(present.ino, *made).await?;
+    }
+    // The top opens last. An owner may have closed its directory meanwhile, so only the times are those from before.
+    for (Staying { present, above, .. }, made) in all.iter().zip(made).rev() {
+        let (attr, xattrs) = describe(client, present.ino).await?;
+        let described = (Attr { atime: present.atime, mtime: present.mtime, ..attr }, xattrs);
+        imitate(client, made, &described).await?;
+        // The top must still be renamed.
+        if above.is_some() {
+            set_flags(client, flags_for(made, &described.0)).await?;
         }
-        coming.extend(others.into_keys().map(|name| Rename::between(there, here, name, RenameMode::NoReplace)));
+        former.push((made, described));
     }
-    // Each pair but the top one lies in another. If it has lost its name there, its directories would change places as well as entries.
-    if in_place + 1 != pairs.len() {
-        return Err(FsError::refused(ErrorKind::NotFound, "a directory that was to stay in place"));
+    Ok(former)
+}
+
+/// The flags of another inode, for `ino`.
+fn flags_for(ino: Ino, other: &Attr) -> Protections {
+    protections([&Attr { ino, ..other.clone() }])
+}
+
+/// The third stage.
+async fn fill(mover: Mover<'_>, aside: &Aside, all: &[Staying], former: &[(Ino, Described)]) -> Result<(), FsError> {
+    let client = mover.client;
+    client.remove_xattr(aside.top, MARK).await?;
+    let (_, (top, _)) = former.last().expect("the top stays in place");
+    set_flags(client, flags_for(aside.top, top)).await?;
+    clear_flags(client, &protections(former.iter().map(|(_, (attr, _))| attr))).await?;
+    switch(client, &Vec::from_iter(all.iter().map(|it| (it.present.ino, &it.copy)))).await?;
+    for Staying { present, copy: (copy, _), .. } in all {
+        mover.move_entries(copy.ino, present.ino).await?;
+        client.setattr(present.ino, times_of(copy)).await?;
+        set_flags(client, flags_for(present.ino, copy)).await?;
     }
-    // What frees room in a quota comes first.
-    Ok([leaving, exchanged, coming].into_iter().flatten().collect())
+    Ok(())
+}
+
+/// What a failure has left, after an attempt to take all back.
+fn taken_back(undone: Result<(), FsError>, error: FsError, as_before: fn(FsError) -> Unfinished) -> Unfinished {
+    if undone.is_ok() { as_before(error) } else { Unfinished::Incomplete(error) }
+}
+
+/// Deals with what an earlier restore of the entry `name` has left when it was killed.
+pub(super) async fn clear_away(
+    deployment: &Deployment,
+    client: &Volume,
+    parent: Ino,
+    name: &str,
+    path: &str,
+) -> Result<(), Error> {
+    let failed = |error: FsError| volume_error(&format!("the unfinished restore of {path}"), &error);
+    let destination = client.lookup(parent, name.as_bytes()).await.map_err(|error| volume_error(path, &error))?.ino;
+    let aside = match client.lookup(parent, &work_name(destination)).await {
+        Err(error) if error.is(ErrorKind::NotFound) => return Ok(()),
+        found => Aside { parent, destination, top: found.map_err(failed)?.ino },
+    };
+    if aside.recorded(client).await.map_err(failed)?.is_some() {
+        let anchors = Vec::from_iter(deployment.anchors().await?.iter().map(|anchor| anchor.ino));
+        return aside.take_back(client, &with_ancestors(client, &anchors).await.map_err(failed)?).await.map_err(failed);
+    }
+    let left = with_suffix(name.as_bytes(), "unfinished");
+    client.rename(parent, &work_name(destination), parent, &left, RenameMode::NoReplace).await.map_err(failed)?;
+    let (left, path) = (quoted(&left), quoted(path.as_bytes()));
+    deployment
+        .context
+        .note(&format!("an earlier restore has left a part of its copy, which is now {left} beside {path}; remove it"));
+    Ok(())
 }
 
 /// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.
@@ -148,7 +246,8 @@ pub(super) async fn note_detached(
     // A quota has no path, so the trash must say where its directory was.
     let (quotas, mut removed) = (Vec::from_iter(anchors.iter().filter(|anchor| anchor.first_path.is_none())), HashMap::new());
     for batch in quotas.chunks(AT_ONCE) {
-        if join_all(batch.iter().map(|quota| is_in_trash(client, quota.ino)).collect::<Vec<_>>()).await.contains(&true) {
+        let looks = join_all(batch.iter().map(|quota| is_in_trash(client, quota.ino)).collect::<Vec<_>>()).await;
+        if looks.into_iter().collect::<Result<Vec<bool>, _>>().map_err(failed)?.contains(&true) {
             removed = deployment.removed_directories(path).await?;
             break;
         }
@@ -168,9 +267,9 @@ pub(super) async fn note_detached(
         } else if let Some((aside, old)) = replaced
             && with_ancestors(client, &[*ino]).await.map_err(failed)?.contains(&old)
         {
-            let now = match client.path_of(*ino).await {
-                Ok(Some(now)) => quoted(now.as_bytes()),
-                _ => format!("a directory in {}", quoted(aside.as_bytes())),
+            let now = match client.path_of(*ino).await.map_err(failed)? {
+                Some(now) => quoted(now.as_bytes()),
+                None => format!("a directory in {}", quoted(aside.as_bytes())),
             };
             deployment
                 .context
@@ -180,9 +279,12 @@ pub(super) async fn note_detached(
     Ok(())
 }
 
-async fn is_in_trash(client: &Volume, directory: Ino) -> bool {
+async fn is_in_trash(client: &Volume, directory: Ino) -> Result<bool, FsError> {
     let bin = async { client.getattr(client.parent(directory).await?).await };
-    bin.await.is_ok_and(|attr| attr.flags.has_any(InodeFlags::TRASH))
+    match bin.await {
+        Err(error) if error.is_gone() => Ok(false),
+        bin => Ok(bin?.flags.has_any(InodeFlags::TRASH)),
+    }
 }
 
 async fn with_ancestors(client: &Volume, anchors: &[Ino]) -> Result<BTreeSet<Ino>, FsError> {
@@ -201,8 +303,4 @@ async fn with_ancestors(client: &Volume, anchors: &[Ino]) -> Result<BTreeSet<Ino
             }
         }
     }
-}
-
-async fn entries(client: &Volume, directory: Ino) -> Result<BTreeMap<Vec<u8>, Attr>, FsError> {
-    Volume::entries(client, directory, None).map_ok(|entry| (entry.name, entry.attr)).boxed().try_collect().await
 }

@@ -1,4 +1,4 @@
-//! Lets a restore be broken off, but not while directories are out of their zones or two trees are mixed.
+//! Lets a restore be broken off, but not while directories are out of their zones or a tree lacks its entries.
 
 use crate::{Context, Error};
 use farshore_types::Locked;

@@ -1,123 +1,106 @@
-//! Makes the renames that exchange the entries of two trees, within the quotas, or takes them back.
+//! Moves the entries of one directory into another, also those that are immutable or append-only.
 
-use super::unfinished::{Unfinished, had_no_effect};
+use super::aside::Aside;
 use farshore_client::{FsError, Session, Volume};
-use farshore_types::{ErrorKind, Ino, RenameMode};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, RenameMode};
 use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt};
+use std::collections::BTreeSet;
 
 /// Requests that are under way at once.
 pub(super) const AT_ONCE: usize = 256;
+/// How often a directory is listed because programs have removed or renamed entries that were about to move. What is left then is new.
+const PASSES_MAX: usize = 8;
 
-/// A directory, and a name in it.
-type Entry = (Ino, Vec<u8>);
+/// Inodes with the flags that protect them.
+pub(super) type Protections = Vec<(Ino, InodeFlags)>;
 
-/// In an exchange, `from` lies in the present tree, and `to` in the restored copy.
-pub(super) struct Rename {
-    from: Entry,
-    to: Entry,
-    mode: RenameMode,
+pub(super) fn protections<'a>(inodes: impl IntoIterator<Item = &'a Attr>) -> Protections {
+    inodes.into_iter().map(|attr| (attr.ino, attr.flags.protections())).filter(|(_, flags)| !flags.is_empty()).collect()
 }
 
-impl Rename {
-    pub fn between(from: Ino, to: Ino, name: Vec<u8>, mode: RenameMode) -> Rename {
-        Rename { from: (from, name.clone()), to: (to, name), mode }
+/// An inode that is gone needs no flags.
+pub(super) async fn set_flags(client: &Volume, all: Protections) -> Result<(), FsError> {
+    for batch in all.chunks(AT_ONCE) {
+        let outcomes = join_all(Vec::from_iter(batch.iter().map(|(ino, flags)| client.set_flags(*ino, *flags)))).await;
+        outcomes.into_iter().filter_map(Result::err).find(|error| !error.is_gone()).map_or(Ok(()), Err)?;
     }
-
-    /// Divides an exchange into three steps: the restored entry makes way, the present one leaves, and the restored one comes.
-    fn divided(self) -> [Rename; 3] {
-        let Rename { from: present, to: restored, .. } = self;
-        let waiting = (restored.0, format!(".restoring-{:016x}", rand::random::<u64>()).into_bytes());
-        [(restored.clone(), waiting.clone()), (present.clone(), restored), (waiting, present)].map(|(from, to)| Rename {
-            from,
-            to,
-            mode: RenameMode::NoReplace,
-        })
-    }
+    Ok(())
 }
 
-/// The renames that have taken effect, in rounds, each of which may depend on the earlier ones.
-struct Progress<'a> {
-    client: &'a Volume,
-    rounds: Vec<Vec<Rename>>,
-    /// Whether no failed rename can have taken effect.
-    is_certain: bool,
+pub(super) async fn clear_flags(client: &Volume, all: &Protections) -> Result<(), FsError> {
+    set_flags(client, all.iter().map(|(ino, _)| (*ino, InodeFlags::NONE)).collect()).await
 }
 
-pub(super) async fn make_all(client: &Volume, renames: Vec<Rename>) -> Result<(), Unfinished> {
-    let mut progress = Progress { client, rounds: Vec::new(), is_certain: true };
-    match progress.finish(renames).await {
-        Ok(()) => Ok(()),
-        Err(error) => Err(if progress.undo().await { Unfinished::Undone(error) } else { Unfinished::Mixed(error) }),
-    }
+pub(super) async fn entries(client: &Volume, directory: Ino) -> Result<Vec<DirEntry>, FsError> {
+    Volume::entries(client, directory, None).boxed().try_collect().await
 }
 
-impl Progress<'_> {
-    async fn finish(&mut self, renames: Vec<Rename>) -> Result<(), FsError> {
-        let refused = match self.advance(renames).await {
-            Err((error, refused)) if error.is(ErrorKind::QuotaExceeded) => refused,
-            outcome => return outcome.map_err(|(error, _)| error),
-        };
-        // One exchange can need the space that another frees, while that one needs the inodes that the first frees. Once all present
-        // entries have left, the restored ones fit, unless a program takes the room.
-        let mut stages: [Vec<Rename>; 3] = Default::default();
-        for rename in refused {
-            match rename.mode {
-                RenameMode::Exchange => stages.iter_mut().zip(rename.divided()).for_each(|(stage, step)| stage.push(step)),
-                _ => stages[2].push(rename),
-            }
-        }
-        let mut pauses = Session::RECALL_PAUSES.into_iter();
-        for mut stage in stages {
-            while let Err((error, refused)) = self.advance(stage).await {
-                let Some(pause) = pauses.next().filter(|_| error.is(ErrorKind::QuotaExceeded)) else { return Err(error) };
-                tokio::time::sleep(pause).await;
-                stage = refused;
-            }
-        }
-        Ok(())
-    }
+#[derive(Clone, Copy)]
+pub(super) struct Mover<'a> {
+    pub client: &'a Volume,
+    /// The directories that do not move.
+    pub staying: &'a BTreeSet<Ino>,
+    /// No protected inode can be renamed, so it is without its flags for one batch of renames. They are recorded here meanwhile, unless the
+    /// snapshot has them.
+    pub record: Option<&'a Aside>,
+}
 
-    /// Repeats the renames that a quota refuses as long as others free room. A failure has those that are not made.
-    async fn advance(&mut self, mut renames: Vec<Rename>) -> Result<(), (FsError, Vec<Rename>)> {
-        while !renames.is_empty() {
-            let (outcomes, mut made, mut refusal) = (make(self.client, &renames).await, Vec::new(), None);
-            for (rename, outcome) in std::mem::take(&mut renames).into_iter().zip(outcomes) {
-                match outcome {
-                    Ok(()) => made.push(rename),
-                    Err(error) => {
-                        self.is_certain &= had_no_effect(&error);
-                        refusal = refusal.filter(|known: &FsError| !known.is(ErrorKind::QuotaExceeded)).or(Some(error));
-                        renames.push(rename);
-                    }
+impl Mover<'_> {
+    pub async fn move_entries(self, from: Ino, to: Ino) -> Result<(), FsError> {
+        let directories = [self.client.getattr(from).await?, self.client.getattr(to).await?];
+        for _ in 0..PASSES_MAX {
+            let (mut all, mut is_complete) = (entries(self.client, from).await?, true);
+            all.retain(|entry| !self.staying.contains(&entry.attr.ino));
+            for batch in all.chunks(AT_ONCE) {
+                let protected = protections(batch.iter().map(|entry| &entry.attr).chain(&directories));
+                let record = self.record.filter(|_| !protected.is_empty());
+                if let Some(aside) = record {
+                    aside.mark(self.client, protected.clone()).await?;
                 }
+                let moved = async {
+                    clear_flags(self.client, &protected).await?;
+                    let renames = Vec::from_iter(batch.iter().map(|entry| self.rename(from, to, &entry.name)));
+                    join_all(renames).await.into_iter().collect::<Result<Vec<bool>, FsError>>()
+                };
+                let moved = moved.await;
+                set_flags(self.client, protected).await?;
+                if let Some(aside) = record {
+                    aside.mark(self.client, Protections::new()).await?;
+                }
+                is_complete &= !moved?.contains(&false);
             }
-            let is_stuck = made.is_empty();
-            self.rounds.push(made);
-            if let Some(error) = refusal.filter(|error| is_stuck || !error.is(ErrorKind::QuotaExceeded)) {
-                return Err((error, renames));
+            if is_complete {
+                break;
             }
         }
         Ok(())
     }
 
-    /// Returns whether all is as it was.
-    async fn undo(self) -> bool {
-        let mut is_undone = self.is_certain;
-        for round in self.rounds.into_iter().rev() {
-            let back =
-                Vec::from_iter(round.into_iter().rev().map(|Rename { from, to, mode }| Rename { from: to, to: from, mode }));
-            is_undone &= make(self.client, &back).await.iter().all(Result::is_ok);
+    /// Returns `false` if a program has taken the entry away. What a program has made under its name in `to` gets another name.
+    async fn rename(self, from: Ino, to: Ino, name: &[u8]) -> Result<bool, FsError> {
+        let mut recalls = Session::RECALL_PAUSES.into_iter();
+        let mut conflicts = 0..PASSES_MAX;
+        loop {
+            let Err(error) = self.client.rename(from, name, to, name, RenameMode::NoReplace).await else { return Ok(true) };
+            if error.is(ErrorKind::NotFound) && self.client.lookup(from, name).await.is_err_and(|error| error.is_gone()) {
+                return Ok(false);
+            } else if error.is(ErrorKind::Exists) && conflicts.next().is_some() {
+                match self.client.rename(to, name, to, &with_suffix(name, "conflict"), RenameMode::NoReplace).await {
+                    Err(error) if !error.is_gone() => return Err(error),
+                    _ => {}
+                }
+            } else if let Some(pause) = recalls.next().filter(|_| error.is(ErrorKind::QuotaExceeded)) {
+                tokio::time::sleep(pause).await;
+            } else {
+                return Err(error);
+            }
         }
-        is_undone
     }
 }
 
-async fn make(client: &Volume, renames: &[Rename]) -> Vec<Result<(), FsError>> {
-    let mut outcomes = Vec::with_capacity(renames.len());
-    for batch in renames.chunks(AT_ONCE) {
-        let calls: Vec<_> =
-            batch.iter().map(|Rename { from, to, mode }| client.rename(from.0, &from.1, to.0, &to.1, *mode)).collect();
-        outcomes.extend(join_all(calls).await);
-    }
-    outcomes
+/// `NAME.WORD-ID`, with a random id.
+pub(super) fn with_suffix(name: &[u8], word: &str) -> Vec<u8> {
+    let suffix = format!(".{word}-{:08x}", rand::random::<u32>());
+    [&name[..name.len().min(farshore_types::MAX_NAME - suffix.len())], suffix.as_bytes()].concat()
 }

@@ -1,5 +1,7 @@
 //! Clones a file or a tree out of a snapshot, and puts the copy in its place.
 
+use super::aside::discard;
+use super::in_place::Trees;
 use super::interruption::Interruption;
 use super::notes::read_for_note;
 use super::placement::Placement;
@@ -13,7 +15,6 @@ use farshore_client::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_types::name::printable;
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
-use farshore_types::trash::name_in_trash;
 use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
 
 pub(super) async fn copy_back(
@@ -115,6 +116,7 @@ impl Restorer<'_> {
     /// The copy is made under the name that the present tree gets, and an exchange puts both into their places.
     async fn replace(&self, place: Place<'_>, aside: Place<'_>) -> Result<Cloned, Error> {
         let Restorer { deployment, client, source, interruption, .. } = *self;
+        in_place::clear_away(deployment, client, place.parent, place.name, place.path).await?;
         // Only directories are placed, and the placement is read for the whole volume.
         let is_placed = client.zone_count() > 1
             && client.getattr(source).await.map_err(|error| volume_error(&self.shown, &error))?.kind == NodeKind::Directory;
@@ -123,7 +125,7 @@ impl Restorer<'_> {
         let cloned = self.copy(aside).await?;
         let repairs =
             String::from_iter(placement.repairs(client, place.path).iter().map(|command| format!("; then run {command}")));
-        let leftovers = format!("{} may be mixed with its copy {}{repairs}", place.path, aside.path);
+        let leftovers = format!("{} may lack files until you repeat the command{repairs}", place.path);
         interruption.defer(leftovers.clone());
         let anchors = deployment.anchors().await?;
         let trees = if all.is_empty() { Vec::new() } else { anchored_trees(client, &anchors, paths).await? };
@@ -137,11 +139,8 @@ impl Restorer<'_> {
                 Gathering { zones: &all, paths, interruption }.gather(client, &anchor, trees).await?;
             }
             interruption.check(paths)?;
-            let outcome = async {
-                let strangers = in_place::strangers(client, &anchors, source, place.path).await?;
-                in_place::exchange(deployment, client, (&anchors, &strangers), place.parent, place.name, aside.name).await
-            };
-            match outcome.await {
+            let trees = Trees { client, parent: place.parent, name: place.name, path: place.path, copy: aside.name, source };
+            match trees.exchange(deployment, &anchors).await {
                 Ok(()) => Ok(()),
                 Err(unfinished) => Err(unfinished.explain(client, paths).await),
             }
@@ -195,10 +194,8 @@ impl Restorer<'_> {
         if carried.is_err() {
             let _ = client.unlink(made, &draft).await;
         }
-        match client.rmdir(Ino::ROOT, carrier.as_bytes()).await {
-            Err(error) => deployment.context.note(&format!("the directory /{carrier} is left over, and can be removed: {error}")),
-            // The volume may have no trash, and what stays there expires.
-            Ok(()) => drop(take_from_trash(client, made, carrier.as_bytes()).await),
+        if let Err(error) = discard(client, Ino::ROOT, carrier.as_bytes(), made).await {
+            deployment.context.note(&format!("the directory /{carrier} is left over, and can be removed: {error}"));
         }
         carried
     }
@@ -217,11 +214,6 @@ impl Restorer<'_> {
         };
         read_for_note(deployment, client, "former tokens and quotas reach the restored tree", noted).await;
     }
-}
-
-/// Deletes a directory for good that was removed from the root.
-async fn take_from_trash(client: &Volume, directory: Ino, name: &[u8]) -> Result<(), FsError> {
-    client.rmdir(client.parent(directory).await?, &name_in_trash(Ino::ROOT, directory, name)).await
 }
 
 /// Follows no symbolic link, because a client may have made it.

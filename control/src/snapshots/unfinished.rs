@@ -14,12 +14,12 @@ const NAMED_MAX: usize = 10;
 pub(super) enum Unfinished {
     /// The restored files need more than the quotas of these directories allow. So no name was moved.
     TooLarge(Vec<(Ino, Amount)>),
-    /// A step before the first rename has failed, or the only rename.
+    /// A step has failed before any restored file was in its place, and the tree has its entries.
     Failed(FsError),
-    /// Names were moved, and have gone back. They may have taken along what programs wrote meanwhile.
+    /// The restored files have gone back to the copy. They may have taken along what programs wrote meanwhile.
     Undone(FsError),
-    /// The copy has some or all of the present files.
-    Mixed(FsError),
+    /// The tree is neither as it was nor restored, as after a kill.
+    Incomplete(FsError),
 }
 
 impl From<FsError> for Unfinished {
@@ -61,7 +61,7 @@ impl Unfinished {
                     }
                     FsErrorKind::Refused(ErrorKind::NotFound) => "a program has removed or renamed it, a part of it or its copy",
                     FsErrorKind::Refused(ErrorKind::QuotaExceeded) => {
-                        "root's quota has no room for the directories whose owners change; raise it"
+                        &format!("new directories must take its entries, and {}", cause(&error))
                     }
                     _ => &format!("the exchange was refused ({error})"),
                 };
@@ -77,15 +77,15 @@ impl Unfinished {
                     retry(&error)
                 ),
             ),
-            Unfinished::Mixed(error) => (
-                format!("{path} is mixed with its restored copy: {}", cause(&error)),
-                format!("keep {copy}, which has files that were in {path}; {}", retry(&error)),
+            Unfinished::Incomplete(error) => (
+                format!("{path} lacks files, because its restore could neither finish nor go back: {}", cause(&error)),
+                format!("keep {copy} and `.restoring-*` beside it, which have the former files; {}", retry(&error)),
             ),
         };
         Error::failed(printable(&what), printable(&fix))
     }
 }
 
-pub(super) fn had_no_effect(error: &FsError) -> bool {
+fn had_no_effect(error: &FsError) -> bool {
     matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::Io)
 }

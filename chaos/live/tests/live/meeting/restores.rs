@@ -2,10 +2,11 @@
 
 use super::{SINGLE, mount, shell};
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{MountSpec, World, fuse, topology, tree, wait_for};
+use farshore_live::{MountSpec, World, fuse, process, topology, tree, wait_for};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::process::Stdio;
 
 /// Leaves removed journals, lock files and replaced files in the trash, and hard links within the tree and out of it.
 const PROJECT: &str = "
@@ -138,6 +139,42 @@ fn law_40_a_directory_that_is_restored_in_place_keeps_its_token_and_its_quota() 
     shell(&mount.join("p"), "mv team old");
     let said = world.operate(PRIMARY, "snapshot restore demo good --path /p --replace").done().stderr;
     assert!(said.lines().any(|line| line.contains("the quota of /p.replaced-") && line.contains("/old stays")), "{said}");
+}
+
+#[test]
+fn law_40_a_killed_restore_in_place_exposes_nothing_and_its_repetition_loses_nothing() {
+    const DESCRIBE: &str = "find . -printf '%p %m %U\\n' | sort; lsattr -d . team; lsattr . team | sort";
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let (mount, run) = (mount(&world, "all", UNCACHED), |line: &str| drop(world.operate(PRIMARY, line).done()));
+    // The kills come while the former files leave, and while the restored ones arrive.
+    for (name, watched, exists) in [("early", "former-1", false), ("late", "good-1", true)] {
+        let (parent, top) = (mount.join(name), mount.join(name).join("p"));
+        shell(mount.path(), &format!("mkdir -p {name}/p/team; cd {name}/p/team; touch $(seq -f good-%g 100); chattr +a good-1"));
+        let good = shell(&top, DESCRIBE);
+        run(&format!("quota set demo --path /{name}/p/team --inodes 999"));
+        run(&format!("snapshot create demo {name} --path /{name}"));
+        shell(&top.join("team"), "chattr -a good-1; rm *; touch $(seq -f former-%g 300); chmod 700 .; chown 7 .; chattr +i . *");
+        let former = shell(&top, DESCRIBE);
+
+        let restore = format!("snapshot restore demo {name} --path /{name}/p --replace");
+        let mut command = world.command(&Vec::from_iter(restore.split(' ')));
+        let mut running = process::Running(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+        while top.join("team").join(watched).exists() != exists {
+            let has_failed = running.0.try_wait().unwrap().is_some_and(|status| !status.success());
+            assert!(!has_failed, "{restore} has failed");
+        }
+        drop(running);
+        assert_eq!(shell(&parent, "find . -name 'former-*' -printf '%h\\n' | sort -u | xargs stat -c %a | sort -u"), "700\n");
+
+        run(&restore);
+        assert_eq!(shell(&top, DESCRIBE), good, "{name}");
+        let aside = shell(&parent, "find . -name 'former-*' | cut -d/ -f2 | sort -u");
+        assert!(aside.starts_with("p.replaced-") && aside.lines().count() == 1, "{name}: {aside}");
+        assert_eq!(shell(&parent.join(aside.trim()), DESCRIBE), former, "{name}");
+        assert_eq!(shell(&parent, "find . -name '.restoring*'"), "");
+    }
+    run("quota check demo");
 }
 
 #[test]

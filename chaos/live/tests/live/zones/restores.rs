@@ -4,7 +4,7 @@ use super::features::{Site, column};
 use super::{SMALL, listed, start_from};
 use crate::writeback::{KEEPING, shell};
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{MountSpec, Output, fuse, process, topology, wait_for};
+use farshore_live::{MountSpec, fuse, process, topology, wait_for};
 use farshore_types::topology::bucket_process;
 use farshore_types::zone::MAX_MOVES;
 use serde_json::json;
@@ -12,7 +12,6 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Extended attributes make the working directory too heavy for a transfer sooner than names do.
@@ -132,7 +131,7 @@ fn a_restore_names_all_quotas_that_are_too_small_and_exchanges_owners_whose_quot
     site.sh("mkdir -p z2/q/in; touch z2/q/in/a z2/q/in/b; chown 71:81 z2/q; chown 73 z2/q/in");
     site.run("snapshot create demo before");
     site.sh("chown 72:82 z2/q; chown 74 z2/q/in; touch owned; chown 74 owned");
-    // The copy fills the quotas of the restored owners, and user 74 is above its quota.
+    // The copy fills the quotas of the restored owners, and the present ones have no room for a directory that is set aside.
     for target in ["--path /z2/q", "--path /z2/q/in", "--uid 71", "--uid 72", "--uid 74", "--gid 81", "--gid 82"] {
         site.run(&format!("quota set demo {target} --inodes 1"));
     }
@@ -142,156 +141,69 @@ fn a_restore_names_all_quotas_that_are_too_small_and_exchanges_owners_whose_quot
     for line in ["trash empty demo --yes", "quota set demo:/z2/q --inodes 3", "quota set demo:/z2/q/in --inodes 2", restore] {
         site.run(line);
     }
-    assert_eq!(site.sh("echo $(stat -c %u:%g z2/q z2/q/in z2/q.replaced-* z2/q.replaced-*/in)"), "71:81 73:0 72:82 0:0");
+    assert_eq!(site.sh("echo $(stat -c %u:%g z2/q z2/q/in z2/q.replaced-* z2/q.replaced-*/in)"), "71:81 73:0 0:0 0:0");
 }
 
 #[test]
-fn a_restore_exchanges_owners_although_root_has_no_room_for_the_directories_that_it_sets_aside() {
+fn a_directory_that_is_set_aside_without_its_group_is_closed_and_one_that_root_has_no_room_for_changes_nothing() {
     let mut site = Site::start("");
-    site.sh("mkdir -p z2/q/in; chown -R 71:81 z2/q; chmod 750 z2/q");
+    site.sh("mkdir -p z2/q/in; touch z2/q/old; chown -R 71:81 z2/q; chmod 750 z2/q");
     site.run("snapshot create demo before");
-    site.sh("touch owned; chown -R 72:82 z2/q owned; chmod 770 z2/q");
-    for target in ["--path /z2/q/in", "--gid 82", "--gid 0"] {
-        site.run(&format!("quota set demo {target} --inodes 1"));
-    }
-    // Root's group gets room for one of the two directories, and group 82 takes neither.
-    let used = site.json("quota get demo --gid 0")["used_inodes"].as_u64().unwrap();
-    site.run(&format!("quota set demo --gid 0 --inodes {}", used + 1));
-    site.run("snapshot restore demo before --path /z2/q --replace");
-    assert_eq!(site.sh("echo $(stat -c %u:%g:%a z2/q z2/q.replaced-*)"), "71:81:750 72:81:700");
-    assert_eq!(site.sh("echo $(stat -c %u:%g:%a z2/q/in z2/q.replaced-*/in)"), "71:81:755 72:0:700");
-    site.run("quota check demo");
-}
-
-#[test]
-fn a_restore_needs_room_in_root_s_quota_for_directories_whose_owners_change() {
-    let mut site = Site::start("");
-    site.sh("mkdir -p z2/q/in; touch z2/q/old; chown -R 71 z2/q; chmod 700 z2/q/in z2/q");
-    site.run("snapshot create demo before");
-    site.sh("mv z2/q/old z2/q/new; chown -R 72 z2/q; chmod 755 z2/q/in z2/q");
-    for target in ["--path /z2/q/in", "--uid 0"] {
+    site.sh("mv z2/q/old z2/q/new; chown -R 72:82 z2/q; chmod 770 z2/q");
+    for target in ["--path /z2/q/in", "--gid 82"] {
         site.run(&format!("quota set demo {target} --inodes 1"));
     }
     let restore = "snapshot restore demo before --path /z2/q --replace";
-    // Root gets room for both copies, and for one of the two present directories.
-    let fail = |site: &mut Site| {
-        let used = site.json("quota get demo --uid 0")["used_inodes"].as_u64().unwrap();
-        site.run(&format!("quota set demo --uid 0 --inodes {}", used + 3));
-        let said = site.world.operate(PRIMARY, restore).stderr;
-        assert!(said.contains("root's quota has no room"), "{said}");
-        (said, site.sh("rm -r z2/q.replaced-*; echo $(stat -c %u:%a z2/q z2/q/in; ls z2/q)"))
-    };
-    assert_eq!(fail(&mut site).1, "72:755 72:755 in new");
+    // Root gets room for both copies, and for one of the two new directories.
+    site.run("quota set demo --uid 0 --inodes 999");
+    let used = site.json("quota get demo --uid 0")["used_inodes"].as_u64().unwrap();
+    site.run(&format!("quota set demo --uid 0 --inodes {}", used + 3));
+    site.refused(restore, "new directories must take its entries, and the quota of user 0");
+    site.run("quota delete demo --uid 0");
+    let left = site.sh("rm -r z2/q.replaced-*; echo $(stat -c %u:%g:%a z2/q z2/q/in; ls z2/q; find z2 -name '.restoring*')");
+    assert_eq!(left, "72:82:770 72:82:755 in new");
 
-    site.run("quota set demo --uid 72 --inodes 1");
-    let (said, left) = fail(&mut site);
-    assert!(said.contains("/z2/q could not get back its owner 72") && left == "0:755 72:755 in new", "{said} {left}");
-    ["quota delete demo --uid 72", "quota delete demo --uid 0"].iter().for_each(|line| drop(site.run(line)));
-    site.sh("chown 72 z2/q");
     site.run(restore);
-    assert_eq!(site.sh("echo $(stat -c %u z2/q z2/q.replaced-* z2/q.replaced-*/in; ls z2/q)"), "71 72 72 in old");
+    assert_eq!(site.sh("echo $(stat -c %u:%g:%a z2/q z2/q.replaced-*)"), "71:81:750 72:0:700");
+    assert_eq!(site.sh("echo $(stat -c %u:%g:%a z2/q/in z2/q.replaced-*/in)"), "71:81:755 72:0:700");
+    assert_eq!(site.sh("echo $(ls z2/q; ls z2/q.replaced-*; find z2 -name '.restoring*')"), "in old in new");
+    site.run("quota check demo");
 }
 
-/// The directory that gets the private files in a restore.
-#[derive(Clone, Copy, PartialEq)]
-enum Receiver {
-    Present,
-    Copy,
-}
-
-/// Restores `z2/NAME`, and expects the receiver to be root's alone whenever it has a file. Returns whether this was seen before the end of
-/// the exchange, at which the other directory opens.
-fn watch_restore(site: &Site, name: &str, receiver: Receiver) -> bool {
-    let (world, restore) = (&site.world, format!("snapshot restore demo before --path /z2/{name} --replace"));
-    let access = |path: &Path| fs::metadata(path).map(|it| (it.mode() & 0o777, it.uid())).unwrap();
-    std::thread::scope(|scope| {
-        let (restoring, mut is_seen, mut open_at) = (scope.spawn(|| world.operate(PRIMARY, &restore).done()), false, None);
-        while !restoring.is_finished() {
-            let mut names =
-                fs::read_dir(site.mount.join("z2")).unwrap().flatten().filter_map(|it| it.file_name().into_string().ok());
-            let Some(copy) = names.find(|it| it.starts_with(&format!("{name}.replaced"))) else { continue };
-            let pair = if receiver == Receiver::Present { [name, &copy] } else { [&copy, name] };
-            let ([gets, gives], began) = (pair.map(|it| site.mount.join("z2").join(it)), Instant::now());
-            if gets.join("1").exists() {
-                assert_eq!(access(&gets), (0o700, 0), "{gets:?}");
-                // The restore pauses for longer than a client uses an old mode. This mount's view may be a second old too.
-                assert!(
-                    open_at.is_none_or(|at: Instant| at.elapsed() > Duration::from_millis(500)),
-                    "{gets:?} was open just now"
-                );
-                is_seen |= access(&gives).0 == 0o700;
-            } else if access(&gets).0 != 0o700 {
-                open_at = Some(began);
-            }
-        }
-        is_seen
-    })
-}
-
+/// Just after the restore has changed the owner, root widens the mode, as the former owner's mount would still allow, and takes a name.
 #[test]
-fn law_36_no_directory_is_open_to_others_while_it_has_the_files_of_a_private_one() {
+fn law_36_a_restore_takes_back_a_late_chmod_and_keeps_a_late_file() {
     let mut site = Site::start("");
-    site.sh("mkdir -m 755 z2/closed; chown 71 z2/closed; mkdir -m 700 z2/opened; (cd z2/opened; touch $(seq 300))");
-    site.run("snapshot create demo before");
-    for (name, change, receiver, modes) in [
-        ("closed", "chown 0 .; chmod 700 .; touch $(seq 300)", Receiver::Copy, "71:755 0:700"),
-        ("opened", "rm *; chown 72 .; chmod 755 .", Receiver::Present, "0:700 72:755"),
-    ] {
-        site.run(&format!("quota set demo:/z2/{name} --inodes 999"));
-        // On a busy machine, a whole exchange can pass between two looks.
-        let is_seen = (0..10).any(|_| {
-            site.sh(&format!("rm -rf z2/*.replaced-*; (cd z2/{name}; {change})"));
-            watch_restore(&site, name, receiver)
-        });
-        assert!(is_seen, "no exchange of {name} was seen under way");
-        assert_eq!(site.sh(&format!("echo $(stat -c %u:%a z2/{name} z2/{name}.replaced-*)")), modes);
-    }
-}
-
-/// Restores a private directory whose owner has changed, and returns its path with the command's output. Just after the restore has taken
-/// the directory, root renames an entry to `late` and widens the mode, as the former owner's mount would still allow.
-fn restore_with_late_changes(site: &mut Site, entry: &str) -> (String, Output) {
     let timely = (0..10).find_map(|attempt| {
         let path = format!("z2/{attempt}");
-        site.sh(&format!("mkdir -m 700 {path} {path}/limited; touch {path}/private; chown 71 {path}"));
+        site.sh(&format!("mkdir -m 700 {path} {path}/limited; echo old > {path}/private; chown 71 {path}"));
         site.run(&format!("snapshot create demo before-{attempt}"));
         site.run(&format!("quota set demo:/{path}/limited --inodes 9"));
-        site.sh(&format!("rm {path}/private; touch {path}/early; chown 72 {path}"));
+        site.sh(&format!("rm {path}/private; chown 72 {path}"));
         let (world, directory) = (&site.world, site.mount.join(&path));
         let restore = format!("snapshot restore demo before-{attempt} --path /{path} --replace");
         std::thread::scope(|scope| {
             let mut owned_at = Instant::now();
-            let restoring = scope.spawn(|| world.operate(PRIMARY, &restore));
+            let restoring = scope.spawn(|| world.operate(PRIMARY, &restore).done());
             while let (began, 72, false) = (Instant::now(), directory.metadata().unwrap().uid(), restoring.is_finished()) {
                 owned_at = began;
             }
-            let renamed = fs::rename(directory.join(entry), directory.join("late"));
             fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
             // On a busy machine, the changes can come later than any mount would allow them.
-            let is_timely = renamed.is_ok() && owned_at.elapsed() < Duration::from_millis(500);
+            let is_timely =
+                fs::File::create_new(directory.join("private")).is_ok() && owned_at.elapsed() < Duration::from_millis(500);
             while is_timely && !restoring.is_finished() {
-                assert!(!directory.join("private").exists() || directory.metadata().unwrap().mode() & 0o777 == 0o700);
+                let is_back = directory.join("private").metadata().is_ok_and(|it| it.len() > 0);
+                assert!(!is_back || directory.metadata().unwrap().mode() & 0o777 == 0o700);
             }
-            is_timely.then(|| (path, restoring.join().unwrap()))
+            is_timely.then_some(path)
         })
     });
-    timely.expect("the changes never came in time")
-}
-
-#[test]
-fn law_36_a_restore_takes_back_a_late_chmod_and_follows_a_late_rename() {
-    let mut site = Site::start("");
-    let (path, output) = restore_with_late_changes(&mut site, "early");
-    output.done();
-    assert_eq!(site.sh(&format!("echo $(ls {path}; ls {path}.replaced-*)")), "limited private late limited");
-}
-
-#[test]
-fn a_restore_changes_nothing_if_a_directory_with_a_quota_is_renamed_during_its_pause() {
-    let mut site = Site::start("");
-    let (path, output) = restore_with_late_changes(&mut site, "limited");
-    assert!(!output.status.success() && output.stderr.contains("a program has removed or renamed"), "{}", output.stderr);
-    assert_eq!(site.sh(&format!("echo $(stat -c %u {path}; ls {path})")), "72 early late");
+    let path = timely.expect("the changes never came in time");
+    assert_eq!(
+        site.sh(&format!("echo $(stat -c %u:%a {path}; cat {path}/private; stat -c %s {path}/private.conflict-*)")),
+        "71:700 old 0"
+    );
 }
 
 #[test]
@@ -311,12 +223,11 @@ fn one_rename_replaces_a_file_in_a_full_quota_but_not_an_immutable_file() {
 }
 
 #[test]
-fn a_snapshot_that_just_fits_is_restored_although_its_exchanges_need_each_other_s_room() {
+fn a_snapshot_that_just_fits_is_restored_into_a_directory_that_is_above_its_quota() {
     let mut site = Site::start("");
     site.sh("(mkdir -p z2/q/many; cd z2/q; echo old > a; touch many/1; head -c 20K /dev/zero > large)");
     site.run("snapshot create demo before");
-    // The directory is above its quota, so `extra` could not come back. One exchange needs the space that the other frees, and that one needs
-    // the inode that the first frees.
+    // Neither `large` nor `many` fits before the other has left.
     site.sh("(cd z2/q; echo new > a; rm -r many large; mkdir large; touch large/1 extra; head -c 20K /dev/zero > many)");
     site.run("quota set demo:/z2/q --inodes 4 --capacity 32KiB");
     site.run("snapshot restore demo before --path /z2/q --replace");
@@ -374,7 +285,7 @@ fn behind_a_blocked_move_a_cancelled_one_fails_its_restore_and_a_refused_one_lea
     assert_eq!(listed(&world, "/pinned"), pinned);
     run("zone move demo:/z1 --cancel").done();
 
-    // The restore has read the former limit. So it begins, divides the exchange of `a`, and must take all its steps back.
+    // The restore has read the former limit. So it begins, and must take all its steps back.
     let said = restore_while(&|| {
         // The limit holds at once, but its command waits for the writer's journal.
         std::thread::scope(|scope| {
