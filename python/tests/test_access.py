@@ -2,10 +2,13 @@
 
 import errno
 import math
+import os
+import pathlib
+import tomllib
 from typing import Any
 
 import pytest
-from support import make_token, operate, wait_for
+from support import PRIMARY, make_token, operate, wait_for
 
 from farshore import FarshoreFileSystem
 
@@ -46,6 +49,17 @@ def test_a_revoked_token_ends_a_running_client(top: str) -> None:
         FarshoreFileSystem(file, read_only=True).exists(top)
 
 
+def test_all_options_are_taken_together(token: str, top: str, tmp_path: pathlib.Path) -> None:
+    with open(os.environ["FARSHORE_TOPOLOGY"], "rb") as topology:
+        node = tomllib.load(topology)["region"][PRIMARY]["nodes"][0]["listen"]
+    options: dict[str, Any] = {"region": PRIMARY, "background_jobs": False, "connect_timeout": 300.0, "call_timeout": math.inf}
+    options |= {"cache_size": 100 << 20, "cache_group": "python"}
+    writer = FarshoreFileSystem(token, nodes=node, consistency="close-to-open", read_only=False, cache_dir=str(tmp_path), **options)
+    writer.pipe_file(f"{top}/file", b"text")
+    reader = FarshoreFileSystem(token, nodes=[node], consistency="region", read_only=True, cache_dir=[tmp_path], **options)
+    assert reader.cat_file(f"{top}/file") == b"text"
+
+
 @pytest.mark.parametrize(
     ("options", "exception", "words"),
     [
@@ -55,6 +69,7 @@ def test_a_revoked_token_ends_a_running_client(top: str) -> None:
         ({"consistency": "eventual"}, ValueError, "close-to-open"),
         ({"nodes": "no-port"}, ValueError, "HOST:PORT"),
         ({"call_timeout": math.nan}, ValueError, "call_timeout"),
+        ({"call_timeout": 0}, ValueError, "call_timeout"),
         ({"cache_size": -1}, ValueError, "cache_size"),
         ({"metadata_cache": -1}, ValueError, "metadata_cache"),
         ({"cache_directory": "x"}, TypeError, "cache_directory"),

@@ -14,7 +14,7 @@ import fsspec
 import pytest
 from support import content, operate, run_python
 
-from farshore import FarshoreFileSystem
+from farshore import FarshoreFile, FarshoreFileSystem
 
 
 def step(file: IO[bytes], chance: random.Random) -> object:
@@ -87,6 +87,24 @@ def test_modes(fs: FarshoreFileSystem, top: str) -> None:
         reader.write(b"x")
     with pytest.raises(ValueError, match="closed"):
         reader.read()
+
+
+def test_an_open_file_describes_itself(fs: FarshoreFileSystem, top: str) -> None:
+    path = f"{top}/file"
+    fs.pipe_file(path, b"one")
+    with fs.open(path=path, mode="ab", block_size=4096, cache_options=None) as file:
+        assert isinstance(file, FarshoreFile) and isinstance(file, io.BufferedIOBase) and (file.fs, file.path) == (fs, path)
+        assert (file.write(b" two"), file.size, file.writable(), file.readable()) == (4, 7, True, False)
+    assert file.closed
+    with fs.open(path) as reader:
+        assert reader.seekable() and reader.seek(-3, os.SEEK_END) == 4 and reader.read() == b"two"
+
+
+def test_a_file_without_autocommit_appears_only_if_it_is_committed(fs: FarshoreFileSystem, top: str) -> None:
+    kept, dropped = (fs.open(f"{top}/{name}", "wb", autocommit=False) for name in ("kept", "dropped"))
+    kept.commit()  # type: ignore[attr-defined]
+    dropped.discard()  # type: ignore[attr-defined]
+    assert fs.ls(top) == [f"{top}/kept"]
 
 
 def test_other_clients_see_what_was_synced(fs: FarshoreFileSystem, top: str) -> None:

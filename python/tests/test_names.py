@@ -1,8 +1,10 @@
 """Names, attributes and the exceptions about them."""
 
+import datetime
 import errno
 import json
 import os
+import pathlib
 import re
 import stat
 import tomllib
@@ -67,6 +69,40 @@ def test_attributes(fs: FarshoreFileSystem, token: str, top: str) -> None:
     fs.touch(path, truncate=False)
     assert (fs.cat_file(path), stat.S_IMODE(fs.info(path)["mode"])) == (b"one", 0o600)
     assert fs.created(path) <= modified < fs.modified(path) and fs.ukey(path) != key
+
+
+def test_a_link_is_described_as_its_target(fs: FarshoreFileSystem, top: str) -> None:
+    file, link, dangling = (f"{top}/{name}" for name in ("file", "link", "dangling"))
+    fs.pipe_file(file, b"text")
+    fs.symlink(target="file", path=link)
+    fs.symlink("nothing", dangling)
+    assert fs.isfile(link) and fs.lexists(dangling) and not fs.exists(dangling)
+    info = fs.info(link)
+    expected = {"name": link, "type": "file", "size": 4, "islink": True, "destination": "file", "nlink": 1, "gid": os.getegid()}
+    assert {key: info[key] for key in expected} == expected and isinstance(info["version"], int)
+    assert [fs.created(file), fs.modified(file)] == [datetime.datetime.fromtimestamp(info[key], datetime.UTC) for key in ("created", "mtime")]
+
+
+def test_trees_are_made_walked_and_removed_by_the_parameters_of_fsspec(fs: FarshoreFileSystem, top: str) -> None:
+    directory, file = f"{top}/a/b", f"{top}/a/b/file"
+    with pytest.raises(FileNotFoundError):
+        fs.mkdir(path=directory, create_parents=False)
+    fs.makedirs(directory)
+    with pytest.raises(FileExistsError):
+        fs.makedirs(directory)
+    fs.makedirs(path=directory, exist_ok=True)
+    fs.pipe_file(path=file, value=b"text", mode="create")
+    with pytest.raises(FileExistsError):
+        fs.pipe_file(file, b"other", "create")
+    assert fs.ls(pathlib.Path(directory)) == fs.ls(f"farshore://{directory}") == fs.glob(f"{top}/*/*/f*") == [file]
+    assert [step[0] for step in fs.walk(path=top, maxdepth=2, topdown=False, on_error="raise")] == [f"{top}/a", top]
+    assert fs.du(top) == 4  # type: ignore[no-untyped-call]
+    fs.touch(file)
+    assert fs.size(file) == 0
+    fs.rm_file(path=file)
+    fs.rmdir(path=directory)
+    fs.rm(path=top, recursive=True, maxdepth=3)
+    assert not fs.exists(top)
 
 
 def test_no_walk_and_no_removal_follows_a_link_to_a_directory(fs: FarshoreFileSystem, top: str) -> None:

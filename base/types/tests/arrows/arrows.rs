@@ -112,11 +112,6 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-sim-node", &["farshore-primary"]),
     // Starts the binary, talks to it over the wire, and reads the histories that it writes. It links none of its internals.
     ("farshore-live", &["farshore-history", "farshore-wire", "farshore-types"]),
-    // Uses the two libraries, and the crates whose types are in their signatures.
-    (
-        "farshore-frozen",
-        &["farshore-control", "farshore-client", "farshore-codec", "farshore-objects", "farshore-wire", "farshore-types"],
-    ),
     ("farshore-clouds", &[]),
     ("farshore-mutate", &[]),
     (

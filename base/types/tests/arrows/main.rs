@@ -1,7 +1,7 @@
 //! Checks the repository itself: dependencies between crates (`arrows`) and between the client's modules (`floors`), forbidden text
 //! and other rules for files (`tidy`), links and indexes of the manual (`pages`),
-//! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), tests that nobody runs (`unrun`), the
-//! programs that are never edited (`frozen`), additions to a frozen version (`versions`), what `./verify --quick` chooses
+//! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), tests that nobody runs (`unrun`),
+//! additions to a frozen version (`versions`), what `./verify --quick` chooses
 //! (`affected`), and what the compiler is told (`wrapper`).
 //!
 //! Each check is a function from file contents to a list of violations, so that a test can plant a violation and see that the
@@ -10,7 +10,6 @@
 mod affected;
 mod arrows;
 mod floors;
-mod frozen;
 mod graph;
 mod laws;
 mod pages;

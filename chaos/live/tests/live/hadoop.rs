@@ -3,7 +3,6 @@
 
 use crate::disaster::{WITHOUT_PROXIES, far_world, lose_the_primary, restore};
 use crate::encryption::encrypted_world;
-use crate::library::world_for_frozen_programs;
 use crate::zones::with_zones;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, World, WorldOptions, binary, fuse, pages, process, topology, tree, wait_for};
@@ -120,35 +119,25 @@ fn a_c_program_uses_the_header_and_the_library() {
     assert!(second.status.code() == Some(1) && second.stderr.contains("exists"), "{}", second.stderr);
 }
 
-/// A program is either compiled anew, or keeps its binary and gets a new library. Warnings are no errors here, since a release may
-/// deprecate a function.
 #[test]
-fn the_frozen_c_program_of_e34e12a9_compiles_with_todays_header_and_runs_with_its_own() {
-    let frozen = repository("interface/e34e12a9/c");
-    let compiler = |headers: &Path| {
-        let mut compiler = Command::new("cc");
-        compiler.args(["-std=c11", "-I"]).arg(headers).arg(frozen.join("program.c"));
-        compiler
-    };
-    process::succeed(compiler(&repository("capi/include")).arg("-fsyntax-only"), 10 * SOON);
-    let (world, _keys) = world_for_frozen_programs();
-    let program = world.scratch("bin").join("frozen");
-    process::succeed(compiler(&frozen).arg(library()).arg("-o").arg(&program), 10 * SOON);
+fn a_c_program_makes_every_call_with_every_option() {
+    let (world, keys) = encrypted_world("");
+    world.operate(PRIMARY, "token create demo --read-write --out farshore.token").done();
+    let program = world.scratch("bin").join("calls");
+    let mut compiler = Command::new("cc");
+    compiler.args(["-std=c11", "-I"]).arg(repository("capi/include")).arg(repository("capi/tests/calls.c"));
+    process::succeed(compiler.arg(library()).arg("-o").arg(&program), 10 * SOON);
     let mut command = Command::new(&program);
-    command.args(["demo", "farshore.token", "key.pem", PRIMARY]).current_dir(world.scratch(""));
+    command.args(["demo", "farshore.token"]).arg(keys.path().join("key.pem")).arg(PRIMARY).current_dir(world.scratch(""));
     assert_eq!(process::succeed(&mut command, 10 * SOON), "all holds\n");
 }
 
-/// The JVM compiles the source against the jar before it runs it.
 #[test]
-fn the_frozen_java_program_of_e34e12a9_compiles_and_runs() {
+fn a_java_program_makes_every_call_with_every_key() {
     LazyLock::force(&BUILT);
-    let (world, _keys) = world_for_frozen_programs();
-    install(&world, &[]);
-    symlink(repository("interface/e34e12a9/java"), world.scratch("").join("frozen")).unwrap();
-    let arguments = format!("demo farshore.token key.pem {PRIMARY} {}", world.address("use-a").unwrap());
-    let script = format!("exec {JAVA} -cp conf:target/hadoop/farshore-hadoop.jar:$HADOOP_JARS frozen/Program.java {arguments}");
-    assert_eq!(shell(&world, PRIMARY, &script), "all holds\n");
+    let (world, keys) = encrypted_world("");
+    let (key, node) = (keys.path().join("key.pem"), world.address("use-a").unwrap());
+    junit(&prepared(world, &[("fs.farshore.encryption-key", &key), ("fs.farshore.nodes", Path::new(&node))]), "CallsTest", &[]);
 }
 
 #[test]

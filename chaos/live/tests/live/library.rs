@@ -14,7 +14,6 @@ mod mirror;
 mod streams;
 
 use crate::console::scrape;
-use crate::encryption::encrypted_world;
 use farshore_client::{AccessError, ConnectOptions, connect};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, WorldOptions, fuse, wait_for};
@@ -40,14 +39,6 @@ fn token(world: &World, name: &str, options: &str) -> PathBuf {
     let listed = || world.operate(MIRROR, "token list --region eu-west").done().text();
     wait_for("the mirror to know the token", SOON, || listed().contains(made["id"].as_str().unwrap()).then_some(()));
     file
-}
-
-/// A deployment for the frozen programs in `interface/`, which find their token and the volume's key in its directory.
-pub fn world_for_frozen_programs() -> (World, tempfile::TempDir) {
-    let (world, keys) = encrypted_world("");
-    fs::copy(keys.path().join("key.pem"), world.scratch("").join("key.pem")).unwrap();
-    world.operate(PRIMARY, "token create demo --read-write --out farshore.token").done();
-    (world, keys)
 }
 
 #[test]

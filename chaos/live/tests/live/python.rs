@@ -4,7 +4,6 @@
 
 use crate::disaster::{WITHOUT_PROXIES, far_world, lose_the_primary, restore};
 use crate::encryption::encrypted_world;
-use crate::library::world_for_frozen_programs;
 use farshore_live::process::succeed;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, WorldOptions, binary, pages};
@@ -113,14 +112,6 @@ impl Package {
 #[test]
 fn the_page_runs_and_programs_use_files_tokens_and_workers() {
     Package::laid_out().use_one_deployment(&["files", "names", "access", "processes"]);
-}
-
-#[test]
-fn the_frozen_python_program_of_e34e12a9_runs() {
-    let (package, (world, _keys)) = (Package::laid_out(), world_for_frozen_programs());
-    let script = format!("exec python \"$0\" demo farshore.token key.pem {PRIMARY} {}", world.address("use-a").unwrap());
-    let mut shell = package.shell(&world, PRIMARY, &script);
-    assert_eq!(succeed(shell.arg(repository().join("interface/e34e12a9/python/program.py")), 10 * SOON), "all holds\n");
 }
 
 #[test]

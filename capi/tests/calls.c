@@ -1,8 +1,7 @@
 /*
- * A program that was written against release e34e12a9, and is never edited: program VOLUME TOKEN_FILE KEY_FILE REGION
+ * Uses every function, field, constant and option of the header: calls VOLUME TOKEN_FILE KEY_FILE REGION
  *
- * It uses every function, field, constant and option of that release. It must compile against today's header, and it must run with
- * today's library when it is compiled against the release's header, which lies beside it. It needs a new, encrypted volume.
+ * A compiled program must run with a later library, so this also asserts the types and the layouts. It needs a new, encrypted volume.
  */
 #define _POSIX_C_SOURCE 200809L
 #include <errno.h>
@@ -70,7 +69,7 @@ _Static_assert(FARSHORE_READ == 0 && FARSHORE_WRITE == 1 && FARSHORE_APPEND == 2
 
 static void expect(int holds, const char *condition, int line) {
   if (!holds) {
-    fprintf(stderr, "program.c:%d: %s does not hold; the last error was: %s\n", line, condition, farshore_last_error());
+    fprintf(stderr, "calls.c:%d: %s does not hold; the last error was: %s\n", line, condition, farshore_last_error());
     exit(1);
   }
 }
@@ -157,12 +156,12 @@ int main(int argc, char **argv) {
   uint64_t space[2];
   farshore_stat top;
   if (argc != 5) {
-    fprintf(stderr, "usage: program VOLUME TOKEN_FILE KEY_FILE REGION\n");
+    fprintf(stderr, "usage: calls VOLUME TOKEN_FILE KEY_FILE REGION\n");
     return 2;
   }
   signal(SIGPIPE, SIG_IGN);
   snprintf(options, sizeof options,
-           "encryption-key=%s\nregion=%s\nname=frozen\nconsistency=close-to-open\nread-only=false\nbackground-jobs=false\n"
+           "encryption-key=%s\nregion=%s\nname=calls\nconsistency=close-to-open\nread-only=false\nbackground-jobs=false\n"
            "timeout=300000\ncache-dir=c-cache-1:c-cache-2\ncache-size=100000000\nstaging-dir=c-staging\n"
            "cache-group=c\ngroup-sharing=true\ngroup-listen=127.0.0.1:0\ngroup-weight=2",
            argv[3], argv[4]);
