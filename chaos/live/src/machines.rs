@@ -8,6 +8,7 @@ use crate::world::SOON;
 use crate::{LineSpec, binary, fuse, wait_for};
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::path::PathBuf;
 
 /// Dropping it kills all processes of the machines.
 pub struct Machines {
@@ -48,6 +49,12 @@ impl Machines {
             (inside.into_iter().filter(|pid| process::signal(*pid, libc::SIGKILL)).count() == 0).then_some(())
         });
         fs::remove_file(file).unwrap();
+    }
+
+    /// A path below a running machine's root, by which the test sees that machine's mounts.
+    pub fn path(&self, name: &str, below_root: &str) -> PathBuf {
+        let holder = fs::read_to_string(self.hosts.dir(name).join("holder")).unwrap();
+        format!("/proc/{}/root/{below_root}", holder.trim()).into()
     }
 
     /// Runs a script as root in the machine's home, until its first command that fails.

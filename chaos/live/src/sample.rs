@@ -11,6 +11,8 @@ use std::process::Command;
 
 /// The fields of a listing that a restore does not keep.
 pub const NEW_AFTER_RESTORE: [&str; 3] = ["ctime=", "inode=", "birth="];
+/// The fields of a listing that a commit sets to its own time.
+pub const TIMES: [&str; 4] = ["mtime=", "atime=", "ctime=", "birth="];
 
 /// A path below `chaos/samples`, for example `5e5fe75/listing.txt`.
 pub fn path(name: &str) -> PathBuf {

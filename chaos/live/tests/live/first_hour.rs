@@ -20,13 +20,13 @@ fn start(delay: Duration) -> (Machines, String) {
     (machines, variables)
 }
 
-fn json(machines: &Machines, name: &str, line: &str) -> Value {
+pub fn json(machines: &Machines, name: &str, line: &str) -> Value {
     let ended = machines.try_run(name, &format!("farshore {line} --json"));
     serde_json::from_slice(&ended.stdout).unwrap_or_else(|error| panic!("{line}: {error}: {}", ended.stderr))
 }
 
 /// Waits until a script succeeds, and returns what it has printed.
-fn soon(machines: &Machines, name: &str, script: &str) -> String {
+pub fn soon(machines: &Machines, name: &str, script: &str) -> String {
     let passed = || Some(machines.try_run(name, script)).filter(|ended| ended.status.success());
     String::from_utf8(wait_for(script, 2 * SOON, passed).stdout).unwrap()
 }

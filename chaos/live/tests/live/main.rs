@@ -70,6 +70,7 @@ mod refused_locks;
 mod restart;
 mod rewind;
 mod rolling_upgrade;
+mod sample_2bf94daa;
 mod sample_5e5fe75;
 mod sample_7dc3be6;
 mod sample_e34e12a9;

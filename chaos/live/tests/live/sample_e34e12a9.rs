@@ -2,7 +2,7 @@
 
 use crate::keeping::Beside;
 use crate::xattrs::run;
-use farshore_live::sample::{self, NEW_AFTER_RESTORE};
+use farshore_live::sample::{self, NEW_AFTER_RESTORE, TIMES};
 use farshore_live::world::{MIRROR, PRIMARY, SOON, stand};
 use farshore_live::{Daemon, Mount, MountSpec, World, fuse, process, wait_for};
 use farshore_types::MACHINE_VERSION;
@@ -14,8 +14,6 @@ use std::process::Command;
 /// The version that the release has written.
 const VERSION: u32 = 2;
 const VOLUMES: [&str; 3] = ["demo", "vault", "loaded"];
-/// The fields of a listing that a commit sets to its own time.
-const TIMES: [&str; 4] = ["mtime=", "atime=", "ctime=", "birth="];
 /// The fields that change when a mount with background jobs merges a file's extents, which can fill small holes.
 const SPACE: [&str; 2] = ["blocks=", "data="];
 
