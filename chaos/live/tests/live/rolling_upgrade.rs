@@ -70,56 +70,41 @@ fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clien
     assert!(!watchdog.has_fired());
 }
 
-/// While the release has the newest version, only the programs are exchanged. From version 3 on, this also raises the volume.
 #[test]
 #[ignore = "needs the program of e34e12a9: run `./verify --all upgrade`"]
 fn law_26_a_deployment_of_e34e12a9_is_upgraded_under_load_and_keeps_its_mounts_gateway_and_cache_members() {
     fuse::require_fuse();
     let deployment = Deployment::found("e34e12a9", 2);
-    let Deployment { hosts, old_program, old_version, old_mount, .. } = &deployment;
-    let (watchdog, is_raised) = (watch(old_mount), *old_version < MACHINE_VERSION);
-    let servers = Servers::start(hosts);
-    let write_tree = |name: &str| sample::write_tree_of_version_2(&old_mount.join("trees").join(name));
-    write_tree("before");
-    hosts.run("office", "farshore quota set files --path /trees --inodes 100000; farshore snapshot create files before");
-    let before = sample::describe(&old_mount.join("trees"));
-    write_large(&old_mount.join("large-before"));
-
-    hosts.install("office", binary::farshore());
+    let watchdog = watch(&deployment.old_mount);
+    let (servers, before) = deployment.fill();
     deployment.new_commands_do_without_the_calls_for_packs();
-    let restart = |node: &&str, program: &Path| {
-        deployment.restart(node, program);
-        servers.go_on(hosts);
-    };
-    PRIMARY_NODES.iter().for_each(|node| restart(node, binary::farshore()));
-    // The way back is open. The old program must read all that the new one has stored meanwhile.
-    write_tree("meanwhile");
-    hosts.run("office", "farshore clone -p files:/trees/before files:/trees/clone; farshore snapshot create files meanwhile");
-    restart(&"va1", old_program);
-    if is_raised {
-        deployment.assert_not_raised(&["va1", "eu1", "eu2", "eu3"]);
-    }
-    ["va1"].iter().chain(&MIRROR_NODES).for_each(|node| restart(node, binary::farshore()));
+    deployment.upgrade(&servers, || ());
+    assert_nothing_is_lost(deployment, servers, &before, Deployment::becomes_zone_0);
+    assert!(!watchdog.has_fired());
+}
 
-    if is_raised {
-        deployment.raise();
-    } else {
-        assert_eq!(json(hosts, "office", "upgrade --yes")["raised"], false);
-    }
-    servers.go_on(hosts);
-    deployment.old_clients_go_on();
-    servers.go_on(hosts);
-    if is_raised {
-        deployment.old_program_refuses_to_be_a_node();
-        deployment.the_old_mount_reads_and_changes_packed_files();
-    }
-    let assert_served = servers.meet_new_clients(hosts);
-    let trees = sample::describe(&old_mount.join("trees"));
+#[test]
+#[ignore = "needs the program of 2bf94daa: run `./verify --all upgrade`"]
+fn law_26_a_deployment_of_2bf94daa_is_upgraded_under_load_with_packs_and_while_a_tree_moves_between_zones() {
+    fuse::require_fuse();
+    let deployment = Deployment::found("2bf94daa", 3);
+    let watchdog = watch(&deployment.old_mount);
+    deployment.gets_zones_and_packs();
+    let (servers, before) = deployment.fill();
+    deployment.upgrade(&servers, || deployment.begin_moves());
+    assert_nothing_is_lost(deployment, servers, &before, Deployment::the_moves_end);
+    assert!(!watchdog.has_fired());
+}
+
+/// Lets today's clients meet the old ones, takes the old mount over, and compares everything after the step `last`.
+fn assert_nothing_is_lost(deployment: Deployment, servers: Servers, before: &str, last: fn(&Deployment)) {
+    let assert_served = servers.meet_new_clients(&deployment.hosts);
+    let trees = sample::describe(&deployment.old_mount.join("trees"));
     assert_eq!(before.lines().find(|line| !trees.contains(line)), None, "the first tree has changed");
 
-    hosts.run("office", &format!("{} --takeover", readme().lines().last().unwrap()));
+    deployment.hosts.run("office", &format!("{} --takeover", readme().lines().last().unwrap()));
     deployment.load.wait_for_more(3, SOON);
-    deployment.becomes_zone_0();
+    last(&deployment);
     let Deployment { hosts, load, .. } = deployment;
     let written = load.finish();
     assert_in_both_regions(&hosts, |new_mount| {
@@ -130,7 +115,6 @@ fn law_26_a_deployment_of_e34e12a9_is_upgraded_under_load_and_keeps_its_mounts_g
         assert_eq!(sample::differences(&trees, &sample::describe(&new_mount.join("trees")), &[]), [""; 0]);
     });
     hosts.run("office", "farshore fsck files");
-    assert!(!watchdog.has_fired());
 }
 
 /// Waits until both regions have everything, and checks a mount of today's program in each.
@@ -170,6 +154,52 @@ impl Deployment {
         }
         let old_mount = hosts.dir("office").join("near");
         Deployment { load: Load::durable(&old_mount), hosts, old_program, old_version, old_mount }
+    }
+
+    /// Starts the old servers, writes with the old program, and gives the operator today's. Returns the description of `trees` too.
+    fn fill(&self) -> (Servers, String) {
+        let Deployment { hosts, old_mount, .. } = self;
+        let servers = Servers::start(hosts);
+        sample::write_tree_of_version_2(&old_mount.join("trees/before"));
+        hosts.run("office", "farshore quota set files --path /trees --inodes 100000; farshore snapshot create files before");
+        let before = sample::describe(&old_mount.join("trees"));
+        write_large(&old_mount.join("large-before"));
+        hosts.install("office", binary::farshore());
+        (servers, before)
+    }
+
+    /// Exchanges the nodes' programs, and raises the volume unless the release has the newest version. `disturb` precedes each of these steps.
+    fn upgrade(&self, servers: &Servers, disturb: impl Fn()) {
+        let Deployment { hosts, old_program, old_mount, .. } = self;
+        let is_raised = self.old_version < MACHINE_VERSION;
+        let restart = |node: &&str, program: &Path| {
+            disturb();
+            self.restart(node, program);
+            servers.go_on(hosts);
+        };
+        PRIMARY_NODES.iter().for_each(|node| restart(node, binary::farshore()));
+        // The way back is open. The old program must read all that the new one has stored meanwhile.
+        sample::write_tree_of_version_2(&old_mount.join("trees/meanwhile"));
+        hosts.run("office", "farshore clone -p files:/trees/before files:/trees/clone; farshore snapshot create files meanwhile");
+        restart(&"va1", old_program);
+        if is_raised {
+            self.assert_not_raised(&["va1", "eu1", "eu2", "eu3"]);
+        }
+        ["va1"].iter().chain(&MIRROR_NODES).for_each(|node| restart(node, binary::farshore()));
+
+        disturb();
+        if is_raised {
+            self.raise();
+        } else {
+            assert_eq!(json(hosts, "office", "upgrade --yes")["raised"], false);
+        }
+        servers.go_on(hosts);
+        self.old_clients_go_on();
+        servers.go_on(hosts);
+        if is_raised {
+            self.old_program_refuses_to_be_a_node();
+        }
+        self.the_old_mount_reads_and_changes_packed_files();
     }
 
     fn systemctl(&self, verb: &str, node: &str) {

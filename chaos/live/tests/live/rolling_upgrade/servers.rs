@@ -1,4 +1,4 @@
-//! The clients that e34e12a9 has and 5e5fe75 lacks: a gateway, members of a cache group, and a mount that keeps changes back in the mirror's
+//! The clients that came after 5e5fe75: a gateway, members of a cache group, and a mount that keeps changes back in the mirror's
 //! region. They all run at `branch`, which keeps the old program.
 
 use super::watch;
