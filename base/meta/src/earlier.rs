@@ -6,7 +6,8 @@ use farshore_types::LogIndex;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// An earlier state. Its memory grows with the number of rows that have changed since. The other spaces are the present ones.
+/// An earlier state. Its memory grows with the number of rows that have changed since. The other spaces are the present ones,
+/// so it has no earlier paths.
 pub struct Earlier<'a> {
     kv: &'a dyn KvRead,
     /// The earlier values of those rows; `None` if a row was absent.

@@ -93,12 +93,12 @@ pub use moves::samples::{Way, inode_count, sample_inodes, way_to};
 pub use moves::{Prepared, Visit, is_balancing, last_transfer, moves, open_transfer, prepared, visits};
 pub use packs::{is_pack_within, pack_page, packs_to_repack, sparse_pack};
 pub use parts::{PartRole, abandoned_holds, has_junction, is_pinned, parts, spans_zones};
-pub use paths::{Paths, paths_of, resolve, resolve_in_zone};
+pub use paths::{LastPaths, MAX_PATH_BYTES, path_of, resolve, resolve_in_zone};
 #[cfg(feature = "planted-faults")]
 pub use plant::{MetaFault, set_meta_fault};
 pub use query::{
-    MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,
-    session, session_ids, sessions, staged_reports,
+    MAX_PATH_DEPTH, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, query, query_within, session, session_ids,
+    sessions, staged_reports,
 };
 pub use quotas::shares::{Statements, counts_usage, news_from_elsewhere, statements, tally};
 pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quota_directories, quotas, quotas_count_orphans, tightest_quota};
@@ -117,7 +117,7 @@ pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_ca
 pub use sources::{first_with_sources, sources};
 pub use subtree::{covering_directory, covering_directory_of_entry, deciding_directory, directories_above, directories_below};
 pub use trash::{
-    MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, paths_before_removal, removed_from, trash_page, trash_within,
+    MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, path_before_removal, removed_from, trash_page, trash_within,
 };
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
 pub use unnamed::awaits_its_creator;

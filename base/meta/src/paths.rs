@@ -1,23 +1,27 @@
-//! Finds the inode at a path, and the paths of many inodes, as bytes. An inode stores its parent but not its name, so this module scans each directory
-//! once and caches the names. For a single message [`crate::path_of`] is cheaper, and gives up sooner.
+//! Finds the inode at a path, and the path of an inode, as bytes. An inode's row has its directory, and the store's index has its name
+//! there (decision 0150). So a path costs a few reads for each of its names, however large the directories are.
 
 use crate::inode::Inode;
 use crate::key;
-use crate::kv::{KvRead, Space, StorageError};
+use crate::kv::{KvRead, StorageError};
 use crate::moves::places::name_elsewhere;
 use crate::parts::{has_junction, top_named};
 use crate::query::{MAX_PATH_DEPTH, a_parent, query};
-use crate::row::{Dentry, decode};
+use crate::row::Dentry;
 use crate::txn::SharedRead;
 use farshore_types::name::names_of;
-use farshore_types::{Attr, ErrorKind, Ino, Query, QueryReply};
-use std::collections::{BTreeMap, BTreeSet};
+use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, Query, QueryReply};
+use std::collections::BTreeMap;
 
-/// Most names that are remembered. At the bound all are forgotten, and directories are read again.
-pub(crate) const NAMES_MAX: usize = 1 << 20;
+/// The longest path that fits into a message beside others. [`Query::PathOf`] fails for a longer one, and [`path_of`] gives its beginning.
+pub const MAX_PATH_BYTES: usize = MAX_PATH_DEPTH * (MAX_NAME + 1);
+/// Most names that [`LastPaths`] remembers. At the bound it forgets them all.
+const REMEMBERED_MAX: usize = 1 << 19;
 
-/// One directory and name for each inode.
-pub(crate) type Names = BTreeMap<Ino, (Ino, Vec<u8>)>;
+/// A directory, and a name in it.
+pub(crate) type Link = (Ino, Vec<u8>);
+/// One link for each inode.
+pub(crate) type Names = BTreeMap<Ino, Link>;
 
 /// The inode at a path from the root. It follows no symbolic link, because a client may have made it.
 pub fn resolve(kv: &dyn KvRead, path: &[u8]) -> Result<Result<Attr, ErrorKind>, StorageError> {
@@ -46,119 +50,90 @@ pub fn resolve_in_zone(kv: &dyn KvRead, path: &[u8]) -> Result<Result<Reached, E
     }
 }
 
-/// A cache of the names read from one state.
-#[derive(Default)]
-pub struct Paths {
-    names: Names,
+/// One path of an inode; `None` only if no path leads to it. The path of an inode in another zone is its hidden name.
+pub fn path_of(kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+    path_with(kv, &Names::new(), ino)
 }
 
-impl Paths {
-    /// One path of an inode; `None` if it has none.
-    pub fn of(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
-        self.with(kv, &Names::new(), ino)
-    }
-
-    /// One path of an inode in a state that changes between the calls. Checks cached names against the state. An unlinked inode
-    /// keeps its last cached name.
-    pub fn latest(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
-        up_to_root(ino, |ino| {
-            let known = self.names.get(&ino).cloned();
-            let entry = known.as_ref().map(|(parent, name)| kv.row::<Dentry>(&key::entry(*parent, name))).transpose()?.flatten();
-            Ok(if entry.is_some_and(|entry| entry.ino == ino) { known } else { self.search(kv, ino)?.or(known) })
-        })
-    }
-
-    /// Remembers the name of a new inode, which saves [`Paths::latest`] the reading of its directory.
-    pub fn note(&mut self, ino: Ino, parent: Ino, name: &[u8]) {
-        if self.names.len() >= NAMES_MAX / 2 {
-            self.names.clear();
-        }
-        self.names.insert(ino, (parent, name[..name.len().min(farshore_types::MAX_NAME)].to_vec()));
-    }
-
-    /// Like [`Paths::of`], but the names in `instead` override those in the state.
-    pub(crate) fn with(&mut self, kv: &dyn KvRead, instead: &Names, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
-        up_to_root(ino, |ino| match instead.get(&ino).or(self.names.get(&ino)) {
-            Some(known) => Ok(Some(known.clone())),
-            None => self.search(kv, ino),
-        })
-    }
-
-    fn search(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
-        let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0) else {
-            return Ok(name_elsewhere(kv, ino)?.map(|name| (Ino::ROOT, name)));
-        };
-        let parent = a_parent(kv, ino, &inode)?;
-        if let Some(name) = crate::reserved::name_of(&kv, parent, ino)? {
-            return Ok(Some((parent, name)));
-        }
-        if self.names.len() >= NAMES_MAX / 2 {
-            self.names.clear();
-        }
-        let all = key::entries(parent);
-        for row in kv.scan(Space::Shared, &all, Some(&all.end()))? {
-            let (key, value) = row?;
-            let named = decode::<Dentry>(key, value)?.ino;
-            // Callers mostly ask next for inodes created at about the same time, which have nearby numbers.
-            if self.names.len() < NAMES_MAX / 4 || named.0.abs_diff(ino.0) < NAMES_MAX as u64 / 16 {
-                self.names.insert(named, (parent, key[all.len()..].to_vec()));
-            }
-        }
-        Ok(self.names.get(&ino).cloned())
-    }
+/// Like [`path_of`], but the names in `instead` override those in the state.
+pub(crate) fn path_with(kv: &dyn KvRead, instead: &Names, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+    let named = |ino| instead.get(&ino).map_or_else(|| link_of(kv, ino), |known| Ok(Some(known.clone())));
+    Ok(up_to(Ino::ROOT, ino, named)?.map(cut))
 }
 
-/// One path for each of these inodes that has one. Reads a directory at most once for all of them, up to the last name that it needs, and
-/// keeps no other names. Reads at most `names_left` names in all; an inode that needs more gets no path.
-pub fn paths_of(kv: &dyn KvRead, inos: &BTreeSet<Ino>, mut names_left: usize) -> Result<BTreeMap<Ino, Vec<u8>>, StorageError> {
-    let mut wanted = BTreeMap::<Ino, BTreeSet<Ino>>::new();
-    let mut names = Names::new();
-    for mut at in inos.iter().copied() {
-        while at != Ino::ROOT {
-            let Some(inode) = kv.row::<Inode>(&key::inode(at))?.filter(|inode| inode.nlink > 0) else {
-                names.extend(name_elsewhere(kv, at)?.map(|name| (at, (Ino::ROOT, name))));
-                break;
-            };
-            let parent = a_parent(kv, at, &inode)?;
-            if let Some(name) = crate::reserved::name_of(&kv, parent, at)? {
-                names.insert(at, (parent, name));
-                break;
-            }
-            if !wanted.entry(parent).or_default().insert(at) {
-                break;
-            }
-            at = parent;
-        }
-    }
-    for (parent, mut children) in wanted {
-        let all = key::entries(parent);
-        for row in kv.scan(Space::Shared, &all, Some(&all.end()))?.take(names_left) {
-            let (key, value) = row?;
-            let named = decode::<Dentry>(key, value)?.ino;
-            names_left -= 1;
-            if children.remove(&named) {
-                names.insert(named, (parent, key[all.len()..].to_vec()));
-            }
-            if children.is_empty() {
-                break;
-            }
-        }
-    }
-    let path = |ino: &Ino| up_to_root(*ino, |ino| Ok(names.get(&ino).cloned())).map(|path| path.map(|path| (*ino, path)));
-    inos.iter().filter_map(|ino| path(ino).transpose()).collect()
+/// Leaves at most [`MAX_PATH_BYTES`] of a path. Its beginning still says in which trees the inode lies.
+pub(crate) fn cut(mut path: Vec<u8>) -> Vec<u8> {
+    path.truncate(MAX_PATH_BYTES);
+    path
 }
 
-/// Builds a path from the directory and name that `named` gives each inode on the way.
-fn up_to_root(
+/// One link of an inode.
+pub(crate) fn link_of(kv: &dyn KvRead, ino: Ino) -> Result<Option<Link>, StorageError> {
+    let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0) else {
+        return Ok(name_elsewhere(kv, ino)?.map(|name| (Ino::ROOT, name)));
+    };
+    let parent = a_parent(kv, ino, &inode)?;
+    Ok(name_in(kv, parent, ino)?.map(|name| (parent, name)))
+}
+
+/// A name that an inode has in a directory. The entry must confirm the index, so that damage to either gives no wrong path.
+pub(crate) fn name_in(kv: &dyn KvRead, parent: Ino, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+    if let Some(name) = crate::reserved::name_of(&kv, parent, ino)? {
+        return Ok(Some(name));
+    }
+    let Some(name) = crate::kv::name_in(kv, parent, ino)? else { return Ok(None) };
+    Ok(is_named(kv, (parent, &name), ino)?.then_some(name))
+}
+
+fn is_named(kv: &dyn KvRead, (parent, name): (Ino, &[u8]), ino: Ino) -> Result<bool, StorageError> {
+    Ok(name.len() <= MAX_NAME && kv.row::<Dentry>(&key::entry(parent, name))?.is_some_and(|entry| entry.ino == ino))
+}
+
+/// The path from `top` or from the root, whichever comes first, by the link that `named` gives each inode on the way. `None` if one has none,
+/// or if the links form a circle, as those of different moments can.
+pub(crate) fn up_to(
+    top: Ino,
     mut ino: Ino,
-    mut named: impl FnMut(Ino) -> Result<Option<(Ino, Vec<u8>)>, StorageError>,
+    mut named: impl FnMut(Ino) -> Result<Option<Link>, StorageError>,
 ) -> Result<Option<Vec<u8>>, StorageError> {
-    let mut names = vec![];
-    while ino != Ino::ROOT {
-        let Some((parent, name)) = named(ino)?.filter(|_| names.len() < MAX_PATH_DEPTH) else { return Ok(None) };
+    let (mut way, mut names) = (vec![], vec![]);
+    while ino != top && ino != Ino::ROOT {
+        // In a circle, the walk meets the inode that it had reached after half as many steps (Floyd's method).
+        let Some((parent, name)) = named(ino)?.filter(|_| way.get(way.len() / 2) != Some(&ino)) else { return Ok(None) };
+        way.push(std::mem::replace(&mut ino, parent));
         names.push(name);
-        ino = parent;
     }
     names.reverse();
     Ok(Some([b"/".to_vec(), names.join(&b'/')].concat()))
+}
+
+/// Paths in a state that changes between the calls. It remembers the names that it has seen, for inodes that lose them.
+#[derive(Default)]
+pub struct LastPaths {
+    names: Names,
+}
+
+impl LastPaths {
+    /// One path of an inode, by the remembered name if that is still right or the inode has no other. Changes wait for this call, so it
+    /// gives `None` below [`MAX_PATH_DEPTH`] directories.
+    pub fn of(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+        let mut steps = 0..MAX_PATH_DEPTH;
+        up_to(Ino::ROOT, ino, |ino| if steps.next().is_some() { self.link(kv, ino) } else { Ok(None) })
+    }
+
+    fn link(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<Link>, StorageError> {
+        let known = self.names.get(&ino).cloned();
+        if known.as_ref().map_or(Ok(false), |(parent, name)| is_named(kv, (*parent, name), ino))? {
+            return Ok(known);
+        }
+        Ok(link_of(kv, ino)?.inspect(|(parent, name)| self.note(ino, *parent, name)).or(known))
+    }
+
+    /// Remembers a name that an inode has got or lost.
+    pub fn note(&mut self, ino: Ino, parent: Ino, name: &[u8]) {
+        if self.names.len() >= REMEMBERED_MAX {
+            self.names.clear();
+        }
+        self.names.insert(ino, (parent, name[..name.len().min(MAX_NAME)].to_vec()));
+    }
 }

@@ -8,6 +8,7 @@ use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::moves::places::name_elsewhere;
+use crate::paths::{MAX_PATH_BYTES, name_in, up_to};
 use crate::row::{Dentry, Extent, Reference, SessionRow, StagedRow, StoredSlice, Usage, Window, decode, extent_key, key_id};
 use crate::slice_index::{ExtentKey, SliceRecord, find, not_indexed, slice_record};
 use crate::txn::SharedRead;
@@ -18,11 +19,8 @@ use farshore_types::{
 
 /// Most entries of one [`Query::ReadDir`] reply; a larger `limit` is cut to this.
 pub const MAX_READ_DIR: u32 = 4096;
-/// Most directories in a path for [`Query::PathOf`]; the answer for a deeper inode is `None`.
+/// Most directories that a clone or the audit log follows from the root.
 pub const MAX_PATH_DEPTH: usize = 4096;
-/// Most names that the search for a path reads. An inode in larger directories has no answer (`None`), because a search of a
-/// million names for a log message would delay everybody else's queries.
-pub const MAX_PATH_NAMES: usize = 65_536;
 
 /// Answers a query. `Open` is answered like `GetAttr`, `Close` like `Done`, and `NextMerge` by the first crowded chunk: only the
 /// leader's memory knows which inodes are open and which chunks are leased. `Endangered` lists nothing, since it needs the ledger.
@@ -83,7 +81,7 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
                 _ => a_parent_within(kv, *ino, &inode, root)?,
             })),
         },
-        Query::PathOf { ino } => Ok(QueryReply::Path(path_within(kv, *ino, root, &mut { MAX_PATH_NAMES })?)),
+        Query::PathOf { ino } => Ok(QueryReply::Path(path_within(kv, *ino, root)?)),
         Query::NextMerge => Ok(QueryReply::Merge(crowded_chunks(kv, None, 1)?.pop())),
         Query::Sources { ino, .. } if crate::forward_of(kv, *ino)?.is_some() => Err(ErrorKind::Stale.into()),
         Query::Sources { ino, slice, added } => {
@@ -208,37 +206,25 @@ fn view(shared: &impl SharedRead, order: ExtentOrder, extent: Extent) -> Result<
     Ok(ExtentView { order, ranges, slice, origin, offset, stored_lengths })
 }
 
-/// Builds one path of an inode. It searches each directory for the name, and reads at most `names_left` names, which it counts
-/// down. `None` also if that does not suffice.
-pub fn path_of(kv: &dyn KvRead, ino: Ino, names_left: &mut usize) -> Result<Option<String>, StorageError> {
-    path_within(kv, ino, Ino::ROOT, names_left)
-}
-
-/// Like [`path_of`], but relative to `root`. The inode must be within `root`. In a part below that, the path begins at the top.
-fn path_within(kv: &dyn KvRead, ino: Ino, root: Ino, names_left: &mut usize) -> Result<Option<String>, StorageError> {
-    let mut names = Vec::new();
-    let mut at = ino;
-    while at != root && at != Ino::ROOT {
+/// One path from `root` to an inode within it. In a part below `root`, the path begins at the top. Clients decide by this answer, so it is
+/// `None` only if no path leads to the inode.
+fn path_within(kv: &dyn KvRead, ino: Ino, root: Ino) -> Result<Option<String>, Fail> {
+    let path = up_to(root, ino, |at| {
         let Some(inode) = kv.row::<Inode>(&key::inode(at))? else {
-            let Some(name) = name_elsewhere(kv, at)? else { return Ok(None) };
-            names.push(name);
-            break;
+            return Ok(name_elsewhere(kv, at)?.map(|name| (Ino::ROOT, name)));
         };
-        if has_no_name(&inode, root) || names.len() >= MAX_PATH_DEPTH {
+        if has_no_name(&inode, root) {
             return Ok(None);
         }
         let parent = if at == ino { a_parent_within(kv, at, &inode, root)? } else { inode.parent };
-        let name = match name_in(kv, parent, at, names_left)? {
-            Some(name) => name,
-            None if *names_left == 0 => return Ok(None),
-            None => return Err(StorageError::damaged(Space::Shared, &key::inode(at), "its directory does not name it")),
-        };
-        names.push(name);
-        at = parent;
+        let unnamed = || StorageError::damaged(Space::Shared, &key::inode(at), "its directory does not name it");
+        Ok(Some((parent, name_in(kv, parent, at)?.ok_or_else(unnamed)?)))
+    })?;
+    if path.as_ref().is_some_and(|path| path.len() > MAX_PATH_BYTES) {
+        return Err(ErrorKind::NameTooLong.into());
     }
     let root_is_there = kv.bytes(&key::inode(Ino::ROOT))?.is_some();
-    let path = names.iter().rev().map(|name| farshore_types::name::text(name)).collect::<Vec<_>>().join("/");
-    Ok(root_is_there.then(|| format!("/{path}")))
+    Ok(path.filter(|_| root_is_there).map(|path| farshore_types::name::text(&path)))
 }
 
 /// Whether a client with this root can reach the inode by no name. The trash lies outside every subdirectory.
@@ -260,24 +246,6 @@ pub(crate) fn a_parent(kv: &dyn KvRead, ino: Ino, inode: &Inode) -> Result<Ino, 
         Some(row) => Ok(Ino(key_id(row?.0, all.len())?)),
         None => Err(StorageError::damaged(Space::Shared, &all, "an inode of several links has no link rows")),
     }
-}
-
-fn name_in(kv: &dyn KvRead, parent: Ino, ino: Ino, names_left: &mut usize) -> Result<Option<Vec<u8>>, StorageError> {
-    if let Some(name) = crate::reserved::name_of(&kv, parent, ino)? {
-        return Ok(Some(name));
-    }
-    let all = key::entries(parent);
-    for row in SharedRead::rows(&kv, &all, &all.end())? {
-        if *names_left == 0 {
-            return Ok(None);
-        }
-        *names_left -= 1;
-        let (key, value) = row?;
-        if decode::<Dentry>(key, value)?.ino == ino {
-            return Ok(Some(key[all.len()..].to_vec()));
-        }
-    }
-    Ok(None)
 }
 
 /// An open session, and how far its requests have been applied and acknowledged.

@@ -92,7 +92,7 @@ fn get<'a>(shared: &'a impl SharedRead, ledger: &Key, space: Space, key: &[u8]) 
     match space {
         Space::Shared => shared.bytes(key),
         Space::Local => shared.bytes(&prefixed(ledger, key)),
-        Space::Undo => Err(out_of_reach()),
+        Space::Undo | Space::Names => Err(out_of_reach()),
     }
 }
 
@@ -111,6 +111,6 @@ fn range<'a>(
             let prefix = ledger.len();
             Ok(Box::new(rows.map(move |row| row.map(|(key, value)| (&key[prefix..], value)))))
         }
-        Space::Undo => Err(out_of_reach()),
+        Space::Undo | Space::Names => Err(out_of_reach()),
     }
 }

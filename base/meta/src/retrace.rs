@@ -9,7 +9,7 @@ use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::parts::{JUNCTIONS, TOPS, TopRow, prefix};
-use crate::paths::{NAMES_MAX, Names, Paths};
+use crate::paths::{Names, path_of, path_with};
 use crate::query::session_id;
 use crate::row::{Dentry, SessionRow, Window, decode, extent_key, key_id, key_number};
 use crate::txn::SharedRead;
@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Most junctions whose paths are recorded, because a promotion waits for that. A manifest uses the present names of the others.
 const JUNCTIONS_MAX: usize = 1 << 16;
+/// Most former names that a walk remembers.
+const NAMES_MAX: usize = 1 << 20;
 
 /// A walk back through a history.
 pub struct ReverseReplay {
@@ -41,7 +43,6 @@ pub struct ReverseReplay {
     /// Names as they were before the last entry passed, where they differ from the state. Beyond [`NAMES_MAX`] names, paths show
     /// later names.
     former: Names,
-    paths: Paths,
     /// The files whose chunks were already returned.
     files: BTreeSet<Ino>,
     /// The inodes whose extended attributes were already returned.
@@ -62,7 +63,6 @@ impl ReverseReplay {
             rows: BTreeMap::new(),
             closed: BTreeSet::new(),
             former: Names::new(),
-            paths: Paths::default(),
             files: BTreeSet::new(),
             with_xattrs: BTreeSet::new(),
             junctions: BTreeMap::new(),
@@ -244,9 +244,9 @@ impl ReverseReplay {
     }
 
     /// The path of a name in the directory `at`; with an empty name, that of `at` itself.
-    fn path(&mut self, kv: &dyn KvRead, at: Ino, name: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+    fn path(&self, kv: &dyn KvRead, at: Ino, name: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let slash: &[u8] = if at == Ino::ROOT || name.is_empty() { b"" } else { b"/" };
-        Ok(self.paths.with(kv, &self.former, at)?.map(|path| [&path, slash, name].concat()))
+        Ok(path_with(kv, &self.former, at)?.map(|path| [&path, slash, name].concat()))
     }
 
     /// The extended attributes of an inode that still has a name, unless it has none or they were returned before.
@@ -254,7 +254,7 @@ impl ReverseReplay {
         let inode = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0);
         let has_some = |inode: &Inode| inode.flags.has_any(farshore_types::InodeFlags::XATTRS);
         let Some(inode) = inode.filter(|inode| has_some(inode) && self.with_xattrs.insert(ino)) else { return Ok(None) };
-        Ok(Some(LostXattrs { end: self.end, ino, path: self.paths.of(kv, ino)?, xattrs: crate::xattrs::all(&kv, ino, &inode)? }))
+        Ok(Some(LostXattrs { end: self.end, ino, path: path_of(kv, ino)?, xattrs: crate::xattrs::all(&kv, ino, &inode)? }))
     }
 
     /// The chunks of a file that still has a name, if only in the trash, unless they were returned before.
@@ -263,7 +263,7 @@ impl ReverseReplay {
         let Some(attr) = attr.filter(|attr| attr.kind == NodeKind::File && !attr.is_orphan() && self.files.insert(ino)) else {
             return Ok(vec![]);
         };
-        let path = self.paths.of(kv, ino)?;
+        let path = path_of(kv, ino)?;
         let (mut chunks, mut next) = (vec![], Some(0));
         while let Some(chunk) = next {
             if let Ok(QueryReply::Slices(extents)) = crate::query(kv, &Query::Slices { ino, chunk })?

@@ -9,8 +9,7 @@ use crate::header::volume;
 use crate::inode::Inode;
 use crate::key::{self, Key};
 use crate::kv::{KvRead, Space, StorageError};
-use crate::paths::paths_of;
-use crate::query::MAX_PATH_DEPTH;
+use crate::paths::{cut, link_of, up_to};
 use crate::reserved;
 use crate::row::key_number;
 use crate::txn::SharedRead;
@@ -26,8 +25,6 @@ pub const TRASH_PAGE: usize = 1024;
 pub const MAX_EVICTED: usize = 256;
 /// A page ends when its paths have so many bytes.
 const PAGE_PATH_BYTES: usize = 256 << 10;
-/// Most names that the search for the paths of one page reads.
-const PAGE_PATH_NAMES: usize = 1 << 20;
 /// A bin expires at the end of its hour, and so after its content. The hour's directory expires so many microseconds after that.
 pub(crate) const HOUR_AFTER_BINS_US: u64 = 1;
 
@@ -123,17 +120,15 @@ fn queue_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<(Vec<T
 
 /// Gives the entries their paths. If these are too long for a page, it removes the last entries, and returns where they begin.
 pub(crate) fn find_paths(kv: &dyn KvRead, entries: &mut Vec<TrashEntry>) -> Result<Option<TrashCursor>, StorageError> {
-    let ways = entries.iter().map(|entry| way_from(kv, entry.parent, vec![entry.name.clone()])).collect::<Result<Vec<_>, _>>()?;
-    let anchors: BTreeSet<Ino> = ways.iter().flatten().map(|(anchor, _)| *anchor).collect();
-    let (paths, mut bytes, mut last) = (paths_of(kv, &anchors, PAGE_PATH_NAMES)?, 0, None);
-    for (at, way) in ways.into_iter().enumerate() {
-        let entry = &mut entries[at];
+    let (mut bytes, mut last) = (0, None);
+    for (at, entry) in entries.iter_mut().enumerate() {
         let cursor = Some(TrashCursor { time: entry.removed, ino: entry.ino });
         if bytes >= PAGE_PATH_BYTES && cursor != last {
             entries.truncate(at);
             return Ok(cursor);
         }
-        entry.path = way.and_then(|way| path_along(way, &paths));
+        let above = if entry.parent == Ino::ROOT { Some(Vec::new()) } else { path_before_removal(kv, entry.parent)? };
+        entry.path = above.map(|above| cut([&above[..], b"/", &entry.name].concat()));
         (bytes, last) = (bytes + entry.name.len() + entry.path.as_ref().map_or(0, Vec::len), cursor);
     }
     Ok(None)
@@ -169,7 +164,7 @@ pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, root: Ino) -> Result<Tra
         if is_from(&kv, cursor.ino, root)? {
             found.entries.push(cursor);
             found.bytes = found.bytes.saturating_add(inode.size());
-        } else if let Some((directory, _)) = way_from(kv, cursor.ino, Vec::new())?
+        } else if let Some(directory) = nearest_kept(kv, cursor.ino)?
             && crate::elsewhere(kv, directory)?.is_some()
         {
             found.undecided.entry(directory).or_default().push((cursor, inode.size()));
@@ -180,39 +175,26 @@ pub fn trash_within(kv: &dyn KvRead, from: TrashCursor, root: Ino) -> Result<Tra
 
 /// The directory of another zone from which an inode in this zone's trash was removed, alone or with the directories above it.
 pub fn removed_from(kv: &dyn KvRead, ino: Ino) -> Result<Option<(Ino, farshore_types::zone::ZoneId)>, StorageError> {
-    let Some((directory, _)) = way_from(kv, ino, Vec::new())?.filter(|(directory, _)| *directory != ino) else { return Ok(None) };
+    let Some(directory) = nearest_kept(kv, ino)?.filter(|directory| *directory != ino) else { return Ok(None) };
     Ok(crate::elsewhere(kv, directory)?.map(|zone| (directory, zone)))
 }
 
-/// As [`paths_of`], but an inode in the trash has the path that it was removed from.
-pub fn paths_before_removal(
-    kv: &dyn KvRead,
-    inos: &BTreeSet<Ino>,
-    names_left: usize,
-) -> Result<BTreeMap<Ino, Vec<u8>>, StorageError> {
-    let ways = inos.iter().map(|ino| way_from(kv, *ino, Vec::new())).collect::<Result<Vec<_>, _>>()?;
-    let paths = paths_of(kv, &ways.iter().flatten().map(|(anchor, _)| *anchor).collect(), names_left)?;
-    Ok(inos.iter().zip(ways).filter_map(|(ino, way)| Some((*ino, path_along(way?, &paths)?))).collect())
+/// As [`crate::path_of`], but an inode in the trash has the path that it was removed from.
+pub fn path_before_removal(kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+    let named = |at| origin_if_trashed(kv, at)?.map_or_else(|| link_of(kv, at), |origin| Ok(Some((origin.parent, origin.name))));
+    Ok(up_to(Ino::ROOT, ino, named)?.map(cut))
 }
 
-/// An inode, and a path from it with a slash before each name.
-type Way = (Ino, Vec<u8>);
-
-/// The way to `names` below an inode, from the nearest one at or above it that is not in this zone's trash. That may lie in another zone.
-fn way_from(kv: &dyn KvRead, mut at: Ino, mut names: Vec<Vec<u8>>) -> Result<Option<Way>, StorageError> {
-    while names.len() <= MAX_PATH_DEPTH {
-        if !kv.row::<Inode>(&key::inode(at))?.is_some_and(|inode| inode.is_trashed()) {
-            names.push(Vec::new());
-            names.reverse();
-            return Ok(Some((at, names.join(&b'/'))));
-        }
-        let Origin { parent, name, .. } = origin(&kv, at)?;
-        names.push(name);
-        at = parent;
+/// The nearest inode at or above this one that is not in this zone's trash. It may lie in another zone. `None` if the origins form a circle.
+fn nearest_kept(kv: &dyn KvRead, mut at: Ino) -> Result<Option<Ino>, StorageError> {
+    let mut passed = BTreeSet::new();
+    while passed.insert(at) {
+        let Some(origin) = origin_if_trashed(kv, at)? else { return Ok(Some(at)) };
+        at = origin.parent;
     }
     Ok(None)
 }
 
-fn path_along((anchor, below): Way, paths: &BTreeMap<Ino, Vec<u8>>) -> Option<Vec<u8>> {
-    if anchor == Ino::ROOT { Some(below) } else { paths.get(&anchor).map(|above| [&above[..], &below[..]].concat()) }
+fn origin_if_trashed(kv: &dyn KvRead, ino: Ino) -> Result<Option<Origin>, StorageError> {
+    kv.row::<Inode>(&key::inode(ino))?.filter(Inode::is_trashed).map(|_| origin(&kv, ino)).transpose()
 }

@@ -77,7 +77,7 @@ pub struct TrashEntry {
     pub parent: Ino,
     /// The name that it had there.
     pub name: Vec<u8>,
-    /// The path that a restore gives it. `None` if a directory on the way is gone for good, or if the search for its name gave up.
+    /// The path that a restore gives it. `None` if a directory on the way is gone for good. A path of more than 1 MiB is cut there.
     pub path: Option<Vec<u8>>,
 }
 

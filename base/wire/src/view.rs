@@ -382,7 +382,7 @@ pub struct StatusView {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OwedBlock {
     pub block: String,
-    /// A path of its file; `null` when it has none any more, or when its directory is too large to be searched for the name.
+    /// A path of its file; `null` when it has none any more.
     pub path: Option<String>,
     /// The number of its file's inode; `null` when the file is gone.
     #[serde(default)]

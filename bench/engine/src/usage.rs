@@ -51,7 +51,8 @@ pub struct Usage {
     pub spaces: BTreeMap<&'static str, SpaceUsage>,
 }
 
-const NAMES: [(Space, &str); 3] = [(Space::Shared, "shared"), (Space::Undo, "undo"), (Space::Local, "local")];
+const NAMES: [(Space, &str); 4] =
+    [(Space::Shared, "shared"), (Space::Names, "names"), (Space::Undo, "undo"), (Space::Local, "local")];
 
 /// Measures the state in a directory. No process may have it open.
 pub fn measure(state: &Path, files: u64) -> Result<Usage, EngineError> {
@@ -98,6 +99,7 @@ fn kinds(kv: &dyn KvRead, space: Space, files: u64) -> Result<BTreeMap<String, K
         let prefix = match space {
             Space::Shared => &key[..1],
             Space::Undo => b"undo",
+            Space::Names => b"name",
             Space::Local => &key[..key.len().min(2)],
         };
         let name: String = prefix.iter().map(|byte| std::ascii::escape_default(*byte).to_string()).collect();

@@ -98,7 +98,7 @@ pub fn blocks(title: &str, region: &str, blocks: &[OwedBlock], more: bool) -> St
             block.reason.clone().unwrap_or_else(|| "-".into()),
             match (&block.path, block.inode) {
                 (Some(path), _) => path.clone(),
-                (None, Some(inode)) => format!("inode {inode}, in a large directory"),
+                (None, Some(inode)) => format!("inode {inode}"),
                 (None, None) => "(no path any more)".into(),
             },
         ]);

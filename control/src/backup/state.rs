@@ -89,12 +89,9 @@ impl State {
     /// A path in the volume for each of these inodes that has one.
     pub fn paths(&self, inos: &BTreeSet<Ino>) -> Result<BTreeMap<Ino, Vec<u8>>, Error> {
         let (mut all, mut junctions) = (BTreeMap::new(), BTreeMap::new());
-        let mut by_zone = BTreeMap::<ZoneId, BTreeSet<Ino>>::new();
-        for ino in inos {
-            by_zone.entry(self.zone_of(*ino)?).or_default().insert(*ino);
-        }
-        for (zone, own) in by_zone {
-            for (ino, path) in self.read(zone, |kv| farshore_meta::paths_of(kv, &own, usize::MAX))? {
+        for &ino in inos {
+            let zone = self.zone_of(ino)?;
+            if let Some(path) = self.read(zone, |kv| farshore_meta::path_of(kv, ino))? {
                 all.extend(self.climb(zone, path, &mut junctions)?.map(|path| (ino, path)));
             }
         }
@@ -114,8 +111,8 @@ impl State {
         let mut climb = Climb::new(zone, path);
         while let Some((above, top)) = climb.junction() {
             if !junctions.contains_key(&(above, top)) {
-                let found = self.read(above, |kv| farshore_meta::paths_before_removal(kv, &[top].into(), usize::MAX))?;
-                junctions.extend(found.into_values().map(|path| ((above, top), path)));
+                let found = self.read(above, |kv| farshore_meta::path_before_removal(kv, top))?;
+                junctions.extend(found.map(|path| ((above, top), path)));
             }
             let Some(junction) = junctions.get(&(above, top)) else { break };
             climb.cross(junction);

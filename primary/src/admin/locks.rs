@@ -1,7 +1,8 @@
 //! Adds to a list of sessions the locks that each holds or waits for.
 
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_meta::{MAX_PATH_NAMES, locked_files, locks_of, path_of};
+use farshore_meta::{locked_files, locks_of, path_of};
+use farshore_types::name::text;
 use farshore_types::{FileLock, Ino, LOCK_TO_END, LockFamily, LockMode, SessionId};
 use farshore_wire::view::{LockView, SessionView};
 
@@ -12,12 +13,12 @@ const LISTED_MAX: usize = 2000;
 const PATH_BYTES_MAX: usize = 1024;
 
 pub(super) fn add_locks(kv: &dyn KvRead, sessions: &mut [SessionView]) -> Result<(), StorageError> {
-    let (mut left, mut names_left) = (LISTED_MAX, MAX_PATH_NAMES);
+    let mut left = LISTED_MAX;
     for listed in sessions {
         let Some(session) = SessionId::parse(&listed.id) else { continue };
         let limit = left.min(OF_SESSION_MAX);
         for ino in locked_files(kv, session, limit + 1)? {
-            let path = path_of(kv, ino, &mut names_left)?.filter(|path| path.len() <= PATH_BYTES_MAX);
+            let path = path_of(kv, ino)?.map(|path| text(&path)).filter(|path| path.len() <= PATH_BYTES_MAX);
             let table = locks_of(kv, ino)?;
             let held = table.held.iter().map(|held| (held, None));
             let own = held.chain(table.waiting.iter().zip((1..).map(Some))).filter(|(it, _)| it.session == session);

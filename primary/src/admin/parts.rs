@@ -8,13 +8,12 @@ use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, Query, QueryReply};
 use farshore_wire::admin::ExtendedAnswer;
 use farshore_wire::zone::{JunctionView, Loan, PartPage, TopView};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Most directories of a page.
 const PAGE_PARTS: usize = 1024;
-/// Most inodes whose paths one call asks for, and most names that it reads for them.
+/// Most inodes whose paths one call asks for.
 const PATHS_MAX: usize = 16 * PAGE_PARTS;
-const PATH_NAMES: usize = 1 << 22;
 
 impl Admin {
     pub(super) fn parts(&self, after: Option<Ino>) -> Result<ExtendedAnswer, Failure> {
@@ -24,14 +23,19 @@ impl Admin {
     pub(super) fn paths(
         &self,
         inos: Vec<Ino>,
-        find: impl Fn(&dyn KvRead, &BTreeSet<Ino>, usize) -> Result<BTreeMap<Ino, Vec<u8>>, StorageError>,
+        find: impl Fn(&dyn KvRead, Ino) -> Result<Option<Vec<u8>>, StorageError>,
     ) -> Result<ExtendedAnswer, Failure> {
         if inos.len() > PATHS_MAX {
             return Err(Failure::Message(format!("ask for at most {PATHS_MAX} paths at once")));
         }
-        let inos = inos.into_iter().collect();
-        let paths = self.state.read(|kv| find(kv, &inos, PATH_NAMES))?;
-        Ok(ExtendedAnswer::Paths { paths: paths.into_iter().collect() })
+        let paths = self.state.read(|kv| {
+            let mut paths = Vec::new();
+            for ino in BTreeSet::from_iter(inos) {
+                paths.extend(find(kv, ino)?.map(|path| (ino, path)));
+            }
+            Ok(paths)
+        })?;
+        Ok(ExtendedAnswer::Paths { paths })
     }
 
     pub(super) fn loans(&self, from: u64) -> Result<ExtendedAnswer, Failure> {

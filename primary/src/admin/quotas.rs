@@ -4,17 +4,14 @@ use super::{Admin, Failure, accepted};
 use crate::raft::types::Response;
 use crate::zones::errand::Errand;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_meta::{MAX_PATH_NAMES, MAX_QUOTAS, QuotaRecord};
+use farshore_meta::{MAX_QUOTAS, QuotaRecord};
 use farshore_types::quota::{QUOTAS_SINCE, QuotaChange, QuotaTarget};
 use farshore_types::{Control, ErrorKind, Ino, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 use farshore_wire::quota::{QuotaList, QuotaView};
 
-/// Most names that the search for the paths of a listing reads.
-const LISTED_NAMES: usize = 16 * MAX_PATH_NAMES;
-/// Most quotas in the view of the lag, which the console asks for often, and most names that it reads for their paths.
+/// Most quotas in the view of the lag, which the console asks for often.
 const FULLEST: usize = 50;
-const FULLEST_NAMES: usize = 4096;
 
 impl Admin {
     pub(super) async fn quotas(&self) -> Result<AdminAnswer, Failure> {
@@ -58,13 +55,13 @@ pub(super) fn fullest(kv: &dyn KvRead) -> Result<Vec<QuotaView>, StorageError> {
         farshore_meta::quotas(kv)?.quotas.into_iter().map(|quota| (view(&quota).fullness(), quota)).collect();
     all.sort_by(|one, other| other.0.total_cmp(&one.0));
     let first: Vec<QuotaRecord> = all.into_iter().take(FULLEST).map(|(_, quota)| quota).collect();
-    views(kv, &first, FULLEST_NAMES)
+    views(kv, &first)
 }
 
 fn list(kv: &dyn KvRead) -> Result<QuotaList, StorageError> {
     let all = farshore_meta::quotas(kv)?;
     Ok(QuotaList {
-        quotas: views(kv, &all.quotas, LISTED_NAMES)?,
+        quotas: views(kv, &all.quotas)?,
         is_counting: all.is_counting,
         reserved_bytes: all.reserved.bytes,
         reserved_inodes: all.reserved.inodes,
@@ -85,10 +82,10 @@ fn view(quota: &QuotaRecord) -> QuotaView {
     }
 }
 
-/// Reads at most `names` names to find the paths.
-fn views(kv: &dyn KvRead, quotas: &[QuotaRecord], names: usize) -> Result<Vec<QuotaView>, StorageError> {
-    let directory = |quota: &QuotaRecord| if let QuotaTarget::Directory(ino) = quota.target { Some(ino) } else { None };
-    let paths = farshore_meta::paths_of(kv, &quotas.iter().filter_map(directory).collect(), names)?;
-    let path = |quota: &QuotaRecord| Some(farshore_types::name::text(paths.get(&directory(quota)?)?));
-    Ok(quotas.iter().map(|quota| QuotaView { path: path(quota), ..view(quota) }).collect())
+fn views(kv: &dyn KvRead, quotas: &[QuotaRecord]) -> Result<Vec<QuotaView>, StorageError> {
+    let with_path = |quota: &QuotaRecord| {
+        let path = if let QuotaTarget::Directory(ino) = quota.target { farshore_meta::path_of(kv, ino)? } else { None };
+        Ok(QuotaView { path: path.map(|path| farshore_types::name::text(&path)), ..view(quota) })
+    };
+    quotas.iter().map(with_path).collect()
 }

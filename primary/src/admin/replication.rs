@@ -6,22 +6,19 @@ use crate::machine::local;
 use crate::replicate::owners::Search;
 use crate::replicate::scheduler::{Scheduler, WorkerTally};
 use crate::replicate::{dispatch, ledgers};
-use farshore_meta::MAX_PATH_NAMES;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, Limit, OwedRow};
 use farshore_types::{BlockKey, ClusterId, Ino, LogIndex, RegionId, RegionRecord, SliceId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::health::LimitView;
 use farshore_wire::view::{Amount, LedgerView, OwedBlock, ReplicationView, WorkerView};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Owed rows that are searched for failures which a new leader has not seen itself. A block that keeps failing becomes the oldest.
 const OLDEST_SEARCHED: usize = 1024;
 /// Most owed blocks in one answer, and most workers.
 const OWED_MAX: usize = 10_000;
 const WORKERS_MAX: usize = 1000;
-/// Most names that are read to find the paths of one answer. Files beyond them are shown by their inode numbers.
-const NAMES_MAX: usize = 1 << 21;
 
 /// The files that other zones have of each lent slice, with their paths.
 type MovedFiles = BTreeMap<SliceId, BTreeMap<Ino, Vec<u8>>>;
@@ -152,7 +149,7 @@ impl Admin {
 
     pub(super) fn path_of(&self, slice: SliceId) -> Result<Option<String>, Failure> {
         Ok(self.state.read(|kv| match farshore_meta::slice_record(kv, slice)? {
-            Some(record) => farshore_meta::path_of(kv, record.ino, &mut { MAX_PATH_NAMES }),
+            Some(record) => Ok(farshore_meta::path_of(kv, record.ino)?.map(|path| farshore_types::name::text(&path))),
             None => Ok(None),
         })?)
     }
@@ -265,12 +262,12 @@ fn with_files(
     }
     more |= owed.len() > limit;
     owed.truncate(limit);
-    let files: BTreeSet<Ino> = owed.iter().filter_map(|view| view.inode.map(Ino)).collect();
-    let mut paths = farshore_meta::paths_of(kv, &files, (files.len() * MAX_PATH_NAMES).min(NAMES_MAX))?;
-    paths.extend(moved.into_values().flatten());
+    let elsewhere = BTreeMap::from_iter(moved.into_values().flatten());
     for view in &mut owed {
-        view.path = view.inode.and_then(|ino| paths.get(&Ino(ino))).map(|path| farshore_types::name::text(path));
-        view.inode = view.inode.map(|id| Ino(id).number());
+        let Some(ino) = view.inode.map(Ino) else { continue };
+        let path = elsewhere.get(&ino).map_or_else(|| farshore_meta::path_of(kv, ino), |path| Ok(Some(path.clone())))?;
+        view.path = path.map(|path| farshore_types::name::text(&path));
+        view.inode = Some(ino.number());
     }
     Ok((owed, more))
 }

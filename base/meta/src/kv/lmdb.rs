@@ -11,13 +11,17 @@
 //! There are two sets of these databases, and a row that says which one is the state. A new state is written to the spare set in
 //! many transactions, and the last one makes that set the state.
 //!
+//! An earlier program writes entries without the index of names. So each commit records its own number, and [`Lmdb::open`] builds the
+//! index anew unless the last commit has done that.
+//!
 //! LMDB must not open one environment twice in a process; heed refuses a second [`Lmdb::open`] of a path.
 
-use super::tables::{TABLES, space_of};
+use super::tables::{TABLES, space_of, table_of};
 use super::view::Reader;
 use super::writeback::Writeback;
 use super::writer::{Replacement, Writer};
-use super::{KvRead, KvWrite, Space, StorageError, Store};
+use super::{KvRead, KvWrite, Space, StorageError, Store, names};
+use crate::key::ENTRY_TAG;
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, RwTxn, WithoutTls};
 use std::path::Path;
@@ -28,13 +32,16 @@ use std::time::Duration;
 const MAP_SIZE: usize = 1 << 40;
 /// Concurrent read transactions; one more is a storage error.
 const MAX_READERS: u32 = 1024;
-/// The databases; the first three are the spaces.
-const NAMES: [&str; TABLES] = ["shared", "undo", "local", "entries", "inodes", "slices"];
+/// The databases; the first four are the spaces.
+const NAMES: [&str; TABLES] = ["shared", "undo", "local", "names", "entries", "inodes", "slices"];
 /// The names of the second set.
-const SPARE_NAMES: [&str; TABLES] = ["shared.1", "undo.1", "local.1", "entries.1", "inodes.1", "slices.1"];
-/// The database whose only row says which set is the state. Without the row it is the first set.
+const SPARE_NAMES: [&str; TABLES] = ["shared.1", "undo.1", "local.1", "names.1", "entries.1", "inodes.1", "slices.1"];
+/// The database with the rows about the store itself.
 const CHOICE: &str = "choice";
+/// Says which set is the state. Without the row it is the first set.
 const CHOSEN: &[u8] = b"chosen";
+/// The number of the last transaction that has left the index of names complete.
+const INDEXED: &[u8] = b"indexed";
 
 type Table = Database<'static, Bytes, Bytes>;
 pub(super) type Tables = [Table; TABLES];
@@ -92,9 +99,9 @@ impl Lmdb {
         let opened = env
             .create_databases_and_commit(txn, |opener, txn| {
                 let mut set = |names: [&str; TABLES]| {
-                    let [shared, undo, local, entries, inodes, slices] =
+                    let [shared, undo, local, names, entries, inodes, slices] =
                         names.map(|name| opener.create_database::<Bytes, Bytes>(txn, Some(name)));
-                    Ok::<_, heed::Error>([shared?, undo?, local?, entries?, inodes?, slices?])
+                    Ok::<_, heed::Error>([shared?, undo?, local?, names?, entries?, inodes?, slices?])
                 };
                 let sets = [set(NAMES)?, set(SPARE_NAMES)?];
                 let choice = opener.create_database(txn, Some(CHOICE))?;
@@ -104,13 +111,47 @@ impl Lmdb {
         let Some((sets, choice)) = opened.commit() else {
             unreachable!("the closure above never aborts");
         };
-        let mut txn = env.write_txn().map_err(backend)?;
+        let txn = env.read_txn().map_err(backend)?;
         let chosen = usize::from(choice.get(&txn, CHOSEN).map_err(backend)? == Some([1].as_slice()));
-        // Removes the rows of a replacement that was never committed.
-        clear(&sets[1 - chosen], &mut txn)?;
-        txn.commit().map_err(backend)?;
+        let is_indexed = choice.get(&txn, INDEXED).map_err(backend)? == Some(number_of(txn.id()).as_slice());
+        drop(txn);
         let writeback = Writeback::over(&directory.join(FILE)).map_err(|error| StorageError::Backend(error.to_string()))?;
-        Ok(Lmdb { env, sets, choice, chosen: Arc::new(RwLock::new(chosen)), writeback: Arc::new(writeback) })
+        let store = Lmdb { env, sets, choice, chosen: Arc::new(RwLock::new(chosen)), writeback: Arc::new(writeback) };
+        if !is_indexed {
+            store.index_names(&store.sets[chosen])?;
+        }
+        // Removes the rows of a replacement that was never committed.
+        let mut txn = store.env.write_txn().map_err(backend)?;
+        clear(&store.sets[1 - chosen], &mut txn)?;
+        store.commit(txn)?;
+        Ok(store)
+    }
+
+    /// Builds the index of names in several transactions. None of them records its number, so an interrupted build begins again.
+    fn index_names(&self, tables: &Tables) -> Result<(), StorageError> {
+        let mut txn = self.env.write_txn().map_err(backend)?;
+        let entries = tables[table_of(Space::Shared, &[ENTRY_TAG])].len(&txn).map_err(backend)?;
+        if entries > 0 {
+            tracing::info!(entries, "an earlier program has written the state: indexing its names");
+        }
+        tables[Space::Names as usize].clear(&mut txn).map_err(backend)?;
+        txn.commit().map_err(backend)?;
+        let mut next = Some(vec![ENTRY_TAG]);
+        while let Some(from) = next {
+            let mut writer = Writer::new(self.env.write_txn().map_err(backend)?, tables, self);
+            next = names::index_from(&mut writer, &from)?;
+            writer.txn.commit().map_err(backend)?;
+        }
+        Ok(())
+    }
+
+    /// Commits a transaction that leaves the index of names complete.
+    pub(super) fn commit(&self, mut txn: RwTxn<'_>) -> Result<(), StorageError> {
+        let number = number_of(txn.id());
+        self.choice.put(&mut txn, INDEXED, &number).map_err(backend)?;
+        txn.commit().map_err(backend)?;
+        self.writeback.mark_dirty();
+        Ok(())
     }
 
     fn chosen(&self) -> RwLockReadGuard<'_, usize> {
@@ -128,9 +169,8 @@ impl Lmdb {
         clear(&self.sets[1 - spare], &mut txn)?;
         self.choice.put(&mut txn, CHOSEN, &[spare as u8]).map_err(backend)?;
         let mut chosen = self.chosen.write().unwrap_or_else(PoisonError::into_inner);
-        txn.commit().map_err(backend)?;
+        self.commit(txn)?;
         *chosen = spare;
-        self.writeback.mark_dirty();
         Ok(())
     }
 
@@ -145,6 +185,11 @@ impl Lmdb {
         })
         .collect()
     }
+}
+
+/// A transaction's number as the row [`INDEXED`] has it. A read transaction has the number of the last commit.
+fn number_of(id: usize) -> [u8; 8] {
+    (id as u64).to_be_bytes()
 }
 
 /// Removes all rows of a set.
@@ -164,7 +209,7 @@ impl Store for Lmdb {
     fn write(&self) -> Result<Box<dyn KvWrite + '_>, StorageError> {
         self.check()?;
         let txn = self.env.write_txn().map_err(backend)?;
-        Ok(Box::new(Writer::new(txn, &self.sets[*self.chosen()], &self.writeback)))
+        Ok(Box::new(Writer::new(txn, &self.sets[*self.chosen()], self)))
     }
 
     fn replace(&self) -> Result<Box<dyn KvWrite + '_>, StorageError> {
@@ -173,7 +218,7 @@ impl Store for Lmdb {
         let spare = 1 - *self.chosen();
         let tables = &self.sets[spare];
         clear(tables, &mut txn)?;
-        Ok(Box::new(Replacement::new(self, spare, Writer::new(txn, tables, &self.writeback))))
+        Ok(Box::new(Replacement::new(spare, Writer::new(txn, tables, self))))
     }
 
     fn check(&self) -> Result<(), StorageError> {

@@ -4,7 +4,7 @@
 //! map that a reader still holds. A write transaction keeps its changes in an overlay of its own, which a commit merges
 //! and a drop discards. A second writer waits for the first one.
 
-use super::{KvRead, KvWrite, Order, Rows, Space, StorageError, Store, bounds, check_key, merged};
+use super::{KvRead, KvWrite, Order, Rows, Space, StorageError, Store, bounds, check_key, merged, names};
 use farshore_types::Locked;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -15,7 +15,7 @@ type Overlay = BTreeMap<Bytes, Option<Bytes>>;
 
 #[derive(Default)]
 struct Inner {
-    maps: RwLock<[Arc<Map>; 3]>,
+    maps: RwLock<[Arc<Map>; 4]>,
     writer: Mutex<()>,
 }
 
@@ -31,7 +31,7 @@ impl Memory {
         Memory::default()
     }
 
-    fn maps(&self) -> [Arc<Map>; 3] {
+    fn maps(&self) -> [Arc<Map>; 4] {
         self.inner.maps.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -46,7 +46,7 @@ impl Store for Memory {
         Ok(Box::new(Writer {
             base: self.maps(),
             overlay: Default::default(),
-            cleared: [false; 3],
+            cleared: [false; 4],
             store: &self.inner,
             _guard: guard,
         }))
@@ -60,7 +60,7 @@ impl Store for Memory {
 }
 
 struct Reader {
-    maps: [Arc<Map>; 3],
+    maps: [Arc<Map>; 4],
 }
 
 impl KvRead for Reader {
@@ -81,10 +81,10 @@ fn stored<'a>(map: &'a Map, from: &[u8], to: Option<&[u8]>, order: Order) -> Row
 }
 
 struct Writer<'s> {
-    base: [Arc<Map>; 3],
-    overlay: [Overlay; 3],
+    base: [Arc<Map>; 4],
+    overlay: [Overlay; 4],
     /// A cleared space reads as its overlay alone.
-    cleared: [bool; 3],
+    cleared: [bool; 4],
     store: &'s Inner,
     _guard: MutexGuard<'s, ()>,
 }
@@ -110,18 +110,22 @@ impl KvRead for Writer<'_> {
 impl KvWrite for Writer<'_> {
     fn put(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
         check_key(key)?;
+        names::remove(self, space, key)?;
         self.overlay[space as usize].insert(key.into(), Some(value.into()));
-        Ok(())
+        names::add(self, space, key, value)
     }
 
     fn delete(&mut self, space: Space, key: &[u8]) -> Result<(), StorageError> {
+        names::remove(self, space, key)?;
         self.overlay[space as usize].insert(key.into(), None);
         Ok(())
     }
 
     fn clear(&mut self, space: Space) -> Result<(), StorageError> {
-        self.overlay[space as usize].clear();
-        self.cleared[space as usize] = true;
+        for space in [space, Space::Names].into_iter().filter(|other| other.goes_with(space)) {
+            self.overlay[space as usize].clear();
+            self.cleared[space as usize] = true;
+        }
         Ok(())
     }
 

@@ -2,13 +2,15 @@
 //! `Memory`, with the feature `test-support`, for the simulator and the models.
 //!
 //! One store has three spaces (law 2): `Shared`, a function of shared entries alone; `Undo`, before-images of shared
-//! keys by LogIndex; `Local`, this cluster's own. One write transaction spans all three and there is at most one at a
-//! time. Read transactions are snapshots and never wait for the writer. Neither store fsyncs: the log and the checkpoints
-//! are durable instead. Keys have 1 to [`MAX_KEY_LENGTH`] bytes; the store refuses to put others, and finds none.
+//! keys by LogIndex; `Local`, this cluster's own. From the shared space the store derives a fourth, the index of names.
+//! One write transaction spans all of them and there is at most one at a time. Read transactions are snapshots and never
+//! wait for the writer. Neither store fsyncs: the log and the checkpoints are durable instead. Keys have 1 to
+//! [`MAX_KEY_LENGTH`] bytes; the store refuses to put others, and finds none.
 
 mod lmdb;
 #[cfg(feature = "test-support")]
 mod memory;
+mod names;
 mod overlay;
 mod readahead;
 mod tables;
@@ -19,6 +21,7 @@ mod writer;
 pub use lmdb::{Lmdb, Pages};
 #[cfg(feature = "test-support")]
 pub use memory::Memory;
+pub(crate) use names::name_in;
 pub(crate) use overlay::merged;
 
 use std::cmp::Ordering;
@@ -34,11 +37,18 @@ pub enum Space {
     Shared,
     Undo,
     Local,
+    /// The index from inodes to their names. Only the store itself writes it.
+    Names,
 }
 
 impl Space {
-    /// All spaces, in the order in which checkpoints list them.
+    /// All spaces but the derived one, in the order in which checkpoints list them.
     pub const ALL: [Space; 3] = [Space::Shared, Space::Undo, Space::Local];
+
+    /// Whether [`KvWrite::clear`] of `cleared` empties this space.
+    fn goes_with(self, cleared: Space) -> bool {
+        self == cleared || (self, cleared) == (Space::Names, Space::Shared)
+    }
 }
 
 /// The store failed or contains invalid bytes. The node stops; no client gets this as a reply (law 5).

@@ -4,15 +4,15 @@ use super::Space;
 use crate::key::{ENTRY_TAG, INODE_TAG, SLICE_INDEX_TAG};
 
 /// Number of databases of a state.
-pub(super) const TABLES: usize = 6;
+pub(super) const TABLES: usize = 7;
 /// Ranges of shared keys, in order: the first key of each range, and the database that holds the range.
 const SHARED: [([u8; 1], usize); 7] = [
     ([0], Space::Shared as usize),
-    ([ENTRY_TAG], 3),
+    ([ENTRY_TAG], 4),
     ([ENTRY_TAG + 1], Space::Shared as usize),
-    ([INODE_TAG], 4),
+    ([INODE_TAG], 5),
     ([INODE_TAG + 1], Space::Shared as usize),
-    ([SLICE_INDEX_TAG], 5),
+    ([SLICE_INDEX_TAG], 6),
     ([SLICE_INDEX_TAG + 1], Space::Shared as usize),
 ];
 
@@ -44,5 +44,5 @@ pub(super) fn parts<'r>(space: Space, from: &'r [u8], to: Option<&'r [u8]>) -> i
 
 /// The space that a database belongs to.
 pub(super) fn space_of(table: usize) -> Space {
-    Space::ALL.into_iter().find(|space| *space as usize == table).unwrap_or(Space::Shared)
+    Space::ALL.into_iter().chain([Space::Names]).find(|space| *space as usize == table).unwrap_or(Space::Shared)
 }

@@ -3,17 +3,16 @@
 use super::lmdb::{Lmdb, Tables, backend};
 use super::tables::{TABLES, space_of, table_of};
 use super::view::View;
-use super::writeback::Writeback;
-use super::{KvWrite, Space, StorageError, check_key};
+use super::{KvWrite, Space, StorageError, check_key, names};
 use heed::{AnyTls, PutFlags, RoTxn, RwTxn};
 
 /// Approximate bytes of rows in one transaction of a [`Replacement`].
 const PART: usize = 16 << 20;
 
 pub(super) struct Writer<'s> {
-    txn: RwTxn<'s>,
+    pub txn: RwTxn<'s>,
     tables: &'s Tables,
-    writeback: &'s Writeback,
+    store: &'s Lmdb,
     /// An upper bound of each database's keys; empty if the database is empty; `None` if it was not read yet.
     last: [Option<Vec<u8>>; TABLES],
 }
@@ -25,8 +24,8 @@ impl View for Writer<'_> {
 }
 
 impl<'s> Writer<'s> {
-    pub fn new(txn: RwTxn<'s>, tables: &'s Tables, writeback: &'s Writeback) -> Writer<'s> {
-        Writer { txn, tables, writeback, last: Default::default() }
+    pub fn new(txn: RwTxn<'s>, tables: &'s Tables, store: &'s Lmdb) -> Writer<'s> {
+        Writer { txn, tables, store, last: Default::default() }
     }
 
     /// Puts a row whose key is greater than all others of the database.
@@ -53,7 +52,6 @@ impl<'s> Writer<'s> {
 
 /// A new state that replaces the old one. It is written to the spare set of databases, in several transactions ("parts").
 pub(super) struct Replacement<'s> {
-    store: &'s Lmdb,
     spare: usize,
     /// `None` only between the transactions of two parts, and after a failure there.
     writer: Option<Writer<'s>>,
@@ -69,8 +67,8 @@ impl View for Replacement<'_> {
 
 impl<'s> Replacement<'s> {
     /// `writer` writes the first part to the set `spare`, which must be empty.
-    pub fn new(store: &'s Lmdb, spare: usize, writer: Writer<'s>) -> Replacement<'s> {
-        Replacement { store, spare, writer: Some(writer), bytes: 0 }
+    pub fn new(spare: usize, writer: Writer<'s>) -> Replacement<'s> {
+        Replacement { spare, writer: Some(writer), bytes: 0 }
     }
 
     fn writer(&mut self) -> Result<&mut Writer<'s>, StorageError> {
@@ -87,11 +85,10 @@ impl KvWrite for Replacement<'_> {
         self.bytes += key.len() + value.len();
         if self.bytes > PART {
             self.bytes = 0;
-            let Writer { txn, tables, writeback, last } = self.writer.take().ok_or_else(broken)?;
-            txn.commit().map_err(backend)?;
-            writeback.mark_dirty();
-            let txn = self.store.env.write_txn().map_err(backend)?;
-            self.writer = Some(Writer { txn, tables, writeback, last });
+            let Writer { txn, tables, store, last } = self.writer.take().ok_or_else(broken)?;
+            store.commit(txn)?;
+            let txn = store.env.write_txn().map_err(backend)?;
+            self.writer = Some(Writer { txn, tables, store, last });
         }
         self.writer()?.put(space, key, value)
     }
@@ -105,8 +102,8 @@ impl KvWrite for Replacement<'_> {
     }
 
     fn commit(mut self: Box<Self>) -> Result<(), StorageError> {
-        let Writer { txn, .. } = self.writer.take().ok_or_else(broken)?;
-        self.store.choose(self.spare, txn)
+        let Writer { txn, store, .. } = self.writer.take().ok_or_else(broken)?;
+        store.choose(self.spare, txn)
     }
 }
 
@@ -115,30 +112,35 @@ impl KvWrite for Writer<'_> {
         check_key(key)?;
         let table = table_of(space, key);
         if self.is_last(table, key)? {
-            return self.append(table, key, value);
+            self.append(table, key, value)?;
+        } else {
+            names::remove(self, space, key)?;
+            self.tables[table].put(&mut self.txn, key, value).map_err(backend)?;
         }
-        self.tables[table].put(&mut self.txn, key, value).map_err(backend)
+        names::add(self, space, key, value)
     }
 
     fn put_absent(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<bool, StorageError> {
         check_key(key)?;
         let table = table_of(space, key);
         if self.is_last(table, key)? {
-            return self.append(table, key, value).and(Ok(true));
+            self.append(table, key, value)?;
+        } else if self.tables[table].get_or_put(&mut self.txn, key, value).map_err(backend)?.is_some() {
+            return Ok(false);
         }
-        let there = self.tables[table].get_or_put(&mut self.txn, key, value).map_err(backend)?;
-        Ok(there.is_none())
+        names::add(self, space, key, value).and(Ok(true))
     }
 
     fn delete(&mut self, space: Space, key: &[u8]) -> Result<(), StorageError> {
         if check_key(key).is_err() {
             return Ok(());
         }
+        names::remove(self, space, key)?;
         self.tables[table_of(space, key)].delete(&mut self.txn, key).map(drop).map_err(backend)
     }
 
     fn clear(&mut self, space: Space) -> Result<(), StorageError> {
-        for table in (0..TABLES).filter(|table| space_of(*table) == space) {
+        for table in (0..TABLES).filter(|table| space_of(*table).goes_with(space)) {
             self.tables[table].clear(&mut self.txn).map_err(backend)?;
             self.last[table] = Some(Vec::new());
         }
@@ -146,8 +148,6 @@ impl KvWrite for Writer<'_> {
     }
 
     fn commit(self: Box<Self>) -> Result<(), StorageError> {
-        self.txn.commit().map_err(backend)?;
-        self.writeback.mark_dirty();
-        Ok(())
+        self.store.commit(self.txn)
     }
 }

@@ -20,14 +20,12 @@ pub use plant::{PlantedFault, plant_fault};
 use crate::header::{digest, header};
 use crate::key::Key;
 use crate::kv::{KvRead, Space, StorageError};
-use crate::query::path_of;
+use crate::paths::path_of;
 use farshore_types::{Correction, FaultKind, Ino, MAX_REPAIR_ROWS, MetadataFault, Recount};
 use places::Places;
 
 /// Most faults that a recount lists. Further ones are only counted.
 pub const MAX_FAULTS: usize = 1000;
-/// Most names that are read to find the paths of all faults.
-const PATH_NAMES_MAX: usize = 1 << 22;
 /// A longer path is not shown, so that the result fits into a message.
 const PATH_BYTES_MAX: usize = 512;
 /// Progress is reported after so many rows.
@@ -151,15 +149,16 @@ impl Counter<'_> {
     }
 
     fn finish(mut self) -> Result<Recount, StorageError> {
-        let mut names_left = PATH_NAMES_MAX;
         for fault in &mut self.found.faults {
             // If this store is damaged, the other nodes have other rows, and a correction of these would make their counts wrong.
             if self.is_store_damaged || (self.is_freeing_unsafe && fault.kind == FaultKind::Leak) {
                 (fault.correction, fault.repairable) = (None, false);
             }
             let Some(ino) = fault.inode else { continue };
-            match path_of(self.kv, ino, &mut names_left) {
-                Ok(path) => fault.path = path.filter(|path| path.len() <= PATH_BYTES_MAX),
+            match path_of(self.kv, ino) {
+                Ok(path) => {
+                    fault.path = path.map(|path| farshore_types::name::text(&path)).filter(|path| path.len() <= PATH_BYTES_MAX)
+                }
                 Err(StorageError::Damaged { .. }) => {}
                 Err(error) => return Err(error),
             }

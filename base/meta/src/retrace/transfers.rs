@@ -97,7 +97,7 @@ impl ReverseReplay {
             if attr.is_orphan() {
                 continue;
             }
-            let path = self.paths.with(kv, &names, ino)?;
+            let path = crate::paths::path_with(kv, &names, ino)?;
             for CarriedChunk { chunk, views, .. } in chunks {
                 self.files.insert(ino);
                 records.push(LossRecord::Chunk(LostChunk { end, attr: attr.clone(), path: path.clone(), chunk, extents: views }));

@@ -21,6 +21,7 @@ mod load;
 mod locks;
 mod merge;
 mod model;
+mod names;
 mod namespace;
 mod packs;
 mod parts;

@@ -1,8 +1,8 @@
 //! Operations on the namespace behave as POSIX requires, case by case.
 
 use crate::support::*;
-use farshore_meta::kv::{Memory, Store};
-use farshore_meta::{Event, MAX_ENTRY_REQUESTS, MAX_PATH_NAMES, Stamped, Touched, apply_shared, orphans, path_of};
+use farshore_meta::kv::Memory;
+use farshore_meta::{Event, Touched, orphans};
 use farshore_types::*;
 
 fn names(history: &History<Memory>, ino: Ino) -> Vec<String> {
@@ -287,57 +287,6 @@ fn law_29_an_event_names_the_change_and_its_session() {
     let touched: std::collections::BTreeSet<_> = changes.touched.into_iter().map(|(_, what)| what).collect();
     let entry = |name: &str| Touched::Entry { parent: Ino::ROOT, name: name.into() };
     assert_eq!(touched, [Touched::Inode(Ino::ROOT), Touched::Inode(file), entry("f"), entry("g")].into());
-}
-
-#[test]
-fn law_27_a_search_for_a_path_reads_no_more_names_than_it_may() {
-    let mut h = History::in_memory();
-    let dir = h.make(Ino::ROOT, "d", NewNode::Directory);
-    let last = (0..20).map(|number| h.make(dir, &format!("f{number:02}"), NewNode::File)).last().unwrap();
-    let kv = h.store.read().unwrap();
-    // Twenty names in the directory, and its own.
-    for (names, path) in [(21, Some("/d/f19")), (20, None), (3, None)] {
-        let mut left = names;
-        assert_eq!(path_of(&*kv, last, &mut left).unwrap().as_deref(), path, "{names} names");
-        assert_eq!(left, 0);
-    }
-}
-
-#[test]
-fn law_27_a_search_for_many_paths_reads_each_name_once() {
-    let mut h = History::in_memory();
-    let dir = h.make(Ino::ROOT, "d", NewNode::Directory);
-    let files: Vec<Ino> = (0..20).map(|number| h.make(dir, &format!("f{number:02}"), NewNode::File)).collect();
-    let (kv, wanted) = (h.store.read().unwrap(), files.iter().copied().chain([Ino(99_999)]).collect());
-    for (names, found) in [(21, 20), (11, 10), (0, 0)] {
-        let expected = (0..found).map(|number| (files[number], format!("/d/f{number:02}").into_bytes())).collect();
-        assert_eq!(farshore_meta::paths_of(&*kv, &wanted, names).unwrap(), expected, "{names} names");
-    }
-}
-
-#[test]
-fn law_27_views_show_no_path_of_a_file_whose_directory_is_too_large_to_search() {
-    let mut h = History::in_memory();
-    let name = |number: usize| format!("f{number:06}");
-    for first in (0..=MAX_PATH_NAMES).step_by(MAX_ENTRY_REQUESTS) {
-        let numbers = first..first + MAX_ENTRY_REQUESTS;
-        let requests = numbers.map(|number| h.request(ALICE, make(Ino::ROOT, &name(number), NewNode::File))).collect();
-        // Without the checks of `History::apply`, which read the whole state after each entry.
-        let (before, entry) = (h.header(), h.entry(SharedBody::Batch(requests)));
-        let mut kv = h.store.write().unwrap();
-        let (index, chain) = (before.index.next(), chain_after(before.chain, &entry));
-        apply_shared(&mut *kv, &Stamped { index, chain, entry: &entry, known: MACHINE_VERSION }).unwrap();
-        kv.commit().unwrap();
-        h.acknowledged = h.used[&ALICE];
-    }
-    let shown = |number: usize| {
-        let QueryReply::Attr(attr) = h.query(Query::Lookup { parent: Ino::ROOT, name: name(number).into() }).unwrap() else {
-            panic!()
-        };
-        path(&h, attr.ino)
-    };
-    assert_eq!(shown(MAX_PATH_NAMES - 1), Some(format!("/{}", name(MAX_PATH_NAMES - 1))));
-    assert_eq!(shown(MAX_PATH_NAMES), None);
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(super) use usage::Usage;
 use super::streams::QueryClass;
 use super::{Common, OpError, QueryOptions, Session, Shared, within};
 use farshore_types::zone::{Climb, MAX_ZONES, ZoneId, top_name};
-use farshore_types::{AnyOp, CloneAction, ExtendedOp, Ino, Locked, LogIndex, Op, Query, QueryReply, SliceId};
+use farshore_types::{AnyOp, CloneAction, ErrorKind, ExtendedOp, Ino, Locked, LogIndex, Op, Query, QueryReply, SliceId};
 use farshore_wire::{boot_us, v1};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -155,7 +155,7 @@ impl Session {
                 Ok(QueryReply::Path(Some(junction))) => climb.cross(junction.as_bytes()),
                 // The junction has left that zone.
                 Err(MOVED) => climb.cross(&[b"/", &top_name(self.zone_of(top.0), top)[..]].concat()),
-                Ok(_) | Err(OpError::Refused(_)) => break,
+                Ok(_) | Err(OpError::Refused(ErrorKind::Stale | ErrorKind::NotFound | ErrorKind::Denied)) => break,
                 Err(error) => return Err(error),
             }
         }

@@ -408,7 +408,7 @@ impl Volume {
         }
     }
 
-    /// One path of an inode, for messages to people.
+    /// One path of an inode, as text; `None` if it has none. Fails with `NameTooLong` for a path of more than 1 MiB.
     #[boxed]
     pub async fn path_of(&self, ino: Ino) -> Result<Option<String>, FsError> {
         let context = || format!("path of {ino}");

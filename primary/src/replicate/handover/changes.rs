@@ -56,7 +56,7 @@ fn by_name(kv: &dyn KvRead, index: LogIndex, control: &Control) -> Result<Option
             let QuotaTarget::Directory(ino) = *target else { return Ok(None) };
             let (action, detail) = change.described();
             let named = |path: Vec<u8>| format!("directory {}", farshore_types::name::text(&path));
-            let path = farshore_meta::Paths::default().of(kv, ino)?;
+            let path = farshore_meta::path_of(kv, ino)?;
             path.map(|path| (action, detail.replacen(&target.to_string(), &named(path), 1)))
         }
         _ => None,

@@ -5,7 +5,6 @@ use crate::ProposeError;
 use crate::admin::Admin;
 use crate::replicate::owners::{Owners, Search, Use};
 use crate::replicate::sources::{Evidence, unbacked};
-use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::WriteOffState;
 use farshore_types::loss::ByteRange;
@@ -94,7 +93,7 @@ pub(crate) async fn again(
 }
 
 fn describe(kv: &dyn KvRead, owners: Owners, evidence: &mut Evidence) -> Result<Vec<LackingBlock>, StorageError> {
-    let (zone, mut paths, mut found) = (farshore_meta::header(kv)?.zone(), Paths::default(), vec![]);
+    let (zone, mut found) = (farshore_meta::header(kv)?.zone(), vec![]);
     // A removed file keeps its blocks until it is purged, but nobody misses them.
     for ((block, (ino, chunk)), owner) in owners.into_iter().filter(|(_, owner)| !owner.is_removed) {
         let Some(farshore_meta::SliceRecord { added, .. }) = farshore_meta::slice_record(kv, block.slice)? else { continue };
@@ -107,7 +106,7 @@ fn describe(kv: &dyn KvRead, owners: Owners, evidence: &mut Evidence) -> Result<
             }));
         }
         if !ranges.is_empty() {
-            let path = owner.path_from(zone, ino).map_or_else(|| paths.of(kv, ino), |path| Ok(Some(path)))?;
+            let path = owner.path_from(zone, ino).map_or_else(|| farshore_meta::path_of(kv, ino), |path| Ok(Some(path)))?;
             found.push(LackingBlock { block, added, ino, path, ranges });
         }
     }

@@ -2,7 +2,7 @@
 
 use super::events::PATH_BYTES_MAX;
 use crate::machine::state::State;
-use farshore_meta::Paths;
+use farshore_meta::path_of;
 use farshore_types::name::text;
 use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::snapshot::SnapshotChange;
@@ -66,7 +66,7 @@ pub fn of_call_in(state: &State, call: &AdminCall) -> Option<AuditEvent> {
                 change:
                     QuotaChange::Set { target: QuotaTarget::Directory(ino), .. }
                     | QuotaChange::Delete { target: QuotaTarget::Directory(ino) },
-            } => Paths::default().of(kv, *ino)?,
+            } => path_of(kv, *ino)?,
             _ => None,
         };
         let snapshot = match call {
@@ -92,7 +92,7 @@ pub fn of_extended_call(state: &State, call: &ExtendedCall, answer: &ExtendedAns
         (_, ExtendedAnswer::Evicted { count: count @ 1.., .. }) => ("trash empty", counted(*count, "entry")),
         (ExtendedCall::Packing { set: Some(on) }, _) => ("config", format!("packing {}", if *on { "on" } else { "off" })),
         (ExtendedCall::Move { directory, to, .. }, _) => {
-            let found = state.read(|kv| Paths::default().of(kv, *directory)).ok().flatten();
+            let found = state.read(|kv| path_of(kv, *directory)).ok().flatten();
             path = Some(found.map_or_else(|| format!("inode {directory}"), |path| text(&path[..path.len().min(PATH_BYTES_MAX)])));
             ("zone move", format!("to zone {to}"))
         }

@@ -1,6 +1,6 @@
 //! Says what operations do, in the words of the audit log.
 
-use farshore_meta::Paths;
+use farshore_meta::LastPaths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
 use farshore_types::zone::NEEDS_MEETING;
@@ -19,9 +19,9 @@ struct Subject {
 }
 
 impl Subject {
-    fn find(&mut self, kv: &dyn KvRead, paths: &mut Paths) -> Result<(), StorageError> {
+    fn find(&mut self, kv: &dyn KvRead, paths: &mut LastPaths) -> Result<(), StorageError> {
         if self.path.is_none() {
-            self.path = paths.latest(kv, self.ino)?.map(|path| path[..path.len().min(PATH_BYTES_MAX)].to_vec());
+            self.path = paths.of(kv, self.ino)?.map(|path| path[..path.len().min(PATH_BYTES_MAX)].to_vec());
         }
         Ok(())
     }
@@ -129,7 +129,7 @@ impl Intent {
 
     /// Resolves the paths that are still unknown. Called before the operation, which may remove them, and after it, for paths that
     /// concurrent operations created.
-    pub fn find(&mut self, kv: &dyn KvRead, paths: &mut Paths) -> Result<(), StorageError> {
+    pub fn find(&mut self, kv: &dyn KvRead, paths: &mut LastPaths) -> Result<(), StorageError> {
         std::iter::once(&mut self.subject).chain(&mut self.to).try_for_each(|subject| subject.find(kv, paths))
     }
 
@@ -148,12 +148,16 @@ impl Intent {
     pub fn ended(
         mut self,
         kv: &dyn KvRead,
-        paths: &mut Paths,
+        paths: &mut LastPaths,
         outcome: Result<&Outcome, &str>,
     ) -> Result<AuditEvent, StorageError> {
         self.find(kv, paths)?;
         match (outcome, self.to.as_ref().unwrap_or(&self.subject)) {
-            (Ok(Ok(Reply::Attr(made))), Subject { ino, name: Some(name), .. }) => paths.note(made.ino, *ino, name),
+            (Ok(Ok(Reply::Attr(attr))), Subject { ino, name: Some(name), .. }) => paths.note(attr.ino, *ino, name),
+            // A program may go on writing to the file that it has removed.
+            (Ok(Ok(Reply::Removed(attr))), Subject { ino, name: Some(name), .. }) if self.to.is_none() => {
+                paths.note(attr.ino, *ino, name)
+            }
             (Ok(Ok(_)), Subject { ino, name: Some(name), .. }) if self.to.is_some() => {
                 let moved = farshore_meta::query(kv, &Query::Lookup { parent: *ino, name: name.clone() })?;
                 if let Ok(QueryReply::Attr(moved)) = moved {

@@ -9,7 +9,7 @@ use crate::machine::state::State;
 use crate::replicate::observe::Observations;
 use crate::serve::ingress::is_put_off;
 use events::Intent;
-use farshore_meta::Paths;
+use farshore_meta::LastPaths;
 use farshore_types::counted_with;
 use farshore_types::topology::AuditSpec;
 use farshore_types::{AnyOp, Locked, Outcome, SessionInfo};
@@ -29,7 +29,7 @@ const TEXT_MAX: usize = 256;
 
 pub struct AuditLog {
     files: Mutex<Files>,
-    paths: Mutex<Paths>,
+    paths: Mutex<LastPaths>,
     /// The volume's name, for metrics. The node that gets the log sets it.
     pub(crate) volume: String,
     /// Whether opens and listings are recorded.

@@ -6,7 +6,7 @@
 use super::AuditLog;
 use super::events::PATH_BYTES_MAX;
 use crate::machine::state::State;
-use farshore_meta::Paths;
+use farshore_meta::LastPaths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
 use farshore_types::{ErrorKind, Ino, Locked, MAX_NAME, Query, QueryReply};
@@ -39,8 +39,8 @@ impl AnsweredRead {
         Some(AnsweredRead { actor: actor.clone(), ino, event })
     }
 
-    fn find_path(&mut self, kv: &dyn KvRead, paths: &mut Paths) -> Result<(), StorageError> {
-        let path = paths.latest(kv, self.ino)?.map(|path| text(&path[..path.len().min(PATH_BYTES_MAX)]));
+    fn find_path(&mut self, kv: &dyn KvRead, paths: &mut LastPaths) -> Result<(), StorageError> {
+        let path = paths.of(kv, self.ino)?.map(|path| text(&path[..path.len().min(PATH_BYTES_MAX)]));
         self.event.path = Some(path.unwrap_or_else(|| format!("inode {}", self.ino)));
         Ok(())
     }

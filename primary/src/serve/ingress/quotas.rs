@@ -7,8 +7,8 @@ use farshore_types::quota::QuotaTarget;
 use farshore_types::zone::split_top;
 use farshore_types::{ErrorKind, Grant, Query, QueryReply};
 
-/// Most names that are read for a path. Each writer asks once a second, so a directory that needs more has only its number.
-const PATH_NAMES: usize = 1024;
+/// Each writer gets these words once a second, so a directory with a longer path has only its number.
+const PATH_BYTES_MAX: usize = 4096;
 
 /// A confined client learns nothing about the directories above its own. Any other adds a missing path itself, and finds its place by these words.
 fn subject(kv: &dyn KvRead, target: QuotaTarget, grant: &Grant) -> Result<String, StorageError> {
@@ -17,9 +17,9 @@ fn subject(kv: &dyn KvRead, target: QuotaTarget, grant: &Grant) -> Result<String
         let is_known = farshore_meta::is_within(kv, ino, grant.root)?;
         return Ok(if is_known { target.to_string() } else { "a directory further up".to_owned() });
     }
-    let (zone, path) = (farshore_meta::header(kv)?.zone(), farshore_meta::path_of(kv, ino, &mut { PATH_NAMES })?);
-    let whole = path.filter(|path| split_top(zone, path.as_bytes()).is_none());
-    Ok(whole.map_or_else(|| target.to_string(), |path| format!("{target} ({path})")))
+    let (zone, path) = (farshore_meta::header(kv)?.zone(), farshore_meta::path_of(kv, ino)?);
+    let whole = path.filter(|path| path.len() <= PATH_BYTES_MAX && split_top(zone, path).is_none());
+    Ok(whole.map_or_else(|| target.to_string(), |path| format!("{target} ({})", farshore_types::name::text(&path))))
 }
 
 /// Clients recognise the volume's quota by "quota of the volume".

@@ -1,5 +1,6 @@
 //! A history for tests, on any store. It stamps entries as the judge does.
 
+pub mod large;
 pub mod random;
 
 use farshore_meta::kv::{KvRead, KvWrite, Lmdb, Memory, Space, StorageError, Store};

@@ -356,7 +356,8 @@ impl Volume {
     async fn conflict_location(&self, file: &FileRecord, exists: bool) -> Result<(Ino, String, bool), FsError> {
         // For a removed file, the cluster would name its place in the trash, or refuse to answer a confined client.
         let (path, present) =
-            if exists { (self.path_of(file.ino).await?, self.parent(file.ino).await.ok()) } else { (None, None) };
+            if exists { (self.path_of(file.ino).await, self.parent(file.ino).await.ok()) } else { (Ok(None), None) };
+        let path = path.or_else(|error| if error.is(ErrorKind::NameTooLong) { Ok(None) } else { Err(error) })?;
         let path = path.or_else(|| file.path.clone());
         let (above, name) = path.as_deref().and_then(|path| path.rsplit_once('/')).unwrap_or_default();
         let name = match &file.created {
@@ -364,7 +365,7 @@ impl Volume {
             Some(name) => farshore_types::name::text(name),
             None => format!("inode-{}", file.ino),
         };
-        // A path is text, and none is found in very large directories. The number of the directory leads to it in any case.
+        // A path is text, and may be too long for an answer. The number of the directory leads to it in any case.
         match present.or(file.parent) {
             Some(parent) if self.is_fit_directory(parent).await? => Ok((parent, name, true)),
             _ => Ok((self.nearest_directory(above).await?, name, false)),
