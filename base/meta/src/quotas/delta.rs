@@ -107,6 +107,34 @@ fn former_names(shared: &impl SharedRead, recent: &Recent, ino: Ino, former: &In
     Ok(names)
 }
 
+/// The names before and after the recent writes, in those directories only whose link rows were written.
+fn changed_names(shared: &impl SharedRead, recent: &Recent, ino: Ino) -> Result<[Names; 2], StorageError> {
+    let (all, mut before, mut after) = (key::links(ino), Names::new(), Names::new());
+    for (key, value) in recent.range(all.to_vec()..all.end().to_vec()) {
+        let parent = Ino(key_id(key, all.len())?);
+        before.extend(value.as_deref().map(|value| decode::<u32>(key, value)).transpose()?.map(|count| (parent, count)));
+        after.extend(shared.row::<u32>(key)?.map(|count| (parent, count)));
+    }
+    Ok([before, after])
+}
+
+/// The names for which the former row of an inode stops counting, and those for which its present row begins to. It leaves out the names that
+/// count as before, so that a file's further links cost nothing unless its space changes.
+fn recounted_names(
+    shared: &impl SharedRead,
+    recent: &Recent,
+    ino: Ino,
+    (former, now): (Option<&Inode>, Option<&Inode>),
+) -> Result<[Names; 2], StorageError> {
+    let charge = |inode: &Inode| has_link_rows(inode).then(|| (is_charged(ino, inode), space_of(inode.size())));
+    if former.and_then(charge).is_some_and(|before| now.and_then(charge) == Some(before)) {
+        return changed_names(shared, recent, ino);
+    }
+    let before = former.map(|former| former_names(shared, recent, ino, former)).transpose()?;
+    let after = now.map(|now| names(shared, ino, now)).transpose()?;
+    Ok([before, after].map(Option::unwrap_or_default))
+}
+
 /// A directory, and all that are above it.
 pub(crate) fn ancestry(shared: &impl SharedRead, parents: &Parents, directory: Ino) -> Result<Vec<Ino>, StorageError> {
     let (mut found, mut next) = (Vec::new(), Some(directory));
@@ -180,10 +208,11 @@ impl Deltas {
             {
                 continue;
             }
+            let [before, after] = recounted_names(shared, recent, ino, (former.as_ref(), now.as_ref()))?;
             if let Some(former) = former {
-                deltas.count(ino, &former, &former_names(shared, recent, ino, &former)?, -1);
+                deltas.count(ino, &former, &before, -1);
             }
-            added.extend(now.map(|now| (ino, now)));
+            added.extend(now.map(|now| (ino, now, after)));
         }
         deltas.pass_up(shared, &parents)?;
         // All moved directories leave before any arrives, so that the tree between the steps has no circle.
@@ -195,7 +224,8 @@ impl Deltas {
             deltas.carry(shared, &parents, (*ino, *to), 1)?;
             parents.insert(*ino, *to);
         }
-        deltas.include(shared, &added)?;
+        added.iter().for_each(|(ino, inode, names)| deltas.count(*ino, inode, names, 1));
+        deltas.pass_up(shared, &Parents::new())?;
         Ok(deltas)
     }
 

@@ -1,5 +1,6 @@
 //! Quotas: what they count, what they refuse, and that usage always equals a recount.
 
+mod links;
 mod removed;
 mod scopes;
 
