@@ -4,11 +4,13 @@ use crate::deployment::running::call_primary;
 use crate::deployment::{secrets, tls};
 use crate::observe::{CALL_DEADLINE, all_addresses, member_addresses};
 use crate::zones::anchors::is_announced;
+use crate::zones::paths::{PathNames, is_unnamed};
 use crate::{Deployment, Error, io_error};
 use farshore_macros::boxed;
 use farshore_objects::Credentials;
-use farshore_types::name::names_of;
+use farshore_types::name::{names_of, text};
 use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
 use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
@@ -91,6 +93,8 @@ pub struct TokenInfo {
     pub name: String,
     pub access: Access,
     pub operator: bool,
+    /// The present path of its directory, which may have been renamed. It is `(removed)` if that is gone for good, and `inode N` if a zone
+    /// has not answered.
     pub subdir: String,
     pub from: Vec<String>,
     pub background_jobs: bool,
@@ -211,7 +215,17 @@ impl Deployment {
     pub async fn tokens(&self, volume: Option<&str>, region: Option<&str>) -> Result<TokenList, Error> {
         let part = &self.for_volume(volume)?;
         let (tokens, age_seconds) = tokens(part, region).await?;
-        Ok(TokenList { tokens: tokens.into_iter().map(TokenInfo::of).collect(), age_seconds })
+        Ok(TokenList { tokens: described(part, region, tokens).await, age_seconds })
+    }
+
+    /// The tokens that were made for this path, wherever their directories are now. Asks the primary.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn tokens_made_for(&self, volume: Option<&str>, subdir: &str) -> Result<Vec<TokenInfo>, Error> {
+        let part = &self.for_volume(volume)?;
+        let (mut tokens, _) = tokens(part, None).await?;
+        tokens.retain(|token| token.subdir == subdir);
+        Ok(described(part, None, tokens).await)
     }
 
     /// Revokes the token with this id. The credentials of buckets in its file work until the operator changes them.
@@ -225,8 +239,31 @@ impl Deployment {
         };
         call_primary(part, &AdminCall::TokenRevoke { id: token.id }).await?;
         let unconfirmed = mirrors_behind(part, token.id, false).await;
-        Ok(TokenChange { token: TokenInfo::of(token), unconfirmed })
+        Ok(TokenChange { token: described(part, None, vec![token]).await.remove(0), unconfirmed })
     }
+}
+
+/// Gives tokens the present paths of their directories. A zone that does not answer keeps nobody from finding and revoking a token.
+#[boxed]
+async fn described(deployment: &Deployment, region: Option<&str>, tokens: Vec<Token>) -> Vec<TokenInfo> {
+    let names = PathNames::new(deployment);
+    let mut names = if let Some(region) = region { names.in_region(region) } else { names };
+    let directories = Vec::from_iter(tokens.iter().map(|token| token.grant.root).filter(|root| *root != Ino::ROOT));
+    names.learn(ZoneId::FIRST, &directories).await;
+    let mut all = Vec::new();
+    for mut token in tokens {
+        let root = token.grant.root;
+        if root != Ino::ROOT {
+            let path = names.of_inode(root).await;
+            token.subdir = match is_unnamed(&path) {
+                false => text(&path),
+                true if names.is_complete() => "(removed)".to_owned(),
+                true => format!("inode {root}"),
+            };
+        }
+        all.push(TokenInfo::of(token));
+    }
+    all
 }
 
 /// Zone 0 takes all tokens, but cannot look into another zone. So a directory that lies in a part is found here.

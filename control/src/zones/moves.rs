@@ -5,7 +5,7 @@ use crate::progress::Unit;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::{printable, text};
-use farshore_types::zone::{Move, MoveEnd, Weight, ZoneId, top_name};
+use farshore_types::zone::{Move, MoveEnd, Weight, ZoneId};
 use farshore_types::{Ino, counted};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use serde::Serialize;
@@ -185,9 +185,8 @@ impl Queue {
     }
 }
 
-/// Any zone can begin the search for an inode's path.
 pub(super) async fn path_of(ino: Ino, names: &mut PathNames) -> String {
-    text(&names.of(ZoneId(1), &[b"/", &top_name(ZoneId::FIRST, ino)[..]].concat()).await)
+    text(&names.of_inode(ino).await)
 }
 
 impl fmt::Display for ZoneMove {

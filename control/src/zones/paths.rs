@@ -211,6 +211,11 @@ impl<C: AskZone> PathNames<C> {
         }
     }
 
+    /// The volume's path for an inode. Any zone can begin the search, so it asks zone 0, as if another one had pointed there.
+    pub(crate) async fn of_inode(&mut self, ino: Ino) -> Vec<u8> {
+        self.of(ZoneId(1), &[b"/", &top_name(ZoneId::FIRST, ino)[..]].concat()).await
+    }
+
     /// The path of a junction within its zone.
     pub async fn of_junction(&mut self, zone: ZoneId, junction: Ino) -> Option<&[u8]> {
         self.learn(zone, &[junction]).await;

@@ -170,9 +170,8 @@ impl ControllerOptions {
 
     /// The tokens of a directory for one node, or for all if `node` is empty.
     async fn tokens_of(&self, id: &str, node: &str) -> Result<Vec<TokenInfo>, Status> {
-        let (all, name) = (self.deployment.tokens(self.volume(), None).await.map_err(status)?.tokens, claims::token_name(node));
-        let is_meant =
-            |token: &TokenInfo| token.subdir == id && (token.name == name || node.is_empty() && token.name.starts_with(&name));
+        let (all, name) = (self.deployment.tokens_made_for(self.volume(), id).await.map_err(status)?, claims::token_name(node));
+        let is_meant = |token: &TokenInfo| token.name == name || node.is_empty() && token.name.starts_with(&name);
         Ok(all.into_iter().filter(is_meant).collect())
     }
 

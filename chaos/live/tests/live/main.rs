@@ -56,6 +56,7 @@ mod mixed;
 mod mount_end;
 mod mount_host;
 mod mount_options;
+mod names;
 mod once;
 mod other_buckets;
 mod owed_files;
