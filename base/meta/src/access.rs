@@ -4,15 +4,32 @@ use crate::anchors;
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
-use crate::query::MAX_PATH_DEPTH;
 use crate::row::{decode, key_id};
 use crate::trash::home;
 use crate::txn::SharedRead;
-use farshore_types::{Ino, SessionId, Token, TokenId};
+use farshore_types::{Ino, SessionId, Token, TokenId, WHOLE_SEARCH_SINCE};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Most directories that one search for an inode's ancestors reads, over all links. The search runs inside apply, so it must be short.
-const MAX_STEPS: usize = 4 * MAX_PATH_DEPTH;
+/// Most steps of a search inside apply before [`WHOLE_SEARCH_SINCE`]. Nodes of earlier releases give up there, and all must decide alike.
+const FORMER_STEPS: usize = 16_384;
+
+/// How far a search through the ancestors of an inode's names goes.
+enum Search {
+    /// It enters each directory once, and these already.
+    Whole(BTreeSet<Ino>),
+    /// It has these steps left.
+    Limited(Range<usize>),
+}
+
+impl Search {
+    fn enters(&mut self, directory: Ino) -> bool {
+        match self {
+            Search::Whole(entered) => entered.insert(directory),
+            Search::Limited(steps) => steps.next().is_some(),
+        }
+    }
+}
 
 /// A token that was not revoked. It may have expired.
 pub fn token(kv: &dyn KvRead, id: TokenId) -> Result<Option<Token>, StorageError> {
@@ -36,7 +53,7 @@ pub fn applied_topology(kv: &dyn KvRead) -> Result<Option<String>, StorageError>
 }
 
 /// Whether the inode is `root` or has a name below it. An unlinked inode counts as being in its last directory, also in the trash.
-/// The work grows with the inode's depth and links; after 16,384 steps the search gives up and returns `false`.
+/// It reads each directory above the inode's names at most once.
 pub fn is_within(kv: &dyn KvRead, ino: Ino, root: Ino) -> Result<bool, StorageError> {
     within(&kv, ino, root)
 }
@@ -45,33 +62,44 @@ pub(crate) fn within(state: &impl SharedRead, ino: Ino, root: Ino) -> Result<boo
     Ok(root == Ino::ROOT || parent_within(state, ino, root)?.is_some())
 }
 
+/// Like [`within`], as apply decides it on a volume of this version.
+pub(crate) fn within_at(version: u32, state: &impl SharedRead, ino: Ino, root: Ino) -> Result<bool, StorageError> {
+    if version >= WHOLE_SEARCH_SINCE || root == Ino::ROOT {
+        return within(state, ino, root);
+    }
+    Ok(find_parent(state, ino, root, &mut Search::Limited(0..FORMER_STEPS))?.is_some())
+}
+
 /// A directory at or below `root` that names the inode. The root is its own parent, and that of a top is its zone's root.
 pub(crate) fn parent_within(state: &impl SharedRead, ino: Ino, root: Ino) -> Result<Option<Ino>, StorageError> {
+    find_parent(state, ino, root, &mut Search::Whole(BTreeSet::new()))
+}
+
+fn find_parent(state: &impl SharedRead, ino: Ino, root: Ino, search: &mut Search) -> Result<Option<Ino>, StorageError> {
     if ino == root {
         return Ok(Some(root));
     }
     let Some(inode) = state.row::<Inode>(&key::inode(ino))? else { return Ok(None) };
-    let steps = &mut (0..MAX_STEPS);
     if inode.is_directory() || inode.nlink <= 1 {
         let parent = home(state, ino, &inode)?;
         let nearest = if parent == Ino::ROOT { ino } else { parent };
-        return Ok(descends_from(state, nearest, root, steps)?.then_some(parent));
+        return Ok(descends_from(state, nearest, root, search)?.then_some(parent));
     }
     let links = key::links(ino);
     for row in state.rows(&links, &links.end())? {
         let parent = Ino(key_id(row?.0, links.len())?);
-        if descends_from(state, parent, root, steps)? {
+        if descends_from(state, parent, root, search)? {
             return Ok(Some(parent));
         }
-        if steps.start == steps.end {
+        if matches!(search, Search::Limited(steps) if steps.start == steps.end) {
             break;
         }
     }
     Ok(None)
 }
 
-fn descends_from(state: &impl SharedRead, mut directory: Ino, root: Ino, steps: &mut Range<usize>) -> Result<bool, StorageError> {
-    for _ in steps {
+fn descends_from(state: &impl SharedRead, mut directory: Ino, root: Ino, search: &mut Search) -> Result<bool, StorageError> {
+    while search.enters(directory) {
         if directory == root || directory == Ino::ROOT {
             return Ok(directory == root);
         }

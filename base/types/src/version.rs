@@ -18,6 +18,8 @@ pub const FIRST_VERSION: u32 = 1;
 pub const MACHINE_VERSION: u32 = 4;
 /// The version from which on the volume's time follows a clock that is set back (law 6).
 pub const SET_TIME_SINCE: u32 = 3;
+/// The version from which on apply looks at all names of an inode, and at all directories above them, to decide whether a token reaches it.
+pub const WHOLE_SEARCH_SINCE: u32 = 4;
 
 /// What a version brings, as a sentence for operators; `None` for a version that no volume is raised to.
 pub fn changes_of(version: u32) -> Option<&'static str> {
@@ -36,7 +38,10 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies. \
              Write-back removes and overwrites files in batches, and small files can share objects. A volume can have several zones.",
         ),
-        4 => Some("A lock on a read-only mount waits for the locks of writers."),
+        4 => Some(
+            "A token for a directory can change a file however many hard links it has, and however deep it lies. \
+             A lock on a read-only mount waits for the locks of writers.",
+        ),
         _ => None,
     }
 }

@@ -3,7 +3,7 @@
 
 use super::op::{MAX_LINKS, check_name};
 use super::{Apply, Fail};
-use crate::access::within;
+use crate::access::within_at;
 use crate::change::Touched;
 use crate::clones::{self, CloneRow, TOP, branch_row};
 use crate::inode::{Body, Inode};
@@ -122,7 +122,7 @@ impl Apply<'_> {
         check_name(name)?;
         let mut dir = self.directory(parent)?;
         // A client that guesses the numbers of hidden directories can move the destination into the copy.
-        if !row.progress.is_complete || parent != row.parent || within(&self.txn, parent, clone)? {
+        if !row.progress.is_complete || parent != row.parent || within_at(self.header.version, &self.txn, parent, clone)? {
             return Err(ErrorKind::InvalidArgument.into());
         }
         if self.dentry(parent, name)?.is_some() {

@@ -6,7 +6,7 @@
 use super::copy::chunk_after;
 use super::op::MAX_LINKS;
 use super::{Apply, Fail};
-use crate::access::within;
+use crate::access::within_at;
 use crate::clones::{self, CloneRow, FileCursor, PendingDirectory};
 use crate::holes::start_of;
 use crate::inode::{Body, Inode};
@@ -105,7 +105,7 @@ impl Apply<'_> {
     }
 
     fn is_reachable(&self, ino: Ino) -> Result<bool, StorageError> {
-        within(&self.txn, ino, self.grant.map_or(Ino::ROOT, |grant| grant.root))
+        within_at(self.header.version, &self.txn, ino, self.grant.map_or(Ino::ROOT, |grant| grant.root))
     }
 
     /// Reads an inode of the hidden tree. A client that guesses its number can have removed it.

@@ -5,7 +5,7 @@
 //! one gets an amount that they have room for. The reservation of a client that knows no scopes is taken from every quota.
 
 use super::{Apply, Fail};
-use crate::access::within;
+use crate::access::within_at;
 use crate::change::Event;
 use crate::inode::Inode;
 use crate::journals::{JournalRow, holder};
@@ -181,7 +181,7 @@ impl Apply<'_> {
         let all = key::leased_inodes(journal);
         for row in self.txn.rows(&all, &all.end())? {
             *unsearched = unsearched.saturating_sub(1);
-            if *unsearched == 0 || within(&self.txn, Ino(key_id(row?.0, all.len())?), directory)? {
+            if *unsearched == 0 || within_at(self.header.version, &self.txn, Ino(key_id(row?.0, all.len())?), directory)? {
                 return Ok(true);
             }
         }

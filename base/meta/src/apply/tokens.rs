@@ -2,7 +2,7 @@
 //! revocation can come between it and the operation.
 
 use super::{Apply, Fail};
-use crate::access::within;
+use crate::access::within_at;
 use crate::change::Event;
 use crate::inode::Body;
 use crate::key::{self, Key};
@@ -100,7 +100,7 @@ impl Apply<'_> {
     pub(super) fn authorize(&self, op: &Op) -> Result<(), Fail> {
         let grant = self.grant.filter(|grant| grant.access != Access::ReadOnly).ok_or(ErrorKind::Denied)?;
         for ino in op.subjects() {
-            within(&self.txn, ino, grant.root)?.then_some(()).ok_or(ErrorKind::Stale)?;
+            within_at(self.header.version, &self.txn, ino, grant.root)?.then_some(()).ok_or(ErrorKind::Stale)?;
         }
         let is_allowed = match op {
             Op::Merge(_) | Op::Salvage(_) if !grant.background_jobs => false,

@@ -224,3 +224,38 @@ fn an_operator_may_close_the_journal_of_a_confined_client_but_not_replay_it() {
     assert_eq!(bob(&mut h, open(1, "")), Err(ErrorKind::Denied), "a confined client takes no journal of another root");
     assert_eq!(h.op(of_journal(JournalAction::Close)), Ok(Reply::Done));
 }
+
+/// Bob's token is for a directory with the last of a file's names. The others lie in so many directories, eight levels deep.
+fn with_links(version: u32, links: usize) -> (History<Memory>, Ino, Ino) {
+    let mut h = History::of_version(version);
+    let deep = h.nest(Ino::ROOT, "deep", 8);
+    let others = h.make_many((0..links).map(|number| (deep, format!("d{number}"))), NewNode::Directory);
+    let home = h.make(Ino::ROOT, "home", NewNode::Directory);
+    let file = h.make(home, "file", NewNode::File);
+    h.apply_many(others.into_iter().map(|other| link(file, other, "file")));
+    // Bob has got no answer yet.
+    h.acknowledged = 0;
+    h.control(Control::AddToken(token(Access::ReadWrite, home))).unwrap();
+    h.control(Control::OpenSessionBy { session: BOB, info: info(), token: ID }).unwrap();
+    (h, home, file)
+}
+
+#[test]
+fn a_token_reaches_a_file_whatever_other_links_it_has() {
+    let (mut h, home, ino) = with_links(MACHINE_VERSION, 3000);
+    let path = query_within(&*h.store.read().unwrap(), &Query::PathOf { ino }, home).unwrap();
+    assert_eq!(path, Ok(QueryReply::Path(Some("/file".into()))));
+    bob(&mut h, Op::Truncate { ino, size: 1 }).unwrap();
+    h.op(unlink(home, "file")).unwrap();
+    assert_eq!(bob(&mut h, Op::Truncate { ino, size: 2 }), Err(ErrorKind::Stale));
+}
+
+/// Each other link takes nine of 16,384 steps.
+#[test]
+fn law_4_at_version_3_apply_gives_up_the_search_where_the_nodes_of_that_release_do() {
+    for (links, refusal) in [(1820, None), (1821, Some(ErrorKind::Stale))] {
+        let (mut h, home, ino) = with_links(3, links);
+        assert_eq!(bob(&mut h, Op::Truncate { ino, size: 1 }).err(), refusal, "{links} links");
+        query_within(&*h.store.read().unwrap(), &Query::Open { ino }, home).unwrap().unwrap();
+    }
+}

@@ -10,7 +10,7 @@ mod snapshots;
 mod tops;
 
 use super::{Apply, Fail};
-use crate::access::within;
+use crate::access::within_at;
 use crate::change::Touched;
 use crate::kv::StorageError;
 use crate::parts::{PINS, SPREADING, TopRow, part_key, top_row};
@@ -56,7 +56,7 @@ impl Apply<'_> {
 
     fn check_confined_step(&mut self, session: SessionId, root: Ino, step: &PartOp) -> Result<(), Fail> {
         match *step {
-            PartOp::Seal { top, .. } if top != root && within(&self.txn, top, root)? => Ok(()),
+            PartOp::Seal { top, .. } if top != root && within_at(self.header.version, &self.txn, top, root)? => Ok(()),
             PartOp::Seal { top, .. } => self.check_resident(top).and(Err(ErrorKind::NotFound.into())),
             PartOp::Detach { top, ref op } => {
                 self.authorize(op)?;

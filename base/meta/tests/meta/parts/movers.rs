@@ -8,7 +8,7 @@ pub(super) struct Volume(pub Vec<History<Memory>>);
 impl Volume {
     /// Only zone 0 has the session `BOB`.
     pub fn new(count: u16) -> Volume {
-        let mut v = Volume(vec![History::newest()]);
+        let mut v = Volume(vec![History::of_version(ZONES_SINCE)]);
         v.0[0].open(BOB);
         for zone in (1..count).map(ZoneId) {
             let mut further = History::empty(Memory::new());

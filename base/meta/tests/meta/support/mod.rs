@@ -124,8 +124,12 @@ impl History<Memory> {
 
     /// Like [`History::in_memory`], which stays at the first version, but raised to the newest.
     pub fn newest() -> Self {
+        History::of_version(MACHINE_VERSION)
+    }
+
+    pub fn of_version(version: u32) -> Self {
         let mut history = History::in_memory();
-        history.raise();
+        history.control(Control::Version(version)).unwrap();
         history
     }
 }
