@@ -71,6 +71,11 @@ impl KernelNames {
             state.sent.retain(|_, sent| sent.until > now);
             state.swept = now;
         }
+        // The kernel keeps a directory under an overtaken name too.
+        let is_directory = attr.kind == NodeKind::Directory;
+        if is_directory && state.name_elsewhere(attr.ino, parent).is_none() {
+            state.place_directory(attr.ino, key.clone());
+        }
         let is_as_sent = || state.sent.get(&key).is_some_and(|sent| sent.ino == attr.ino);
         if !order.is_unchanged(Subject::Name(parent, name), since)
             || !(order.is_unchanged(Subject::SentName(parent, name), since) || is_as_sent())
@@ -79,10 +84,6 @@ impl KernelNames {
         }
         order.record(Subject::SentName(parent, name));
         state.is_used = true;
-        let is_directory = attr.kind == NodeKind::Directory;
-        if is_directory && state.name_elsewhere(attr.ino, parent).is_none() {
-            state.place_directory(attr.ino, key.clone());
-        }
         if state.sent.len() >= NAMES_MAX {
             return ttl > ATTRIBUTE_TTL;
         }
