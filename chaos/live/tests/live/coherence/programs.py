@@ -22,6 +22,8 @@ RECORD = b"0123456\n"
 # The kernel takes a while to drop so many pages, and drops the last one last.
 PAGES_BYTES = 4 << 20
 OPENERS = 6
+# Each invalidation of a name on the second mount waits behind so many commits.
+MAKERS = 6
 
 
 @contextlib.contextmanager
@@ -115,18 +117,19 @@ def open_interrupted(path, together):
 
 
 def overwrite_cached(writer, reader, rounds):
-    for generation in range(rounds + 1):
-        with event("write", "pages") as written, open(writer, "r+b" if generation else "wb") as file:
-            written["value"] = generation
-            file.write(bytes([generation]) * PAGES_BYTES)
+    writer.write_bytes(bytes(PAGES_BYTES))
+    for generation in range(1, rounds + 1):
+        reader.read_bytes()
         together = multiprocessing.get_context("fork").Barrier(OPENERS + 2)
         openers = [start(open_interrupted, reader, together), *(start(open_at_once, reader, together) for _ in range(OPENERS))]
+        with event("write", "pages") as written, open(writer, "r+b") as file:
+            written["value"] = generation
+            os.pwrite(file.fileno(), bytes([generation]), PAGES_BYTES - 1)
         together.wait()
         # The process stays until it is joined, so its number is not used again.
         os.kill(openers[0].pid, signal.SIGINT)
         finish(openers[1:])
         openers[0].join()
-        reader.read_bytes()
 
 
 def look_for(path):
@@ -167,8 +170,8 @@ def main(rounds, mounts, pids):
         os.mknod(mounts[0] / f"listed/{number:03}")
     is_over = multiprocessing.get_context("fork").Event()
     background = [start(list_slowly, mount / "listed", is_over) for mount in mounts]
-    background += [start(make_directories, mount, is_over) for mount in (mounts[0], *mounts)]
-    programs = [start(take_turns, mount / "lock", 2 * rounds) for mount in mounts * 2]
+    background += [start(make_directories, mount, is_over) for mount in (mounts[0], *[mounts[1]] * MAKERS)]
+    programs = [start(take_turns, mount / "lock", 4 * rounds) for mount in mounts * 2]
     for number, mount in enumerate(mounts * 2):
         programs.append(start(append_by_seeking, mount / f"listed/{LISTED - 1 - 20 * number:03}", 6 * rounds))
     overwrite_cached(mounts[0] / "pages", mounts[1] / "pages", rounds)
