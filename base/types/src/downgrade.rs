@@ -26,7 +26,7 @@ impl Capabilities {
         // A client that gets no flags would read an imported file as zeros.
         let opens_import =
             matches!((query, &reply), (Query::Open { .. }, QueryReply::Attr(attr)) if attr.flags.has_any(InodeFlags::IMPORTED));
-        if !self.features.contains(needed) || (opens_import && self.version < FLAGS_SINCE) {
+        if !self.features.contains(needed) || self.version < reply.since() || (opens_import && self.version < FLAGS_SINCE) {
             return Err(ErrorKind::Unsupported);
         }
         match &mut reply {

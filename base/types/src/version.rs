@@ -10,7 +10,7 @@
 //! [`changes_of`].
 
 use crate::xattr::XATTRS_SINCE;
-use crate::{Control, ErrorKind, JobId, Op, Query, SessionField, Setting};
+use crate::{Control, ErrorKind, JobId, Op, Query, QueryReply, SessionField, Setting};
 
 /// The version of the empty history, and the oldest one that a node reads.
 pub const FIRST_VERSION: u32 = 1;
@@ -179,6 +179,16 @@ impl Query {
             | Query::NextMerge => 1,
             Query::Sources { .. } | Query::Endangered { .. } => 2,
             Query::Xattrs { .. } => XATTRS_SINCE,
+        }
+    }
+}
+
+impl QueryReply {
+    /// The lowest version that a client must know for this answer, beyond what its query shows.
+    pub fn since(&self) -> u32 {
+        match self {
+            QueryReply::TestLock { .. } => 4,
+            _ => FIRST_VERSION,
         }
     }
 }

@@ -48,21 +48,36 @@ async fn law_33_a_release_commits_and_the_next_holder_revalidates() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_stay_in_a_client_that_only_reads_or_whose_volume_is_too_old() {
+async fn locks_stay_in_a_client_whose_volume_is_too_old() {
     let world = World::start().await;
     let holder = both_ways(&as_root(&world).await, "f").await;
     holder.lock().await.unwrap();
-    let mut reader = world.config("us-east");
-    reader.metadata = MetadataChoice::Mirror { region: "us-east".to_owned() };
-    let reader = Volume::connect(reader).await.unwrap();
     world.cluster.state.faults.names_no_version.store(true, Ordering::Relaxed);
-    for volume in [reader, world.client("us-east").await] {
-        let fs = FileSystem::new(volume).as_caller(Caller::root());
-        let (one, two) = (fs.open("f").await.unwrap(), fs.open("f").await.unwrap());
-        assert_eq!((one.try_lock().await.unwrap(), two.try_lock().await.unwrap()), (true, false));
-        let (taken, released) = tokio::join!(two.lock(), one.unlock());
-        taken.and(released).unwrap();
-    }
+    let fs = as_root(&world).await;
+    let (one, two) = (fs.open("f").await.unwrap(), fs.open("f").await.unwrap());
+    assert_eq!((one.try_lock().await.unwrap(), two.try_lock().await.unwrap()), (true, false));
+    let (taken, released) = tokio::join!(two.lock(), one.unlock());
+    taken.and(released).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_33_a_client_that_only_reads_waits_for_a_writer_and_then_keeps_its_version() {
+    let world = World::start().await;
+    let writer = both_ways(&as_root(&world).await, "f").await;
+    writer.lock().await.unwrap();
+    writer.write_at(0, "old").await.unwrap();
+    let mut config = world.config("us-east");
+    config.metadata = MetadataChoice::Mirror { region: "us-east".to_owned() };
+    let fs = FileSystem::new(Volume::connect(config).await.unwrap()).as_caller(Caller::root());
+    let reader = fs.open("f").await.unwrap();
+    assert_eq!((errno(reader.try_lock().await), reader.try_lock_shared().await.unwrap()), (libc::ENOLCK, false));
+    writer.unlock().await.unwrap();
+    assert!(reader.try_lock_shared().await.unwrap());
+    writer.write_at(3, " and new").await.unwrap();
+    writer.sync_all().await.unwrap();
+    assert_eq!(fs.read("f").await.unwrap(), b"old");
+    reader.unlock().await.unwrap();
+    assert_eq!(fs.read("f").await.unwrap(), b"old and new");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

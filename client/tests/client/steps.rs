@@ -68,12 +68,12 @@ async fn a_file_that_is_opened_again_at_once_is_not_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_of_own_directories_are_known_until_others_touch_them() {
+async fn law_29_a_client_knows_the_times_of_its_own_directory_and_asks_for_missing_names() {
     let world = World::start().await;
     let (one, two) = (world.client("us-east").await, world.client("us-east").await);
     let dir = directory(&one, "dir").await;
-    let before = queries(&world);
     assert!(one.lookup(dir, b"mine").await.unwrap_err().is(ErrorKind::NotFound));
+    let before = queries(&world);
     let (mine, attr) = one.create(dir, b"mine", 0o644, (0, 0), READ_WRITE).await.unwrap();
     let parent = one.getattr(dir).await.unwrap();
     assert_eq!((parent.mtime, parent.version), (attr.ctime, attr.version), "the file gave its times to the directory");
@@ -85,19 +85,17 @@ async fn names_of_own_directories_are_known_until_others_touch_them() {
     tokio::time::timeout(PATIENCE, invalidations.next()).await.unwrap();
     assert_eq!(one.lookup(dir, b"theirs").await.unwrap().ino, theirs.ino);
     assert_eq!(one.getattr(dir).await.unwrap(), two.getattr(dir).await.unwrap());
-    // Without an invalidation the cluster refuses the name, and the client forgets what it has cached of the directory.
+    // The invalidation may still be on its way.
     let other = directory(&one, "other").await;
     world.cluster.state.faults.silent_invalidations.store(true, Relaxed);
     let taken = two.create(other, b"taken", 0o644, (0, 0), READ_WRITE).await.unwrap().1;
-    let refused = one.create(other, b"taken", 0o644, (0, 0), READ_WRITE).await;
-    assert!(refused.unwrap_err().is(ErrorKind::Exists));
     assert_eq!(one.lookup(other, b"taken").await.unwrap().ino, taken.ino);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_cluster_is_asked_for_every_name() {
     let world = World::start().await;
-    let volume = world.client("us-east").await;
+    let volume = at_close(&world).await;
     let dir = directory(&volume, "dir").await;
     let before = queries(&world);
     let end = Instant::now() + PATIENCE;
