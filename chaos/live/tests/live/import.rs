@@ -226,7 +226,10 @@ fn objects_are_imported_across_a_slow_link_and_an_import_that_a_failover_loses_i
         |region, path: &str| world.operate(region, &format!("import {url} demo:/{path} --json")).done().json()["added"].clone();
     let assert_whole = |region, path: &str| {
         world.operate(region, &format!("sync demo:/{path} {path}-{region}")).done();
-        tree::assert_equal(&local, &world.scratch(&format!("{path}-{region}")));
+        // Imported files cannot be written, and their copies have their mode.
+        let copy = world.scratch(&format!("{path}-{region}"));
+        assert!(std::process::Command::new("chmod").args(["-R", "u+w"]).arg(&copy).status().unwrap().success());
+        tree::assert_equal(&local, &copy);
     };
     // The command is far from the primary, and the reader is far from the objects.
     assert_eq!(added(MIRROR, "kept"), 11);
