@@ -104,6 +104,7 @@ fn law_37_a_sync_into_a_mount_deletes_its_source_only_when_the_mirror_has_the_co
 fn law_37_a_sync_waits_for_the_mirror_with_the_token_of_a_tenant_and_in_a_mount_with_only_that() {
     fuse::require_fuse();
     let world = World::start(SINGLE);
+    world.operate(PRIMARY, &format!("cp -r {} demo:/", world.scratch("team").display())).done();
     world.operate(PRIMARY, "token create demo --read-write --out all.token").done();
     world.operate(PRIMARY, "token create demo --read-write --subdir /team --out team.token").done();
     let mount = super::mount(&world, "team", &["--token", "team.token"]);
