@@ -150,6 +150,10 @@ impl Job {
 
     pub async fn bring(&self, action: Action, source: &Entry, there: Option<&Entry>) -> Result<(), Error> {
         self.check_key(source, "copied")?;
+        if matches!(source.kind, Kind::Special(NodeKind::BlockDevice | NodeKind::CharDevice, _)) && !self.options.privileged {
+            let fix = "add --privileged if you trust all who can write to the volume";
+            return Err(Error::new(ErrorKind::Entry, format!("{} is a device; {fix}", quoted(&source.key))));
+        }
         let is_taken = matches!(action, Action::Accept | Action::Compare) && source.kind == Kind::File;
         let action = if is_taken && self.destination.is_damaged(&source.key).await? { Action::Copy } else { action };
         match (action, there) {
@@ -254,10 +258,6 @@ impl Job {
             _ if self.options.dry => return Ok(source.clone()),
             Kind::Directory => return self.open_directory(source, there).await.map(|_| source.clone()),
             Kind::Link => NewNode::Symlink(self.source.read_link(source).await?),
-            Kind::Special(NodeKind::BlockDevice | NodeKind::CharDevice, _) if !self.options.privileged => {
-                let fix = "add --privileged if you trust all who can write to the volume";
-                return Err(Error::new(ErrorKind::Entry, format!("{} is a device; {fix}", quoted(&source.key))));
-            }
             Kind::Special(kind, device) => NewNode::of(kind, device, Vec::new()),
             _ if self.command == Command::Cp => return self.stream_file(source, there).await,
             _ => return self.copy_file(source, there).await,
