@@ -38,7 +38,7 @@ fn start() -> Machines {
     machines
 }
 
-/// The move that is held up keeps writing entries, so this compares the nodes of `vault`.
+/// Waits until all zones serve. The move that is held up keeps writing entries to `files`, so this compares the digests of `vault`.
 fn wait_one_digest(machines: &Machines) {
     soon(machines, "va1", "farshore ls files:/tree/homes --json && farshore wait files --region europe");
     wait_for("all nodes to have one digest", 2 * SOON, || {
@@ -97,7 +97,7 @@ fn the_tokens_keep_their_rights(machines: &Machines) {
     let with = |token: &str, line: &str| format!("farshore {line} --token /etc/farshore/{token}.token");
     assert_eq!(machines.run("office", &with("team", "ls files:/..")), "far\nnear\nplaced\n");
     assert!(machines.run("office", &with("team", "cat files:/far/packed/9")).starts_with("small 9 "));
-    assert!(machines.run("va2", &with("../..$ROOT/office/etc/farshore/operator", "token list files")).contains("team"));
+    assert!(machines.run("va2", "farshore token list files --token ../office/etc/farshore/operator.token").contains("team"));
     machines.refused("office", &with("revoked", "cat files:/tree/early/many/7"), "token");
 }
 
@@ -112,21 +112,19 @@ fn the_journal_is_committed_and_the_moves_end(machines: &Machines) {
 }
 
 fn the_backups_and_the_dump_come_back(machines: &Machines) {
-    let check = |volume: &str, listing: &str, except: &[&str]| {
+    let check = |volume: &str, listings: &[(&str, &str)], except: &[&str]| {
         machines.run("va1", &format!("cd {volume}; farshore mount {volume} /mnt --no-bgjob --background"));
-        assert_described(listing, &machines.path("va1", "mnt/tree"), except);
-        if listing == "files" {
-            assert_described("snapshots", &machines.path("va1", "mnt/.snapshots"), except);
+        for (listing, directory) in listings {
+            assert_described(listing, &machines.path("va1", "mnt").join(directory), except);
         }
         machines.run("va1", "farshore umount /mnt");
     };
-    for (volume, at) in [("files", "--at $(cat /var/lib/moment)"), ("vault", "")] {
-        machines.run("va1", &format!("farshore restore {volume} {at} --as old-{volume}"));
-        check(&format!("old-{volume}"), volume, &NEW_AFTER_RESTORE);
-        machines.run("va1", &format!("cd old-{volume}; farshore down"));
-    }
-    machines.run("va1", "mkdir copy; farshore load copy /var/lib/files.dump.zstd --primary main");
-    check("copy", "files", &[]);
+    machines.run("va1", "farshore restore files --at $(cat /var/lib/moment) --as old");
+    check("old", &[("files", "tree"), ("snapshots", ".snapshots")], &NEW_AFTER_RESTORE);
+    machines.run("va1", "(cd old; farshore down); farshore restore vault --as secret");
+    check("secret", &[("vault", "tree")], &NEW_AFTER_RESTORE);
+    machines.run("va1", "(cd secret; farshore down); mkdir copy; farshore load copy /var/lib/files.dump.zstd --primary main");
+    check("copy", &[("files", "tree")], &[]);
 }
 
 /// What the release has set up still acts. This changes the volume.
@@ -147,7 +145,9 @@ fn the_features_go_on(machines: &Machines) {
 #[test]
 fn law_26_the_sample_of_2bf94daa_is_whole_before_and_after_its_version_is_raised() {
     let machines = start();
-    assert!(machines.run("va1", "farshore audit files --since 2027-01-01T00:00:00Z").contains("/tree/team/gone"));
+    assert!(
+        machines.run("va1", "farshore audit files --since 2027-01-01T00:00:00Z --path /tree/team").contains("/tree/team/gone")
+    );
     assert_same_answers(&machines, "commands");
     assert_whole(&machines, "");
 

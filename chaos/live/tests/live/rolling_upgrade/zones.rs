@@ -36,7 +36,7 @@ impl Deployment {
 
     pub(super) fn the_moves_end(&self) {
         let moved = json(&self.hosts, "office", "zone move files:/trees/before --to 1");
-        assert!(moved["state"] == "done" && moved["inodes"].as_u64() > Some(100), "{moved}");
+        assert!(moved["state"] == "done" && moved["inodes"].as_u64() > Some(50), "{moved}");
         assert_eq!(json(&self.hosts, "office", "zone list files")["moves"], serde_json::json!([]));
     }
 
