@@ -1,16 +1,17 @@
-//! Checks that version 2 stays what the release e34e12a9 knows (law 26, decision 0097). Golden bytes find a changed encoding. They do not
-//! find a variant or a kind of row that is added and said to be of version 2, at which a node of that release would stop.
+//! Checks that version 3 stays what the release 2bf94daa knows (law 26, decision 0097). Golden bytes find a changed encoding. They do not
+//! find a variant or a kind of row that is added and said to be of version 3, at which a node of that release would stop.
 //!
-//! `version_2.txt` has the variants of each enum that the release's nodes store or exchange, and the tags of its rows. It never changes.
+//! `version_3.txt` has the variants of each enum that the release's nodes store or exchange, and the tags of its rows. It never changes.
+//! It leaves out `QueryReply`, because a reply goes only to a client that has sent its query.
 
 use crate::tree::{self, File};
 use crate::{none_of, root};
 
-const FROZEN: &str = include_str!("version_2.txt");
-const OLD: [&str; 2] = ["1", "2"];
+const FROZEN: &str = include_str!("version_3.txt");
+const OLD: [&str; 3] = ["1", "2", "3"];
 /// The name under which the tags of rows are listed.
 const TAGS: &str = "tags";
-const MEND: &str = "give it a version above 2 in a function `since`";
+const MEND: &str = "give it a version above 3 in a function `since`";
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)).filter(|word| !word.is_empty())
@@ -27,7 +28,7 @@ fn members<'a>(text: &'a str, name: &str) -> Option<Vec<&'a str>> {
     Some(lines.filter(|line| line.starts_with(char::is_uppercase)).filter_map(|line| words(line).next()).collect())
 }
 
-/// A variant or a tag that a function `since` names, and whether it gives it a version up to 2.
+/// A variant or a tag that a function `since` names, and whether it gives it a version up to 3.
 struct Arm<'a> {
     path: &'a str,
     owner: &'a str,
@@ -78,7 +79,7 @@ fn additions(files: &[File], frozen: &str) -> Vec<String> {
             |now: &Vec<&str>| if *name == TAGS { old.iter().all(|tag| now.contains(tag)) } else { now.starts_with(old) };
         let Some((file, now)) = files.iter().find_map(|file| Some((file, members(&file.text, name).filter(has_old)?))) else {
             found
-                .push(format!("no enum {name} begins with the variants of version 2: append to it, and never reorder or remove"));
+                .push(format!("no enum {name} begins with the variants of version 3: append to it, and never reorder or remove"));
             continue;
         };
         let has_version = |member: &str| arms.iter().any(|arm| arm.owner == *name && arm.member == member);
@@ -93,26 +94,26 @@ fn additions(files: &[File], frozen: &str) -> Vec<String> {
 }
 
 #[test]
-fn law_26_version_2_gains_no_variant_and_no_kind_of_row() {
+fn law_26_version_3_gains_no_variant_and_no_kind_of_row() {
     none_of(additions(&tree::files(&root()), FROZEN));
 }
 
 #[test]
-fn a_planted_addition_to_version_2_is_found() {
+fn a_planted_addition_to_version_3_is_found() {
     let found = |variants: &str, arm: &str| {
         let variants: String = variants.split(' ').map(|variant| format!("    {variant},\n")).collect();
         let since = format!("fn since(op: Op) -> u32 {{\n    Op::A\n    | Op::B => 1,\n    {arm}\n}}\n");
-        let text = format!("const OLD: u32 = 2;\nconst NEW: u32 = 3;\nenum Op {{\n{variants}}}\n{since}");
+        let text = format!("const OLD: u32 = 3;\nconst NEW: u32 = 4;\nenum Op {{\n{variants}}}\n{since}");
         additions(&[File { path: "a/src/op.rs".into(), text }], "Op: A B").concat()
     };
-    for arm in ["Op::C => 3,", "Op::C => crate::NEW,", "Op::C(more) => more.since(),"] {
+    for arm in ["Op::C => 4,", "Op::C => crate::NEW,", "Op::C(more) => more.since(),"] {
         assert_eq!(found("A B C", arm), "");
     }
-    for arm in ["Op::C => 2,", "Op::C => crate::OLD,", "More::C => 2,\n    Op::C => 3,"] {
+    for arm in ["Op::C => 3,", "Op::C => crate::OLD,", "More::C => 3,\n    Op::C => 4,"] {
         assert!(found("A B C", arm).contains("in a frozen version"), "{arm}");
     }
     assert!(found("A B C", "").contains("adds C to Op without a version"));
-    assert!(found("A C B", "Op::C => 3,").contains("never reorder"));
+    assert!(found("A C B", "Op::C => 4,").contains("never reorder"));
 }
 
 #[test]
