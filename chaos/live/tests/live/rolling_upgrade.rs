@@ -6,11 +6,12 @@ mod zones;
 use crate::hosts::{HOSTS, buckets, json, readme, wait_back, wait_complete};
 use farshore_live::hosts::Hosts;
 use farshore_live::load::{Load, write_durably};
-use farshore_live::world::{SOON, stand};
+use farshore_live::world::SOON;
 use farshore_live::{LineSpec, binary, fuse, sample, wait_for};
 use farshore_types::MACHINE_VERSION;
 use serde_json::Value;
 use servers::Servers;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -338,10 +339,23 @@ fn watch(mount: &Path) -> fuse::Watchdog {
     fuse::Watchdog::over(fuse::mounted_on(mount).unwrap().connection, 40 * SOON)
 }
 
+/// Waits until each node has shown the digest that another has shown at the same entry, and these agreements connect all. Under load the
+/// nodes of a volume with zones are seldom all at one entry.
 fn wait_one_digest(hosts: &Hosts) {
+    let mut shown: BTreeSet<(String, u64, String)> = BTreeSet::new();
+    let mut agreed = BTreeSet::from([PRIMARY_NODES[0].to_owned()]);
     wait_for("all nodes to have one digest", 2 * SOON, || {
         let status = json(hosts, "office", "status");
-        (stand(&status, "virginia", 3)? == stand(&status, "europe", 3)?).then_some(())
+        let stand = |node: &Value| -> Option<(String, u64, String)> {
+            Some((node["name"].as_str()?.to_owned(), node["applied"].as_u64()?, node["digest"].as_str()?.to_owned()))
+        };
+        shown.extend(status["nodes"].as_array()?.iter().filter_map(stand));
+        for (name, applied, digest) in &shown {
+            if shown.iter().any(|other| agreed.contains(&other.0) && other.1 == *applied && other.2 == *digest) {
+                agreed.insert(name.clone());
+            }
+        }
+        (agreed.len() == PRIMARY_NODES.len() + MIRROR_NODES.len()).then_some(())
     });
 }
 
