@@ -124,7 +124,8 @@ fn the_backups_and_the_dump_come_back(machines: &Machines) {
     machines.run("va1", "(cd old; farshore down); farshore restore vault --as secret");
     check("secret", &[("vault", "tree")], &NEW_AFTER_RESTORE);
     machines.run("va1", "(cd secret; farshore down); mkdir copy; farshore load copy /var/lib/files.dump.zstd --primary main");
-    check("copy", &[("files", "tree")], &[]);
+    // A load gives the inodes of further zones new numbers.
+    check("copy", &[("files", "tree")], &["inode="]);
 }
 
 /// What the release has set up still acts. This changes the volume.
