@@ -2,7 +2,6 @@
 //! find a variant or a kind of row that is added and said to be of version 3, at which a node of that release would stop.
 //!
 //! `version_3.txt` has the variants of each enum that the release's nodes store or exchange, and the tags of its rows. It never changes.
-//! It leaves out `QueryReply`, because a reply goes only to a client that has sent its query.
 
 use crate::tree::{self, File};
 use crate::{none_of, root};
