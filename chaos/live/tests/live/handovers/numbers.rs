@@ -42,7 +42,7 @@ fn law_7_inode_numbers_stay_below_2_to_the_53_after_handovers_and_are_the_same_e
     wait_until("the open file to change", read, |text| text == b"new");
     drop(held);
 
-    run(&world, PRIMARY, "rm -r demo:/d");
+    world.operate(PRIMARY, "rm -r demo:/d").done();
     run(&world, PRIMARY, "trash restore demo:/d");
     assert_eq!(run(&world, PRIMARY, "stat demo:/d/link")["ino"], file);
 }

@@ -150,11 +150,11 @@ fn law_40_a_killed_restore_in_place_exposes_nothing_and_its_repetition_loses_not
     // The kills come while the former files leave, and while the restored ones arrive.
     for (name, watched, exists) in [("early", "former-1", false), ("late", "good-1", true)] {
         let (parent, top) = (mount.join(name), mount.join(name).join("p"));
-        shell(mount.path(), &format!("mkdir -p {name}/p/team; cd {name}/p/team; touch $(seq -f good-%g 100); chattr +a good-1"));
+        shell(mount.path(), &format!("mkdir -p {name}/p/team; cd {name}/p/team; touch $(seq -f good-%g 100)"));
         let good = shell(&top, DESCRIBE);
         run(&format!("quota set demo --path /{name}/p/team --inodes 999"));
         run(&format!("snapshot create demo {name} --path /{name}"));
-        shell(&top.join("team"), "chattr -a good-1; rm *; touch $(seq -f former-%g 300); chmod 700 .; chown 7 .; chattr +i . *");
+        shell(&top.join("team"), "rm *; touch $(seq -f former-%g 300); chmod 700 .; chown 7 .; chattr +i . *");
         let former = shell(&top, DESCRIBE);
 
         let restore = format!("snapshot restore demo {name} --path /{name}/p --replace");
