@@ -51,7 +51,6 @@ impl Trees<'_> {
         if !client.getattr(self.parent).await?.flags.protections().is_empty() {
             return Err(FsError::refused(ErrorKind::Protected, self.path).into());
         }
-        clear_flags(client, &protections(all.iter().map(|it| &it.copy.0))).await?;
         for Staying { copy, .. } in &all {
             close(client, copy.0.ino).await?;
         }
@@ -196,7 +195,6 @@ async fn fill(mover: Mover<'_>, aside: &Aside, all: &[Staying], former: &[(Ino, 
     for Staying { present, copy: (copy, _), .. } in all {
         mover.move_entries(copy.ino, present.ino).await?;
         client.setattr(present.ino, times_of(copy)).await?;
-        set_flags(client, flags_for(present.ino, copy)).await?;
     }
     Ok(())
 }

@@ -41,8 +41,8 @@ pub(super) struct Mover<'a> {
     pub client: &'a Volume,
     /// The directories that do not move.
     pub staying: &'a BTreeSet<Ino>,
-    /// No protected inode can be renamed, so it is without its flags for one batch of renames. They are recorded here meanwhile, unless the
-    /// snapshot has them.
+    /// No protected inode can be renamed, so it is without its flags for one batch of renames. They are recorded here meanwhile. The files of a
+    /// snapshot have none.
     pub record: Option<&'a Aside>,
 }
 
