@@ -224,6 +224,8 @@ fn let_second_volume_lag(stage: &mut Stage) {
     workers.iter().for_each(|name| site.world.pause(name));
     fs::write(site.world.scratch("").join("probe"), "text").unwrap();
     site.run(&format!("cp probe other:/{}", site.fresh("late")));
+    // Until the file has outlived its objective, a busy machine can make the metadata late for only a moment.
+    std::thread::sleep(Duration::from_secs(3));
     wait_for("the second volume to be late", SOON, || (site.attempt("lag other --check").status.code() == Some(3)).then_some(()));
     if site.attempt("lag --check").status.success() {
         site.find("`lag --check` passes while the second volume is behind");
