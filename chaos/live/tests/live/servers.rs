@@ -151,7 +151,7 @@ fn take_in_a_tree_of_others(server: &Cloud) -> World {
     assert_eq!(counts(&format!("sync {url} part --start lib.rs --end lib/0 --src-credentials {keys}"))["copied"], 2);
     fs::write(world.scratch("").join("import-credentials"), format!("{url} {keys}\n")).unwrap();
     assert_eq!(
-        [&counts(&format!("import {url} demo:/in"))["added"], &counts(&format!("import {url} demo:/in"))["unchanged"]],
+        [&counts(&format!("import {url} demo:/in --mode 644"))["added"], &counts(&format!("import {url} demo:/in"))["unchanged"]],
         [1112; 2]
     );
     counts("sync demo:/in imported");
