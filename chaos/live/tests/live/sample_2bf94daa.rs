@@ -138,7 +138,8 @@ fn the_features_go_on(machines: &Machines) {
         );
         machines.refused("office", "truncate -s 1G /mnt/tree/team/near/large", "quota");
     });
-    machines.run("va1", "farshore gc files --delete; farshore fsck");
+    // With `--delete` it would wait for the sample's session lease of an hour.
+    machines.run("va1", "farshore gc files; farshore fsck");
     machines.run("va1", "farshore node invite main-4 --region main | ssh va4 farshore node join --listen 10.1.0.14 --systemd");
     assert_eq!(machines.run("va4", "farshore apply"), "the deployment is as declared\n");
 }
