@@ -1,10 +1,13 @@
 //! Repeats the revocations that a failover has undone (law 20). Once for each epoch, the leader of every cluster reads the primary's
 //! tokens, and revokes those whose revocation its own cluster has had. The primary's leader asks itself.
+//!
+//! A mirror also takes revocations from the primary's heartbeats, because their entries may wait behind a backlog or for another zone.
 
 use crate::clusters::{Clusters, running};
-use farshore_primary::{Node, newest_lineage, revocations};
-use farshore_types::{ClusterId, Rank};
+use farshore_primary::{Node, Proposal, Stopped, newest_lineage, revocations};
+use farshore_types::{ClusterId, Rank, TokenId};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::v1::Beat;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -29,6 +32,16 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
         drop(node);
         pause.await;
     }
+}
+
+/// The entry that records those revocations of a heartbeat which this cluster lacks.
+pub fn news_in(node: &Node, beat: &Beat) -> Result<Option<Proposal>, Stopped> {
+    let mut ids = Vec::new();
+    for id in beat.revoked_tokens.iter().filter_map(|id| id[..].try_into().ok()).map(TokenId) {
+        ids.extend((!node.state.read(|kv| revocations::is_revoked(kv, id))?).then_some(id));
+    }
+    let version = node.state.header()?.version;
+    Ok((!ids.is_empty()).then_some(Proposal::Revoked(ids)).filter(|proposal| proposal.since() <= version))
 }
 
 /// `None` if it has to be tried again.

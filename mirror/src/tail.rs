@@ -5,8 +5,8 @@ use crate::acknowledge::Acknowledgements;
 use crate::clusters::{Clusters, hears_primary, running};
 use crate::pace::Pace;
 use crate::release::Releaser;
-use crate::snapshot;
 use crate::upstream::{Upstream, UpstreamError};
+use crate::{revocations, snapshot};
 use farshore_changelog::extend;
 use farshore_primary::raft::types::{Refusal, Response};
 use farshore_primary::zones::{Following, Held};
@@ -382,6 +382,9 @@ async fn take_beat(node: &Arc<Node>, stream: &mut Stream<'_>, address: &str, bea
         return Err(Ended::Closed);
     }
     learn_nodes(node, &stream.followed, &beat.nodes).await?;
+    if let Some(proposal) = revocations::news_in(node, &beat)? {
+        node.consensus.propose(&proposal).await?;
+    }
     let figures = serde_json::from_slice(&beat.figures).map_err(|_| Ended::Malformed("figures"))?;
     *node.observations.upstream() = Some(UpstreamStatus {
         epoch: newest.head_id(),

@@ -5,7 +5,7 @@
 use crate::replicate::handover::history::Evidence;
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LossRecord;
-use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, Rank, SessionId, VolumeRecord};
+use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, Rank, SessionId, TokenId, VolumeRecord};
 use farshore_wire::handover::Ballot;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -67,6 +67,8 @@ pub enum Proposal {
     Common { chain: Chain, index: LogIndex },
     /// Changes the list of the clients that may trust promises of this cluster. A new leader waits for them (law 29).
     Holders { added: Vec<SessionId>, removed: Vec<SessionId> },
+    /// The primary has revoked these tokens, in entries that this mirror has not applied yet (law 20).
+    Revoked(Vec<TokenId>),
 }
 
 /// An entry of the log that this node cannot decode. The node stops; it never guesses (law 4).
@@ -90,6 +92,7 @@ impl Proposal {
             Proposal::Halt { evidence, .. } => evidence.since(),
             Proposal::Common { .. } => 2,
             Proposal::Holders { .. } => farshore_types::promise::CLIENT_PROMISES_SINCE,
+            Proposal::Revoked(_) => 4,
             Proposal::Shared(_)
             | Proposal::Mirrored { .. }
             | Proposal::Follow { .. }
@@ -143,6 +146,7 @@ mod tests {
         assert_eq!(&*common.encode(), [&[1, 19][..], &[9; 32], &[5]].concat());
         let holders = Proposal::Holders { added: vec![SessionId([4; 16])], removed: vec![] };
         assert_eq!(&*holders.encode(), [&[1, 20, 1][..], &[4; 16], &[0]].concat());
+        assert_eq!(&*Proposal::Revoked(vec![TokenId([6; 8])]).encode(), [&[1, 21, 1][..], &[6; 8]].concat());
         let mirrored = Proposal::Mirrored {
             index: LogIndex(5),
             previous: Chain([9; 32]),

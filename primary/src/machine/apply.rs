@@ -123,6 +123,9 @@ pub fn apply(
         Proposal::Halt { rank, evidence } => Ok(history::halt(kv, rank, evidence).map(|()| Effect::accepted())?),
         Proposal::Common { chain, index } => handover::set_common(kv, chain, index),
         Proposal::Holders { added, removed } => Ok(local::change_holders(kv, &added, &removed).map(|()| Effect::accepted())?),
+        Proposal::Revoked(ids) => {
+            Ok(ids.iter().try_for_each(|id| revocations::remember(kv, *id)).map(|()| Effect::accepted())?)
+        }
     }
 }
 

@@ -13,6 +13,8 @@ const BY_AGE: &[u8] = b"Pu";
 const BY_AGE_END: &[u8] = b"Pv";
 /// Most revocations that are kept. At the bound the oldest one is forgotten.
 const KEPT_MAX: u64 = 100_000;
+/// Most revocations in one heartbeat to a mirror. It learns of older ones from their entries.
+const TOLD_MAX: u64 = 1024;
 /// The version of a volume from which on its clusters store these rows (law 4).
 const SINCE: u32 = 2;
 
@@ -32,6 +34,13 @@ pub fn is_revoked(kv: &dyn KvRead, id: TokenId) -> Result<bool, StorageError> {
 fn last(kv: &dyn KvRead) -> Result<Option<(u64, TokenId)>, StorageError> {
     let Some((key, _)) = kv.scan_back(Space::Local, BY_AGE, Some(BY_AGE_END))?.next().transpose()? else { return Ok(None) };
     load(kv, key)
+}
+
+/// The revocations from the number `next` on, but only the newest [`TOLD_MAX`]. Advances `next` beyond them.
+pub(crate) fn take_news(kv: &dyn KvRead, next: &mut u64) -> Result<Vec<TokenId>, StorageError> {
+    let end = last(kv)?.map_or(0, |(number, _)| number + 1);
+    let numbers = std::mem::replace(next, end).max(end.saturating_sub(TOLD_MAX))..end;
+    numbers.filter_map(|number| load::<(u64, TokenId)>(kv, &age_key(number)).transpose()).map(|row| Ok(row?.1)).collect()
 }
 
 /// Whether this cluster has had any revocation.

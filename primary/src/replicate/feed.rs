@@ -15,8 +15,8 @@ use crate::consensus::raft::Consensus;
 use crate::consensus::raft::log::RaftLog;
 use crate::consensus::raft::snapshot::Checkpoints;
 use crate::host::SharedHost;
-use crate::machine::local;
 use crate::machine::state::{State, Stopped};
+use crate::machine::{local, revocations};
 use crate::node::{NodeConfig, NodeDeps};
 use crate::serve::ingress::ClientRegistry;
 use crate::serve::orphans::{MirrorOpens, RANGES_MAX};
@@ -73,6 +73,8 @@ struct MirrorFeed {
     cursor: LogIndex,
     acknowledged: LogIndex,
     window: Window,
+    /// The number of the first revocation that no heartbeat has named.
+    next_revocation: u64,
 }
 
 /// The feed from the primary's leader to mirrors: the changelog here, and snapshots in `snapshot_feed`.
@@ -166,6 +168,7 @@ impl Feed {
             cursor,
             acknowledged: cursor,
             window: Window::default(),
+            next_revocation: 0,
         })
     }
 
@@ -266,13 +269,15 @@ impl Feed {
         Ok(Some((v1::Batch::new(first.0, chain.0.to_vec().into(), entries), bytes)))
     }
 
-    fn beat(&self, tail: &MirrorFeed) -> Result<v1::Beat, Stopped> {
-        let beat = self.state.read(|kv| self.beat_of(kv, tail))?;
+    fn beat(&self, tail: &mut MirrorFeed) -> Result<v1::Beat, Stopped> {
+        let (beat, revoked) =
+            self.state.read(|kv| Ok((self.beat_of(kv, tail)?, revocations::take_news(kv, &mut tail.next_revocation)?)))?;
+        let revoked_tokens = revoked.iter().map(|id| id.0.to_vec().into()).collect();
         let figures = serde_json::to_vec(&self.figures.own()?).expect("figures always serialise").into();
-        Ok(v1::Beat { figures, ..beat })
+        Ok(v1::Beat { figures, revoked_tokens, ..beat })
     }
 
-    /// Builds the heartbeat without its figures.
+    /// Builds the heartbeat without its figures and revocations.
     fn beat_of(&self, kv: &dyn KvRead, tail: &MirrorFeed) -> Result<v1::Beat, StorageError> {
         let header = farshore_meta::header(kv)?;
         let (digest_index, digest) = digest_to_compare(kv, tail.acknowledged, header.index)?;

@@ -97,6 +97,8 @@ fn a_zone_without_a_leader_is_named(world: &World, mount: &Mount) {
     pin(world, "/z2/inner", 1);
     let token = run(world, PRIMARY, "token create demo --read-only --out app.token");
     let revoke = format!("token revoke demo {}", token["id"].as_str().unwrap());
+    let list = || world.operate(PRIMARY, "ls demo:/ --token app.token --region eu-west --consistency region");
+    list().done();
     let mut page = Browser::start();
     log_in(&mut page, world, &[]);
     let locked = File::open(mount.join("z1/a")).unwrap();
@@ -128,6 +130,7 @@ fn a_zone_without_a_leader_is_named(world: &World, mount: &Mount) {
             });
         }
     });
+    wait_until("the mirror to refuse the token", || list().stderr, |said| said.contains("revoked"));
     let is_told = |text: &String| text.contains(r#"concern="no_leader""#) && text.contains(r#"role="down",set="more""#);
     wait_until("the metrics to tell", || console_metrics(world), is_told);
     page.shows("#banner", &["The primary us-east has no leader in zone 2", "In zone 2: use-x"]);
