@@ -7,12 +7,20 @@ use super::link::{Link, LinkError};
 use super::streams::Streams;
 use farshore_types::{Grant, Locked};
 use farshore_wire::v1;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Pause between two attempts with a token that was denied.
 const DENIED_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a node has last answered to a hello.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Heard {
+    Nothing,
+    LacksVolume,
+    HasVolume,
+}
 
 impl Driver {
     /// Adopts the access rights that a welcome grants.
@@ -22,16 +30,18 @@ impl Driver {
         *self.shared.common.grant.locked() = grant;
     }
 
-    /// Takes a node's answer to a hello. Returns whether the last answer of each node was that it has no such volume. `strangers` are
-    /// the nodes that have said so. A mirror's reader goes to the primary instead.
-    pub(super) fn is_destroyed(&self, strangers: &mut BTreeSet<String>, node: &str, answer: &Result<Link, LinkError>) -> bool {
-        if matches!(answer, Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Invalid) {
-            strangers.insert(node.to_owned());
-        } else {
-            strangers.remove(node);
-        }
-        let has_served = self.shared.connections.load(Ordering::Acquire) > 0;
-        has_served && self.config.mirror.is_none() && self.finder.nodes().iter().all(|node| strangers.contains(node))
+    /// Takes a node's answer to a hello. Returns whether most of the nodes that have served the volume lack it now, and all others lack it
+    /// too or are silent. A mirror's reader goes to the primary instead.
+    pub(super) fn is_destroyed(&self, last: &mut BTreeMap<String, Heard>, node: &str, answer: &Result<Link, LinkError>) -> bool {
+        let heard = match answer {
+            Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Invalid => Heard::LacksVolume,
+            Ok(_) | Err(LinkError::Refused(_)) => Heard::HasVolume,
+            Err(_) => Heard::Nothing,
+        };
+        last.insert(node.to_owned(), heard);
+        let lacking = self.members.iter().filter(|member| last.get(*member) == Some(&Heard::LacksVolume)).count();
+        let none_has_it = self.finder.nodes().iter().all(|node| last.get(node).is_some_and(|heard| *heard != Heard::HasVolume));
+        self.config.mirror.is_none() && none_has_it && 2 * lacking > self.members.len()
     }
 
     /// A node only closes the connection of a client whose certificate has expired. Calls wait, because a new certificate lets them go on.

@@ -4,7 +4,7 @@ use super::driver::{Driver, SILENCE_CHECK_EVERY};
 use super::link::{self, Link, LinkError};
 use farshore_types::{EpochId, Query, SessionInfo};
 use farshore_wire::{boot_us, encode, v1};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ impl Driver {
         if !self.is_first() {
             return Some(self.join().await);
         }
-        let mut strangers = BTreeSet::new();
+        let mut answers = BTreeMap::new();
         loop {
             self.expire_caches(boot_us());
             let node = self.finder.node();
@@ -22,8 +22,8 @@ impl Driver {
             self.prepare_hello();
             let opened = self.open(&node).await;
             self.tried.send_replace(String::new());
-            if self.is_destroyed(&mut strangers, &node, &opened) {
-                self.denied("no node has the volume any more, so it was destroyed: unmount it").await;
+            if self.is_destroyed(&mut answers, &node, &opened) {
+                self.denied("its nodes do not have the volume any more, so it was destroyed: unmount it").await;
             }
             match opened {
                 Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Fenced && self.config.mirror.is_some() => {

@@ -4,7 +4,7 @@ use crate::backups::{is_listed_of, wait_busy_in};
 use crate::keeping::{Beside, now};
 use farshore_live::interface::Outputs;
 use farshore_live::world::PRIMARY;
-use farshore_live::{World, WorldOptions, wait_for};
+use farshore_live::{MountSpec, World, WorldOptions, fuse, wait_for};
 use serde_json::Value;
 use std::fs;
 use std::process::Command;
@@ -69,6 +69,20 @@ fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
     let mirrors = |volume: &str| world.cli(&["mirror", "list", volume, "--json"]).done().json().as_array().unwrap().len();
     assert_eq!([mirrors("demo"), mirrors("more")], [1, 0]);
     assert_eq!(world.pids()["use-a"], node);
+}
+
+#[test]
+fn calls_on_a_mount_of_a_destroyed_volume_fail_although_a_node_is_down() {
+    fuse::require_fuse();
+    let world = World::start(WorldOptions { nodes: 3, ..SMALL });
+    world.cli(&["format", "more", "--primary", "us-east"]).done();
+    let mount = world.mount_volume("more", MountSpec { name: "left", ..MountSpec::default() });
+    mount.pause();
+    world.cli(&["destroy", "more", "--confirm", "more", "--force"]).done();
+    world.kill_node("use-b");
+    mount.resume();
+    assert!(fs::create_dir(mount.join("late")).is_err());
+    assert!(world.client_logs().contains("so it was destroyed: unmount it"));
 }
 
 #[test]
