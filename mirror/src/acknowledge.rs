@@ -75,5 +75,6 @@ fn report(node: &Node) -> Result<v1::Acknowledge, Stopped> {
         machine: node.peers.machine_of_all(node.host.boot_us()).unwrap_or(0),
         catch_up: catch_up.unwrap_or_default().into(),
         open_orphans,
+        blocking_sessions: node.registry.take_recalled().iter().map(|session| session.0.to_vec().into()).collect(),
     })
 }

@@ -93,7 +93,7 @@ pub use sources::{CopiedPiece, EndangeredCursor, EndangeredSlice, Provenance, Sa
 pub use staged::{MAX_STAGED_TEXT, StagedData};
 pub use time::{CLOCK_JUMP_US, is_far_ahead, rfc3339};
 pub use token::{Access, Grant, Token, TokenId};
-pub use version::{FIRST_VERSION, MACHINE_VERSION, SET_TIME_SINCE, WHOLE_SEARCH_SINCE, changes_of};
+pub use version::{FIRST_VERSION, MACHINE_VERSION, READERS_LOCK_SINCE, SET_TIME_SINCE, WHOLE_SEARCH_SINCE, changes_of};
 pub use visible::{Span, is_wasteful, visible_spans};
 pub use volume::{BucketIdentity, Compression, FormerBucket, RegionChange, RegionRecord, RegionState, VolumeRecord};
 pub use xattr::{Xattr, XattrMode};

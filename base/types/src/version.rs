@@ -20,6 +20,8 @@ pub const MACHINE_VERSION: u32 = 4;
 pub const SET_TIME_SINCE: u32 = 3;
 /// The version from which on apply looks at all names of an inode, and at all directories above them, to decide whether a token reaches it.
 pub const WHOLE_SEARCH_SINCE: u32 = 4;
+/// The version from which a read-only token may take shared locks.
+pub const READERS_LOCK_SINCE: u32 = 4;
 
 /// What a version brings, as a sentence for operators; `None` for a version that no volume is raised to.
 pub fn changes_of(version: u32) -> Option<&'static str> {
@@ -40,7 +42,8 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
         ),
         4 => Some(
             "A token for a directory can change a file however many hard links it has, and however deep it lies. \
-             A lock on a read-only mount waits for the locks of writers.",
+             A conditional DELETE at a gateway notices a write that a mount makes at the same moment. \
+             A read-only token can take shared locks, and a lock on a mount of a mirror waits for those of writers.",
         ),
         _ => None,
     }

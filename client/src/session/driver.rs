@@ -118,6 +118,8 @@ pub(crate) struct Driver {
     pub(super) session: SessionId,
     /// Whether the cluster has welcomed this session before.
     pub(super) opened: bool,
+    /// Whether the last welcome was that of a writer, whose session is in the shared state.
+    pub(super) is_registered: bool,
     /// Whether the caches were dropped after a silence, and nothing has arrived since.
     pub(super) expired: bool,
     pub(super) epoch: EpochId,
@@ -176,6 +178,7 @@ impl Driver {
             members: BTreeSet::new(),
             session,
             opened: false,
+            is_registered: false,
             told_expiry: 0,
             expired: false,
             epoch: EpochId::default(),

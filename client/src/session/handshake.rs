@@ -20,6 +20,9 @@ impl Driver {
             let node = self.finder.node();
             self.tried.send_replace(node.clone());
             self.prepare_hello();
+            if self.shared.common.lead.borrow().is_registering {
+                self.config.kind = v1::hello::Kind::Writer;
+            }
             let opened = self.open(&node).await;
             self.tried.send_replace(String::new());
             if self.is_destroyed(&mut answers, &node, &opened) {
@@ -100,7 +103,7 @@ impl Driver {
         hello.highest_index = self.shared.highest_index.load(Ordering::Acquire);
         (hello.chain_index, hello.chain) = self.welcomed_at.clone();
         // A writer's session is shared state and must still exist. A reader's session exists only in the memory of one leader.
-        hello.resumes = self.opened && self.config.kind == v1::hello::Kind::Writer;
+        hello.resumes = self.opened && self.is_registered;
         hello.reads_at = self.declared.and_then(|declared| declared.reads_at).map(|cluster| u32::from(cluster.0));
         hello.open = self.own_opens().into_iter().map(|ino| self.grant.translate(ino).0).collect();
         hello
@@ -120,7 +123,7 @@ impl Driver {
             self.learn_volume(link);
         }
         let first = !self.opened;
-        self.opened = true;
+        (self.opened, self.is_registered) = (true, self.config.kind == v1::hello::Kind::Writer);
         self.shared.connections.fetch_add(1, Ordering::AcqRel);
         if !first {
             self.observer.reset();

@@ -55,8 +55,8 @@ use farshore_macros::{SendSync, boxed};
 use farshore_types::pack::SparsePack;
 use farshore_types::zone::ZoneId;
 use farshore_types::{
-    Access, AnyOp, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply, Reply,
-    VolumeRecord,
+    Access, AnyOp, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Grant, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply,
+    Reply, VolumeRecord,
 };
 use farshore_wire::boot_us;
 use farshore_wire::v1;
@@ -279,6 +279,11 @@ impl Session {
     /// The bucket to which this client uploads; `None` for a reader.
     pub(crate) fn bucket(&self) -> Option<BucketId> {
         self.common.bucket()
+    }
+
+    /// The rights of the last welcome.
+    pub(crate) fn grant(&self) -> Grant {
+        *self.common.grant.locked()
     }
 
     /// Whether the token forbids overwriting file content, even with the same bytes.

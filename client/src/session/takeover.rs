@@ -8,7 +8,8 @@ use super::driver::Driver;
 use super::window::Window;
 use super::{OpError, Session};
 use farshore_types::zone::ZoneId;
-use farshore_types::{EpochId, Grant, Locked, LogIndex, Rank, SessionId};
+use farshore_types::{EpochId, Locked, LogIndex, Rank, SessionId};
+use farshore_wire::v1::hello::Kind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -26,6 +27,9 @@ pub(crate) struct SessionState {
     highest_index: u64,
     chain_index: u64,
     chain: Vec<u8>,
+    /// Whether a reader has the session of a writer, for its locks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    takes_locks: bool,
     /// The same for each further zone that the session has a stream to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     zones: Vec<(ZoneId, SessionState)>,
@@ -105,11 +109,6 @@ impl Drop for PausedSession<'_> {
 }
 
 impl Session {
-    /// The rights of the last welcome.
-    pub(crate) fn grant(&self) -> Grant {
-        *self.common.grant.locked()
-    }
-
     /// Waits until the session is connected and all operations are answered, and pauses it then.
     pub(crate) async fn pause(&self) -> Result<(PausedSession<'_>, SessionState), OpError> {
         let (paused, mut states) = (PausedSession(self), Vec::new());
@@ -176,6 +175,7 @@ impl Driver {
             highest_index: self.shared.highest_index(),
             chain_index: self.welcomed_at.0,
             chain: self.welcomed_at.1.to_vec(),
+            takes_locks: self.is_registered && self.shared.common.lead.borrow().is_registering,
             zones: Vec::new(),
         }
     }
@@ -200,6 +200,8 @@ impl Driver {
 
     pub(super) fn resume(&mut self, state: SessionState) {
         (self.session, self.opened, self.window) = (SessionId(state.id), true, Window::after(state.sequence));
+        self.shared.common.lead.send_if_modified(|lead| state.takes_locks && !std::mem::replace(&mut lead.is_registering, true));
+        self.is_registered = state.takes_locks || self.config.kind == Kind::Writer;
         (self.epoch, self.rank) = (state.epoch, self.rank.max(state.rank));
         self.welcomed_at = (state.chain_index, state.chain.into());
         self.shared.highest_index.store(state.highest_index, Ordering::Release);

@@ -25,7 +25,7 @@ use crate::telemetry;
 use crate::zones::window::Window;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
-use farshore_types::{ClusterId, Digest, EpochId, Lineage, LogIndex};
+use farshore_types::{ClusterId, Digest, EpochId, Lineage, LogIndex, SessionId};
 use farshore_wire::v1::{
     self, Acknowledge, ChangelogFrame, TailFrame, TailRefused, TailStart, changelog_frame::Frame as Out, tail_frame::Frame as In,
     tail_refused::Kind as Why,
@@ -304,6 +304,9 @@ impl Feed {
         };
         tail.acknowledged = LogIndex(acknowledge.applied);
         tail.window.acknowledged(tail.acknowledged);
+        for id in acknowledge.blocking_sessions.iter().filter_map(|id| id[..].try_into().ok()) {
+            self.registry.needs_end_of(SessionId(id));
+        }
         self.record_ack(tail.cluster, &acknowledge)
     }
 

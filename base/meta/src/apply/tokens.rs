@@ -10,7 +10,8 @@ use crate::kv::StorageError;
 use crate::row::{decode, encode};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Access, ErrorKind, Grant, Op, SET_TIME_SINCE, SessionField, SessionId, SessionInfo, TimeChange, Token, TokenId,
+    Access, ErrorKind, Grant, LockAction, LockMode, Op, READERS_LOCK_SINCE, SET_TIME_SINCE, SessionField, SessionId, SessionInfo,
+    TimeChange, Token, TokenId,
 };
 
 /// Most tokens of one volume that have not expired. At this bound, adding another fails with `Busy`.
@@ -98,7 +99,8 @@ impl Apply<'_> {
     /// Refuses an operation that the present session may not do. An inode outside its subdirectory is answered like one that does not
     /// exist. `commit_slices` and `share_slices` check that an append-only session only appends.
     pub(super) fn authorize(&self, op: &Op) -> Result<(), Fail> {
-        let grant = self.grant.filter(|grant| grant.access != Access::ReadOnly).ok_or(ErrorKind::Denied)?;
+        let grant =
+            self.grant.filter(|grant| grant.access != Access::ReadOnly || self.only_reads(op)).ok_or(ErrorKind::Denied)?;
         for ino in op.subjects() {
             within_at(self.header.version, &self.txn, ino, grant.root)?.then_some(()).ok_or(ErrorKind::Stale)?;
         }
@@ -107,6 +109,12 @@ impl Apply<'_> {
             _ => grant.access == Access::ReadWrite || self.only_adds(op)?,
         };
         if is_allowed { Ok(()) } else { Err(ErrorKind::Denied.into()) }
+    }
+
+    fn only_reads(&self, op: &Op) -> bool {
+        let Op::Lock { lock, action, .. } = op else { return false };
+        let takes_exclusive = lock.mode == LockMode::Exclusive && matches!(action, LockAction::Try | LockAction::Wait);
+        !takes_exclusive && self.header.version >= READERS_LOCK_SINCE
     }
 
     fn only_adds(&self, op: &Op) -> Result<bool, Fail> {

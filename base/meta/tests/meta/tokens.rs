@@ -115,6 +115,20 @@ fn every_operation_is_allowed_or_refused_by_mode_and_subdirectory() {
 }
 
 #[test]
+fn law_33_a_read_only_token_takes_shared_locks_in_its_directory_and_releases_them() {
+    let (mut h, _, [inside, outside]) = world(Access::ReadOnly, true);
+    let whole = FileLock::whole(LockFamily::Flock, 1);
+    let shared = FileLock { mode: farshore_types::LockMode::Shared, ..whole };
+    let lock = |ino, lock, action| Op::Lock { ino, lock, action };
+    assert_eq!(bob(&mut h, lock(outside.file, shared, LockAction::Try)), Err(ErrorKind::Stale));
+    assert_eq!(bob(&mut h, lock(inside.file, whole, LockAction::Wait)), Err(ErrorKind::Denied));
+    bob(&mut h, lock(inside.file, shared, LockAction::Try)).unwrap();
+    assert!(matches!(h.op(lock(inside.file, whole, LockAction::Try)), Ok(Reply::Locked(_))));
+    bob(&mut h, lock(inside.file, whole, LockAction::Unlock)).unwrap();
+    assert!(matches!(h.op(lock(inside.file, whole, LockAction::Try)), Ok(Reply::Attr(_))));
+}
+
+#[test]
 fn no_query_reaches_or_names_anything_above_the_root() {
     let (mut h, home, [inside, outside]) = world(Access::ReadWrite, true);
     // Its directory outside has the lower number.

@@ -1,8 +1,9 @@
 //! A lock excludes, or it is refused (law 33): on read-only mounts, and for SQLite's WAL mode.
 
 use crate::locks::{fails, run};
+use crate::zones;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Mount, MountSpec, Shell, World, WorldOptions, fuse, wait_for};
+use farshore_live::{Mount, MountSpec, Shell, World, WorldOptions, fuse, topology, wait_for};
 
 const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
 const READ_ONLY: MountSpec = MountSpec { name: "reader", region: None, flags: &["--read-only"], within: None };
@@ -16,39 +17,62 @@ fn wait_until(shell: &mut Shell, command: &str) {
 }
 
 #[test]
-fn law_33_a_read_only_mount_shows_a_locked_file_as_it_was_at_the_grant() {
+fn law_33_writers_wait_for_the_lock_of_a_read_only_mount_in_any_zone() {
     fuse::require_fuse();
-    let world = World::start(ONE_NODE);
-    let first = writable(&world, "writer");
-    for region in [PRIMARY, MIRROR] {
-        let spec = MountSpec { name: region, region: Some(region), ..READ_ONLY };
-        let (mut writer, mut second) = (Shell::start(first.path()), world.mount(spec));
-        let mut reader = Shell::start(second.path());
-        run(&mut writer, "rm -f data changed; yes old | head -c 400000 >data; exec 3<data; flock 3; touch changed; rm changed");
-        world.wait_recoverable();
-        wait_until(&mut reader, "test ! -e changed && grep -q old data");
-        assert!(fails(&mut reader, "flock -s -n data true"), "a writer has the lock");
-        run(&mut writer, "flock -u 3; exec 3<&-");
-        run(&mut reader, "exec 3<data 4<data; flock -s 3");
-        second.take_over(&world, spec);
-        run(&mut reader, "flock -u 3; flock -s 3");
-        assert!(fails(&mut reader, "flock -x -n data true"), "it would keep no other mount out");
-
-        run(&mut writer, "flock data sh -c 'yes new | head -c 8000 >data'; touch changed");
-        wait_until(&mut reader, "test -e changed");
-        // Only the blocks that the cluster has freed by now are missing, and their read fails.
-        let found = run(&mut reader, "stat -c %s data; (cat <&3 2>/dev/null; cat data 2>/dev/null) | grep -vc old || true");
-        assert_eq!(found, "400000\n0");
-        assert!(fails(&mut reader, "flock -s -n data true"), "later readers wait as behind a writer");
-        run(&mut reader, "flock -u 3");
-        wait_until(&mut reader, "test $(stat -L -c %s /proc/self/fd/4) = 8000");
-        assert_eq!(run(&mut reader, "flock -s data uniq -c data | tr -d ' '"), "2000new");
-        if region == MIRROR {
-            world.wait_recoverable();
-            world.kill_node(&world.wait_leader(PRIMARY));
-            assert_eq!(run(&mut reader, "flock -s data uniq data"), "new", "a mirror needs no primary");
-        }
+    let world = zones::start_from(2, || topology::made(ONE_NODE));
+    let token = world.scratch("tokens").join("reader.token");
+    let token = token.to_str().unwrap();
+    world.cli(&["token", "create", "demo", "--read-only", "--out", token]).done();
+    zones::pin(&world, "/far", 1);
+    let spec = MountSpec { flags: &["--token", token], ..READ_ONLY };
+    let (first, mut second) = (writable(&world, "writer"), world.mount(spec));
+    let (mut writer, mut reader) = (Shell::start(first.path()), Shell::start(second.path()));
+    run(&mut writer, "touch lock far/lock; echo old >data; echo kept >removed");
+    run(&mut reader, "exec 3<lock 4<far/lock 5<removed");
+    run(&mut writer, "rm removed");
+    assert!(fails(&mut reader, "flock -x -n 3"));
+    run(&mut reader, "flock -s 4; flock -s 3");
+    second.take_over(&world, spec);
+    assert_eq!(run(&mut reader, "cat data - <&5"), "old\nkept");
+    for lock in ["lock", "far/lock"] {
+        assert!(fails(&mut writer, &format!("flock -n {lock} true")), "{lock}");
+        run(&mut writer, &format!("flock -s -n {lock} true"));
     }
+    run(&mut reader, "flock -u 3; flock -u 4");
+    run(&mut writer, "flock -n lock flock -n far/lock sh -c 'echo new >data'");
+    assert_eq!(run(&mut reader, "flock -s lock cat data"), "new");
+}
+
+#[test]
+fn law_33_a_mount_of_a_mirror_shows_a_locked_file_as_it_was_at_the_grant() {
+    fuse::require_fuse();
+    let world = World::start_with(ONE_NODE, "[clients]\nsession_lease = \"5s\"\n");
+    let spec = MountSpec { region: Some(MIRROR), ..READ_ONLY };
+    let (first, mut dying, mut second) = (writable(&world, "writer"), writable(&world, "dying"), world.mount(spec));
+    let [mut writer, mut holder, mut reader] = [&first, &dying, &second].map(|mount| Shell::start(mount.path()));
+    run(&mut holder, "touch empty; yes old | head -c 400000 >data; exec 3<data; flock 3");
+    world.wait_recoverable();
+    wait_until(&mut reader, "grep -q old data");
+    assert!(fails(&mut reader, "flock -s -n data true"), "a writer has the lock");
+    assert!(fails(&mut reader, "flock -s -n empty true"), "it stands for other files");
+    dying.kill();
+    run(&mut reader, "exec 3<data 4<data; flock -s 3");
+    second.take_over(&world, spec);
+    run(&mut reader, "flock -u 3; flock -s 3");
+    assert!(fails(&mut reader, "flock -x -n data true"), "it would keep no other mount out");
+
+    run(&mut writer, "flock data sh -c 'yes new | head -c 8000 >data'; touch changed");
+    wait_until(&mut reader, "test -e changed");
+    // Only the blocks that the cluster has freed by now are missing, and their read fails.
+    let found = run(&mut reader, "stat -c %s data; (cat <&3 2>/dev/null; cat data 2>/dev/null) | grep -vc old || true");
+    assert_eq!(found, "400000\n0");
+    assert!(fails(&mut reader, "flock -s -n data true"), "later readers wait as behind a writer");
+    run(&mut reader, "flock -u 3");
+    wait_until(&mut reader, "test $(stat -L -c %s /proc/self/fd/4) = 8000");
+    assert_eq!(run(&mut reader, "flock -s data uniq -c data | tr -d ' '"), "2000new");
+    world.wait_recoverable();
+    world.kill_node(&world.wait_leader(PRIMARY));
+    assert_eq!(run(&mut reader, "flock -s data uniq data"), "new", "a mirror needs no primary");
 }
 
 #[test]
@@ -58,15 +82,29 @@ fn law_33_sqlite_on_a_read_only_mount_gives_only_sums_that_a_transaction_has_had
     const TRANSFER: &str = "update accounts set balance = balance + (id = 400) - (id = 1) where id in (1, 400)";
     fuse::require_fuse();
     let world = World::start(ONE_NODE);
-    let (first, second) = (writable(&world, "writer"), world.mount(READ_ONLY));
-    let (mut writer, mut reader) = (Shell::start(first.path()), Shell::start(second.path()));
-    run(&mut writer, &format!("sqlite3 db '{TABLE}'"));
-    // The other mount commits in the middle of the reader's transaction.
-    let transfer = format!(".shell sqlite3 {} \\\"{TRANSFER}\\\"", first.join("db").display());
-    let halves = ["<", ">="].map(|side| format!("'select sum(balance) from accounts where id {side} 200'"));
-    let query = format!("sqlite3 -readonly db begin {} \"{transfer}\" '.shell sleep 1' {} commit", halves[0], halves[1]);
-    assert_eq!(run(&mut reader, &query), "1990\n2010");
-    wait_until(&mut reader, "test $(sqlite3 -readonly db 'select balance from accounts where id = 400') = 11");
+    let first = writable(&world, "writer");
+    let mut writer = Shell::start(first.path());
+    for (region, outcome, last) in [(None, "locked", 10), (Some(MIRROR), "committed", 11)] {
+        let (second, db) = (world.mount(MountSpec { region, ..READ_ONLY }), outcome);
+        let mut reader = Shell::start(second.path());
+        run(&mut writer, &format!("sqlite3 {db} '{TABLE}'"));
+        run(
+            &mut writer,
+            &format!(
+                "echo 'sqlite3 {} \"{TRANSFER}\" 2>/dev/null && echo committed || echo locked' >{db}.sh",
+                first.join(db).display()
+            ),
+        );
+        wait_until(&mut reader, &format!("test -s {db}.sh"));
+        // The other mount tries to commit in the middle of the reader's transaction.
+        let [low, high] = ["<", ">="].map(|side| format!("'select sum(balance) from accounts where id {side} 200'"));
+        let query = format!("sqlite3 -readonly {db} begin {low} '.shell sh {db}.sh >&2; sleep 1' {high} commit 2>&1 | sort");
+        assert_eq!(run(&mut reader, &query), format!("1990\n2010\n{outcome}"));
+        wait_until(
+            &mut reader,
+            &format!("test $(sqlite3 -readonly {db} 'select balance from accounts where id = 400') = {last}"),
+        );
+    }
 }
 
 #[test]

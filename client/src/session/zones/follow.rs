@@ -63,6 +63,9 @@ impl Driver {
         if let Some(appeal) = lead.appeal.as_ref().filter(|_| self.shared.zone.is_first()) {
             return Some(appeal.end());
         }
+        if lead.is_registering && self.shared.zone.is_first() && self.config.kind != v1::hello::Kind::Writer {
+            return Some(End::Broken("the reader needs a session for its locks".to_owned()));
+        }
         let may_begin = self.ties.is_held && lead.histories.may_use();
         drop(lead);
         if self.is_outdated() {
@@ -174,7 +177,7 @@ impl Driver {
         if self.ties.nodes != nodes {
             (self.finder, self.ties.nodes) = (Finder::new(nodes.clone()), nodes);
         }
-        (self.session, self.ties.anchor) = (anchor.session, Some(anchor));
+        (self.session, self.config.kind, self.ties.anchor) = (anchor.session, anchor.kind, Some(anchor));
         let (node, mut lead) = (self.finder.node(), self.shared.common.lead.subscribe());
         let opened = tokio::select! {
             opened = self.open(&node) => opened,

@@ -4,10 +4,10 @@ use super::count_of;
 use super::histories::Histories;
 use crate::session::driver::{Driver, End};
 use crate::session::takeover::SessionState;
-use crate::session::{Common, link};
+use crate::session::{Common, OpError, Session, link};
 use farshore_types::zone::ZoneId;
 use farshore_types::{Rank, SessionId};
-use farshore_wire::v1;
+use farshore_wire::v1::{self, hello::Kind};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -17,6 +17,7 @@ pub(super) struct Anchor {
     pub session: SessionId,
     pub cluster: u32,
     rank: Rank,
+    pub kind: Kind,
 }
 
 /// A reason for zone 0's driver to end its connection. Each includes the effects of those before it.
@@ -44,6 +45,8 @@ pub(in crate::session) struct Lead {
     /// From zone 1 on.
     pub(super) nodes: Vec<v1::ZoneNodes>,
     pub(super) is_denied: bool,
+    /// Whether a reader needs the session of a writer, because it takes locks.
+    pub is_registering: bool,
     pub(super) histories: Histories,
     pub(super) appeal: Option<Appeal>,
     pub(super) adopted: Adopted,
@@ -81,12 +84,27 @@ impl Appeal {
     }
 }
 
+impl Session {
+    /// Gives a reader a session in the shared state, as a writer has. Only such a session can hold locks, and it stays until the client ends.
+    pub(crate) async fn register(&self) -> Result<(), OpError> {
+        self.common.lead.send_if_modified(|lead| !std::mem::replace(&mut lead.is_registering, true));
+        let (mut lead, mut closed) = (self.common.lead.subscribe(), self.router.closed.subscribe());
+        let is_registered = |lead: &Lead| lead.anchor.is_some_and(|anchor| anchor.kind == Kind::Writer);
+        tokio::select! {
+            Ok(lead) = lead.wait_for(|lead| lead.is_denied || is_registered(lead)) => {
+                if lead.is_denied { Err(OpError::Denied) } else { Ok(()) }
+            }
+            _ = closed.wait_for(|closed| *closed) => Err(OpError::Closed),
+        }
+    }
+}
+
 impl Driver {
     pub(in crate::session) fn announce_welcome(&self, welcome: &v1::Welcome) {
         let (common, rank, count) = (&self.shared.common, link::rank(welcome), count_of(&welcome.zones));
         common.lead.send_modify(|lead| {
             common.zone_count.store(count, Ordering::Release);
-            lead.anchor = Some(Anchor { session: self.session, cluster: welcome.cluster, rank });
+            lead.anchor = Some(Anchor { session: self.session, cluster: welcome.cluster, rank, kind: self.config.kind });
             (lead.nodes, lead.is_denied) = (welcome.zones.clone(), false);
             lead.appeal.take_if(|appeal| *appeal == Appeal::Recount);
             if !lead.histories.first_welcomed(rank, count) {

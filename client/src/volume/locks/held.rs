@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 /// Where the locks of a file are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Keeper {
-    /// Only in this client, because it may not write, or the volume's version has no locks.
+    /// Only in this client, because it reads in a mirror's region, or the volume's version has no locks for it.
     #[default]
     Client,
     /// In the cluster, for the session of this generation.
@@ -31,7 +31,7 @@ pub(super) struct OwnLocks {
     pub keeper: Keeper,
     /// The handle through which each owner last took a lock. The end of that handle releases the owner's locks.
     pub handles: BTreeMap<(LockFamily, u64), usize>,
-    /// What a read-only client shows of the file while it holds a lock.
+    /// What a reader shows of the file while it holds a lock that only it knows of.
     pub version: Option<Arc<LockedVersion>>,
 }
 
@@ -76,7 +76,7 @@ impl InodeLocks {
         self.own.locked()
     }
 
-    /// The version of the file that this client must show, because it is read-only and holds a lock.
+    /// The version of the file that this client must show, because it holds a lock for which no writer waits.
     pub fn version(&self) -> Option<Arc<LockedVersion>> {
         self.own().version.clone()
     }

@@ -3,8 +3,8 @@
 //! The cluster keeps the locks. Taking one revalidates the file's cached state, and releasing one first commits the file's changes. While the
 //! volume is at version 1, every client keeps its locks to itself.
 //!
-//! `request` carries out one request, and `held` records the locks that this client holds. `read_only` has the locks of a client that cannot
-//! take any at the cluster, and `wal` keeps SQLite's WAL mode to one client.
+//! `request` carries out one request, and `held` records the locks that this client holds. `read_only` has the locks of a reader that cannot
+//! take any at the primary, and `wal` keeps SQLite's WAL mode to one client.
 
 mod held;
 mod read_only;
@@ -20,6 +20,7 @@ pub(super) use takeover::LocksState;
 
 use super::Volume;
 use super::files::FileHandle;
+use crate::config::MetadataChoice;
 use crate::error::FsError;
 use crate::session::{OpError, while_awake};
 use farshore_macros::boxed;
@@ -120,6 +121,7 @@ impl Volume {
             inode: handle.inode().clone(),
             handle: handle.clone(),
             is_read_only: self.is_read_only(),
+            reads_in_region: matches!(self.config.metadata, MetadataChoice::Mirror { .. }),
             _running: self.open.locked.requests.clone(),
         };
         let ((sender, answer), (queues, queued)) = (oneshot::channel(), watch::channel(false));

@@ -1,8 +1,8 @@
-//! The locks of a read-only client (law 33). It has no session, and a mirror commits nothing, so no writer can wait for such a lock.
+//! The shared locks of a reader that depends on no other region (law 33). A mirror commits nothing, so no writer can wait for such a lock.
 //!
-//! A shared lock has the same effect on its holder all the same. It is granted only in a state in which no writer holds a conflicting lock,
+//! It has the same effect on its holder all the same. It is granted only in a state in which no writer holds a conflicting lock,
 //! and the client shows that version of the file until its last lock ends. All its programs see that version, because they share the
-//! kernel's pages. Once the file has changed, further requests wait for that end, as they would behind a writer. An exclusive lock is refused.
+//! kernel's pages. Once the file has changed, further requests wait for that end, as they would behind a writer.
 
 use super::request::LockRequest;
 use super::{LockAnswer, LockOutcome};
@@ -12,9 +12,7 @@ use crate::session::Observer;
 use crate::volume::cache_time;
 use crate::volume::names::entries::unexpected;
 use crate::volume::names::queries::attr_in;
-use farshore_types::{
-    Attr, CHUNK_SIZE, ErrorKind, ExtentView, FileLock, LockAction, LockMode, Locked, LogIndex, Query, QueryReply,
-};
+use farshore_types::{Attr, CHUNK_SIZE, ErrorKind, ExtentView, FileLock, LockAction, Locked, LogIndex, Query, QueryReply};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -76,15 +74,12 @@ impl LockedVersion {
 }
 
 impl LockRequest {
-    pub(super) async fn attempt_read_only(&self, lock: FileLock, action: LockAction) -> LockAnswer {
+    pub(super) async fn hold_version(&self, lock: FileLock, action: LockAction) -> LockAnswer {
         if action == LockAction::Test {
             return match self.test_at_cluster(lock).await? {
                 (Some(other), _) => Ok(LockOutcome::Locked(other)),
                 (None, _) => self.apply_here(lock, action),
             };
-        }
-        if lock.mode == LockMode::Exclusive {
-            return Err(self.refusal("a read-only client cannot keep others out; take a shared lock, or mount for writing"));
         }
         let writer = FileLock::whole(lock.family, 0);
         for _ in 0..CHANGES_MAX {
@@ -104,6 +99,12 @@ impl LockRequest {
             }
             if let Some(other) = against.or((has_changed && held.is_some()).then_some(writer)) {
                 return Ok(LockOutcome::Locked(other));
+            }
+            if !has_changed && shown.attr.size == 0 {
+                return Err(self.refusal(
+                    "the file is empty, so its lock stands for other files, which this client cannot keep from changing; \
+                     read at the primary, on a volume of version 4 or later",
+                ));
             }
             if !has_changed {
                 self.apply_here(lock, LockAction::Try)?;

@@ -15,7 +15,7 @@ use crate::volume::names::attributes::commit_in_background;
 use crate::volume::names::entries::unexpected;
 use crate::volume::observer::CacheObserver;
 use crate::volume::table::{OpenInode, OpenInodes};
-use farshore_types::{ErrorKind, FileLock, LockAction, LockFamily, LockMode, LogIndex, Op, Reply};
+use farshore_types::{Access, ErrorKind, FileLock, LockAction, LockFamily, LockMode, LogIndex, Op, READERS_LOCK_SINCE, Reply};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -33,6 +33,8 @@ pub(super) struct LockRequest {
     /// The handle through which the request came.
     pub handle: FileHandle,
     pub is_read_only: bool,
+    /// Whether the client has chosen one region's cluster, which may be a mirror.
+    pub reads_in_region: bool,
     pub _running: Arc<()>,
 }
 
@@ -112,10 +114,19 @@ impl LockRequest {
             self.commit().await?;
         }
         self.claim_wal_index(lock, action).await?;
-        if self.is_read_only { self.attempt_read_only(lock, action).await } else { self.attempt_writable(lock, action).await }
+        if self.is_read_only {
+            if lock.mode == LockMode::Exclusive && action != LockAction::Test {
+                return Err(self.refusal("a read-only client takes only shared locks; take such a lock, or mount for writing"));
+            }
+            if self.is_local(lock) {
+                return self.hold_version(lock, action).await;
+            }
+            self.session.register().await.map_err(|error| FsError::of_op(error, self.context()))?;
+        }
+        self.attempt_in_session(lock, action).await
     }
 
-    pub(super) async fn attempt_writable(&self, lock: FileLock, action: LockAction) -> LockAnswer {
+    pub(super) async fn attempt_in_session(&self, lock: FileLock, action: LockAction) -> LockAnswer {
         loop {
             // The end of a session raises the generation first, and strands files after that.
             let generation = self.session.generation();
@@ -194,9 +205,12 @@ impl LockRequest {
 
     /// Whether the request stays in this client. A file's local locks stay local when the volume's version is raised, until it has none.
     fn is_local(&self, lock: FileLock) -> bool {
-        let since = Op::Lock { ino: self.inode.ino, lock, action: LockAction::Test }.since();
+        let since = match self.session.grant().access {
+            Access::ReadOnly => READERS_LOCK_SINCE,
+            _ => Op::Lock { ino: self.inode.ino, lock, action: LockAction::Test }.since(),
+        };
         let own = self.inode.locks.own();
-        own.keeper == Keeper::Client && (!own.table.is_empty() || self.is_read_only || !self.session.knows(since))
+        own.keeper == Keeper::Client && (!own.table.is_empty() || self.reads_in_region || !self.session.knows(since))
     }
 
     pub(super) fn apply_here(&self, lock: FileLock, action: LockAction) -> LockAnswer {

@@ -27,7 +27,7 @@ impl LockRequest {
         };
         let action = if action == LockAction::Test { action } else { LockAction::Try };
         let exclusive = FileLock { mode: LockMode::Exclusive, ..lock };
-        if self.is_read_only || matches!(self.attempt_writable(exclusive, action).await?, LockOutcome::Locked(_)) {
+        if self.is_read_only || matches!(self.attempt_in_session(exclusive, action).await?, LockOutcome::Locked(_)) {
             return Err(self.refusal(&format!(
                 "{path:?} is the index of a SQLite database in WAL mode, which only one mount can use at a time, and only one that can write; \
                  use that mount, or `PRAGMA journal_mode = DELETE`"

@@ -7,8 +7,8 @@ use farshore_types::{Access, BlockKey, Grant, Ino, LogTime, Op, Query, Rank, Rol
 use farshore_wire::accept::Caller;
 use farshore_wire::v1::{Hello, Refused, hello::Kind, refused::Kind as Why};
 
-/// Returns the rights of a client, or refuses it. `seen` is the newest epoch that it claims to know.
-pub fn authenticate(node: &Node, caller: Caller, hello: &Hello, seen: Rank) -> Result<Principal, Refused> {
+/// Returns the rights of a client, or refuses it. `seen` is the newest epoch that it claims to know. `names_bucket`: it wants to upload.
+pub fn authenticate(node: &Node, caller: Caller, hello: &Hello, seen: Rank, names_bucket: bool) -> Result<Principal, Refused> {
     let (secret, now) = (hello.header.as_ref().map_or(&[][..], |header| &header.token), LogTime(node.host.wall_us()));
     let principal = match node.state.read(|kv| access::authenticate(kv, caller, secret, now))? {
         Ok(principal) => principal,
@@ -23,10 +23,22 @@ pub fn authenticate(node: &Node, caller: Caller, hello: &Hello, seen: Rank) -> R
         }
     };
     match hello.kind() {
-        Kind::Writer if principal.grant.access == Access::ReadOnly => Err(refused(Why::Denied, "the token is read-only")),
+        Kind::Writer if names_bucket => check_writes(&principal.grant).map(|()| principal),
         Kind::Worker => check_background_jobs(&principal.grant).map(|()| principal),
         Kind::Writer | Kind::Reader => Ok(principal),
     }
+}
+
+/// The networks to which a client's token is restricted.
+pub fn networks(node: &Node, principal: &Principal) -> Result<Vec<String>, Refused> {
+    let Some(id) = principal.token else { return Ok(Vec::new()) };
+    let token = node.state.read(|kv| farshore_meta::token(kv, id))?;
+    token.map(|token| token.from).ok_or_else(|| refused(Why::NotReady, format!("token {id} was just revoked")))
+}
+
+/// Refuses what would change the volume if the token is read-only. Such a token has a writer's session only for its locks.
+pub fn check_writes(grant: &Grant) -> Result<(), Refused> {
+    if grant.access == Access::ReadOnly { Err(refused(Why::Denied, "the token is read-only")) } else { Ok(()) }
 }
 
 pub fn check_background_jobs(grant: &Grant) -> Result<(), Refused> {

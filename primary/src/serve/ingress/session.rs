@@ -131,7 +131,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     let volume = volume_of(node)?;
     check_header(hello.header.as_ref(), &node.config.volume, volume.group.0).map_err(unsupported)?;
     let seen = if hello.rank.is_empty() { Rank::default() } else { decode(&hello.rank).map_err(invalid)? };
-    let principal = rights::authenticate(node, caller, &hello, seen)?;
+    let principal = rights::authenticate(node, caller, &hello, seen, info.bucket.is_some())?;
+    let networks = rights::networks(node, &principal)?;
     // Comes before `check_history`, which waits until this mirror has caught up with the client. While the primary elects a leader the
     // mirror cannot catch up, and a writer must go on to ask other nodes.
     let tenure = admission::admit(node, kind, seen).await?;
@@ -198,6 +199,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         takes_barriers: true,
         gives_promises: node.gives_promises() && crate::zones::allows_promises(&header),
         zones: node.shared_log.link.zone_nodes(&header),
+        networks,
     };
     node.registry.send(session, Out::Welcome(welcome));
     route::begin(node, session, connection, route)?;

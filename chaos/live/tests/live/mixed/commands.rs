@@ -36,6 +36,7 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("moved tenant", move_tenant).needs(&[Zones]).weight(4),
     Event::under_load("balanced zones", balance_zones).needs(&[Zones]),
     Event::under_load("racing programs", race_programs),
+    Event::under_load("locking reader", lock_as_reader),
     Event::whole("takeover", take_mounts_over),
     Event::whole("snapshot", take_snapshot).weight(2),
     Event::whole("restore in place", restore_in_place).weight(2),
@@ -55,6 +56,23 @@ fn race_programs(stage: &mut Stage) {
     let (name, region) = (site.fresh("racing"), if is_far { site.mirror() } else { site.primary() });
     let second = site.world.mount(MountSpec { name: &name, region: Some(region), flags: &[], within: Some(MOUNTED_MAX) });
     crate::coherence::findings([&site.inspect(), &second], &name, 2).iter().for_each(|finding| site.find(finding));
+}
+
+/// The lock may have to outlast a switchover.
+fn lock_as_reader(stage: &mut Stage) {
+    let (site, name) = (stage.site, stage.site.fresh("locked"));
+    let writer = site.inspect();
+    let written = fs::File::create(writer.join(&name)).and_then(|file| file.sync_all().map(|()| file)).unwrap();
+    let reader = site.world.mount(MountSpec { name: &name, region: None, flags: &["--read-only"], within: Some(MOUNTED_MAX) });
+    let read = fs::File::open(reader.join(&name)).unwrap();
+    read.lock_shared().unwrap();
+    if stage.chance(5) {
+        switch_over(stage);
+    }
+    if !matches!(written.try_lock(), Err(fs::TryLockError::WouldBlock)) {
+        site.find("the lock of a read-only mount does not keep a writer out");
+    }
+    read.unlock().and_then(|()| written.lock()).unwrap();
 }
 
 fn steer_copies(stage: &mut Stage) {

@@ -68,6 +68,7 @@ fn meet(node: &Arc<Node>, client: &Admitted, id: u64, meeting: Meeting) -> Resul
     if client.kind != Kind::Writer || !node.config.zone().is_first() || node.state.header()?.zones.is_none() {
         return Err(refused(Why::Invalid, "only zone 0 of several arranges meetings, and only for writers"));
     }
+    rights::check_writes(&client.principal.grant)?;
     let (session, connection, answering) = (client.session, client.connection, node.clone());
     node.meet((connection, client.principal.grant.root), meeting, move |met| {
         let places = match (meeting, met) {

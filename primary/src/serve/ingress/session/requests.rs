@@ -50,6 +50,9 @@ async fn outlast_promises(node: &Node, client: &Admitted) -> Result<(), Refused>
 fn decoded(node: &Arc<Node>, client: &Admitted, request: &v1::Request, acknowledged: Sequence) -> Result<Queued, Refused> {
     check_length(request.op_bytes())?;
     let (op, grant) = (request.decode_op().map_err(invalid)?, client.principal.grant);
+    if !matches!(op.basic(), Some(Op::Lock { .. })) {
+        rights::check_writes(&grant)?;
+    }
     node.state.check_version(op.since()).map_err(|error| refused(Why::Unsupported, error.to_string()))?;
     let open = op.basic().filter(|_| request.open).map_or(Ok(false), |op| rights::may_open(node, &grant, op))?;
     let (sequence, at) = (Sequence(request.sequence), Some(LogTime(request.at_us)).filter(|at| at.0 > 0));
