@@ -4,8 +4,8 @@
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,8 @@ const FILES_IN_DIRECTORY: u64 = 500;
 pub struct Load {
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
+    /// Each writer passes it before each file.
+    gate: Arc<RwLock<()>>,
     writers: Vec<JoinHandle<Written>>,
 }
 
@@ -51,11 +53,19 @@ impl Load {
 
     fn with_pause(root: &Path, writers: usize, pause: Duration, syncs: bool) -> Load {
         let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let gate = Arc::new(RwLock::new(()));
         let one = |number: usize| {
-            let (root, stop, written) = (root.to_owned(), stop.clone(), written.clone());
-            std::thread::spawn(move || write(&root, number, pause, syncs, &stop, &written))
+            let (root, stop, written, gate) = (root.to_owned(), stop.clone(), written.clone(), gate.clone());
+            let goes_on = move || gate.read().is_ok() && !stop.load(Ordering::Relaxed);
+            std::thread::spawn(move || write(&root, number, pause, syncs, goes_on, &written))
         };
-        Load { writers: (0..writers).map(one).collect(), stop, written }
+        Load { writers: (0..writers).map(one).collect(), stop, written, gate }
+    }
+
+    /// Lets the writers begin no file until `work` has ended.
+    pub fn rest_during(&self, work: impl FnOnce()) {
+        let _closed = self.gate.write();
+        work();
     }
 
     /// The number of acknowledged files so far.
@@ -99,17 +109,14 @@ pub fn write_durably(path: &Path, content: &[u8]) -> std::io::Result<()> {
     file.sync_all()
 }
 
-fn write(root: &Path, number: usize, pause: Duration, syncs: bool, stop: &AtomicBool, written: &AtomicU64) -> Written {
+fn write(root: &Path, number: usize, pause: Duration, syncs: bool, goes_on: impl Fn() -> bool, written: &AtomicU64) -> Written {
     let mut done = Written::default();
     let timed = |what: &mut dyn FnMut() -> std::io::Result<()>, path: &Path| {
         let began = Instant::now();
         what().unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         began.elapsed()
     };
-    for at in 0.. {
-        if stop.load(Ordering::Relaxed) {
-            break;
-        }
+    for at in (0..).take_while(|_| goes_on()) {
         let directory = PathBuf::from(format!("w{number}-{}", at / FILES_IN_DIRECTORY));
         if at % FILES_IN_DIRECTORY == 0 {
             let path = root.join(&directory);

@@ -211,7 +211,7 @@ impl Deployment {
     fn wait_well(&self, node: &str) {
         wait_back(&self.hosts, node);
         self.load.wait_for_more(3, SOON);
-        wait_one_digest(&self.hosts);
+        self.load.rest_during(|| wait_one_digest(&self.hosts));
     }
 
     fn restart(&self, node: &str, program: &Path) {
@@ -339,8 +339,8 @@ fn watch(mount: &Path) -> fuse::Watchdog {
     fuse::Watchdog::over(fuse::mounted_on(mount).unwrap().connection, 40 * SOON)
 }
 
-/// Waits until each node has shown the digest that another has shown at the same entry, and these agreements connect all. Under load the
-/// nodes of a volume with zones are seldom all at one entry.
+/// Waits until each node has shown the digest that another has shown at the same entry, and these agreements connect all. The nodes of a
+/// volume with zones are seldom all at one entry, and under load its mirror is never at the primary's.
 fn wait_one_digest(hosts: &Hosts) {
     let mut shown: BTreeSet<(String, u64, String)> = BTreeSet::new();
     let mut agreed = BTreeSet::from([PRIMARY_NODES[0].to_owned()]);
