@@ -1,5 +1,4 @@
-//! The operations that came after [`Op`], which can gain no variant because programs match over it (docs/operating/UPGRADING.md). They are
-//! requests of a session like all others, and are applied exactly once (law 10).
+//! The operations that are encoded apart from [`Op`]. They are requests of a session like all others, and are applied exactly once (law 10).
 //!
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 

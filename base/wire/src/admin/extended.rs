@@ -1,5 +1,5 @@
-//! The calls that came after [`super::AdminCall`], which can gain no variant (docs/operating/UPGRADING.md). They travel in the same way. A node of an
-//! earlier release refuses them as unknown, and a call that fails gets the answer that an `AdminCall` would get.
+//! The calls that are encoded apart from [`super::AdminCall`]. They travel in the same way. A node of an earlier release refuses them as
+//! unknown, and a call that fails gets the answer that an `AdminCall` would get.
 
 use crate::base64::Base64;
 use crate::garbage::{GarbageCursor, GarbagePage};
