@@ -293,7 +293,9 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
             NewNode::Symlink(_) => (Verb::Symlink, *parent, name),
             _ => (Verb::Create, *parent, name),
         },
-        Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => (Verb::Unlink, *parent, name),
+        Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } | Op::UnlinkVersion { parent, name, .. } => {
+            (Verb::Unlink, *parent, name)
+        }
         Op::Rmdir { parent, name } => (Verb::Rmdir, *parent, name),
         Op::Rename { parent, name, mode: RenameMode::Whiteout { .. }, .. } => (Verb::Whiteout, *parent, name),
         Op::Rename { parent, name, .. } => (Verb::Rename, *parent, name),

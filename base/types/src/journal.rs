@@ -173,6 +173,7 @@ impl Op {
             | Op::MakeAs { parent, name, .. }
             | Op::Unlink { parent, name }
             | Op::UnlinkInode { parent, name, .. }
+            | Op::UnlinkVersion { parent, name, .. }
             | Op::Rmdir { parent, name } => vec![(*parent, name)],
             Op::Rename { parent, name, new_parent, new_name, .. } => vec![(*parent, name), (*new_parent, new_name)],
             Op::Link { new_parent, new_name, .. } => vec![(*new_parent, new_name)],

@@ -260,11 +260,19 @@ pub enum Op {
         name: Vec<u8>,
         ino: Ino,
     },
+    /// Like [`Op::UnlinkInode`], and also fails with [`ErrorKind::Changed`] if the inode has another version.
+    UnlinkVersion {
+        parent: Ino,
+        #[serde(with = "serde_bytes")]
+        name: Vec<u8>,
+        ino: Ino,
+        version: LogIndex,
+    },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 32;
+    pub const VERBS: usize = 33;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -302,6 +310,7 @@ impl Op {
             Op::Journal { .. } => 29,
             Op::CloneTree(_) => 30,
             Op::UnlinkInode { .. } => 31,
+            Op::UnlinkVersion { .. } => 32,
         }
     }
 }

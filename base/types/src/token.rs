@@ -115,6 +115,7 @@ macro_rules! subjects {
             | Op::MakeUnnamed { parent: ino, .. }
             | Op::Unlink { parent: ino, .. }
             | Op::UnlinkInode { parent: ino, .. }
+            | Op::UnlinkVersion { parent: ino, .. }
             | Op::Rmdir { parent: ino, .. }
             | Op::SetAttr { ino, .. }
             | Op::SetAtime { ino }

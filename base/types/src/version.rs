@@ -80,6 +80,7 @@ impl Op {
             Op::Lock { .. } | Op::AppendSlices { .. } => 2,
             Op::ShareSlices { .. } | Op::Salvage(_) => 2,
             Op::CloneTree(_) | Op::UnlinkInode { .. } => 2,
+            Op::UnlinkVersion { .. } => 4,
             Op::SetXattr { .. } | Op::SetFlags { .. } => XATTRS_SINCE,
         }
     }

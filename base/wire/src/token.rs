@@ -38,10 +38,10 @@ pub fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
-/// Whether the token may be used from this address.
-pub fn allows_address(token: &Token, address: IpAddr) -> bool {
+/// Whether a token with these [networks](Token::from) may be used from this address.
+pub fn allows_address(from: &[String], address: IpAddr) -> bool {
     let contains = |text: &String| network(text).is_some_and(|network| network.contains(&address.to_canonical()));
-    token.from.is_empty() || token.from.iter().any(contains)
+    from.is_empty() || from.iter().any(contains)
 }
 
 /// A token file, which is TOML. Without a `token` its certificate is an operator's.
@@ -180,7 +180,7 @@ mod tests {
             [right.as_bytes(), wrong.as_bytes(), &token.hash].map(|text| is_secret_of(text, &token)),
             [true, false, false]
         );
-        let allows = |address: &str| allows_address(&token, address.parse().unwrap());
+        let allows = |address: &str| allows_address(&token.from, address.parse().unwrap());
         assert_eq!(["10.1.2.3", "::ffff:10.1.2.3", "::1", "10.2.0.1", "::2"].map(allows), [true, true, true, false, false]);
     }
 

@@ -60,7 +60,10 @@ impl Caller {
                 self.check_link(&permissions(volume, ino).await?)?;
                 self.check_create(&permissions(volume, new_parent).await?)
             }
-            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } | Op::Rmdir { parent, name } => {
+            Op::Unlink { parent, name }
+            | Op::UnlinkInode { parent, name, .. }
+            | Op::UnlinkVersion { parent, name, .. }
+            | Op::Rmdir { parent, name } => {
                 self.check_remove(&permissions(volume, parent).await?, &volume.lookup(parent, &name).await?)
             }
             Op::Rename { parent, name, new_parent, new_name, mode } => {

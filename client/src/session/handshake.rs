@@ -2,7 +2,7 @@
 
 use super::driver::{Driver, SILENCE_CHECK_EVERY};
 use super::link::{self, Link, LinkError};
-use farshore_types::{EpochId, Query, SessionInfo};
+use farshore_types::{EpochId, Locked, Query, SessionInfo};
 use farshore_wire::{boot_us, encode, v1};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -144,6 +144,7 @@ impl Driver {
         // A failover may have gone back to before the version was raised.
         common.machine.store(welcome.machine, Ordering::Release);
         common.packing.store(welcome.packing, Ordering::Release);
+        common.networks.locked().clone_from(&welcome.networks);
         common.clock.begin(*now_us, boot_us());
         self.config.stores.on_volume_record(rank, &welcome.volume, &mut self.config.reports);
         self.announce_welcome(welcome);

@@ -288,7 +288,12 @@ impl Session {
 
     /// Whether the token forbids overwriting file content, even with the same bytes.
     pub fn only_appends(&self) -> bool {
-        self.common.grant.locked().access == Access::Append
+        self.grant().access == Access::Append
+    }
+
+    /// Whether the token may be used from this address. The cluster sees only the client's own, so a server asks this for its callers.
+    pub fn allows_address(&self, address: std::net::IpAddr) -> bool {
+        farshore_wire::token::allows_address(&self.common.networks.locked(), address)
     }
 
     /// Sets the bucket that later sessions register. The current session must register it with [`Op::UseBucket`].

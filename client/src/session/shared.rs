@@ -41,6 +41,8 @@ pub(super) struct Common {
     pub bucket: Mutex<Option<BucketId>>,
     /// The rights of the last welcome.
     pub grant: Mutex<Grant>,
+    /// The networks to which the token is restricted.
+    pub networks: Mutex<Vec<String>>,
     /// The volume's number of the directory that is this client's root.
     pub root: AtomicU64,
     pub zone_count: AtomicU16,
@@ -73,6 +75,7 @@ impl Common {
             packing: AtomicBool::new(false),
             bucket: config.info.bucket.into(),
             grant: Mutex::new(Grant::ALL),
+            networks: known.networks.clone().into(),
             root: AtomicU64::new(link::grant(known).map_or(Ino::ROOT, |grant| grant.root).0),
             zone_count: AtomicU16::new(count_of(&known.zones)),
             places: Mutex::default(),

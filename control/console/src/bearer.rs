@@ -91,7 +91,7 @@ fn judge(tokens: &[Token], secret: &str, caller: Option<IpAddr>, now: LogTime) -
     if known.has_expired(now) {
         return Err(Refusal::Expired);
     }
-    if !caller.map_or(known.from.is_empty(), |caller| token::allows_address(known, caller)) {
+    if !caller.map_or(known.from.is_empty(), |caller| token::allows_address(&known.from, caller)) {
         return Err(Refusal::OtherNetwork);
     }
     if known.grant.root != Ino::ROOT {

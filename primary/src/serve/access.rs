@@ -33,7 +33,7 @@ pub fn authenticate(
     let Some(id) = token::id_of(secret) else { return Ok(Err("the token is damaged; copy its file again".to_owned())) };
     let known = revocations::unrevoked(kv, id)?.filter(|known| token::is_secret_of(secret, known));
     Ok(valid(id, known, now).and_then(|known| {
-        if token::allows_address(&known, caller.address) {
+        if token::allows_address(&known.from, caller.address) {
             return Ok(Principal { token: Some(id), grant: known.grant });
         }
         Err(format!("token {id} may not be used from {}, only from {}", caller.address, known.from.join(", ")))

@@ -58,7 +58,7 @@ fn check_of(op: &AnyOp) -> Option<Check> {
         _ => None,
     };
     match *op.effective()? {
-        Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rmdir { .. } | Op::Journal { .. } => None,
+        Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::UnlinkVersion { .. } | Op::Rmdir { .. } | Op::Journal { .. } => None,
         _ => Some(Check { journal }),
     }
 }

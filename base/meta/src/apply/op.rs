@@ -66,7 +66,8 @@ impl Apply<'_> {
                 self.make(*parent, name, &NewInode { node, mode, uid, gid, number, holder: lease.then_some(session) })
             }
             Op::Unlink { parent, name } => self.unlink(*parent, name, None),
-            Op::UnlinkInode { parent, name, ino } => self.unlink(*parent, name, Some(*ino)),
+            Op::UnlinkInode { parent, name, ino } => self.unlink(*parent, name, Some((*ino, None))),
+            Op::UnlinkVersion { parent, name, ino, version } => self.unlink(*parent, name, Some((*ino, Some(*version)))),
             Op::Rmdir { parent, name } => self.rmdir(*parent, name),
             Op::Rename { parent, name, new_parent, new_name, mode } => {
                 self.rename((*parent, name), (*new_parent, new_name), *mode)

@@ -122,6 +122,7 @@ impl Apply<'_> {
             // Apply cannot verify that `CommitAppend`, `Merge` and `Salvage` preserve the bytes that they replace.
             Op::Unlink { .. }
             | Op::UnlinkInode { .. }
+            | Op::UnlinkVersion { .. }
             | Op::Rmdir { .. }
             | Op::Rename { .. }
             | Op::Punch { .. }

@@ -10,7 +10,7 @@ use crate::kv::{Space, StorageError};
 use crate::row::{Dentry, encode, key_id};
 use crate::txn::SharedRead;
 use crate::unnamed::Unnamed;
-use farshore_types::{ErrorKind, Ino, InodeFlags, MAX_SYMLINK, NewNode, NodeKind, Reply, SET_GID, SessionId};
+use farshore_types::{ErrorKind, Ino, InodeFlags, LogIndex, MAX_SYMLINK, NewNode, NodeKind, Reply, SET_GID, SessionId};
 
 /// All bits that a mode may have.
 pub(super) const MODE_BITS: u16 = 0o7777;
@@ -113,11 +113,14 @@ impl Apply<'_> {
         }
     }
 
-    pub(super) fn unlink(&mut self, parent: Ino, name: &[u8], expected: Option<Ino>) -> Result<Reply, Fail> {
+    /// `expected` is the inode that the name must have, and perhaps its version.
+    pub(super) fn unlink(&mut self, parent: Ino, name: &[u8], expected: Option<(Ino, Option<LogIndex>)>) -> Result<Reply, Fail> {
         check_name(name)?;
         let dir = self.source_directory(parent)?;
         let dentry = self.dentry(parent, name)?.ok_or(ErrorKind::NotFound)?;
-        if expected.is_some_and(|ino| ino != dentry.ino) {
+        if let Some((ino, version)) = expected
+            && (ino != dentry.ino || version.is_some() && version != Some(self.named_inode(ino)?.shown_version()))
+        {
             return Err(ErrorKind::Changed.into());
         }
         self.check_removable(&dir, dentry)?;

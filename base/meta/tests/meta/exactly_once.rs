@@ -21,6 +21,7 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
     let dir = h.make(Ino::ROOT, "dir", NewNode::Directory);
     h.make(dir, "gone", NewNode::File);
     let known = h.make(dir, "known", NewNode::File);
+    let seen = h.make(dir, "seen", NewNode::File);
     h.make(Ino::ROOT, "empty", NewNode::Directory);
     let file = h.make(Ino::ROOT, "file", NewNode::File);
     let staged = h.make(Ino::ROOT, "staged", NewNode::File);
@@ -40,6 +41,7 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
         make(Ino::ROOT, "new", NewNode::Symlink(b"t".to_vec())),
         unlink(dir, "gone"),
         Op::UnlinkInode { parent: dir, name: b"known".to_vec(), ino: known },
+        Op::UnlinkVersion { parent: dir, name: b"seen".to_vec(), ino: seen, version: h.attr(seen).version },
         rmdir(Ino::ROOT, "empty"),
         rename(Ino::ROOT, "file", dir, "moved", RenameMode::NoReplace),
         link(file, Ino::ROOT, "second"),

@@ -320,3 +320,17 @@ fn an_unlink_of_a_known_inode_spares_the_file_that_has_replaced_it() {
     assert_eq!(History::in_memory().op(unlink(new)), Err(ErrorKind::Unsupported));
     assert_eq!(postcard::to_stdvec(&unlink(Ino(7))).unwrap(), *b"\x1f\x01\x04name\x07");
 }
+
+#[test]
+fn an_unlink_of_a_known_version_spares_a_file_that_was_written_since() {
+    let mut h = History::newest();
+    let [file, other] = ["name", "other"].map(|name| h.make(Ino::ROOT, name, NewNode::File));
+    let unlink = |ino, version| Op::UnlinkVersion { parent: Ino::ROOT, name: b"name".to_vec(), ino, version };
+    let before = h.attr(file).version;
+    h.op(Op::Truncate { ino: file, size: 1 }).unwrap();
+    let [now, of_other] = [file, other].map(|ino| h.attr(ino).version);
+    assert_eq!([h.op(unlink(file, before)), h.op(unlink(other, of_other))], [const { Err(ErrorKind::Changed) }; 2]);
+    assert!(matches!(h.op(unlink(file, now)), Ok(Reply::Removed(attr)) if attr.ino == file));
+    assert_eq!(unlink(file, now).since(), 4);
+    assert_eq!(postcard::to_stdvec(&unlink(Ino(7), farshore_types::LogIndex(9))).unwrap(), *b"\x20\x01\x04name\x07\x09");
+}

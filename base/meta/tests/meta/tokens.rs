@@ -56,6 +56,7 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (recall(dir, "empty"), true),
         (unlink(dir, "file"), false),
         (Op::UnlinkInode { parent: dir, name: b"file".to_vec(), ino: file }, false),
+        (Op::UnlinkVersion { parent: dir, name: b"file".to_vec(), ino: file, version: LogIndex(0) }, false),
         (rmdir(dir, "empty"), false),
         (rename(dir, "file", own.dir, "new", RenameMode::Replace), false),
         (rename(own.dir, "file", dir, "new", RenameMode::Replace), false),

@@ -42,7 +42,7 @@ fn hold_theirs(other: &mut Caller) {
     });
 }
 
-/// Sends the requests 1 to 11, which create the files for the test. Returns one operation of every kind. Each would succeed
+/// Sends the requests 1 to 13, which create the files for the test. Returns one operation of every kind. Each would succeed
 /// the first time and fail if it were applied again.
 fn every_verb(caller: &mut Caller) -> Vec<Op> {
     let dir = made(&caller.ask(0, 1, &[make(Ino::ROOT, "dir", NewNode::Directory)])[0]);
@@ -56,18 +56,20 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         make(Ino::ROOT, "grown", NewNode::File),
         make(Ino::ROOT, "crowded", NewNode::File),
         make(Ino::ROOT, "known", NewNode::File),
+        make(Ino::ROOT, "seen", NewNode::File),
     ];
     let made_in = caller.ask(1, 2, &of_dir);
     let file = made(&made_in[2]);
     let Ok(Reply::Slices { first, .. }) = made_in[3] else { panic!("{:?}", made_in[3]) };
     let content = NewSlice { chunk: 0, position: 0, id: first, size: BLOCK, checksums: vec![7] };
     let Ok(Reply::Attr(staged)) = &made_in[5] else { panic!("{:?}", made_in[5]) };
+    let Ok(Reply::Attr(seen)) = &made_in[9] else { panic!("{:?}", made_in[9]) };
     let of_staged = NewSlice { id: SliceId(first.0 + 5), ..content.clone() };
     let (grown, crowded) = (made(&made_in[6]), made(&made_in[7]));
     let slice = |at: u64, position, size| NewSlice { chunk: 0, position, id: SliceId(first.0 + at), size, checksums: vec![7] };
     let commit = |ino, slices| Op::CommitSlices { ino, slices, clear_set_id: false };
     let many = (0..40).map(|n| slice(10 + n, 2 * n as u32, 1)).collect();
-    let written = caller.ask(10, 11, &[commit(grown, vec![slice(6, 0, 10)]), commit(crowded, many)]);
+    let written = caller.ask(11, 12, &[commit(grown, vec![slice(6, 0, 10)]), commit(crowded, many)]);
     let Ok(Reply::Attr(Attr { version: since, .. })) = written[1] else { panic!("{:?}", written[1]) };
     let QueryReply::Slices(views) = caller.query(&Query::Slices { ino: crowded, chunk: 0 }) else { panic!("no slices") };
     let merge = Merge {
@@ -121,13 +123,14 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::AppendSlices { ino: file, slices: vec![slice(8, 0, 5)], clear_set_id: false },
         Op::Journal { journal: Uuid([4; 16]), action: JournalAction::Open { claim: 1, adopt: false, directory: String::new() } },
         Op::UnlinkInode { parent: Ino::ROOT, name: b"known".to_vec(), ino: made(&made_in[8]) },
+        Op::UnlinkVersion { parent: Ino::ROOT, name: b"seen".to_vec(), ino: seen.ino, version: seen.version },
         Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }
 
 #[test]
 fn law_10_a_reply_lost_with_the_leader_comes_from_the_next_one_for_every_verb() {
-    const FIRST: u64 = 13;
+    const FIRST: u64 = 14;
     let world = World::start(WorldOptions::default());
     let mut holder = Caller::open(&world, REGION, [8; 16]);
     hold_theirs(&mut holder);

@@ -209,6 +209,7 @@ impl<'a> Connection<'a> {
         let (grant, takes_barriers) = (link.grant, link.welcome.takes_barriers);
         // A client that has not reached the primary yet knows its rights only from the region.
         *shared.common.grant.locked() = grant;
+        shared.common.networks.locked().clone_from(&link.welcome.networks);
         let (asked, outbox) = (BTreeMap::new(), VecDeque::new());
         Connection { region, shared, observer, grant, takes_barriers, asked, last_query: 0, awaited: None, outbox }
     }

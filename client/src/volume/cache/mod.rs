@@ -361,7 +361,10 @@ fn is_answered_in_full(op: &Op) -> bool {
 /// The inodes whose cached attributes an operation makes invalid.
 fn changed_by(op: &Op) -> Vec<Ino> {
     match op {
-        Op::Unlink { parent, .. } | Op::UnlinkInode { parent, .. } | Op::Rmdir { parent, .. } => vec![*parent],
+        Op::Unlink { parent, .. }
+        | Op::UnlinkInode { parent, .. }
+        | Op::UnlinkVersion { parent, .. }
+        | Op::Rmdir { parent, .. } => vec![*parent],
         Op::Rename { parent, new_parent, .. } => vec![*parent, *new_parent],
         Op::Link { new_parent, .. } => vec![*new_parent],
         Op::CloneTree(CloneAction::Finish { parent, .. }) => vec![*parent],
@@ -396,7 +399,9 @@ impl State {
                 }
                 return;
             }
-            Op::Unlink { parent, .. } | Op::UnlinkInode { parent, .. } => return self.directories.begin_change(*parent, at),
+            Op::Unlink { parent, .. } | Op::UnlinkInode { parent, .. } | Op::UnlinkVersion { parent, .. } => {
+                return self.directories.begin_change(*parent, at);
+            }
             Op::Link { new_parent, new_name, .. }
             | Op::CloneTree(CloneAction::Finish { parent: new_parent, name: new_name, .. }) => {
                 self.directories.add_name(*new_parent, new_name);
@@ -439,7 +444,7 @@ impl State {
         }
         for ino in changed_by(op) {
             match (op, outcome) {
-                (Op::Unlink { .. } | Op::UnlinkInode { .. }, Outcome::Done(Reply::Removed(file))) => {
+                (Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::UnlinkVersion { .. }, Outcome::Done(Reply::Removed(file))) => {
                     self.directories.end_change(ino, file, at, moment.now)
                 }
                 (_, Outcome::Done(_)) => self.directories.drop_attributes(ino, at),

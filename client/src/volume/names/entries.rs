@@ -216,10 +216,14 @@ impl Volume {
         self.change_names(Op::Unlink { parent, name: name.to_vec() }, Remover::OWN).await.map(drop)
     }
 
-    /// As [`Volume::unlink`], but fails with [`ErrorKind::Changed`] if the name has another inode than `ino`. It needs a volume of version 2.
+    /// As [`Volume::unlink`], but fails with [`ErrorKind::Changed`] unless the name has the file as it was `seen`. Volumes of the versions
+    /// 2 and 3 compare only the inode's number.
     #[boxed]
-    pub async fn unlink_inode(&self, parent: Ino, name: &[u8], ino: Ino) -> Result<(), FsError> {
-        self.change_names(Op::UnlinkInode { parent, name: name.to_vec(), ino }, Remover::OWN).await.map(drop)
+    pub async fn unlink_unchanged(&self, parent: Ino, name: &[u8], seen: &Attr) -> Result<(), FsError> {
+        let (ino, version) = (seen.ino, seen.version);
+        let op = Op::UnlinkVersion { parent, name: name.to_vec(), ino, version };
+        let op = if self.session.knows(op.since()) { op } else { Op::UnlinkInode { parent, name: name.to_vec(), ino } };
+        self.change_names(op, Remover::OWN).await.map(drop)
     }
 
     #[boxed]
@@ -243,7 +247,9 @@ impl Volume {
     /// Unlinks, removes a directory or renames. Returns the inode that lost its last name by this, if one did.
     pub(crate) async fn change_names(&self, op: Op, remover: Remover) -> Result<Option<Attr>, FsError> {
         let context = || match &op {
-            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => format!("unlink {} in {parent}", Named(name)),
+            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } | Op::UnlinkVersion { parent, name, .. } => {
+                format!("unlink {} in {parent}", Named(name))
+            }
             Op::Rmdir { parent, name } => format!("remove the directory {} in {parent}", Named(name)),
             Op::Rename { parent, name, new_parent, new_name, .. } => {
                 format!("rename {} in {parent} to {} in {new_parent}", Named(name), Named(new_name))
@@ -437,7 +443,8 @@ impl Volume {
         };
         let done = self.creations.wait_for_names(op).and_then(|()| self.together((op, kind), &context, attempt)).await;
         self.cache().end(op, since, outcome(done.as_ref()), self.cache_time(subject_of(op)));
-        if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rename { .. }) && done.is_ok() {
+        if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::UnlinkVersion { .. } | Op::Rename { .. }) && done.is_ok()
+        {
             self.stall_monitor.name_removed();
         }
         done

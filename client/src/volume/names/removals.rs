@@ -93,7 +93,13 @@ impl Removals {
     /// Takes an operation on names that has succeeded.
     pub fn changed(&self, op: &Op, reply: &Reply, thread: u32) {
         match (op, reply) {
-            (Op::Unlink { parent, .. } | Op::UnlinkInode { parent, .. } | Op::Rmdir { parent, .. }, Reply::Removed(attr)) => {
+            (
+                Op::Unlink { parent, .. }
+                | Op::UnlinkInode { parent, .. }
+                | Op::UnlinkVersion { parent, .. }
+                | Op::Rmdir { parent, .. },
+                Reply::Removed(attr),
+            ) => {
                 let mut known = self.0.locked();
                 if known.last_removals.len() >= DIRECTORIES_MAX {
                     known.last_removals.retain(|_, at| at.elapsed() < QUIET / 8);

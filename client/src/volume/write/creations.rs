@@ -339,7 +339,7 @@ impl Creations {
     /// created, since its name may then belong to another client's file.
     pub async fn wait_for_names(self: &Arc<Self>, op: &Op) -> Result<(), FsError> {
         match op {
-            Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rename { .. } => {
+            Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::UnlinkVersion { .. } | Op::Rename { .. } => {
                 let names = op.names();
                 self.wait_where(|creation| names.iter().any(|(parent, name)| creation.is(*parent, name))).await
             }

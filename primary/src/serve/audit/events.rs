@@ -71,7 +71,7 @@ impl Intent {
                 };
                 (action, entry(parent, name), None, format!("uid {uid}"))
             }
-            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => {
+            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } | Op::UnlinkVersion { parent, name, .. } => {
                 ("unlink", entry(parent, name), None, String::new())
             }
             Op::Rmdir { parent, name } => ("rmdir", entry(parent, name), None, String::new()),

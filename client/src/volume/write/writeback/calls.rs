@@ -103,7 +103,10 @@ impl Volume {
             return outcome.map(Way::Kept).map_err(|kind| FsError::refused(kind, context()));
         }
         let mut inos: Vec<Ino> = op.subjects().collect();
-        if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rmdir { .. } | Op::Rename { .. }) {
+        if matches!(
+            op,
+            Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::UnlinkVersion { .. } | Op::Rmdir { .. } | Op::Rename { .. }
+        ) {
             for (parent, name) in op.names() {
                 // The operation itself reports any error.
                 inos.extend(Box::pin(self.lookup(parent, name)).await.ok().map(|attr| attr.ino));
