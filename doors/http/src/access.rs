@@ -41,7 +41,7 @@ impl Access {
     }
 
     /// The same, without what the group, others and the ACL's entries may do.
-    pub(crate) fn for_owner_alone(mut self) -> Access {
+    pub fn for_owner_alone(mut self) -> Access {
         self.0.xattrs.clear();
         self.0.change.mode = self.0.change.mode.map(|mode| mode & OWNER_BITS);
         self

@@ -3,7 +3,7 @@
 //! Each token file in a directory gives one pair, and gets a client of its own when it is first used. So the cluster enforces the token's
 //! rights, its audit log names the token, and a revocation takes effect as it does for a mount.
 
-use crate::Actor;
+use crate::{Actor, Peer};
 use farshore_client::Volume;
 use farshore_macros::boxed;
 use farshore_types::Locked;
@@ -115,11 +115,19 @@ impl Accounts {
         known.of_tokens.get(access_key).cloned()
     }
 
-    /// The client of an account whose secret a request has proven.
+    /// The client of an account whose secret a request has proven. The keys of a token hold only in that token's networks.
     #[boxed]
-    pub async fn volume(&self, account: &Account) -> Result<Arc<Volume>, AccountError> {
+    pub async fn volume(&self, account: &Account, peer: Option<Peer>) -> Result<Arc<Volume>, AccountError> {
         let connect = || self.tokens.as_ref().expect("only the account of a token lacks its client").1(account.token.clone());
-        account.volume.get_or_try_init(connect).await.cloned()
+        let volume = account.volume.get_or_try_init(connect).await?;
+        let Peer(address) = peer.expect("the listener gives each request its peer");
+        // The networks of the server's own token say where the server may run.
+        if !Arc::ptr_eq(volume, &self.own_volume) && !volume.session().allows_address(address) {
+            let why =
+                format!("these keys may not be used from {}, which is outside their token's --from", address.to_canonical());
+            return Err(AccountError::Refused(why));
+        }
+        Ok(volume.clone())
     }
 
     pub fn actor(&self, account: &Account) -> Actor {

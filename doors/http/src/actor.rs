@@ -10,6 +10,8 @@ use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, SET_GI
 use farshore_wire::token::GatewayUser;
 
 pub(crate) const OWNER_BITS: u16 = 0o700;
+/// How often a directory is looked for again because another client has made and removed it meanwhile.
+const ATTEMPTS_MAX: u32 = 16;
 
 /// The default one passes every check, has no umask, and makes files for the user of this process.
 #[derive(Clone, Debug, Default)]
@@ -110,20 +112,28 @@ impl Actor {
         volume.make(parent, name, NewNode::Directory, mode, uid, gid).await
     }
 
-    /// Finds or makes a directory, and says whether it has made it. Fails with [`ErrorKind::NotDirectory`] if something else has the name.
+    /// Finds a directory or makes it for `sources`, and says whether it has made it. Fails with [`ErrorKind::NotDirectory`] if something
+    /// else has the name.
     #[boxed]
-    pub async fn ensure_directory(&self, volume: &Volume, parent: Ino, name: &[u8]) -> Result<(Attr, bool), FsError> {
+    pub async fn ensure_directory(
+        &self,
+        volume: &Volume,
+        parent: Ino,
+        name: &[u8],
+        sources: &[&Attr],
+    ) -> Result<(Attr, bool), FsError> {
         self.check_at(volume, parent, Use::Search).await?;
-        loop {
+        for _ in 0..ATTEMPTS_MAX {
             match names::entry(volume, parent, name).await? {
                 Some(attr) if attr.kind == NodeKind::Directory => return Ok((attr, false)),
                 Some(_) => return Err(FsError::refused(ErrorKind::NotDirectory, "find a directory")),
-                None => match self.make_directory(volume, parent, name, &[]).await {
+                None => match self.make_directory(volume, parent, name, sources).await {
                     Err(error) if error.is(ErrorKind::Exists) => {}
                     made => return made.map(|attr| (attr, true)),
                 },
             }
         }
+        Err(FsError::refused(ErrorKind::Busy, "make a directory whose name others keep changing"))
     }
 
     /// Checks that `directory` takes a new inode, and returns its mode. That allows its group and others no more than `mode`, the request,

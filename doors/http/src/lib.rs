@@ -21,5 +21,5 @@ pub use actor::Actor;
 pub use body::{RequestBody, Unconsumed};
 pub use draft::{Draft, Expected};
 pub use fragment::HasFragment;
-pub use listener::{ListenError, Listener, TlsFiles, describe_metrics};
+pub use listener::{ListenError, Listener, Peer, TlsFiles, describe_metrics};
 pub use reader::Reader;

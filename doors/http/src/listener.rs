@@ -10,7 +10,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use metrics::{Unit, counter, describe_counter, describe_histogram, histogram};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -85,6 +85,10 @@ impl TlsFiles {
     }
 }
 
+/// The address from which a request has come. Each request has it as an extension.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer(pub IpAddr);
+
 /// A server that listens but does not answer yet.
 pub struct Listener {
     listener: TcpListener,
@@ -130,11 +134,15 @@ impl Listener {
                 }
                 accepted = self.listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
             };
-            let Ok((stream, _)) = accepted.and_then(|accepted| accepted.0.set_nodelay(true).map(|()| accepted)) else {
+            let Ok((stream, peer)) = accepted.and_then(|accepted| accepted.0.set_nodelay(true).map(|()| accepted)) else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
             let (tls, answer, stopped) = (self.tls.as_ref().map(|tls| tls.1.clone()), answer.clone(), stop.subscribe());
+            let answer = move |mut request: Request<RequestBody>| {
+                request.extensions_mut().insert(Peer(peer.ip()));
+                answer(request)
+            };
             connections.spawn(async move {
                 let socket = Socket::new(stream);
                 let Some(tls) = tls else { return converse(Box::new(socket), protocol, answer, stopped).await };
@@ -179,7 +187,10 @@ async fn converse<F, B>(
         let (answering, began) = (answer(request.map(RequestBody::new)), Instant::now());
         // A task of its own, because a change of the volume must not be cancelled halfway when its client hangs up.
         tokio::spawn(async move {
-            let response = answering.await;
+            let mut response = answering.await;
+            // Clients of S3 sign by this date, and hyper's own stands still after the clock has gone back.
+            let now = httpdate::fmt_http_date(std::time::SystemTime::now());
+            response.headers_mut().insert(http::header::DATE, now.try_into().expect("a date is ASCII"));
             let status = response.status().as_str().to_owned();
             counter!("farshore_server_requests_total", "protocol" => protocol, "method" => method, "status" => status)
                 .increment(1);

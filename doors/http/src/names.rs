@@ -59,7 +59,7 @@ pub(crate) fn last_of(top: Ino, found: &[Attr], names: usize) -> Option<Ino> {
 /// Finds or makes a directory in the root that the servers keep for themselves. What it holds tells of private files, so it is closed to
 /// all users but the server's, also if one of them has made it first.
 pub async fn own_directory(volume: &Volume, name: &[u8]) -> Result<Ino, FsError> {
-    let (attr, _) = Actor::default().with_privacy(true).ensure_directory(volume, Ino::ROOT, name).await?;
+    let (attr, _) = Actor::default().with_privacy(true).ensure_directory(volume, Ino::ROOT, name, &[]).await?;
     let (uid, _) = process_owner();
     if (attr.mode, attr.uid) != (OWNER_BITS, uid) {
         volume.setattr(attr.ino, SetAttr { mode: Some(OWNER_BITS), uid: Some(uid), ..SetAttr::default() }).await?;

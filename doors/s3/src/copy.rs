@@ -6,6 +6,7 @@ use crate::conditions::{self, Conditions};
 use crate::content::checksum_of;
 use crate::description::{Description, Digests};
 use crate::error::OrS3;
+use crate::objects::not_for_a_directory;
 use farshore_server::Reader;
 use farshore_server::names::system_time;
 use farshore_types::{Attr, Xattr};
@@ -31,6 +32,12 @@ pub(crate) async fn source(
         true => Ok((attr, xattrs, reader)),
         false => Err(conditions::failed()),
     }
+}
+
+/// Checks the conditions on a source again once its bytes are taken, because a mount may have written into it meanwhile.
+pub(crate) async fn confirm_source(buckets: &Buckets, copied: &CopySource, headers: &HeaderMap) -> S3Result<()> {
+    let has_conditions = headers.keys().any(|name| name.as_str().starts_with("x-amz-copy-source-if-"));
+    if has_conditions { source(buckets, copied, headers).await.map(drop) } else { Ok(()) }
 }
 
 fn replaces(directive: Option<&str>) -> S3Result<bool> {
@@ -61,12 +68,18 @@ pub(crate) async fn copy(buckets: &Buckets, request: S3Request<CopyObjectInput>)
     let description = Description { tags, ..if replaces_metadata { new } else { old } };
     let mut digests = Digests::of(&attr, &xattrs);
     let copied = match (key.is_directory, attr.size) {
-        (true, 0) => bucket.put_directory(&key, &description).await.map(|()| attr)?,
-        (true, _) => return Err(s3_error!(InvalidRequest, "a key that ends in a slash is a directory, which takes no content")),
+        (true, 0) if !conditions.bind_write() => {
+            // Whoever may read an empty file may search the directory that is its copy.
+            let searchable = if reader.is_some() { (attr.mode & 0o444) >> 2 } else { 0 };
+            bucket.put_directory(&key, &description, &[&Attr { mode: attr.mode | searchable, ..attr.clone() }]).await?;
+            attr
+        }
+        (true, _) => return Err(not_for_a_directory()),
         (false, size) => {
-            let upload = bucket.begin(&key, &conditions, reader.as_ref().map(|_| &attr).as_slice()).await?;
+            let upload = bucket.begin(&key, &conditions, &[&attr]).await?;
             if let Some(reader) = &reader {
                 upload.draft.copy(0, reader, 0..size).await.or_s3()?;
+                confirm_source(buckets, &input.copy_source, &request.headers).await?;
             }
             if let Some(algorithm) = algorithm.filter(|it| digests.checksum.as_ref().is_none_or(|known| known.algorithm != *it)) {
                 digests.checksum = Some(checksum_of(&bucket.volume, &upload.draft, algorithm).await?);

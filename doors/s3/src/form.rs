@@ -110,7 +110,8 @@ pub(crate) async fn upload(gateway: &Gateway, request: Request<RequestBody>) -> 
     if !s3s::path::check_key(&key) {
         return Err(s3_error!(KeyTooLongError, "a key has at most 1,024 bytes"));
     }
-    let ((volume, actor), is_private) = (gateway.keys.log_in(&account, &head.method).await?, guard::asks_privacy(&headers));
+    let (volume, actor) = gateway.keys.log_in(&account, &head.method, head.extensions.get().copied()).await?;
+    let is_private = guard::asks_privacy(&headers);
     let opened = Buckets { volume, actor, is_private, are_directories: gateway.options.multi_buckets }.open(&bucket).await?;
     let (description, claims) = (description(&fields, &headers)?, Claims::of_form(&headers, lengths, &head.extensions)?);
     drop(gate);

@@ -2,7 +2,7 @@
 
 use crate::checksum::Algorithm;
 use farshore_client::Volume;
-use farshore_server::{Account, AccountError, Accounts, Actor, HasFragment};
+use farshore_server::{Account, AccountError, Accounts, Actor, HasFragment, Peer};
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use percent_encoding::percent_decode_str;
@@ -162,8 +162,8 @@ impl Keys {
     }
 
     /// The client and the actor of an account whose secret a request has proven.
-    pub async fn log_in(&self, account: &Account, method: &Method) -> S3Result<(Arc<Volume>, Actor)> {
-        let volume = self.0.volume(account).await.map_err(|error| match error {
+    pub async fn log_in(&self, account: &Account, method: &Method, peer: Option<Peer>) -> S3Result<(Arc<Volume>, Actor)> {
+        let volume = self.0.volume(account, peer).await.map_err(|error| match error {
             AccountError::Refused(why) => s3_error!(AccessDenied, "{why}"),
             AccountError::Unavailable(why) => s3_error!(ServiceUnavailable, "{why}"),
         })?;
@@ -189,7 +189,8 @@ impl S3Access for Keys {
         let account = verified.or_else(|| self.0.find(&context.credentials()?.access_key));
         let account = account.ok_or_else(|| s3_error!(AccessDenied, "the request is not signed"))?;
         check_supported(context.headers(), context.uri().query().unwrap_or_default())?;
-        let logged_in = self.log_in(&account, context.method()).await?;
+        let peer = context.extensions_mut().get().copied();
+        let logged_in = self.log_in(&account, context.method(), peer).await?;
         context.extensions_mut().insert(logged_in);
         Ok(())
     }

@@ -113,6 +113,7 @@ pub(crate) async fn copy_part(buckets: &Buckets, request: S3Request<UploadPartCo
     }
     if let Some(reader) = &reader {
         draft.copy(0, reader, range.clone()).await.or_s3()?;
+        crate::copy::confirm_source(buckets, &input.copy_source, &request.headers).await?;
     }
     // The MD5 of a range is not known without reading it.
     let (of_source, is_all) = (Digests::of(&attr, &xattrs).etag, range == (0..attr.size));

@@ -11,6 +11,10 @@ use farshore_types::{ErrorKind, XattrMode};
 use s3s::dto::*;
 use s3s::{S3Request, S3Result, s3_error};
 
+pub(crate) fn not_for_a_directory() -> s3s::S3Error {
+    s3_error!(InvalidRequest, "a key that ends in a slash is a directory, which takes no content and no condition")
+}
+
 /// Makes a body the object of a key.
 pub(crate) async fn store(
     bucket: &Bucket,
@@ -22,13 +26,10 @@ pub(crate) async fn store(
     let key = bucket.writable(key)?;
     if key.is_directory {
         if *claims.lengths.end() > 0 || conditions.bind_write() {
-            return Err(s3_error!(
-                InvalidRequest,
-                "a key that ends in a slash is a directory, which takes no content and no condition"
-            ));
+            return Err(not_for_a_directory());
         }
         let digests = receive(None, body, claims).await?;
-        return bucket.put_directory(&key, description).await.map(|()| digests);
+        return bucket.put_directory(&key, description, &[]).await.map(|()| digests);
     }
     let upload = bucket.begin(&key, conditions, &[]).await?;
     let digests = receive(Some(&upload.draft), body, claims).await?;

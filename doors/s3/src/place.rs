@@ -13,7 +13,7 @@ use farshore_client::fs::Use;
 use farshore_client::paths::IMPLICIT;
 use farshore_client::{FsError, Volume};
 use farshore_server::names::{self, OWN_PREFIX};
-use farshore_server::{Actor, Draft, Expected, Reader};
+use farshore_server::{Access, Actor, Draft, Expected, Reader};
 use farshore_types::xattr::{ACCESS_ACL, DEFAULT_ACL};
 use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NodeKind, Xattr, XattrMode};
 use s3s::{S3Result, s3_error};
@@ -260,7 +260,7 @@ impl Bucket {
             let (mut here, mut made) = (self.top, Vec::new());
             let walk = async {
                 for name in names {
-                    let (attr, is_new) = self.actor.ensure_directory(&self.volume, here, name.as_bytes()).await?;
+                    let (attr, is_new) = self.actor.ensure_directory(&self.volume, here, name.as_bytes(), &[]).await?;
                     here = attr.ino;
                     made.extend(is_new.then_some(attr));
                 }
@@ -282,18 +282,23 @@ impl Bucket {
         Err(contended())
     }
 
-    /// Stores an object whose key ends in a slash.
-    pub async fn put_directory(&self, key: &Key<'_>, description: &Description) -> S3Result<()> {
+    /// Stores an object whose key ends in a slash, and which is a copy if it has `sources`.
+    pub async fn put_directory(&self, key: &Key<'_>, description: &Description, sources: &[&Attr]) -> S3Result<()> {
         let parent = self.make_directories(&key.parents).await?;
-        let (attr, _) = self.author().ensure_directory(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
+        let (attr, is_new) = self.author().ensure_directory(&self.volume, parent, key.name.as_bytes(), sources).await.or_s3()?;
         self.actor.check(&self.volume, &attr, Use::Describe).await.or_s3()?;
+        if self.is_private && !is_new {
+            self.actor.check_owner(&attr).or_s3()?;
+            let access = Access::of(&self.volume, &attr).await.or_s3()?;
+            access.for_owner_alone().give_to(&self.volume, attr.ino).await.or_s3()?;
+        }
         let xattrs = [description.xattrs(), vec![Digests::of_directory().xattr(&attr)]].concat();
         let xattrs: Vec<Xattr> =
             xattrs.into_iter().map(|(name, value)| Xattr { name: name.into(), value: value.into() }).collect();
         self.volume.replace_xattrs(&attr, &xattrs, Description::owns).await.or_s3()
     }
 
-    /// A file that replaces the one which had what was `required` is judged anew.
+    /// A file that is changed or replaced after it had what was `required` is judged anew.
     pub async fn delete(&self, key: &str, required: &Required) -> S3Result<()> {
         let key = Key::of(key);
         let Some(parent) = self.actor.directory(&self.volume, self.top, &key.parents).await.or_s3()? else {
@@ -314,7 +319,7 @@ impl Bucket {
                 self.actor.check_at(&self.volume, parent, Use::Remove(&attr)).await?;
                 match key.is_directory {
                     true => self.delete_directory(parent, &key, &attr).await,
-                    false if required.binds() => self.volume.unlink_inode(parent, name, attr.ino).await,
+                    false if required.binds() => self.volume.unlink_unchanged(parent, name, &attr).await,
                     false => self.volume.unlink(parent, name).await,
                 }
             };

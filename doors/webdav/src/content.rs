@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use dav_server::fs::{DavFile, DavMetaData, FsError as DavError, FsFuture, FsResult, OpenOptions};
 use farshore_client::fs::Use;
 use farshore_client::{FsError, Volume};
-use farshore_server::{Draft, Expected, Reader, names};
+use farshore_server::{Access, Draft, Expected, Reader, names};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use futures::FutureExt;
 use futures::future::ready;
@@ -199,14 +199,24 @@ impl DavFile for Upload {
     }
 }
 
-/// The copy shares the blocks of its source.
+/// A draft in `parent` with the content and the properties of a file, whose blocks it shares.
+pub(crate) async fn duplicate(visit: &Visit, source: &Reader, parent: Ino, access: Option<&Access>) -> Result<Draft, FsError> {
+    let draft = Draft::create_as(&visit.volume, visit.actor.clone(), parent, &[&source.attr]).await?;
+    draft.copy(0, source, 0..source.attr.size).await?;
+    properties::copy(&visit.volume, &source.attr, &draft.commit().await?).await?;
+    if let Some(access) = access {
+        access.give_to(&visit.volume, draft.ino()).await?;
+    }
+    Ok(draft)
+}
+
 pub(crate) async fn copy(visit: &Visit, from: Names, to: Names) -> FsResult<()> {
     let (source, (parent, name)) = (open(visit, &from).await?, visit.place(&to).await?);
-    let copied = async {
-        let draft = Draft::create_as(&visit.volume, visit.actor.clone(), parent, &[&source.attr]).await?;
-        draft.copy(0, &source, 0..source.attr.size).await?;
-        properties::copy(&visit.volume, &source.attr, &draft.commit().await?).await?;
-        publish(draft, (parent, name), if visit.asked.overwrites { &Expected::Anything } else { &Expected::Nothing }).await
-    };
-    visit.of(copied.await)
+    let draft = visit.of(duplicate(visit, &source, parent, visit.replaced_at(&to, NodeKind::File)).await)?;
+    if let Some(required) = visit.required_at(&from)
+        && visit.find(&from).await.map(|now| (now.ino, now.version) != (required.ino, required.version))?
+    {
+        return Err(visit.refuse(FsError::refused(ErrorKind::Changed, "copy a file")));
+    }
+    visit.of(publish(draft, (parent, name), &visit.expected_at_destination()).await)
 }

@@ -11,8 +11,8 @@ use dav_server::fs::{
 };
 use farshore_client::fs::Use;
 use farshore_client::{FsErrorKind, StatFs, Volume};
-use farshore_server::Access;
 use farshore_server::names::{self, system_time};
+use farshore_server::{Access, Expected};
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, Locked, NodeKind, RenameMode};
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -103,7 +103,7 @@ impl Visit {
         let source = self.find(&[&self.asked.target[..], below].concat()).await?;
         self.of(self.actor.check(&self.volume, &source, Use::Read).await)?;
         let made = self.of(self.actor.make_directory(&self.volume, parent, name, &[&source]).await)?;
-        if let Some(old) = self.overwritten.get().filter(|_| below.is_empty()) {
+        if let Some(old) = self.replaced_at(&path, NodeKind::Directory) {
             self.of(old.give_to(&self.volume, made.ino).await)?;
         }
         // The library does not copy the properties of a collection.
@@ -114,12 +114,7 @@ impl Visit {
     async fn remove_directory(&self, path: Names) -> FsResult<()> {
         let ((parent, name), directory) = (self.place(&path).await?, self.directory(&path).await?);
         self.check_removal(parent, &path).await?;
-        if self.asked.destination.as_ref() == Some(&path) {
-            let old = self.find(&path).await?;
-            self.of(self.actor.check_replace(&self.volume, parent, &old).await)?;
-            let old = self.of(Access::of(&self.volume, &old).await)?;
-            self.overwritten.get_or_init(|| old);
-        }
+        self.note_replaced().await?;
         self.check_move().await?;
         self.forget_directory(&path);
         match self.volume.rmdir(parent, name).await {
@@ -151,16 +146,24 @@ impl Visit {
             return Ok(());
         }
         self.check_removal(parent, &path).await?;
+        self.note_replaced().await?;
         self.check_move().await?;
-        self.of(self.volume.unlink(parent, name).await)
+        self.of(match self.required_at(&path) {
+            Some(seen) => self.volume.unlink_unchanged(parent, name, seen).await,
+            None => self.volume.unlink(parent, name).await,
+        })
     }
 
     async fn move_to(&self, from: Names, to: Names) -> FsResult<()> {
         let ((parent, name), (new_parent, new_name)) = (self.place(&from).await?, self.place(&to).await?);
-        let mode = if self.asked.overwrites { RenameMode::Replace } else { RenameMode::NoReplace };
+        let mode = match self.expected_at_destination() {
+            Expected::Anything => RenameMode::Replace,
+            Expected::Nothing => RenameMode::NoReplace,
+            Expected::Version(Attr { ino, version, .. }) => RenameMode::ReplaceVersion { ino, version },
+        };
         let rename = || self.volume.rename(parent, name, new_parent, new_name, mode);
         let moved = self.find(&from).await?;
-        let access = self.access_for(&moved, (new_parent, new_name)).await?;
+        let access = self.access_for(&moved, &to).await?;
         self.of(self.check_rename(&moved, (parent, new_parent), access.is_some()).await)?;
         let Some(access) = access else { return self.of(rename().await) };
         // Its other names keep their access.
@@ -178,14 +181,20 @@ impl Visit {
         if matches!(&replaced, Err(error) if matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::SessionLost)) {
             self.of(own.give_to(&self.volume, moved.ino).await)?;
         }
-        self.of(replaced)
+        self.of(replaced)?;
+        if self.replaces_entries() { self.hand_on_access(&to).await } else { Ok(()) }
     }
 
     /// The access of what a move overwrites, if that is of the same kind. Editors save a file by moving a new one onto it (law 36).
-    async fn access_for(&self, moved: &Attr, (parent, name): (Ino, &[u8])) -> FsResult<Option<Access>> {
-        if moved.kind == NodeKind::Directory || !self.asked.overwrites {
-            return Ok(self.overwritten.get().cloned());
+    /// A collection whose entries replace others moves closed.
+    async fn access_for(&self, moved: &Attr, to: &[Vec<u8>]) -> FsResult<Option<Access>> {
+        if self.replaces_entries() {
+            return self.of(Access::of(&self.volume, moved).await).map(|own| Some(own.for_owner_alone()));
         }
+        if moved.kind == NodeKind::Directory || !self.asked.overwrites {
+            return Ok(self.replaced_at(to, moved.kind).cloned());
+        }
+        let (parent, name) = self.place(to).await?;
         let Some(old) = self.of(names::entry(&self.volume, parent, name).await)? else { return Ok(None) };
         self.of(self.actor.check_replace(&self.volume, parent, &old).await)?;
         match old.kind == NodeKind::File && old.ino != moved.ino {

@@ -33,6 +33,8 @@ pub(crate) struct Asked {
     pub has_depth: bool,
     /// Whether the request depends on the state of its target.
     pub is_conditional: bool,
+    /// Whether its header `If` has an ETag, which may be that of the destination.
+    pub names_etag: bool,
 }
 
 fn credentials(head: &Parts) -> Option<(String, Vec<u8>)> {
@@ -47,7 +49,7 @@ pub(crate) async fn log_in(accounts: &Accounts, head: &Parts) -> Result<(String,
     let unknown = || Refusal::new(StatusCode::UNAUTHORIZED, "the user or the password is missing or wrong");
     let (user, password) = credentials(head).ok_or_else(unknown)?;
     let account = accounts.find(&user).filter(|account| account.has_secret(&password)).ok_or_else(unknown)?;
-    let volume = accounts.volume(&account).await.map_err(|error| match error {
+    let volume = accounts.volume(&account, head.extensions.get().copied()).await.map_err(|error| match error {
         AccountError::Refused(why) => Refusal::forbidden(why),
         AccountError::Unavailable(why) => Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why),
     })?;
@@ -98,6 +100,7 @@ pub(crate) fn check_head(head: &mut Parts) -> Result<Asked, Refusal> {
         destination,
         overwrites: !headers.get("overwrite").is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"f")),
         has_depth: headers.get("depth").is_none_or(|depth| depth != "0"),
+        names_etag,
         is_conditional: names_etag
             || [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE].iter().any(|name| headers.contains_key(name)),
     })

@@ -12,6 +12,7 @@ mod locks;
 mod permissions;
 mod properties;
 mod refusal;
+mod replaced;
 mod visit;
 mod xml;
 mod zones;

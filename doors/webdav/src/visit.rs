@@ -7,9 +7,10 @@ use crate::flocks::Flocks;
 use crate::guard::{Asked, Names};
 use crate::lock_table::LockRecord;
 use crate::refusal::Refusal;
+use crate::replaced::Replaced;
 use dav_server::fs::{FsError as DavError, FsResult};
 use farshore_client::{FsError, Volume};
-use farshore_server::{Access, Actor, names};
+use farshore_server::{Actor, Expected, names};
 use farshore_types::{Attr, ErrorKind, Ino, Locked, MAX_NAME, NodeKind};
 use http::StatusCode;
 use std::collections::HashMap;
@@ -27,8 +28,10 @@ pub(crate) struct State {
     pub asked: Asked,
     /// The target as it was when the conditions were checked.
     pub seen: OnceLock<Option<Attr>>,
-    /// The access of the collection that was removed from the destination of a COPY or a MOVE.
-    pub overwritten: OnceLock<Access>,
+    /// The same for the destination of a COPY or a MOVE.
+    seen_destination: OnceLock<Option<Attr>>,
+    /// What a collection replaces there.
+    pub replaced: OnceCell<Replaced>,
     /// The entry of a listing whose properties are asked for next.
     pub listed: Mutex<Option<(Names, Attr)>>,
     /// The user's top directory as the server knows it, and the locks when they were first needed.
@@ -55,7 +58,7 @@ impl std::fmt::Debug for Visit {
 
 impl Visit {
     pub fn new((volume, actor): (Arc<Volume>, Actor), flocks: Arc<Flocks>, user: String, asked: Asked) -> Visit {
-        let (seen, overwritten, listed, locks, rehearsed, directories, failure) = Default::default();
+        let (seen, seen_destination, replaced, listed, locks, rehearsed, directories, failure) = Default::default();
         Visit(Arc::new(State {
             volume,
             actor,
@@ -63,7 +66,8 @@ impl Visit {
             user,
             asked,
             seen,
-            overwritten,
+            seen_destination,
+            replaced,
             listed,
             locks,
             rehearsed,
@@ -129,8 +133,25 @@ impl Visit {
         }?;
         if path == self.asked.target {
             self.seen.get_or_init(|| found.clone());
+        } else if self.asked.destination.as_deref() == Some(path) {
+            self.seen_destination.get_or_init(|| found.clone());
         }
         found.ok_or(DavError::NotFound)
+    }
+
+    /// The file at this path, if it is the target and the request holds only for it as it was.
+    pub fn required_at(&self, path: &[Vec<u8>]) -> Option<&Attr> {
+        self.seen.get()?.as_ref().filter(|_| self.asked.is_conditional && self.saw_file() && path == self.asked.target)
+    }
+
+    /// What the name must have that a copied or moved entry takes.
+    pub fn expected_at_destination(&self) -> Expected {
+        match self.seen_destination.get().filter(|_| self.asked.names_etag && self.saw_file()) {
+            _ if !self.asked.overwrites => Expected::Nothing,
+            Some(Some(old)) if old.kind == NodeKind::File => Expected::Version(old.clone()),
+            Some(None) => Expected::Nothing,
+            _ => Expected::Anything,
+        }
     }
 
     /// Whether the request's target was a file.

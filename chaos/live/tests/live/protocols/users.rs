@@ -31,5 +31,8 @@ fn law_36_nothing_is_more_open_than_the_umask_or_the_request() {
 
 #[test]
 fn law_36_a_key_has_the_permissions_of_its_user() {
-    run("Users", &[("ada", "--read-write --gateway-user 1001:100"), ("bob", "--read-write --gateway-user 1002:200,300")]);
+    run(
+        "Users",
+        &[("ada", "--read-write --gateway-user 1001:100 --from 127.0.0.1"), ("bob", "--read-write --gateway-user 1002:200,300")],
+    );
 }

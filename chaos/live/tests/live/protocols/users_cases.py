@@ -1,8 +1,10 @@
 """Who may use what through a gateway and a WebDAV server. `users.rs` starts one of each, in that order, with the umask 027."""
 
+import http.client
 import os
 import subprocess
 import unittest
+from urllib.parse import urlsplit
 
 import webdav_cases
 from s3_cases import B, code, connect, get, listed, s3
@@ -43,9 +45,9 @@ class Modes(unittest.TestCase):
         assert_access({**files, "s3": "750 0:0", "dav": "750 0:0", "acl/file": "644 0:0"})
 
     def test_a_private_object_is_for_its_owner_alone(self):
-        shell("mkdir private; cd private; echo >open; echo >old; chown 5:6 old; setfacl -m u:7:r old")
+        shell("mkdir private; cd private; echo >open; echo >old; chown 5:6 old; setfacl -m u:7:r old; mkdir there; setfacl -m u:7:rx there")
         private = {**B, "ACL": "private"}
-        for key in ["put", "old", "directory/", "above/file"]:
+        for key in ["put", "old", "directory/", "there/", "above/file"]:
             s3.put_object(**private, Key=f"private/{key}")
         s3.copy_object(**private, Key="private/copy", CopySource="demo/private/open")
         where = {**B, "Key": "private/parts", "UploadId": s3.create_multipart_upload(**private, Key="private/parts")["UploadId"]}
@@ -54,7 +56,12 @@ class Modes(unittest.TestCase):
         self.assertEqual(fetch("PUT", presigned("private/url", "x-amz-acl=private"), b"a")[0], 200)
         files = {f"private/{name}": "600 0:0" for name in ["put", "copy", "parts", "form", "url", "above/file"]}
         assert_access({**files, "private/old": "600 5:6", "private/directory": "700 0:0", "private/above": "750 0:0"})
-        self.assertNotIn("system.posix_acl_access", os.listxattr(MOUNT / "private/old"))
+        s3.put_object(**B, Key="private/above/open")
+        for key, source in [("twin/", "directory/"), ("flat", "directory/"), ("wide/", "above/open")]:
+            s3.copy_object(**B, Key=f"private/{key}", CopySource=f"demo/private/{source}")
+        assert_access({"private/there": "700 0:0", "private/twin": "700 0:0", "private/flat": "600 0:0", "private/wide": "750 0:0"})
+        for name in ["old", "there"]:
+            self.assertNotIn("system.posix_acl_access", os.listxattr(MOUNT / "private" / name))
 
     def test_what_a_presigned_query_asks_for_is_done_or_refused(self):
         s3.put_object(**B, Key="query/source", Body=b"source")
@@ -69,6 +76,21 @@ class Modes(unittest.TestCase):
         usual = "x-amz-sdk-checksum-algorithm=CRC32&x-amz-checksum-crc32=AAAAAA%3D%3D&x-id=PutObject"
         self.assertEqual((fetch("PUT", presigned("query/file", usual), b"a")[0], get("query/file")), (200, b"a"))
         self.assertEqual((fetch("PUT", presigned("query/file", "x-amz-copy-source=demo/query/source"), b"")[0], get("query/file")), (200, b"source"))
+
+    def test_the_entries_of_an_overwritten_collection_hand_on_their_access(self):
+        for method in ["COPY", "MOVE"]:
+            shell(
+                f"""mkdir {method}; cd {method}; mkdir -p new/inner old/inner
+                for top in new old; do for file in file linked inner/file; do echo $top >$top/$file; done; done
+                ln new/linked link; echo >new/added; chown -R 5:6 old; chmod 600 old/file old/linked; chmod 710 old/inner
+                chmod 600 old/inner/file; setfacl -m u:7:r old/inner/file"""
+            )
+            self.assertEqual(dav(LOGIN, method, f"/{method}/new/", Destination=f"/{method}/old/"), 204)
+            wait_for("the new collection", (MOUNT / method / "old/added").exists)
+            wanted = {"": "755", "file": "600", "linked": "600", "inner": "710", "inner/file": "640"}
+            assert_access({f"{method}/link": "644 0:0", **{f"{method}/old/{name}": f"{mode} 5:6" for name, mode in wanted.items()}})
+            self.assertEqual({get(f"{method}/old/{name}") for name in ["file", "linked", "inner/file"]}, {b"new\n"})
+            self.assertIn("system.posix_acl_access", os.listxattr(MOUNT / method / "old/inner/file"))
 
     def test_the_directories_of_the_servers_are_closed_whoever_has_made_them(self):
         shell("mkdir -m 777 .farshore-locks; chown 5 .farshore-locks")
@@ -88,7 +110,7 @@ def presigned(key, query):
 
 
 class Users(unittest.TestCase):
-    """Ada is 1001:100, and Bob is 1002:200 with the further group 300."""
+    """Ada is 1001:100, and Bob is 1002:200 with the further group 300. Ada's token is for the address 127.0.0.1."""
 
     def tree(self, top):
         shell(
@@ -97,6 +119,32 @@ class Users(unittest.TestCase):
             chown -R 1001:100 ada all/* sticky/file; chown 1002 bob; chgrp 300 all/team
             chmod 600 all/secret all/acl; chmod 640 all/team; chmod 666 all/writable sticky/file; chmod 700 all/closed; setfacl -m u:1002:r all/acl"""
         )
+
+    def test_keys_hold_only_in_the_networks_of_their_token(self):
+        def status_from(address, url, headers):
+            url = urlsplit(url)
+            connection = http.client.HTTPConnection(url.netloc, timeout=120, source_address=(address, 0))
+            try:
+                connection.request("GET", f"{url.path}?{url.query}", headers=headers)
+                return connection.getresponse().status
+            finally:
+                connection.close()
+
+        shell("echo >near")
+        for name, elsewhere in [("ada", 403), ("bob", 200)]:
+            signed = connect(keys=keys_of(name)).generate_presigned_url("get_object", {**B, "Key": "near"})
+            for request in [(signed, {}), (f"{URLS[1]}/near", {"Authorization": webdav_cases.basic(keys_of(name))})]:
+                self.assertEqual([status_from(address, *request) for address in ["127.0.0.2", "127.0.0.1"]], [elsewhere, 200], name)
+
+    def test_webdav_replaces_entries_of_a_collection_only_as_it_would_replace_each(self):
+        shell(
+            """mkdir onto; cd onto; mkdir own mixed; echo bob >own/file; echo ada >mixed/file; echo bob >own/first
+            chown -R 1002:200 .; chown 1001:100 mixed/file; chmod 600 mixed/file"""
+        )
+        for method in ["COPY", "MOVE"]:
+            for source, destination in [("own", "mixed"), ("mixed", "own")]:
+                self.assertEqual(dav(keys_of("bob"), method, f"/onto/{source}/", Destination=f"/onto/{destination}/"), 403)
+        self.assertEqual([get(f"onto/{name}") for name in ["own/first", "own/file", "mixed/file"]], [b"bob\n", b"bob\n", b"ada\n"])
 
     def test_s3(self):
         self.tree("s")
@@ -116,6 +164,7 @@ class Users(unittest.TestCase):
             (bob.put_object, "ada/new", {}),
             (bob.put_object, "all/open", {}),
             (bob.put_object, "all/writable", {"ACL": "private"}),
+            (bob.put_object, "all/", {"ACL": "private"}),
             (bob.put_object, "sticky/file", {}),
             (bob.create_multipart_upload, "all/open", {}),
             (bob.create_multipart_upload, "new", {}),

@@ -152,6 +152,16 @@ class Share(unittest.TestCase):
             locks = at_once(lambda url, path=path: status("LOCK", path, LOCK, url), [HERE, THERE] * 2)
             self.assertEqual(sorted(locks), [200] + [423] * 3)
 
+    def test_a_conditional_write_excludes_a_conditional_delete_copy_or_move(self):
+        for method in ["DELETE", "COPY", "MOVE"] * 2:
+            status("PUT", "/rival", b"rival")
+            etag = ask("PUT", "/contested", b"old").headers["ETag"]
+            onto = {"Destination": "/contested", "If": f"<{HERE}/contested> ([{etag}])"}
+            path, headers = ("/contested", {"If_Match": etag}) if method == "DELETE" else ("/rival", onto)
+            requests = [(("PUT", "/contested", b"new"), {"If_Match": etag}), ((method, path), headers)]
+            answers = at_once(lambda request: status(*request[0], **request[1]), requests)
+            self.assertEqual(sorted(answers), [204, 412], method)
+
     def test_a_lock_holds_at_the_other_server_for_other_tokens_and_for_mounts(self):
         path, team = MOUNT / "team/report", keys_of("team")
         path.write_bytes(b"draft")
