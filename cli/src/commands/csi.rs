@@ -33,7 +33,7 @@ pub struct Args {
     /// The name by which storage classes know this driver
     #[arg(long, default_value = "csi.farshore")]
     pub name: String,
-    /// Make claims, snapshots and tokens
+    /// Make claims, snapshots and tokens; needs --node-credentials or --node-secret
     #[arg(long)]
     pub controller: bool,
     /// The client's certificate in the claims' tokens, if this machine lacks the CA's key
@@ -48,7 +48,7 @@ pub struct Args {
     /// Credentials that can only read a region's bucket, for claims that are only read; may be repeated [default: those of writers]
     #[arg(long, value_name = "REGION=FILE", requires = "controller")]
     pub read_only_keys: Vec<String>,
-    /// The file through which nodes get and renew credentials: the controller writes it, and a node reads it [default: each attachment holds its own]
+    /// The file through which nodes get and renew credentials: the controller writes it, and a node reads it. It must outlast a reboot
     #[arg(long, value_name = "FILE")]
     pub node_credentials: Option<PathBuf>,
     /// Write that file into this secret of Kubernetes instead, as `credentials.json`
@@ -76,13 +76,18 @@ pub struct Args {
 }
 
 async fn controller(args: &Args) -> Result<ControllerOptions, CliError> {
+    let file = args.node_credentials.as_deref().map(absolute).transpose()?;
+    let sharing = args.node_secret.clone().map(Sharing::Secret).or(file.map(Sharing::File)).ok_or_else(|| {
+        CliError::usage(
+            "the controller has no place for the nodes' credentials, which attachments must not hold",
+            "give --node-credentials FILE to the controller and to the nodes, or --node-secret NAME in a pod",
+        )
+    })?;
     let deployment = args.world.location_for(true).running()?;
     let mut tokens = TokenOptions::new(&args.volume, Access::ReadWrite, "");
     tokens.certificate =
         args.certificate.clone().zip(args.key.clone()).map(|(certificate, key)| CertificateFiles { certificate, key });
     tokens.credentials = super::token::credentials(&args.keys)?;
-    let file = args.node_credentials.as_deref().map(absolute).transpose()?;
-    let sharing = args.node_secret.clone().map(Sharing::Secret).or(file.map(Sharing::File));
     let issuer = Issuer::new(deployment.clone(), tokens, super::token::credentials(&args.read_only_keys)?, sharing);
     let mut config = connect::config(&deployment, deployment.volume(Some(&args.volume))?, &ClientOptions::default()).await?;
     (config.background_jobs, config.options) = (false, args.metrics.append_to("csi"));

@@ -1,13 +1,13 @@
 //! Makes the tokens of attachments, and keeps what the nodes have of them up to date with the controller's own files.
 
-use crate::calls::{TOKEN, repeat, status};
+use crate::calls::{repeat, status};
 use crate::credentials::Shared;
 use crate::sharing::Sharing;
 use farshore_control::Deployment;
 use farshore_control::token::TokenOptions;
 use farshore_objects::{BucketError, Credentials};
 use farshore_types::{Access, TokenId};
-use farshore_wire::token::{self, TokenFile};
+use farshore_wire::token::TokenFile;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -30,8 +30,7 @@ pub struct Issuer {
     writers: TokenOptions,
     /// Credentials that can only read, by the names of their regions.
     readers: Vec<(String, Credentials)>,
-    /// Without it, an attachment holds its whole token file, which is never renewed.
-    sharing: Option<Sharing>,
+    sharing: Sharing,
     /// What the nodes have, what it was made of, and when it was last seen.
     shared: Mutex<Option<(Shared, Inputs, Instant)>>,
 }
@@ -46,12 +45,7 @@ fn reread(all: &[(String, Credentials)]) -> Result<Vec<(String, Credentials)>, S
 }
 
 impl Issuer {
-    pub fn new(
-        deployment: Deployment,
-        writers: TokenOptions,
-        readers: Vec<(String, Credentials)>,
-        sharing: Option<Sharing>,
-    ) -> Issuer {
+    pub fn new(deployment: Deployment, writers: TokenOptions, readers: Vec<(String, Credentials)>, sharing: Sharing) -> Issuer {
         Issuer { deployment, writers, readers, sharing, shared: Mutex::default() }
     }
 
@@ -85,8 +79,8 @@ impl Issuer {
     }
 
     /// Gives the nodes the present credentials, unless they have them. The seed stays what it was when it was first made.
-    async fn share(&self, sharing: &Sharing) -> Result<Shared, Status> {
-        let mut known = self.shared.lock().await;
+    async fn share(&self) -> Result<Shared, Status> {
+        let (sharing, mut known) = (&self.sharing, self.shared.lock().await);
         // They are read before the templates, so a change in between is noticed the next time.
         let inputs = self.inputs()?;
         if let Some((old, ..)) = known.as_ref().filter(|(_, made_of, seen)| *made_of == inputs && seen.elapsed() < CHECK_EVERY) {
@@ -117,9 +111,7 @@ impl Issuer {
     }
 
     pub(crate) async fn keep_shared(&self) -> Infallible {
-        let Some(sharing) = &self.sharing else { return std::future::pending().await };
-        repeat(READ_EVERY, "the nodes keep the credentials that they have", || async { self.share(sharing).await.map(drop) })
-            .await
+        repeat(READ_EVERY, "the nodes keep the credentials that they have", || async { self.share().await.map(drop) }).await
     }
 
     /// A mount would wait for ever for a bucket that refuses its blocks.
@@ -155,14 +147,7 @@ impl Issuer {
         }
         let (id, mut options) = (TokenId(rand::random()), self.writers.clone());
         (options.access, options.subdir, options.name) = (access, subdir.to_owned(), Some(name));
-        let (secret, context) = match &self.sharing {
-            Some(sharing) => self.share(sharing).await?.attachment(id, access),
-            None => {
-                let (secret, [read_write, read_only]) = (token::secret(id, rand::random()), self.templates()?);
-                let file = if access == Access::ReadOnly { read_only } else { read_write }.with_secret(secret.clone());
-                (secret, [(TOKEN.to_owned(), file.text())].into())
-            }
-        };
+        let (secret, context) = self.share().await?.attachment(id, access);
         self.deployment.add_token(&options, id, &secret).await.map(|_| context).map_err(status)
     }
 }

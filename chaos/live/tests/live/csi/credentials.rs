@@ -3,8 +3,6 @@
 use super::*;
 use farshore_live::process;
 
-const SHARED: &str = "--node-credentials shared.json";
-
 fn token_files(world: &World, driver: &str) -> Vec<String> {
     let paths = fs::read_dir(world.scratch(driver)).unwrap().map(|entry| entry.unwrap().path());
     paths.filter(|path| path.extension().is_some_and(|it| it == "token")).map(|path| fs::read_to_string(path).unwrap()).collect()
@@ -18,10 +16,8 @@ async fn a_mount_whose_certificate_has_expired_says_so_and_goes_on_with_the_rene
     let issue =
         |lifetime: &str| world.operate(PRIMARY, &format!("certificate client claims --out . --expires {lifetime}")).done();
     issue("1h");
-    let start =
-        || Driver::start(&world, "controller", &format!("--controller --certificate client.pem --key client.key {SHARED}"));
-    let (controller, node) =
-        (start(), Driver::start(&world, "node", &format!("--node a --region us-east -o cache-size=0 {SHARED}")));
+    let start = || Driver::start(&world, "controller", "--controller --certificate client.pem --key client.key");
+    let (controller, node) = (start(), Driver::start(&world, "node", "--node a --region us-east -o cache-size=0"));
     let claim = create(&controller, "claim", MIB, None).await.unwrap();
     let pod = Pod::start(&kubelet, (&controller, &node), &claim, used(Mode::SingleNodeWriter, &[])).await;
     let attach = AttachRequest {
@@ -32,7 +28,6 @@ async fn a_mount_whose_certificate_has_expired_says_so_and_goes_on_with_the_rene
     };
     let context =
         ControllerClient::new(controller.channel()).controller_publish_volume(attach).await.unwrap().into_inner().context;
-    assert!(context.values().all(|value| value.len() <= 32 && !value.contains("fst_")), "{context:?}");
 
     issue("15s");
     let brief = fs::read_to_string(world.scratch("").join("client.pem")).unwrap();
@@ -93,4 +88,6 @@ async fn keys_that_only_read_go_to_readers_and_are_refused_for_a_writer() {
     };
     let refusal = ControllerClient::new(wrong.channel()).controller_publish_volume(attach).await.unwrap_err();
     assert!(refusal.message().contains("--read-only-keys"), "{refusal}");
+    let unshared = world.operate(PRIMARY, "csi demo csi.sock --controller");
+    assert!(unshared.status.code() == Some(2) && unshared.stderr.contains("--node-credentials"), "{}", unshared.stderr);
 }

@@ -35,8 +35,11 @@ impl Driver {
         Driver::of(world, name, world.command(&["csi", "demo"]), flags)
     }
 
-    /// Completes a command that names its verb and its volume.
+    /// Completes a command that names its verb and its volume. Drivers share one file of credentials unless `flags` names another.
     fn of(world: &World, name: &str, mut command: Command, flags: &str) -> Driver {
+        if !flags.contains("--node-credentials") {
+            command.arg("--node-credentials").arg(world.scratch("").join("shared.json"));
+        }
         Driver::run(world, name, command.arg(world.scratch(name).join("csi.sock")).args(flags.split_whitespace()))
     }
 
@@ -100,7 +103,7 @@ impl Pod {
         let attach = AttachRequest { volume: volume.clone(), node: node.clone(), used: used.clone(), is_read_only: false };
         let context =
             ControllerClient::new(controller.channel()).controller_publish_volume(attach).await.unwrap().into_inner().context;
-        assert!(context.values().map(String::len).sum::<usize>() < 4096, "the specification allows 4 KiB");
+        assert!(context.values().all(|value| value.len() <= 32 && !value.contains("fst_")), "an attachment holds no secret");
         let stage = StageRequest { volume: volume.clone(), context, staging_path: text(&staging), used: used.clone() };
         let publish =
             PublishRequest { volume: volume.clone(), staging_path: text(&staging), path: text(&path), used, is_read_only: false };
@@ -274,7 +277,7 @@ async fn a_claim_in_a_far_region_outlasts_a_failover_and_comes_back_from_a_backu
     pod.end(&driver, &driver).await;
 
     let old = disaster::restore(&world, &moment);
-    let driver = Driver::of(&world, "restored", old.command_in(MIRROR, "csi old"), ALL);
+    let driver = Driver::of(&world, "restored", old.command_in(MIRROR, "csi old"), &format!("{ALL} --node-credentials old.json"));
     assert_eq!(create(&driver, "pvc-1", 2 * MIB, None).await.unwrap_err().code(), Code::AlreadyExists);
     let pod = Pod::start(&kubelet, (&driver, &driver), &claim, used(Mode::SingleNodeWriter, &[])).await;
     assert!(fs::read(pod.path.join("file")).unwrap() == vec![1; 500_000]);
