@@ -345,7 +345,7 @@ impl Filesystem for Adapter {
     }
 
     fn opendir(&self, request: &Request, number: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        self.timed(Operation::Opendir, request, number, || self.shared.opendir(reply));
+        self.timed(Operation::Opendir, request, number, || self.shared.opendir(request, self.ino(number), reply));
     }
 
     fn readdir(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {

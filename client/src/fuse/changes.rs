@@ -7,19 +7,33 @@
 use farshore_types::Ino;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Instant;
 
 /// The number of slots. A page of a listing then loses about one entry in a hundred to collisions.
 const SLOTS: usize = 1 << 18;
 
 /// A place in the order of changes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stamp(u64);
+pub(super) struct Stamp(u64, Instant);
+
+impl Stamp {
+    /// Whether it was taken before [`ChangeOrder::next`] returned this number.
+    pub fn is_before(self, number: u64) -> bool {
+        self.0 < number
+    }
+
+    pub fn time(self) -> Instant {
+        self.1
+    }
+}
 
 /// What can change.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Subject<'a> {
     /// The attributes of an inode.
     Inode(Ino),
+    /// The same, by another client.
+    Reported(Ino),
     /// The inode to which a name leads.
     Name(Ino, &'a [u8]),
     /// The link count of any file with several names. The answer to a removal does not say which file it was.
@@ -48,7 +62,7 @@ impl Default for ChangeOrder {
 
 impl ChangeOrder {
     pub fn stamp(&self) -> Stamp {
-        Stamp(self.last.load(SeqCst))
+        Stamp(self.last.load(SeqCst), Instant::now())
     }
 
     pub fn record(&self, subject: Subject<'_>) {
@@ -63,6 +77,11 @@ impl ChangeOrder {
     /// Whether no change of the subject was recorded after the stamp was taken.
     pub fn is_unchanged(&self, subject: Subject<'_>, since: Stamp) -> bool {
         self.slot(subject).load(SeqCst).max(self.everything.load(SeqCst)) <= since.0
+    }
+
+    /// Whether no invalidation was lost after the stamp was taken.
+    pub fn has_lost_nothing(&self, since: Stamp) -> bool {
+        self.everything.load(SeqCst) <= since.0
     }
 
     /// Returns a number above 0 that was never returned before.

@@ -4,9 +4,10 @@
 //! that a change has overtaken is listed without them (law 29).
 
 use super::attr::{GENERATION, file_attr, file_type};
-use super::caller::{Caller, Thread};
+use super::caller::Caller;
 use super::changes::Stamp;
 use super::cursor::{At, Cursor, DOTS, PageRequest};
+use super::guard::Visitor;
 use super::shared::{Answer, Shared, errno_of_names};
 use crate::fs::Need;
 use farshore_types::{Attr, DirEntry, Ino, InodeFlags, NodeKind};
@@ -20,12 +21,13 @@ use tokio::sync::Mutex;
 /// A directory that is open through this mount.
 pub(super) struct OpenDirectory {
     pub cursor: Cursor,
+    opened: Stamp,
     last_page: Option<Page>,
 }
 
 impl OpenDirectory {
-    pub fn new(cursor: Cursor) -> OpenDirectory {
-        OpenDirectory { cursor, last_page: None }
+    pub fn new(cursor: Cursor, opened: Stamp) -> OpenDirectory {
+        OpenDirectory { cursor, opened, last_page: None }
     }
 }
 
@@ -91,31 +93,43 @@ fn dot(name: &[u8], ino: Ino) -> DirEntry {
 
 impl Shared {
     /// Reads one page for a cursor. It asks no subdirectory's zone, which may be down, and on which the session would then depend.
-    async fn read_page(&self, (thread, ino): (Thread, Ino), open: &mut OpenDirectory, wanted: PageRequest) -> Result<(), Errno> {
+    async fn read_page(
+        &self,
+        (visitor, ino): (Visitor, Ino),
+        open: &mut OpenDirectory,
+        wanted: PageRequest,
+    ) -> Result<(), Errno> {
         let asked = self.kernel.changes.stamp();
-        let (entries, more) =
-            self.volume.readdir_for(thread.0, ino, wanted.after.clone(), wanted.limit, false).await.map_err(errno_of_names)?;
+        let query = self.volume.readdir_for(visitor.thread.0, ino, wanted.after.clone(), wanted.limit, false);
+        let query = async { query.await.map_err(errno_of_names) };
+        let (entries, more) = self.with_present_access(ino, query, |(page, _)| page.iter().map(|it| &it.attr).collect()).await?;
+        self.guard_listing(visitor, ino, open.opened).await?;
         open.cursor.take(&wanted, entries, more);
         open.last_page = Some(Page { directory: ino, after: wanted.after, asked, arrived: Instant::now() });
         Ok(())
     }
 
-    pub(super) fn opendir(self: &Arc<Self>, reply: ReplyOpen) {
-        match self.dirs.insert(Mutex::new(OpenDirectory::new(Cursor::default()))) {
-            Ok(number) => reply.opened(FileHandle(number), FopenFlags::empty()),
-            Err(_) => reply.fail(Errno::ENFILE),
-        }
+    pub(super) fn opendir(self: &Arc<Self>, request: &Request, ino: Ino, reply: ReplyOpen) {
+        let (shared, visitor) = (self.clone(), self.visitor(request));
+        let work = async move { shared.guard_path(visitor, ino, Need::Open { ino, read: true, write: false }).await };
+        let shared = self.clone();
+        self.answer(request, reply, work, move |reply, ()| {
+            match shared.dirs.insert(Mutex::new(OpenDirectory::new(Cursor::default(), visitor.since))) {
+                Ok(number) => reply.opened(FileHandle(number), FopenFlags::empty()),
+                Err(_) => reply.fail(Errno::ENFILE),
+            }
+        });
     }
 
     pub(super) fn readdir<R: Listing>(self: &Arc<Self>, request: &Request, ino: Ino, handle: FileHandle, offset: u64, reply: R) {
-        let caller = Caller::of(request);
+        let (caller, visitor) = (Caller::of(request), self.visitor(request));
         // The listing is checked instead of the open, so that root can send its commands to any directory.
         let permit = self.permit(request, || Need::Open { ino, read: true, write: false });
         self.admit(reply, move |shared, mut reply| async move {
             let fill = async {
                 permit.check().await?;
                 shared.accessed(ino, None);
-                shared.fill((caller.thread, ino), handle, offset, &mut reply).await
+                shared.fill((visitor, ino), handle, offset, &mut reply).await
             };
             let filled = shared.wait_for(caller, fill).await;
             match filled {
@@ -128,7 +142,7 @@ impl Shared {
     /// Fills a reply from a position on, until it is full, or the next entry would have to be read.
     async fn fill<R: Listing>(
         &self,
-        (thread, ino): (Thread, Ino),
+        (visitor, ino): (Visitor, Ino),
         handle: FileHandle,
         offset: u64,
         reply: &mut R,
@@ -144,7 +158,7 @@ impl Shared {
                     return Ok(());
                 }
                 open.cursor.rewind();
-                self.read_page((thread, ino), &mut open, PageRequest::first()).await
+                self.read_page((visitor, ino), &mut open, PageRequest::first()).await
             };
             let (parent, ()) = tokio::try_join!(parent, first)?;
             if offset == 0 && reply.add_name(self, &dot(b".", ino), 1) {
@@ -175,7 +189,7 @@ impl Shared {
                 At::Read(_) if !is_empty => return Ok(()),
                 At::Read(wanted) => wanted,
             };
-            self.read_page((thread, ino), &mut open, wanted).await?;
+            self.read_page((visitor, ino), &mut open, wanted).await?;
         }
     }
 }

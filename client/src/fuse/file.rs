@@ -137,7 +137,7 @@ impl Shared {
     pub(super) fn open(self: &Arc<Self>, request: &Request, ino: Ino, flags: OpenFlags, reply: ReplyOpen) {
         let shared = self.clone();
         let wanted = open_flags(flags, self.ids(request).0);
-        let caller = Caller::of(request);
+        let (caller, visitor) = (Caller::of(request), self.visitor(request));
         let permit = self.permit(request, || match flags.0 & FMODE_EXEC {
             0 => Need::Open { ino, read: wanted.read, write: wanted.write },
             _ => Need::Search(ino),
@@ -146,6 +146,9 @@ impl Shared {
             let retry = shared.retries.take(caller.thread);
             let opened = async {
                 permit.check().await?;
+                if !retry.as_ref().is_some_and(|retry| retry.has_found(ino)) {
+                    shared.guard_path(visitor, ino, Need::Open { ino, read: wanted.read, write: wanted.write }).await?;
+                }
                 shared.open_named(caller.thread, ino, wanted, retry.as_ref()).await
             };
             let (handle, attr) = opened.await.inspect_err(|errno| shared.retries.note(caller.thread, *errno))?;
@@ -241,9 +244,11 @@ impl Shared {
         let (thread, (uid, gid)) = (Thread(request.pid()), self.owner(request, owner));
         let wanted = open_flags(flags, uid);
         let permit = self.permit(request, || Need::Make(parent, NewNode::File));
-        let since = self.kernel.changes.stamp();
+        let visitor = self.visitor(request);
+        let since = visitor.since;
         let work = async move {
             permit.check().await?;
+            shared.guard_entries(visitor, parent).await?;
             let mode = shared.new_mode(parent, mode_and_umask).await?;
             let (handle, attr) = match &name {
                 Some(name) => shared.create_named((thread, (uid, gid)), (parent, name), (mode, flags, wanted)).await?,

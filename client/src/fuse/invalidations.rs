@@ -8,6 +8,7 @@
 //! The queues are bounded. If invalidations are lost, here or on their way, all inodes are invalidated. Names are left to expire then: before
 //! Linux 6.2 an invalidation would unmount what is mounted on a directory, and would break `getcwd` below it.
 
+use super::changes::Subject;
 use super::kernel_cache::KernelCache;
 use super::kernel_names::Name;
 use super::notify::is_gone;
@@ -185,6 +186,7 @@ impl Invalidations {
         match invalidation {
             Invalidation::Inode(ino) => {
                 self.kernel.changed(ino);
+                self.kernel.changes.record(Subject::Reported(ino));
                 self.kernel.summaries.expire(ino);
                 batch.add_inode(ino)
             }

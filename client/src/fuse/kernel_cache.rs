@@ -3,6 +3,7 @@
 //! The kernel keeps names and attributes for a set time, and pages until they are invalidated. An open compares the leader's version of the
 //! file with all versions that the kernel may have (close-to-open). A version stops counting only when its invalidation is complete.
 
+use super::access::KernelAccess;
 use super::changes::{ChangeOrder, Stamp, Subject};
 use super::kernel_names::KernelNames;
 use super::summaries::Summaries;
@@ -46,6 +47,7 @@ pub(super) struct KernelCache {
     /// The attributes that the kernel was sent last. Entries may be evicted.
     attributes: Mutex<Cache<Ino, SentAttributes>>,
     pub names: KernelNames,
+    pub access: KernelAccess,
     pub changes: ChangeOrder,
     pub summaries: Summaries,
 }
@@ -54,8 +56,8 @@ impl KernelCache {
     /// The records of a mount whose metadata cache takes so many files.
     pub fn new(files: usize) -> Self {
         let (pages_max, attributes) = (files.max(PAGES_MIN), Mutex::new(Cache::new(ATTRIBUTES_MAX)));
-        let (pages, names, changes, summaries) = Default::default();
-        KernelCache { pages, pages_max, attributes, names, changes, summaries }
+        let (pages, names, access, changes, summaries) = Default::default();
+        KernelCache { pages, pages_max, attributes, names, access, changes, summaries }
     }
 
     fn pages(&self) -> MutexGuard<'_, BTreeMap<Ino, Pages>> {

@@ -11,7 +11,8 @@
 //!   to tokio with the owned reply (`eager`; `read` has one exception). At most `shared::IN_FLIGHT_MAX` requests run at a time (law 27).
 //! - Threads that answer no requests send invalidations to the kernel (law 29); see `invalidations`.
 //! - The kernel caches no answer that a change has overtaken (law 29); see `changes`.
-//! - The kernel checks permissions (`default_permissions`). The mount clears set-id bits; see `set_id`.
+//! - The kernel checks permissions (`default_permissions`). The mount keeps it from relying on a directory's former access; see `guard`. It
+//!   also clears set-id bits; see `set_id`.
 //! - The mount does not accept atomic `O_TRUNC`. So the kernel sends a separate truncation.
 //! - The kernel's write-back cache is off, so the size and mtime of a file always come from the volume.
 //!
@@ -29,11 +30,13 @@
 //! | `xattrs`, `chattr`, `summaries` | extended attributes and ACLs; the flags of chattr(1); which inodes have none of them |
 //! | `dir`, `cursor` | open directories |
 //! | `kernel_cache`, `kernel_names`, `changes` | what the kernel may have cached, and which answers it may cache |
+//! | `access`, `guard` | whom the kernel takes each directory to admit; requests that it has checked against an outdated access |
 //! | `invalidations`, `notify` | invalidations after changes by other clients; those for which a request waits |
 //! | `profile` | the span of each request; how many of each kind there were, how long they took, and how many failed |
 //! | `control` | commands of the mount's owner |
 //! | `takeover` | passing a running mount to another process |
 
+mod access;
 mod adapter;
 mod atime;
 mod attr;
@@ -48,6 +51,7 @@ mod eager;
 mod ending;
 mod file;
 mod flags;
+mod guard;
 mod handles;
 mod holes;
 mod interrupts;

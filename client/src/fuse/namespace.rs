@@ -114,15 +114,18 @@ impl Shared {
         if name.len() > MAX_NAME {
             return reply.fail(Errno::ENAMETOOLONG);
         }
-        let (shared, thread, permit) = (self.clone(), Thread(request.pid()), self.permit(request, || Need::Search(parent)));
+        let (shared, visitor, permit) = (self.clone(), self.visitor(request), self.permit(request, || Need::Search(parent)));
         self.entry(request, reply, (parent, name.clone()), Effect::Reads, async move {
             permit.check().await?;
-            let found = match shared.retries.is_resolving(thread) {
-                true => Box::pin(shared.look_up_again(thread, parent, &name)).await,
-                false => shared.volume.lookup(parent, &name).await,
+            let query = async {
+                let found = match shared.retries.is_resolving(visitor.thread) {
+                    true => Box::pin(shared.look_up_again(visitor.thread, parent, &name)).await,
+                    false => shared.volume.lookup(parent, &name).await,
+                };
+                found.map_err(errno_of_names).inspect_err(|_| shared.kernel.changes.record(Subject::Name(parent, &name)))
             };
-            let attr =
-                found.map_err(errno_of_names).inspect_err(|_| shared.kernel.changes.record(Subject::Name(parent, &name)))?;
+            let attr = shared.with_present_access(parent, query, |attr| vec![attr]).await?;
+            shared.guard_path(visitor, parent, Need::Search(parent)).await?;
             if attr.kind == NodeKind::Directory
                 && let Some(old) = shared.kernel.names.name_elsewhere(attr.ino, parent)
             {
@@ -196,9 +199,11 @@ impl Shared {
         }
         let Changes { mode, uid, gid, atime, mtime } = changes;
         let change = SetAttr { mode, uid, gid, size, atime, mtime };
-        let permit = self.permit(request, || Need::Change { ino, change, is_open: handle.is_some() });
+        let need = move || Need::Change { ino, change, is_open: handle.is_some() };
+        let (visitor, permit) = (self.visitor(request), self.permit(request, need));
         self.attributes(request, reply, Effect::Changes, async move {
             permit.check().await?;
+            shared.guard_attributes(visitor, ino, need()).await?;
             if atime.is_some() {
                 shared.accesses.cancel(ino);
             }
@@ -208,6 +213,9 @@ impl Shared {
             }
             let change = if clears_set_id { shared.clearing_set_id(ino, change).await? } else { change };
             let done = shared.volume.setattr(ino, change).await;
+            if let (Ok(attr), true) = (&done, mode.is_some() || uid.or(gid).is_some()) {
+                shared.kernel.access.changed_here(attr);
+            }
             done.or_else(|error| shared.if_removed(error, |of| of.change(ino, change)))
         });
     }
@@ -229,9 +237,10 @@ impl Shared {
         reply: ReplyEntry,
     ) {
         let (shared, (uid, gid)) = (self.clone(), self.owner(request, owner));
-        let permit = self.permit(request, || Need::Make(parent, node.clone()));
+        let (visitor, permit) = (self.visitor(request), self.permit(request, || Need::Make(parent, node.clone())));
         self.entry(request, reply, (parent, name.clone()), Effect::Changes, async move {
             permit.check().await?;
+            shared.guard_entries(visitor, parent).await?;
             let mode = shared.new_mode(parent, mode).await?;
             shared.volume.make(parent, &name, node, mode, uid, gid).await.map_err(errno_of_names)
         });
@@ -277,11 +286,14 @@ impl Shared {
 
     /// Removes or moves a name.
     fn change_names(self: &Arc<Self>, request: &Request, op: Op, reply: ReplyEmpty) {
-        let (shared, permit) = (self.clone(), self.permit(request, || Need::Names(op.clone())));
+        let (shared, visitor, permit) = (self.clone(), self.visitor(request), self.permit(request, || Need::Names(op.clone())));
         let remover = Remover { thread: request.pid(), process_of: |thread| Thread(thread).process() };
         let work = async move {
             permit.check().await?;
             let names: Vec<Name> = op.names().into_iter().map(|(parent, name)| (parent, name.into())).collect();
+            for (parent, _) in &names {
+                shared.guard_entries(visitor, *parent).await?;
+            }
             let is_exchange = matches!(op, Op::Rename { mode: RenameMode::Exchange, .. });
             if let [from, to] = &names[..] {
                 shared.kernel.names.renaming(from, to);
@@ -329,11 +341,14 @@ impl Shared {
     }
 
     pub(super) fn link(self: &Arc<Self>, request: &Request, ino: Ino, new_parent: Ino, new_name: Vec<u8>, reply: ReplyEntry) {
-        let volume = self.volume.clone();
+        let (shared, visitor) = (self.clone(), self.visitor(request));
         let permit = self.permit(request, || Need::Names(Op::Link { ino, new_parent, new_name: new_name.clone() }));
         self.entry(request, reply, (new_parent, new_name.clone()), Effect::Changes, async move {
             permit.check().await?;
-            volume.link(ino, new_parent, &new_name).await.map_err(errno_of_names)
+            shared.guard_entries(visitor, new_parent).await?;
+            // A new name would keep a file within reach that only an outdated one leads to.
+            shared.guard_path(visitor, ino, Need::Search(ino)).await?;
+            shared.volume.link(ino, new_parent, &new_name).await.map_err(errno_of_names)
         });
     }
 

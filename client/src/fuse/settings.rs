@@ -76,12 +76,16 @@ impl Shared {
         if is_current {
             self.kernel.summaries.learn(attr);
         }
-        is_current.then(|| self.attr_ttl())
+        let ttl = is_current.then(|| self.attr_ttl());
+        // The kernel checks one request even against attributes that it may not keep.
+        self.kernel.access.learn(attr, Some(ttl.unwrap_or_default()), (&self.kernel.changes, since));
+        ttl
     }
 
     /// The same for a name and its attributes. Returns the time of the attributes first.
     pub(super) fn send_entry(&self, name: (Ino, &[u8]), attr: &Attr, since: Stamp) -> [Option<Duration>; 2] {
         let (attr_ttl, entry_ttl) = (self.send_attributes(attr, since), self.entry_ttl(attr));
+        self.kernel.access.named(attr.ino, name.0, entry_ttl, since);
         [attr_ttl, self.kernel.names.send(name, attr, entry_ttl, (&self.kernel.changes, since)).then_some(entry_ttl)]
     }
 

@@ -15,6 +15,7 @@ use super::control::Controls;
 use super::dir::OpenDirectory;
 use super::ending::Ending;
 use super::file::{OpenFile, Reopens};
+use super::guard::Checks;
 use super::handles::Table;
 use super::interrupts::Interrupts;
 use super::invalidations::Invalidations;
@@ -64,6 +65,7 @@ pub(super) struct Shared {
     pub removed: Removed,
     pub reopens: Reopens,
     pub retries: Retries,
+    pub checks: Checks,
     pub interrupts: Interrupts,
     /// Empty until the mount is set up. No open arrives before that.
     pub attributes: OnceLock<Attributes>,
@@ -170,6 +172,7 @@ impl Shared {
             files: Table::default(),
             reopens: Reopens::default(),
             retries: Retries::default(),
+            checks: Checks::default(),
             interrupts: Interrupts::default(),
             dirs: Table::default(),
             disk_reads: PendingReads::default(),

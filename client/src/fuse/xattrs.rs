@@ -115,7 +115,11 @@ impl Shared {
         let permit = self.permit(request, || Need::ReadXattr(ino, name.clone()));
         let work = async move {
             permit.check().await?;
-            Ok(shared.xattrs(ino, flag).await?.iter().find(|xattr| xattr.name == name).map(|xattr| xattr.value.clone()))
+            let value = shared.xattrs(ino, flag).await?.iter().find(|xattr| xattr.name == name).map(|xattr| xattr.value.clone());
+            if let (Some(acl), ACCESS_ACL) = (&value, name.as_slice()) {
+                shared.kernel.access.learn_acl(ino, acl, &shared.kernel.changes);
+            }
+            Ok(value)
         };
         self.answer(request, reply, work, move |reply, value: Option<Vec<u8>>| send(reply, room, value.as_deref()));
     }
@@ -145,7 +149,7 @@ impl Shared {
         if !self.volume.has_xattrs() {
             return reply.fail(Errno::ENOTSUP);
         }
-        let (shared, ids, thread) = (self.clone(), self.ids(request), request.pid());
+        let (shared, ids, visitor) = (self.clone(), self.ids(request), self.visitor(request));
         let permit = self.permit(request, || match (name.as_slice(), &value) {
             // The kernel removes capabilities in the name of whoever writes.
             (CAPABILITY, None) => Need::Open { ino, read: false, write: true },
@@ -153,8 +157,9 @@ impl Shared {
         });
         let work = async move {
             permit.check().await?;
+            shared.guard_attributes(visitor, ino, Need::ChangeXattr(ino, name.clone())).await?;
             if namespace(&name)? == Namespace::Acl {
-                return shared.set_acl(ino, (&name, value.as_deref()), ids, thread).await;
+                return shared.set_acl(ino, (&name, value.as_deref()), ids, visitor.thread.0).await;
             }
             let attr = shared.volume.change_xattr(ino, (&name, value.as_deref()), mode, false).await.map_err(gone)?;
             shared.changed_aside(&attr).await;
@@ -186,7 +191,9 @@ impl Shared {
                 self.volume.change_xattr(ino, (name, value), XattrMode::Set, !keeps_set_gid).await
             }
         };
-        self.changed_aside(&changed.map_err(gone)?).await;
+        let attr = changed.map_err(gone)?;
+        self.kernel.access.changed_here(&attr);
+        self.changed_aside(&attr).await;
         Ok(())
     }
 

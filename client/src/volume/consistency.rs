@@ -26,6 +26,12 @@ impl Volume {
         matches!(self.session.reading(), Some((_, Source::Region)))
     }
 
+    /// Whether this client has a lease of its journal on the inode, so that no other client changes it.
+    #[cfg(feature = "fuse")]
+    pub(crate) async fn is_leased(&self, ino: farshore_types::Ino) -> Result<bool, FsError> {
+        Ok(self.leased_attr(ino).await?.is_some())
+    }
+
     /// Changes the consistency, also for the calls that wait. Returns `None`, and changes nothing, if the client always reads at one cluster.
     pub fn set_consistency(&self, consistency: Consistency) -> Option<Reading> {
         self.session.set_consistency(consistency);

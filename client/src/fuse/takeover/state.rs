@@ -72,10 +72,9 @@ impl Shared {
             files.push((number, OpenFile { handle, writers, is_direct, only_unlocks, locked_version, page_drop }));
         }
         self.files.restore(state.next_file, files);
-        let dirs = state
-            .dirs
-            .into_iter()
-            .map(|(number, positions)| (number, OpenDirectory::new(Cursor::with_positions(positions)).into()));
+        let dirs = state.dirs.into_iter().map(|(number, positions)| {
+            (number, OpenDirectory::new(Cursor::with_positions(positions), self.kernel.changes.stamp()).into())
+        });
         self.dirs.restore(state.next_dir, dirs.collect());
         state.removed.into_iter().for_each(|attr| self.removed.keep(attr));
         *self.reopens.0.locked() = state.reopens;

@@ -1,0 +1,229 @@
+//! Keeps the kernel from combining one access of a directory with the entries that it has under another one (law 36).
+//!
+//! The kernel checks a path against the modes, owners, ACLs and names in its cache, and only then asks the mount. So before an answer shows
+//! an entry, the mount makes sure that it knows the present access of the directories on the way. That takes no query while the cluster
+//! reports their changes. Once an access has changed, the kernel must drop it, and the mount checks each thread's next request itself.
+//!
+//! A request that fails this check, or has come by a name from before the change, gets ESTALE. The kernel then looks the whole path up again,
+//! and decides. So a check that is too strict costs only time.
+
+use super::ROOT_UID;
+use super::access::{Step, comparable_version};
+use super::caller::Thread;
+use super::changes::Stamp;
+use super::shared::{Shared, errno};
+use crate::fs::{Caller, Cause, Need};
+use farshore_types::xattr::ACCESS_ACL;
+use farshore_types::{Attr, Ino};
+use fuser::{Errno, Request};
+use futures::future::{join, try_join_all};
+use quick_cache::sync::Cache;
+
+/// Most checks that are remembered. One that is forgotten is made again.
+const CHECKS_MAX: usize = 1 << 14;
+const NOBODY: u32 = u32::MAX;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Check {
+    AccessOf(Ino),
+    NameOf(Ino),
+}
+
+/// The last change for which each thread was checked. The kernel has checked its later requests against the new access.
+#[derive(Debug)]
+pub(super) struct Checks(Cache<(u32, Check), u64>);
+
+impl Default for Checks {
+    fn default() -> Checks {
+        Checks(Cache::new(CHECKS_MAX))
+    }
+}
+
+impl Checks {
+    fn is_due(&self, thread: Thread, check: Check, step: &Step) -> bool {
+        self.0.get(&(thread.0, check)).is_none_or(|checked| checked < step.changed)
+    }
+
+    fn record(&self, thread: Thread, check: Check, step: &Step) {
+        self.0.insert((thread.0, check), step.changed);
+    }
+}
+
+/// The caller of a request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Visitor {
+    pub thread: Thread,
+    /// `None` with mapped ids.
+    ids: Option<(u32, u32)>,
+    /// When the request has arrived.
+    pub since: Stamp,
+}
+
+impl Visitor {
+    fn is_root(self) -> bool {
+        self.ids.is_some_and(|(uid, _)| uid == ROOT_UID)
+    }
+
+    /// Rights that the thread certainly has, and whether those are all.
+    async fn rights(self) -> (Caller, bool) {
+        let Some((uid, gid)) = self.ids else { return (Caller::new(NOBODY, NOBODY), false) };
+        let status = self.thread.status().await.unwrap_or_default();
+        let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
+        let groups = field("Groups:").unwrap_or_default().split_whitespace().filter_map(|group| group.parse().ok());
+        let is_plain = field("CapEff:").is_some_and(|bits| u64::from_str_radix(bits.trim(), 16) == Ok(0));
+        (Caller::new(uid, gid).with_groups(groups), is_plain)
+    }
+}
+
+impl Shared {
+    pub(super) fn visitor(&self, request: &Request) -> Visitor {
+        Visitor { thread: Thread(request.pid()), ids: request.uid().zip(request.gid()), since: self.kernel.changes.stamp() }
+    }
+
+    fn way(&self, ino: Ino, since: Stamp) -> Vec<Step> {
+        self.kernel.access.way(ino, (&self.kernel.changes, since))
+    }
+
+    /// Runs a query about the entries of a directory, and learns whom the way to those that it has `found` admits.
+    pub(super) async fn with_present_access<T>(
+        &self,
+        directory: Ino,
+        query: impl Future<Output = Result<T, Errno>>,
+        found: fn(&T) -> Vec<&Attr>,
+    ) -> Result<T, Errno> {
+        let since = self.kernel.changes.stamp();
+        // These questions travel together with the query, and the cluster then reports changes again.
+        let unreported = self.refresh(directory, self.way(directory, since), |step| !step.is_reported);
+        let (refreshed, answer) = join(unreported, query).await;
+        let answer = answer?;
+        refreshed?;
+        // An entry that is no newer than a directory's record was there under the recorded access.
+        let versions = Option::<Vec<_>>::from_iter(found(&answer).into_iter().map(comparable_version));
+        let is_older = |step: &Step| versions.as_ref().is_some_and(|all| all.iter().all(|it| Some(*it) <= step.version));
+        self.invalidations.receive();
+        self.refresh(directory, self.way(directory, since), |step| step.is_touched && !is_older(step)).await?;
+        Ok(answer)
+    }
+
+    /// Asks for the access of those directories of a way that are in doubt. Another zone may be down, so it is not asked. Nor is any if a
+    /// lease keeps other clients out of the directory.
+    async fn refresh(&self, directory: Ino, mut way: Vec<Step>, is_in_doubt: impl Fn(&Step) -> bool) -> Result<(), Errno> {
+        way.retain(|step| is_in_doubt(step) && self.volume.zone_of(step.directory) == self.volume.zone_of(directory));
+        if way.is_empty() {
+            return Ok(());
+        }
+        Box::pin(async move {
+            if !self.volume.is_leased(directory).await.map_err(errno)? {
+                try_join_all(Vec::from_iter(way.into_iter().map(|step| self.ask_access(step)))).await?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn ask_access(&self, step: Step) -> Result<(), Errno> {
+        let (order, asked) = (&self.kernel.changes, self.kernel.changes.stamp());
+        let learnt = async {
+            let attr = self.volume.getattr(step.directory).await?;
+            if step.has_acl {
+                let acl = self.volume.xattr(&attr, ACCESS_ACL).await?;
+                self.kernel.access.learn_acl(attr.ino, &acl.unwrap_or_default(), order);
+            }
+            self.kernel.access.learn(&attr, None, (order, asked));
+            Ok(())
+        };
+        learnt.await.or_else(|error: crate::FsError| if error.is_general() { Err(errno(error)) } else { Ok(()) })
+    }
+
+    /// Checks a request that has followed a path to `ino`. If that is a directory, the request has this `need` of it.
+    pub(super) async fn guard_path(&self, visitor: Visitor, ino: Ino, need: Need) -> Result<(), Errno> {
+        self.guard(visitor, self.way(ino, visitor.since), (ino, need)).await
+    }
+
+    /// Checks a request that is about to change the entries of a directory.
+    pub(super) async fn guard_entries(&self, visitor: Visitor, directory: Ino) -> Result<(), Errno> {
+        self.refresh_for_change(visitor, directory).await?;
+        self.guard_path(visitor, directory, Need::Make(directory, farshore_types::NewNode::File)).await
+    }
+
+    /// Checks a request that is about to change the attributes of an inode. It may have come through a descriptor, so no path counts.
+    pub(super) async fn guard_attributes(&self, visitor: Visitor, ino: Ino, need: Need) -> Result<(), Errno> {
+        self.refresh_for_change(visitor, ino).await?;
+        let own = self.way(ino, visitor.since).into_iter().filter(|step| step.directory == ino).collect();
+        self.guard(visitor, own, (ino, need)).await
+    }
+
+    async fn refresh_for_change(&self, visitor: Visitor, ino: Ino) -> Result<(), Errno> {
+        if visitor.is_root() {
+            return Ok(());
+        }
+        self.invalidations.receive();
+        let is_in_doubt = |step: &Step| step.directory == ino && (step.is_touched || !step.is_reported);
+        self.refresh(ino, self.way(ino, visitor.since), is_in_doubt).await
+    }
+
+    /// Checks a page of a listing against the changes since the directory was opened. The kernel repeats no listing, so this gives EACCES.
+    pub(super) async fn guard_listing(&self, visitor: Visitor, directory: Ino, opened: Stamp) -> Result<(), Errno> {
+        let mut way = self.way(directory, visitor.since);
+        self.drop_changed(&way).await;
+        way.retain(|step| opened.is_before(step.changed));
+        if way.is_empty() || visitor.is_root() {
+            return Ok(());
+        }
+        let need = Need::Open { ino: directory, read: true, write: false };
+        let is_admitted = Box::pin(async { self.admits(&visitor.rights().await.0, &way, (directory, need)).await }).await?;
+        if is_admitted { Ok(()) } else { Err(Errno::EACCES) }
+    }
+
+    async fn guard(&self, visitor: Visitor, mut way: Vec<Step>, target: (Ino, Need)) -> Result<(), Errno> {
+        way.retain(|step| step.changed != 0);
+        self.drop_changed(&way).await;
+        if way.is_empty() || visitor.is_root() {
+            return Ok(());
+        }
+        let (thread, mut is_refused) = (visitor.thread, false);
+        for step in &way {
+            if let Some(check) = step.older_name.map(Check::NameOf).filter(|check| self.checks.is_due(thread, *check, step)) {
+                self.checks.record(thread, check, step);
+                is_refused = true;
+            }
+        }
+        way.retain(|step| self.checks.is_due(thread, Check::AccessOf(step.directory), step));
+        if !way.is_empty() && !is_refused {
+            let (caller, is_exact) = Box::pin(visitor.rights()).await;
+            // A caller with unknown rights is refused only for what this request has found out, because a second ESTALE would reach the program.
+            let doubted = Vec::from_iter(way.iter().copied().filter(|step| is_exact || visitor.since.is_before(step.changed)));
+            is_refused = !Box::pin(self.admits(&caller, &doubted, target)).await?;
+        }
+        way.iter().for_each(|step| self.checks.record(thread, Check::AccessOf(step.directory), step));
+        if is_refused {
+            self.retries.note(thread, Errno::ESTALE);
+            return Err(Errno::ESTALE);
+        }
+        Ok(())
+    }
+
+    /// Makes the kernel drop each access that has changed. That never waits for a request.
+    async fn drop_changed(&self, way: &[Step]) {
+        let Some(attributes) = self.attributes.get() else { return };
+        for step in way.iter().filter(|step| !step.is_dropped) {
+            self.kernel.changed(step.directory);
+            self.kernel.summaries.expire(step.directory);
+            Box::pin(attributes.forget(step.directory)).await;
+            self.kernel.access.dropped(step);
+        }
+    }
+
+    async fn admits(&self, caller: &Caller, way: &[Step], (target, need): (Ino, Need)) -> Result<bool, Errno> {
+        let mut own = Some(need);
+        for step in way {
+            let need = own.take_if(|_| step.directory == target).unwrap_or(Need::Search(step.directory));
+            match caller.check_need(&self.volume, need).await {
+                Ok(()) => {}
+                Err(Cause::Volume(error)) if error.is_general() => return Err(errno(error)),
+                Err(_) => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+}
