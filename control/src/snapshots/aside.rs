@@ -8,10 +8,11 @@ use farshore_client::copies::OWNER_BITS;
 use farshore_client::{FsError, Volume};
 use farshore_types::trash::name_in_trash;
 use farshore_types::{Ino, InodeFlags, NewNode, NodeKind, XattrMode};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Only root can set it, so no user can pass another directory off as this tree. Its value is JSON: the destination, and the inodes that
-/// are without their flags at the moment.
+/// are without their flags at the moment. The restored copy has a [`Seal`] under this name.
 pub(super) const MARK: &[u8] = b"trusted.farshore.restoring";
 
 pub(super) struct Aside {
@@ -19,6 +20,40 @@ pub(super) struct Aside {
     /// The top of the tree that is restored in place.
     pub destination: Ino,
     pub top: Ino,
+}
+
+/// What the finished tree gets when it has its name. It must be renamed for that, so it cannot have its flags earlier. The restored copy
+/// keeps this record, because a later restore finds the copy under the name that the tree has left.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Seal {
+    pub destination: Ino,
+    pub top: Ino,
+    pub flags: InodeFlags,
+}
+
+impl Seal {
+    pub async fn record(self, client: &Volume, copy: Ino) -> Result<(), FsError> {
+        let value = serde_json::to_vec(&self).expect("numbers can be written as JSON");
+        client.set_xattr(copy, MARK, &value, XattrMode::Set).await.map(drop)
+    }
+
+    pub async fn recorded(client: &Volume, copy: Ino) -> Result<Option<Seal>, FsError> {
+        let value = client.xattr(&client.getattr(copy).await?, MARK).await?;
+        Ok(value.and_then(|value| serde_json::from_slice(&value).ok()))
+    }
+
+    /// It can be repeated.
+    pub async fn apply(self, client: &Volume) -> Result<(), FsError> {
+        unmark(client, self.top).await?;
+        set_flags(client, Vec::from_iter((!self.flags.is_empty()).then_some((self.top, self.flags)))).await
+    }
+}
+
+pub(super) async fn unmark(client: &Volume, ino: Ino) -> Result<(), FsError> {
+    if client.xattr(&client.getattr(ino).await?, MARK).await?.is_some() {
+        client.remove_xattr(ino, MARK).await?;
+    }
+    Ok(())
 }
 
 /// The name of the unfinished tree. Afterwards the restored copy has it, until its entries have left.

@@ -6,10 +6,6 @@ use farshore_client::{FsError, SetAttr, Volume};
 use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Attr, ErrorKind, Ino, TimeChange, Xattr};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The kernels of other mounts may use names and attributes that are one second old, and the rest is a margin.
-const STALE_FOR: Duration = Duration::from_millis(1500);
 
 /// A directory with its extended attributes.
 pub(super) type Described = (Attr, Arc<[Xattr]>);
@@ -20,40 +16,11 @@ pub(super) async fn describe(client: &Volume, ino: Ino) -> Result<Described, FsE
     Ok((attr, xattrs))
 }
 
-/// All that decides whom a directory admits.
-fn access((attr, xattrs): &Described) -> (u16, u32, u32, Option<&Xattr>) {
-    (attr.mode, attr.uid, attr.gid, xattrs.iter().find(|xattr| xattr.name == ACCESS_ACL))
-}
-
-/// Gives other attributes to the directories that stay in place, between the departure of one tree's entries and the arrival of the other's.
-///
-/// A kernel checks a directory's mode in its cache before it asks for a name, and tells the cluster nothing. So if the access changes,
-/// only time keeps it from combining one tree's mode with the other's entries.
+/// Gives other attributes to directories that stay in place. No mount combines their former access with later entries, or the new one with
+/// former entries (law 36), so nothing has to wait.
 pub(super) async fn switch(client: &Volume, directories: &[(Ino, &Described)]) -> Result<(), FsError> {
-    let changes_access = async || {
-        for (ino, wanted) in directories {
-            if access(&describe(client, *ino).await?) != access(wanted) {
-                return Ok(true);
-            }
-        }
-        Ok::<_, FsError>(false)
-    };
-    let give_all = async || {
-        for (ino, wanted) in directories {
-            give(client, *ino, wanted, (Some(wanted.0.uid), Some(wanted.0.gid))).await?;
-        }
-        Ok::<_, FsError>(())
-    };
-    if !changes_access().await? {
-        return give_all().await;
-    }
-    tokio::time::sleep(STALE_FOR).await;
-    give_all().await?;
-    tokio::time::sleep(STALE_FOR).await;
-    // Until a former owner's mount had learnt of the new owner, it still allowed a chmod.
-    if changes_access().await? {
-        give_all().await?;
-        tokio::time::sleep(STALE_FOR).await;
+    for (ino, wanted) in directories {
+        give(client, *ino, wanted, (Some(wanted.0.uid), Some(wanted.0.gid))).await?;
     }
     Ok(())
 }
@@ -88,10 +55,6 @@ async fn chown_if_room(client: &Volume, ino: Ino, (uid, gid): (u32, u32)) -> Res
     Ok(())
 }
 
-pub(super) fn times_of(attr: &Attr) -> SetAttr {
-    SetAttr { atime: Some(TimeChange::At(attr.atime)), mtime: Some(TimeChange::At(attr.mtime)), ..SetAttr::default() }
-}
-
 /// `None` keeps the user or the group. A mark is neither given nor taken.
 async fn give(
     client: &Volume,
@@ -99,7 +62,8 @@ async fn give(
     (attr, xattrs): &Described,
     (uid, gid): (Option<u32>, Option<u32>),
 ) -> Result<(), FsError> {
-    let change = SetAttr { mode: Some(attr.mode), uid, gid, ..times_of(attr) };
+    let [atime, mtime] = [attr.atime, attr.mtime].map(|time| Some(TimeChange::At(time)));
+    let change = SetAttr { mode: Some(attr.mode), uid, gid, size: None, atime, mtime };
     let xattrs = xattrs.iter().filter(|xattr| xattr.name != MARK).cloned().collect();
     Attributes { change, xattrs, replaces: Some(|name| name != MARK) }.give_to(client, &client.getattr(ino).await?).await
 }

@@ -3,15 +3,15 @@
 //! An [anchor](crate::anchors) stays where it is, with the directories above it, and mounts that are confined to it go on. A tree without
 //! anchors takes one rename. Otherwise there are three stages:
 //!
-//! 1. The former entries leave for a [new tree](super::aside), which then gets the attributes of the directories that stay.
+//! 1. The former entries leave for a [new tree](super::aside), which then takes the attributes and the flags of the directories that stay.
 //! 2. One rename exchanges the names of that tree and of the copy. From then on the former tree is set aside, and whole.
 //! 3. The directories that stay get the attributes of their copies, and then their entries.
 //!
 //! So no directory ever has entries of both trees (law 36), and a kill loses nothing. After one in the first stage, the next restore
-//! [takes that stage back](clear_away). After a later one, only files of the snapshot are missing.
+//! [takes that stage back](clear_away). After a later one, it [seals](Seal) the former tree, and only files of the snapshot are missing.
 
-use super::aside::{Aside, MARK, discard, make_closed, work_name};
-use super::attributes::{Described, close, describe, imitate, switch, times_of};
+use super::aside::{Aside, Seal, discard, make_closed, unmark, work_name};
+use super::attributes::{Described, close, describe, imitate, switch};
 use super::renames::{AT_ONCE, Mover, Protections, clear_flags, entries, protections, set_flags, with_suffix};
 use super::unfinished::Unfinished;
 use crate::anchors::Anchor;
@@ -58,8 +58,8 @@ impl Trees<'_> {
         let aside = Aside { parent: self.parent, destination, top: make_closed(client, self.parent, &name, destination).await? };
         let staying = &BTreeSet::from_iter(all.iter().flat_map(|it| [it.present.ino, it.copy.0.ino]));
         let mover = Mover { client, staying, record: None };
-        let former = match set_aside(Mover { record: Some(&aside), ..mover }, &aside, &all).await {
-            Ok(former) => former,
+        let (former, seal) = match set_aside(Mover { record: Some(&aside), ..mover }, &aside, &all).await {
+            Ok(done) => done,
             Err(error) => return Err(taken_back(aside.take_back(client, staying).await, error, Unfinished::Failed)),
         };
         if let Err(error) = self.exchange_copy_with(&name).await {
@@ -70,7 +70,7 @@ impl Trees<'_> {
             };
             return Err(taken_back(undone.await, error, Unfinished::Failed));
         }
-        if let Err(error) = fill(mover, &aside, &all, &former).await {
+        if let Err(error) = fill(mover, seal, &all).await {
             return Err(taken_back(self.undo(mover, &aside, &all, &former).await, error, Unfinished::Undone));
         }
         for Staying { copy, above, name: own, .. } in all.iter().rev() {
@@ -137,23 +137,21 @@ impl Trees<'_> {
     }
 
     /// Takes all three stages back.
-    async fn undo(&self, mover: Mover<'_>, aside: &Aside, all: &[Staying], former: &[(Ino, Described)]) -> Result<(), FsError> {
+    async fn undo(&self, mover: Mover<'_>, aside: &Aside, all: &[Staying], former: &[Described]) -> Result<(), FsError> {
         let client = self.client;
         for Staying { present, copy, .. } in all {
             mover.move_entries(present.ino, copy.0.ino).await?;
-            client.set_flags(present.ino, InodeFlags::NONE).await?;
         }
-        switch(client, &Vec::from_iter(former.iter().map(|(_, described)| (described.0.ino, described)))).await?;
-        set_flags(client, protections(former.iter().map(|(_, (attr, _))| attr))).await?;
+        switch(client, &Vec::from_iter(former.iter().map(|described| (described.0.ino, described)))).await?;
         client.set_flags(aside.top, InodeFlags::NONE).await?;
-        aside.mark(client, Vec::new()).await?;
+        aside.mark(client, protections(former.iter().map(|(attr, _)| attr))).await?;
         self.exchange_copy_with(&work_name(aside.destination)).await?;
         aside.take_back(client, mover.staying).await
     }
 }
 
-/// The first stage. Returns each new directory with the one whose entries it has, as that was, and the top last.
-async fn set_aside(mover: Mover<'_>, aside: &Aside, all: &[Staying]) -> Result<Vec<(Ino, Described)>, FsError> {
+/// The first stage. Returns the directories that stay, as they were.
+async fn set_aside(mover: Mover<'_>, aside: &Aside, all: &[Staying]) -> Result<(Vec<Described>, Seal), FsError> {
     let (client, mut made, mut former) = (mover.client, Vec::<Ino>::new(), Vec::new());
     aside.mark(client, Vec::new()).await?;
     for Staying { present, above, name, .. } in all {
@@ -174,9 +172,16 @@ async fn set_aside(mover: Mover<'_>, aside: &Aside, all: &[Staying]) -> Result<V
         if above.is_some() {
             set_flags(client, flags_for(made, &described.0)).await?;
         }
-        former.push((made, described));
+        former.push(described);
     }
-    Ok(former)
+    let (top, _) = former.last().expect("the top stays in place");
+    let seal = Seal { destination: aside.destination, top: aside.top, flags: top.flags.protections() };
+    seal.record(client, all[0].copy.0.ino).await?;
+    // The flags go before the exchange. Otherwise a repeated restore would take them for those of the restored tree.
+    let protected = protections(former.iter().map(|(attr, _)| attr));
+    aside.mark(client, protected.clone()).await?;
+    clear_flags(client, &protected).await?;
+    Ok((former, seal))
 }
 
 /// The flags of another inode, for `ino`.
@@ -185,16 +190,14 @@ fn flags_for(ino: Ino, other: &Attr) -> Protections {
 }
 
 /// The third stage.
-async fn fill(mover: Mover<'_>, aside: &Aside, all: &[Staying], former: &[(Ino, Described)]) -> Result<(), FsError> {
+async fn fill(mover: Mover<'_>, seal: Seal, all: &[Staying]) -> Result<(), FsError> {
     let client = mover.client;
-    client.remove_xattr(aside.top, MARK).await?;
-    let (_, (top, _)) = former.last().expect("the top stays in place");
-    set_flags(client, flags_for(aside.top, top)).await?;
-    clear_flags(client, &protections(former.iter().map(|(_, (attr, _))| attr))).await?;
+    seal.apply(client).await?;
     switch(client, &Vec::from_iter(all.iter().map(|it| (it.present.ino, &it.copy)))).await?;
-    for Staying { present, copy: (copy, _), .. } in all {
-        mover.move_entries(copy.ino, present.ino).await?;
-        client.setattr(present.ino, times_of(copy)).await?;
+    for Staying { present, copy, .. } in all {
+        mover.move_entries(copy.0.ino, present.ino).await?;
+        // The renames have changed its times.
+        switch(client, &[(present.ino, copy)]).await?;
     }
     Ok(())
 }
@@ -222,6 +225,7 @@ pub(super) async fn clear_away(
         let anchors = Vec::from_iter(deployment.anchors().await?.iter().map(|anchor| anchor.ino));
         return aside.take_back(client, &with_ancestors(client, &anchors).await.map_err(failed)?).await.map_err(failed);
     }
+    seal_former(client, &aside).await.map_err(failed)?;
     let left = with_suffix(name.as_bytes(), "unfinished");
     client.rename(parent, &work_name(destination), parent, &left, RenameMode::NoReplace).await.map_err(failed)?;
     let (left, path) = (quoted(&left), quoted(path.as_bytes()));
@@ -229,6 +233,18 @@ pub(super) async fn clear_away(
         .context
         .note(&format!("an earlier restore has left a part of its copy, which is now {left} beside {path}; remove it"));
     Ok(())
+}
+
+/// Finishes the former tree of a restore that was killed after its exchange. The restored copy then has the name of the `unfinished` tree.
+async fn seal_former(client: &Volume, unfinished: &Aside) -> Result<(), FsError> {
+    let Some(seal) = Seal::recorded(client, unfinished.top).await? else { return Ok(()) };
+    // A client with a token can write a mark, so it counts only for a directory beside the destination.
+    match client.parent(seal.top).await {
+        Ok(parent) if parent == unfinished.parent && seal.destination == unfinished.destination => seal.apply(client).await?,
+        Err(error) if error.is_general() => return Err(error),
+        _ => {}
+    }
+    unmark(client, unfinished.top).await
 }
 
 /// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.

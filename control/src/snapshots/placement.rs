@@ -1,6 +1,10 @@
 //! Where the directories of a tree lie, and how operators have placed them. A restore reads that first, and gives it to the same paths
 //! afterwards, whether it has replaced the tree or not.
 
+mod record;
+
+pub(super) use record::Record;
+
 use super::notes::read_for_note;
 use super::zones::directory_at;
 use crate::zones::moves::Moving;
@@ -60,6 +64,11 @@ impl Placement {
 
     fn is_pinned(&self, path: &[u8]) -> bool {
         upwards(path).any(|above| self.pinned.contains(above))
+    }
+
+    /// Whether operators have placed a tree, or a part of it.
+    pub fn concerns(&self, tree: &str) -> bool {
+        self.is_pinned(tree.as_bytes()) || below(&self.pinned, tree).chain(below(&self.spreading, tree)).next().is_some()
     }
 
     /// The commands that give a tree its pins and its spreading again, in their order.

@@ -91,6 +91,7 @@ impl Mover<'_> {
                     _ => {}
                 }
             } else if let Some(pause) = recalls.next().filter(|_| error.is(ErrorKind::QuotaExceeded)) {
+                // The refusal has recalled the room that mounts with write-back have reserved.
                 tokio::time::sleep(pause).await;
             } else {
                 return Err(error);

@@ -4,7 +4,7 @@ use super::aside::discard;
 use super::in_place::Trees;
 use super::interruption::Interruption;
 use super::notes::read_for_note;
-use super::placement::Placement;
+use super::placement::{Placement, Record};
 use super::zones::{Gathering, anchored_trees};
 use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now};
 use crate::anchors::Anchor;
@@ -121,20 +121,26 @@ impl Restorer<'_> {
         let is_placed = client.zone_count() > 1
             && client.getattr(source).await.map_err(|error| volume_error(&self.shown, &error))?.kind == NodeKind::Directory;
         let all = if is_placed { deployment.zones().await? } else { Vec::new() };
-        let (placement, paths) = (Placement::read(&all).await?, (place.path, aside.path));
+        let (mut placement, paths) = (Placement::read(&all).await?, (place.path, aside.path));
+        let (record, failed) = (Record { client, parent: place.parent, name: place.name, tree: place.path }, |error| {
+            volume_error(place.path, &error)
+        });
+        let was_recorded = is_placed && record.recall(&mut placement).await.map_err(failed)?;
         let cloned = self.copy(aside).await?;
-        let repairs =
-            String::from_iter(placement.repairs(client, place.path).iter().map(|command| format!("; then run {command}")));
-        let leftovers = format!("{} may lack files until you repeat the command{repairs}", place.path);
+        let lacks = if placement.concerns(place.path) { "files and pins" } else { "files" };
+        let leftovers = format!("{} may lack {lacks} until you repeat the command", place.path);
         interruption.defer(leftovers.clone());
         let anchors = deployment.anchors().await?;
         let trees = if all.is_empty() { Vec::new() } else { anchored_trees(client, &anchors, paths).await? };
         let gathered = Vec::from_iter(trees.iter().map(|(anchor, _)| anchor.as_bytes().to_vec()));
+        let is_recorded =
+            (placement.concerns(place.path) || !trees.is_empty()) && record.write(&placement).await.map_err(failed)?;
+        let repairs =
+            String::from_iter(placement.repairs(client, place.path).iter().map(|command| format!("; then run {command}")));
+        if !is_recorded && !repairs.is_empty() {
+            deployment.context.note(&printable(&format!("if the restore is killed from now on, {leftovers}{repairs}")));
+        }
         let exchanged = async {
-            // No zone remembers where a pinned directory belongs, and a kill gives no time to say it.
-            if !trees.is_empty() && !repairs.is_empty() {
-                deployment.context.note(&printable(&format!("if the restore is killed from now on, {leftovers}")));
-            }
             for (anchor, trees) in trees {
                 Gathering { zones: &all, paths, interruption }.gather(client, &anchor, trees).await?;
             }
@@ -147,6 +153,13 @@ impl Restorer<'_> {
         };
         let exchanged = exchanged.await;
         placement.apply(&all, client, paths, &gathered).await;
+        if (is_recorded || was_recorded)
+            && let Err(error) = record.remove().await
+        {
+            deployment
+                .context
+                .note(&printable(&format!("the next restore of {} will give it the present pins: {error}", place.path)));
+        }
         exchanged?;
         self.note_detached(place, async { Ok(anchors) }, Some((aside.path, aside.ino(client).await?))).await;
         Ok(cloned)

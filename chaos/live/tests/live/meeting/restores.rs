@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Duration;
 
 /// Leaves removed journals, lock files and replaced files in the trash, and hard links within the tree and out of it.
 const PROJECT: &str = "
@@ -147,20 +148,26 @@ fn law_40_a_killed_restore_in_place_exposes_nothing_and_its_repetition_loses_not
     fuse::require_fuse();
     let world = World::start(SINGLE);
     let (mount, run) = (mount(&world, "all", UNCACHED), |line: &str| drop(world.operate(PRIMARY, line).done()));
-    // The kills come while the former files leave, and while the restored ones arrive.
-    for (name, watched, exists) in [("early", "former-1", false), ("late", "good-1", true)] {
+    // The kills come while the former files leave, just after the exchange, and while the restored ones arrive.
+    for name in ["early", "between", "late"] {
         let (parent, top) = (mount.join(name), mount.join(name).join("p"));
         shell(mount.path(), &format!("mkdir -p {name}/p/team; cd {name}/p/team; touch $(seq -f good-%g 100)"));
         let good = shell(&top, DESCRIBE);
         run(&format!("quota set demo --path /{name}/p/team --inodes 999"));
         run(&format!("snapshot create demo {name} --path /{name}"));
-        shell(&top.join("team"), "rm *; touch $(seq -f former-%g 300); chmod 700 .; chown 7 .; chattr +i . *");
+        shell(&top.join("team"), "rm *; touch $(seq -f former-%g 300); chmod 700 .; chown 7 .; chattr +i . * ..");
         let former = shell(&top, DESCRIBE);
 
         let restore = format!("snapshot restore demo {name} --path /{name}/p --replace");
         let mut command = world.command(&Vec::from_iter(restore.split(' ')));
         let mut running = process::Running(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-        while top.join("team").join(watched).exists() != exists {
+        let work = parent.join(format!(".restoring-{}", top.metadata().unwrap().ino()));
+        let is_time = || match name {
+            "early" => !top.join("team/former-1").exists(),
+            "between" if work.join("team/good-1").exists() => true,
+            _ => top.join("team/good-1").exists(),
+        };
+        while !is_time() {
             let has_failed = running.0.try_wait().unwrap().is_some_and(|status| !status.success());
             assert!(!has_failed, "{restore} has failed");
         }
@@ -173,8 +180,54 @@ fn law_40_a_killed_restore_in_place_exposes_nothing_and_its_repetition_loses_not
         assert!(aside.starts_with("p.replaced-") && aside.lines().count() == 1, "{name}: {aside}");
         assert_eq!(shell(&parent.join(aside.trim()), DESCRIBE), former, "{name}");
         assert_eq!(shell(&parent, "find . -name '.restoring*'"), "");
+        let flagged = shell(&parent, "lsattr -d * */team | grep -e -i- | cut -d' ' -f2");
+        assert_eq!(flagged, format!("{0}\n{0}/team\n", aside.trim()), "{name}");
     }
     run("quota check demo");
+}
+
+#[test]
+fn law_36_no_mount_combines_the_access_of_a_directory_with_the_entries_that_it_has_under_another_one() {
+    /// After this time, the cluster reports no changes to a mount that has not asked again.
+    const FORGOTTEN_AFTER: Duration = Duration::from_secs(21);
+    const STAYING: [&str; 6] = ["closes", "above/in", "listed", "owned", "opens", "shared"];
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let (writer, run) = (mount(&world, "writer", UNCACHED), |line: &str| drop(world.operate(PRIMARY, line).done()));
+    let cached = mount(&world, "cached", &["--allow-other", "--attr-cache=1h", "--entry-cache=1h", "--dir-entry-cache=1h"]);
+    let all = STAYING.join(" ");
+    shell(
+        writer.path(),
+        &format!(
+            "mkdir -m 755 p plain; cd p; mkdir -p {all}; for it in {all}; do echo secret > $it/f; done; rm opens/f
+            chmod 700 closes above listed owned; chmod 755 above/in opens; chgrp 2000 shared; chmod 750 shared; chmod 644 */f */in/f"
+        ),
+    );
+    run("snapshot create demo good --path /p");
+    STAYING.iter().for_each(|path| run(&format!("quota set demo:/p/{path} --inodes 9")));
+    shell(&writer.join("p"), "rm */f */in/f; chmod 755 *; chown 1001 owned; chmod 700 opens; echo secret > opens/f");
+    let as_user = |script: &str| {
+        shell(cached.path(), &format!("LC_ALL=C setpriv --reuid 1001 --regid 1001 --groups 2000 sh -c '{script} 2>&1' || :"))
+    };
+    shell(cached.path(), "cat p/opens/f");
+    assert_eq!(as_user("find plain p -name opens -prune -o -type d -print | wc -l"), "8\n");
+    std::thread::sleep(FORGOTTEN_AFTER);
+
+    shell(writer.path(), "chmod 700 plain; echo secret > plain/f");
+    run("snapshot restore demo good --path /p --replace");
+    assert_eq!(shell(cached.path(), "stat --cached=never -c %a p/opens"), "755\n");
+    for (script, end) in [
+        ("cat p/opens/f", "No such file or directory"),
+        ("cat plain/f", "Permission denied"),
+        ("cat p/closes/f", "Permission denied"),
+        ("cat p/above/in/f", "Permission denied"),
+        ("ls p/listed", "Permission denied"),
+        ("chmod 777 p/owned", "Operation not permitted"),
+        ("cat p/shared/f", "secret"),
+    ] {
+        let said = as_user(script);
+        assert!(said.lines().count() == 1 && said.trim_end().ends_with(end), "{script}: {said}");
+    }
 }
 
 #[test]

@@ -87,7 +87,10 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
     site.run("zone pin demo:/z1/d/deep --spread");
     let restore = format!("snapshot restore demo {name} --path /z1 --replace");
     an_interrupted_restore_puts_pinned_directories_back(&mut site, &restore);
+    // The pins below are those from before this kill.
+    drop(restore_until_a_pin_has_left(&site, &restore));
     site.run(&restore);
+    assert_eq!(site.sh("getfattr -m trusted . z1 z1/d"), "");
     assert_eq!((site.sh(&describe("z1")), site.json("quota get demo:/z1/d")["used_inodes"].as_u64()), (before, Some(5)));
     site.sh("rm -r copy z1.replaced-*");
     assert_eq!(listed(&site.world, "/pinned"), json!([["/z1/d/deep/back"], ["/z1", "/z1/d"], ["/z1/d/deep", "/z2"]]));
@@ -96,11 +99,17 @@ fn law_45_a_tree_in_three_zones_is_cloned_scheduled_and_restored_within_its_quot
     site.run("fsck demo");
 }
 
-fn an_interrupted_restore_puts_pinned_directories_back(site: &mut Site, restore: &str) {
+fn restore_until_a_pin_has_left(site: &Site, restore: &str) -> process::Running {
     let pinned = listed(&site.world, "/pinned");
     let mut command = site.world.command(&Vec::from_iter(restore.split(' ')));
-    let mut running = process::Running(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
+    let running = process::Running(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
     wait_for("a pinned directory to leave its zone", SOON, || (listed(&site.world, "/pinned") != pinned).then_some(()));
+    running
+}
+
+fn an_interrupted_restore_puts_pinned_directories_back(site: &mut Site, restore: &str) {
+    let pinned = listed(&site.world, "/pinned");
+    let mut running = restore_until_a_pin_has_left(site, restore);
     assert!(process::signal(running.0.id(), libc::SIGINT));
     wait_for("the command to end", SOON, || running.0.try_wait().unwrap());
     let said = std::io::read_to_string(running.0.stderr.take().unwrap()).unwrap();
@@ -108,7 +117,7 @@ fn an_interrupted_restore_puts_pinned_directories_back(site: &mut Site, restore:
     let is_replaced = !site.sh("ls z1/d/deep").contains("own");
     assert!(is_replaced != said.contains("remove the restored copy /z1.replaced-"), "{said}");
     let (_, after_signal) = said.split_once("if you kill it now").unwrap_or_default();
-    assert!(is_replaced || after_signal.contains("`farshore zone move demo:/z1/d/deep --to 2`"), "{said}");
+    assert!(is_replaced || after_signal.contains("may lack files and pins until you repeat"), "{said}");
     site.sh("rm -r z1.replaced-*");
     assert_eq!(listed(&site.world, "/pinned"), pinned);
 }
