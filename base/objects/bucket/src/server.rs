@@ -6,6 +6,7 @@ use crate::keys::{BucketKeys, Rights};
 use crate::service::Service;
 use farshore_objects::Credentials;
 use farshore_objects::store::{Sharing, Store};
+use hyper::header::{DATE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::{Service as HttpService, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -16,7 +17,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Most open connections; one more waits, and others in the kernel's queue. Each has one request at a time, with at most
@@ -113,6 +114,13 @@ async fn open_store(directory: PathBuf) -> Result<Store, ServeError> {
     Ok(opened.map_err(|_| ServeError::Stopped)??)
 }
 
+/// Clients sign by the date of the last answer. hyper's own date stands still after the clock has gone back, so they would all be refused.
+fn dated<B>(mut answer: hyper::Response<B>) -> hyper::Response<B> {
+    let now = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())).expect("a date is ASCII");
+    answer.headers_mut().insert(DATE, now);
+    answer
+}
+
 /// Answers the requests of a connection until either side closes it.
 async fn serve_connection(stream: TcpStream, service: S3Service, slot: Slot) {
     // Answers are written whole, so delaying them to send more at once (Nagle's algorithm) would not help.
@@ -129,7 +137,7 @@ async fn serve_connection(stream: TcpStream, service: S3Service, slot: Slot) {
             let answer = answer.await;
             is_known.fetch_or(answer.as_ref().is_ok_and(|answer| answer.status().is_success()), Ordering::Relaxed);
             slot.set_busy(false);
-            answer
+            answer.map(dated)
         }
     });
     let connection = http1::Builder::new()

@@ -107,3 +107,14 @@ fn law_6_status_names_a_client_whose_clock_has_jumped_and_its_files_have_right_t
     write_durably(&mount.join("file"), b"text").unwrap();
     assert!((now().1 as i64 / 1_000_000).abs_diff(mount.join("file").metadata().unwrap().mtime()) < SOON.as_secs());
 }
+
+#[test]
+fn law_6_writes_go_on_after_the_clock_of_an_embedded_bucket_has_gone_back() {
+    fuse::require_fuse();
+    let world = World::start_faulty(|| topology::made(SINGLE), None);
+    let mount = world.mount(MountSpec { name: "near", within: Some(3 * SOON), ..MountSpec::default() });
+    for seconds in [MONTH, 0, -MONTH] {
+        world.shift_clock(world.pids()[&format!("bucket-{PRIMARY}")], seconds);
+        write_durably(&mount.join(format!("at{seconds}")), b"text").unwrap();
+    }
+}
