@@ -1,5 +1,6 @@
 //! What a listing says about a file or an object, and which keys a destination takes.
 
+use crate::Limit;
 use farshore_server::names::OWN_PREFIX;
 use farshore_types::xattr::Namespace;
 use farshore_types::{MAX_NAME, NodeKind, Timestamp};
@@ -19,7 +20,7 @@ pub enum Kind {
     Special(NodeKind, u32),
     /// A symbolic link that was to be followed, and leads nowhere or in a circle.
     BrokenLink,
-    /// A symbolic link that was to be followed, and leads out of its store.
+    /// A symbolic link that was to be followed, and leads out of its store, or to what is excluded or private.
     UnsafeLink,
 }
 
@@ -38,6 +39,8 @@ pub struct Entry {
     /// 0 for all but files.
     pub size: u64,
     pub modified: Timestamp,
+    /// Its ctime, which no program can set back, or that of a link on the way if that is later. An object has the time of its upload.
+    pub changed: Timestamp,
     /// `None` in a bucket.
     pub permissions: Option<Permissions>,
     /// An object's version.
@@ -50,6 +53,10 @@ pub struct Entry {
     pub is_archived: bool,
     /// Its key in its own store, if it is listed or copied under another one.
     pub origin: Option<Vec<u8>>,
+    /// The key that reaches it without a link, if its own has one that may not lead out of the store.
+    pub target: Option<Vec<u8>>,
+    /// What its copy may allow at most, because the copy's directory lets more users in than its own.
+    pub within: Limit,
 }
 
 impl Entry {
@@ -60,17 +67,24 @@ impl Entry {
             kind,
             size,
             modified,
+            changed: modified,
             permissions: None,
             tag: None,
             identity: (0, 0),
             may_have_xattrs: false,
             is_archived: false,
             origin: None,
+            target: None,
+            within: Limit::NONE,
         }
     }
 
     pub(crate) fn own_key(&self) -> &[u8] {
         self.origin.as_deref().unwrap_or(&self.key)
+    }
+
+    pub(crate) fn real_key(&self) -> &[u8] {
+        self.target.as_deref().unwrap_or(&self.key)
     }
 
     /// The same entry, to be copied under this key.
@@ -98,6 +112,11 @@ pub(crate) fn split(key: &[u8]) -> (Vec<&[u8]>, &[u8]) {
     let mut above: Vec<&[u8]> = names(key).collect();
     let name = above.pop().expect("a split has at least one part");
     (above, name)
+}
+
+/// The keys of the directories above a key, from the top down.
+pub(crate) fn directories_above(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    (1..key.len()).filter(|end| key[end - 1] == b'/').map(|end| &key[..end])
 }
 
 /// Whether Farshore keeps this name for itself, as for the unfinished files of `cp`, `sync` and the servers.

@@ -1,5 +1,8 @@
 //! The one error of this crate. Its kind tells the run what to do next.
 
+use crate::Entry;
+use farshore_types::name::quoted;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// The two sides or the options do not go together. Nothing was changed.
@@ -51,6 +54,15 @@ impl Error {
     pub(crate) fn in_the_way(path: &str) -> Error {
         let rule = "a directory has the name of a file, or a file or a symbolic link has that of a directory";
         Error::new(ErrorKind::InTheWay, format!("{path}: {rule}; move that away"))
+    }
+
+    pub(crate) fn unsafe_link(link: &Entry) -> Error {
+        let what = match &link.target {
+            Some(target) => format!("leads by a link to {}, which is excluded or in a private directory", quoted(target)),
+            None => "is a link that leads out of the source".to_owned(),
+        };
+        let fix = "copy the link itself with --links, follow it with --copy-unsafe-links, or exclude it";
+        Error::new(ErrorKind::Entry, format!("{} {what}; {fix}", quoted(&link.key)))
     }
 
     pub(crate) fn behind_link(path: &str) -> Error {

@@ -20,7 +20,7 @@ const ATTEMPTS_MAX: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Memory for the directories that wait for their attributes. It holds about 100,000, so that most copies need no temporary file.
 const DIRECTORIES_BYTES: usize = 16 << 20;
-/// The bits of its mode that a file keeps when it is replaced without `--perms`.
+/// The bits of its mode that a file can keep when it is replaced without `--perms`.
 pub(crate) const MODE_KEPT: u16 = 0o777;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Job {
     }
 
     /// What the copy of an entry may allow, if it gets no mode of its own.
-    async fn limit(&self, source: &Entry) -> Result<Limit, Error> {
+    pub async fn limit(&self, source: &Entry) -> Result<Limit, Error> {
         let applies = !self.keeps_modes() && self.destination.is_file_system();
         if applies { limit_of(&*self.source, source).await } else { Ok(Limit::NONE) }
     }
@@ -201,9 +201,10 @@ impl Job {
         compare.await.or_else(|error| if error.ends_run() { Err(error) } else { Ok(false) })
     }
 
-    /// Gives an equal file the time of its source, so that the next sync need not read it. If that fails, the next one compares again.
+    /// Gives an equal file the time of its source, and with that a new ctime, so that the next sync need not read it. If that fails, the
+    /// next one compares again.
     async fn redate(&self, source: &Entry, there: &Entry) {
-        if source.kind == Kind::File && source.modified != there.modified && !self.options.dry {
+        if source.kind == Kind::File && !self.options.is_dated_as_copy(source, there) && !self.options.dry {
             let change = SetAttr { mtime: Some(TimeChange::At(source.modified)), ..SetAttr::default() };
             let _ = self.destination.set_attributes(&there.key, Attributes { change, ..Attributes::default() }).await;
         }
@@ -221,6 +222,8 @@ impl Job {
                 Kind::Directory => self.postponed.directories.push(source)?,
                 _ => self.amend(there, self.attributes(source).await?).await?,
             }
+            self.monitor.report(Event::Updated(source));
+        } else if source.kind == Kind::File && self.close_file(source, there).await? {
             self.monitor.report(Event::Updated(source));
         } else {
             self.monitor.report(Event::Unchanged(source));
@@ -354,10 +357,12 @@ impl Job {
 
     async fn copy_file(&self, source: &Entry, there: Option<&Entry>) -> Result<Entry, Error> {
         let reader = self.source.open(source, !self.options.links).await?;
-        let (key, mut attributes) = (&source.key, self.attributes(reader.entry()).await?);
-        let old = there.filter(|there| there.kind == Kind::File).and_then(|there| there.permissions);
-        attributes.change.mode = attributes.change.mode.or(old.map(|it| it.mode & MODE_KEPT));
-        let inherit = if self.options.perms { Inherit::Nothing } else { Inherit::Access(self.limit(reader.entry()).await?) };
+        let opened = Entry { target: source.target.clone(), within: source.within, ..reader.entry().clone() };
+        let (key, mut attributes) = (&source.key, self.attributes(&opened).await?);
+        if let Some(old) = there.filter(|there| there.kind == Kind::File && there.permissions.is_some() && !self.options.perms) {
+            attributes.change.mode = Some(self.close_replaced(&opened, old).await?);
+        }
+        let inherit = if self.options.perms { Inherit::Nothing } else { Inherit::Access(self.limit(&opened).await?) };
         let content = self.budget.content(reader.clone(), self.destination.is_file_system()).await?;
         self.destination.write(key, content, attributes, inherit).await?;
         if self.options.check_all || self.options.check_new {
@@ -371,7 +376,7 @@ impl Job {
                 return Err(Error::new(ErrorKind::Entry, message));
             }
         }
-        Ok(reader.entry().clone())
+        Ok(opened)
     }
 
     /// Its entries must not inherit its default ACL, and its mode may forbid to write them. So it gets its attributes after them.
@@ -386,6 +391,9 @@ impl Job {
     /// A file that was changed since it was listed stays. Where names ignore case, it may be a copy that this sync has made.
     pub async fn delete_extra(self: Arc<Self>, entry: Entry) -> Result<(), Error> {
         self.check_key(&entry, "deleted")?;
+        if entry.kind != Kind::Directory {
+            self.source.check_absent(&entry.key, self.destination.is_file_system()).await?;
+        }
         if !self.options.dry {
             let looks_again = self.destination.is_file_system() && entry.kind != Kind::Directory;
             if looks_again && self.destination.stat(&entry.key, false).await?.is_some_and(|now| !entry.is_unchanged(&now)) {
@@ -416,7 +424,10 @@ impl Job {
                 let message = format!("{} stays in the source, because it has changed since it was copied", quoted(&entry.key));
                 return Err(Error::new(ErrorKind::Entry, message));
             }
-            if now.is_some() && entry.kind != Kind::Directory && self.destination.may_undo() && !self.has_copy(&entry).await? {
+            // The ctime shows a change that has kept the size and the time, but also the deletion of another hard link.
+            let is_touched = |now: &Entry| self.source.is_file_system() && now.changed != entry.changed;
+            let is_doubtful = now.as_ref().is_some_and(|now| self.destination.may_undo() || is_touched(now));
+            if is_doubtful && entry.kind != Kind::Directory && !self.has_copy(&entry).await? {
                 let message =
                     format!("{} stays in the source, because the destination does not have its content", quoted(&entry.key));
                 return Err(Error::new(ErrorKind::Entry, message));

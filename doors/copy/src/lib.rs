@@ -8,6 +8,7 @@
 //!
 //! This crate has nothing to do with `syncer`, which tracks the blocks that a region's bucket lacks.
 
+mod access;
 mod bucket;
 mod check;
 mod content;
@@ -18,6 +19,7 @@ mod error;
 pub mod import;
 mod job;
 mod limit;
+mod links;
 mod merge;
 mod monitor;
 mod options;

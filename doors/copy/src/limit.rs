@@ -1,10 +1,12 @@
 //! How open a new file or directory may be, if it does not get the permissions of its source (law 36).
 
+use crate::access::SEARCH_BITS;
 use crate::job::acl;
 use crate::{Entry, Error, Store};
 use farshore_client::copies::{OWNER_BITS, SHARED_BITS};
 use farshore_types::SET_GID;
 use rustix::fs::Mode;
+use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 
 /// The process's umask.
@@ -23,7 +25,7 @@ pub fn umask() -> u16 {
 }
 
 /// What a source allows. The store also applies the umask, unless a default ACL takes its place.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
     mode: u16,
     gid: u32,
@@ -32,6 +34,7 @@ pub struct Limit {
 impl Limit {
     /// That of a source without permissions.
     pub const NONE: Limit = Limit::new(0o777, 0);
+    pub(crate) const OWNER: Limit = Limit::new(OWNER_BITS, 0);
 
     pub(crate) const fn new(mode: u16, gid: u32) -> Limit {
         Limit { mode: mode & 0o777, gid }
@@ -48,6 +51,16 @@ impl Limit {
         self.with_group(if mode & SET_GID == 0 { farshore_client::process_owner().1 } else { gid })
     }
 
+    /// What both allow.
+    pub(crate) fn and(self, other: Limit) -> Limit {
+        Limit { mode: self.mode & other.with_group(self.gid), ..self }
+    }
+
+    /// What the entries of a directory with this limit may allow: nothing to those who cannot search it.
+    pub(crate) fn of_entries(self) -> Limit {
+        Limit { mode: OWNER_BITS | ((self.mode & SEARCH_BITS) * 0o7), ..self }
+    }
+
     /// Whether it can take a bit from a directory that the umask leaves.
     pub(crate) fn exceeds_umask(self) -> bool {
         !(self.with_group(!self.gid) | OWNER_BITS | umask()) & 0o777 != 0
@@ -62,7 +75,7 @@ pub(crate) async fn mode_without_acl(store: &dyn Store, entry: &Entry) -> Result
 
 pub(crate) async fn limit_of(store: &dyn Store, source: &Entry) -> Result<Limit, Error> {
     let Some(permissions) = source.permissions else { return Ok(Limit::NONE) };
-    Ok(Limit::new(mode_without_acl(store, source).await?, permissions.gid))
+    Ok(Limit::new(mode_without_acl(store, source).await?, permissions.gid).and(source.within))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::num::{NonZeroU16, NonZeroU64};
 /// When an entry of the destination is replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Replace {
-    /// If the sizes differ, or the times and the bytes.
+    /// If the sizes differ, or the bytes of a file whose times do not show that it is a copy.
     #[default]
     IfChanged,
     IfSizeDiffers,
@@ -93,12 +93,6 @@ fn is_copy(source: &Entry, there: &Entry, umask: u16) -> bool {
     mode(source) == mode(there) && (is_file || matches!(source.kind, Kind::Special(..)))
 }
 
-/// Whether the times say that `there` was copied from this version. A file gets the time of its source, and an object that of its upload.
-fn is_dated_as_copy(source: &Entry, there: &Entry) -> bool {
-    let is_object = there.permissions.is_none();
-    if is_object { source.modified.secs < there.modified.secs } else { source.modified == there.modified }
-}
-
 impl Options {
     pub(crate) fn deletes_sources(&self) -> bool {
         self.delete_src || self.delete_src_after
@@ -110,6 +104,15 @@ impl Options {
         source.permissions.map(|it| Permissions { mode: it.mode & bits, ..it })
     }
 
+    /// Whether the times say that `there` was copied from this version. A file gets the time of its source, and an object that of its
+    /// upload. A program can set a file's time back, so the source must also have changed in an earlier second than the copy. That does not
+    /// count for `IfNewer`, which is also used in both directions.
+    pub(crate) fn is_dated_as_copy(&self, source: &Entry, there: &Entry) -> bool {
+        let is_object = there.permissions.is_none();
+        let is_timed = if is_object { source.modified.secs < there.modified.secs } else { source.modified == there.modified };
+        is_timed && (self.replace != Replace::IfChanged || source.changed.secs < there.changed.secs)
+    }
+
     pub(crate) fn decide(&self, source: &Entry, there: Option<&Entry>) -> Action {
         let Some(there) = there else { return if self.existing { Action::Skip } else { Action::Copy } };
         let is_alike = (source.kind, source.size) == (there.kind, there.size);
@@ -117,7 +120,7 @@ impl Options {
         let compares = self.check_all
             || self.deletes_sources()
             || source.kind == Kind::Link
-            || (self.replace != Replace::IfSizeDiffers && !is_dated_as_copy(source, there));
+            || (self.replace != Replace::IfSizeDiffers && !self.is_dated_as_copy(source, there));
         match self.replace {
             Replace::Never => Action::Skip,
             Replace::IfAttributesDiffer { always: false } if is_alike && is_copy(source, there, self.umask) => {

@@ -1,12 +1,12 @@
 //! The phases of a copy: compare and copy, delete in the destination, finish directories, delete in the source.
 
+use crate::entry::{broken_rule, directories_above};
 use crate::job::{Command, Deletions, Job};
 use crate::merge::{Pair, Pairs};
 use crate::options::Action;
 use crate::stack::Stack;
 use crate::store::TOP;
-use crate::{Entry, Error, ErrorKind, Event, Kind};
-use farshore_types::name::quoted;
+use crate::{Entry, Error, ErrorKind, Event, Kind, Limit};
 use farshore_types::pack::MAX_PACKED_BYTES;
 use futures::{StreamExt, TryStreamExt};
 use std::sync::Arc;
@@ -28,6 +28,7 @@ pub(crate) async fn run(job: Job, pairs: Pairs) -> Result<(), Error> {
         packs,
         shadows: vec![],
         unentered: vec![],
+        open: vec![],
         left_out: None,
         taken: 0,
         has_extras: false,
@@ -57,6 +58,8 @@ struct Run {
     shadows: Vec<Shadow>,
     /// The directories above the present key that must be entered, and in which nothing was copied yet, each with the destination's.
     unentered: Vec<(Entry, Option<Entry>)>,
+    /// The keys of the directories above the present one, each with what the copies of its entries may allow. That of the top is empty.
+    open: Vec<(Vec<u8>, Limit)>,
     /// The last directory that `cp` could not make. Its entries are passed over, whereas a sync counts each as failed.
     left_out: Option<Vec<u8>>,
     /// Entries that count towards the limit.
@@ -73,6 +76,9 @@ impl Run {
             && let Some(top) = job.source.stat(TOP, false).await?
         {
             job.enter_directory(&top, job.destination.stat(TOP, false).await?.as_ref()).await?;
+        }
+        if job.limits_modes() {
+            self.pass_to_start().await?;
         }
         let is_complete = self.compare(pairs).await?;
         self.drain().await?;
@@ -95,6 +101,43 @@ impl Run {
             return Err(Error::new(ErrorKind::General, "a failover may have undone some of the copies; repeat the command"));
         }
         self.delete(&postponed.sources, Job::delete_source).await
+    }
+
+    /// Passes the directories that no listing has: the top, and those above the first key.
+    async fn pass_to_start(&mut self) -> Result<(), Error> {
+        let job = self.job.clone();
+        for key in [TOP].into_iter().chain(directories_above(&job.options.selection.start)) {
+            let Some(mut source) = job.source.stat(key, true).await? else { break };
+            if key != TOP && (broken_rule(&source, true).is_some() || !job.options.selection.reaches_into(key)) {
+                break;
+            }
+            source.within = self.within(key);
+            let limit = match job.destination.stat(key, false).await? {
+                Some(there) => job.close_directory(&source, &there).await?,
+                None => job.limit(&source).await?.of_entries(),
+            };
+            self.open.push((if key == TOP { Vec::new() } else { source.key }, limit));
+        }
+        Ok(())
+    }
+
+    /// What the directory of a key leaves to its copy.
+    fn within(&mut self, key: &[u8]) -> Limit {
+        self.open.retain(|(directory, _)| key.starts_with(directory));
+        self.open.last().map_or(Limit::NONE, |(_, limit)| *limit)
+    }
+
+    /// Closes a directory of the destination before anything is copied into it. A new one is made within its limit.
+    async fn pass(&mut self, source: &Entry, there: Option<&Entry>) -> Result<(), Error> {
+        let limit = match there.filter(|_| self.job.options.selection.reaches_into(&source.key)) {
+            Some(there) => self.job.close_directory(source, there).await.or_else(|error| {
+                self.job.settle(Err(error));
+                self.job.monitor.outcome().map(|()| Limit::OWNER)
+            })?,
+            None => Limit::NONE,
+        };
+        self.open.push((source.key.clone(), limit));
+        Ok(())
     }
 
     /// Copies what the deleted entries were in the way of. It keeps their order, so that a directory has its mode before its entries.
@@ -149,8 +192,12 @@ impl Run {
     }
 
     /// The source's entry alone decides whether a key is selected. So a file that has outgrown `--max-size` keeps its old copy.
-    async fn meet(&mut self, source: Entry, there: Option<Entry>) -> Result<(), Error> {
+    async fn meet(&mut self, mut source: Entry, there: Option<Entry>) -> Result<(), Error> {
         let job = self.job.clone();
+        source.within = self.within(&source.key);
+        if source.kind == Kind::Directory && job.limits_modes() {
+            self.pass(&source, there.as_ref()).await?;
+        }
         let (options, monitor) = (&job.options, &job.monitor);
         let is_selected = options.selection.selects(&source);
         let is_ignored =
@@ -169,11 +216,7 @@ impl Run {
             monitor.count(|counts| counts.excluded += 1);
             return Ok(());
         } else if source.kind == Kind::UnsafeLink {
-            let fix = "copy it as a link with --links, follow it with --copy-unsafe-links, or exclude it";
-            job.fail(Error::new(
-                ErrorKind::Entry,
-                format!("{} is a link that leads out of the source; {fix}", quoted(&source.key)),
-            ));
+            job.fail(Error::unsafe_link(&source));
             return Ok(());
         } else if is_ignored {
             monitor.report(Event::Ignored(&source));

@@ -48,6 +48,11 @@ impl Selection {
         (key >= &self.start[..] || self.start.starts_with(key)) && (self.matches_full_path || self.passes_rules(key))
     }
 
+    /// Whether the rules leave a file out, or a directory with all that is in it.
+    pub(crate) fn excludes(&self, key: &[u8]) -> bool {
+        !(self.passes_rules(key) || (self.matches_full_path && key.ends_with(b"/")))
+    }
+
     fn passes_rules(&self, key: &[u8]) -> bool {
         if self.rules.is_empty() {
             return true;

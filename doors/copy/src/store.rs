@@ -114,6 +114,12 @@ pub trait Store: Send + Sync {
 
     async fn stat(&self, key: &[u8], follows_links: bool) -> Result<Option<Entry>, Error>;
 
+    /// Fails if a key that the listing has left out has an object all the same. With `skips_markers`, that of a directory does not count.
+    async fn check_absent(&self, _key: &[u8], _skips_markers: bool) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Follows only the links that the listing has followed, unless the store was made to follow all.
     async fn open(&self, entry: &Entry, follows_links: bool) -> Result<Arc<dyn Reader>, Error>;
 
     /// Reads a file from its beginning to wherever it ends, even if it changes meanwhile. Nothing happens before the first segment is asked for.

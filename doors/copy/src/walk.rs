@@ -4,7 +4,7 @@
 //! holds a directory back until a name comes that sorts after it.
 
 use crate::entry::{PATH_BYTES_MAX, is_own};
-use crate::{Entry, Error, ErrorKind, Kind, Listing, OwnNames, Scan};
+use crate::{Entry, Error, ErrorKind, Kind, Listing, OwnNames, Scan, Store, links};
 use farshore_control::drafts::is_abandoned;
 use farshore_types::Timestamp;
 use farshore_types::name::quoted;
@@ -18,16 +18,19 @@ pub(crate) const PAGE: usize = 1000;
 pub(crate) type Identity = (u64, u64);
 
 pub(crate) struct Child {
-    /// Its key is only its name.
+    /// Its key is only its name. Its target has no slash at the end.
     pub entry: Entry,
     /// Whether a symbolic link has led to it.
     pub is_followed: bool,
+    /// The ctime of the name's own inode.
     pub changed: Timestamp,
 }
 
 pub(crate) trait Tree: Send + Sync + 'static {
     /// A directory, and the position in it.
     type Cursor: Send + Sync;
+
+    fn store(&self) -> impl Store;
 
     /// `None` if the top does not exist.
     fn top(&self) -> impl Future<Output = Result<Option<(Self::Cursor, Identity)>, Error>> + Send;
@@ -49,6 +52,9 @@ struct Level<T: Tree> {
     cursor: T::Cursor,
     identity: Identity,
     key: Vec<u8>,
+    /// If a link has led to it: its [target](Entry::target), and the latest ctime of the links on the way.
+    target: Option<Vec<u8>>,
+    linked: Timestamp,
     listed: VecDeque<Child>,
     held: Vec<Child>,
     has_ended: bool,
@@ -56,7 +62,16 @@ struct Level<T: Tree> {
 
 impl<T: Tree> Level<T> {
     fn new(cursor: T::Cursor, identity: Identity, key: Vec<u8>) -> Level<T> {
-        Level { cursor, identity, key, listed: VecDeque::new(), held: Vec::new(), has_ended: false }
+        Level {
+            cursor,
+            identity,
+            key,
+            target: None,
+            linked: Timestamp::default(),
+            listed: VecDeque::new(),
+            held: Vec::new(),
+            has_ended: false,
+        }
     }
 }
 
@@ -84,7 +99,9 @@ impl<T: Tree> Walk<T> {
             if key.len() > PATH_BYTES_MAX {
                 return Err(Error::new(ErrorKind::Entry, format!("{} is longer than a path may be", quoted(&key))));
             }
-            self.levels.push(Level::new(self.tree.enter(&parent.cursor, &child).await?, child.entry.identity, key));
+            let level = Level::new(self.tree.enter(&parent.cursor, &child).await?, child.entry.identity, key);
+            let linked = if child.is_followed { parent.linked.max(child.changed) } else { parent.linked };
+            self.levels.push(Level { target: child.entry.target, linked, ..level });
         }
         while let Some(level) = self.levels.last_mut() {
             if level.listed.is_empty() && !level.has_ended {
@@ -107,6 +124,26 @@ impl<T: Tree> Walk<T> {
         Ok(None)
     }
 
+    /// Notes what the links on the way to a child have led to, and refuses it if that is excluded or private (law 36).
+    async fn trace(&self, level: &Level<T>, Child { entry, is_followed, changed }: &mut Child) -> Result<(), Error> {
+        entry.changed = entry.changed.max(level.linked).max(*changed);
+        if !*is_followed {
+            entry.target = level.target.as_ref().map(|directory| [&directory[..], b"/", &entry.key].concat());
+        }
+        let Some(target) = entry.target.as_ref().filter(|_| matches!(entry.kind, Kind::File | Kind::Directory)) else {
+            return Ok(());
+        };
+        let slash: &[u8] = if entry.kind == Kind::Directory { b"/" } else { b"" };
+        let (key, target) = ([&level.key[..], &entry.key, slash].concat(), [&target[..], slash].concat());
+        let selection = &self.scan.selection;
+        if !selection.excludes(&key)
+            && (selection.excludes(&target) || (*is_followed && !links::opens_nothing(&self.tree.store(), &key, &target).await?))
+        {
+            entry.kind = Kind::UnsafeLink;
+        }
+        Ok(())
+    }
+
     /// Fetches a page of the innermost directory. After an error the walk goes on behind that directory.
     async fn fetch(&mut self) -> Result<(), Error> {
         let mut level = self.levels.pop().expect("the caller has found a level");
@@ -117,6 +154,7 @@ impl<T: Tree> Walk<T> {
                 child.entry.kind = Kind::BrokenLink;
             }
             if !is_own(&child.entry.key) || self.scan.own_names == OwnNames::Show {
+                self.trace(&level, &mut child).await?;
                 level.listed.push_back(child);
             } else if self.scan.own_names == OwnNames::Sweep && is_abandoned(&child.entry.key, child.changed) {
                 self.tree.sweep(&level.cursor, &child.entry.key).await;

@@ -9,7 +9,7 @@ use farshore_live::{Random, World, WorldOptions, binary, pages, process, tree, w
 use farshore_objects::{BucketUrl, Credentials};
 use serde_json::Value;
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -72,6 +72,7 @@ fn a_change_that_keeps_the_size_and_the_time_is_neither_left_out_nor_deleted() {
         mkdir from; change() { echo $1 >from/f; touch -d @${2:-1000} from/f; }
         change 1; farshore sync from demo:/in
         change 2 999; farshore sync from demo:/in; farshore cat demo:/in/f
+        change 9 999; farshore sync from demo:/in; farshore cat demo:/in/f
         change 3 999; farshore sync from demo:/in --delete-src; farshore cat demo:/in/f; ls from
         change 4 999; farshore cp from/f demo:/in; farshore cat demo:/in/f
         change 5 999; farshore cp demo:/in/f from; cat from/f
@@ -79,7 +80,7 @@ fn a_change_that_keeps_the_size_and_the_time_is_neither_left_out_nor_deleted() {
         change 77; farshore sync from demo:/in --size-only; farshore cat demo:/in/f
     "#;
     let world = World::start(ONE_NODE);
-    assert_eq!(process::succeed(&mut world.script(PRIMARY, script), 5 * SOON), "2\n3\nf\n4\n4\n66\n66\n");
+    assert_eq!(process::succeed(&mut world.script(PRIMARY, script), 5 * SOON), "2\n9\n3\nf\n4\n4\n66\n66\n");
 }
 
 #[test]
@@ -102,6 +103,9 @@ fn a_volume_keeps_links_and_permissions_and_no_link_leads_out_of_its_directory()
     symlink("/outside", source.join("way")).unwrap();
     symlink("d0/../../outside/x", source.join("up")).unwrap();
     symlink("d0/../d1/f1", source.join("around")).unwrap();
+    fs::write(world.scratch("source/closed").join("x"), "private").unwrap();
+    fs::set_permissions(source.join("closed"), fs::Permissions::from_mode(0o700)).unwrap();
+    symlink("closed/x", source.join("leak")).unwrap();
     fs::write(world.scratch("outside").join("x"), "private").unwrap();
     symlink(".", source.join("circle")).unwrap();
     fs::write(plain.join("x"), "kept").unwrap();
@@ -112,8 +116,8 @@ fn a_volume_keeps_links_and_permissions_and_no_link_leads_out_of_its_directory()
     for from in ["source", "demo:/in"] {
         let refused = world.operate(PRIMARY, &format!("sync {from} followed"));
         assert!(refused.status.code() == Some(1) && refused.stderr.contains("up is a link that leads out"), "{refused:?}");
-        let copied = ["around", "way/x", "up"].map(|name| world.scratch("followed").join(name).exists());
-        assert_eq!(copied, [true, false, false], "{from}");
+        let copied = ["around", "way/x", "up", "leak"].map(|name| world.scratch("followed").join(name).exists());
+        assert_eq!(copied, [true, false, false, false], "{from}");
         fs::remove_dir_all(world.scratch("followed")).unwrap();
     }
     sync(&world, "demo:/in", "followed", "--copy-unsafe-links");

@@ -57,6 +57,8 @@ pub struct Trail {
     top: Ino,
     /// The inodes on the way, in order. They begin with the top if links are followed.
     pub reached: Vec<Attr>,
+    /// The names that lead to the last of them without a link, if the walk has begun at the root.
+    pub names: Vec<Vec<u8>>,
     /// The directories that this walk has made.
     pub made: Vec<Attr>,
     /// The last name, if the walk has come to it and has checked permissions. `None` for the top, and for a path that ends in `..`.
@@ -109,7 +111,7 @@ impl Volume {
 
     /// As [`Volume::walk`], and looks only into directories that `may_search` allows.
     pub(crate) async fn walk_for(&self, top: Ino, path: &[u8], how: Walk, may_search: Option<MaySearch<'_>>) -> Trail {
-        let mut trail = Trail { top, reached: Vec::new(), made: Vec::new(), entry: None, stop: None };
+        let mut trail = Trail { top, reached: Vec::new(), names: Vec::new(), made: Vec::new(), entry: None, stop: None };
         trail.stop = self.advance(&mut trail, path, how, may_search).await.err();
         trail
     }
@@ -136,6 +138,7 @@ impl Volume {
             }
             if follows && name == b".." {
                 trail.reached.push(self.getattr(self.parent(here).await?).await?);
+                trail.names.pop();
                 continue;
             }
             match self.step(here, &name, how, &mut trail.made).await {
@@ -147,10 +150,12 @@ impl Volume {
                     let target = self.readlink(link.ino).await?;
                     if target.starts_with(b"/") {
                         trail.reached.push(self.getattr(Ino::ROOT).await?);
+                        trail.names.clear();
                     }
                     remaining.extend(reversed(&target, Walk { makes: None, ..how }));
                 }
                 found => {
+                    trail.names.extend(found.is_ok().then(|| name.clone()));
                     trail.entry = directory.filter(|_| is_last).map(|directory| Entry { directory, name });
                     trail.reached.push(found?);
                 }

@@ -31,6 +31,13 @@ fn entry((object, mark): ListedObject, markers: Markers) -> Option<Entry> {
 }
 
 impl Bucket {
+    /// Whether a single object stands for a directory, as far as its key and the keys below it tell.
+    pub(super) async fn is_marker(&self, object: &Entry) -> Result<bool, Error> {
+        let below = [&object.key[..], b"/"].concat();
+        Ok(object.size == 0
+            && (object.key.ends_with(FOLDER_SUFFIX) || self.objects.has_any(name(&below)?).await.map_err(general)?))
+    }
+
     pub(super) fn entries(self, scan: Scan) -> Listing {
         // A listing begins after a key, and the selection at one.
         let mut before = scan.selection.start.utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned();

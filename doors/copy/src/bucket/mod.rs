@@ -4,6 +4,7 @@ mod listing;
 mod sort;
 mod uploads;
 
+use crate::entry::broken_rule;
 use crate::{
     Attributes, Content, Entry, Error, ErrorKind, Inherit, Kind, Limit, Listing, Missing, PART_BYTES, Reader, Scan, Store,
 };
@@ -140,6 +141,20 @@ impl Store for Bucket {
 
     async fn stat(&self, key: &[u8], _: bool) -> Result<Option<Entry>, Error> {
         Ok(self.judge(self.objects.head(name(key)?).await, failed).await?.map(entry_of))
+    }
+
+    /// MinIO lists nothing below `NAME/` while there is an object `NAME`.
+    async fn check_absent(&self, key: &[u8], skips_markers: bool) -> Result<(), Error> {
+        if broken_rule(&Entry::new(key.to_vec(), Kind::File, 0, Timestamp::default()), false).is_some() {
+            return Ok(());
+        }
+        let Some(found) = self.stat(key, false).await? else { return Ok(()) };
+        if skips_markers && self.is_marker(&found).await? {
+            return Ok(());
+        }
+        let fix = "repeat the command, and if that fails too, rename the object that has the name of a directory above it";
+        let message = format!("the copy of {} stays, because the source has that object but did not list it; {fix}", quoted(key));
+        Err(Error::new(ErrorKind::Entry, message))
     }
 
     async fn open(&self, entry: &Entry, _: bool) -> Result<Arc<dyn Reader>, Error> {

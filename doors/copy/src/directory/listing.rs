@@ -6,9 +6,8 @@
 use super::top::{Top, entry_of};
 use crate::entry::is_own;
 use crate::walk::{Child, Identity, PAGE, Tree};
-use crate::{Entry, Error, Kind};
+use crate::{Directory, Entry, Error, Kind, Store};
 use farshore_control::drafts::is_abandoned;
-use farshore_types::Timestamp;
 use rustix::fs::{self, AtFlags, Dir, Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::BinaryHeap;
@@ -58,6 +57,10 @@ impl Names {
 impl Tree for Names {
     type Cursor = Cursor;
 
+    fn store(&self) -> impl Store {
+        Directory { top: self.top.clone(), mounts: Vec::new() }
+    }
+
     async fn top(&self) -> Result<Option<(Cursor, Identity)>, Error> {
         let directory = match self.top.directory() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -71,10 +74,11 @@ impl Tree for Names {
     async fn enter(&self, parent: &Cursor, child: &Child) -> Result<Cursor, Error> {
         let (above, name, key) =
             (parent.directory.clone(), child.entry.key.clone(), [&parent.key[..], &child.entry.key, b"/"].concat());
-        let (top, path, is_followed) = (self.top.clone(), key.clone(), child.is_followed);
+        let (top, path, is_followed) =
+            (self.top.clone(), child.entry.target.clone().unwrap_or_else(|| key.clone()), child.is_followed);
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let open = move || match is_followed {
-            true => top.open(&path, flags, true).map(OwnedFd::from),
+            true => top.open(&path, flags, top.follows_unsafe_links).map(OwnedFd::from),
             false => Ok(fs::openat(above, name, flags | OFlags::NOFOLLOW, Mode::empty())?),
         };
         let directory = self.call(&key, open).await?;
@@ -148,13 +152,20 @@ fn child(directory: &OwnedFd, name: Vec<u8>) -> io::Result<Option<Child>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         found => found?,
     };
-    Ok(Some(Child { entry: entry_of(name, &found), is_followed: false, changed: Timestamp { secs: found.ctime(), nanos: 0 } }))
+    let entry = entry_of(name, &found);
+    Ok(Some(Child { changed: entry.changed, entry, is_followed: false }))
 }
 
 /// What a link leads to, which is in the directory with this key.
 fn followed(top: &Top, directory: &[u8], link: Child) -> Child {
-    let entry = match top.open(&[directory, &link.entry.key].concat(), OFlags::PATH, true).and_then(|file| file.metadata()) {
-        Ok(found) => entry_of(link.entry.key, &found),
+    let key = [directory, &link.entry.key].concat();
+    let follow = || {
+        let target = (!top.follows_unsafe_links).then(|| top.target(&key)).transpose()?;
+        let found = top.open(target.as_ref().unwrap_or(&key), OFlags::PATH, top.follows_unsafe_links)?.metadata()?;
+        Ok::<_, io::Error>((found, target))
+    };
+    let entry = match follow() {
+        Ok((found, target)) => Entry { target, ..entry_of(link.entry.key, &found) },
         Err(error) if Errno::from_io_error(&error) == Some(Errno::XDEV) => Entry { kind: Kind::UnsafeLink, ..link.entry },
         Err(_) => Entry { kind: Kind::BrokenLink, ..link.entry },
     };

@@ -141,9 +141,10 @@ impl Store for Directory {
     }
 
     async fn open(&self, entry: &Entry, follows_links: bool) -> Result<Arc<dyn Reader>, Error> {
+        let real_key = entry.real_key().to_vec();
         // A FIFO that has taken the name would block an ordinary open.
         let opened = self.call("read", &entry.key, move |top, key| {
-            let file = top.open(key, OFlags::RDONLY | OFlags::NONBLOCK, follows_links)?;
+            let file = top.open(&real_key, OFlags::RDONLY | OFlags::NONBLOCK, follows_links && top.follows_unsafe_links)?;
             Ok((entry_of(key.to_vec(), &file.metadata()?), file))
         });
         match opened.await {

@@ -122,9 +122,14 @@ impl Top {
             Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::LOOP | Errno::NOTDIR)) => {}
             plain => return plain,
         }
+        self.open(&self.target(key)?, flags, false)
+    }
+
+    /// The key without links that a key leads to. Fails with `EXDEV` if that is outside.
+    pub fn target(&self, key: &[u8]) -> io::Result<Vec<u8>> {
         let real = self.path.join(OsStr::from_bytes(key)).canonicalize()?;
         let below = real.strip_prefix(&self.path).map_err(|_| Errno::XDEV)?.as_os_str().as_bytes();
-        self.open(if below.is_empty() { TOP } else { below }, flags, false)
+        Ok(if below.is_empty() { TOP } else { below }.to_vec())
     }
 
     pub fn open(&self, key: &[u8], flags: OFlags, follows_links: bool) -> io::Result<File> {
@@ -177,7 +182,8 @@ pub(super) fn entry_of(key: Vec<u8>, found: &Metadata) -> Entry {
     let permissions = Some(Permissions { mode: (found.mode() & 0o7777) as u16, uid: found.uid(), gid: found.gid() });
     let modified = Timestamp { secs: found.mtime(), nanos: found.mtime_nsec() as u32 };
     let entry = Entry::new(key, kind, if kind == Kind::File { found.len() } else { 0 }, modified);
-    Entry { permissions, identity: (found.dev(), found.ino()), may_have_xattrs: true, ..entry }
+    let changed = Timestamp { secs: found.ctime(), nanos: found.ctime_nsec() as u32 };
+    Entry { changed, permissions, identity: (found.dev(), found.ino()), may_have_xattrs: true, ..entry }
 }
 
 /// The device number as the kernel encodes it for FUSE, in 32 bits.

@@ -154,14 +154,18 @@ impl Importer {
         let volume = &self.destination.volume;
         let unlink = async {
             let (parent, name) = self.destination.parent(key, false).await?;
-            let Some(file) = names::entry(volume, parent, name).await?.filter(is_imported) else { return Ok(false) };
+            let Some(file) = names::entry(volume, parent, name).await?.filter(is_imported) else { return Ok(Ok(false)) };
             if self.origin(&file, key).await?.is_none() {
-                return Ok(false);
+                return Ok(Ok(false));
             }
-            volume.unlink_inode(parent, name, file.ino).await.map(|()| true)
+            if let Err(unlisted) = self.source.check_absent(key, true).await {
+                return Ok(Err(unlisted));
+            }
+            volume.unlink_unchanged(parent, name, &file).await.map(|()| Ok(true))
         };
         match unlink.await {
-            Ok(true) => {}
+            Ok(Ok(true)) => {}
+            Ok(Err(unlisted)) => return Err(unlisted),
             Err(error) if !error.is_missing() && !error.is(Refusal::Changed) => {
                 return Err(self.destination.failed(key, &error));
             }

@@ -2,7 +2,7 @@
 
 use super::{VolumeDirectory, entry_of};
 use crate::walk::{Child, Identity, PAGE, Tree};
-use crate::{Error, Kind};
+use crate::{Entry, Error, Kind, Store};
 use farshore_types::{DirEntry, Ino, NodeKind};
 
 pub(crate) struct Cursor {
@@ -14,6 +14,10 @@ pub(crate) struct Cursor {
 
 impl Tree for VolumeDirectory {
     type Cursor = Cursor;
+
+    fn store(&self) -> impl Store {
+        self.clone()
+    }
 
     async fn top(&self) -> Result<Option<(Cursor, Identity)>, Error> {
         Ok(self.top.get().map(|&ino| (Cursor { ino, key: vec![], after: None, has_ended: false }, (0, ino.0))))
@@ -41,7 +45,7 @@ impl Tree for VolumeDirectory {
             if is_followed {
                 let key = [&cursor.key[..], &entry.key].concat();
                 match self.find_inside(&key).await {
-                    Ok(Some(found)) => entry = entry_of(entry.key, &found),
+                    Ok(Some((found, target))) => entry = Entry { target, ..entry_of(entry.key, &found) },
                     Ok(None) => entry.kind = Kind::UnsafeLink,
                     Err(error) if error.is_missing() => entry.kind = Kind::BrokenLink,
                     Err(error) => return Err(self.failed(&key, &error)),

@@ -181,14 +181,14 @@ impl VolumeDirectory {
         }
         if follows_links {
             let outside = || FsError::refused(Refusal::NotPermitted, "follow a link out of the source");
-            return self.find_inside(key).await?.ok_or_else(outside);
+            return self.find_inside(key).await?.map(|(attr, _)| attr).ok_or_else(outside);
         }
         let (parent, name) = self.parent(key, false).await?;
         self.volume.lookup_current(parent, name).await
     }
 
-    /// What the links in a key lead to; `None` if that is outside, and they may not lead there.
-    async fn find_inside(&self, key: &[u8]) -> Result<Option<Attr>, FsError> {
+    /// What the links in a key lead to, with its [target](Entry::target); `None` if that is outside, and they may not lead there.
+    async fn find_inside(&self, key: &[u8]) -> Result<Option<(Attr, Option<Vec<u8>>)>, FsError> {
         let how = Walk { links: Links::All, ..Walk::default() };
         let trail = self.volume.walk(Ino::ROOT, &[&self.path, key].concat(), how).await;
         // `..` and an absolute link return to a directory that the walk has passed, so this ends as the path without links.
@@ -197,8 +197,9 @@ impl VolumeDirectory {
             path.truncate(path.iter().position(|above| *above == attr.ino).unwrap_or(path.len()));
             path.push(attr.ino);
         }
-        let is_inside = self.follows_unsafe_links || self.top.get().is_some_and(|top| path.contains(top));
-        Ok(trail.end()?.filter(|_| is_inside).cloned())
+        let depth = path.iter().position(|ino| self.top.get() == Some(ino)).filter(|_| !self.follows_unsafe_links);
+        let target = depth.and_then(|depth| trail.names.get(depth..)).map(|names| names.join(&b'/'));
+        Ok(trail.end()?.filter(|_| self.follows_unsafe_links || target.is_some()).map(|attr| (attr.clone(), target)))
     }
 
     /// Follows links. An absolute one begins at the volume's root.
@@ -238,7 +239,13 @@ fn entry_of(key: Vec<u8>, attr: &Attr) -> Entry {
     };
     let permissions = Some(Permissions { mode: attr.mode, uid: attr.uid, gid: attr.gid });
     let may_have_xattrs = attr.flags.has_any(InodeFlags::XATTRS);
-    Entry { permissions, identity: (0, attr.ino.0), may_have_xattrs, ..Entry::new(key, kind, size, attr.mtime) }
+    Entry {
+        changed: attr.ctime,
+        permissions,
+        identity: (0, attr.ino.0),
+        may_have_xattrs,
+        ..Entry::new(key, kind, size, attr.mtime)
+    }
 }
 
 #[async_trait]
@@ -293,8 +300,12 @@ impl Store for VolumeDirectory {
     }
 
     async fn open(&self, entry: &Entry, follows_links: bool) -> Result<Arc<dyn Reader>, Error> {
-        let open = async { farshore_server::Reader::open(&self.volume, self.find(&entry.key, follows_links).await?.ino).await };
-        let file = open.await.map_err(|error| self.failed(&entry.key, &error))?;
+        let failed = |error| self.failed(&entry.key, &error);
+        let found = self.find(entry.real_key(), follows_links && self.follows_unsafe_links).await.map_err(failed)?;
+        if found.kind != NodeKind::File {
+            return Err(Error::changed(&self.shown(&entry.key)));
+        }
+        let file = farshore_server::Reader::open(&self.volume, found.ino).await.map_err(failed)?;
         Ok(Arc::new(OpenFile { store: self.clone(), entry: entry_of(entry.key.clone(), &file.attr), file }))
     }
 

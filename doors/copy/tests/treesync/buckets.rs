@@ -1,6 +1,6 @@
 //! Buckets over the wire: listings, versions and parts.
 
-use crate::support::{Planted, Served, Tree, keys, run, url};
+use crate::support::{Planted, Served, Tree, keys, next_second, run, url};
 use bytes::Bytes;
 use farshore_objects::conformance::canned::{answer, serve};
 use farshore_objects::{ObjectMeta, PinnedError, PlainBucket};
@@ -57,8 +57,13 @@ async fn a_change_that_keeps_the_size_passes_through_a_bucket() {
         run(served.store("").await, back.store(), |_| {}).await.done();
         assert_eq!(back.words(), source.words());
     }
+    fs::write(source.path("f"), "3").unwrap();
     source.touch("f", 1000);
-    assert_eq!(run(source.store(), served.store("").await, |_| {}).await.done().checked, 0, "the object is later");
+    next_second().await;
+    for expected in [(1, 1), (0, 0)] {
+        let counts = run(source.store(), served.store("").await, |_| {}).await.done();
+        assert_eq!((counts.checked, counts.copied), expected);
+    }
 }
 
 #[tokio::test]
@@ -98,7 +103,12 @@ async fn a_second_page_that_is_refused_cut_short_or_out_of_order_deletes_nothing
     ] {
         let (first, destination) = (first.clone(), Tree::of("a=d m=x n=x z=d"));
         ["m", "n"].into_iter().for_each(|name| destination.touch(name, 0));
-        let address = serve(move |head| if head.contains("continuation-token") { second.clone() } else { first.clone() }).await;
+        let address = serve(move |head| match head {
+            _ if head.starts_with("HEAD") => answer("404 Not Found", "", ""),
+            _ if head.contains("continuation-token") => second.clone(),
+            _ => first.clone(),
+        });
+        let address = address.await;
         let source = Arc::new(Bucket::open(&url(address, ""), keys()).await.unwrap());
         let outcome = run(source, destination.store(), |it| it.delete_dst = true).await;
         assert_eq!((destination.words().as_str(), outcome.ended.is_ok()), (left, left == "m=x n=x"), "{:?}", outcome.ended);

@@ -1,6 +1,6 @@
 //! What each option copies and deletes.
 
-use crate::support::{Planted, Tree, run};
+use crate::support::{Planted, Tree, next_second, run};
 use farshore_treesync::{Content, Counts, Options, PART_BYTES, Replace, Rule};
 use futures::{StreamExt, TryStreamExt};
 use std::fs;
@@ -25,29 +25,29 @@ fn contents(tree: &Tree) -> String {
 async fn each_flag_chooses_its_files_and_a_dry_run_predicts_them() {
     const ALL: &str = "ass bs css dx es fs";
     let cases: [(Set, &str, &str); 17] = [
-        (|_| {}, ALL, "ass bs css dx ed fs gd"),
+        (|_| {}, ALL, "ass bs css dx es fs gd"),
         (|it| it.replace = Replace::IfSizeDiffers, ALL, "ass bd css dx ed fs gd"),
         (|it| it.replace = Replace::IfNewer, ALL, "ass bs cd dx ed fs gd"),
         (|it| it.replace = Replace::Always, ALL, "ass bs css dx es fs gd"),
         (|it| it.replace = Replace::Never, ALL, "ad bd cd dx ed fs gd"),
-        (|it| it.existing = true, ALL, "ass bs css dx ed gd"),
+        (|it| it.existing = true, ALL, "ass bs css dx es gd"),
         (|it| it.check_all = true, ALL, "ass bs css dx es fs gd"),
         (|it| (it.check_all, it.replace) = (true, Replace::IfNewer), ALL, "ass bs cd dx es fs gd"),
-        (|it| it.delete_dst = true, ALL, "ass bs css dx ed fs"),
+        (|it| it.delete_dst = true, ALL, "ass bs css dx es fs"),
         (|it| it.delete_src = true, "ass bs css es fs", "ass bs css dx es fs gd"),
         (|it| (it.delete_src, it.replace) = (true, Replace::IfSizeDiffers), "ass bs css es fs", "ass bs css dx es fs gd"),
         (|it| (it.delete_src, it.check_all) = (true, true), "ass bs css es fs", "ass bs css dx es fs gd"),
         (|it| it.delete_src_after = true, "", "ass bs css dx es fs gd"),
         (|it| (it.limit, it.delete_dst) = (Some(2), true), ALL, "ass bs cd dx ed gd"),
-        (|it| (it.selection.start, it.selection.end) = (b"c-older".into(), Some(b"f-new".into())), ALL, "ad bd css dx ed fs gd"),
-        (|it| (it.selection.sizes, it.delete_dst) = (0..=1, true), ALL, "ad bs cd dx ed fs"),
+        (|it| (it.selection.start, it.selection.end) = (b"c-older".into(), Some(b"f-new".into())), ALL, "ad bd css dx es fs gd"),
+        (|it| (it.selection.sizes, it.delete_dst) = (0..=1, true), ALL, "ad bs cd dx es fs"),
         (|it| it.selection.times = 0..=999, ALL, "ad bd css dx ed gd"),
     ];
     for (number, (set, left, copied)) in cases.into_iter().enumerate() {
         let (source, destination) = (Tree::of(SOURCE), Tree::of(DESTINATION));
         for (name, seconds) in [("a-size", 1000), ("b-newer", 1001), ("c-older", 999), ("d-same", 1000), ("e-differs", 1000)] {
-            source.touch(name, seconds);
             destination.touch(name, 1000);
+            source.touch(name, seconds);
         }
         let dry = |it: &mut Options| {
             set(it);
@@ -74,13 +74,21 @@ async fn within_one_second_update_copies_a_later_change_and_keeps_a_later_copy()
 }
 
 #[tokio::test]
-async fn an_equal_file_with_another_time_is_compared_once() {
-    let (source, destination) = (Tree::of("f=x"), Tree::of("f=x"));
-    source.touch("f", 1000);
-    for checked in [1, 0] {
+async fn an_equal_file_is_compared_once_and_a_change_that_keeps_size_and_time_is_copied() {
+    let source = Tree::of("link>v1 other=x same=x v1/f=1 v2/f=2");
+    let destination = Tree::of("link/f=1 other=x same=x v1/f=1 v2/f=2");
+    ["link/f", "same", "v1/f", "v2/f"].into_iter().for_each(|name| destination.touch(name, 1000));
+    ["other", "same", "v1/f", "v2/f"].into_iter().for_each(|name| source.touch(name, 1000));
+    next_second().await;
+    for checked in [5, 0] {
         let counts = run(source.store(), destination.store(), |_| {}).await.done();
         assert_eq!((counts.checked, counts.copied), (checked, 0));
     }
+    fs::write(source.path("same"), "y").unwrap();
+    source.touch("same", 1000);
+    fs::remove_file(source.path("link")).and_then(|()| std::os::unix::fs::symlink("v2", source.path("link"))).unwrap();
+    assert_eq!(run(source.store(), destination.store(), |_| {}).await.done().checked, 2);
+    assert_eq!(destination.words(), "link/f=2 other=x same=y v1/f=1 v2/f=2");
 }
 
 #[tokio::test]
@@ -142,6 +150,28 @@ async fn law_36_without_perms_a_new_copy_allows_no_more_than_its_source() {
         let new = usize::from(!old.is_empty());
         assert_eq!(modes[new..], MODES[new..], "{dirs} {old}");
     }
+}
+
+#[tokio::test]
+async fn law_36_without_perms_a_copy_that_exists_is_closed_with_its_source() {
+    const ALL: &str = "d/f=s replaced=s same=s shared/f=s";
+    const NAMES: [&str; 7] = ["", "d", "d/f", "replaced", "same", "shared", "shared/f"];
+    let (source, destination) = (Tree::of(&ALL.replace("replaced=s", "replaced=ss")), Tree::of(ALL));
+    let chmod = |tree: &Tree, modes: [u32; 7]| NAMES.into_iter().zip(modes).for_each(|(name, mode)| tree.chmod(name, mode));
+    let modes = || NAMES.map(|name| fs::metadata(destination.path(name)).unwrap().mode() & 0o7777);
+    let open = [0o755, 0o2755, 0o644, 0o644, 0o604, 0o1777, 0o644];
+    chmod(&source, [0o755, 0o750, 0o644, 0o440, 0o640, 0o700, 0o644]);
+    chmod(&destination, open);
+    let predicted = run(source.store(), destination.store(), |it| it.dry = true).await.done();
+    assert_eq!(modes(), open);
+    assert_eq!(run(source.store(), destination.store(), |_| {}).await.done().updated, predicted.updated);
+    assert_eq!(modes(), [0o755, 0o2750, 0o644, 0o640, 0o600, 0o1777, 0o600]);
+
+    source.chmod("", 0o700);
+    fs::write(source.path("new"), "s").unwrap();
+    run(source.store(), destination.store(), |_| {}).await.done();
+    assert_eq!(modes(), [0o755, 0o2700, 0o644, 0o600, 0o600, 0o1777, 0o600]);
+    assert_eq!(fs::metadata(destination.path("new")).unwrap().mode() & 0o777, 0o600);
 }
 
 #[tokio::test]

@@ -14,10 +14,11 @@ fn parameter(head: &str, name: &str) -> String {
     farshore_objects::percent::decode_listed(value.unwrap_or_default()).unwrap()
 }
 
-/// Lists two keys at a time as SeaweedFS does, with the slash before all other characters. Each object has the content `x`.
+/// Lists two keys at a time as SeaweedFS does, with the slash before all other characters. Each object has the content `x`, and only `gone` is absent.
 fn by_directories(head: &str, all: &str) -> String {
     if !head.contains("list-type") {
-        return answer("200 OK", "etag: \"e\"\r\n", "x");
+        let is_absent = head.contains(" /shore/gone");
+        return if is_absent { answer("404 Not Found", "", "") } else { answer("200 OK", "etag: \"e\"\r\n", "x") };
     }
     let order = |key: &str| key.replace('/', "\0");
     let after = order(&parameter(head, "continuation-token")).max(order(&parameter(head, "start-after")));
@@ -48,6 +49,17 @@ async fn a_service_that_lists_by_directories_is_read_whole_and_nothing_of_it_is_
 }
 
 #[tokio::test]
+async fn the_copy_of_an_object_that_the_listing_leaves_out_stays() {
+    let bucket = canned(|head| by_directories(head, "a z")).await;
+    let tree = Tree::of("a/hidden=x gone=d z=x");
+    for dry in [true, false] {
+        let outcome = run(bucket.clone(), tree.store(), |it| (it.delete_dst, it.dry) = (true, dry)).await;
+        assert!(outcome.failures.contains("a/hidden stays") && outcome.counts.failed >= 1, "{}", outcome.failures);
+    }
+    assert_eq!(tree.words(), "a/hidden=x z=x");
+}
+
+#[tokio::test]
 async fn markers_of_every_form_are_directories_for_a_file_system_and_objects_for_a_bucket() {
     const FILES: &str = "emr/f=1 emr2=1 plain.csv=1 plain= table.csv=1 table/f=1 top/both/f=1";
     let served = Served::start().await;
@@ -56,8 +68,8 @@ async fn markers_of_every_form_are_directories_for_a_file_system_and_objects_for
     for (key, content) in FILES.split(' ').map(|word| word.split_once('=').unwrap()).chain(markers.map(|key| (key, ""))) {
         objects.put(&format!("from/{key}"), content.into()).await.unwrap();
     }
-    let (source, files, tree) = (served.store("from").await, Tree::of(""), Tree::of(""));
-    run(source.clone(), files.store(), |_| {}).await.done();
+    let (source, files, tree) = (served.store("from").await, Tree::of("table="), Tree::of(""));
+    run(source.clone(), files.store(), |it| it.delete_dst = true).await.done();
     assert_eq!(files.words(), FILES);
     assert_eq!(run(files.store(), source.clone(), |it| it.delete_dst = true).await.done().deleted_dst, 0);
     for copied in [12, 0] {

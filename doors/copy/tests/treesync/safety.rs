@@ -1,12 +1,13 @@
 //! What a sync must never destroy, and where it must never write.
 
 use crate::support::{Planted, Served, Tree, run};
-use farshore_treesync::{Content, Directory, Error, ErrorKind, Listing, Options, PART_BYTES};
+use farshore_treesync::{Content, Directory, Error, ErrorKind, Listing, Options, PART_BYTES, Rule};
 use futures::{StreamExt, stream};
 use std::fs;
 use std::num::NonZero;
 use std::os::unix::fs::symlink;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 fn deleting(options: &mut Options) {
     (options.delete_dst, options.delete_src) = (true, true);
@@ -114,6 +115,42 @@ async fn law_36_no_link_leads_out_of_the_source_even_if_it_appears_after_the_lis
 }
 
 #[tokio::test]
+async fn law_36_no_link_leads_to_what_is_private_or_excluded() {
+    let source = Tree::of(
+        "cached>data/cache/f data/cache/f=c data/f=s home/a/f=p home/b/own>../a/f home/inside>a/f leak>home/a/f through>home/a via>data",
+    );
+    ["home", "home/a"].into_iter().for_each(|name| source.chmod(name, 0o700));
+    source.chmod("", 0o755);
+    for perms in [false, true] {
+        let (destination, rules) = (Tree::of(""), vec![Rule::Exclude("/data/cache/".parse().unwrap())]);
+        let outcome = run(source.store(), destination.store(), |it| (it.selection.rules, it.perms) = (rules, perms)).await;
+        let refused = Vec::from_iter(outcome.failures.lines().map(|line| line.split_once(" leads by a link").unwrap().0));
+        assert_eq!(refused, ["cached", "leak", "through", "via/cache"]);
+        assert_eq!(destination.words(), "data/f=s home/a/f=p home/b/own=p home/inside=p via/f=s");
+    }
+}
+
+#[tokio::test]
+async fn law_37_a_source_stays_whose_change_after_its_copy_has_kept_the_size_and_the_time() {
+    let (source, destination) = (Tree::of("changed=1 linked=s"), Tree::of(""));
+    fs::hard_link(source.path("linked"), source.path("twin")).unwrap();
+    fs::write(source.path("z"), "last").unwrap();
+    source.touch("changed", 1000);
+    let changed = source.path("changed");
+    let changing = Planted::content(destination.store(), move |content| {
+        if content.size > 1 {
+            // The ctime may count in ticks.
+            std::thread::sleep(Duration::from_millis(20));
+            fs::write(&changed, "2").unwrap();
+            fs::File::open(&changed).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(1000)).unwrap();
+        }
+        content
+    });
+    let outcome = run(source.store(), changing, |it| (it.delete_src_after, it.threads) = (true, NonZero::<u16>::MIN)).await;
+    assert_eq!((source.words().as_str(), outcome.counts.failed), ("changed=2", 1), "{}", outcome.failures);
+}
+
+#[tokio::test]
 async fn a_source_is_not_deleted_as_its_own_copy_or_behind_a_link() {
     const ALL: &str = "a/f=x alias>a from/link>../a";
     let tree = Tree::of(ALL);
@@ -153,7 +190,7 @@ async fn law_38_a_source_stays_if_the_destination_has_undone_its_copy() {
     let undoing = Planted::undoing(destination.store(), move || {
         let _ = fs::remove_file(&gone);
         fs::write(&other, "d").unwrap();
-        fs::File::open(&other).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        fs::File::open(&other).unwrap().set_modified(UNIX_EPOCH).unwrap();
     });
     let outcome = run(source.store(), undoing, |it| it.delete_src_after = true).await;
     assert_eq!(outcome.failures.matches("the destination does not have its content").count(), 2, "{}", outcome.failures);

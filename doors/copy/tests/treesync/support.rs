@@ -7,6 +7,7 @@ use farshore_treesync::*;
 use farshore_types::NewNode;
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
@@ -45,6 +46,10 @@ impl Tree {
 
     pub fn touch(&self, name: &str, seconds: u64) {
         fs::File::open(self.path(name)).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
+    }
+
+    pub fn chmod(&self, name: &str, mode: u32) {
+        fs::set_permissions(self.path(name), fs::Permissions::from_mode(mode)).unwrap();
     }
 
     /// The inverse of [`Tree::of`], which names only directories that are empty.
@@ -93,6 +98,11 @@ pub async fn run(source: Arc<dyn Store>, destination: Arc<dyn Store>, set: impl 
     }));
     let ended = sync(source, destination, options, monitor.clone()).await;
     Outcome { ended, counts: monitor.counts(), failures: failures.lock().unwrap().clone() }
+}
+
+/// What changes from now on has a later ctime in whole seconds. The kernel's clock for files lags by a tick.
+pub async fn next_second() {
+    tokio::time::sleep(Duration::from_millis(1050)).await;
 }
 
 pub fn keys() -> Option<Credentials> {

@@ -39,10 +39,15 @@ fn law_36_sync_and_cp_keep_acls_and_owners() {
     let copies = [mount.join("tree"), world.scratch("back")];
     assert_eq!(copies.each_ref().map(|copy| shell(copy, SHOW)), [access.as_str(); 2]);
 
-    shell(&world.scratch("public"), "echo newer > file; chmod 644 file");
+    shell(&world.scratch("public"), "echo newer > file; chmod 664 file; chgrp 1000 file");
     for copy in &copies {
         world.operate(PRIMARY, &format!("sync public {}", copy.display())).done();
         assert_eq!((shell(copy, "cat file"), shell(copy, SHOW)), ("newer\n".to_owned(), access.clone()));
+    }
+    shell(&world.scratch("public"), "echo private > file; chmod 600 file");
+    for (to, copy) in ["demo:/tree", "back"].iter().zip(&copies) {
+        world.operate(PRIMARY, &format!("sync public {to}")).done();
+        assert_eq!(shell(copy, "cat file; stat -c '%a %u' file"), "private\n600 1000\n");
     }
 
     shell(&source, "setfacl -b .; chmod 750 .");
