@@ -31,6 +31,9 @@ use std::path::{Path, PathBuf};
 
 /// The file that marks a directory as that of a load, and that a running one has locked.
 const LOCK: &str = "farshore-load";
+/// A dump keeps no block from being deleted.
+const BLOCK_GONE: &str = "the block was lost, or was deleted since the dump after a change, a merge or a repack. \
+                          Write a new dump, or restore a backup; only a backup keeps old blocks";
 
 /// The options of [`load`].
 #[derive(Clone, Debug, Default)]
@@ -212,10 +215,7 @@ impl Load<'_> {
                 begun
             }
             Head::Farshore(head) => {
-                let fix = format!(
-                    "one region must have the bucket of {}. If so, the block was deleted since the dump, or lost: write a new dump",
-                    head.volume.name
-                );
+                let fix = format!("one region must have the bucket of {}. If so, {BLOCK_GONE}", head.volume.name);
                 let mut own = OwnBlocks {
                     buckets: vec![bucket.clone()],
                     volume: &head.volume.name,
@@ -233,6 +233,7 @@ impl Load<'_> {
                 .await?;
                 // Only a volume that is being loaded may get objects under ids that it has not issued (law 17).
                 let (mut primary, state) = self.begin(begun).await?;
+                own.fix = format!("run `farshore destroy {name}`, because {BLOCK_GONE}");
                 table = self.work.join(format!("copied-to-{}", primary.record().await?.uuid));
                 let ids = Renumbering::of_slices(&self.plan.head, &slices).map_err(of_work)?;
                 let (codec, compression) = (&self.target.codec, head.volume.compression);

@@ -157,6 +157,7 @@ fn a_mount_repacks_what_is_mostly_dead_and_gc_the_rest_while_a_snapshot_keeps_it
     remove(&world, "dense", |at| at % 8 == 1);
     remove(&world, "sparse", |at| at % 4 != 1);
     run(&world, "snapshot create demo one");
+    run(&world, "dump demo demo.dump");
     let before = dead_bytes(&world);
 
     let near = world.mount(spec("near", PRIMARY, &[]));
@@ -173,6 +174,8 @@ fn a_mount_repacks_what_is_mostly_dead_and_gc_the_rest_while_a_snapshot_keeps_it
     let live = ((FILES - FILES / 8 + FILES / 4) * FILE_BYTES) as u64;
     let stored = |region| world.blocks(region).keys().filter_map(|name| blocks::size_of(name)).sum::<u64>();
     wait_for("the buckets to have only live bytes", 3 * SOON, || ([PRIMARY, MIRROR].map(stored) == [live; 2]).then_some(()));
+    assert_refused(&world, "load loaded demo.dump --primary us-east", "a merge or a repack");
+    assert_refused(&world, "ls loaded:/", "loaded");
     for mount in [near, quiet(&world, "far", MIRROR)] {
         tree::assert_equal(&expected(&world, ""), &mount.join(".snapshots/one"));
         tree::assert_equal(&expected(&world, "sparse"), &mount.join("sparse"));
@@ -342,10 +345,13 @@ fn packed_files_come_back_from_a_dump_and_from_a_backup() {
 
     let (name, last_clone) = crowd_a_pack(&world);
     run(&world, "dump demo demo.dump");
+    let packs = run(&world, "gc demo")["packs"].clone();
+    // The backup keeps the old packs, which the dump names.
+    assert_eq!(run(&world, "gc demo --delete")["packs"]["dead_bytes"], 0);
     run(&world, "load loaded demo.dump --primary us-east");
     let loaded = world.mount_volume("loaded", spec("loaded", PRIMARY, &["--no-bgjob"]));
     tree::assert_equal(&expected(&world, "tree"), &loaded.join("tree"));
     assert_eq!(fs::read(loaded.join(&last_clone)).unwrap(), fs::read(expected(&world, "tree").join(name)).unwrap());
     run(&world, "fsck loaded");
-    assert_eq!(run(&world, "gc loaded")["packs"], run(&world, "gc demo")["packs"], "the packs are recognised");
+    assert_eq!(run(&world, "gc loaded")["packs"], packs, "the packs are recognised");
 }
