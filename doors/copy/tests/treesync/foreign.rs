@@ -14,7 +14,8 @@ fn parameter(head: &str, name: &str) -> String {
     farshore_objects::percent::decode_listed(value.unwrap_or_default()).unwrap()
 }
 
-/// Lists two keys at a time as SeaweedFS does, with the slash before all other characters. Each object has the content `x`, and only `gone` is absent.
+/// Lists two keys at a time as SeaweedFS does, with the slash before all other characters. Each object has the content `x`.
+/// Only `gone` is absent.
 fn by_directories(head: &str, all: &str) -> String {
     if !head.contains("list-type") {
         let is_absent = head.contains(" /shore/gone");
