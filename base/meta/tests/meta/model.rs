@@ -104,7 +104,7 @@ impl Model {
                 assert!(self.nodes.insert(made, node).is_none(), "law 7: an inode number is used once");
                 self.set(*parent, name, Some(made));
             }
-            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => {
+            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } | Op::UnlinkVersion { parent, name, .. } => {
                 let ino = *self.names(*parent)?.get(name).ok_or(ErrorKind::NotFound)?;
                 if self.is_directory(ino) {
                     return Err(ErrorKind::IsDirectory);

@@ -243,7 +243,7 @@ impl Oracle {
         Some(match &*request.op.effective()? {
             Op::Make { parent, name, node: NewNode::Directory, .. } => plain(Verb::Mkdir, Some(before.path(*parent, name))),
             Op::Make { parent, name, .. } => plain(Verb::Create, Some(before.path(*parent, name))),
-            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => {
+            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } | Op::UnlinkVersion { parent, name, .. } => {
                 plain(Verb::Unlink, Some(before.path(*parent, name)))
             }
             Op::Rename { parent, name, new_parent, new_name, mode } => {
