@@ -33,6 +33,8 @@ pub struct ObjectMeta {
     pub parts: Option<PartSums>,
     /// When the object was written, in seconds since 1970 by the bucket's clock; `None` if the bucket does not report it.
     pub modified_unix_seconds: Option<u64>,
+    /// The modification time of its source, if its metadata has one and the bucket reports that.
+    pub mtime: Option<farshore_types::Timestamp>,
     /// This version of the object; `None` in the listings of a [`Bucket`].
     pub tag: Option<Tag>,
 }

@@ -177,9 +177,15 @@ impl Bucket for LocalBucket {
             let page = store.list(&ListRequest { prefix, after: after.as_deref(), fold: false, limit })?;
             let objects = page.entries.into_iter().filter_map(|entry| match entry {
                 Listed::Object { key, info: Ok(info) } => Some(ObjectMeta { tag: None, ..meta(&key, &info) }),
-                Listed::Object { key, info: Err(size) } => {
-                    Some(ObjectMeta { name: key, size, crc32c: None, parts: None, modified_unix_seconds: None, tag: None })
-                }
+                Listed::Object { key, info: Err(size) } => Some(ObjectMeta {
+                    name: key,
+                    size,
+                    crc32c: None,
+                    parts: None,
+                    modified_unix_seconds: None,
+                    mtime: None,
+                    tag: None,
+                }),
                 Listed::Folded { .. } => None,
             });
             Ok(ListPage { objects: objects.collect(), more: page.more })
@@ -234,6 +240,7 @@ fn meta(name: &str, info: &ObjectInfo) -> ObjectMeta {
         crc32c: Some(info.crc32c),
         parts: info.headers.get(PARTS_HEADER).and_then(|text| PartSums::parse(text, info.size)),
         modified_unix_seconds: Some(info.modified_unix_ms / 1000),
+        mtime: None,
         tag: Some(Tag(info.tag())),
     }
 }

@@ -41,6 +41,8 @@ pub struct Entry {
     pub modified: Timestamp,
     /// Its ctime, which no program can set back, or that of a link on the way if that is later. An object has the time of its upload.
     pub changed: Timestamp,
+    /// The modification time that an object has recorded of its source. Most listings lack it.
+    pub recorded: Option<Timestamp>,
     /// `None` in a bucket.
     pub permissions: Option<Permissions>,
     /// An object's version.
@@ -68,6 +70,7 @@ impl Entry {
             size,
             modified,
             changed: modified,
+            recorded: None,
             permissions: None,
             tag: None,
             identity: (0, 0),

@@ -23,6 +23,7 @@ mod links;
 mod merge;
 mod monitor;
 mod options;
+mod outdated;
 mod pattern;
 mod run;
 mod selection;

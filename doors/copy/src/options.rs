@@ -113,6 +113,11 @@ impl Options {
         is_timed && (self.replace != Replace::IfChanged || source.changed.secs < there.changed.secs)
     }
 
+    /// Whether the times decide which files are read.
+    pub(crate) fn has_quick_check(&self) -> bool {
+        self.replace == Replace::IfChanged && !self.check_all && !self.deletes_sources()
+    }
+
     pub(crate) fn decide(&self, source: &Entry, there: Option<&Entry>) -> Action {
         let Some(there) = there else { return if self.existing { Action::Skip } else { Action::Copy } };
         let is_alike = (source.kind, source.size) == (there.kind, there.size);

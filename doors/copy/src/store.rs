@@ -135,7 +135,7 @@ pub trait Store: Send + Sync {
     }
 
     /// The key gets the whole content, or keeps what it had. It also gets it if an extended attribute is refused, which is an error.
-    /// A bucket keeps no attributes.
+    /// A bucket keeps only the modification time, as [`Entry::recorded`].
     async fn write(&self, key: &[u8], content: Content, attributes: Attributes, inherit: Inherit) -> Result<(), Error>;
 
     /// Makes anything but a file, in place of anything but a directory. A directory may exist, and is left

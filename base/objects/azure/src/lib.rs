@@ -20,11 +20,11 @@ use azure_storage_blob::models::{
 use azure_storage_blob::{BlobClient, BlobContainerClient, BlobContainerClientOptions};
 use bytes::Bytes;
 use farshore_objects::remote::{
-    self, Condition, Failure, Http, Listed, Listing, Mark, OwnSum, Service, SumKind, SumNames, Target, Upload, part_name,
-    size_of_whole,
+    self, Condition, Failure, Http, Listed, Listing, MTIME, Mark, OwnSum, Service, SumKind, SumNames, Target, TimeFormat, Upload,
+    part_name, size_of_whole,
 };
 use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer};
-use farshore_types::BucketKind;
+use farshore_types::{BucketKind, Timestamp};
 use futures::TryStreamExt;
 use identity::Identity;
 use md5::{Digest, Md5};
@@ -81,10 +81,11 @@ impl Azure {
     }
 
     fn listed(&self, blob: BlobItem) -> ObjectMeta {
+        let mtime = listed_metadata(&blob, MTIME).map(str::to_owned);
         let (name, about) = (blob.name.unwrap_or_default(), blob.properties.unwrap_or_default());
         let (modified, tag) = (about.last_modified.map(|time| time.unix_timestamp()), about.etag.map(|tag| tag.to_string()));
         let key = if self.is_verbatim { name } else { name::key(&name) };
-        ObjectMeta::plain(&key, about.content_length.unwrap_or(0), modified, tag.as_deref())
+        ObjectMeta::plain(&key, about.content_length.unwrap_or(0), modified, tag.as_deref()).with_mtime(mtime.as_deref())
     }
 
     fn failed(&self, target: Target<'_>) -> impl Fn(azure_core::Error) -> Failure {
@@ -132,7 +133,7 @@ impl Service for Azure {
         let options = BlockBlobClientUploadOptions {
             if_none_match: (upload.condition == Condition::Absent).then(|| Etag::from("*")),
             if_match: if let Condition::Same(tag) = upload.condition { Some(Etag::from(tag.0.as_str())) } else { None },
-            metadata: Some(SUMS.metadata(upload.parts)),
+            metadata: Some(upload.metadata(&SUMS, TimeFormat::Rfc3339)),
             encryption_scope: self.url.options().kms_key.clone(),
             tier: self.url.options().storage_class.as_ref().and_then(|tier| tier.parse().ok()),
             partition_size: NonZero::new(REQUEST_BYTES_MAX.into()),
@@ -174,7 +175,7 @@ impl Service for Azure {
 
     /// Parts are uncommitted blocks, which are named by their content, so an upload needs no id. Azure drops them at the blob's next write,
     /// or after a week.
-    async fn begin_parts(&self, _: Target<'_>) -> Result<Option<String>, Failure> {
+    async fn begin_parts(&self, _: Target<'_>, _: Option<Timestamp>) -> Result<Option<String>, Failure> {
         Ok(Some("blocks".to_owned()))
     }
 
@@ -198,10 +199,11 @@ impl Service for Azure {
         Ok(Tag(block))
     }
 
-    async fn join_parts(&self, target: Target<'_>, _: &str, parts: &[Tag]) -> Result<(), Failure> {
+    async fn join_parts(&self, target: Target<'_>, _: &str, parts: &[Tag], mtime: Option<Timestamp>) -> Result<(), Failure> {
         let blocks =
             BlockLookupList { latest: Some(parts.iter().map(|block| block.0.clone().into()).collect()), ..Default::default() };
         let options = BlockBlobClientCommitBlockListOptions {
+            metadata: TimeFormat::Rfc3339.entry(mtime).map(|entry| [entry].into()),
             encryption_scope: self.url.options().kms_key.clone(),
             tier: self.url.options().storage_class.as_ref().and_then(|tier| tier.parse().ok()),
             ..Default::default()
@@ -222,10 +224,14 @@ impl Service for Azure {
     }
 }
 
+fn listed_metadata<'a>(blob: &'a BlobItem, name: &str) -> Option<&'a str> {
+    let mut metadata = blob.metadata.iter().flat_map(|metadata| metadata.values.iter().flatten());
+    metadata.find(|(its, _)| its.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+}
+
 /// Azure's own directories and those of Hadoop's driver are empty blobs with the metadata `hdi_isfolder`.
 fn mark(blob: &BlobItem) -> Option<Mark> {
-    let mut metadata = blob.metadata.iter().flat_map(|metadata| metadata.values.iter().flatten());
-    if metadata.any(|(name, value)| name.eq_ignore_ascii_case("hdi_isfolder") && value.eq_ignore_ascii_case("true")) {
+    if listed_metadata(blob, "hdi_isfolder").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return Some(Mark::Directory);
     }
     (blob.properties.as_ref()?.access_tier == Some(AccessTier::Archive)).then_some(Mark::Archived)
@@ -236,5 +242,6 @@ fn meta(target: Target<'_>, headers: &Headers) -> ObjectMeta {
     let size = header("content-range").map_or_else(|| header("content-length")?.parse().ok(), size_of_whole);
     let modified = header("last-modified").and_then(|text| parse_rfc7231(text).ok()).map(|time| time.unix_timestamp());
     let plain = ObjectMeta::plain(target.object, size.unwrap_or(0), modified, header("etag"));
-    SUMS.read(plain, |name| header(&format!("x-ms-meta-{name}")))
+    let stored = |name: &str| header(&format!("x-ms-meta-{name}"));
+    SUMS.read(plain, stored).with_mtime(stored(MTIME))
 }

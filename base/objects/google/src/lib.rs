@@ -15,10 +15,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use failure::failed;
 use farshore_objects::remote::{
-    self, Condition, Download, Failure, Listed, Listing, Original, OwnSum, Service, SumNames, Target, Upload, causes,
+    self, Condition, Download, Failure, Listed, Listing, MTIME, Original, OwnSum, Service, SumNames, Target, TimeFormat, Upload,
+    causes,
 };
 use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
-use farshore_types::{BucketKind, Locked};
+use farshore_types::{BucketKind, Locked, Timestamp};
 use google_cloud_auth::credentials::Credentials as Identity;
 use google_cloud_gax::exponential_backoff::ExponentialBackoffBuilder;
 use google_cloud_gax::retry_policy::{NeverRetry, RetryPolicyExt};
@@ -162,7 +163,7 @@ impl Service for Google {
             .data
             .write_object(&self.bucket, target.key(), Source::watched(upload.data.clone(), self.port))
             .with_known_crc32c(upload.parts.crc32c())
-            .set_metadata(SumNames::USUAL.metadata(upload.parts))
+            .set_metadata(upload.metadata(&SumNames::USUAL, TimeFormat::Rfc3339))
             .set_storage_class(options.storage_class.clone().unwrap_or_default())
             .set_kms_key(options.kms_key.clone().unwrap_or_default());
         let request = match upload.condition {
@@ -178,7 +179,13 @@ impl Service for Google {
     }
 
     /// A resumable upload. Google drops one that is not completed within a week, and does not charge for it.
-    async fn put_streamed(&self, target: Target<'_>, size: u64, parts: Receiver<Bytes>) -> Result<(), Failure> {
+    async fn put_streamed(
+        &self,
+        target: Target<'_>,
+        size: u64,
+        parts: Receiver<Bytes>,
+        mtime: Option<Timestamp>,
+    ) -> Result<(), Failure> {
         let (options, pauses) =
             (self.url.options(), ExponentialBackoffBuilder::new().with_maximum_delay(UPLOAD_PAUSE_MAX).clamp());
         let request = self
@@ -187,6 +194,7 @@ impl Service for Google {
             .with_resumable_upload_threshold(0_usize)
             .with_retry_policy(RetryableErrors.with_attempt_limit(UPLOAD_ATTEMPTS_MAX))
             .with_backoff_policy(pauses)
+            .set_metadata(TimeFormat::Rfc3339.entry(mtime))
             .set_storage_class(options.storage_class.clone().unwrap_or_default())
             .set_kms_key(options.kms_key.clone().unwrap_or_default());
         Box::pin(request.with_checksum_precomputation(false).send_unbuffered()).await.map(drop).map_err(failed(target))
@@ -239,7 +247,8 @@ impl Service for Google {
 /// The SDK's reads do not report an object's modification time. So only listings have that time, and `head` agrees with `get`.
 fn meta(target: Target<'_>, size: i64, generation: i64, metadata: &HashMap<String, String>) -> ObjectMeta {
     let plain = ObjectMeta::plain(target.object, size.try_into().unwrap_or(0), None, Some(&generation.to_string()));
-    SumNames::USUAL.read(plain, |name| metadata.get(name).map(String::as_str))
+    let stored = |name: &str| metadata.get(name).map(String::as_str);
+    SumNames::USUAL.read(plain, stored).with_mtime(stored(MTIME))
 }
 
 /// The attributes of an object that the service has copied.

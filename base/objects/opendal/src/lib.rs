@@ -11,7 +11,7 @@ mod transport;
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_objects::remote::{
-    self, Condition, Failure, Http, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole,
+    self, Condition, Failure, Http, Listed, Listing, MTIME, Service, SumNames, Target, TimeFormat, Upload, size_of_whole,
 };
 use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer};
 use farshore_types::BucketKind;
@@ -110,7 +110,7 @@ impl Service for Store {
         let options = WriteOptions {
             if_not_exists: upload.condition == Condition::Absent,
             if_match: if let Condition::Same(tag) = upload.condition { Some(tag.0.clone()) } else { None },
-            user_metadata: Some(SumNames::USUAL.metadata(upload.parts)),
+            user_metadata: Some(upload.metadata(&SumNames::USUAL, TimeFormat::Seconds)),
             ..Default::default()
         };
         let path = self.path(target)?;
@@ -123,8 +123,16 @@ impl Service for Store {
     }
 
     /// OpenDAL makes a multipart upload of it, and does not tell its id. So only this call can abort it.
-    async fn put_streamed(&self, target: Target<'_>, size: u64, mut parts: Receiver<Bytes>) -> Result<(), Failure> {
-        let mut writer = outcome_of(target, self.operator.writer(&self.path(target)?)).await?;
+    async fn put_streamed(
+        &self,
+        target: Target<'_>,
+        size: u64,
+        mut parts: Receiver<Bytes>,
+        mtime: Option<farshore_types::Timestamp>,
+    ) -> Result<(), Failure> {
+        let user_metadata = TimeFormat::Seconds.entry(mtime).map(|entry| [entry].into());
+        let options = WriteOptions { user_metadata, ..Default::default() };
+        let mut writer = outcome_of(target, self.operator.writer_options(&self.path(target)?, options)).await?;
         let write = async {
             let mut written = 0;
             while written < size {
@@ -171,7 +179,8 @@ fn meta(target: Target<'_>, headers: &HeaderMap) -> ObjectMeta {
     let modified = header("last-modified").and_then(|text| Timestamp::parse_rfc2822(text).ok()).map(seconds);
     // Each service has its own prefix for metadata headers, such as `x-oss-meta-`.
     let stored = |name: &str| header(headers.keys().find(|key| key.as_str().ends_with(name))?.as_str());
-    SumNames::USUAL.read(ObjectMeta::plain(target.object, size.unwrap_or(0), modified, header("etag")), stored)
+    let plain = ObjectMeta::plain(target.object, size.unwrap_or(0), modified, header("etag"));
+    SumNames::USUAL.read(plain, stored).with_mtime(stored(&format!("-meta-{MTIME}")))
 }
 
 fn seconds(time: Timestamp) -> i64 {

@@ -142,7 +142,15 @@ impl Linked {
                 Some((name, size)) => {
                     rest.blocks.pop_front();
                     own_objects.pop_front_if(|own| own.name == name);
-                    objects.push(ObjectMeta { name, size, crc32c: None, parts: None, modified_unix_seconds: None, tag: None });
+                    objects.push(ObjectMeta {
+                        name,
+                        size,
+                        crc32c: None,
+                        parts: None,
+                        modified_unix_seconds: None,
+                        mtime: None,
+                        tag: None,
+                    });
                 }
                 None if own_objects.is_empty() => break,
                 None => objects.extend(own_objects.pop_front()),

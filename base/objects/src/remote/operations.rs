@@ -89,7 +89,7 @@ impl RemoteBucket {
 
     /// Writes the object, and returns its tag. `None` if the condition does not hold.
     async fn put(&self, name: &str, data: Bytes, parts: &PartSums, condition: Condition<'_>) -> Result<Option<Tag>, BucketError> {
-        let (target, upload) = (self.target(name), Upload { data: &data, parts, condition });
+        let (target, upload) = (self.target(name), Upload { data: &data, parts, condition, mtime: None });
         let put = self.send(target, |service| async move {
             match service.put(target, upload).await {
                 Err(Failure::Unmet(_)) if condition != Condition::Any => Ok(None),
@@ -239,7 +239,13 @@ impl Bucket for RemoteBucket {
     }
 
     fn plain(self: Arc<Self>) -> Option<PlainBucket> {
-        Some(PlainBucket { remote: self, limiter: None, late_retries: super::plain::LATE_RETRIES, etags_mislead: Arc::default() })
+        Some(PlainBucket {
+            remote: self,
+            limiter: None,
+            late_retries: super::plain::LATE_RETRIES,
+            etags_mislead: Arc::default(),
+            mtime: None,
+        })
     }
 
     fn url(&self) -> &str {

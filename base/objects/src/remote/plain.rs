@@ -12,7 +12,7 @@ use crate::parts::PartSums;
 use crate::{BucketError, BucketUrl, Credentials, ObjectMeta, Tag, Transfer};
 use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
-use farshore_types::{BucketLayout, Locked};
+use farshore_types::{BucketLayout, Locked, Timestamp};
 use md5::{Digest, Md5};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,6 +49,8 @@ pub struct PlainBucket {
     pub(super) late_retries: usize,
     /// Set once an ETag has turned out to be no MD5, although it has that form.
     pub(super) etags_mislead: Arc<AtomicBool>,
+    /// What new objects get as their [`ObjectMeta::mtime`].
+    pub(super) mtime: Option<Timestamp>,
 }
 
 impl PlainBucket {
@@ -72,6 +74,11 @@ impl PlainBucket {
     /// The same bucket, for a caller that repeats failed requests itself.
     pub fn without_late_retries(self) -> PlainBucket {
         PlainBucket { late_retries: 0, ..self }
+    }
+
+    /// The same bucket, whose new objects record this as the modification time of their source.
+    pub fn with_mtime(self, mtime: Option<Timestamp>) -> PlainBucket {
+        PlainBucket { mtime, ..self }
     }
 
     async fn send_once<T, F>(
@@ -181,7 +188,7 @@ impl PlainBucket {
     /// Stores an object in one request, and replaces an existing one.
     pub async fn put(&self, name: &str, data: Bytes) -> Result<(), BucketError> {
         let (target, parts) = (self.remote.target(name), PartSums::of(&data));
-        let upload = Upload { data: &data, parts: &parts, condition: Condition::Any };
+        let upload = Upload { data: &data, parts: &parts, condition: Condition::Any, mtime: self.mtime };
         self.send(name, |service| async move { service.put(target, upload).await }).await.map(drop)
     }
 
@@ -197,7 +204,7 @@ impl PlainBucket {
     /// Begins a multipart upload. `None`: this service takes large objects by [`PlainBucket::put_streamed`].
     pub async fn begin(&self, name: &str) -> Result<Option<Multipart>, BucketError> {
         let target = self.remote.target(name);
-        let id = self.send(name, |service| async move { service.begin_parts(target).await }).await?;
+        let id = self.send(name, |service| async move { service.begin_parts(target, self.mtime).await }).await?;
         Ok(id.map(|id| Multipart { name: name.to_owned(), id }))
     }
 
@@ -216,7 +223,7 @@ impl PlainBucket {
     /// Makes the object from its parts, whose tags are in the order of their numbers.
     pub async fn complete(&self, upload: &Multipart, parts: &[Tag]) -> Result<(), BucketError> {
         let target = self.remote.target(&upload.name);
-        let join = |service: Arc<dyn Service>| async move { service.join_parts(target, &upload.id, parts).await };
+        let join = |service: Arc<dyn Service>| async move { service.join_parts(target, &upload.id, parts, self.mtime).await };
         self.send_once(&upload.name, JOINING_MAX, join).await
     }
 
@@ -232,7 +239,7 @@ impl PlainBucket {
         let (target, parts) = (self.remote.target(name), &Mutex::new(Some(parts)));
         let put = self.send_once(name, self.remote.silence, |service| async move {
             let parts = parts.locked().take().expect("a final failure is not retried");
-            service.put_streamed(target, size, parts).await.map_err(|failure| Failure::Final(failure.error()))
+            service.put_streamed(target, size, parts, self.mtime).await.map_err(|failure| Failure::Final(failure.error()))
         });
         put.await
     }

@@ -1,10 +1,11 @@
 //! The trait that each SDK implements, and the values that pass through it.
 
-use super::{Failure, OwnSum, Target};
+use super::{Failure, OwnSum, Target, TimeFormat};
 use crate::parts::PartSums;
 use crate::{Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
+use farshore_types::Timestamp;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub trait Service: Send + Sync + 'static {
     /// Writes an object of which the service keeps no CRC-32C that it could repeat for a copy. The default suits a service that computes
     /// one for every object.
     async fn put_probe(&self, target: Target<'_>, data: &Bytes) -> Result<(), Failure> {
-        self.put(target, Upload { data, parts: &PartSums::of(data), condition: Condition::Any }).await.map(drop)
+        self.put(target, Upload { data, parts: &PartSums::of(data), condition: Condition::Any, mtime: None }).await.map(drop)
     }
 
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure>;
@@ -63,7 +64,7 @@ pub trait Service: Send + Sync + 'static {
     }
 
     /// Begins a multipart upload, and returns its id. `None` if large objects go by [`Service::put_streamed`].
-    async fn begin_parts(&self, _target: Target<'_>) -> Result<Option<String>, Failure> {
+    async fn begin_parts(&self, _target: Target<'_>, _mtime: Option<Timestamp>) -> Result<Option<String>, Failure> {
         Ok(None)
     }
 
@@ -77,8 +78,8 @@ pub trait Service: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// See [`super::PlainBucket::complete`].
-    async fn join_parts(&self, target: Target<'_>, _id: &str, _parts: &[Tag]) -> Result<(), Failure> {
+    /// See [`super::PlainBucket::complete`]. It gets the same `mtime` as [`Service::begin_parts`], and a service takes either.
+    async fn join_parts(&self, target: Target<'_>, _id: &str, _parts: &[Tag], _mtime: Option<Timestamp>) -> Result<(), Failure> {
         Err(no_large_objects(target))
     }
 
@@ -88,7 +89,13 @@ pub trait Service: Send + Sync + 'static {
     }
 
     /// See [`super::PlainBucket::put_streamed`]. A wait for the next part must be inside [`crate::Transfer::hold`].
-    async fn put_streamed(&self, target: Target<'_>, _size: u64, _parts: Receiver<Bytes>) -> Result<(), Failure> {
+    async fn put_streamed(
+        &self,
+        target: Target<'_>,
+        _size: u64,
+        _parts: Receiver<Bytes>,
+        _mtime: Option<Timestamp>,
+    ) -> Result<(), Failure> {
         Err(no_large_objects(target))
     }
 }
@@ -114,6 +121,15 @@ pub struct Upload<'a> {
     pub data: &'a Bytes,
     pub parts: &'a PartSums,
     pub condition: Condition<'a>,
+    /// See [`ObjectMeta::mtime`].
+    pub mtime: Option<Timestamp>,
+}
+
+impl Upload<'_> {
+    /// The metadata of the new object.
+    pub fn metadata(&self, names: &SumNames, format: TimeFormat) -> HashMap<String, String> {
+        names.metadata(self.parts).into_iter().chain(format.entry(self.mtime)).collect()
+    }
 }
 
 /// The object that a service is to copy.
@@ -206,7 +222,7 @@ impl ObjectMeta {
     pub fn plain(name: &str, size: u64, modified_unix_seconds: Option<i64>, tag: Option<&str>) -> ObjectMeta {
         let modified_unix_seconds = modified_unix_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         let tag = tag.map(|tag| Tag(tag.to_owned()));
-        ObjectMeta { name: name.to_owned(), size, crc32c: None, parts: None, modified_unix_seconds, tag }
+        ObjectMeta { name: name.to_owned(), size, crc32c: None, parts: None, modified_unix_seconds, mtime: None, tag }
     }
 
     /// Gives a copy the checksum of its source. This is for a read, whose bytes are then verified against it.

@@ -18,7 +18,8 @@ mod transport;
 use crate::parts::PartSums;
 use crate::remote::paced::Paced;
 use crate::remote::{
-    self, Condition, Download, Failure, Listed, Listing, Mark, Original, OwnSum, Service, SumNames, Target, Upload, size_of_whole,
+    self, Condition, Download, Failure, Listed, Listing, MTIME, Mark, Original, OwnSum, Service, SumNames, Target, TimeFormat,
+    Upload, size_of_whole,
 };
 use crate::{
     Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer, percent,
@@ -33,6 +34,7 @@ use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
 use aws_sdk_s3::types::{ChecksumMode, EncodingType, ObjectStorageClass, ServerSideEncryption, StorageClass};
 use bytes::Bytes;
 use checksum::Checksums;
+use farshore_types::Timestamp;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -91,7 +93,7 @@ impl S3 {
             .set_bucket_key_enabled(options.kms_key.is_some().then_some(true))
             .set_checksum_crc32_c(checksums.crc32c(upload.parts.crc32c()))
             .set_content_md5(checksums.md5(upload.data))
-            .set_metadata(Some(SumNames::USUAL.metadata(upload.parts)))
+            .set_metadata(Some(upload.metadata(&SumNames::USUAL, TimeFormat::Seconds)))
             .body(body(upload.data.clone()));
         request.customize().disable_payload_signing().send().await
     }
@@ -163,7 +165,7 @@ impl Service for S3 {
     }
 
     async fn put_probe(&self, target: Target<'_>, data: &Bytes) -> Result<(), Failure> {
-        let upload = Upload { data, parts: &PartSums::of(data), condition: Condition::Any };
+        let upload = Upload { data, parts: &PartSums::of(data), condition: Condition::Any, mtime: None };
         self.upload(target, upload, Checksums::Md5).await.map(drop).map_err(|error| target.failure(&error))
     }
 
@@ -202,8 +204,8 @@ impl Service for S3 {
         Ok(Listed { objects, next, marks })
     }
 
-    async fn begin_parts(&self, target: Target<'_>) -> Result<Option<String>, Failure> {
-        self.create_upload(target).await.map(Some)
+    async fn begin_parts(&self, target: Target<'_>, mtime: Option<Timestamp>) -> Result<Option<String>, Failure> {
+        self.create_upload(target, mtime).await.map(Some)
     }
 
     async fn put_part(&self, target: Target<'_>, id: &str, number: u16, data: &Bytes) -> Result<Tag, Failure> {
@@ -214,7 +216,7 @@ impl Service for S3 {
         self.list_parts(target, id).await
     }
 
-    async fn join_parts(&self, target: Target<'_>, id: &str, parts: &[Tag]) -> Result<(), Failure> {
+    async fn join_parts(&self, target: Target<'_>, id: &str, parts: &[Tag], _: Option<Timestamp>) -> Result<(), Failure> {
         self.complete_upload(target, id, parts).await
     }
 
@@ -253,5 +255,6 @@ fn meta(
     tag: Option<&str>,
 ) -> ObjectMeta {
     let plain = ObjectMeta::plain(name, size, modified.map(DateTime::secs), tag);
-    SumNames::USUAL.read(plain, |name| metadata?.get(name).map(String::as_str))
+    let stored = |name: &str| metadata?.get(name).map(String::as_str);
+    SumNames::USUAL.read(plain, stored).with_mtime(stored(MTIME))
 }

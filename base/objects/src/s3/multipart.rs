@@ -2,12 +2,13 @@
 
 use super::checksum::Checksums;
 use super::{S3, body};
-use crate::remote::{Failure, Target};
+use crate::remote::{Failure, Target, TimeFormat};
 use crate::{Tag, Transfer};
 use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart, ServerSideEncryption, StorageClass};
 use bytes::Bytes;
+use farshore_types::Timestamp;
 use std::error::Error;
 
 const NO_UPLOAD: &str = "NoSuchUpload";
@@ -20,13 +21,14 @@ fn failure<E: ProvideErrorMetadata + Error + 'static>(target: Target<'_>, error:
 }
 
 impl S3 {
-    pub(super) async fn create_upload(&self, target: Target<'_>) -> Result<String, Failure> {
+    pub(super) async fn create_upload(&self, target: Target<'_>, mtime: Option<Timestamp>) -> Result<String, Failure> {
         let options = self.url.options();
         let request = self
             .client
             .create_multipart_upload()
             .bucket(self.url.bucket())
             .key(target.key())
+            .set_metadata(TimeFormat::Seconds.entry(mtime).map(|entry| [entry].into()))
             .set_storage_class(options.storage_class.as_deref().map(StorageClass::from))
             .set_server_side_encryption(options.kms_key.is_some().then_some(ServerSideEncryption::AwsKms))
             .set_ssekms_key_id(options.kms_key.clone())

@@ -231,7 +231,16 @@ fn round_trip(cloud: &Cloud, there: &str, back: &str) {
     for (name, content) in [("a B/.hidden", "1"), ("a B/é+%20", "2"), ("empty", "")] {
         fs::write(source.join(name), content).unwrap();
     }
+    // This version has the same sizes and other times, and is older than the upload.
+    let other = directory.path().join("other");
+    fs::create_dir_all(other.join("a B")).unwrap();
+    for (name, size) in [("a B/.hidden", 1), ("large", LARGE_BYTES as u64)] {
+        let file = fs::File::create(other.join(name)).unwrap();
+        file.set_len(size).and_then(|()| file.set_modified(std::time::UNIX_EPOCH)).unwrap();
+    }
+    std::thread::sleep(std::time::Duration::from_millis(1050));
     assert_eq!(sync("source", there, "--check-new")["copied"], 4);
+    assert_eq!(["source", "other"].map(|from| sync(from, there, "--dry")["copied"].clone()), [0, 2]);
     assert_eq!(sync("source", there, "--check-all")["skipped"], 4);
     sync(back, "back", "");
     tree::assert_equal(&source, &directory.path().join("back"));

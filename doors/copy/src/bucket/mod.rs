@@ -13,7 +13,7 @@ use bytes::Bytes;
 use farshore_control::drafts::draft_name;
 use farshore_objects::{BucketError, BucketUrl, Credentials, ObjectMeta, PinnedError, PlainBucket, Verifier};
 use farshore_types::name::quoted;
-use farshore_types::{NewNode, Timestamp};
+use farshore_types::{NewNode, TimeChange, Timestamp};
 use futures::TryStreamExt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ fn modified(object: &ObjectMeta) -> Timestamp {
 fn entry_of(object: ObjectMeta) -> Entry {
     let kind = if object.size == 0 && object.name.ends_with('/') { Kind::Directory } else { Kind::File };
     let (modified, tag) = (modified(&object), object.tag.map(|tag| tag.0));
-    Entry { tag, ..Entry::new(object.name.into_bytes(), kind, object.size, modified) }
+    Entry { tag, recorded: object.mtime, ..Entry::new(object.name.into_bytes(), kind, object.size, modified) }
 }
 
 fn no_links() -> Error {
@@ -166,7 +166,7 @@ impl Store for Bucket {
         Err(no_links())
     }
 
-    async fn write(&self, key: &[u8], mut content: Content, _: Attributes, _: Inherit) -> Result<(), Error> {
+    async fn write(&self, key: &[u8], mut content: Content, attributes: Attributes, _: Inherit) -> Result<(), Error> {
         let name = self.writable(key).await?;
         if content.size > OBJECT_BYTES_MAX {
             return Err(Error::new(
@@ -174,11 +174,13 @@ impl Store for Bucket {
                 format!("{} has more than the 5 TiB of an object; exclude it", quoted(key)),
             ));
         }
+        let mtime = if let Some(TimeChange::At(time)) = attributes.change.mtime { Some(time) } else { None };
+        let dated = Bucket { objects: self.objects.clone().with_mtime(mtime), ..self.clone() };
         if content.size <= PART_BYTES {
             let part = content.parts.try_next().await?.expect("there is at least one part");
-            return self.judge(self.objects.put(name, part.data.clone()).await, refused).await;
+            return self.judge(dated.objects.put(name, part.data.clone()).await, refused).await;
         }
-        self.write_large(name, content).await
+        dated.write_large(name, content, mtime).await
     }
 
     async fn make(&self, key: &[u8], node: NewNode, _: Attributes, _: Limit) -> Result<(), Error> {

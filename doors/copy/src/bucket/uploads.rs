@@ -8,7 +8,7 @@ use super::{Bucket, modified, refused};
 use crate::{Content, Error, ErrorKind};
 use farshore_control::drafts::{DRAFT, draft_name, is_abandoned};
 use farshore_objects::{BucketError, Multipart, Tag};
-use farshore_types::Locked;
+use farshore_types::{Locked, Timestamp};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use std::pin::pin;
 use std::sync::Mutex;
@@ -59,19 +59,22 @@ impl Bucket {
         }
     }
 
-    /// An earlier upload of this key that has parts, with these and its receipt.
-    async fn take_left(&self, name: &str) -> Option<(Multipart, Vec<(u16, Tag)>, String)> {
+    /// An earlier upload of this key that has parts, with these and its receipt. S3 fixes the recorded time when an upload begins, so one
+    /// for another time cannot go on. Its receipt has recorded the same time.
+    async fn take_left(&self, name: &str, mtime: Option<Timestamp>) -> Option<(Multipart, Vec<(u16, Tag)>, String)> {
         let (upload, receipt) = self.left.locked().extract_if(.., |(upload, _)| upload.name == name).next()?;
         let stored = self.objects.stored_parts(&upload).await.unwrap_or_default();
-        if stored.is_empty() {
+        let recorded = self.objects.head(&receipt).await.ok().flatten().map(|receipt| receipt.mtime);
+        if stored.is_empty() || !recorded.is_some_and(|recorded| recorded.is_none() || recorded == mtime) {
             self.discard(Some(upload), &receipt).await;
             return None;
         }
         Some((upload, stored, receipt))
     }
 
-    pub(super) async fn write_large(&self, name: &str, content: Content) -> Result<(), Error> {
-        let (upload, stored, former) = match self.take_left(name).await {
+    /// `mtime` is the time that this bucket records.
+    pub(super) async fn write_large(&self, name: &str, content: Content, mtime: Option<Timestamp>) -> Result<(), Error> {
+        let (upload, stored, former) = match self.take_left(name, mtime).await {
             Some((upload, stored, receipt)) => (upload, stored, Some(receipt)),
             None => match self.judge(self.objects.begin(name).await, refused).await? {
                 Some(upload) => (upload, Vec::new(), None),

@@ -60,10 +60,10 @@ async fn a_change_that_keeps_the_size_passes_through_a_bucket() {
     fs::write(source.path("f"), "3").unwrap();
     source.touch("f", 1000);
     next_second().await;
-    for expected in [(1, 1), (0, 0)] {
-        let counts = run(source.store(), served.store("").await, |_| {}).await.done();
-        assert_eq!((counts.checked, counts.copied), expected);
+    for copied in [1, 0] {
+        assert_eq!(run(source.store(), served.store("").await, |_| {}).await.done().copied, copied);
     }
+    assert_eq!(run(source.store(), served.store("").await, |it| it.check_all = true).await.done().copied, 0);
 }
 
 #[tokio::test]

@@ -9,3 +9,4 @@ mod foreign;
 mod memory;
 mod safety;
 mod support;
+mod times;
