@@ -19,14 +19,16 @@ pub(super) struct Contact {
     renewed_us: AtomicU64,
     /// When the client last handed a message to a connection. A connection takes messages for a while after its line was cut.
     sent_us: AtomicU64,
+    /// When the latest request was made that the cluster has answered. Unlike a message, it cannot have waited while this process was stopped.
+    confirmed_us: AtomicU64,
     /// The session lease; without a bound before the first welcome.
     lease_us: AtomicU64,
 }
 
 impl Contact {
     pub fn new() -> Contact {
-        let never = || AtomicU64::new(0);
-        Contact { received_us: never(), renewed_us: never(), sent_us: never(), lease_us: AtomicU64::new(u64::MAX) }
+        let (received_us, renewed_us, sent_us, confirmed_us) = Default::default();
+        Contact { received_us, renewed_us, sent_us, confirmed_us, lease_us: AtomicU64::new(u64::MAX) }
     }
 
     /// Records a new connection, with the lease that the cluster gives.
@@ -51,6 +53,15 @@ impl Contact {
 
     pub fn sent(&self, now_us: u64) {
         self.sent_us.store(now_us, Ordering::Release);
+    }
+
+    pub fn confirmed(&self, asked_us: u64) {
+        self.confirmed_us.fetch_max(asked_us, Ordering::AcqRel);
+    }
+
+    /// This client has got all invalidations that are older than this.
+    pub fn unconfirmed_for(&self, now_us: u64) -> Duration {
+        Duration::from_micros(now_us.saturating_sub(self.confirmed_us.load(Ordering::Acquire)))
     }
 
     /// Time since the last message from the cluster.

@@ -16,7 +16,7 @@ const AGAIN_MAX: Duration = Duration::from_millis(200);
 const RECALL_FIRST: Duration = Duration::from_millis(2);
 const RECALL_MAX: Duration = Duration::from_millis(200);
 /// How long another client may keep a recalled lease, from when the recall is done.
-const RECALL_GRACE: Duration = Duration::from_secs(1);
+pub(crate) const RECALL_GRACE: Duration = Duration::from_secs(1);
 
 impl Session {
     /// Executes an operation. Also returns whether it was repeated, in which case later operations may have overtaken it.
@@ -85,7 +85,8 @@ impl Session {
             let of_session = of_session.or((attempts.fetch_add(1, Ordering::Relaxed) > 0).then_some(generation));
             let (answer, receiver) = oneshot::channel();
             let waiter = OpWaiter { answer, open, at, of_session, of_history };
-            self.ask(&self.stream_for(&op).ops, OpRequest { op: op.clone(), waiter }, receiver)
+            let stream = self.stream_for(&op);
+            self.ask((&stream.shared, &stream.ops), OpRequest { op: op.clone(), waiter }, receiver)
         };
         (self.following(op.residents(), attempt).await, attempts.into_inner() > 1)
     }

@@ -40,6 +40,7 @@ mod zones;
 pub(crate) use crate::error::OpError;
 pub(crate) use contact::while_awake;
 pub(crate) use driver::SessionConfig;
+pub(crate) use leased::RECALL_GRACE;
 pub(crate) use mirror::Mirror;
 pub(crate) use pipelined::{PendingAnswer, TOGETHER_MAX};
 pub(crate) use region::RegionConfig;
@@ -251,12 +252,12 @@ impl Session {
             return self.query_source(region, query, class, options).await;
         }
         let (answer, receiver) = oneshot::channel();
-        self.ask(&stream.queries, QueryRequest { query, class, options, answer }, receiver).await
+        self.ask((&stream.shared, &stream.queries), QueryRequest { query, class, options, answer }, receiver).await
     }
 
     async fn ask<R, T>(
         &self,
-        queue: &mpsc::Sender<R>,
+        (shared, queue): (&Shared, &mpsc::Sender<R>),
         request: R,
         receiver: oneshot::Receiver<Result<T, OpError>>,
     ) -> Result<T, OpError> {
@@ -264,8 +265,11 @@ impl Session {
             queue.send(request).await.map_err(|_| OpError::Closed)?;
             receiver.await.map_err(|_| OpError::Closed)?
         };
-        let began = std::time::Instant::now();
+        let (began, asked_us) = (std::time::Instant::now(), boot_us());
         let answer = within(self.call_timeout, ask).await;
+        if matches!(answer, Ok(_) | Err(OpError::Refused(ErrorKind::NotFound))) {
+            shared.contact.confirmed(asked_us);
+        }
         self.calls.record(began);
         answer
     }

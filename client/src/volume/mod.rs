@@ -185,8 +185,9 @@ impl Volume {
 
 /// The current time and the state of the stream to the inode's zone, for the metadata cache.
 fn cache_time(session: &Session, ino: Ino) -> CacheTime {
-    let (ZoneContact { zone, silent_for, cut_off, index }, region) = (session.contact_for(ino), session.region_contact());
-    let moment = CacheTime { now: Instant::now(), silent_for, primary_silent_for: silent_for, cut_off, zone, index };
+    let ZoneContact { zone, silent_for, unconfirmed_for, cut_off, index } = session.contact_for(ino);
+    let (now, region) = (Instant::now(), session.region_contact());
+    let moment = CacheTime { now, silent_for, primary_silent_for: silent_for, unconfirmed_for, cut_off, zone, index };
     let Some(region) = region.filter(|region| region.source == Source::Region) else { return moment };
     // The session has counted the region's silence into the age of its state.
     let silent_for = if region.serves { Duration::ZERO } else { Duration::MAX };

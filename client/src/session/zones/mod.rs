@@ -36,6 +36,7 @@ pub(super) fn count_of(further: &[v1::ZoneNodes]) -> u16 {
 pub(crate) struct ZoneContact {
     pub zone: ZoneId,
     pub silent_for: Duration,
+    pub unconfirmed_for: Duration,
     pub cut_off: bool,
     pub index: LogIndex,
 }
@@ -104,6 +105,7 @@ impl Session {
         ZoneContact {
             zone: shared.zone,
             silent_for: if self.holds_timers() { Duration::ZERO } else { shared.contact.silent_for(now_us) },
+            unconfirmed_for: if self.holds_timers() { Duration::ZERO } else { shared.contact.unconfirmed_for(now_us) },
             cut_off,
             index: LogIndex(shared.highest_index()),
         }

@@ -20,7 +20,7 @@
 //! | attributes of a name | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client has listed the name within `AGE_MAX`; since then nobody changed the name or its inode, and no other client the directory |
 //! | length and attributes for reads and appends | the inode is open, and no other client changed it since the query |
 //! | slices of a chunk | the same, and this client committed nothing to the inode since the query; or the inode has the version that they were asked for at an earlier open, and the chunk needed no merge then |
-//! | whether a name is missing | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client created the directory, no other client has touched it, no operation of this client there has failed, and this client has never tried to create the name; it has a lease on the directory, and the connection has lasted since |
+//! | whether a name is missing | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client created the directory, no other client has touched it, no operation of this client there has failed, and this client has never tried to create the name; it has a lease on the directory, and the connection has lasted since; the cluster has answered a request that is younger than a recall takes |
 //! | whether a file may be created locally | the name is missing, and the directory has no default ACL and is not immutable |
 //! | the kernel's names and attributes | for `ATTRIBUTE_TTL`; an open drops attributes of another version (`KernelCache`) |
 //! | the kernel's pages | the file has the same version as at its last open (`KernelCache`) |
@@ -154,14 +154,14 @@ impl MetadataCache {
     /// Whether the directory certainly has no such name. Without a lease, another client may have made it while its invalidation is on its way.
     pub fn lacks_name(&self, dir: Ino, name: &[u8], moment: CacheTime) -> bool {
         let state = self.state();
-        moment.has_heard_primary() && state.directories.lacks(dir, name) && state.leases.is_reliable(dir)
+        moment.has_its_leases() && state.directories.lacks(dir, name) && state.leases.is_reliable(dir)
     }
 
     /// Whether this client may create a file of this name before the cluster knows of it. Returns the file's group, for
     /// a program of the group `gid`.
     pub fn may_create_locally(&self, dir: Ino, name: &[u8], gid: u32, moment: CacheTime) -> Option<u32> {
         let mut state = self.state();
-        let is_free = moment.has_heard_primary() && state.directories.lacks(dir, name);
+        let is_free = moment.has_its_leases() && state.directories.lacks(dir, name);
         if is_free { state.leases.group_in(dir, gid, moment.now) } else { None }
     }
 

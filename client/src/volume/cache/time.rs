@@ -1,6 +1,7 @@
 //! The time that callers pass to the metadata cache, which has no clock of its own.
 
 use super::CONTACT_AGE_MAX;
+use crate::session::RECALL_GRACE;
 use farshore_types::LogIndex;
 use farshore_types::zone::ZoneId;
 use std::time::{Duration, Instant};
@@ -14,6 +15,8 @@ pub(crate) struct CacheTime {
     /// Time since the last message from the cluster that takes changes. Only that one recalls leases, and watches the directories that
     /// this client has created.
     pub primary_silent_for: Duration,
+    /// Time since the latest request was made which that cluster has answered.
+    pub unconfirmed_for: Duration,
     /// Whether this client or the cluster was silent for longer than a session lease. Nothing in the cache counts then (law 11).
     pub cut_off: bool,
     /// The zone of the inode in question. Indexes of different zones cannot be compared.
@@ -25,6 +28,11 @@ pub(crate) struct CacheTime {
 impl CacheTime {
     pub(super) fn has_recent_contact(&self) -> bool {
         !self.cut_off && self.silent_for < CONTACT_AGE_MAX
+    }
+
+    /// Whether no other client can have taken a lease on a directory without this one's knowledge. The other half is a margin.
+    pub(super) fn has_its_leases(&self) -> bool {
+        self.has_heard_primary() && self.unconfirmed_for < RECALL_GRACE / 2
     }
 
     pub(super) fn has_heard_primary(&self) -> bool {

@@ -7,7 +7,15 @@ impl CacheTime {
     /// A moment right after a message from the only cluster.
     pub(super) fn after_contact(index: LogIndex) -> CacheTime {
         let (silent_for, primary_silent_for) = (Duration::ZERO, Duration::ZERO);
-        CacheTime { now: Instant::now(), silent_for, primary_silent_for, cut_off: false, zone: Default::default(), index }
+        CacheTime {
+            now: Instant::now(),
+            silent_for,
+            primary_silent_for,
+            unconfirmed_for: silent_for,
+            cut_off: false,
+            zone: Default::default(),
+            index,
+        }
     }
 }
 
@@ -20,6 +28,8 @@ fn a_lease_counts_only_while_the_primary_is_heard_however_well_the_region_answer
     };
     assert_eq!(usable(far), [true; 3]);
     assert_eq!(usable(CacheTime { primary_silent_for: CONTACT_AGE_MAX, ..far }), [false; 3], "a recall may be on its way");
+    let woken = CacheTime { unconfirmed_for: crate::session::RECALL_GRACE, ..far };
+    assert_eq!(usable(woken), [false, false, true], "the last message may have waited while the process was stopped");
 }
 
 #[test]
