@@ -2,6 +2,7 @@
 //!
 //! The time of an upload does not say which version was uploaded, so an object also records its source's modification time. Neither time
 //! can be changed. So an object with outdated times is uploaded whatever its bytes are, and a comparison would only add a download.
+//! An object that has recorded no time is another program's, and an upload would drop its metadata. So the listings decide about it.
 
 use crate::job::Job;
 use crate::options::Action;
@@ -14,24 +15,20 @@ impl Job {
     pub async fn is_outdated(&self, action: Action, source: &Entry, there: Option<&Entry>) -> Result<bool, Error> {
         let applies = self.options.has_quick_check() && !self.destination.is_file_system() && source.kind == Kind::File;
         let Some(there) = there.filter(|_| applies && source.size > 0) else { return Ok(false) };
-        match action {
-            Action::Accept => self.is_of_another_version(source, there).await,
-            Action::Compare => Ok(passes_after_upload(source, there.changed, (now_unix_ms() / 1000) as i64)),
-            Action::Skip | Action::Copy => Ok(false),
+        let would_pass = || passes_after_upload(source, there.changed, (now_unix_ms() / 1000) as i64);
+        if action != Action::Accept && !(action == Action::Compare && would_pass()) {
+            return Ok(false);
         }
-    }
-
-    /// An object that has recorded no time passes. One that cannot be asked counts as different, as in a comparison.
-    async fn is_of_another_version(&self, source: &Entry, there: &Entry) -> Result<bool, Error> {
         let recorded = match there.recorded {
             None => match self.destination.stat(&there.key, false).await {
                 Ok(Some(found)) => found.recorded,
                 Err(error) if error.ends_run() => return Err(error),
+                // One that cannot be asked counts as different, as in a comparison.
                 _ => return Ok(true),
             },
             listed => listed,
         };
-        Ok(recorded.is_some_and(|recorded| recorded != source.modified))
+        Ok(recorded.is_some_and(|recorded| action == Action::Compare || recorded != source.modified))
     }
 }
 

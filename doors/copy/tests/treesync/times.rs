@@ -47,6 +47,16 @@ async fn an_object_whose_source_has_a_new_ctime_is_uploaded_once_more() {
 }
 
 #[tokio::test]
+async fn an_equal_object_of_another_program_is_not_replaced() {
+    let served = Served::start().await;
+    served.objects().await.put("f", "1".into()).await.unwrap();
+    next_second().await;
+    let downloaded = Tree::of("f=1");
+    next_second().await;
+    assert_eq!(upload(&downloaded, &served, |_| {}).await, (1, 0));
+}
+
+#[tokio::test]
 async fn only_the_default_asks_for_the_recorded_time_and_an_object_without_one_passes() {
     const LISTED: &str = "<ListBucketResult><Contents><Key>f</Key><Size>1</Size>\
                           <LastModified>2100-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
