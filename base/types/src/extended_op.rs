@@ -31,6 +31,12 @@ pub enum ExtendedOp {
     /// Like [`Op::CommitSlices`], for bytes in a pack.
     WritePacked(PackedWrite),
     Part(PartOp),
+    /// An [`Op::SetAttr`] or an [`Op::SetXattr`] that a client has allowed because this user owns the inode. It fails with
+    /// [`crate::ErrorKind::NotPermitted`] if another one does by now (law 36).
+    AsOwner {
+        uid: u32,
+        op: Op,
+    },
 }
 
 /// The changes of a journal that came after [`crate::Change`].
@@ -63,6 +69,7 @@ impl ExtendedOp {
             | ExtendedOp::WritePacked(_) => PACKS_SINCE,
             ExtendedOp::LeaseAhead { .. } => LEASES_AHEAD_SINCE,
             ExtendedOp::Part(_) => ZONES_SINCE,
+            ExtendedOp::AsOwner { .. } => 4,
         }
     }
 }
@@ -102,7 +109,7 @@ impl AnyOp {
     /// As [`Op::effective`]. `None` for an extended operation that programs do not see.
     pub fn effective(&self) -> Option<Cow<'_, Op>> {
         match self {
-            AnyOp::Basic(op) => Some(op.effective()),
+            AnyOp::Basic(op) | AnyOp::Extended(ExtendedOp::AsOwner { op, .. }) => Some(op.effective()),
             AnyOp::Extended(ExtendedOp::Apply { change, .. }) => Some(Cow::Owned(change.op())),
             AnyOp::Extended(ExtendedOp::WritePacked(write)) => Some(Cow::Owned(write.op())),
             AnyOp::Extended(ExtendedOp::Part(op)) => op.effective(),
@@ -120,6 +127,7 @@ impl AnyOp {
             // These name only files, which have the same numbers for every token.
             AnyOp::Extended(ExtendedOp::Apply { .. } | ExtendedOp::Repack(_) | ExtendedOp::WritePacked(_)) => self,
             AnyOp::Extended(ExtendedOp::Part(op)) => ExtendedOp::Part(op.translated(grant)).into(),
+            AnyOp::Extended(ExtendedOp::AsOwner { uid, op }) => ExtendedOp::AsOwner { uid, op: op.translated(grant) }.into(),
         }
     }
 }

@@ -150,7 +150,8 @@ fn committed_by(body: &SharedBody) -> BTreeMap<SliceId, Vec<u32>> {
         AnyOp::Extended(
             ExtendedOp::Apply { change: ExtendedChange::Truncate { .. }, .. }
             | ExtendedOp::LeaseAhead { .. }
-            | ExtendedOp::Part(_),
+            | ExtendedOp::Part(_)
+            | ExtendedOp::AsOwner { .. },
         ) => {
             vec![]
         }

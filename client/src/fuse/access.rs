@@ -6,6 +6,7 @@
 use super::changes::{ChangeOrder, Stamp, Subject};
 use farshore_types::{Attr, Ino, InodeFlags, Locked, LogIndex, NodeKind};
 use quick_cache::unsync::Cache;
+use serde::{Deserialize, Serialize};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -75,6 +76,17 @@ struct State {
     names: Cache<Ino, Name>,
 }
 
+/// A directory, its access and its ACL, whether these have ever changed, and for how long the kernel still uses them.
+type DirectoryState = (Ino, Access, Option<Box<[u8]>>, bool, Duration);
+
+/// What a takeover passes on.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct AccessState {
+    directories: Vec<DirectoryState>,
+    /// Each inode with its parent, and for how long the kernel still uses its name.
+    names: Vec<(Ino, Ino, Duration)>,
+}
+
 #[derive(Debug)]
 pub(super) struct KernelAccess(Mutex<State>);
 
@@ -117,6 +129,34 @@ impl KernelAccess {
         {
             known.changed = order.next();
         }
+    }
+
+    pub fn owner(&self, directory: Ino) -> Option<u32> {
+        self.0.locked().directories.get(&directory).map(|known| known.access.1)
+    }
+
+    /// The records that the kernel may still rely on, for another process.
+    pub fn state(&self) -> AccessState {
+        let (state, now) = (self.0.locked(), Instant::now());
+        let directories = state.directories.iter().filter_map(|(ino, known)| {
+            Some((*ino, known.access, known.acl.clone(), known.changed != 0, known.until.checked_duration_since(now)?))
+        });
+        let names =
+            state.names.iter().filter_map(|(ino, name)| Some((*ino, name.parent, name.until.checked_duration_since(now)?)));
+        AccessState { directories: directories.collect(), names: names.collect() }
+    }
+
+    /// Takes the records of another process. All of them are in doubt, and each name counts as older than every change.
+    pub fn adopt(&self, adopted: AccessState, order: &ChangeOrder) {
+        let (mut state, asked) = (self.0.locked(), order.stamp());
+        for (ino, access, acl, has_changed, left) in adopted.directories {
+            let (until, changed) = (end_of(left), if has_changed { order.next() } else { 0 });
+            state.directories.insert(ino, Directory { access, acl, version: None, asked, until, changed, dropped: 0 });
+        }
+        for (ino, parent, left) in adopted.names {
+            state.names.insert(ino, Name { parent, asked, until: end_of(left) });
+        }
+        order.record_everything();
     }
 
     /// Records a change of the access that the kernel has made itself.

@@ -80,6 +80,11 @@ impl Shared {
         Visitor { thread: Thread(request.pid()), ids: request.uid().zip(request.gid()), since: self.kernel.changes.stamp() }
     }
 
+    /// The caller, if the kernel takes it for the owner of this directory, and may have let it pass for that reason alone.
+    pub(super) fn as_owner(&self, visitor: Visitor, ino: Ino) -> Option<u32> {
+        self.kernel.access.owner(ino).filter(|owner| !visitor.is_root() && visitor.ids.is_some_and(|(uid, _)| uid == *owner))
+    }
+
     fn way(&self, ino: Ino, since: Stamp) -> Vec<Step> {
         self.kernel.access.way(ino, (&self.kernel.changes, since))
     }

@@ -201,6 +201,8 @@ impl Shared {
         let change = SetAttr { mode, uid, gid, size, atime, mtime };
         let need = move || Need::Change { ino, change, is_open: handle.is_some() };
         let (visitor, permit) = (self.visitor(request), self.permit(request, need));
+        let changes_access = mode.is_some() || uid.or(gid).is_some();
+        let owner = self.as_owner(visitor, ino).filter(|_| changes_access);
         self.attributes(request, reply, Effect::Changes, async move {
             permit.check().await?;
             shared.guard_attributes(visitor, ino, need()).await?;
@@ -212,8 +214,11 @@ impl Shared {
                 shared.volume.valid(&file.handle).map_err(errno)?;
             }
             let change = if clears_set_id { shared.clearing_set_id(ino, change).await? } else { change };
-            let done = shared.volume.setattr(ino, change).await;
-            if let (Ok(attr), true) = (&done, mode.is_some() || uid.or(gid).is_some()) {
+            let done = match owner {
+                Some(uid) => Box::pin(shared.volume.change_as_owner(change.op(ino), uid)).await,
+                None => shared.volume.setattr(ino, change).await,
+            };
+            if let (Ok(attr), true) = (&done, changes_access) {
                 shared.kernel.access.changed_here(attr);
             }
             done.or_else(|error| shared.if_removed(error, |of| of.change(ino, change)))

@@ -13,7 +13,7 @@ use super::summaries::Summary;
 use crate::fs::Need;
 use crate::{FsError, SetAttr};
 use farshore_types::xattr::{ACCESS_ACL, CAPABILITY, Namespace};
-use farshore_types::{Acl, Attr, ErrorKind, Ino, InodeFlags, SET_GID, Xattr, XattrMode};
+use farshore_types::{Acl, Attr, ErrorKind, Ino, InodeFlags, Op, SET_GID, Xattr, XattrMode};
 use fuser::{Errno, ReplyEmpty, ReplyXattr, Request};
 use std::sync::Arc;
 use std::time::Duration;
@@ -155,11 +155,12 @@ impl Shared {
             (CAPABILITY, None) => Need::Open { ino, read: false, write: true },
             _ => Need::ChangeXattr(ino, name.clone()),
         });
+        let owner = self.as_owner(visitor, ino);
         let work = async move {
             permit.check().await?;
             shared.guard_attributes(visitor, ino, Need::ChangeXattr(ino, name.clone())).await?;
             if namespace(&name)? == Namespace::Acl {
-                return shared.set_acl(ino, (&name, value.as_deref()), ids, visitor.thread.0).await;
+                return shared.set_acl(ino, (&name, value.as_deref()), ids, visitor.thread.0, owner).await;
             }
             let attr = shared.volume.change_xattr(ino, (&name, value.as_deref()), mode, false).await.map_err(gone)?;
             shared.changed_aside(&attr).await;
@@ -175,6 +176,7 @@ impl Shared {
         (name, value): (&[u8], Option<&[u8]>),
         (uid, gid): (u32, u32),
         thread: u32,
+        owner: Option<u32>,
     ) -> Result<(), Errno> {
         let summary = self.summary(ino).await?;
         let is_plain = !summary.flags.has_any(InodeFlags::of_xattr(name).with(InodeFlags::PROTECTIONS));
@@ -183,12 +185,25 @@ impl Shared {
         }
         let is_chmod = is_plain && name == ACCESS_ACL && summary.mode & !PERMISSION_BITS == 0;
         let changed = match value.and_then(Acl::parse).filter(|acl| is_chmod && acl.is_minimal()) {
-            Some(acl) => self.volume.setattr(ino, SetAttr { mode: Some(acl.over_mode(0)), ..SetAttr::default() }).await,
+            Some(acl) => {
+                let change = SetAttr { mode: Some(acl.over_mode(0)), ..SetAttr::default() };
+                match owner {
+                    Some(uid) => self.volume.change_as_owner(change.op(ino), uid).await,
+                    None => self.volume.setattr(ino, change).await,
+                }
+            }
             None => {
                 let keeps_set_gid = uid == ROOT_UID
                     || gid == summary.gid
                     || (summary.mode & SET_GID != 0 && has_group(thread, summary.gid).await);
-                self.volume.change_xattr(ino, (name, value), XattrMode::Set, !keeps_set_gid).await
+                let (mode, clear_set_gid) = (XattrMode::Set, !keeps_set_gid);
+                match owner {
+                    Some(uid) => {
+                        let op = Op::SetXattr { ino, name: name.to_vec(), value: value.map(<[u8]>::to_vec), mode, clear_set_gid };
+                        self.volume.change_as_owner(op, uid).await
+                    }
+                    None => self.volume.change_xattr(ino, (name, value), mode, clear_set_gid).await,
+                }
             }
         };
         let attr = changed.map_err(gone)?;

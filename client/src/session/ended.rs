@@ -7,7 +7,7 @@ use super::link;
 use super::streams::Streams;
 use super::window::Abandoned;
 use super::zones::Appeal;
-use farshore_types::{EpochId, Locked, Op};
+use farshore_types::{AnyOp, EpochId, ExtendedOp, Locked, Op};
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::atomic::Ordering;
 
@@ -34,7 +34,7 @@ impl Driver {
         }
         for Abandoned { op, waiter, unapplied } in abandoned {
             let is_wanted = !waiter.answer.is_closed() && waiter.of_session.is_none() && waiter.of_history == history;
-            if is_wanted && !is_fenced && op.basic().is_some_and(|op| may_repeat(op, unapplied)) {
+            if is_wanted && !is_fenced && may_repeat(&op, unapplied) {
                 self.window.take(op, waiter);
             } else {
                 let _ = waiter.answer.send(Err(OpError::SessionLost));
@@ -114,7 +114,8 @@ impl Driver {
 }
 
 /// Whether the next session may send an operation of an ended one. `unapplied`: the cluster has certainly not applied it.
-fn may_repeat(op: &Op, unapplied: bool) -> bool {
+fn may_repeat(op: &AnyOp, unapplied: bool) -> bool {
+    let (AnyOp::Basic(op) | AnyOp::Extended(ExtendedOp::AsOwner { op, .. })) = op else { return false };
     match op {
         // These operations concern the ended session's ids and leases. Their callers start over, and upload written data again.
         Op::AllocSlices { .. }

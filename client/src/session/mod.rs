@@ -200,7 +200,7 @@ impl Session {
 
     /// As [`Session::call`]. With `open`, the session also holds open the inode that the operation creates, as if
     /// [`Session::count_open`] and [`Query::Open`] had followed. [`Done::opened`] says whether it does.
-    pub(crate) async fn call_to(&self, op: Op, open: bool) -> OpAnswer {
+    pub(crate) async fn call_to(&self, op: impl Into<AnyOp>, open: bool) -> OpAnswer {
         self.call_past_leases(op.into(), open, None).await.0
     }
 

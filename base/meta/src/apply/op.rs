@@ -31,6 +31,12 @@ impl Apply<'_> {
             AnyOp::Extended(ExtendedOp::LeaseAhead { journal, ino }) => self.lease_ahead(session, window, *journal, *ino),
             AnyOp::Extended(ExtendedOp::Repack(repack)) => self.repack(session, window, repack),
             AnyOp::Extended(ExtendedOp::Part(op)) => self.part_op(session, op, window),
+            AnyOp::Extended(ExtendedOp::AsOwner { uid, op: op @ (Op::SetAttr { ino, .. } | Op::SetXattr { ino, .. }) }) => self
+                .guarded(session, op, None, |apply| {
+                    (apply.inode(*ino)?.uid == *uid).then_some(()).ok_or(ErrorKind::NotPermitted)?;
+                    apply.dispatch(session, op, window)
+                }),
+            AnyOp::Extended(ExtendedOp::AsOwner { .. }) => Err(ErrorKind::InvalidArgument.into()),
         }
     }
 

@@ -334,3 +334,18 @@ fn an_unlink_of_a_known_version_spares_a_file_that_was_written_since() {
     assert_eq!(unlink(file, now).since(), 4);
     assert_eq!(postcard::to_stdvec(&unlink(Ino(7), farshore_types::LogIndex(9))).unwrap(), *b"\x20\x01\x04name\x07\x09");
 }
+
+#[test]
+fn law_36_a_change_that_rests_on_ownership_is_refused_once_the_owner_is_another() {
+    let mut h = History::newest();
+    let ino = h.make(Ino::ROOT, "d", NewNode::Directory);
+    let set = |mode, uid| Op::SetAttr { ino, mode: Some(mode), uid, gid: None, atime: None, mtime: None };
+    h.op(set(0o700, Some(7))).unwrap();
+    for op in [set(0o777, None), set_xattr(ino, b"user.a", b"")] {
+        assert_eq!(h.op(ExtendedOp::AsOwner { uid: 8, op }), Err(ErrorKind::NotPermitted));
+    }
+    assert_eq!(h.op(ExtendedOp::AsOwner { uid: 7, op: rmdir(Ino::ROOT, "d") }), Err(ErrorKind::InvalidArgument));
+    assert_eq!(h.attr(ino).mode, 0o700);
+    h.op(ExtendedOp::AsOwner { uid: 7, op: set(0o750, None) }).unwrap();
+    assert_eq!(h.attr(ino).mode, 0o750);
+}

@@ -202,7 +202,7 @@ impl AnyOp {
         use super::CloneStep::{Branch, Trunk};
         use super::PartOp::{self, Attach, Detach, Pin, Seal, Spread};
         match self {
-            AnyOp::Basic(op) | AnyOp::Extended(ExtendedOp::Part(Detach { op, .. })) => {
+            AnyOp::Basic(op) | AnyOp::Extended(ExtendedOp::Part(Detach { op, .. }) | ExtendedOp::AsOwner { op, .. }) => {
                 let mut inos = op.residents();
                 [inos.next(), inos.next()]
             }

@@ -5,6 +5,7 @@
 
 use super::waiters::Waiter;
 use crate::FileHandle;
+use crate::fuse::access::AccessState;
 use crate::fuse::caller::{Thread, Writers};
 use crate::fuse::cursor::{Cursor, Positions};
 use crate::fuse::dir::OpenDirectory;
@@ -30,6 +31,8 @@ pub(super) struct State {
     /// Opens that the kernel is about to repeat.
     reopens: VecDeque<(Thread, Ino)>,
     waiters: Vec<Waiter>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    access: Option<AccessState>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -58,7 +61,8 @@ impl Shared {
             dirs.push((number, directory.lock().await.cursor.positions()));
         }
         let (next_file, next_dir, reopens) = (self.files.next_number(), self.dirs.next_number(), self.reopens.0.locked().clone());
-        State { volume, next_file, next_dir, files, dirs, removed: self.removed.all(), reopens, waiters }
+        let (removed, access) = (self.removed.all(), Some(self.kernel.access.state()));
+        State { volume, next_file, next_dir, files, dirs, removed, reopens, waiters, access }
     }
 
     /// Fills a mount that has had no request yet. Also returns the requests that wait for locks.
@@ -77,6 +81,7 @@ impl Shared {
         });
         self.dirs.restore(state.next_dir, dirs.collect());
         state.removed.into_iter().for_each(|attr| self.removed.keep(attr));
+        state.access.into_iter().for_each(|access| self.kernel.access.adopt(access, &self.kernel.changes));
         *self.reopens.0.locked() = state.reopens;
         Ok((adoption, state.waiters))
     }

@@ -130,6 +130,7 @@ impl Session {
     pub(super) fn stream_for(&self, op: &AnyOp) -> &Stream {
         let ino = match op {
             AnyOp::Extended(ExtendedOp::WritePacked(write)) => Some(write.ino),
+            AnyOp::Extended(ExtendedOp::AsOwner { op, .. }) => op.subjects().next(),
             AnyOp::Extended(_) | AnyOp::Basic(Op::Journal { .. }) => None,
             AnyOp::Basic(Op::Lock { ino, .. }) => Some(*ino),
             AnyOp::Basic(Op::CloneTree(CloneAction::Step { clone } | CloneAction::Cancel { clone })) => Some(*clone),

@@ -52,7 +52,7 @@ impl SetAttr {
         }
     }
 
-    fn op(self, ino: Ino) -> Op {
+    pub(crate) fn op(self, ino: Ino) -> Op {
         let SetAttr { mode, uid, gid, atime, mtime, .. } = self;
         Op::SetAttr { ino, mode, uid, gid, atime, mtime }
     }

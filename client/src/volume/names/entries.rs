@@ -3,19 +3,16 @@
 use super::attributes::SetAttr;
 use super::queries::attr_in;
 use super::removals::Remover;
+use super::sending::outcome;
 use crate::config::Durable;
-use crate::error::{FsError, FsErrorKind};
+use crate::error::FsError;
 use crate::session::{Done, OpError};
 use crate::volume::Volume;
-use crate::volume::cache::Outcome;
 use crate::volume::write::writeback::Way;
 use crate::volume::zones::{is_beside, may_remove_junction};
 use farshore_macros::boxed;
-use farshore_types::zone::MeetingKind;
-use farshore_types::{
-    Attr, DirEntry, ErrorKind, Ino, InodeFlags, LogIndex, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Reply,
-};
-use futures::{Stream, TryFutureExt, TryStreamExt};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Reply};
+use futures::{Stream, TryStreamExt};
 use std::fmt;
 use std::ops::Deref;
 use std::time::Duration;
@@ -271,7 +268,7 @@ impl Volume {
             }
             other => may_remove_junction(other),
         };
-        let reply = self.change(&op, is_of_directory, context).await?;
+        let reply = self.change(&op, None, is_of_directory, context).await?;
         if self.has_trash() {
             self.removals.changed(&op, &reply, remover.thread);
         }
@@ -422,70 +419,6 @@ impl Volume {
             QueryReply::Path(path) => Ok(path),
             other => Err(unexpected(&other, context())),
         }
-    }
-
-    /// Sends an operation on names, or on attributes of an inode that is not open. If it `is_of_directory` it first looks what the
-    /// operation would remove, because a refused attempt takes a commit and shows in the audit log.
-    async fn change(&self, op: &Op, is_of_directory: bool, context: impl Fn() -> String) -> Result<Reply, FsError> {
-        let _direct = match self.way_of(op, &context).await? {
-            Way::Kept(reply) => return Ok(reply),
-            Way::Direct(direct) => direct,
-        };
-        let since = self.cache().begin(op);
-        let expects_junction = is_of_directory && may_remove_junction(op);
-        // A directory whose parent left would become a junction, which cannot be renamed everywhere.
-        let kind = if is_of_directory { MeetingKind::AtFirst } else { MeetingKind::Anywhere };
-        let attempt = || async {
-            match if expects_junction { Err(OpError::Refused(ErrorKind::Changed)) } else { self.call(op, false).await } {
-                Err(OpError::Refused(ErrorKind::Changed)) if may_remove_junction(op) => self.remove_junction(op, context()).await,
-                done => done.map(|done| done.reply).map_err(|error| self.error_of(op, error, context())),
-            }
-        };
-        let done = self.creations.wait_for_names(op).and_then(|()| self.together((op, kind), &context, attempt)).await;
-        self.cache().end(op, since, outcome(done.as_ref()), self.cache_time(subject_of(op)));
-        if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::UnlinkVersion { .. } | Op::Rename { .. }) && done.is_ok()
-        {
-            self.stall_monitor.name_removed();
-        }
-        done
-    }
-
-    /// As [`Session::call_to`], but sends the zone's waiting creations first. If another client has a lease on a directory,
-    /// recalls it and tries again.
-    ///
-    /// [`Session::call_to`]: crate::session::Session::call_to
-    pub(in crate::volume) async fn call(&self, op: &Op, open: bool) -> Result<Done, OpError> {
-        let attempt = || async {
-            self.creations.send_in(self.session.zone_of(subject_of(op).0)).await?;
-            // This is asked only here, because each wait before it may have outlasted a failover (law 9).
-            if matches!(op, Op::Link { ino, .. } if self.open.is_stranded_unnamed(*ino)) {
-                return Err(OpError::SessionLost);
-            }
-            self.session.call_to(op.clone(), open).await
-        };
-        self.session.recalling(&op.names(), attempt).await
-    }
-
-    pub(in crate::volume) async fn change_attr(&self, op: Op, context: impl Fn() -> String) -> Result<Attr, FsError> {
-        match self.change(&op, false, &context).await? {
-            Reply::Attr(attr) => Ok(self.with_local(attr)),
-            other => Err(unexpected(&other, context())),
-        }
-    }
-}
-
-/// An inode in the zone of an operation on names or attributes.
-pub(in crate::volume) fn subject_of(op: &Op) -> Ino {
-    op.subjects().next().unwrap_or(Ino::ROOT)
-}
-
-fn outcome<'a>(done: Result<&'a Reply, &FsError>) -> Outcome<'a> {
-    match done {
-        // A junction does not have the attributes of its top, so the cache forgets the name as it does after a refusal.
-        Ok(Reply::Attr(attr)) if attr.flags.has_any(InodeFlags::JUNCTION) => Outcome::Refused,
-        Ok(reply) => Outcome::Done(reply),
-        Err(FsError { kind: FsErrorKind::Unknown, .. }) => Outcome::Unknown,
-        Err(_) => Outcome::Refused,
     }
 }
 

@@ -7,6 +7,7 @@ pub(super) mod clones;
 pub(super) mod entries;
 pub(super) mod queries;
 pub(super) mod removals;
+pub(super) mod sending;
 mod tree;
 pub(super) mod unnamed;
 pub(super) mod walk;

@@ -92,6 +92,13 @@ fn law_26_what_a_client_learns_of_quotas_has_golden_bytes() {
 }
 
 #[test]
+fn law_26_a_change_by_an_owner_has_golden_bytes() {
+    let op = farshore_types::Op::SetAttr { ino: Ino(7), mode: Some(5), uid: None, gid: None, atime: None, mtime: None };
+    let (inner, as_owner) = (hex(&postcard::to_stdvec(&op).unwrap()), farshore_types::ExtendedOp::AsOwner { uid: 9, op });
+    assert_eq!(hex(&postcard::to_stdvec(&as_owner).unwrap()), format!("0509{inner}"));
+}
+
+#[test]
 fn law_26_the_test_of_a_lock_has_golden_bytes() {
     let lock = farshore_types::FileLock { end: 3, ..farshore_types::FileLock::whole(farshore_types::LockFamily::Record, 2) };
     assert_eq!(hex(&postcard::to_stdvec(&Query::TestLock { ino: Ino(7), lock }).unwrap()), "1007010200010003");

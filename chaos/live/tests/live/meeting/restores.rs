@@ -194,7 +194,9 @@ fn law_36_no_mount_combines_the_access_of_a_directory_with_the_entries_that_it_h
     fuse::require_fuse();
     let world = World::start(SINGLE);
     let (writer, run) = (mount(&world, "writer", UNCACHED), |line: &str| drop(world.operate(PRIMARY, line).done()));
-    let cached = mount(&world, "cached", &["--allow-other", "--attr-cache=1h", "--entry-cache=1h", "--dir-entry-cache=1h"]);
+    let flags = &["--allow-other", "--attr-cache=1h", "--entry-cache=1h", "--dir-entry-cache=1h"];
+    let mut cached = mount(&world, "cached", flags);
+    let point = cached.path().to_owned();
     let all = STAYING.join(" ");
     shell(
         writer.path(),
@@ -207,10 +209,11 @@ fn law_36_no_mount_combines_the_access_of_a_directory_with_the_entries_that_it_h
     STAYING.iter().for_each(|path| run(&format!("quota set demo:/p/{path} --inodes 9")));
     shell(&writer.join("p"), "rm */f */in/f; chmod 755 *; chown 1001 owned; chmod 700 opens; echo secret > opens/f");
     let as_user = |script: &str| {
-        shell(cached.path(), &format!("LC_ALL=C setpriv --reuid 1001 --regid 1001 --groups 2000 sh -c '{script} 2>&1' || :"))
+        shell(&point, &format!("LC_ALL=C setpriv --reuid 1001 --regid 1001 --groups 2000 sh -c '{script} 2>&1' || :"))
     };
     shell(cached.path(), "cat p/opens/f");
     assert_eq!(as_user("find plain p -name opens -prune -o -type d -print | wc -l"), "8\n");
+    cached.take_over(&world, farshore_live::MountSpec { name: "cached", flags, ..Default::default() });
     std::thread::sleep(FORGOTTEN_AFTER);
 
     shell(writer.path(), "chmod 700 plain; echo secret > plain/f");
