@@ -113,6 +113,11 @@ impl Caller {
         self.is_root() || (attr.mode >> shift) & wanted == wanted
     }
 
+    #[cfg(feature = "fuse")]
+    pub(crate) fn may_search(&self, directory: &Permissions) -> bool {
+        self.may(SEARCH, directory)
+    }
+
     /// `what` completes "the caller may not".
     pub(super) fn check(&self, wanted: u16, attr: &Permissions, what: &'static str) -> Step<()> {
         if self.may(wanted, attr) { Ok(()) } else { Err(Cause::PermissionDenied(what)) }

@@ -9,7 +9,7 @@ use std::ops::{Bound, RangeBounds};
 /// those on ranges are the OFD locks of fcntl(2). As on Linux, the two kinds do not conflict with each other.
 ///
 /// After a lock is taken, reads see all that earlier holders wrote. Releasing it first commits what was written to the file. A read-only
-/// client refuses exclusive locks, and shows a file as it was at the grant while it holds a shared one. If the future of a waiting call is
+/// client refuses exclusive locks. One of a mirror shows a file as it was at the grant while it holds a shared one. If the future of a waiting call is
 /// dropped, the call leaves the queue, but it may have got the lock just then.
 ///
 /// If the client's session ends while it holds a lock, calls on the file fail with `ESTALE`. If the lock was exclusive, so do calls on all

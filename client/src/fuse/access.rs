@@ -4,7 +4,9 @@
 //! check an inode whose record was evicted.
 
 use super::changes::{ChangeOrder, Stamp, Subject};
-use farshore_types::{Attr, Ino, InodeFlags, Locked, LogIndex, NodeKind};
+use crate::copies::OWNER_BITS;
+use crate::volume::Permissions;
+use farshore_types::{Acl, Attr, Ino, InodeFlags, Locked, LogIndex, NodeKind};
 use quick_cache::unsync::Cache;
 use serde::{Deserialize, Serialize};
 use std::sync::Mutex;
@@ -13,6 +15,8 @@ use std::time::{Duration, Instant};
 /// Most directories, and most names, that have a record.
 const DIRECTORIES_MAX: usize = 1 << 17;
 const NAMES_MAX: usize = 1 << 18;
+/// Most former accesses of one directory. Beyond that the oldest count as admitting only their owner.
+const FORMER_MAX: usize = 8;
 /// Most directories of one way.
 const DEPTH_MAX: usize = 256;
 /// For at least so long after a query, the cluster reports an inode's changes before any answer that shows them (law 29).
@@ -32,8 +36,30 @@ pub(super) fn comparable_version(attr: &Attr) -> Option<LogIndex> {
     (!attr.flags.has_any(InodeFlags::MOVED.with(InodeFlags::JUNCTION))).then_some(attr.version)
 }
 
+/// An access that a directory has had, with its ACL if the kernel had asked for that.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct FormerAccess(Access, Option<Box<[u8]>>);
+
+impl FormerAccess {
+    /// An unknown ACL counts as one that keeps out all but the owner.
+    pub fn permissions(&self) -> Permissions {
+        let &FormerAccess((mode, uid, gid, has_acl), ref acl) = self;
+        let acl = acl.as_deref().and_then(Acl::parse).filter(|_| has_acl);
+        let mode = if has_acl && acl.is_none() { mode & OWNER_BITS } else { mode };
+        Permissions::new(Attr { mode, uid, gid, ..Attr::zero(Ino::ROOT, NodeKind::Directory) }, acl)
+    }
+
+    /// One that admits nobody whom either keeps out.
+    fn and(&self, other: &FormerAccess) -> FormerAccess {
+        let ((mode, uid, gid, _), (its_mode, its_uid, ..)) = (self.0, other.0);
+        FormerAccess((if uid == its_uid { mode & its_mode & OWNER_BITS } else { 0 }, uid, gid, false), None)
+    }
+}
+
 #[derive(Debug)]
 struct Directory {
+    /// Each has the place of its end in the order of changes. The oldest comes first.
+    former: Vec<(FormerAccess, u64)>,
     access: Access,
     /// `None` until the kernel has asked for it.
     acl: Option<Box<[u8]>>,
@@ -46,6 +72,20 @@ struct Directory {
     dropped: u64,
 }
 
+impl Directory {
+    /// Records that another client has ended the present access.
+    fn end_access(&mut self, order: &ChangeOrder) {
+        let ended = FormerAccess(self.access, self.acl.take());
+        self.changed = order.next();
+        self.former.retain(|(former, _)| *former != ended);
+        self.former.push((ended, self.changed));
+        if self.former.len() > FORMER_MAX {
+            let (oldest, _) = self.former.remove(0);
+            self.former[0].0 = self.former[0].0.and(&oldest);
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Name {
     parent: Ino,
@@ -54,7 +94,7 @@ struct Name {
 }
 
 /// A directory whose access the kernel may have checked on its way to an inode.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Step {
     pub directory: Ino,
     /// As in [`Directory`]; 0 if the access has never changed.
@@ -62,6 +102,8 @@ pub(super) struct Step {
     pub is_dropped: bool,
     /// The lowest inode of the way whose name is older than that change, and so may have left the directory before it.
     pub older_name: Option<Ino>,
+    /// The accesses that the directory has had since the oldest name of the way.
+    pub former: Vec<FormerAccess>,
     /// The directory had the recorded access at this version.
     pub version: Option<LogIndex>,
     pub has_acl: bool,
@@ -111,7 +153,8 @@ impl KernelAccess {
         let directories = &mut self.0.locked().directories;
         if let Some(mut known) = directories.get_mut(&attr.ino) {
             if known.access != access {
-                (known.access, known.changed, known.version, known.asked) = (access, order.next(), version, asked);
+                known.end_access(order);
+                (known.access, known.version, known.asked) = (access, version, asked);
             } else if asked.time() >= known.asked.time() {
                 (known.version, known.asked) = (version, asked);
             }
@@ -119,15 +162,17 @@ impl KernelAccess {
             return;
         }
         if let Some(until) = until {
-            directories.insert(attr.ino, Directory { access, acl: None, version, asked, until, changed: 0, dropped: 0 });
+            let former = Vec::new();
+            directories.insert(attr.ino, Directory { former, access, acl: None, version, asked, until, changed: 0, dropped: 0 });
         }
     }
 
     pub fn learn_acl(&self, ino: Ino, acl: &[u8], order: &ChangeOrder) {
-        if let Some(mut known) = self.0.locked().directories.get_mut(&ino)
-            && known.acl.replace(acl.into()).is_some_and(|former| *former != *acl)
-        {
-            known.changed = order.next();
+        if let Some(mut known) = self.0.locked().directories.get_mut(&ino) {
+            if known.acl.as_deref().is_some_and(|former| former != acl) {
+                known.end_access(order);
+            }
+            known.acl = Some(acl.into());
         }
     }
 
@@ -151,7 +196,8 @@ impl KernelAccess {
         let (mut state, asked) = (self.0.locked(), order.stamp());
         for (ino, access, acl, has_changed, left) in adopted.directories {
             let (until, changed) = (end_of(left), if has_changed { order.next() } else { 0 });
-            state.directories.insert(ino, Directory { access, acl, version: None, asked, until, changed, dropped: 0 });
+            let former = Vec::from_iter(has_changed.then_some((FormerAccess(Access::default(), None), changed)));
+            state.directories.insert(ino, Directory { former, access, acl, version: None, asked, until, changed, dropped: 0 });
         }
         for (ino, parent, left) in adopted.names {
             state.names.insert(ino, Name { parent, asked, until: end_of(left) });
@@ -185,7 +231,9 @@ impl KernelAccess {
             if let Some(known) = state.directories.get(&next) {
                 // Without attributes in the kernel, no walk can have relied on outdated ones.
                 let is_used = next == ino || known.until > since.time();
+                let former = known.former.iter().filter(|(_, end)| names.last().is_some_and(|(_, asked)| asked.is_before(*end)));
                 way.push(Step {
+                    former: former.map(|(former, _)| former.clone()).collect(),
                     directory: next,
                     changed: known.changed,
                     is_dropped: known.dropped == known.changed,
@@ -218,7 +266,7 @@ mod tests {
         let directory = |ino, mode| Attr { mode, ..Attr::zero(ino, NodeKind::Directory) };
         let learn = |ino, mode| access.learn(&directory(ino, mode), Some(ttl), (&order, order.stamp()));
         let name = |ino, parent| access.named(ino, parent, ttl, order.stamp());
-        let above = || access.way(file, (&order, order.stamp()))[1];
+        let above = || access.way(file, (&order, order.stamp())).remove(1);
         [top, inner].into_iter().for_each(|ino| learn(ino, 0o755));
         name(inner, top);
         name(file, inner);
@@ -229,10 +277,15 @@ mod tests {
 
         learn(top, 0o755);
         assert!(!above().is_dropped && !above().is_touched && above().older_name == Some(file));
+        assert_eq!(Vec::from_iter(above().former.iter().map(|former| former.permissions().mode)), [0o700]);
         access.dropped(&above());
         name(file, inner);
         assert!(above().is_dropped && above().older_name == Some(inner));
         name(inner, top);
-        assert_eq!(above().older_name, None);
+        assert_eq!((above().older_name, above().former), (None, vec![]));
+
+        (0..=FORMER_MAX as u16).for_each(|others| learn(top, 0o710 + others));
+        let modes = Vec::from_iter(above().former.iter().map(|former| former.permissions().mode));
+        assert_eq!((modes.len(), &modes[..2]), (FORMER_MAX, &[0o700, 0o711][..]));
     }
 }

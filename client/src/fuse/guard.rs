@@ -4,8 +4,8 @@
 //! an entry, the mount makes sure that it knows the present access of the directories on the way. That takes no query while the cluster
 //! reports their changes. Once an access has changed, the kernel must drop it, and the mount checks each thread's next request itself.
 //!
-//! A request that fails this check, or has come by a name from before the change, gets ESTALE. The kernel then looks the whole path up again,
-//! and decides. So a check that is too strict costs only time.
+//! A request that fails this check, or has come by a name from a time when its caller was kept out, gets ESTALE. The kernel then looks the whole path up again,
+//! and decides. It does that only once, so a caller who has always been admitted must never be refused.
 
 use super::ROOT_UID;
 use super::access::{Step, comparable_version};
@@ -130,11 +130,9 @@ impl Shared {
         let (order, asked) = (&self.kernel.changes, self.kernel.changes.stamp());
         let learnt = async {
             let attr = self.volume.getattr(step.directory).await?;
-            if step.has_acl {
-                let acl = self.volume.xattr(&attr, ACCESS_ACL).await?;
-                self.kernel.access.learn_acl(attr.ino, &acl.unwrap_or_default(), order);
-            }
+            let acl = if step.has_acl { self.volume.xattr(&attr, ACCESS_ACL).await? } else { None };
             self.kernel.access.learn(&attr, None, (order, asked));
+            acl.inspect(|acl| self.kernel.access.learn_acl(attr.ino, acl, order));
             Ok(())
         };
         learnt.await.or_else(|error: crate::FsError| if error.is_general() { Err(errno(error)) } else { Ok(()) })
@@ -187,17 +185,22 @@ impl Shared {
             return Ok(());
         }
         let (thread, mut is_refused) = (visitor.thread, false);
-        for step in &way {
-            if let Some(check) = step.older_name.map(Check::NameOf).filter(|check| self.checks.is_due(thread, *check, step)) {
-                self.checks.record(thread, check, step);
-                is_refused = true;
-            }
+        let name_of = |step: &Step| step.older_name.map(Check::NameOf).filter(|check| self.checks.is_due(thread, *check, step));
+        let is_due = |step: &Step| self.checks.is_due(thread, Check::AccessOf(step.directory), step);
+        if !way.iter().any(|step| name_of(step).is_some() || is_due(step)) {
+            return Ok(());
         }
-        way.retain(|step| self.checks.is_due(thread, Check::AccessOf(step.directory), step));
-        if !way.is_empty() && !is_refused {
-            let (caller, is_exact) = Box::pin(visitor.rights()).await;
+        let (caller, is_exact) = Box::pin(visitor.rights()).await;
+        for step in &way {
+            let Some(check) = name_of(step) else { continue };
+            self.checks.record(thread, check, step);
+            // An old name shows nothing new to a caller who could pass the directory all along.
+            is_refused |= !step.former.iter().all(|former| caller.may_search(&former.permissions()));
+        }
+        way.retain(is_due);
+        if !is_refused {
             // A caller with unknown rights is refused only for what this request has found out, because a second ESTALE would reach the program.
-            let doubted = Vec::from_iter(way.iter().copied().filter(|step| is_exact || visitor.since.is_before(step.changed)));
+            let doubted = Vec::from_iter(way.iter().filter(|step| is_exact || visitor.since.is_before(step.changed)).cloned());
             is_refused = !Box::pin(self.admits(&caller, &doubted, target)).await?;
         }
         way.iter().for_each(|step| self.checks.record(thread, Check::AccessOf(step.directory), step));

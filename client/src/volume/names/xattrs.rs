@@ -51,6 +51,13 @@ pub(crate) struct Permissions {
     pub acl: Option<Acl>,
 }
 
+#[cfg(feature = "fuse")]
+impl Permissions {
+    pub fn new(attr: Attr, acl: Option<Acl>) -> Permissions {
+        Permissions { attr, acl }
+    }
+}
+
 impl Deref for Permissions {
     type Target = Attr;
 

@@ -234,6 +234,21 @@ fn law_36_no_mount_combines_the_access_of_a_directory_with_the_entries_that_it_h
 }
 
 #[test]
+fn law_36_a_user_who_keeps_all_rights_gets_no_error_while_another_mount_changes_modes() {
+    const CHANGES: &str = "while [ ! -e done ]; do chmod 750 p p/q; chmod 771 p p/q; setfacl -m u:$((7 + RANDOM % 2)):x p; done";
+    const WORK: &str = "for n in $(seq 40); do mkdir p/q/$n; echo x >p/q/$n/f; mv p/q/$n/f p/q/g; cat p/q/g; rmdir p/q/$n; done";
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let (changing, working) = (mount(&world, "changing", &[]), mount(&world, "working", &["--allow-other"]));
+    shell(changing.path(), "mkdir -p p/q; chown -R 1001 p");
+    std::thread::scope(|scope| {
+        scope.spawn(|| shell(changing.path(), &format!("timeout 120 bash -c '{CHANGES}'")));
+        let work = format!("setpriv --reuid 1001 --regid 1001 --clear-groups sh -c '{WORK}' 2>&1 | uniq -c; touch done");
+        assert_eq!(shell(working.path(), &work).trim(), "40 x");
+    });
+}
+
+#[test]
 fn law_40_the_restore_of_a_removed_directory_names_the_token_and_the_quota_that_it_has_lost() {
     let world = World::start_from(|| topology::with_trash(SINGLE));
     fs::write(world.scratch("p/team").join("file"), "text").unwrap();
