@@ -245,7 +245,8 @@ fn mounts_with_tokens_are_taken_over_in_both_regions() {
     }
     world.worker(MIRROR);
     world.wait_recoverable();
-    let of_mirror = MountSpec { name: "far", region: Some(MIRROR), flags: &["--token", "tokens/reader"], within: None };
+    let of_mirror =
+        MountSpec { name: "far", region: Some(MIRROR), flags: &["--read-only", "--token", "tokens/reader"], within: None };
     let mut far = world.mount(of_mirror);
     let mut near = world.mount(MountSpec { name: "near", flags: &["--token", "tokens/old"], ..MountSpec::default() });
     let (mut reader, mut writer) = (Shell::start(far.path()), Shell::start(near.path()));
