@@ -1,7 +1,8 @@
 //! Keeps what a sync without `--perms` finds in the destination from being more open than its source (law 36).
 //!
-//! A copy that exists loses the bits for its group and for others that its source lacks. A directory that stays as it is cannot protect its
-//! entries, so these are closed in its place.
+//! If its source keeps the group or others from reading, a copy that exists allows them no more than the source. Other bits stay, because
+//! their lack in the source may be the work of an earlier sync. A directory that stays as it is cannot protect its entries,
+//! so these are closed in its place.
 
 use crate::job::{Job, MODE_KEPT, acl};
 use crate::store::TOP;
@@ -19,6 +20,13 @@ fn mode_of(entry: &Entry) -> u16 {
     entry.permissions.map_or(0, |it| it.mode)
 }
 
+/// The bits of a copy's mode beyond those that are `allowed`, for the classes of users who may not read its source.
+fn beyond(there: &Entry, allowed: u16) -> u16 {
+    let to_read = if there.kind == Kind::Directory { READ_BITS | SEARCH_BITS } else { READ_BITS };
+    let kept_out: u16 = [0o070, 0o007].into_iter().filter(|class| class & to_read & !allowed != 0).sum();
+    mode_of(there) & kept_out & !allowed
+}
+
 impl Job {
     pub fn limits_modes(&self) -> bool {
         !self.keeps_modes() && self.source.is_file_system() && self.destination.is_file_system()
@@ -33,7 +41,7 @@ impl Job {
             own => from.gid == to.gid && own == acl(&self.destination.xattrs(there).await?),
         };
         let mode = if is_protected_alike { from.mode } else { 0 };
-        Ok(to.mode & SHARED_BITS & !Limit::new(mode, from.gid).and(source.within).with_group(to.gid))
+        Ok(beyond(there, Limit::new(mode, from.gid).and(source.within).with_group(to.gid)))
     }
 
     async fn take_bits(&self, there: &Entry, bits: u16) -> Result<(), Error> {
@@ -52,7 +60,7 @@ impl Job {
         let Some((from, to)) = source.permissions.zip(there.permissions) else { return Ok(false) };
         // A new ACL changes the ctime, so that of an unchanged file need not be read.
         let allowed = Limit::new(from.mode, from.gid).and(source.within).with_group(to.gid);
-        if source.changed.secs < there.changed.secs && to.mode & SHARED_BITS & !allowed == 0 {
+        if source.changed.secs < there.changed.secs && beyond(there, allowed) == 0 {
             return Ok(false);
         }
         let excess @ 1.. = self.excess(source, there).await? else { return Ok(false) };

@@ -153,6 +153,16 @@ async fn law_36_without_perms_a_new_copy_allows_no_more_than_its_source() {
 }
 
 #[tokio::test]
+async fn a_sync_back_takes_no_bit_that_the_first_one_has_left_out() {
+    let (first, second, modes) = (Tree::of("d/program=s"), Tree::of(""), [("", 0o755), ("d", 0o2775), ("d/program", 0o775)]);
+    modes.into_iter().for_each(|(name, mode)| first.chmod(name, mode));
+    second.chmod("", 0o755);
+    run(first.store(), second.store(), |_| {}).await.done();
+    run(second.store(), first.store(), |_| {}).await.done();
+    assert_eq!(modes.map(|(name, _)| (name, fs::metadata(first.path(name)).unwrap().mode() & 0o7777)), modes);
+}
+
+#[tokio::test]
 async fn law_36_without_perms_a_copy_that_exists_is_closed_with_its_source() {
     const ALL: &str = "d/f=s replaced=s same=s shared/f=s";
     const NAMES: [&str; 7] = ["", "d", "d/f", "replaced", "same", "shared", "shared/f"];
