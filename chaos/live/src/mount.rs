@@ -9,7 +9,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 /// The watchdog's default deadline. A test that uses a mount for longer has failed.
-const WATCHDOG: Duration = Duration::from_secs(300);
+const WATCHDOG_SECONDS: u64 = 300;
 /// The longest wait for a mount to end after SIGTERM.
 const END_WITHIN: Duration = Duration::from_secs(60);
 
@@ -61,7 +61,8 @@ impl Mount {
             }
             fuse::mounted_on(&point)
         });
-        let watchdog = Watchdog::over(mounted.connection, spec.within.unwrap_or(WATCHDOG));
+        let usual = Duration::from_secs(crate::from_env("FARSHORE_WATCHDOG_SECONDS", WATCHDOG_SECONDS));
+        let watchdog = Watchdog::over(mounted.connection, spec.within.unwrap_or(usual));
         // The kernel lists the mount before it serves requests, so wait for the first answer.
         std::fs::metadata(&point).unwrap_or_else(|error| panic!("{} does not serve: {error}", point.display()));
         Mount { volume: volume.to_owned(), point, child: Some(child), connection: mounted.connection, watchdog }
