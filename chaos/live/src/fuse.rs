@@ -7,6 +7,12 @@ use std::time::Duration;
 
 const CONNECTIONS: &str = "/sys/fs/fuse/connections";
 
+/// Whether the running kernel has this version or a later one.
+pub fn is_linux_from(version: [u32; 2]) -> bool {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").expect("Linux names its release");
+    release.split('.').take(2).map(|number| number.parse::<u32>().expect("a release begins with two numbers")).ge(version)
+}
+
 /// Panics unless mounts can be tested here.
 #[track_caller]
 pub fn require_fuse() {

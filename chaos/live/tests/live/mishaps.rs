@@ -207,7 +207,6 @@ fn a_directory_keeps_its_path_when_another_mount_renames_it_there_and_back() {
     });
     // getcwd gives the same path, and fails where this one ends in "(deleted)".
     let path = fs::read_link(format!("/proc/self/fd/{}", held.as_raw_fd())).unwrap();
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
-    let expires_names = Vec::from_iter(release.split('.').take(2).map(|number| number.parse::<u32>().unwrap())) >= vec![6, 2];
+    let expires_names = fuse::is_linux_from([6, 2]);
     assert!(path == other.join("dir") || (!expires_names && path == other.join("dir (deleted)")), "{path:?}");
 }

@@ -34,6 +34,11 @@ fn queries(mount: &Mount, work: impl FnOnce()) -> u64 {
     count() - before
 }
 
+/// Earlier kernels do not pass `statx` to a mount.
+fn shows_births() -> bool {
+    fuse::is_linux_from([6, 6])
+}
+
 /// The kernel's times are long, so that the counts do not depend on the machine's speed.
 fn plain_files_cost_no_query(world: &World) {
     crate::backups::write(world, "unseen");
@@ -53,7 +58,7 @@ fn plain_files_cost_no_query(world: &World) {
         "for i in 1 2 3 4 5 6 7 8 9 10; do getfacl plain; getfattr -d plain; getcap plain; as 1001 1001 test -r plain; done";
     let of_lookups = queries(&mount, || drop(run(mount.path(), script)));
     assert_eq!((of_writes, of_lookups), (0, 0));
-    let of_birth = queries(&mount, || assert!(mount.join("unseen").metadata().unwrap().created().is_ok()));
+    let of_birth = queries(&mount, || assert_eq!(mount.join("unseen").metadata().unwrap().created().is_ok(), shows_births()));
     assert_eq!(of_birth, 1, "the lookup brings the birth time");
     run(mount.path(), "setfattr -n user.a -v 1 plain; stat plain");
     assert_eq!(queries(&mount, || drop(run(mount.path(), script))), 1, "one query brings all attributes");
@@ -105,5 +110,5 @@ fn two_mounts_agree_on_acls_capabilities_and_flags_and_plain_files_cost_nothing(
         done
         echo second >> logs/log; cat logs/log; lsattr -d program logs | tr -d -; stat -c %.9W logs/log; chattr -i program; rm program";
     assert_eq!(run(b.path(), script), ["first", "second", "i program", "a logs", born[0].as_str()]);
-    assert!(born[0].parse::<f64>().unwrap() > 1e9, "{born:?}");
+    assert_eq!(born[0].parse::<f64>().unwrap() > 1e9, shows_births(), "{born:?}");
 }
