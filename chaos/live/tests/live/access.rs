@@ -83,13 +83,19 @@ fn every_mode_subdirectory_and_address_is_checked_in_both_regions() {
         }
         assert!(open(1, Kind::Writer).is_err(), "{case}");
         let mut writer = match open(0, Kind::Writer) {
-            Ok(writer) if is_near && writes => writer,
+            Ok(writer) if is_near => writer,
             other => {
-                assert_eq!((other.err(), is_near && writes), (Some(Why::Denied), false), "{case}");
+                assert_eq!((other.err(), is_near), (Some(Why::Denied), false), "{case}");
                 continue;
             }
         };
         let make = |parent| Op::Make { parent, name: format!("new-{at}").into(), node: NewNode::File, mode: 0, uid: 0, gid: 0 };
+        if !writes {
+            // Its session is only for locks.
+            writer.say(0, 1, &[make(ino("team"))]);
+            assert_eq!(writer.refusal(), Some(Why::Denied), "{case}");
+            continue;
+        }
         let remove = Op::Unlink { parent: ino("team"), name: format!("new-{at}").into() };
         let errors: Vec<_> =
             writer.ask(0, 1, &[make(ino("team")), remove, make(Ino::ROOT)]).into_iter().map(Result::err).collect();
