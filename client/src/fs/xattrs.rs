@@ -70,7 +70,9 @@ impl FileSystem {
         let changed = self.on_path(operation, path, |fs, path| async move {
             let inode = fs.volume.permissions(&fs.find(&path, true).await?).await?;
             fs.caller.check_change_xattr(&inode, &name)?;
-            fs.volume.change_xattr(inode.ino, (&name, value.as_deref()), mode, !fs.caller.acts_as_member(inode.gid)).await?;
+            fs.volume
+                .change_xattr(inode.ino, (&name, value.as_deref()), mode, !fs.caller.acts_as_member(inode.gid), None)
+                .await?;
             Ok(())
         });
         changed.await

@@ -214,10 +214,7 @@ impl Shared {
                 shared.volume.valid(&file.handle).map_err(errno)?;
             }
             let change = if clears_set_id { shared.clearing_set_id(ino, change).await? } else { change };
-            let done = match owner {
-                Some(uid) => Box::pin(shared.volume.change_as_owner(change.op(ino), uid)).await,
-                None => shared.volume.setattr(ino, change).await,
-            };
+            let done = Box::pin(shared.volume.setattr_as(ino, change, owner)).await;
             if let (Ok(attr), true) = (&done, changes_access) {
                 shared.kernel.access.changed_here(attr);
             }

@@ -13,7 +13,7 @@ use super::summaries::Summary;
 use crate::fs::Need;
 use crate::{FsError, SetAttr};
 use farshore_types::xattr::{ACCESS_ACL, CAPABILITY, Namespace};
-use farshore_types::{Acl, Attr, ErrorKind, Ino, InodeFlags, Op, SET_GID, Xattr, XattrMode};
+use farshore_types::{Acl, Attr, ErrorKind, Ino, InodeFlags, SET_GID, Xattr, XattrMode};
 use fuser::{Errno, ReplyEmpty, ReplyXattr, Request};
 use std::sync::Arc;
 use std::time::Duration;
@@ -162,7 +162,7 @@ impl Shared {
             if namespace(&name)? == Namespace::Acl {
                 return shared.set_acl(ino, (&name, value.as_deref()), ids, visitor.thread.0, owner).await;
             }
-            let attr = shared.volume.change_xattr(ino, (&name, value.as_deref()), mode, false).await.map_err(gone)?;
+            let attr = shared.volume.change_xattr(ino, (&name, value.as_deref()), mode, false, None).await.map_err(gone)?;
             shared.changed_aside(&attr).await;
             Ok(())
         };
@@ -187,23 +187,13 @@ impl Shared {
         let changed = match value.and_then(Acl::parse).filter(|acl| is_chmod && acl.is_minimal()) {
             Some(acl) => {
                 let change = SetAttr { mode: Some(acl.over_mode(0)), ..SetAttr::default() };
-                match owner {
-                    Some(uid) => self.volume.change_as_owner(change.op(ino), uid).await,
-                    None => self.volume.setattr(ino, change).await,
-                }
+                self.volume.setattr_as(ino, change, owner).await
             }
             None => {
                 let keeps_set_gid = uid == ROOT_UID
                     || gid == summary.gid
                     || (summary.mode & SET_GID != 0 && has_group(thread, summary.gid).await);
-                let (mode, clear_set_gid) = (XattrMode::Set, !keeps_set_gid);
-                match owner {
-                    Some(uid) => {
-                        let op = Op::SetXattr { ino, name: name.to_vec(), value: value.map(<[u8]>::to_vec), mode, clear_set_gid };
-                        self.volume.change_as_owner(op, uid).await
-                    }
-                    None => self.volume.change_xattr(ino, (name, value), mode, clear_set_gid).await,
-                }
+                self.volume.change_xattr(ino, (name, value), XattrMode::Set, !keeps_set_gid, owner).await
             }
         };
         let attr = changed.map_err(gone)?;

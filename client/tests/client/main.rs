@@ -22,6 +22,7 @@ mod server;
 mod space;
 mod staged;
 mod steps;
+mod ties;
 mod times;
 mod warmup;
 mod worker;

@@ -15,6 +15,8 @@ pub(super) const CHUNKS_MAX: usize = 1024;
 pub(super) struct CachedInode {
     pub attributes: Attributes,
     slices: BTreeMap<u32, Arc<[ExtentView]>>,
+    /// The version in the last answer to an operation on names.
+    named: Option<LogIndex>,
 }
 
 impl CachedInode {
@@ -65,13 +67,27 @@ impl CachedInode {
         }
     }
 
-    /// Takes the attributes after a commit by this client.
+    /// Takes the attributes after a commit by this client. The commits of one inode are answered in their order.
     pub fn committed(&mut self, attr: &Attr, as_of: LogIndex, at: ChangeSeq) {
         if self.version().is_none_or(|before| before <= attr.version) {
             self.attributes.update(attr.clone(), as_of);
         }
+        if self.named == Some(attr.version) {
+            self.attributes.expire(at);
+        }
         self.attributes.changed(at);
         self.slices.clear();
+    }
+
+    /// Takes the attributes after an operation on names. It may share its log entry, and so its version, with a commit or with another such
+    /// operation. Either may have been applied last, so the cluster must be asked again. Until then the commit's length counts.
+    pub fn named(&mut self, attr: &Attr, as_of: LogIndex, at: ChangeSeq) {
+        if self.version() == Some(attr.version) {
+            self.invalidated(at);
+        } else {
+            self.committed(attr, as_of, at);
+        }
+        self.named = self.named.max(Some(attr.version));
     }
 
     /// Another client has merged extents of the file, which keeps its version and has other slices now.

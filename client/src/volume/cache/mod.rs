@@ -34,6 +34,7 @@
 //! | commit of data or attributes by this client | attributes are those of the answer; slices are asked for again | the name is asked for again | | |
 //! | creation or removal of a file by this client | attributes are those of the answer | takes the file's times | used | |
 //! | other operation of this client on names or attributes | attributes are those of the answer; after a rename not shown until a newer answer | attributes of the directories that it names are asked for again | | |
+//! | the same, in one log entry with another change of the inode | asked for again | | | |
 //! | the same, refused or without an answer | | forgotten | | |
 //!
 //! Opening a file always takes a query (law 29). `creations` has the files that the cluster does not know yet, and
@@ -305,7 +306,9 @@ impl MetadataCache {
     pub fn committed(&self, attr: &Attr, as_of: LogIndex) {
         let mut state = self.state();
         let at = state.changes.next();
-        state.changed_inode(attr, as_of, at);
+        if let Some(inode) = state.changed_inode(attr.ino, at) {
+            inode.committed(attr, as_of, at);
+        }
     }
 
     /// Takes the attributes of a file that the cluster has created, and that is now open.
@@ -379,12 +382,10 @@ impl State {
         self.changes.is_untouched_since(ino, since) && self.own.is_unchanged_since(&ChangeTarget::Inode(ino), since)
     }
 
-    /// Takes the attributes of an inode that this client has changed.
-    fn changed_inode(&mut self, attr: &Attr, as_of: LogIndex, at: ChangeSeq) {
-        self.own.changed(ChangeTarget::Inode(attr.ino), at);
-        if let Some(inode) = self.inodes.get_mut(&attr.ino) {
-            inode.committed(attr, as_of, at);
-        }
+    /// Records that this client has changed an inode, and returns it if it is open.
+    fn changed_inode(&mut self, ino: Ino, at: ChangeSeq) -> Option<&mut CachedInode> {
+        self.own.changed(ChangeTarget::Inode(ino), at);
+        self.inodes.get_mut(&ino)
     }
 
     fn begin(&mut self, op: &Op) {
@@ -437,7 +438,9 @@ impl State {
             _ => {}
         }
         if let Outcome::Done(Reply::Attr(attr) | Reply::Removed(attr)) = outcome {
-            self.changed_inode(attr, changed_at(attr), at);
+            if let Some(inode) = self.changed_inode(attr.ino, at) {
+                inode.named(attr, changed_at(attr), at);
+            }
             if attr.nlink == 0 {
                 self.directories.forget(attr.ino);
             }

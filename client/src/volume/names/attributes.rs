@@ -91,9 +91,9 @@ impl SetAttr {
 }
 
 impl Volume {
-    pub(super) async fn change_attributes(&self, ino: Ino, change: SetAttr) -> Result<Attr, FsError> {
+    pub(super) async fn change_attributes(&self, ino: Ino, change: SetAttr, owner: Option<u32>) -> Result<Attr, FsError> {
         let Some(inode) = self.open.get(ino) else {
-            return self.change_attr(change.op(ino), || format!("set attributes of {ino}")).await;
+            return self.change_attr_as(change.op(ino), owner, || format!("set attributes of {ino}")).await;
         };
         if let Some(attr) = self.keep_attributes(&inode, change.op(ino)).await? {
             return Ok(attr);

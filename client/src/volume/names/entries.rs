@@ -146,6 +146,11 @@ impl Volume {
     /// Changes attributes. Commits written data first, since a later commit would replace the new times and mode.
     #[boxed]
     pub async fn setattr(&self, ino: Ino, change: SetAttr) -> Result<Attr, FsError> {
+        self.setattr_as(ino, change, None).await
+    }
+
+    /// `owner` is for a directory, and as in [`Volume::change_attr_as`].
+    pub(crate) async fn setattr_as(&self, ino: Ino, change: SetAttr, owner: Option<u32>) -> Result<Attr, FsError> {
         self.writable(|| format!("set attributes of {ino}"))?;
         let mut attr = None;
         if let Some(size) = change.size {
@@ -153,7 +158,7 @@ impl Volume {
         }
         let rest = SetAttr { size: None, ..change };
         if rest != SetAttr::default() {
-            attr = Some(self.change_attributes(ino, rest).await?);
+            attr = Some(self.change_attributes(ino, rest, owner).await?);
         }
         match attr {
             Some(attr) => Ok(attr),

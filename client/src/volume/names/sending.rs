@@ -70,20 +70,16 @@ impl Volume {
         self.change_attr_as(op, None, context).await
     }
 
-    /// Changes attributes of a directory, unless its owner is no longer the user `uid`. A volume before version 4 does not compare them.
-    #[cfg(feature = "fuse")]
-    pub(crate) async fn change_as_owner(&self, op: Op, uid: u32) -> Result<Attr, FsError> {
-        let directory = subject_of(&op);
-        let context = || format!("change the access of {directory}");
-        self.writable(context)?;
-        self.change_attr_as(op, Some(uid), context).await
-    }
-
-    async fn change_attr_as(&self, op: Op, owner: Option<u32>, context: impl Fn() -> String) -> Result<Attr, FsError> {
-        match self.change(&op, owner, false, &context).await? {
-            Reply::Attr(attr) => Ok(self.with_local(attr)),
-            other => Err(unexpected(&other, context())),
-        }
+    /// With an `owner`, the cluster refuses unless the inode still belongs to that user. A volume before version 4 does not compare them.
+    pub(super) async fn change_attr_as(&self, op: Op, owner: Option<u32>, context: impl Fn() -> String) -> Result<Attr, FsError> {
+        let attr = match self.change(&op, owner, false, &context).await? {
+            Reply::Attr(attr) => attr,
+            other => return Err(unexpected(&other, context())),
+        };
+        let shown = self.with_local(attr.clone());
+        // A commit in the same log entry may have been applied later, and has then left the buffer without showing in this answer.
+        let is_tied = self.cache().last_known(attr.ino).is_some_and(|known| known.version == attr.version && known != attr);
+        if is_tied { self.getattr(attr.ino).await } else { Ok(shown) }
     }
 }
 

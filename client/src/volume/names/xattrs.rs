@@ -113,13 +113,13 @@ impl Volume {
     /// Sets an extended attribute. An access ACL also sets the mode.
     #[boxed]
     pub async fn set_xattr(&self, ino: Ino, name: &[u8], value: &[u8], mode: XattrMode) -> Result<Attr, FsError> {
-        self.change_xattr(ino, (name, Some(value)), mode, false).await
+        self.change_xattr(ino, (name, Some(value)), mode, false, None).await
     }
 
     /// Removes an extended attribute. Fails with [`ErrorKind::NoXattr`] if the inode lacks it, unless it is an ACL.
     #[boxed]
     pub async fn remove_xattr(&self, ino: Ino, name: &[u8]) -> Result<Attr, FsError> {
-        self.change_xattr(ino, (name, None), XattrMode::Set, false).await
+        self.change_xattr(ino, (name, None), XattrMode::Set, false, None).await
     }
 
     /// Gives an inode these extended attributes, and removes those others for which `is_replaced` holds.
@@ -139,13 +139,14 @@ impl Volume {
         Ok(())
     }
 
-    /// The arguments are those of [`Op::SetXattr`].
+    /// The arguments are those of [`Op::SetXattr`] and [`Volume::change_attr_as`].
     pub(crate) async fn change_xattr(
         &self,
         ino: Ino,
         (name, value): (&[u8], Option<&[u8]>),
         mode: XattrMode,
         clear_set_gid: bool,
+        owner: Option<u32>,
     ) -> Result<Attr, FsError> {
         let context = || format!("change the extended attribute {} of {ino}", farshore_types::name::quoted(name));
         if name != IMPORT_XATTR {
@@ -155,17 +156,23 @@ impl Volume {
             return Err(FsError::refused(ErrorKind::XattrTooLarge, context()));
         }
         let op = Op::SetXattr { ino, name: name.to_vec(), value: value.map(<[u8]>::to_vec), mode, clear_set_gid };
-        self.change_committed(ino, op, context).await
+        self.change_committed(ino, op, owner, context).await
     }
 
     /// Replaces the immutable and the append-only flag of a file or a directory.
     #[boxed]
     pub async fn set_flags(&self, ino: Ino, flags: InodeFlags) -> Result<Attr, FsError> {
-        self.change_committed(ino, Op::SetFlags { ino, flags }, || format!("set the flags of {ino}")).await
+        self.change_committed(ino, Op::SetFlags { ino, flags }, None, || format!("set the flags of {ino}")).await
     }
 
     /// Commits earlier changes of the inode first. A later commit would clear new capabilities, change a new ACL, or fail at a new flag.
-    async fn change_committed(&self, ino: Ino, op: Op, context: impl Fn() -> String) -> Result<Attr, FsError> {
+    async fn change_committed(
+        &self,
+        ino: Ino,
+        op: Op,
+        owner: Option<u32>,
+        context: impl Fn() -> String,
+    ) -> Result<Attr, FsError> {
         self.writable(&context)?;
         if !self.has_xattrs() {
             return Err(FsError::refused(ErrorKind::Unsupported, context()));
@@ -173,6 +180,6 @@ impl Volume {
         if let Some(inode) = self.open.get(ino) {
             commit(&inode, &self.session).await?;
         }
-        self.change_attr(op, context).await
+        self.change_attr_as(op, owner, context).await
     }
 }
