@@ -155,9 +155,8 @@ impl Job {
             return Err(Error::new(ErrorKind::Entry, format!("{} is a device; {fix}", quoted(&source.key))));
         }
         let is_taken = matches!(action, Action::Accept | Action::Compare) && source.kind == Kind::File;
-        let is_unfit =
-            is_taken && (self.destination.is_damaged(&source.key).await? || self.is_outdated(action, source, there).await?);
-        let action = if is_unfit { Action::Copy } else { action };
+        let is_damaged = is_taken && self.destination.is_damaged(&source.key).await?;
+        let action = if is_damaged { Action::Copy } else { self.by_recorded_time(action, source, there).await? };
         match (action, there) {
             (Action::Accept, Some(there)) => self.accept(source, there).await,
             (Action::Compare, Some(there)) if self.is_equal(source, there).await? => {

@@ -2,7 +2,7 @@
 //!
 //! The time of an upload does not say which version was uploaded, so an object also records its source's modification time. Neither time
 //! can be changed. So an object with outdated times is uploaded whatever its bytes are, and a comparison would only add a download.
-//! An object that has recorded no time is another program's, and an upload would drop its metadata. So the listings decide about it.
+//! An object that has recorded no time is another program's, and an upload would drop its metadata. So it is compared.
 
 use crate::job::Job;
 use crate::options::Action;
@@ -11,24 +11,28 @@ use farshore_objects::store::now_unix_ms;
 use farshore_types::Timestamp;
 
 impl Job {
-    /// `action` is what the listings have decided. This may cost a request.
-    pub async fn is_outdated(&self, action: Action, source: &Entry, there: Option<&Entry>) -> Result<bool, Error> {
+    /// Corrects what the listings have decided. This may cost a request.
+    pub async fn by_recorded_time(&self, action: Action, source: &Entry, there: Option<&Entry>) -> Result<Action, Error> {
         let applies = self.options.has_quick_check() && !self.destination.is_file_system() && source.kind == Kind::File;
-        let Some(there) = there.filter(|_| applies && source.size > 0) else { return Ok(false) };
+        let Some(there) = there.filter(|_| applies && source.size > 0) else { return Ok(action) };
         let would_pass = || passes_after_upload(source, there.changed, (now_unix_ms() / 1000) as i64);
         if action != Action::Accept && !(action == Action::Compare && would_pass()) {
-            return Ok(false);
+            return Ok(action);
         }
         let recorded = match there.recorded {
             None => match self.destination.stat(&there.key, false).await {
                 Ok(Some(found)) => found.recorded,
                 Err(error) if error.ends_run() => return Err(error),
                 // One that cannot be asked counts as different, as in a comparison.
-                _ => return Ok(true),
+                _ => return Ok(Action::Copy),
             },
             listed => listed,
         };
-        Ok(recorded.is_some_and(|recorded| action == Action::Compare || recorded != source.modified))
+        Ok(match recorded {
+            None => Action::Compare,
+            Some(recorded) if action == Action::Accept && recorded == source.modified => Action::Accept,
+            Some(_) => Action::Copy,
+        })
     }
 }
 

@@ -57,7 +57,18 @@ async fn an_equal_object_of_another_program_is_not_replaced() {
 }
 
 #[tokio::test]
-async fn only_the_default_asks_for_the_recorded_time_and_an_object_without_one_passes() {
+async fn an_object_without_a_recorded_time_is_compared_although_it_is_newer_than_its_source() {
+    let (served, tree) = (Served::start().await, Tree::of("equal=1 other=2"));
+    next_second().await;
+    for name in ["equal", "other"] {
+        served.objects().await.put(name, "1".into()).await.unwrap();
+    }
+    assert_eq!(upload(&tree, &served, |_| {}).await, (2, 1));
+    assert_eq!(upload(&tree, &served, |_| {}).await, (1, 0));
+}
+
+#[tokio::test]
+async fn only_the_default_asks_for_the_recorded_time() {
     const LISTED: &str = "<ListBucketResult><Contents><Key>f</Key><Size>1</Size>\
                           <LastModified>2100-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
     let tree = Tree::of("f=1");
@@ -65,7 +76,6 @@ async fn only_the_default_asks_for_the_recorded_time_and_an_object_without_one_p
     for (replace, status, header, expected) in [
         (Replace::IfChanged, "200 OK", "x-amz-meta-mtime: 1000\r\n", (1, 0)),
         (Replace::IfChanged, "200 OK", "x-amz-meta-mtime: 1000.5\r\n", (1, 1)),
-        (Replace::IfChanged, "200 OK", "", (1, 0)),
         (Replace::IfChanged, "404 Not Found", "", (1, 1)),
         (Replace::IfSizeDiffers, "200 OK", "x-amz-meta-mtime: 7\r\n", (0, 0)),
         (Replace::IfNewer, "200 OK", "x-amz-meta-mtime: 7\r\n", (0, 0)),
