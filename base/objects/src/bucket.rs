@@ -39,6 +39,15 @@ pub struct ObjectMeta {
     pub tag: Option<Tag>,
 }
 
+impl ObjectMeta {
+    /// The attributes that a service itself keeps, without checksums.
+    pub fn plain(name: &str, size: u64, modified_unix_seconds: Option<i64>, tag: Option<&str>) -> ObjectMeta {
+        let modified_unix_seconds = modified_unix_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+        let tag = tag.map(|tag| Tag(tag.to_owned()));
+        ObjectMeta { name: name.to_owned(), size, crc32c: None, parts: None, modified_unix_seconds, mtime: None, tag }
+    }
+}
+
 /// One page of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListPage {

@@ -177,15 +177,7 @@ impl Bucket for LocalBucket {
             let page = store.list(&ListRequest { prefix, after: after.as_deref(), fold: false, limit })?;
             let objects = page.entries.into_iter().filter_map(|entry| match entry {
                 Listed::Object { key, info: Ok(info) } => Some(ObjectMeta { tag: None, ..meta(&key, &info) }),
-                Listed::Object { key, info: Err(size) } => Some(ObjectMeta {
-                    name: key,
-                    size,
-                    crc32c: None,
-                    parts: None,
-                    modified_unix_seconds: None,
-                    mtime: None,
-                    tag: None,
-                }),
+                Listed::Object { key, info: Err(size) } => Some(ObjectMeta::plain(&key, size, None, None)),
                 Listed::Folded { .. } => None,
             });
             Ok(ListPage { objects: objects.collect(), more: page.more })

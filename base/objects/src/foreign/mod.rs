@@ -142,15 +142,7 @@ impl Linked {
                 Some((name, size)) => {
                     rest.blocks.pop_front();
                     own_objects.pop_front_if(|own| own.name == name);
-                    objects.push(ObjectMeta {
-                        name,
-                        size,
-                        crc32c: None,
-                        parts: None,
-                        modified_unix_seconds: None,
-                        mtime: None,
-                        tag: None,
-                    });
+                    objects.push(ObjectMeta::plain(&name, size, None, None));
                 }
                 None if own_objects.is_empty() => break,
                 None => objects.extend(own_objects.pop_front()),

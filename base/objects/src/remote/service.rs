@@ -218,13 +218,6 @@ impl SumNames {
 }
 
 impl ObjectMeta {
-    /// The attributes that a service itself keeps, without checksums.
-    pub fn plain(name: &str, size: u64, modified_unix_seconds: Option<i64>, tag: Option<&str>) -> ObjectMeta {
-        let modified_unix_seconds = modified_unix_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        let tag = tag.map(|tag| Tag(tag.to_owned()));
-        ObjectMeta { name: name.to_owned(), size, crc32c: None, parts: None, modified_unix_seconds, mtime: None, tag }
-    }
-
     /// Gives a copy the checksum of its source. This is for a read, whose bytes are then verified against it.
     pub fn expecting(self, metadata: Option<&HashMap<String, String>>) -> ObjectMeta {
         ObjectMeta { crc32c: self.crc32c.or(SumNames::of_source(metadata)), ..self }
