@@ -2,7 +2,7 @@
 //!
 //! The kernel checks a path against the modes, owners, ACLs and names in its cache, and only then asks the mount. So before an answer shows
 //! an entry, the mount makes sure that it knows the present access of the directories on the way. That takes no query while the cluster
-//! reports their changes. Once an access has changed, the kernel must drop it, and the mount checks each thread's next request itself.
+//! reports their changes. Another zone's reports have no order with the answer, so that zone is asked if the entry is new. Once an access has changed, the kernel must drop it, and the mount checks each thread's next request itself.
 //!
 //! A request that fails this check, or has come by a name from a time when its caller was kept out, gets ESTALE. The kernel then looks the whole path up again,
 //! and decides. It does that only once, so a caller who has always been admitted must never be refused.
@@ -14,7 +14,7 @@ use super::changes::Stamp;
 use super::shared::{Shared, errno};
 use crate::fs::{Caller, Cause, Need};
 use farshore_types::xattr::ACCESS_ACL;
-use farshore_types::{Attr, Ino};
+use farshore_types::{Attr, Ino, LogIndex};
 use fuser::{Errno, Request};
 use futures::future::{join, try_join_all};
 use quick_cache::sync::Cache;
@@ -29,23 +29,27 @@ enum Check {
     NameOf(Ino),
 }
 
-/// The last change for which each thread was checked. The kernel has checked its later requests against the new access.
 #[derive(Debug)]
-pub(super) struct Checks(Cache<(u32, Check), u64>);
-
-impl Default for Checks {
-    fn default() -> Checks {
-        Checks(Cache::new(CHECKS_MAX))
-    }
+pub(super) struct Checks {
+    /// The last change for which each thread was checked. The kernel has checked its later requests against the new access.
+    threads: Cache<(u32, Check), u64>,
+    /// For a history, a directory and another zone: an index which that zone had reached before the directory's access was asked for.
+    zones: Cache<(u64, Ino, u16), LogIndex>,
+    /// Without them no other zone is asked, because the only user can read all that the mount's token can.
+    has_other_users: bool,
 }
 
 impl Checks {
+    pub fn new(has_other_users: bool) -> Checks {
+        Checks { threads: Cache::new(CHECKS_MAX), zones: Cache::new(CHECKS_MAX), has_other_users }
+    }
+
     fn is_due(&self, thread: Thread, check: Check, step: &Step) -> bool {
-        self.0.get(&(thread.0, check)).is_none_or(|checked| checked < step.changed)
+        self.threads.get(&(thread.0, check)).is_none_or(|checked| checked < step.changed)
     }
 
     fn record(&self, thread: Thread, check: Check, step: &Step) {
-        self.0.insert((thread.0, check), step.changed);
+        self.threads.insert((thread.0, check), step.changed);
     }
 }
 
@@ -96,40 +100,54 @@ impl Shared {
         query: impl Future<Output = Result<T, Errno>>,
         found: fn(&T) -> Vec<&Attr>,
     ) -> Result<T, Errno> {
-        let since = self.kernel.changes.stamp();
+        let (since, volume) = (self.kernel.changes.stamp(), &self.volume);
+        let is_beside = |ino: Ino| volume.zone_of(ino) == volume.zone_of(directory);
         // These questions travel together with the query, and the cluster then reports changes again.
-        let unreported = self.refresh(directory, self.way(directory, since), |step| !step.is_reported);
+        let unreported =
+            self.refresh(directory, self.way(directory, since), |step| !step.is_reported && is_beside(step.directory));
         let (refreshed, answer) = join(unreported, query).await;
         let answer = answer?;
         refreshed?;
-        // An entry that is no newer than a directory's record was there under the recorded access.
-        let versions = Option::<Vec<_>>::from_iter(found(&answer).into_iter().map(comparable_version));
-        let is_older = |step: &Step| versions.as_ref().is_some_and(|all| all.iter().all(|it| Some(*it) <= step.version));
+        let (history, (zone, reached)) = (volume.session().history(), volume.zone_index(directory));
+        let version = |attr: &Attr| comparable_version(attr).filter(|_| is_beside(attr.ino)).unwrap_or(reached);
+        let Some(newest) = found(&answer).into_iter().map(version).max() else { return Ok(answer) };
         self.invalidations.receive();
-        self.refresh(directory, self.way(directory, since), |step| step.is_touched && !is_older(step)).await?;
+        let (mut way, key) = (self.way(directory, since), |ino: Ino| (history, ino, zone));
+        // An entry that is no newer than a directory's record was there under the recorded access.
+        way.retain(|step| match is_beside(step.directory) {
+            true => step.is_touched && step.version < Some(newest),
+            false => self.checks.has_other_users && self.checks.zones.get(&key(step.directory)) < Some(newest),
+        });
+        let apart = Vec::from_iter(way.iter().map(|step| step.directory).filter(|ino| !is_beside(*ino)));
+        if self.refresh(directory, way, |_| true).await? {
+            apart.into_iter().for_each(|ino| self.checks.zones.insert(key(ino), reached.max(newest)));
+        }
         Ok(answer)
     }
 
-    /// Asks for the access of those directories of a way that are in doubt. Another zone may be down, so it is not asked. Nor is any if a
-    /// lease keeps other clients out of the directory.
-    async fn refresh(&self, directory: Ino, mut way: Vec<Step>, is_in_doubt: impl Fn(&Step) -> bool) -> Result<(), Errno> {
-        way.retain(|step| is_in_doubt(step) && self.volume.zone_of(step.directory) == self.volume.zone_of(directory));
+    /// Asks for the access of those directories of a way that are in doubt, unless a lease keeps other clients out of the directory.
+    /// Returns whether it has asked.
+    async fn refresh(&self, directory: Ino, mut way: Vec<Step>, is_in_doubt: impl Fn(&Step) -> bool) -> Result<bool, Errno> {
+        way.retain(is_in_doubt);
         if way.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         Box::pin(async move {
-            if !self.volume.is_leased(directory).await.map_err(errno)? {
-                try_join_all(Vec::from_iter(way.into_iter().map(|step| self.ask_access(step)))).await?;
+            if self.volume.is_leased(directory).await.map_err(errno)? {
+                return Ok(false);
             }
-            Ok(())
+            try_join_all(Vec::from_iter(way.into_iter().map(|step| self.ask_access(step, directory)))).await.map(|_| true)
         })
         .await
     }
 
-    async fn ask_access(&self, step: Step) -> Result<(), Errno> {
+    async fn ask_access(&self, step: Step, below: Ino) -> Result<(), Errno> {
         let (order, asked) = (&self.kernel.changes, self.kernel.changes.stamp());
         let learnt = async {
-            let attr = self.volume.getattr(step.directory).await?;
+            let attr = match self.volume.zone_of(step.directory) == self.volume.zone_of(below) {
+                true => self.volume.getattr(step.directory).await?,
+                false => self.volume.getattr_uncached(step.directory).await?,
+            };
             let acl = if step.has_acl { self.volume.xattr(&attr, ACCESS_ACL).await? } else { None };
             self.kernel.access.learn(&attr, None, (order, asked));
             acl.inspect(|acl| self.kernel.access.learn_acl(attr.ino, acl, order));
@@ -162,7 +180,7 @@ impl Shared {
         }
         self.invalidations.receive();
         let is_in_doubt = |step: &Step| step.directory == ino && (step.is_touched || !step.is_reported);
-        self.refresh(ino, self.way(ino, visitor.since), is_in_doubt).await
+        self.refresh(ino, self.way(ino, visitor.since), is_in_doubt).await.map(drop)
     }
 
     /// Checks a page of a listing against the changes since the directory was opened. The kernel repeats no listing, so this gives EACCES.

@@ -141,7 +141,7 @@ pub fn mount_configured(
     let runtime = Handle::try_current().map_err(|_| MountError::NoRuntime)?;
     let point = check_directory(dir)?;
     check_device()?;
-    let shared = Shared::new(volume, runtime, settings);
+    let shared = Shared::new(volume, runtime, settings, options.allow_other);
     let setup = Setup::of(&options, flags);
     let session = start_session(Adapter { shared: shared.clone() }, &point, &options.fsname, setup)?;
     serve(shared, session, point, setup)

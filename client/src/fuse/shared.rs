@@ -158,7 +158,7 @@ pub(super) fn errno_of_names(error: FsError) -> Errno {
 }
 
 impl Shared {
-    pub fn new(volume: Arc<Volume>, runtime: Handle, settings: MountSettings) -> Arc<Shared> {
+    pub fn new(volume: Arc<Volume>, runtime: Handle, settings: MountSettings, allow_other: bool) -> Arc<Shared> {
         let kernel = Arc::new(KernelCache::new(volume.metadata_cache()));
         Arc::new(Shared {
             // Subscribes before the first request, so that no change to data in the kernel's caches is missed.
@@ -172,7 +172,7 @@ impl Shared {
             files: Table::default(),
             reopens: Reopens::default(),
             retries: Retries::default(),
-            checks: Checks::default(),
+            checks: Checks::new(allow_other),
             interrupts: Interrupts::default(),
             dirs: Table::default(),
             disk_reads: PendingReads::default(),

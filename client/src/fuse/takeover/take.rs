@@ -42,7 +42,8 @@ pub async fn take_over(
     let mut channel = Channel::new(stream)?;
     let old = receive_terms(&mut channel).await?;
     let settings = MountSettings { shows_ids: !old.shows_numbers, ..settings };
-    let (shared, setup) = (Shared::new(volume.clone(), Handle::current(), settings), Setup::of(&options, flags));
+    let (shared, setup) =
+        (Shared::new(volume.clone(), Handle::current(), settings, options.allow_other), Setup::of(&options, flags));
     shared.takeover.is_pending.send_replace(true);
     let (kernel, session, protocol) = StandIn::start(Adapter { shared: shared.clone() }, old.protocol, setup.config())?;
     if let Some(difference) = old.difference(&Terms::of(&shared, Connection::of(&point).number, setup, protocol)) {

@@ -15,6 +15,12 @@ impl Volume {
         self.ask_attr_at(query, context).await.map(|(attr, _)| attr)
     }
 
+    /// Attributes that no cache of this client has answered.
+    #[cfg(feature = "fuse")]
+    pub(crate) async fn getattr_uncached(&self, ino: Ino) -> Result<Attr, FsError> {
+        self.ask_attr(Query::GetAttr { ino }, || format!("attributes of {ino}")).await
+    }
+
     /// Asks for attributes. Also returns the index of the state that they come from.
     pub(in crate::volume) async fn ask_attr_at(
         &self,

@@ -48,6 +48,13 @@ impl Volume {
         self.session.zone_of(ino.0).0
     }
 
+    /// The zone of an inode, and the highest index in any of its answers.
+    #[cfg(feature = "fuse")]
+    pub(crate) fn zone_index(&self, ino: Ino) -> (u16, farshore_types::LogIndex) {
+        let contact = self.session.contact_for(ino);
+        (contact.zone.0, contact.index)
+    }
+
     /// The zones that this client's tree is known to reach. Most confined tokens have only one, and must not depend on the others.
     pub(super) fn visible_zones(&self) -> impl Iterator<Item = ZoneId> + use<> {
         let (own, used) = (self.zone_of(Ino::ROOT), self.is_confined().then(|| self.session.used_zones()));

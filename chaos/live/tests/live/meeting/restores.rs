@@ -192,7 +192,7 @@ fn law_36_no_mount_combines_the_access_of_a_directory_with_the_entries_that_it_h
     const FORGOTTEN_AFTER: Duration = Duration::from_secs(21);
     const STAYING: [&str; 6] = ["closes", "above/in", "listed", "owned", "opens", "shared"];
     fuse::require_fuse();
-    let world = World::start(SINGLE);
+    let world = World::start_from(|| crate::zones::with_zones(&topology::without_mirror(SINGLE), 2));
     let (writer, run) = (mount(&world, "writer", UNCACHED), |line: &str| drop(world.operate(PRIMARY, line).done()));
     let flags = &["--allow-other", "--attr-cache=1h", "--entry-cache=1h", "--dir-entry-cache=1h"];
     let mut cached = mount(&world, "cached", flags);
@@ -205,6 +205,7 @@ fn law_36_no_mount_combines_the_access_of_a_directory_with_the_entries_that_it_h
             chmod 700 closes above listed owned; chmod 755 above/in opens; chgrp 2000 shared; chmod 750 shared; chmod 644 */f */in/f"
         ),
     );
+    run("zone pin demo:/plain/apart --to 1");
     run("snapshot create demo good --path /p");
     STAYING.iter().for_each(|path| run(&format!("quota set demo:/p/{path} --inodes 9")));
     shell(&writer.join("p"), "rm */f */in/f; chmod 755 *; chown 1001 owned; chmod 700 opens; echo secret > opens/f");
@@ -212,15 +213,16 @@ fn law_36_no_mount_combines_the_access_of_a_directory_with_the_entries_that_it_h
         shell(&point, &format!("LC_ALL=C setpriv --reuid 1001 --regid 1001 --groups 2000 sh -c '{script} 2>&1' || :"))
     };
     shell(cached.path(), "cat p/opens/f");
-    assert_eq!(as_user("find plain p -name opens -prune -o -type d -print | wc -l"), "8\n");
+    assert_eq!(as_user("find plain p -name opens -prune -o -type d -print | wc -l"), "9\n");
     cached.take_over(&world, farshore_live::MountSpec { name: "cached", flags, ..Default::default() });
     std::thread::sleep(FORGOTTEN_AFTER);
 
-    shell(writer.path(), "chmod 700 plain; echo secret > plain/f");
+    shell(writer.path(), "chmod 700 plain; echo secret > plain/f; echo secret > plain/apart/f");
     run("snapshot restore demo good --path /p --replace");
     assert_eq!(shell(cached.path(), "stat --cached=never -c %a p/opens"), "755\n");
     for (script, end) in [
         ("cat p/opens/f", "No such file or directory"),
+        ("cat plain/apart/f", "Permission denied"),
         ("cat plain/f", "Permission denied"),
         ("cat p/closes/f", "Permission denied"),
         ("cat p/above/in/f", "Permission denied"),
