@@ -11,7 +11,7 @@ use crate::invalidation::Invalidation;
 use crate::session::Observer;
 use crate::volume::cache_time;
 use crate::volume::names::entries::unexpected;
-use crate::volume::names::queries::attr_in;
+use crate::volume::names::queries::{ask_slices, attr_in};
 use farshore_types::{Attr, CHUNK_SIZE, ErrorKind, ExtentView, FileLock, LockAction, Locked, LogIndex, Query, QueryReply};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -132,17 +132,9 @@ impl LockRequest {
             None => self.ask_attr().await?,
         };
         let of_chunk = |chunk: u32| async move {
-            if let Some(slices) = cache.slices(ino, chunk, cache_time(&self.session, ino)) {
-                return Ok(slices);
-            }
-            let since = cache.seq();
-            match self.ask(Query::Slices { ino, chunk }).await? {
-                QueryReply::Slices(slices) => {
-                    let slices: Slices = slices.into();
-                    cache.slices_answered(ino, chunk, slices.clone(), since);
-                    Ok(slices)
-                }
-                other => Err(unexpected(&other, self.context())),
+            match cache.slices(ino, chunk, cache_time(&self.session, ino)) {
+                Some(slices) => Ok(slices),
+                None => ask_slices(&self.session, cache, ino, chunk).await,
             }
         };
         let chunks = attr.size.div_ceil(CHUNK_SIZE).min(CHUNKS_AT_GRANT) as u32;

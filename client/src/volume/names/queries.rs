@@ -2,8 +2,11 @@
 
 use super::entries::unexpected;
 use crate::error::{FsError, OpError};
+use crate::session::Session;
 use crate::volume::Volume;
-use farshore_types::{Attr, LogIndex, Query, QueryReply};
+use crate::volume::cache::MetadataCache;
+use farshore_types::{Attr, ExtentView, Ino, LogIndex, Query, QueryReply};
+use std::sync::Arc;
 
 impl Volume {
     pub(in crate::volume) async fn ask(&self, query: Query, context: impl Fn() -> String) -> Result<QueryReply, FsError> {
@@ -35,6 +38,24 @@ impl Volume {
     pub(in crate::volume) async fn read_metadata(&self, query: Query) -> Result<(QueryReply, LogIndex), OpError> {
         self.creations.wait_for_query(&query).await;
         self.session.read(query, false).await
+    }
+}
+
+/// Asks for the slices of a chunk of an open inode, and passes them to the cache.
+pub(in crate::volume) async fn ask_slices(
+    session: &Session,
+    cache: &MetadataCache,
+    ino: Ino,
+    chunk: u32,
+) -> Result<Arc<[ExtentView]>, FsError> {
+    let (since, context) = (cache.seq(), || format!("slices of chunk {chunk} of {ino}"));
+    match session.query(Query::Slices { ino, chunk }).await.map_err(|error| FsError::of_op(error, context()))? {
+        QueryReply::Slices(slices) => {
+            let slices: Arc<[ExtentView]> = slices.into();
+            cache.slices_answered(ino, chunk, slices.clone(), since);
+            Ok(slices)
+        }
+        other => Err(unexpected(&other, context())),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::error::{FsError, FsErrorKind};
 use crate::layout::{BlockRead, BlockRef, Fragment, Segment, by_block, segments};
 use crate::volume::Volume;
 use crate::volume::files::FileHandle;
-use crate::volume::names::entries::unexpected;
+use crate::volume::names::queries::ask_slices;
 use crate::volume::table::OpenInode;
 use bytes::{Bytes, BytesMut};
 use farshore_macros::boxed;
@@ -190,19 +190,13 @@ impl Volume {
         if let Some(slices) = self.known_slices(inode, chunk) {
             return Ok(slices);
         }
-        let since = self.cache().seq();
-        let context = || format!("slices of chunk {chunk} of {ino}");
-        match self.ask(Query::Slices { ino, chunk }, context).await? {
-            QueryReply::Slices(slices) => {
-                let slices: Arc<[ExtentView]> = slices.into();
-                self.cache().slices_answered(ino, chunk, slices.clone(), since);
-                if let Some(locked) = inode.locks.version() {
-                    locked.add_slices(chunk, slices.clone(), &self.ask_attr(Query::GetAttr { ino }, context).await?)?;
-                }
-                Ok(slices)
-            }
-            other => Err(unexpected(&other, context())),
+        self.creations.wait_for_query(&Query::Slices { ino, chunk }).await;
+        let slices = ask_slices(&self.session, self.cache(), ino, chunk).await?;
+        if let Some(locked) = inode.locks.version() {
+            let afterwards = self.ask_attr(Query::GetAttr { ino }, || format!("attributes of {ino}")).await?;
+            locked.add_slices(chunk, slices.clone(), &afterwards)?;
         }
+        Ok(slices)
     }
 
     /// Fetches the bytes of a read of this length, each block once. Bytes that no fragment covers are zeros.
