@@ -109,6 +109,9 @@ pub enum CacheAnswer {
         digest: u64,
         /// False while a new leader may not have heard all members. The client then keeps those that it knew.
         is_complete: bool,
+        /// Whether an earlier member with the caller's id runs too, so that the caller must draw another one.
+        #[serde(default)]
+        is_copy: bool,
     },
     /// `None` if a new leader has not heard the reader yet.
     Verdict { verdict: Option<Verdict> },

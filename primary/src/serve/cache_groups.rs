@@ -16,6 +16,8 @@ const SECOND_US: u64 = 1_000_000;
 const SILENT_US: u64 = 7 * SECOND_US;
 /// After so long, a leader has heard every client that runs.
 const SETTLED_US: u64 = 5 * SECOND_US;
+/// How long two processes of one member may run at one address, as in a takeover.
+const OVERLAP_US: u64 = 60 * SECOND_US;
 /// Most clients in all groups of a volume, and most of them with one confined token.
 const CLIENTS_MAX: usize = 16_384;
 const OF_CONFINED_TOKEN_MAX: usize = 4096;
@@ -33,6 +35,16 @@ struct Client {
 impl Client {
     fn is_away(&self, now: LocalTime) -> bool {
         now.saturating_sub(self.last_heard) > SILENT_US || self.offer.as_ref().is_some_and(|offer| offer.member.is_away)
+    }
+
+    /// Whether this client has the id of an earlier member that has gone on running, as it has after a cache directory was copied.
+    fn is_copy_of(&self, earlier: &Client, now: LocalTime) -> bool {
+        let (Some(Offer { member: own, .. }), Some(Offer { member: other, .. })) = (&self.offer, &earlier.offer) else {
+            return false;
+        };
+        let overlap = if own.address.ip() == other.address.ip() { OVERLAP_US } else { 0 };
+        let has_outlived = earlier.first_heard < self.first_heard && self.first_heard + overlap < earlier.last_heard;
+        own.id == other.id && has_outlived && !earlier.is_away(now)
     }
 
     fn has_left(&self, now: LocalTime) -> bool {
@@ -108,12 +120,14 @@ impl CacheGroups {
             state.check_room(principal)?;
         }
         let clients = state.groups.entry(group).or_default();
-        clients.insert(key, Client { principal, offer, first_heard: first_heard.unwrap_or(now), last_heard: now });
+        let client = Client { principal, offer, first_heard: first_heard.unwrap_or(now), last_heard: now };
+        let is_copy = clients.values().any(|earlier| client.is_copy_of(earlier, now));
+        clients.insert(key, client);
         let members = members(clients, now).into_iter().map(|(offer, is_away)| Member { is_away, ..offer.member.clone() });
         let members: Vec<Member> = members.collect();
         let hash = blake3::hash(&farshore_wire::encode(&members));
         let digest = u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"));
-        Ok(CacheAnswer::Members { members: (known != Some(digest)).then_some(members), digest, is_complete })
+        Ok(CacheAnswer::Members { members: (known != Some(digest)).then_some(members), digest, is_complete, is_copy })
     }
 
     /// The rights of those who say that this certificate is theirs. `None` if there are none, but not all were heard yet.

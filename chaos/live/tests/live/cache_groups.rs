@@ -260,3 +260,17 @@ fn confined_token(world: World, place: impl Fn(&World)) {
     let own = world.operate(PRIMARY, "stat demo:/team --json").done().json()["ino"].as_u64().unwrap();
     assert_eq!(served(&known, Some((own, 0))), 0, "an inode that it may see opens no other blocks");
 }
+
+#[test]
+fn members_whose_directories_are_copies_count_as_several_and_the_first_keeps_its_id() {
+    let world = World::start(SMALL_BLOCKS);
+    let start = |name: &str, at: usize| Member::start(&world, name, PRIMARY, &["--group-listen", &format!("127.0.0.{at}:0")]);
+    let id_file = |name: &str| world.scratch(&format!("member-{name}")).join("member-id");
+    let first = start("a", 1);
+    let id = fs::read(id_file("a")).unwrap();
+    ["b", "c"].iter().for_each(|name| fs::write(id_file(name), &id).unwrap());
+    let members = [first, start("b", 2), start("c", 3)];
+    wait_members(members.iter().map(|member| &member.metrics), 3);
+    let ids = ["a", "b", "c"].map(|name| fs::read(id_file(name)).unwrap());
+    assert!(ids[0] == id && BTreeSet::from(ids).len() == 3);
+}

@@ -18,6 +18,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
@@ -55,6 +56,8 @@ impl Group {
             name,
             key,
             keeper,
+            id: offer.as_ref().map_or(0, |offer| offer.member.id).into(),
+            directory: config.cache_dirs.first().cloned(),
             offer,
             disk,
             roster: Default::default(),
@@ -96,16 +99,33 @@ impl Group {
         let offer = self.offer.clone().map(|offer| {
             let used_bytes = self.disk.as_ref().map_or(0, |disk| disk.used());
             let figures = MemberFigures { size_bytes: offer.figures.size_bytes, used_bytes, ..*self.served.locked() };
-            Offer { member: Member { is_away, ..offer.member }, figures, ..offer }
+            Offer { member: Member { id: self.id.load(Relaxed), is_away, ..offer.member }, figures, ..offer }
         });
         let (old, group, fingerprint) = (self.roster(), self.name.clone(), self.key.fingerprint());
         let answer = self.keeper.call(CacheCall::Heartbeat { group, fingerprint, offer, known: old.digest }).await?;
-        if let CacheAnswer::Members { members: Some(members), digest, is_complete } = answer {
+        if matches!(answer, CacheAnswer::Members { is_copy: true, .. }) {
+            self.draw_id();
+        }
+        if let CacheAnswer::Members { members: Some(members), digest, is_complete, .. } = answer {
             *self.roster.locked() = Arc::new(old.followed_by(members, is_complete.then_some(digest)));
         }
         let present = self.roster().members.iter().filter(|member| !member.is_away).count();
         metrics::gauge!("farshore_group_members", "group" => self.name.name.clone()).set(present as f64);
         Ok(())
+    }
+
+    /// Becomes a member of its own, because the cache directory is a copy of another member's.
+    fn draw_id(&self) {
+        let (Some(directory), Some(offer)) = (&self.directory, &self.offer) else { return };
+        tracing::warn!("{} is a copy of another member's cache directory, so this member draws a new id", directory.display());
+        let drawn = other_member_id(directory, &offer.mount, self.id.load(Relaxed)).unwrap_or_else(|error| {
+            tracing::warn!(
+                "the new id lasts only until a restart, because {} cannot be written: {error}",
+                directory.join(ID_FILE).display()
+            );
+            rand::random()
+        });
+        self.id.store(drawn, Relaxed);
     }
 }
 
@@ -154,6 +174,14 @@ fn member_id(directory: &Path, mount: &str) -> io::Result<u64> {
         read => read?,
     };
     Ok(xxhash_rust::xxh3::xxh3_64(&[&random, mount.as_bytes()].concat()))
+}
+
+/// Replaces the directory's file, unless another mount that shares it has done so.
+fn other_member_id(directory: &Path, mount: &str, taken: u64) -> io::Result<u64> {
+    if member_id(directory, mount)? == taken {
+        std::fs::remove_file(directory.join(ID_FILE))?;
+    }
+    member_id(directory, mount)
 }
 
 /// Binds the listener. Returns it with the address at which the others reach it.

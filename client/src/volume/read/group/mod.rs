@@ -32,6 +32,8 @@ use peer::Peer;
 use placement::Placement;
 use protocol::{Request, Role};
 use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 /// The members at one moment, and the connections to each.
@@ -57,6 +59,9 @@ pub(crate) struct Group {
     keeper: Keeper,
     /// `None` if the client only reads.
     offer: Option<Offer>,
+    /// The member's present id, which replaces that of `offer`, and the directory that keeps it.
+    id: AtomicU64,
+    directory: Option<PathBuf>,
     disk: Option<Arc<BlockCache>>,
     roster: Mutex<Arc<Roster>>,
     served: Mutex<MemberFigures>,
@@ -75,7 +80,7 @@ impl Group {
         let owner = roster.placement.member(&block.key, None)?;
         let at = if is_second { roster.placement.member(&block.key, Some(owner))? } else { owner };
         Some(match &roster.members[at] {
-            member if self.offer.as_ref().is_some_and(|own| own.member.id == member.id) => Holder::Here,
+            member if self.is_member() && self.id.load(Relaxed) == member.id => Holder::Here,
             member if member.is_away => Holder::Away(member.address),
             _ => Holder::Peer(roster.peers[at].clone()),
         })

@@ -27,6 +27,8 @@ async fn read_from<F: Future<Output = ()> + Send>(body: impl Fn(PinnedStream) ->
         key: PeerKey::generate().unwrap(),
         keeper: Keeper::new(&ClientConfig::new(Identity::sample(Role::Operator), "demo", "one", vec![], vec![]), 0),
         offer: None,
+        id: 0.into(),
+        directory: None,
         disk: None,
         roster: Arc::new(Roster::default().followed_by(vec![member], Some(0))).into(),
         served: Mutex::default(),
