@@ -9,7 +9,7 @@ use farshore_primary::handover::{FailoverRequest, unfinished_recovery};
 use farshore_primary::raft::types::Response;
 use farshore_primary::{Node, Proposal, ProposeError, newest_lineage};
 use farshore_types::{EpochId, LocalTime, LogIndex, LogTime, Role, SharedEntry};
-use farshore_wire::handover::Failover;
+use farshore_wire::handover::{At, Failover};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -77,9 +77,12 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
     }
     let order = node.observations.handover().promotion;
     if let Some(order) = order {
+        let goes_back =
+            order.at == At::Data && node.state.role()?.is_primary() && node.state.read(newest_lineage)?.rank() == order.above;
+        node.observations.handover().gate.goes_back = goes_back;
         let refusal = promote(node, clusters, order).await;
         let mut memory = node.observations.handover();
-        memory.promotion = None;
+        (memory.promotion, memory.gate.goes_back) = (None, false);
         memory.refusal = refusal?.map(|why| (order, why));
         return Ok(());
     }

@@ -220,7 +220,8 @@ fn if_vacant(own: Candidacy, automatic: AutomaticFailover) -> IfVacant {
 }
 
 async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch: &mut Watch) -> Result<(), Stopped> {
-    let (now, here) = (node.host.boot_us(), node.state.read(|kv| node.observations.zones.standing(kv, node.config.cluster))?);
+    let now = node.host.boot_us();
+    let here = node.state.read(|kv| node.observations.zones.standing_with_refusals(kv, node.config.cluster, now))?;
     let rank = here.newest.rank();
     if watch.due.is_some_and(|(due, role, failovers)| now < due && (role, failovers) == (here.role, rank.failovers)) {
         return Ok(());

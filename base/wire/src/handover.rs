@@ -1,6 +1,7 @@
 //! The messages between operators and clusters during a switchover, failover or failback (laws 19 to 22; decisions 0088 to 0090).
 
 use farshore_types::loss::{ByteRange, LostChange};
+use farshore_types::zone::{Boundary, Cut};
 use farshore_types::{BlockKey, Chain, ClusterId, EpochId, Freeze, Ino, Lineage, LogIndex, LogTime, Rank, Role, counted};
 use serde::{Deserialize, Serialize};
 
@@ -92,6 +93,8 @@ pub enum HandoverCall {
     /// Like [`HandoverCall::Promote`], but accepts the losses for which that call is refused. Nodes of release 5e5fe75 do not know this
     /// call, and treat `Promote` in this way.
     ForcePromote(Failover),
+    /// Counts the operations that this zone would lose if the volume went back to a cut. Answers `Preview`.
+    PreviewAt(Cut),
 }
 
 /// A cluster's position in the volume's history, by the committed state of one node.
@@ -114,6 +117,11 @@ pub struct Standing {
     /// The lineage with the highest rank that it knows.
     pub newest: Lineage,
     pub recoverable: Option<LogIndex>,
+    #[serde(default, skip_serializing_if = "Refusals::is_empty")]
+    pub refusals: Refusals,
+    /// The entry by which this zone has entered its last cut; `None` if the volume has one zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entered: Option<Boundary>,
     /// The cluster's bucket has all blocks of the entries up to this index (inclusive); `None` while that is not known. Unlike
     /// `recoverable`, this advances while a file is rewritten faster than it is copied.
     pub copied_through: Option<LogIndex>,
@@ -144,6 +152,24 @@ pub struct Standing {
     pub leader: Option<LeaderStanding>,
 }
 
+/// Why a cluster cannot go back to the point of a failover, even by force. A reason is `None` also while its leader has not heard all zones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusals {
+    pub metadata: Option<String>,
+    pub data: Option<String>,
+}
+
+impl Refusals {
+    pub fn is_empty(&self) -> bool {
+        *self == Refusals::default()
+    }
+}
+
+/// Why a cluster without a `recoverable` is not promoted `--at data`.
+pub const NO_WHOLE_STATE: &str = "it knows no state whose blocks are all in its bucket; use --at metadata";
+/// Why the primary is not rewound, unless it [may go back](Standing::may_go_back).
+pub const KEEPS_ALL: &str = "it is the primary, which keeps all its entries";
+
 /// The part of a cluster's standing that only its leader knows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LeaderStanding {
@@ -167,7 +193,23 @@ impl Standing {
     /// The last index of `lineage` that a failover to this cluster would keep; `None` if it cannot be promoted so.
     pub fn keeps(&self, lineage: &Lineage, at: At) -> Option<LogIndex> {
         let index = if at == At::Data { self.recoverable? } else { self.applied };
-        self.obstacle().is_none().then(|| lineage.reach(index, &self.lineage))
+        self.refusal(at).is_none().then(|| lineage.reach(index, &self.lineage))
+    }
+
+    /// Why no failover to this cluster can continue at this point, even by force.
+    pub fn refusal(&self, at: At) -> Option<&str> {
+        self.obstacle().or(match at {
+            At::Metadata => self.refusals.metadata.as_deref(),
+            At::Data if self.recoverable.is_none() => Some(NO_WHOLE_STATE),
+            At::Data => self.refusals.data.as_deref(),
+        })
+    }
+
+    /// Whether the last failover has kept entries whose blocks the cluster still lacks. Only then may the primary go back to `recoverable`.
+    /// It ends when the primary has gone back, so a repeated order undoes nothing more.
+    pub fn may_go_back(&self) -> bool {
+        let failover = self.lineage.0.iter().rfind(|epoch| !epoch.planned && epoch.failovers > 0);
+        self.recoverable.zip(failover).is_some_and(|(recoverable, failover)| recoverable < failover.start)
     }
 
     /// Why the cluster must not start an epoch, if that is so (laws 2, 14).
@@ -208,7 +250,7 @@ impl Standing {
     }
 }
 
-/// The operations between a cluster's `recoverable` and its last entry.
+/// The operations between an earlier state of a cluster and its last entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Preview {
     pub operations: u64,

@@ -118,6 +118,8 @@ impl Survey {
             halted: false,
             newest: lineage.clone(),
             recoverable: Some(LogIndex(5)),
+            refusals: Default::default(),
+            entered: None,
             copied_through: Some(LogIndex(5)),
             frozen: None,
             first_start: None,

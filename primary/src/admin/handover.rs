@@ -13,7 +13,7 @@ use farshore_types::{
     is_far_ahead, rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
-use farshore_wire::handover::{At, Failover, HandoverCall, LeaderStanding, Preview, Standing};
+use farshore_wire::handover::{At, Failover, HandoverCall, KEEPS_ALL, LeaderStanding, Preview, Standing};
 use std::time::Duration;
 
 /// Time limit of a preview, in microseconds. After it the counts are lower bounds.
@@ -31,7 +31,18 @@ impl Admin {
             HandoverCall::Freeze { epoch, freeze, dry_run } => self.freeze(epoch, freeze, dry_run).await,
             HandoverCall::Promote(order) => self.promote(order, false),
             HandoverCall::ForcePromote(order) => self.promote(order, true),
-            HandoverCall::Preview => Ok(AdminAnswer::Preview(self.preview().await?)),
+            HandoverCall::Preview => {
+                let none =
+                    || Failure::Message(format!("{} knows no state whose blocks are all in its bucket", self.config.region));
+                Ok(AdminAnswer::Preview(self.preview(self.standing()?.recoverable.ok_or_else(none)?).await?))
+            }
+            HandoverCall::PreviewAt(cut) => {
+                let none =
+                    || Failure::Message(format!("zone {} cannot go back to entry {} of zone 0", self.config.zone(), cut.index));
+                Ok(AdminAnswer::Preview(
+                    self.preview(self.state.read(|kv| crate::zones::index_at(kv, cut))?.ok_or_else(none)?).await?,
+                ))
+            }
             HandoverCall::Rejoin => self.rejoin().await,
             HandoverCall::Losses { from, machine } => {
                 let (records, next) = self.state.read(|kv| losses::page(kv, &from))?;
@@ -85,11 +96,11 @@ impl Admin {
         })
     }
 
-    fn standing(&self) -> Result<Standing, Failure> {
-        let (own, compared) = (self.config.cluster, self.observations.handover().compared);
-        let (mut here, is_in_doubt) = self
-            .state
-            .read(|kv| Ok((self.observations.zones.standing(kv, own)?, history::awaits_comparison(kv, own, compared)?)))?;
+    pub(super) fn standing(&self) -> Result<Standing, Failure> {
+        let (own, compared, now) = (self.config.cluster, self.observations.handover().compared, self.host.boot_us());
+        let (mut here, is_in_doubt) = self.state.read(|kv| {
+            Ok((self.observations.zones.standing_with_refusals(kv, own, now)?, history::awaits_comparison(kv, own, compared)?))
+        })?;
         here.unrecorded |= is_in_doubt;
         here.halted |= self.observations.handover().gate.halted(here.newest.rank()).is_some();
         Ok(here)
@@ -190,8 +201,9 @@ impl Admin {
         let refused = |why: &str| Err(Failure::Message(format!("{region} was not promoted: {why}")));
         // An old primary may not know the epoch that the order names.
         let is_primary = here.role.is_primary() && here.newest.rank() == order.above;
-        if is_primary && order.at == At::Data {
-            return refused("it is the primary, which keeps all its entries; use --at metadata");
+        let has_begun = self.observations.handover().promotion == Some(order);
+        if is_primary && order.at == At::Data && !(has_begun || (force && here.may_go_back())) {
+            return refused(KEEPS_ALL);
         }
         if is_primary && here.role == Role::Primary && here.halted && !force {
             return refused("it runs on an older copy of its disks; promote a mirror, or use --force");
@@ -215,10 +227,7 @@ impl Admin {
         Err(Failure::NotYet(format!("{region} is being promoted")))
     }
 
-    async fn preview(&self) -> Result<Preview, Failure> {
-        let Some(after) = self.standing()?.recoverable else {
-            return Err(Failure::Message(format!("{} knows no state whose blocks are all in its bucket", self.config.region)));
-        };
+    async fn preview(&self, after: LogIndex) -> Result<Preview, Failure> {
         let mut recorder = self.state.read(|kv| Recorder::new(kv, after, None))?;
         let (mut preview, end) = (Preview::default(), self.host.boot_us() + PREVIEW_US);
         while let Some(wanted) = recorder.wants().filter(|_| self.host.boot_us() < end) {

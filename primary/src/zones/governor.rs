@@ -3,14 +3,17 @@
 use super::POLL;
 use super::board::Own;
 use super::boundaries::{complete_until, cut_at};
-use super::memory::{Whole, kept_lineage};
+use super::memory::{Whole, ZoneMemory, kept_lineage};
 use super::messages::Marks;
+use crate::handover::steps::failover_point;
 use crate::handover::unfinished_recovery;
 use crate::plant::{ZoneFault, has_zone_fault};
 use crate::{Node, ProposeError, Stopped};
 use farshore_meta::Header;
+use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::zone::{Cut, ZoneChange, ZoneHeader, ZoneId};
-use farshore_types::{Control, LocalTime, Rank, Role, SharedBody};
+use farshore_types::{ClusterId, Control, LocalTime, Rank, Role, SharedBody};
+use farshore_wire::handover::{At, Refusals, Standing};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -209,19 +212,47 @@ impl Standstill<'_> {
         let (node, zones) = (self.0, &self.0.observations.zones);
         let (own, has_halted) = (node.config.cluster, node.has_halted()?);
         let generation = node.consensus.generation().max(zones.generation());
-        let forgotten = if has_zone_fault(ZoneFault::SnapshotIgnored) { Cut::default() } else { zones.lock().board.forgotten };
         node.state.read(|kv| {
-            let header = farshore_meta::header(kv)?;
-            let Some(whole) = zones.whole(kv, &header)? else { return Ok(None) };
             let has_lost = has_halted || unfinished_recovery(kv, own, generation)?.is_some();
             // The zones of a primary that has lost nothing have the causes of all their entries.
-            let applied = if crate::role(kv, own)?.is_primary() && (!has_lost || has_zone_fault(ZoneFault::RecoveryKeepsHeads)) {
-                Some(header.index)
-            } else {
-                zones.closed_cut(kv, &header)?.filter(|closed| *closed > forgotten).map(|closed| closed.index)
-            };
-            let recoverable = whole.recoverable.filter(|_| zones.marks().recoverable > Some(forgotten));
-            Ok(Some(Whole { applied, recoverable, ..whole }))
+            let keeps_all = crate::role(kv, own)?.is_primary() && (!has_lost || has_zone_fault(ZoneFault::RecoveryKeepsHeads));
+            zones.reachable(kv, &farshore_meta::header(kv)?, keeps_all)
         })
+    }
+}
+
+impl ZoneMemory {
+    /// In zone 0: the points to which all zones can go back; `None` with one zone.
+    fn reachable(&self, kv: &dyn KvRead, header: &Header, keeps_all: bool) -> Result<Option<Whole>, StorageError> {
+        let forgotten = if has_zone_fault(ZoneFault::SnapshotIgnored) { Cut::default() } else { self.lock().board.forgotten };
+        let Some(whole) = self.whole(kv, header)? else { return Ok(None) };
+        let applied = if keeps_all {
+            Some(header.index)
+        } else {
+            self.closed_cut(kv, header)?.filter(|closed| *closed > forgotten).map(|closed| closed.index)
+        };
+        let recoverable = whole.recoverable.filter(|_| self.marks().recoverable > Some(forgotten));
+        Ok(Some(Whole { applied, recoverable, ..whole }))
+    }
+
+    /// Whether this is zone 0, and its marks follow from present reports of all other zones.
+    fn knows_all_zones(&self, header: &Header, now: LocalTime) -> bool {
+        let known = self.lock();
+        let report = |zone| known.board.heard(ZoneId(zone), now).filter(|report| report.under == known.board.under);
+        let closed = (1..header.zone_count()).map(|zone| Some(report(zone)?.position.closed)).min().flatten();
+        header.zone().is_first() && closed.is_some_and(|closed| closed <= known.board.closed_by_others)
+    }
+
+    /// As [`ZoneMemory::standing`], with the reasons for which a promotion would be refused now.
+    pub fn standing_with_refusals(&self, kv: &dyn KvRead, own: ClusterId, now: LocalTime) -> Result<Standing, StorageError> {
+        let (here, header) = (self.standing(kv, own)?, farshore_meta::header(kv)?);
+        if header.zones.is_some() && !self.knows_all_zones(&header, now) {
+            return Ok(here);
+        }
+        let whole = self.reachable(kv, &header, here.role.is_primary())?;
+        let refusal = |at| failover_point(kv, &here, whole, at).map(|point| point.err().map(str::to_owned));
+        let refusals =
+            Refusals { metadata: refusal(At::Metadata)?, data: refusal(At::Data)?.filter(|_| here.recoverable.is_some()) };
+        Ok(Standing { refusals, ..here })
     }
 }

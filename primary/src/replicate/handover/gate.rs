@@ -29,6 +29,8 @@ pub struct Gate {
     lease: Option<(u32, LocalTime)>,
     /// The epoch of which the cluster was shown to have lost entries. The cluster never serves in it again.
     halted: Option<(Rank, Evidence)>,
+    /// Whether the cluster is going back to `recoverable`. It can record what that undoes only while nobody writes.
+    pub goes_back: bool,
 }
 
 impl Gate {
@@ -41,6 +43,7 @@ impl Gate {
             heard: Lineage::default(),
             lease: has_witness.then_some((0, 0)),
             halted: None,
+            goes_back: false,
         }
     }
 
@@ -114,6 +117,9 @@ impl Gate {
         }
         if let Some(evidence) = self.halted(epoch) {
             return Some(evidence.cause());
+        }
+        if self.goes_back {
+            return Some("it is going back to the last state whose blocks are all in its bucket");
         }
         if let Some((failovers, until)) = self.lease {
             return (failovers != epoch.failovers || now >= until)

@@ -109,6 +109,8 @@ pub fn standing(kv: &dyn KvRead, own: ClusterId) -> Result<Standing, StorageErro
         lineage: header.lineage,
         newest: crate::newest_lineage(kv)?,
         recoverable: marks.recoverable,
+        refusals: Default::default(),
+        entered: header.zones.map(|own| own.entered),
         copied_through: is_known.then_some(below_owed.min(header.index)),
         frozen: header.frozen,
         first_start: local::first_start(kv)?,

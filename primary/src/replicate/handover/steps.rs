@@ -8,7 +8,7 @@ use crate::zones::Whole;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::counted;
 use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, Role, SharedBody, SharedEntry};
-use farshore_wire::handover::{At, Failover, Standing};
+use farshore_wire::handover::{At, Failover, NO_WHOLE_STATE, Standing};
 use farshore_wire::view::RegionFigures;
 
 /// A primary freezes only if its target is expected to catch up within so many microseconds.
@@ -79,6 +79,25 @@ fn point(here: &Standing, whole: Option<Whole>, at: At) -> Option<LogIndex> {
     if at == At::Data { recoverable } else { applied }
 }
 
+/// The last entry that a failover to this cluster keeps, or why the cluster cannot go back there. The promotion decides by this, and so do
+/// the dry run and the view of the lag.
+pub fn failover_point(
+    kv: &dyn KvRead,
+    here: &Standing,
+    whole: Option<Whole>,
+    at: At,
+) -> Result<Result<LogIndex, &'static str>, StorageError> {
+    let (floor, lowest) = (farshore_syncer::floor(kv, &here.lineage)?, farshore_meta::lowest_reachable(kv)?);
+    Ok(match point(here, whole, at) {
+        Some(after) if whole.is_some() && here.role == Role::Mirror && after < floor => Err(
+            "one of its zones has lost entries, as on an older copy of its disks; promote another region, or restore a backup",
+        ),
+        Some(after) if after >= lowest => Ok(after),
+        _ if at == At::Data => Err(NO_WHOLE_STATE),
+        _ => Err("its zones have no state in common, as just after a snapshot; promote another region, or restore a backup"),
+    })
+}
+
 /// The progress of a failover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Promotion {
@@ -106,20 +125,9 @@ pub fn promotion(
     if let Some(obstacle) = here.obstacle() {
         return refused(obstacle);
     }
-    let after = point(&here, whole, order.at);
-    let floor = farshore_syncer::floor(kv, &here.lineage)?;
-    if whole.is_some() && here.role == Role::Mirror && after.is_some_and(|after| after < floor) {
-        return refused(
-            "one of its zones has lost entries, as on an older copy of its disks; promote another region, or restore a backup",
-        );
-    }
-    let lowest = farshore_meta::lowest_reachable(kv)?;
-    let Some(after) = after.filter(|after| *after >= lowest) else {
-        return refused(if order.at == At::Data {
-            "it knows no state whose blocks are all in its bucket; use --at metadata"
-        } else {
-            "its zones have no state in common, as just after a snapshot; promote another region, or restore a backup"
-        });
+    let after = match failover_point(kv, &here, whole, order.at)? {
+        Ok(after) => after,
+        Err(why) => return refused(why),
     };
     if !losses::is_recorded(kv, after)? {
         return Ok(Promotion::Next(Step::Record { after }));
