@@ -12,5 +12,5 @@ pub(crate) mod restart;
 mod standby;
 
 pub use change::MembersChanged;
-pub use recover::{Ahead, RecoverOptions, Recovery};
+pub use recover::{Ahead, RecoverOptions, Recovery, Undone};
 pub use restart::{Restarted, Restarts};

@@ -2,14 +2,16 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{note, print, print_json};
+use crate::output::{bytes, note, print, print_json};
 use crate::shutdown;
 use farshore_control::Deployment;
-use farshore_control::members::{Ahead, RecoverOptions, Recovery};
+use farshore_control::members::{Ahead, RecoverOptions, Recovery, Undone};
+use farshore_types::counted;
 use std::time::Duration;
 
 pub const HELP: &str = "\
-Begin with --dry-run: it shows what the node has and what may be lost, and prints the command. A recovery cannot be undone. The node becomes \
+Begin with --dry-run: it shows what the node has and what may be lost, and prints the command. With several zones, all of them go back to where the \
+lost ones stopped, and the dry run counts what each loses. A recovery cannot be undone. The node becomes \
 the only member of its cluster and the volume's primary; `farshore node add` then makes it three again. The command can be interrupted and \
 repeated.";
 
@@ -88,11 +90,15 @@ fn render(report: &Recovery, named: Option<&str>, force: bool) -> String {
     if !report.removed.is_empty() {
         text += &format!("these nodes {are} taken out for good: {}\n", report.removed.join(", "));
     }
-    text += &format!(
-        "kept: all entries up to {last_index}, of {last_time}\n\
-         may be lost: whatever the other nodes committed after that, also revocations of tokens; files that they removed \
-         come back, and may lack blocks\n"
-    );
+    if report.undone.is_empty() {
+        text += &format!("kept: all entries up to {last_index}, of {last_time}\n");
+    } else {
+        text += &format!("kept: the last moment that all zones have, which is no later than {last_time}\n");
+        text += &format!("later changes {are} undone in every zone, also in the healthy ones; the loss manifest lists them:\n");
+        text.extend(report.undone.iter().map(|undone| format!("  zone {}: {}\n", undone.zone, amount(undone))));
+    }
+    text += "may be lost: whatever the other nodes committed after that, also revocations of tokens; files that they removed \
+             come back, and may lack blocks\n";
     for Ahead { name, entries, .. } in &report.ahead {
         text += &format!("lost for certain: the further entries that {name} has, at least {entries}\n");
     }
@@ -100,6 +106,18 @@ fn render(report: &Recovery, named: Option<&str>, force: bool) -> String {
         return text + &next_steps(report);
     }
     format!("{text}nothing was changed; next: {}\n", command(node, named, &report.silent, force))
+}
+
+fn amount(undone: &Undone) -> String {
+    let least = if undone.at_least { "at least " } else { "" };
+    match (undone.operations.zip(undone.bytes), undone.entries) {
+        (Some((operations, written)), _) => {
+            let since = undone.since.as_ref().map(|time| format!(", since {time}")).unwrap_or_default();
+            format!("{least}{}, which wrote {}{since}", counted(operations, "operation"), bytes(written))
+        }
+        (None, Some(entries)) => format!("{least}{} of this node", counted(entries, "entry")),
+        (None, None) => "all that it has committed since then; it does not say how much that is".to_owned(),
+    }
 }
 
 /// The command that does what a dry run has shown.

@@ -4,8 +4,10 @@
 
 mod claims;
 mod plan;
+mod undone;
 
 pub use plan::Ahead;
+pub use undone::Undone;
 
 use crate::deployment::hosts;
 use crate::deployment::running::ask_for;
@@ -68,6 +70,9 @@ pub struct Recovery {
     /// The names that [`RecoverOptions::confirm_dead`] must have.
     pub silent: Vec<String>,
     pub ahead: Vec<Ahead>,
+    /// What each zone loses of the entries that it has, if the volume has several.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undone: Vec<Undone>,
     /// Whether an earlier recovery was complete, so that there was nothing to do.
     #[serde(skip)]
     pub was_recovered: bool,
@@ -105,6 +110,7 @@ async fn recover(deployment: &Deployment, options: &RecoverOptions) -> Result<Re
         removed: survivor.others.iter().map(|other| other.name.clone()).collect(),
         silent: vec![],
         ahead: vec![],
+        undone: vec![],
         was_recovered: was_recovered(survivor),
     };
     if report.was_recovered {
@@ -114,7 +120,11 @@ async fn recover(deployment: &Deployment, options: &RecoverOptions) -> Result<Re
     let begun = groups.iter().filter(|(_, it)| it.is_unfinished).map(|(_, it)| it.generation).max();
     let generation = match begun {
         Some(generation) => generation,
-        None => decide(&groups, node, options, &mut report).await?,
+        None => {
+            let generation = decide(&groups, node, options, &mut report).await?;
+            report.undone = Box::pin(undone::list(deployment, &node.region.name, &groups)).await?;
+            generation
+        }
     };
     report.epoch = first_epoch(generation);
     if !options.dry_run {
@@ -133,9 +143,7 @@ fn was_recovered(survivor: &Survivor) -> bool {
 async fn groups_to_recover(deployment: &Deployment, node: NodeInRegion<'_>) -> Result<Vec<(Nodes, Survivor)>, Error> {
     let (mut groups, address) = (vec![], node.node.address());
     for zone in deployment.topology.zones_on(&node.node.name, &deployment.volume(None)?.name) {
-        let group = deployment.for_zone(zone)?;
-        let nodes =
-            Nodes { quick: group.admin(PATIENCE)?, patient: group.admin(group.context.for_each_call(RECOVER_WITHIN))?, group };
+        let nodes = Nodes::of(deployment.for_zone(zone)?)?;
         if !nodes.group.is_formed_in(&node.region.name).await? {
             continue;
         }
@@ -218,6 +226,10 @@ struct Nodes {
 }
 
 impl Nodes {
+    fn of(group: Deployment) -> Result<Nodes, Error> {
+        Ok(Nodes { quick: group.admin(PATIENCE)?, patient: group.admin(group.context.for_each_call(RECOVER_WITHIN))?, group })
+    }
+
     async fn survivor(&self, address: &str) -> Result<Survivor, Error> {
         let fix = "name a node that has its directory, and start it on its host; `farshore status` shows the nodes";
         self.quick.health(address).await.map_err(|error| Error::failed(error.to_string(), fix))?;
