@@ -58,7 +58,7 @@ fn holder(hold: &Hold) -> (String, &'static str) {
             "its catching up (see `farshore lag`), or `farshore mirror remove` if it is lost",
         ),
         Holder::Backups => ("backups".to_owned(), "their expiry; see `farshore backup`"),
-        Holder::Losses => ("a loss manifest".to_owned(), "`farshore manifest dismiss`"),
+        Holder::Losses => ("a loss manifest".to_owned(), "`farshore manifest export`, then `manifest dismiss`"),
         Holder::Sources => ("a region that lacks merged slices".to_owned(), "its catching up; see `farshore lag`"),
     }
 }

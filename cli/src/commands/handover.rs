@@ -2,12 +2,12 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{print, print_json, print_json_line, print_outcome};
-use crate::{shutdown, terminal};
+use crate::output::{note, print, print_json, print_json_line, print_outcome};
+use crate::{prompt, shutdown, terminal};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use farshore_control::handover::{
     At, Change, DismissOptions, Export, Exported, FailbackOptions, FailoverOptions, FenceOptions, Gaps, Losses, ManifestOptions,
-    Outputs, Summary, SwitchoverOptions, ZonedLine,
+    NOT_EXPORTED, Outputs, Summary, SwitchoverOptions, ZonedLine,
 };
 use futures::FutureExt;
 use serde::Serialize;
@@ -195,6 +195,9 @@ pub struct DismissArgs {
     /// Dismiss it although it is not complete
     #[arg(long)]
     force: bool,
+    /// Do not ask before giving up lost files that were not exported on this machine
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -287,14 +290,11 @@ fn print_whole(losses: &Losses) {
 
 async fn show(ShowArgs { epoch, summary, common }: ShowArgs) -> Result<(), CliError> {
     let losses = common.deployment.location().running()?.losses(&ManifestOptions { volume: common.volume, epoch }).await?;
-    let advice = losses.advice(Exported::No);
     match (common.json, summary) {
         (true, true) => print_json(&losses.summary()),
         (true, false) => print_whole(&losses),
-        (false, true) => print(&format!("{losses}{advice}")),
-        (false, false) => {
-            print(&format!("{}{}{losses}{}{advice}", losses.operations_table(), losses.changes_table(), losses.absent_table()))
-        }
+        (false, true) => print(&format!("{losses}{}", losses.advice(Exported::No))),
+        (false, false) => print(&losses.listing()),
     }
     Ok(())
 }
@@ -315,8 +315,18 @@ async fn export(ExportArgs { epoch, outputs, common }: ExportArgs) -> Result<(),
     Ok(())
 }
 
-async fn dismiss(DismissArgs { force, common }: DismissArgs) -> Result<(), CliError> {
-    let options = DismissOptions { volume: common.volume, force };
-    print_outcome(&common.deployment.location().running()?.dismiss_losses(&options).await?, common.json);
+async fn dismiss(DismissArgs { force, yes, common }: DismissArgs) -> Result<(), CliError> {
+    let options = DismissOptions { volume: common.volume, force, without_export: yes };
+    let deployment = common.deployment.location().running()?;
+    let dismissal = match deployment.dismiss_losses(&options).await {
+        Err(error) if error.what == NOT_EXPORTED => {
+            note(&format!("{}\n{}", error.what, error.fix));
+            prompt::confirm("Give them up for good?", "nothing was dismissed")?;
+            deployment.context.next_step();
+            deployment.dismiss_losses(&DismissOptions { without_export: true, ..options }).await?
+        }
+        other => other?,
+    };
+    print_outcome(&dismissal, common.json);
     Ok(())
 }

@@ -86,7 +86,14 @@ const ACTIONS = {
   restart: { label: "Restart in turn", about: "The nodes restart one after the other. Each waits until the one before has caught up." },
   upgrade: { label: "Upgrade", plan: true, about: "The volume gets the newest version that the console knows. This cannot be undone." },
   switchover: { label: "Switchover", about: "This region becomes the primary. Nothing is lost.", dryRun: true },
-  failback: { label: "Failback", about: "This region gives up what only it has, catches up, and becomes the primary again.", dryRun: true },
+  failback: {
+    label: "Failback", dryRun: true,
+    about: "This region undoes what only it has, catches up, and becomes the primary again. Those files stay in the loss manifest, from which farshore manifest export saves them.",
+  },
+  show_losses: {
+    label: "List what was lost",
+    about: "Lists what failovers have lost, and prints the command that saves the files. Run it before you dismiss the manifest, which gives them up.",
+  },
   failover: {
     label: "Failover", about: "This region becomes the primary without the old one. What it lacks is lost. This cannot be undone.", dryRun: true,
     fields: [

@@ -10,6 +10,7 @@
 //! lock                  held by `up` and `down` while they work
 //! apply.lock            held while the deployment is changed to follow its topology
 //! converting            present while `upgrade` replaces the files of release 7dc3be6
+//! exported-UUID         the lost files of a volume that were exported on this machine
 //! pids/NAME.json        a process: its pid and when it started
 //! pids/NAME.ended       why a process that failed had to end
 //! pids/console.origin   the path of the topology's file, which the console's actions edit
@@ -89,6 +90,10 @@ impl Directory {
     #[doc(hidden)]
     pub fn destroying(&self) -> PathBuf {
         self.root.join("destroying")
+    }
+
+    pub fn exported(&self, volume: farshore_types::Uuid) -> PathBuf {
+        self.root.join(format!("exported-{volume}"))
     }
 
     pub fn pids(&self) -> PathBuf {

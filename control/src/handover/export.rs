@@ -4,11 +4,12 @@
 use super::absent::{joined, render_ranges};
 use super::export_dir::{Draft, ExportDir};
 use super::losses::Losses;
+use super::receipts::Receipts;
 use super::{export_xattrs, manifest_file, remark};
 use crate::buckets::Buckets;
 use crate::progress::Unit;
 use crate::text::json;
-use crate::{Context, Error, io_error};
+use crate::{Context, Deployment, Error, io_error};
 use farshore_client::chunk_fragments;
 use farshore_types::loss::{ByteRange, LostChunk};
 use farshore_types::name::quoted;
@@ -53,17 +54,38 @@ impl Outputs {
         Ok(())
     }
 
-    pub(super) async fn write(&self, context: &Context, losses: &Losses, buckets: &Buckets<'_>) -> Result<Exported, Error> {
+    pub(super) async fn write(&self, deployment: &Deployment, losses: &Losses, buckets: &Buckets<'_>) -> Result<Exported, Error> {
+        let context = &deployment.context;
         if let Some(path) = &self.manifest {
             let text: String = losses.with_zones(losses.lines()).map(|line| json(&line, false) + "\n").collect();
             manifest_file::write(context, path, &text).map_err(|error| io_error("write the manifest to", path, &error))?;
             remark(context, &format!("the manifest is in {}", path.display()));
         }
-        match &self.export {
-            Some(path) => export(context, path, &losses.manifest, &buckets.patient().unlocked().await?).await,
-            None => Ok(Exported::No),
+        let Some(path) = &self.export else { return Ok(Exported::No) };
+        let exported = export(context, path, &losses.manifest, &buckets.patient().unlocked().await?).await?;
+        if exported == Exported::Yes
+            && let Err(error) = Receipts::of(deployment, losses).add(losses)
+        {
+            remark(
+                context,
+                &format!(
+                    "the export is not recorded in {}, so `manifest dismiss` will ask: {error}",
+                    deployment.dir.root().display()
+                ),
+            );
         }
+        Ok(exported)
     }
+}
+
+fn is_imported(file: &LostChunk) -> bool {
+    file.attr.flags.has_any(InodeFlags::IMPORTED)
+}
+
+/// The chunks of each lost file that an export saves.
+pub(super) fn files(manifest: &Manifest) -> impl Iterator<Item = &[LostChunk]> {
+    let all = manifest.chunks.chunk_by(|one, next| (one.end, one.attr.ino) == (next.end, next.attr.ino));
+    all.filter(|file| !is_imported(&file[0]))
 }
 
 /// Exports all files that it can, and fails afterwards if one could not be written.
@@ -72,14 +94,10 @@ async fn export(context: &Context, path: &Path, manifest: &Manifest, buckets: &B
     for name in export_xattrs::export(dir, &manifest.xattrs).map_err(|error| io_error("export to", path, &error))? {
         remark(context, &format!("extended attributes are in {}/{}, for `setfattr --restore`", path.display(), quoted(&name)));
     }
-    let files = manifest.chunks.chunk_by(|one, next| (one.end, one.attr.ino) == (next.end, next.attr.ino));
-    let is_imported = |file: &LostChunk| file.attr.flags.has_any(InodeFlags::IMPORTED);
     if manifest.chunks.iter().any(is_imported) {
         remark(context, "imported files are not exported; `farshore import` brings them back");
     }
-    let exports = files
-        .filter(|file| !is_imported(&file[0]))
-        .map(|file| async move { (&file[0], export_file(context, dir, file, buckets).await) });
+    let exports = files(manifest).map(|file| async move { (&file[0], export_file(context, dir, file, buckets).await) });
     let mut exports = stream::iter(exports).buffer_unordered(AT_ONCE).boxed();
     let progress = context.task("exporting lost files", Unit::Nothing, None);
     let (mut whole, mut partial, mut failed) = (0_u64, 0_u64, 0_u64);
@@ -107,7 +125,7 @@ async fn export(context: &Context, path: &Path, manifest: &Manifest, buckets: &B
     Ok(Exported::Yes)
 }
 
-fn title(file: &LostChunk) -> String {
+pub(super) fn title(file: &LostChunk) -> String {
     file.path.as_deref().map_or_else(|| format!("inode {}", file.attr.ino), quoted)
 }
 

@@ -173,7 +173,7 @@ impl Run<'_> {
                 "repeat the command",
             ));
         }
-        let exported = options.outputs.write(&clusters.deployment.context, &losses, &buckets).await?;
+        let exported = options.outputs.write(&clusters.deployment, &losses, &buckets).await?;
         clusters.deployment.context.next_step();
         if primary != *to {
             self.rejoin(before, goal, copier, &mut report).await?;

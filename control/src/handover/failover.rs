@@ -141,7 +141,11 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
     let patience = if survey.leader(&from).is_some() { USUAL.max(patience) } else { patience };
     let losses =
         Losses::read(clusters, &survey, &buckets, Reading { announces_lineage: true, patience }).await.map_err(afterwards)?;
-    outputs.write(context, &losses, &buckets).await.map_err(afterwards)?;
+    outputs.write(&clusters.deployment, &losses, &buckets).await.map_err(afterwards)?;
+    if !changed && order.at == Some(At::Data) && losses.absent.as_ref().is_some_and(|files| !files.is_empty()) {
+        let what = "files have absent blocks, and it cannot go back to a state without them";
+        return Err(afterwards(Error::refused(what, format!("`farshore manifest show {volume}` lists the files"))));
+    }
     let (manifest, text) = (losses.summary(), [losses.render(), losses.changes_table(), losses.absent_table()].concat());
     Ok(Failover {
         volume: volume.clone(),

@@ -1,15 +1,22 @@
 //! Reads, exports and dismisses the loss manifest.
 
+use super::bounded;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
-use super::export::{Exported, Outputs};
+use super::export::{Exported, Outputs, title};
 use super::lines::Summary;
 use super::losses::{Losses, Reading};
+use super::receipts::Receipts;
 use crate::buckets::Buckets;
+use crate::text::bytes;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
+use farshore_types::counted;
 use farshore_wire::handover::HandoverCall;
 use serde::Serialize;
 use std::fmt;
+
+/// The [`Error::what`] of a dismissal that lacks [`DismissOptions::without_export`]. Its fix names the files.
+pub const NOT_EXPORTED: &str = "a dismissal would give up lost files that were not exported on this machine";
 
 /// The options of [`Deployment::losses`] and [`Deployment::export_losses`].
 #[derive(Clone, Debug, Default)]
@@ -27,6 +34,8 @@ pub struct DismissOptions {
     pub volume: Option<String>,
     /// Dismisses the manifest although it is not complete.
     pub force: bool,
+    /// Gives up lost files that were not exported on this machine.
+    pub without_export: bool,
 }
 
 /// The outcome of [`Deployment::export_losses`].
@@ -77,7 +86,7 @@ impl Deployment {
     pub async fn export_losses(&self, options: &ManifestOptions, outputs: &Outputs) -> Result<Export, Error> {
         let losses = self.losses(options).await?;
         outputs.check()?;
-        let exported = outputs.write(&self.context, &losses, &Buckets::new(self, &losses.survey.record)).await?;
+        let exported = outputs.write(self, &losses, &Buckets::new(self, &losses.survey.record)).await?;
         Ok(Export { losses, exported })
     }
 
@@ -93,9 +102,21 @@ impl Deployment {
             let fix = format!("{losses}{first}, or do without their losses: --force");
             return Err(Error::refused("the loss manifest is not complete, so it is not dismissed", fix));
         }
+        let receipts = Receipts::of(self, &losses);
+        let unexported = receipts.unexported(&losses);
+        if !unexported.is_empty() && !options.without_export {
+            let lister = format!("`farshore manifest export {volume}`");
+            let table = bounded(&["SIZE", "FILE"], &unexported, &lister, |file| vec![bytes(file.attr.size), title(file)]);
+            let (count, command) = (counted(unexported.len(), "file"), format!("farshore manifest export {volume}"));
+            return Err(Error::refused(
+                NOT_EXPORTED,
+                format!("{table}to save {count} first: {command} --manifest FILE --export DIR"),
+            ));
+        }
         if losses.is_open {
             let call = step(HandoverCall::Dismiss { epoch: survey.newest.head_id() });
             clusters.ask_with_retry(clusters.region(&survey.primary())?, &call, NEEDED).await?;
+            receipts.forget();
         }
         Ok(Dismissal { volume: volume.clone(), changed: losses.is_open, manifest: losses.summary(), losses: losses.render() })
     }
@@ -107,6 +128,11 @@ async fn read(clusters: &Clusters, how: Reading) -> Result<Losses, Error> {
 }
 
 impl Losses {
+    /// The tables, the summary and the next commands, as `manifest show` prints them.
+    pub fn listing(&self) -> String {
+        [self.operations_table(), self.changes_table(), self.render(), self.absent_table(), self.advice(Exported::No)].concat()
+    }
+
     /// Returns the commands that the operator should run next for the manifest.
     pub fn advice(&self, exported: Exported) -> String {
         let volume = &self.survey.record.name;

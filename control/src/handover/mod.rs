@@ -26,6 +26,7 @@ mod losses;
 mod manifest;
 mod manifest_file;
 mod preview;
+mod receipts;
 mod safety;
 mod survey;
 mod switchover;
@@ -44,7 +45,7 @@ pub use farshore_wire::handover::At;
 pub use fence::{Fence, FenceOptions};
 pub use lines::{Line, Summary, ZonedLine};
 pub use losses::Losses;
-pub use manifest::{DismissOptions, Dismissal, Export, ManifestOptions};
+pub use manifest::{DismissOptions, Dismissal, Export, ManifestOptions, NOT_EXPORTED};
 pub use preview::{Choice, FailoverPreview};
 pub use switchover::{Switchover, SwitchoverOptions};
 

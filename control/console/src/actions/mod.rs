@@ -72,6 +72,7 @@ pub enum Action {
     Failback {
         region: String,
     },
+    ShowLosses {},
     /// An empty `mirror` means none.
     AddVolume {
         name: String,
@@ -189,6 +190,7 @@ impl Action {
                 return vec!["destroy".to_owned(), name.clone(), format!("--confirm={confirm}")];
             }
             Action::Content { change, .. } => return change.words(volume),
+            Action::ShowLosses {} => ("manifest show", vec![]),
             Action::Restart {} => return ["node", "restart", "--all"].map(str::to_owned).into(),
             Action::DryRun { verb: Handover::Switchover, region } | Action::Switchover { region } => {
                 ("switchover", vec![("to", region)])

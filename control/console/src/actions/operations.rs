@@ -4,7 +4,7 @@ use super::jobs::Output;
 use super::{Action, Handover, NewTarget, USER};
 use farshore_control::doctor::Preflight;
 use farshore_control::exit::{EXIT_DONE, exit_code};
-use farshore_control::handover::{At, FailbackOptions, FailoverOptions, SwitchoverOptions};
+use farshore_control::handover::{At, FailbackOptions, FailoverOptions, ManifestOptions, SwitchoverOptions};
 use farshore_control::progress::Event;
 use farshore_control::regions::{BucketOptions, RegionEdit, RegionRequest};
 use farshore_control::replication::{Steering, Terms};
@@ -84,6 +84,9 @@ impl Request<'_> {
             Action::Failover { region, at, dead } => {
                 let options = FailoverOptions { at: Some(parse_at(&at)?), confirm_dead: vec![dead], ..self.failover_to(region) };
                 Ok(self.location.running()?.failover(&options).await?.to_string())
+            }
+            Action::ShowLosses {} => {
+                Ok(self.location.running()?.losses(&ManifestOptions { volume: self.volume(), epoch: None }).await?.listing())
             }
             Action::AddVolume { name, primary, mirror } => {
                 let mirrors = Vec::from_iter((!mirror.is_empty()).then_some(mirror));

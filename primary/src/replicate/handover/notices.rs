@@ -17,7 +17,7 @@ pub fn of(here: &Standing, volume: &VolumeRecord, memory: &HandoverState, now: L
             name(rank.epoch.cluster)
         )),
         (Role::Frozen, Some(freeze)) => notices.push(format!(
-            "{own} is frozen until {0} decides the switchover; if {0} is lost: `farshore failover {volume} --to {own} --at metadata --confirm-dead {0}`",
+            "{own} is frozen until {0} decides the switchover; if {0} is lost: `farshore failover {volume} --to {own} --confirm-dead {0}`",
             name(freeze.to)
         )),
         (Role::Primary, _) => {
@@ -43,7 +43,10 @@ pub fn of(here: &Standing, volume: &VolumeRecord, memory: &HandoverState, now: L
                 ));
             }
             if rank.failovers > here.dismissed.failovers {
-                notices.push(format!("a loss manifest is open and keeps blocks; see `farshore manifest show {volume}`, then `manifest dismiss`"));
+                notices.push(format!(
+                    "a loss manifest is open and keeps blocks; save the lost files with `farshore manifest export {volume} \
+                     --manifest FILE --export DIR`, and only then give them up with `manifest dismiss`"
+                ));
             }
         }
         _ => {}

@@ -53,7 +53,7 @@ fn law_19_of_two_primaries_the_old_one_is_fenced_and_comes_back_by_the_differenc
         wait_writable(&near);
         assert!(fs::read(near.join(&kept)).unwrap() == content, "{kept} differs");
         wait_for("the lost file to be gone", SOON, || (!near.join(&lost).exists()).then_some(()));
-        run(&world, PRIMARY, "manifest dismiss demo");
+        run(&world, PRIMARY, "manifest dismiss demo --yes");
     }
 }
 

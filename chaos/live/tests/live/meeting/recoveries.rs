@@ -132,7 +132,7 @@ fn law_41_gc_names_the_lost_region_and_no_manifest_that_is_dismissed() {
     }
     let holders = || world.operate(MIRROR, "gc demo --timeout 5s").text();
     wait_for("the manifest to hold the block", SOON, || holders().contains("a loss manifest").then_some(()));
-    world.operate(MIRROR, "manifest dismiss demo --force").done();
+    world.operate(MIRROR, "manifest dismiss demo --force --yes").done();
     let said = holders();
     assert!(!said.contains("manifest") && said.contains("region us-east") && said.contains("mirror remove"), "{said}");
 }

@@ -162,7 +162,7 @@ fn settle(site: &Site, losses: &[Loss], leftovers: &str, is_complete: bool) {
     let manifest = site.json("manifest show demo");
     assert!(manifest["complete"] == is_complete, "whether the manifest should be complete: {is_complete}; {manifest}");
     losses.iter().for_each(|loss| loss.check_names(site, &manifest, leftovers));
-    site.run(if is_complete { "manifest dismiss demo" } else { "manifest dismiss demo --force" });
+    site.run(if is_complete { "manifest dismiss demo --yes" } else { "manifest dismiss demo --force --yes" });
     shell(site.inspect().path(), "rm -f tenants/*/.unfinished*").unwrap();
 }
 
