@@ -20,7 +20,8 @@ If that is not so within --timeout, the command fails and nothing is frozen. Mou
 The command can be interrupted and repeated.";
 
 const FAILOVER_HELP: &str = "\
-Begin with --dry-run: it shows what each choice of --at loses. A failover cannot be undone. What it loses is listed by `farshore manifest`, \
+Begin with --dry-run: it shows what each choice of --at loses. A failover cannot be undone, but after --at metadata the same command with \
+--at data --force still goes back, as long as blocks are absent. What it loses is listed by `farshore manifest`, \
 and `farshore failback` brings the old region back. The command needs only the target's region, and can be repeated.";
 
 const FAILBACK_HELP: &str = "\
@@ -97,7 +98,8 @@ pub struct FailoverArgs {
     /// Move every volume whose primary is in the region of --confirm-dead, and print one summary
     #[arg(long, conflicts_with = "accept_divergence")]
     all: bool,
-    /// `metadata` keeps the newest names, and files may lack blocks; `data` goes back to where the target has every block
+    /// `data` goes back to the last state of which the target has every block; `metadata` keeps all entries, and files may lack blocks
+    /// [default: data; a target that is the primary already keeps all its entries]
     #[arg(long, value_parser = at_parser())]
     at: Option<At>,
     /// The old primary, or the target of its switchover, of which you know that it serves nobody; may be repeated
@@ -112,8 +114,8 @@ pub struct FailoverArgs {
     /// Only show both choices of --at; write no file
     #[arg(long)]
     dry_run: bool,
-    /// How long another cluster may take to answer before it counts as silent; raise it on a distant or congested link
-    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = crate::moment::duration)]
+    /// How long another cluster may take to answer before it counts as silent; raise it on a congested link
+    #[arg(long, default_value = "5s", value_name = "DURATION", value_parser = crate::moment::duration)]
     patience: Duration,
     #[command(flatten)]
     outputs: OutputArgs,

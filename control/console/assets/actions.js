@@ -97,7 +97,7 @@ const ACTIONS = {
   failover: {
     label: "Failover", about: "This region becomes the primary without the old one. What it lacks is lost. This cannot be undone.", dryRun: true,
     fields: [
-      { name: "at", label: "Continue the history at", choices: ["metadata", "data"] },
+      { name: "at", label: "Continue at: data is a state that existed, and metadata keeps files whose blocks are absent", choices: ["data", "metadata"], value: "data" },
       { name: "dead", label: "Type the name of the old primary, to confirm that it is dead", value: "" },
     ],
   },
@@ -107,9 +107,10 @@ const ACTIONS = {
 export const button = (view, request, label = ACTIONS[request.action].label, subject) => view.may_act &&
   h("button", { type: "button", "data-action": JSON.stringify(request), "data-subject": subject }, label, subject && h("span", { class: "unseen" }, ` ${subject}`));
 
+/** A choice with a `value` has it first among its `choices`. */
 function field({ name, label, value, choices, example, optional, isSwitch }) {
   if (isSwitch) return h("label", { class: "switch" }, h("input", { type: "checkbox", name }), label);
-  const options = choices && [h("option", { value: "" }, "choose"), choices.map(choice => h("option", null, choice))];
+  const options = choices && [!value && h("option", { value: "" }, "choose"), choices.map(choice => h("option", null, choice))];
   const attributes = { name, value, placeholder: example, required: !optional && "", autocomplete: "off", spellcheck: "false" };
   return h("label", null, label + (optional ? " (optional)" : ""), h(choices ? "select" : "input", attributes, options));
 }

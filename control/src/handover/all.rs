@@ -85,7 +85,9 @@ async fn one(part: &Deployment, options: &FailoverOptions, dry_run: bool) -> Res
     let clusters = Clusters::of(part, None)?;
     let survey = Box::pin(clusters.survey(part.topology.region(&options.to), options.patience)).await?;
     let rivals = super::failover::rivals(&survey, &options.to);
-    options.confirm_dead.retain(|region| rivals.contains(region));
+    if !(rivals.is_empty() && super::failover::goes_back(survey.needed(&options.to)?, &options)) {
+        options.confirm_dead.retain(|region| rivals.contains(region));
+    }
     if options.confirm_dead.is_empty() {
         return Ok(Outcome::Untouched);
     }

@@ -15,7 +15,7 @@ use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Lineage, Role};
-use farshore_wire::handover::{At, Failover as Order, HandoverCall, Standing};
+use farshore_wire::handover::{At, Failover as Order, HandoverCall, KEEPS_ALL, Standing};
 use farshore_wire::journal::JournalView;
 use serde::Serialize;
 use std::fmt;
@@ -23,8 +23,9 @@ use std::time::{Duration, Instant};
 
 /// Longest wait for a promotion. Under a witness the old leases must run out first, and again for each new leader.
 const PROMOTION_MAX: Duration = Duration::from_secs(120);
-/// The default of [`FailoverOptions::patience`].
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Why a primary that may go back does not do so unasked.
+const NEEDS_FORCE: &str = "it is the primary, and going back to `recoverable` also undoes all that was written since its failover; \
+                           add --force to do that";
 
 /// The options of [`Deployment::failover`]. It needs either `confirm_dead` or `accept_divergence`.
 #[derive(Clone, Debug)]
@@ -33,13 +34,14 @@ pub struct FailoverOptions {
     pub volume: Option<String>,
     /// The region that becomes the primary.
     pub to: String,
-    /// Where the history continues. It may be `None` only if the target is the primary already.
+    /// Where the history continues. `None` means [`At::Data`], except that a target which is the primary already keeps all its entries.
     pub at: Option<At>,
     /// The old primary, or the target of its switchover, of which the operator knows that it serves nobody.
     pub confirm_dead: Vec<String>,
     /// Goes on although the old primary may still take writes. They are lost, and listed in the manifest.
     pub accept_divergence: bool,
-    /// Promotes a region that is behind another one, is fenced, or is the primary already.
+    /// Promotes a region that is behind another one, is fenced, or is the primary already. With [`At::Data`], a primary that lacks blocks
+    /// since its failover goes back to `recoverable`.
     pub force: bool,
     /// How long another cluster may take to answer before it counts as silent.
     pub patience: Duration,
@@ -56,7 +58,7 @@ impl FailoverOptions {
             confirm_dead: vec![],
             accept_divergence: false,
             force: false,
-            patience: PATIENCE,
+            patience: USUAL,
             outputs: Outputs::default(),
         }
     }
@@ -123,9 +125,6 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
     outputs.check()?;
     let journals = Box::pin(kept::before_promotion(clusters, target)).await;
     if changed {
-        if order.at.is_some_and(|asked| asked != at) {
-            clusters.remark(&format!("{to} is the primary, so it keeps all its entries in spite of --at data"));
-        }
         survey.newest = promote(clusters, target, Order { at, above: survey.newest.rank() }, order.force).await?;
     }
     context.next_step();
@@ -137,8 +136,7 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
     context.done(&done);
     let afterwards = |error: Error| Error { what: format!("{done}; but {}", error.what), ..error };
     let buckets = Buckets::new(&clusters.deployment, &survey.record);
-    // Reading also announces the new epoch to every cluster. If the old primary was just silent, the wait is short.
-    let patience = if survey.leader(&from).is_some() { USUAL.max(patience) } else { patience };
+    // Reading also announces the new epoch to every cluster.
     let losses =
         Losses::read(clusters, &survey, &buckets, Reading { announces_lineage: true, patience }).await.map_err(afterwards)?;
     outputs.write(&clusters.deployment, &losses, &buckets).await.map_err(afterwards)?;
@@ -188,15 +186,19 @@ async fn promote(clusters: &Clusters, target: &RegionSpec, order: Order, force: 
     promoted.map(|now| now.newest).ok_or_else(|| unknown("it was promoted, and does not answer as the primary any more"))
 }
 
-/// The primary is never rewound: a repeated command would undo what was written since the first one.
 fn continues_at(survey: &Survey, order: &FailoverOptions) -> At {
-    order.at.filter(|_| survey.primary() != order.to).unwrap_or(At::Metadata)
+    order.at.unwrap_or(if survey.primary() == order.to { At::Metadata } else { At::Data })
 }
 
 /// Whether the order starts an epoch, or why it is refused.
 fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
     let (volume, to) = (&survey.record.name, &order.to);
     let (target, is_primary) = (survey.needed(to)?, survey.primary() == *to);
+    let compare = format!("`farshore failover {volume} --to {to} --dry-run` shows both choices of --at");
+    let decide = || match objection(survey, target, continues_at(survey, order), order.force) {
+        Some(why) => Err(Error::refused(format!("{to} is not promoted: {why}"), &compare)),
+        None => Ok(true),
+    };
     if is_primary && target.role == Role::Primary {
         if target.halted && !order.force {
             let fix = "promote a mirror, or add --force to keep the history of this copy; see runbooks/older-copy.md";
@@ -204,14 +206,11 @@ fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
         }
         // Voters that have promised a bid that lost give no lease until the primary outbids it (decision 0090).
         // Only the primary knows what the witness has promised.
-        let is_outbid = target.leader.as_ref().is_some_and(|leader| leader.outbid);
-        return Ok(order.force
-            || is_outbid
-            || survey.standings().any(|voter| !voter.promised.allows(survey.newest.rank().failovers)));
-    }
-    let compare = format!("`farshore failover {volume} --to {to} --dry-run` shows both choices of --at");
-    if order.at.is_none() && !is_primary {
-        return Err(Error::invalid("a failover needs --at metadata or --at data", compare));
+        let is_outbid = target.leader.as_ref().is_some_and(|leader| leader.outbid)
+            || survey.standings().any(|voter| !voter.promised.allows(survey.newest.rank().failovers));
+        let is_repeated = order.at == Some(At::Data) && !target.halted && survey.newest.rank().failovers > 0;
+        let is_due = is_outbid || (order.force && !is_repeated) || goes_back(target, order);
+        return if is_due { decide() } else { Ok(false) };
     }
     let rivals = rivals(survey, to);
     for dead in &order.confirm_dead {
@@ -230,10 +229,12 @@ fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
         let fix = format!("add --confirm-dead {rival} if it serves nobody, or use --accept-divergence instead");
         return Err(Error::invalid(format!("{rival} is silent too, and may be the primary after the switchover"), fix));
     }
-    match objection(survey, target, continues_at(survey, order), order.force) {
-        Some(why) => Err(Error::refused(format!("{to} is not promoted: {why}"), compare)),
-        None => Ok(true),
-    }
+    decide()
+}
+
+/// Whether the order asks the primary to undo what a failover `--at metadata` has kept.
+pub fn goes_back(primary: &Standing, order: &FailoverOptions) -> bool {
+    order.at == Some(At::Data) && primary.may_go_back()
 }
 
 /// A primary that has halted answers, and serves nobody.
@@ -268,10 +269,15 @@ pub fn rivals(survey: &Survey, to: &str) -> Vec<String> {
 /// reach clusters that the leader does not.
 pub fn objection(survey: &Survey, target: &Standing, at: At, force: bool) -> Option<String> {
     if at == At::Data && target.cluster == survey.newest.head_id().cluster {
-        return Some("it is the primary, which keeps all its entries".to_owned());
+        if !target.may_go_back() {
+            return Some(format!("{KEEPS_ALL}; leave out --at"));
+        }
+        if !force {
+            return Some(NEEDS_FORCE.to_owned());
+        }
     }
-    if target.keeps(&survey.newest, at).is_none() {
-        return Some(target.obstacle().unwrap_or("it knows no state whose blocks are all in its bucket").to_owned());
+    if let Some(why) = target.refusal(at) {
+        return Some(why.to_owned());
     }
     let others: Vec<Standing> = survey.standings().cloned().collect();
     target.objection(&others, &survey.newest, at, |cluster| survey.name(cluster)).filter(|_| !force)
@@ -294,10 +300,7 @@ mod tests {
     fn only_a_primary_that_does_not_answer_is_confirmed_dead() {
         let (alive, dead) = (Survey::sample([Some(12), Some(9), None]), Survey::sample([None, Some(9), None]));
         assert_eq!(promotes(&dead, &order("eu", "us")), Ok(true));
-        assert_eq!(
-            promotes(&dead, &FailoverOptions { at: None, ..order("eu", "us") }).unwrap_err().kind,
-            crate::ErrorKind::Invalid
-        );
+        assert_eq!(["eu", "us"].map(|to| continues_at(&dead, &FailoverOptions::new(to))), [At::Data, At::Metadata]);
         assert!(refusal(&dead, &order("eu", "ap")).contains("must be dead is us"));
         assert!(refusal(&alive, &FailoverOptions { force: true, ..order("eu", "us") }).contains("switchover demo --to eu"));
         assert_eq!(
@@ -335,13 +338,22 @@ mod tests {
     }
 
     #[test]
-    fn the_primary_is_never_rewound() {
+    fn law_20_the_primary_goes_back_only_by_force_and_only_to_before_its_failover() {
         let mut survey = Survey::sample([Some(9), None, Some(9)]);
-        let data = |to: &str| FailoverOptions { at: Some(At::Data), force: true, ..order(to, "eu") };
-        assert_eq!(["us", "ap"].map(|to| continues_at(&survey, &data(to))), [At::Metadata, At::Data]);
-        let primary = survey.regions[0].standing.as_mut().unwrap();
-        (primary.role, primary.frozen) = (Role::Frozen, Some(Freeze { to: ClusterId(1), allow_behind: false }));
-        assert_eq!((promotes(&survey, &data("us")), continues_at(&survey, &data("us"))), (Ok(true), At::Metadata));
+        let data = |force| FailoverOptions { at: Some(At::Data), force, ..order("us", "eu") };
+        assert!(refusal(&survey, &data(true)).contains(KEEPS_ALL));
+        let mut fail_over_at = |start| {
+            let id = EpochId { number: 2, cluster: ClusterId(0) };
+            survey.newest.0.truncate(1);
+            survey.newest.0.push(Epoch { id, start: LogIndex(start), failovers: 1, ..Epoch::default() });
+            let primary = survey.regions[0].standing.as_mut().unwrap();
+            (primary.lineage, primary.newest) = (survey.newest.clone(), survey.newest.clone());
+            survey.clone()
+        };
+        let (whole, lacking) = (fail_over_at(5), fail_over_at(6));
+        assert_eq!([false, true].map(|force| promotes(&whole, &data(force))), [Ok(false), Ok(false)]);
+        assert!(refusal(&lacking, &data(false)).contains("add --force"));
+        assert_eq!(promotes(&lacking, &data(true)), Ok(true));
     }
 
     #[test]

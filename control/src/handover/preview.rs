@@ -76,7 +76,7 @@ impl Deployment {
     pub async fn preview_failover(&self, options: &FailoverOptions) -> Result<FailoverPreview, Error> {
         let (clusters, force) = (&Clusters::of(self, options.volume.as_deref())?, options.force);
         let to = clusters.region(&options.to)?;
-        let survey = clusters.survey(Some(to), options.patience.max(USUAL)).await?;
+        let survey = clusters.survey(Some(to), options.patience).await?;
         let target = survey.needed(&to.name)?;
         let mut report = FailoverPreview { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
         report.journals = kept::list(clusters, to).await;
@@ -234,6 +234,12 @@ fn advice(report: &FailoverPreview, survey: &Survey, force: bool) -> String {
             "nothing was changed; to keep this older copy: farshore failover {volume} --to {to} --accept-divergence --force\n"
         );
     }
+    if rivals.is_empty() && survey.leader(to).is_some_and(|primary| objection(survey, primary, At::Data, true).is_none()) {
+        return format!(
+            "nothing was changed; {to} is the primary already, and lacks blocks of entries that its failover has kept\n\
+             to undo those entries, and all later ones: farshore failover {volume} --to {to} --at data --accept-divergence --force\n"
+        );
+    }
     if rivals.is_empty() {
         return format!("nothing was changed; {to} is the primary already; next: farshore status {volume}\n");
     }
@@ -248,11 +254,14 @@ fn advice(report: &FailoverPreview, survey: &Survey, force: bool) -> String {
         flags.push("--accept-divergence".to_owned());
     }
     flags.extend(force.then(|| "--force".to_owned()));
-    for (at, choice) in [("metadata", &report.metadata), ("data", &report.data)] {
+    for (at, choice) in [("data", &report.data), ("metadata", &report.metadata)] {
         text += &match &choice.why_not {
             None => format!("  farshore failover {volume} --to {to} --at {at} {}\n", flags.join(" ")),
             Some(why) => format!("  (not --at {at}: {why})\n"),
         };
+    }
+    if report.metadata.possible && report.metadata.absent.as_ref().is_none_or(|files| !files.is_empty()) {
+        text += "only --at data leaves a state that existed, which databases and repositories need\n";
     }
     text
 }
@@ -275,5 +284,13 @@ mod tests {
         assert!(lost.contains("not --at metadata: it is behind ap"), "{lost}");
         let alive = shown([Some(9), Some(9), None]);
         assert!(alive.contains("farshore switchover demo --to eu") && !alive.contains("--confirm-dead"), "{alive}");
+    }
+
+    #[test]
+    fn law_42_a_dry_run_reports_the_refusal_of_the_targets_leader_also_with_force() {
+        let mut survey = Survey::sample([None, Some(9), None]);
+        survey.regions[1].standing.as_mut().unwrap().refusals.metadata = Some("its zones have no state in common".to_owned());
+        let choice = outline(&survey, survey.needed("eu").unwrap(), true).metadata;
+        assert_eq!((choice.possible, choice.why_not.as_deref()), (false, Some("its zones have no state in common")));
     }
 }

@@ -54,7 +54,8 @@ pub(super) fn witness(volume: &Section, by_default: bool) -> Result<Option<Witne
             let mend = "write automatic_failover = \"on\" or \"dry-run\", or remove it";
             return Err(volume.error(Kind::BadValue, AT, "has no effect while automatic_failover is \"off\"", mend));
         }
-        None | Some("metadata") => false,
+        None => automatic_failover != AutomaticFailover::Off,
+        Some("metadata") => false,
         Some("data") => true,
         Some(other) => {
             let rule = format!("has a wrong value{}", echo(other));

@@ -44,7 +44,6 @@ fn preview_and_refusals_change_nothing(world: &World) {
     assert_eq!(preview["data"]["bytes_lost"], 4 * BLOCK, "{preview}");
     assert_eq!(preview.get("knowledge_age_seconds"), Some(&Value::Null), "it has not heard the primary since its restart");
     assert!(refused(world, "failover demo --to eu-west --at metadata", 2).contains("--confirm-dead"));
-    assert!(refused(world, "failover demo --to eu-west --confirm-dead us-east", 2).contains("--at"));
     refused(world, "switchover demo --to eu-west --timeout 1s", 1);
     assert_eq!(world.standing(MIRROR).role, Role::Mirror);
 }

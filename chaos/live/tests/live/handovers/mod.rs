@@ -2,6 +2,7 @@
 
 mod apart;
 mod bare_tags;
+mod choices;
 mod emptied;
 mod features;
 mod lost;

@@ -109,9 +109,9 @@ fn outbid_a_lost_candidate(world: &World, witness: &Path) {
 }
 
 #[test]
-fn law_20_an_automatic_failover_at_data_leaves_no_file_without_its_blocks() {
+fn law_20_an_automatic_failover_leaves_no_file_without_its_blocks() {
     let witness = tempfile::tempdir().unwrap();
-    let world = World::start_with(SINGLE, &(keys(witness.path(), "on") + "automatic_failover_at = \"data\"\n"));
+    let world = World::start_with(SINGLE, &keys(witness.path(), "on"));
     world.worker(MIRROR);
     put(&world, PRIMARY, "copied");
     world.wait_recoverable();
