@@ -1,13 +1,16 @@
 //! Checks a bucket by doing what clients do, with an object of its own outside the volume's blocks.
 
+use super::versions::Holds;
 use super::{Report, leftovers, versions};
 use crate::deployment::Deployment;
 use crate::deployment::record::Record;
 use crate::deployment::{bootstrap, secrets};
 use bytes::Bytes;
 use farshore_objects::{Bucket, BucketError, LifecycleRule, check_conditions, patiently};
-use farshore_types::topology::{BucketSpec, RegionSpec};
+use farshore_types::topology::{BucketSpec, RegionSpec, VolumeSpec};
+use farshore_types::{BucketIdentity, BucketUrl};
 use farshore_wire::doctor::{Finding, Severity};
+use futures::future::join_all;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -21,12 +24,14 @@ const RACE_MAX: Duration = Duration::from_secs(60);
 /// Most seconds by which a bucket's clock may differ without a warning. S3 and Azure refuse signatures from 900 on.
 const SKEW_MAX: u64 = 60;
 const SHARDS_AT_ONCE: usize = 8;
+const VOLUMES_AT_ONCE: usize = 16;
 const CONTENT: &[u8] = b"farshore doctor wrote this, and removes it again\n";
 
-/// `is_in_use`: the bucket must carry the volume's identity object.
+/// Checks a region's bucket for each of its volumes, since rights and rules may depend on the prefix. `is_in_use`: the bucket must carry
+/// the identity object of each volume that runs in the region.
 pub async fn examine(deployment: &Deployment, record: Option<&Record>, region: &RegionSpec, is_in_use: bool) -> Vec<Finding> {
-    let mut report = Report::about(format!("bucket {}", region.name));
-    let bucket = match bootstrap::open_bucket(&deployment.dir, &deployment.topology, region).await {
+    let (mut report, topology) = (Report::about(format!("bucket {}", region.name)), &deployment.topology);
+    let bucket = match bootstrap::open_bucket(&deployment.dir, topology, region).await {
         Ok(bucket) => bucket,
         Err(error) => {
             report.add(KEYS, Severity::Failed, error.what, &format!("see `region.{}.bucket` in the topology", region.name));
@@ -34,82 +39,95 @@ pub async fn examine(deployment: &Deployment, record: Option<&Record>, region: &
         }
     };
     check_key_file(&mut report, deployment, &region.name, &region.bucket);
-    let topology = &deployment.topology;
-    let volume = topology.volumes_in(&region.name).next().unwrap_or(&topology.volumes()[0]).name.as_str();
-    let mut checker = BucketCheck { bucket: &bucket, volume, report };
-    let uuid = record.and_then(|record| record.ids(volume)).map(|(uuid, _)| uuid);
-    // S3 reports a missing object only to callers that may list.
-    let Some(found) = checker.attempt("reach", "read and list objects", bootstrap::read_identity(&*bucket, region, volume)).await
-    else {
-        return checker.report.findings;
-    };
-    match found.map(|found| bootstrap::check_owner(&deployment.topology, region, volume, uuid, &found)) {
-        Some(Err(refused)) => checker.report.add("identity", Severity::Danger, refused.what, &refused.fix),
-        None if is_in_use => {
-            // Of several shards, the error names the one that lacks it.
-            let lacking = match checker.bounded(ANSWER_MAX, bucket.get(&farshore_types::BucketIdentity::object_of(volume))).await
-            {
-                Err(BucketError::NotFound { bucket, .. } | BucketError::NoBucket { bucket, .. }) => bucket,
-                _ => bucket.url().to_owned(),
-            };
-            let fix = format!("mount it, if it is a directory; if its content is lost: `farshore apply --lost {}`", region.name);
-            checker.report.add("identity", Severity::Failed, format!("{lacking} has lost its identity object"), &fix);
-        }
-        _ => {
-            checker.report.ok("identity");
-            if region.bucket.url.shards().len() > 1 {
-                return [checker.report.findings, shards(deployment, region, volume).await].concat();
-            }
-            checker.rights().await;
-            checker.lifecycle().await;
+    let (volumes, mut own) = (Vec::from_iter(topology.volumes_in(&region.name).map(|volume| volume.name.as_str())), vec![]);
+    for some in volumes.chunks(VOLUMES_AT_ONCE) {
+        let mut checkers = BucketCheck::each(&bucket, some, &report);
+        let found = join_all(checkers.iter_mut().map(|checker| checker.identity(deployment, record, region, is_in_use))).await;
+        own.extend(some.iter().zip(&found).filter(|(_, is_own)| **is_own == Some(true)).map(|(volume, _)| *volume));
+        // A bucket that answers for no volume would make each further one wait for the same answer.
+        let is_silent = found.iter().all(Option::is_none);
+        let shown = if is_silent { 1 } else { some.len() };
+        checkers.into_iter().take(shown).for_each(|checker| report.merge(checker.report));
+        if is_silent {
+            return report.findings;
         }
     }
-    checker.report.findings
+    match region.bucket.url.shards() {
+        _ if own.is_empty() => {}
+        urls if urls.len() > 1 => {
+            for some in urls.chunks(SHARDS_AT_ONCE) {
+                join_all(some.iter().map(|url| shard(deployment, region, url, &own)))
+                    .await
+                    .into_iter()
+                    .for_each(|it| report.merge(it));
+            }
+        }
+        _ => probe(&bucket, &own, Holds::Blocks, &mut report).await,
+    }
+    report.findings
 }
 
-/// Checks each shard of a region's bucket by itself, since each has its own rights and rules. Equal findings are given once.
-async fn shards(deployment: &Deployment, region: &RegionSpec, volume: &str) -> Vec<Finding> {
-    let check = |url: farshore_types::BucketUrl| async move {
-        let (mut report, mut shard) = (Report::about(format!("bucket {}", region.name)), region.clone());
-        shard.bucket.url = url;
-        match bootstrap::open_bucket(&deployment.dir, &deployment.topology, &shard).await {
-            Ok(bucket) => {
-                let mut checker = BucketCheck { bucket: &bucket, volume, report };
-                checker.rights().await;
-                checker.lifecycle().await;
-                report = checker.report;
-            }
-            Err(error) => report.add(KEYS, Severity::Failed, error.what, &error.fix),
+/// Checks one shard of a region's bucket, since each has its own rights and rules.
+async fn shard(deployment: &Deployment, region: &RegionSpec, url: &BucketUrl, volumes: &[&str]) -> Report {
+    let (mut report, mut shard) = (Report::about(format!("bucket {}", region.name)), region.clone());
+    shard.bucket.url = url.clone();
+    match bootstrap::open_bucket(&deployment.dir, &deployment.topology, &shard).await {
+        Ok(bucket) => probe(&bucket, volumes, Holds::Blocks, &mut report).await,
+        Err(error) => report.add(KEYS, Severity::Failed, error.what, &error.fix),
+    }
+    report
+}
+
+/// Checks the rights and the rules below each volume's prefix. The first volume also stands for the service's clock and conditions.
+async fn probe(bucket: &Arc<dyn Bucket>, volumes: &[&str], holds: Holds, report: &mut Report) {
+    let Some((&volume, further)) = volumes.split_first() else { return };
+    let mut first = BucketCheck { bucket, volume, report: Report::about(report.subject.clone()) };
+    let goes_on = match holds {
+        Holds::Blocks => {
+            first.rights(true).await;
+            true
         }
-        report.findings
+        Holds::Witness => first.swaps().await,
     };
-    let mut findings = Vec::new();
-    for urls in region.bucket.url.shards().chunks(SHARDS_AT_ONCE) {
-        for finding in futures::future::join_all(urls.iter().cloned().map(check)).await.concat() {
-            if !findings.contains(&finding) {
-                findings.push(finding);
-            }
+    if !goes_on {
+        return report.merge(first.report);
+    }
+    let rules = first.bounded(ANSWER_MAX, bucket.lifecycle_rules()).await;
+    volumes.iter().for_each(|volume| check_rules(&mut first.report, volume, &rules));
+    report.merge(first.report);
+    for some in further.chunks(VOLUMES_AT_ONCE) {
+        let checkers = BucketCheck::each(bucket, some, report);
+        join_all(checkers.into_iter().map(|checker| checker.further(holds))).await.into_iter().for_each(|it| report.merge(it));
+    }
+}
+
+/// The buckets of the witnesses of these volumes, each once.
+pub fn witnesses<'a>(volumes: impl IntoIterator<Item = &'a VolumeSpec>) -> Vec<&'a BucketSpec> {
+    let mut all = vec![];
+    for witness in volumes.into_iter().filter_map(|volume| volume.witness.as_ref()) {
+        if !all.contains(&&witness.bucket) {
+            all.push(&witness.bucket);
         }
     }
-    findings
+    all
 }
 
-/// Checks what the nodes do with the witness's bucket.
+/// Checks what the nodes do with a witness's bucket, for each volume that has it.
 pub async fn examine_witness(deployment: &Deployment, spec: &BucketSpec) -> Vec<Finding> {
-    let (mut report, volume) = (Report::about("witness".to_owned()), deployment.topology.volumes()[0].name.as_str());
+    let has_it = |volume: &&VolumeSpec| volume.witness.as_ref().is_some_and(|witness| witness.bucket == *spec);
+    let volumes = Vec::from_iter(deployment.topology.volumes().iter().filter(has_it).map(|volume| volume.name.as_str()));
+    let mut report = Report::about("witness".to_owned());
     match bootstrap::open_witness(&deployment.dir, &deployment.topology, spec).await {
         Ok(bucket) => {
             check_key_file(&mut report, deployment, "the witness", spec);
-            let mut checker = BucketCheck { bucket: &bucket, volume, report };
-            checker.swaps().await;
-            checker.report.findings
+            probe(&bucket, &volumes, Holds::Witness, &mut report).await;
         }
         Err(why) => {
-            let fix = format!("see `volume.{volume}.witness` in the topology; every node needs its credentials");
-            report.add("open", Severity::Failed, why, &fix);
-            report.findings
+            let key = format!("volume.{}.witness", volumes.first().unwrap_or(&"NAME"));
+            report.add("open", Severity::Failed, why, &format!("see `{key}` in the topology; every node needs its credentials"));
         }
     }
+    report.findings
 }
 
 /// Warns of a file that has a key twice, as after new keys were appended to it.
@@ -137,7 +155,60 @@ struct BucketCheck<'a> {
     report: Report,
 }
 
-impl BucketCheck<'_> {
+impl<'a> BucketCheck<'a> {
+    /// One for each volume, with an empty report about the same subject.
+    fn each(bucket: &'a Arc<dyn Bucket>, volumes: &[&'a str], about: &Report) -> Vec<BucketCheck<'a>> {
+        volumes.iter().map(|&volume| BucketCheck { bucket, volume, report: Report::about(about.subject.clone()) }).collect()
+    }
+
+    /// Whether the volume's prefix is its own, or still free. `None` if that cannot be read.
+    async fn identity(
+        &mut self,
+        deployment: &Deployment,
+        record: Option<&Record>,
+        region: &RegionSpec,
+        is_in_use: bool,
+    ) -> Option<bool> {
+        let (bucket, volume, name) = (self.bucket, self.volume, region.name.as_str());
+        let ids = record.and_then(|record| record.ids(volume));
+        let runs_here = ids.as_ref().is_some_and(|(_, buckets)| buckets.contains_key(name))
+            && record.is_some_and(|record| !record.is_new_in(volume, name));
+        // S3 reports a missing object only to callers that may list.
+        let found = self.attempt("reach", "read and list objects", bootstrap::read_identity(&**bucket, region, volume)).await?;
+        let uuid = ids.map(|(uuid, _)| uuid);
+        match found.map(|found| bootstrap::check_owner(&deployment.topology, region, volume, uuid, &found)) {
+            Some(Err(refused)) => self.report.add("identity", Severity::Danger, refused.what, &refused.fix),
+            None if is_in_use && runs_here => {
+                // Of several shards, the error names the one that lacks it.
+                let lacking = match self.bounded(ANSWER_MAX, bucket.get(&BucketIdentity::object_of(volume))).await {
+                    Err(BucketError::NotFound { bucket, .. } | BucketError::NoBucket { bucket, .. }) => bucket,
+                    _ => bucket.url().to_owned(),
+                };
+                let fix = format!("mount it, if it is a directory; if its content is lost: `farshore apply --lost {name}`");
+                self.report.add(
+                    "identity",
+                    Severity::Failed,
+                    format!("{lacking} has lost its identity object for {volume}"),
+                    &fix,
+                );
+            }
+            _ => {
+                self.report.ok("identity");
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+
+    /// Checks only what may differ between the volumes of one bucket.
+    async fn further(mut self, holds: Holds) -> Report {
+        match holds {
+            Holds::Blocks => self.rights(false).await,
+            Holds::Witness => self.replacement(&leftovers::new_probe(self.volume)).await,
+        }
+        self.report
+    }
+
     async fn bounded<T>(&self, limit: Duration, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, BucketError> {
         tokio::time::timeout(limit, request).await.unwrap_or_else(|_| {
             let (bucket, object) = (self.bucket.url().to_owned(), format!("{}/", self.volume));
@@ -178,14 +249,15 @@ impl BucketCheck<'_> {
         None
     }
 
-    async fn rights(&mut self) {
+    /// `with_service`: it also checks what is the same for all prefixes.
+    async fn rights(&mut self, with_service: bool) {
         let (bucket, name) = (self.bucket, leftovers::new_probe(self.volume));
         let put = bucket.put_new(&name, Bytes::from_static(CONTENT), crc32c::crc32c(CONTENT));
         if self.attempt("write", "write objects", put).await.is_none() {
             return;
         }
         let written = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let read = self.attempt("read", "read objects", bucket.get(&name)).await;
+        let read = self.attempt("read", "read objects", bucket.get(&name)).await.filter(|_| with_service);
         if let Some(skew) = read.as_ref().and_then(|(_, meta)| meta.modified_unix_seconds).map(|theirs| theirs.abs_diff(written))
         {
             self.report.warn_if("clock", skew > SKEW_MAX, format!("{skew} s from this machine's"), super::machine::SET_CLOCKS);
@@ -195,21 +267,23 @@ impl BucketCheck<'_> {
         if self.attempt("list", "list objects", bucket.list(&name, None, 1)).await.is_some() {
             self.tidy(&name).await;
         }
-        self.versions(&name, versions::Holds::Blocks).await;
-        if self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some() {
+        self.versions(&name, Holds::Blocks).await;
+        if self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some() && with_service {
             // Google throttles the changes of one name.
             let fresh = format!("{name}_race");
             self.race("conditional writes", "write objects", check_conditions(bucket, &fresh)).await;
         }
     }
 
-    async fn swaps(&mut self) {
+    /// Returns whether the bucket keeps the condition of a new object.
+    async fn swaps(&mut self) -> bool {
         let (bucket, name) = (self.bucket, leftovers::new_probe(self.volume));
         let fresh = format!("{name}_race");
-        if self.race("conditional writes", "write and delete objects", check_conditions(bucket, &fresh)).await.is_some() {
+        let works = self.race("conditional writes", "write and delete objects", check_conditions(bucket, &fresh)).await.is_some();
+        if works {
             self.replacement(&name).await;
-            self.lifecycle().await;
         }
+        works
     }
 
     async fn replacement(&mut self, name: &str) {
@@ -228,14 +302,14 @@ impl BucketCheck<'_> {
             None => {}
         }
         if won.is_some() {
-            self.versions(name, versions::Holds::Witness).await;
+            self.versions(name, Holds::Witness).await;
             self.tidy(name).await;
         }
         self.attempt("delete", "delete objects", patiently(|| bucket.delete(name))).await;
     }
 
     /// Checks what becomes of removed objects. `name` is a probe that was just written.
-    async fn versions(&mut self, name: &str, holds: versions::Holds) {
+    async fn versions(&mut self, name: &str, holds: Holds) {
         let found = self.bounded(ANSWER_MAX, self.bucket.old_versions(name)).await;
         versions::check(&mut self.report, self.bucket.url(), self.volume, holds, found);
     }
@@ -246,20 +320,16 @@ impl BucketCheck<'_> {
             tracing::debug!("the probes of earlier runs were not removed: {error}");
         }
     }
-
-    async fn lifecycle(&mut self) {
-        let rules = self.bounded(ANSWER_MAX, self.bucket.lifecycle_rules()).await;
-        check_rules(&mut self.report, self.volume, rules);
-    }
 }
 
-fn check_rules(report: &mut Report, volume: &str, rules: Result<Option<Vec<LifecycleRule>>, BucketError>) {
+fn check_rules(report: &mut Report, volume: &str, rules: &Result<Option<Vec<LifecycleRule>>, BucketError>) {
     const CHECK: &str = "lifecycle";
     let below = format!("{volume}/");
     let by_hand = format!("make sure that no rule deletes or archives objects below `{below}`");
     match rules {
-        Ok(Some(mut rules)) => {
-            rules.retain(|rule| below.starts_with(&rule.prefix) || rule.prefix.starts_with(&below));
+        Ok(Some(rules)) => {
+            let rules =
+                Vec::from_iter(rules.iter().filter(|rule| below.starts_with(&rule.prefix) || rule.prefix.starts_with(&below)));
             if rules.is_empty() {
                 report.ok(CHECK);
             }
@@ -278,7 +348,7 @@ fn check_rules(report: &mut Report, volume: &str, rules: Result<Option<Vec<Lifec
 mod tests {
     use super::*;
     use farshore_objects::conformance::canned::{answer, serve};
-    use farshore_objects::{BucketUrl, Credentials, open};
+    use farshore_objects::{Credentials, open};
     use std::sync::atomic::{AtomicU32, Ordering};
 
     #[test]
@@ -286,7 +356,7 @@ mod tests {
         let judged = |prefix: Option<&str>| {
             let mut report = Report::about(String::new());
             let rule = |prefix: &str| LifecycleRule { id: "old".into(), prefix: prefix.into(), effect: "deletes".into() };
-            check_rules(&mut report, "demo", Ok(prefix.map(|prefix| vec![rule(prefix)])));
+            check_rules(&mut report, "demo", &Ok(prefix.map(|prefix| vec![rule(prefix)])));
             report.findings[0].severity
         };
         assert_eq!(["", "de", "demo/", "demo/chunks/0/"].map(Some).map(judged), [Severity::Danger; 4]);
@@ -306,7 +376,7 @@ mod tests {
         let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
         let bucket = open(&url, Some(Credentials::new("a", "b"))).await.unwrap();
         let mut checker = BucketCheck { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
-        checker.rights().await;
+        checker.rights(true).await;
         let severity = |check: &str| checker.report.findings.iter().find(|finding| finding.check == check).unwrap().severity;
         assert_eq!(["delete", "clock", "conditional writes"].map(severity), [Severity::Ok, Severity::Unknown, Severity::Danger]);
     }

@@ -5,7 +5,7 @@ use crate::deployment::hosts;
 use crate::deployment::record::Record;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::topology::{NodeInRegion, Topology};
+use farshore_types::topology::{NodeInRegion, Topology, VolumeSpec};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
 use farshore_wire::doctor::{Finding, Severity};
@@ -56,12 +56,14 @@ impl Deployment {
     #[boxed]
     pub async fn doctor(&self, options: &DoctorOptions) -> Result<Diagnosis, Error> {
         options.bucket.iter().try_for_each(|region| self.region(region).map(drop))?;
-        let mut findings = vec![];
-        // With several volumes, the first of each region stands for it. Each check of a machine takes seconds.
-        for part in self.volumes_covering(options.bucket.as_deref())? {
-            findings.extend(Box::pin(part.diagnose(options)).await?);
-        }
         let (record, mut without_worker) = (Record::load(&self.dir)?, BTreeSet::new());
+        let volumes = Vec::from_iter(self.topology.volumes());
+        let mut findings = Vec::from_iter(buckets(self, record.as_ref(), &volumes).await.into_iter().map(from_here));
+        // Each check of a machine takes seconds, and covers all volumes of its region.
+        for part in self.volumes_covering(options.bucket.as_deref())? {
+            findings.extend(Box::pin(part.diagnose()).await?);
+        }
+        findings.retain(|one| options.bucket.as_ref().is_none_or(|only| one.finding.subject == format!("bucket {only}")));
         for part in if options.bucket.is_none() { self.created_volumes(None)? } else { vec![] } {
             if let Some(running) = running(&part, record.as_ref())?
                 && has_volume(&part, record.as_ref(), &running).await?
@@ -88,13 +90,10 @@ impl Deployment {
         names.into_iter().map(|name| self.for_volume(Some(name))).collect()
     }
 
-    async fn diagnose(&self, options: &DoctorOptions) -> Result<Vec<SourcedFinding>, Error> {
-        let only = options.bucket.as_deref().map(|name| self.region(name)).transpose()?;
-        let only = only.map(|region| format!("bucket {}", region.name));
+    async fn diagnose(&self) -> Result<Vec<SourcedFinding>, Error> {
         let record = Record::load(&self.dir)?;
         let running = running(self, record.as_ref())?;
-        let Local { findings: here, answering } =
-            examine_here(self, record.as_ref(), running.as_ref(), self.dir.root().to_owned()).await?;
+        let Local { findings: here, answering } = examine_here(self, running.as_ref(), self.dir.root().to_owned()).await?;
         let mut findings: Vec<_> = here.into_iter().map(from_here).collect();
         if !answering.is_empty() {
             let client = self.admin(EXAMINATION_MAX)?;
@@ -102,7 +101,6 @@ impl Deployment {
             let asked: Vec<_> = answering.into_iter().zip(&clients).map(|(member, client)| ask(client, member)).collect();
             findings.extend(join_all(asked).await.into_iter().flatten());
         }
-        findings.retain(|one| only.as_ref().is_none_or(|only| one.finding.subject == *only));
         Ok(findings)
     }
 
@@ -113,7 +111,10 @@ impl Deployment {
         let region = self.topology.node(node).map(|member| member.region.name.as_str());
         let part = self.volumes_covering(region)?.into_iter().next().unwrap_or_else(|| self.clone());
         let running = running(&part, record.as_ref())?;
-        Ok(examine_here(&part, record.as_ref(), running.as_ref(), self.dir.node(node)).await?.findings)
+        let volumes =
+            Vec::from_iter(self.topology.volumes().iter().filter(|volume| region.is_none_or(|region| volume.uses(region))));
+        let of_buckets = buckets(self, record.as_ref(), &volumes).await;
+        Ok([of_buckets, examine_here(&part, running.as_ref(), self.dir.node(node)).await?.findings].concat())
     }
 }
 
@@ -138,10 +139,9 @@ fn running(deployment: &Deployment, record: Option<&Record>) -> Result<Option<To
     })
 }
 
-/// Checks the buckets, the way to each node, and the disk of `directory`.
+/// Checks the way to each node, and the disk of `directory`.
 async fn examine_here<'a>(
     deployment: &Deployment,
-    record: Option<&Record>,
     running: Option<&'a Topology>,
     directory: PathBuf,
 ) -> Result<Local<'a>, Error> {
@@ -153,12 +153,11 @@ async fn examine_here<'a>(
         let asked: Vec<_> = nodes.iter().zip(&clients).map(|(member, client)| machine::node(client, member.node)).collect();
         reached = join_all(asked).await;
     }
-    let buckets = buckets(deployment, record).await;
     let disk = tokio::task::spawn_blocking(move || machine::disk(&directory)).await;
     let disk = disk.map_err(|error| Error::failed(format!("the check of the disk has not ended: {error}"), ""))?;
     let answering =
         nodes.into_iter().zip(&reached).filter(|(_, found)| found.iter().all(|finding| finding.severity < Severity::Failed));
-    Ok(Local { answering: answering.map(|(member, _)| member).collect(), findings: [buckets, reached.concat(), disk].concat() })
+    Ok(Local { answering: answering.map(|(member, _)| member).collect(), findings: [reached.concat(), disk].concat() })
 }
 
 /// Whether the deployment was bootstrapped. Before that, its nodes have no leader and need none.
@@ -170,17 +169,17 @@ async fn has_volume(deployment: &Deployment, record: Option<&Record>, running: &
     Ok(deployment.admin(ANSWER_MAX)?.health_of_all(&addresses).await.iter().flatten().any(|node| node.volume.is_some()))
 }
 
-/// Checks all buckets but the embedded ones that were never started.
-async fn buckets(deployment: &Deployment, record: Option<&Record>) -> Vec<Finding> {
+/// Checks all buckets of these volumes but the embedded ones that were never started.
+async fn buckets(deployment: &Deployment, record: Option<&Record>, volumes: &[&VolumeSpec]) -> Vec<Finding> {
     let mut checks = vec![];
-    for region in deployment.topology.regions() {
+    for region in deployment.topology.regions().iter().filter(|region| volumes.iter().any(|volume| volume.uses(&region.name))) {
         if region.bucket.embedded.is_none() || deployment.dir.secret(&region.name).exists() {
             checks.push(bucket::examine(deployment, record, region, record.is_some_and(|record| record.is_marked(region))));
         }
     }
     let mut findings = join_all(checks).await.concat();
-    if let Some(witness) = deployment.topology.witness() {
-        findings.extend(bucket::examine_witness(deployment, &witness.bucket).await);
+    for witness in bucket::witnesses(volumes.iter().copied()) {
+        findings.extend(bucket::examine_witness(deployment, witness).await);
     }
     findings
 }

@@ -38,6 +38,15 @@ impl Report {
         });
     }
 
+    /// Adds the findings that say something new. Those of a bucket's shards and volumes are mostly the same.
+    fn merge(&mut self, other: Report) {
+        for new in other.findings {
+            if !self.findings.iter().any(|it| (&it.check, it.severity, &it.found) == (&new.check, new.severity, &new.found)) {
+                self.findings.push(new);
+            }
+        }
+    }
+
     fn ok(&mut self, check: &str) {
         self.add(check, Severity::Ok, "", "");
     }
@@ -75,11 +84,11 @@ impl Preflight {
         let wait =
             deployment.context.wait_for_answer("the checks of the buckets, which --no-doctor skips", std::time::Duration::MAX);
         let mut all = wait.attempt(all).await?;
-        if let Some(witness) = deployment.topology.witness() {
+        for witness in bucket::witnesses(deployment.topology.volumes()) {
             let running = record.as_ref().map(|record| record.running(&deployment.dir)).transpose()?;
-            let is_in_use = running.is_some_and(|running| running.witness().is_some_and(|known| known.bucket == witness.bucket));
+            let is_in_use = running.is_some_and(|running| bucket::witnesses(running.volumes()).contains(&witness));
             let stops_at = if is_in_use { Severity::Danger } else { Severity::Failed };
-            all.push((wait.attempt(bucket::examine_witness(deployment, &witness.bucket)).await?, stops_at));
+            all.push((wait.attempt(bucket::examine_witness(deployment, witness)).await?, stops_at));
         }
         all.push((machine::space(deployment.dir.root()).findings, Severity::Danger));
         let mut stops = vec![];

@@ -87,9 +87,10 @@ fn the_readme_works_with_own_buckets_and_nothing_starts_on_one_that_would_lose_d
     let prepare = format!(
         "import boto3
 s3 = boto3.client('s3', 'us-east-1', endpoint_url='http://{}', aws_access_key_id='a', aws_secret_access_key='b')
-for name in ['second', 'expiring']: s3.create_bucket(Bucket=name)
+for name in ['second', 'expiring', 'partly']: s3.create_bucket(Bucket=name)
 rule = dict(ID='tidy', Status='Enabled', Filter=dict(Prefix=''), Expiration=dict(Days=30))
-s3.put_bucket_lifecycle_configuration(Bucket='expiring', LifecycleConfiguration=dict(Rules=[rule]))",
+s3.put_bucket_lifecycle_configuration(Bucket='expiring', LifecycleConfiguration=dict(Rules=[rule]))
+s3.put_bucket_lifecycle_configuration(Bucket='partly', LifecycleConfiguration=dict(Rules=[dict(rule, Filter=dict(Prefix='more/'))]))",
         amazon.address()
     );
     assert!(Command::new("python3").args(["-c", &prepare]).env("NO_PROXY", "*").status().unwrap().success());
@@ -104,5 +105,13 @@ s3.put_bucket_lifecycle_configuration(Bucket='expiring', LifecycleConfiguration=
     for (bucket, finding) in [("expiring", "the rule \"tidy\""), ("shore", "another volume"), ("absent", "does not exist")] {
         let (passed, has_begun, said) = shell(bucket, bucket, &without_doctor);
         assert!(!passed && !has_begun && said.contains(finding), "{said}");
+    }
+
+    // The rule reaches only the second volume.
+    let two = own_buckets().replace("\nEND\n", "\n[volume.more]\ninitial_primary = \"virginia\"\nEND\n");
+    let (topology, _) = two.split_once("farshore doctor").unwrap();
+    for verb in ["doctor", "up"] {
+        let (passed, has_begun, said) = shell(verb, "partly", &format!("{topology}farshore {verb}"));
+        assert!(!passed && !has_begun && said.contains("leaves out `more/`"), "{said}");
     }
 }
