@@ -22,7 +22,7 @@ stop_links() {
 
 # start_apart ROUND_TRIP_MS: starts the usual deployment in $world, without a trash. Each region has a network namespace of its own, in which all ports are free.
 start_apart() {
-  sed 's/^# trash_days = 1/trash_days = 0/; /^worker = /d' topology.toml >"$dir/topology.toml"
+  sed 's/^# trash_days = 1/trash_days = 0/; s/^worker = true/worker = false/' topology.toml >"$dir/topology.toml"
   start_link "$1" "$dir/topology.toml"
   local near far region
   read -r near far <"$dir/link"

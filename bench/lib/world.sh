@@ -67,7 +67,7 @@ disk_of() {
 
 # start_world [TOPOLOGY]: in $world, with ports of its own, so that a world on the usual ones is not in the way. It has no trash, like its peers.
 start_world() {
-  sed 's/127\.0\.0\.1:7\([0-9][0-9][0-9]\)/127.0.0.1:'"$ports"'\1/g; s/^# trash_days = 1/trash_days = 0/; /^worker = /d' "${1:-topology.toml}" >"$dir/topology.toml"
+  sed 's/127\.0\.0\.1:7\([0-9][0-9][0-9]\)/127.0.0.1:'"$ports"'\1/g; s/^# trash_days = 1/trash_days = 0/; s/^worker = true/worker = false/' "${1:-topology.toml}" >"$dir/topology.toml"
   all_up
 }
 
@@ -75,7 +75,7 @@ start_world() {
 one_region() {
   local node
   mkdir "$dir/bucket"
-  printf 'format = 1\nname = "bench"\n[defaults]\ntrash_days = 0\n[region.only]\nbucket = { url = "file://%s/bucket" }\nnodes = [\n' "$dir"
+  printf 'format = 1\nname = "bench"\n[defaults]\ntrash_days = 0\n[region.only]\nworker = false\nbucket = { url = "file://%s/bucket" }\nnodes = [\n' "$dir"
   for node in 1 2 3; do printf '  { name = "node-%s", listen = "127.0.0.1:%s41%s" },\n' "$node" "$ports" "$node"; done
   echo ']'
 }

@@ -1,29 +1,57 @@
 //! The workers that a topology declares, so that blocks are copied also while nothing is mounted.
 
 use crate::deployment::hosts;
+use crate::doctor::Report;
 use crate::observe::RegionReplication;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_wire::view::SessionView;
+use farshore_types::counted;
+use farshore_wire::doctor::Severity;
+use farshore_wire::parts::{Part, stopped};
+use farshore_wire::view::{LagView, RegionFigures, SessionView};
 
 /// The word among a session's options that marks a declared worker.
 pub const DECLARED: &str = "declared";
-pub(crate) const FIX: &str =
-    "write `worker = true` under each region of the topology once all programs know that key, and run `farshore apply`";
+const FIX: &str = "remove `worker = false` from the regions of the topology, and run `farshore apply`";
 
 pub(crate) fn is_declared(session: &SessionView) -> bool {
     session.kind == "worker" && session.options.split(',').any(|option| option == DECLARED)
 }
 
-/// Says that nothing is copied for a deployment's only volume, if no worker is declared and a region is known to have none.
-pub(crate) async fn lack(part: &Deployment) -> Option<String> {
-    let regions = part.topology.regions();
-    if regions.len() < 2 || regions.iter().any(|region| part.topology.has_worker(&region.name)) {
-        return None;
+/// Whether a region lacks blocks, and no worker has copied anything to it for a while. Nothing then bounds what a failover loses (law 41).
+pub fn nobody_copies(view: &LagView) -> bool {
+    view.regions.iter().any(|line| line.blocks_behind > Some(0) && stopped(&line.stopped).any(|(part, _)| part == Part::Workers))
+}
+
+/// The figures of the regions to which no client copies the deployment's only volume.
+async fn unserved(part: &Deployment) -> Vec<RegionFigures> {
+    let Some(observer) = part.observer(None).ok().filter(|_| part.topology.regions().len() > 1) else { return vec![] };
+    let status = observer.replication(0).await;
+    let known = status.regions.iter().filter_map(RegionReplication::known);
+    known.map(|view| RegionFigures { region: view.region.clone(), ..view.figures.clone() }).filter(|it| it.workers == 0).collect()
+}
+
+pub(crate) fn is_any_declared(part: &Deployment) -> bool {
+    part.topology.regions().iter().any(|region| part.topology.has_worker(&region.name))
+}
+
+fn lack(part: &Deployment, region: &str) -> String {
+    let why = if is_any_declared(part) { "no declared worker is connected" } else { "no worker is declared or runs" };
+    format!("{why}, so only mounts will copy the blocks of {} to {region}", part.topology.volumes()[0].name)
+}
+
+/// Warns of each region to which nobody copies the deployment's only volume. The check fails if that region lacks blocks already.
+pub(crate) async fn examine(part: &Deployment, report: &mut Report) {
+    let declared = "see the worker's log; it needs the credentials of the buckets. `farshore up` starts one that does not run";
+    let fix = if is_any_declared(part) { declared } else { FIX };
+    for RegionFigures { region, blocks_behind, paused, .. } in unserved(part).await {
+        let lack = lack(part, &region);
+        if blocks_behind == 0 || paused {
+            report.add("workers", Severity::Warning, lack, fix);
+        } else {
+            report.add("workers", Severity::Failed, format!("{region} lacks {}: {lack}", counted(blocks_behind, "block")), fix);
+        }
     }
-    let status = part.observer(None).ok()?.replication(0).await;
-    let idle = status.regions.iter().filter_map(RegionReplication::known).find(|view| view.figures.workers == 0)?;
-    Some(format!("no worker is declared or runs, so only mounts will copy the blocks of {} to {}", status.volume, idle.region))
 }
 
 impl Deployment {
@@ -31,8 +59,10 @@ impl Deployment {
     #[boxed]
     pub async fn note_missing_workers(&self) {
         for part in self.created_volumes(None).unwrap_or_default() {
-            if let Some(lack) = lack(&part).await {
-                return self.context.note(&format!("{lack}; {FIX}"));
+            if !is_any_declared(&part)
+                && let Some(figures) = unserved(&part).await.first()
+            {
+                return self.context.note(&format!("{}; {FIX}", lack(&part, &figures.region)));
             }
         }
     }

@@ -11,6 +11,8 @@ const PORTS: u16 = 12_000;
 const PORTS_COUNT: u16 = 20_000;
 /// The region of [`data_region`].
 pub const DATA: &str = "gcp-us";
+/// A line in each region of [`made`]. Most scenarios decide themselves when blocks are copied.
+pub const NO_WORKER: &str = "worker = false\n";
 
 /// A port without a listener. Worlds run in parallel, so each port is returned once in this process, until all were used.
 pub fn free_port() -> u16 {
@@ -35,6 +37,7 @@ pub fn made(options: WorldOptions) -> String {
             ));
         }
         text.push_str(&format!("]\nbucket = {{ url = \"embedded://{region}\", listen = \"127.0.0.1:{}\" }}\n", free_port()));
+        text.push_str(NO_WORKER);
     }
     text.push_str(RAFT);
     text.push_str(&format!(

@@ -8,6 +8,7 @@ use crate::render;
 use crate::world::process;
 use farshore_control::observe::{Observer, is_broken, overall, why_not_serving};
 use farshore_control::silence;
+use farshore_control::workers::nobody_copies;
 use farshore_wire::parts::{Part, stopped};
 use farshore_wire::roles::NodeRole;
 use farshore_wire::view::{LagView, NodeView, StatusView};
@@ -28,8 +29,8 @@ pub struct Args {
 
 pub const HELP: &str = "\
 The exit code is 1 when something is broken: a node or a bucket does not answer, a bucket refuses requests, writes, reads or copies fail, \
-blocks are damaged, a client that keeps changes back is lost, a part has stopped, a region has diverged, is frozen or fenced, a cluster has no leader, the primary does not serve, or there are two. \
-A region that is only late or waits for workers does not count, nor does a console that has stopped. With --check they do.";
+blocks are damaged, nobody copies the blocks that a region lacks, a client that keeps changes back is lost, a part has stopped, a region has diverged, is frozen or fenced, a cluster has no leader, the primary does not serve, or there are two. \
+A region that is only late does not count, nor does a console that has stopped. With --check they do.";
 
 /// Prints all that is known, even if something is broken.
 pub async fn run(args: Args) -> Done {
@@ -50,7 +51,8 @@ pub async fn run(args: Args) -> Done {
         print(&render::status(&view));
     }
     let exit_code = |view: &StatusView, lag: &LagView| {
-        let broken = view.nodes.iter().any(is_out) || is_broken(&view.verdicts) || why_not_serving(lag).is_some();
+        let broken =
+            view.nodes.iter().any(is_out) || is_broken(&view.verdicts) || nobody_copies(lag) || why_not_serving(lag).is_some();
         match args.check {
             false if broken => EXIT_FAILED,
             false => EXIT_DONE,

@@ -109,10 +109,6 @@ impl<'a> Edit<'a> {
             nodes.set_trailing("\n");
             self.region().insert("nodes", value(nodes));
         }
-        let is_new = self.before.region(self.region).is_none_or(|region| region.nodes.is_empty());
-        if is_new && self.before.clusters().any(|region| self.before.has_worker(&region.name)) {
-            self.region().insert("worker", value(true));
-        }
         self.region().remove("workers_from");
         self.unlist("targets");
         self.list("mirrors", &[("rpo_metadata", rpo_metadata), ("rpo_data", rpo_data)]);

@@ -34,9 +34,7 @@ pub async fn examine(deployment: &Deployment, running: &Topology) -> Result<Vec<
         }
         _ => {}
     }
-    if let Some(found) = workers::lack(deployment).await {
-        report.add("workers", Severity::Warning, found, workers::FIX);
-    }
+    workers::examine(deployment, &mut report).await;
     Ok(report.findings)
 }
 

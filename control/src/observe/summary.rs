@@ -1,6 +1,7 @@
 //! One line about a volume, for the lists of all volumes.
 
 use super::{is_broken, overall, why_not_serving};
+use crate::workers::nobody_copies;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_wire::health::Level;
@@ -61,7 +62,7 @@ impl VolumeSummary {
         let down = Vec::from_iter(status.nodes.iter().filter(|node| node.role == NodeRole::Down).map(|node| node.name.clone()));
         let verdict = match level {
             _ if !outage.is_empty() => VolumeVerdict::Down,
-            _ if !down.is_empty() || is_broken(&lag.verdicts) => VolumeVerdict::Broken,
+            _ if !down.is_empty() || is_broken(&lag.verdicts) || nobody_copies(lag) => VolumeVerdict::Broken,
             Level::Late => VolumeVerdict::Late,
             Level::Unknown => VolumeVerdict::Unknown,
             Level::Well => VolumeVerdict::Ok,

@@ -215,7 +215,7 @@ async fn check_unused(part: &Deployment, name: &str) -> Result<(), Error> {
 async fn await_declared_workers(part: &Deployment) -> Result<(), Error> {
     let wait = part.context.wait("the declared workers to leave the volume", part.context.at_most(WORKERS_LEAVE_WITHIN));
     let observer = part.observer(None)?;
-    let is_any_declared = part.topology.regions().iter().any(|region| part.topology.has_worker(&region.name));
+    let is_any_declared = workers::is_any_declared(part);
     let has_declared = async || {
         observer.sessions().await.into_iter().flat_map(|(_, all)| all.unwrap_or_default()).any(|it| workers::is_declared(&it))
     };

@@ -73,7 +73,7 @@ pub struct Topology {
     /// In the order of the file.
     regions: Vec<RegionSpec>,
     volumes: Vec<VolumeSpec>,
-    /// The regions that have `worker = true`.
+    /// The regions that have a worker.
     workers: Vec<String>,
     /// The volumes that have the key `packing`, with its value.
     packing: Vec<(String, bool)>,
@@ -262,7 +262,9 @@ impl VolumeSpec {
         let mirror = self.mirrors.iter().find(|mirror| mirror.region == region).map(of_mirror);
         let target = self.targets.iter().find(|target| target.region == region).map(of_target);
         let initial = (region == self.initial_primary).then(|| of_cluster(None, None));
-        mirror.or(target).or(initial).unwrap_or_default()
+        // A client that has only a token does not know what is declared.
+        let assumed = self.initial_primary.is_empty().then(|| Objectives { metadata: None, ..of_cluster(None, None) });
+        mirror.or(target).or(initial).or(assumed).unwrap_or_default()
     }
 
     /// A region's objectives while `primary` is the primary. The initial primary has the objectives of the mirror that has replaced it.

@@ -87,6 +87,7 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
     top.check_name("name", name)?;
     let defaults = defaults(&top)?;
     let console = top.section("console", &CONSOLE)?;
+    let regions = regions(&top)?;
     Ok(Topology {
         name: name.to_owned(),
         origin: path.to_owned(),
@@ -99,9 +100,9 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
         raft: raft(&top)?,
         log: log(&top)?,
         session_lease: session_lease(&top)?,
-        regions: regions(&top)?,
         volumes: volumes(&top, defaults)?,
-        workers: workers(&top)?,
+        workers: workers(&top, &regions)?,
+        regions,
         packing: packing(&top)?,
         zones: super::zones::counts(&top)?,
         sets: super::sets::parse(&top)?,
@@ -247,14 +248,15 @@ pub(super) fn region(regions: &Section, name: &str) -> Result<RegionSpec, Topolo
     Ok(RegionSpec { name: name.to_owned(), cluster: None, nodes, standby, bucket, workers_from: workers_from(&section)? })
 }
 
-/// The names of the regions that ask for a worker.
-fn workers(top: &Section) -> Result<Vec<String>, TopologyError> {
-    let (regions, mut asking) = (top.named("region")?.expect("the regions are checked"), Vec::new());
-    for name in regions.names() {
+/// The names of the regions that have a worker. By default those with nodes do, unless a node has taken the name of the worker's process.
+fn workers(top: &Section, specs: &[RegionSpec]) -> Result<Vec<String>, TopologyError> {
+    let (regions, mut having) = (top.named("region")?.expect("the regions are checked"), Vec::new());
+    for RegionSpec { name, nodes, .. } in specs {
         let region = regions.section(name, &REGION)?.expect("the name came from the table");
-        asking.extend(region.boolean("worker")?.unwrap_or(false).then(|| name.to_owned()));
+        let is_taken = specs.iter().flat_map(RegionSpec::members).any(|node| node.name == super::worker_process(name));
+        having.extend(region.boolean("worker")?.unwrap_or(!nodes.is_empty() && !is_taken).then(|| name.clone()));
     }
-    Ok(asking)
+    Ok(having)
 }
 
 /// `check` compares the names with the declared regions.

@@ -22,6 +22,14 @@ fn refused(result: Result<Topology, TopologyError>, kind: Kind, key: &str) -> To
 }
 
 #[test]
+fn law_41_a_region_with_nodes_has_a_worker_by_default_but_a_node_keeps_its_name() {
+    let text = DEFAULT.replace("worker = true", "") + include_str!("data-region.toml");
+    let workers = |text: &str| ["us-east", "eu-west", "gcp-us"].map(|region| parse(text).unwrap().has_worker(region));
+    assert_eq!(workers(&text), [true, true, false]);
+    assert_eq!(workers(&text.replace("use-a", "worker-us-east")), [false, true, false]);
+}
+
+#[test]
 fn the_default_is_two_regions_on_one_machine() {
     let topology = parse(DEFAULT).unwrap();
     let names: Vec<_> = topology.regions().iter().map(|r| (r.name.as_str(), r.cluster.unwrap().0, r.nodes.len())).collect();

@@ -108,7 +108,7 @@ fn laws_14_and_23_a_mirror_comes_loses_its_nodes_gets_new_ones_and_is_destroyed_
     let (bucket, port) = (format!("file://{}", world.scratch("ap").display()), world.free_port());
     world.edit_topology(|text| {
         let region = format!("nodes = [{{ name = \"ap-a\", listen = \"127.0.0.1:{port}\" }}]\nbucket = {{ url = \"{bucket}\" }}");
-        format!("{}[region.ap]\n{region}\n", text.replace("mirrors = {", "mirrors = { ap = {},"))
+        format!("{}[region.ap]\n{region}\nworker = false\n", text.replace("mirrors = {", "mirrors = { ap = {},"))
     });
     // Only the mount from before can copy for the new cluster.
     apply_with_interruptions(&world);

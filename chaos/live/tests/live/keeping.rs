@@ -232,7 +232,7 @@ fn a_new_world_on_the_bucket(world: &World) -> Beside<'_> {
     let (keys, port, raft) = (world.dir().join(format!("secrets/{MIRROR}.json")), topology::free_port(), topology::RAFT);
     let text = format!(
         "format = 1\nname = \"new\"\n[region.r]\nnodes = [{{ name = \"n\", listen = \"127.0.0.1:{port}\" }}]\n\
-         bucket = {{ url = {url:?}, credentials = {{ file = {keys:?} }} }}\n{raft}[volume.new]\ninitial_primary = \"r\"\n"
+         bucket = {{ url = {url:?}, credentials = {{ file = {keys:?} }} }}\nworker = false\n{raft}[volume.new]\ninitial_primary = \"r\"\n"
     );
     let new = Beside(world, world.scratch("new"));
     fs::write(new.1.join("topology.toml"), text).unwrap();

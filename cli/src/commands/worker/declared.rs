@@ -1,4 +1,4 @@
-//! `farshore worker --declared NAME`: the worker that `worker = true` asks for, as `up` and the units run it.
+//! `farshore worker --declared NAME`: the worker that the topology gives a region, as `up` and the units run it.
 //!
 //! It runs one worker for each volume of its region, and none while the topology does not ask for it. It ends when all of them are drained.
 
@@ -57,7 +57,7 @@ pub async fn run(name: &str, args: &Args, options: WorkerOptions) -> Done {
     let mut next = Some(Assignment::read(name, args)?);
     while let Some(present) = next {
         if present.volumes.is_empty() {
-            tracing::info!("this worker idles until the topology has `worker = true` for {}", present.region);
+            tracing::info!("this worker idles until the topology gives {} a worker and a volume", present.region);
         }
         let (stop, stopped) = watch::channel(false);
         let (work, drained) = (|part| copy(part, &present.region, &session_options, &options, stopped.clone()), Notify::new());

@@ -10,7 +10,7 @@ fn four_regions() -> String {
     let two = topology::made(SINGLE).replace("mirrors = {", "mirrors = { ap-south = { },");
     let nodes = format!("nodes = [{{ name = \"aps-a\", listen = \"127.0.0.1:{}\" }}]", free_port());
     let bucket = format!("bucket = {{ url = \"embedded://{THIRD}\", listen = \"127.0.0.1:{}\" }}", free_port());
-    format!("{two}[region.{THIRD}]\n{nodes}\n{bucket}\n{}", topology::data_region())
+    format!("{two}[region.{THIRD}]\n{nodes}\n{bucket}\nworker = false\n{}", topology::data_region())
 }
 
 /// Moves the only object of the file `owed` out of the old primary's bucket, into the data region's, and back.

@@ -3,7 +3,7 @@
 use super::SINGLE;
 use crate::backups::write;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{World, process, wait_for};
+use farshore_live::{World, process, topology, wait_for};
 
 #[test]
 fn law_41_the_shipped_topology_copies_every_volume_without_a_mount() {
@@ -16,7 +16,7 @@ fn law_41_the_shipped_topology_copies_every_volume_without_a_mount() {
     wait_for("the new volume's block to be copied", SOON, || copies.exists().then_some(()));
     // A declared worker is no reason to keep a volume.
     world.operate(PRIMARY, "destroy more --confirm more --topology topology.toml").done();
-    assert!(!world.operate(PRIMARY, "doctor").done().text().contains("worker"));
+    wait_for("the workers to be back", SOON, || (!world.operate(PRIMARY, "doctor").text().contains("worker")).then_some(()));
     let worker = world.pids()["worker-eu-west"];
     wait_for("the worker to be drained", SOON, || {
         let listed = world.operate(PRIMARY, "worker list --json").done().json();
@@ -28,22 +28,29 @@ fn law_41_the_shipped_topology_copies_every_volume_without_a_mount() {
 }
 
 #[test]
-fn law_41_up_apply_and_doctor_say_that_nobody_copies_until_a_worker_is_declared() {
+fn law_41_a_region_has_a_worker_unless_the_topology_says_otherwise_and_no_check_is_content_without_one() {
     let world = World::start(SINGLE);
+    let run = |verb: &str| world.operate(PRIMARY, &format!("{verb} --topology topology.toml"));
     let says_so = |verb: &str| {
-        let said = world.operate(PRIMARY, &format!("{verb} --topology topology.toml")).done();
+        let said = run(verb).done();
         (said.text() + &said.stderr).contains("no worker is declared or runs")
     };
     assert_eq!(["up", "apply", "doctor"].map(says_so), [true; 3]);
-    world.edit_topology(|text| text.replacen("\nbucket = ", "\nworker = true\nbucket = ", 1));
-    assert_eq!(["apply", "up", "doctor"].map(says_so), [false; 3]);
+    write(&world, "file");
+    wait_for("`status` to fail", SOON, || (run("status").status.code() == Some(1)).then_some(()));
+    let examined = run("doctor");
+    assert!(examined.status.code() == Some(1) && examined.text().contains("eu-west lacks 1 block"), "{examined:?}");
+
+    world.edit_topology(|text| text.replace(topology::NO_WORKER, ""));
+    assert_eq!(["apply", "up"].map(says_so), [false; 2]);
+    world.wait_recoverable();
+    assert!(!says_so("doctor"));
+    run("status").done();
     let before = world.pids()["worker-us-east"];
     world.operate(PRIMARY, "node restart --all").done();
     assert_ne!(world.pids()["worker-us-east"], before);
-    write(&world, "file");
-    world.wait_recoverable();
-    world.edit_topology(|text| text.replace("worker = true\n", ""));
-    says_so("apply");
+    world.edit_topology(|text| text.replace("\nbucket = ", "\nworker = false\nbucket = "));
+    run("apply").done();
     assert!(!world.pids().contains_key("worker-us-east"));
 }
 

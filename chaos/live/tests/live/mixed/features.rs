@@ -74,7 +74,7 @@ pub fn topology(features: &Features, outside: &Path) -> String {
     let nodes = if has(Feature::ThreeNodes) { 3 } else { 1 };
     let block_size = if has(Feature::SmallBlocks) { "64KiB" } else { "4MiB" };
     let mut text = topology::with_trash(WorldOptions { nodes, block_size });
-    text = text.replace("\nbucket = ", &format!("\n{}bucket = ", when(Feature::DeclaredWorkers, "worker = true")));
+    text = text.replace(topology::NO_WORKER, if has(Feature::DeclaredWorkers) { "" } else { topology::NO_WORKER });
     text += if has(Feature::Trash) { "" } else { "trash_days = 0\n" };
     text += if has(Feature::Compression) { "compression = \"zstd\"\n" } else { "compression = \"none\"\n" };
     text += &when(Feature::Zones, "zones = 3");

@@ -99,8 +99,11 @@ fn sets_of_nodes_run_their_zones_in_the_primary_and_in_a_later_mirror() {
     assert_refused(&world, "apply", "zone 1 of demo cannot move");
 
     let bucket = format!("bucket = {{ url = \"embedded://{MIRROR}\", listen = \"127.0.0.1:{}\" }}\n", world.free_port());
-    let mirror =
-        format!("[region.{MIRROR}]\n{}{bucket}{}[volume.demo.mirrors.{MIRROR}]\n", node("euw-a"), set(MIRROR, "euw-s", 1));
+    let mirror = format!(
+        "[region.{MIRROR}]\n{}{bucket}worker = false\n{}[volume.demo.mirrors.{MIRROR}]\n",
+        node("euw-a"),
+        set(MIRROR, "euw-s", 1)
+    );
     world.edit_topology(|text| text.replace("zones = [1, 2]", "zones = [2]") + &mirror);
     world.worker(PRIMARY);
     run(&world, "apply --no-doctor --wait");
