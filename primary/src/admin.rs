@@ -274,7 +274,7 @@ impl Admin {
             AdminCall::SessionEvict { session } => self.evict(session).await,
             AdminCall::WorkerDrain { session } => Ok(self.drain(session)),
             AdminCall::Files { path, after } => Ok(AdminAnswer::Files(self.files(&path, after)?)),
-            AdminCall::Presence { region, index, blocks } => self.presence(&region, index, &blocks).await,
+            AdminCall::Presence { region, index, blocks } => self.presence(&region, index, &blocks, Grant::ALL.root).await,
             AdminCall::Tree { path } => self.tree(&path).await,
             AdminCall::Recount { run } => self.recount(run),
             AdminCall::Repair { run, leaks_only } => self.repair(run, leaks_only).await,

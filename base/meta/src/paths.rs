@@ -33,8 +33,13 @@ type Reached = (Attr, Vec<u8>);
 
 /// Like [`resolve`], but it stops at a junction.
 pub fn resolve_in_zone(kv: &dyn KvRead, path: &[u8]) -> Result<Result<Reached, ErrorKind>, StorageError> {
+    resolve_below(kv, Ino::ROOT, path)
+}
+
+/// Like [`resolve_in_zone`], for a path that begins at the directory `top`. It finds nothing outside that directory.
+pub fn resolve_below(kv: &dyn KvRead, top: Ino, path: &[u8]) -> Result<Result<Reached, ErrorKind>, StorageError> {
     let mut names = names_of(path);
-    let mut next = Query::GetAttr { ino: Ino::ROOT };
+    let mut next = Query::GetAttr { ino: top };
     loop {
         let found = match query(kv, &next)? {
             Ok(QueryReply::Attr(found)) => found,

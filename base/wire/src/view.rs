@@ -1,6 +1,8 @@
 //! The JSON views that `--json`, the console and scripts show. An unknown figure is `null`, never 0 (law 28). Keys are stable;
 //! new ones may be added.
 
+mod watermarks;
+
 use crate::health::{BucketHealth, BucketObservation, ClientTroubles, LimitView, Outage, PauseView, RegionVerdict};
 use crate::journal::JournalView;
 use crate::parts::Parts;
@@ -174,27 +176,6 @@ pub struct LagView {
     /// Whether the volume has imported files. Their bytes are not replicated, and no figure counts them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_imports: bool,
-}
-
-impl LagView {
-    /// The part that every client may see. It names no other client, no operator, no path and no quota.
-    pub fn watermarks(self) -> LagView {
-        let line = |line: RegionLag| RegionLag {
-            region: line.region,
-            role: line.role,
-            committed: line.committed,
-            mirror_applied: line.mirror_applied,
-            recoverable: line.recoverable,
-            blocks_behind: line.blocks_behind,
-            age_seconds: line.age_seconds,
-            diverged: line.diverged,
-            pause: line.pause.map(|pause| PauseView { by: String::new(), reason: String::new(), ..pause }),
-            ..RegionLag::default()
-        };
-        let LagView { volume, observer, stale, epoch, failovers, primary, regions, .. } = self;
-        let regions = regions.into_iter().map(line).collect();
-        LagView { volume, observer, stale, epoch, failovers, primary, regions, ..LagView::default() }
-    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -7,9 +7,10 @@ mod walk;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE};
 use crate::moment;
+use crate::mounting::path::{resolve, with_own_token};
 use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
 use crate::place::Place;
-use farshore_control::observe::{Observer, has_only_time, leaderless_zones};
+use farshore_control::observe::{CALL_DEADLINE, Observer, has_only_time, leaderless_zones};
 use farshore_control::silence::Silence;
 use farshore_control::wait::Wait;
 use farshore_control::zones::trees::Subtree;
@@ -32,8 +33,9 @@ use walk::{Cursor, Page, Walk};
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub const WAIT_HELP: &str = "\
-It waits for what was committed when it began, so close or fsync the files first. With a PATH and --data it waits for the blocks of those \
-files alone, and may miss one that is renamed meanwhile. The exit code is 0 when all is there, 3 after the timeout, and 1 if it cannot arrive, such as blocks that are written off.";
+It waits for what was committed when it began, so close or fsync the files first. After exit code 0, a failover to that region keeps it all, \
+also with `--at data`. So a mirror must have the blocks of all earlier writes, even if a PATH is named; but only blocks at that PATH count as damaged or written off. \
+Any token of the volume will do. The exit code is 3 after the timeout, and 1 if it cannot arrive, such as blocks that are written off.";
 pub const LOCATE_HELP: &str = "\
 A file is listed if no other region is known to have one of its blocks. That region itself is not asked, so it may be lost. The exit code is 4 \
 if a cluster did not answer. The list may then be too long; without the primary it also lacks the files that no mirror has heard of.";
@@ -56,16 +58,19 @@ pub struct InfoArgs {
 #[derive(Debug, clap::Args)]
 pub struct WaitArgs {
     /// The volume, or one of its files or trees as VOLUME:/PATH or as a path in a mount
-    volume: String,
+    volume: OsString,
     /// Only this file or tree
     #[arg(value_name = "/PATH")]
     path: Option<OsString>,
     /// The region at which it is to arrive
     #[arg(long)]
     region: String,
-    /// Wait for the blocks too, and not only for names and attributes
+    /// Wait for names, attributes and blocks, as it does by default
     #[arg(long)]
     data: bool,
+    /// Wait only for names and attributes. A failover can then still lose the files
+    #[arg(long, conflicts_with = "data")]
+    metadata: bool,
     /// Give up after so long, such as 5m [default: never]
     #[arg(long, value_name = "DURATION", value_parser = moment::duration)]
     timeout: Option<Duration>,
@@ -124,10 +129,19 @@ struct BlockInfo {
 
 const COUNTED: [Presence; 4] = [Presence::Present, Presence::Owed, Presence::Damaged, Presence::WrittenOff];
 
+/// The deployment with only this volume, and its observer. The caller may have any token, and nothing else.
+async fn observed(args: &DeploymentArgs, volume: &str, patience: Duration) -> Result<(Deployment, Observer), CliError> {
+    let (whole, volume) = args.location().of_observer(volume, patience).await?;
+    let world = whole.for_volume(Some(&volume))?;
+    let observer = world.observer(None)?.for_any_token();
+    Ok((world, observer))
+}
+
 pub async fn info(args: InfoArgs) -> Done {
-    let (remote, world) = crate::mounting::path::resolve(&args.path, args.world.clone()).await?;
-    let world = world.location().running()?.for_volume(Some(&remote.volume))?;
-    let (observer, inside) = (world.observer(None)?, remote.inside());
+    let (path, world) = with_own_token(args.path, args.world).await;
+    let (remote, world) = resolve(&path, world).await?;
+    let (world, observer) = observed(&world, &remote.volume, CALL_DEADLINE).await?;
+    let inside = remote.inside();
     let (walk, regions) = (Walk::begin(&world, &observer, &inside).await?, Vec::from_iter(observer.topology().regions()));
     let zeros = |region: &&RegionSpec| (region.name.clone(), Some(COUNTED.map(|it| (word(it), 0)).into()));
     let mut info = Info { path: text(&remote.whole()), regions: regions.iter().map(zeros).collect(), ..Info::default() };
@@ -239,35 +253,47 @@ pub async fn locate(mut args: LocateArgs) -> Done {
     Ok(walk.exit_code())
 }
 
+/// How far a region must come with an entry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Applied,
+    /// It also has the blocks of that entry and of all earlier ones.
+    Recoverable,
+    /// None of its blocks is damaged or written off either.
+    Intact,
+}
+
 /// The state of one `wait` command.
 struct Waiter<'a> {
     world: &'a Deployment,
     observer: &'a Observer,
     region: &'a RegionSpec,
-    wait: Wait,
+    wait: &'a Wait,
 }
 
-pub async fn wait(mut args: WaitArgs) -> Done {
-    let place = Place::of(Some(args.volume), ("the second argument", args.path), args.world).await?;
-    (args.volume, args.path, args.world) = (place.name(), place.path, place.world);
-    let world = args.world.location().running()?.for_volume(Some(&args.volume))?;
-    let (region, observer) = (world.region(&args.region)?, world.observer(Some(&args.volume))?);
-    if region.nodes.is_empty() && !args.data {
-        return Err(CliError::usage(format!("{} has only a bucket, and gets no metadata", region.name), "add --data"));
-    }
-    let within = args.timeout.unwrap_or(Duration::MAX);
-    let waiter = Waiter { world: &world, observer: &observer, region, wait: world.context.wait(&region.name, within) };
-    let arrived = waiter.run(args.path.as_deref().map(OsStrExt::as_bytes), args.data);
-    let Ok(index) = tokio::time::timeout(within, waiter.wait.noting(arrived)).await else {
-        let what = waiter.wait.expired().to_string();
+pub async fn wait(args: WaitArgs) -> Done {
+    let (volume, world) = with_own_token(args.volume, args.world).await;
+    let place = Place::of(Some(volume), ("the second argument", args.path), world).await?;
+    let (within, data) = (args.timeout.unwrap_or(Duration::MAX), args.data || !args.metadata);
+    let wait = place.world.location().context.wait(&args.region, within);
+    let arrived = async {
+        wait.set_reason("no cluster answers");
+        let (world, observer) = observed(&place.world, &place.name(), Duration::MAX).await?;
+        let region = world.region(&args.region)?;
+        if region.nodes.is_empty() && !data {
+            return Err(CliError::usage(
+                format!("{} has only a bucket, and gets no metadata", region.name),
+                "leave --metadata out",
+            ));
+        }
+        let waiter = Waiter { world: &world, observer: &observer, region, wait: &wait };
+        waiter.run(place.path.as_deref().map(OsStrExt::as_bytes), data).await
+    };
+    let Ok(index) = tokio::time::timeout(within, wait.noting(arrived)).await else {
+        let what = wait.expired().to_string();
         return Err(CliError { exit: EXIT_LATE, what, mend: "`farshore replication status` says what holds it up".to_owned() });
     };
-    print(&format!(
-        "{}  has {} as of entry {}\n",
-        region.name,
-        if args.data { "metadata and data" } else { "the metadata" },
-        index?
-    ));
+    print(&format!("{}  has {} as of entry {}\n", args.region, if data { "metadata and data" } else { "the metadata" }, index?));
     Ok(EXIT_DONE)
 }
 
@@ -308,6 +334,11 @@ impl Waiter<'_> {
             let view = self.observer.poll_lag().await;
             let committed = line(&view, &view.primary).and_then(|line| line.committed).filter(|_| !view.stale);
             match committed.zip(self.observer.topology().region(&view.primary)) {
+                // Such nodes would never say that no block is damaged.
+                Some(_) if self.observer.sees_only_watermarks() && view.observed_at.is_empty() => {
+                    let what = format!("the nodes of {} tell only operators what has arrived", view.primary);
+                    return Err(CliError::failed(what, "upgrade the nodes, or use an operator's token"));
+                }
                 Some((committed, source)) => return Ok((view, source, committed)),
                 None => match Silence::of(self.observer).await {
                     Some(silence) if silence.is_final() => return Err(silence.error().into()),
@@ -325,38 +356,53 @@ impl Waiter<'_> {
     async fn run(&self, path: Option<&[u8]>, data: bool) -> Result<u64, CliError> {
         let (first, source, mut index) = self.committed().await?;
         self.wait.set_reason("it has not answered yet");
-        if let Some(path) = path {
-            let walk = loop {
-                match Walk::at(self.world, source, path).await {
-                    Err(error) if error.kind == ErrorKind::Unavailable => {
-                        self.poll_lag(first.failovers).await?;
-                        self.pause(error.what).await;
-                    }
-                    walk => break walk?,
+        let Some(path) = path else {
+            self.reach(index, if data { Goal::Intact } else { Goal::Applied }, first.failovers).await?;
+            return Ok(index);
+        };
+        let walk = loop {
+            match Walk::at(self.world, self.observer, source, path).await {
+                Err(error) if error.kind == ErrorKind::Unavailable => {
+                    self.poll_lag(first.failovers).await?;
+                    self.pause(error.what).await;
                 }
-            };
-            index = index.max(self.files(&walk, data, first.failovers).await?);
+                walk => break walk?,
+            }
+        };
+        // A failover at the data undoes all that follows `recoverable`, also files whose own blocks have arrived (law 41).
+        let may_rewind = data && self.region.name != first.primary && !self.region.nodes.is_empty();
+        index = index.max(self.files(&walk, data && !may_rewind, first.failovers).await?);
+        let line = self.reach(index, if may_rewind { Goal::Recoverable } else { Goal::Applied }, first.failovers).await?;
+        // The watermark vouches for all other blocks, so a large tree is seldom walked.
+        if may_rewind && [line.damaged_blocks, line.written_off_blocks] != [Some(0); 2] {
+            self.files(&walk, true, first.failovers).await?;
         }
-        let (name, whole, mut goals) = (&self.region.name, data && path.is_none(), vec![]);
+        Ok(index)
+    }
+
+    /// Waits until the region has come so far with an entry, and returns its figures.
+    async fn reach(&self, index: u64, goal: Goal, failovers: u32) -> Result<RegionLag, CliError> {
+        let (name, mut goals) = (&self.region.name, vec![]);
         loop {
-            let (view, line) = self.poll_lag(first.failovers).await?;
-            let reached = match () {
-                () if whole && line.written_off_blocks > Some(0) => {
+            let (view, line) = self.poll_lag(failovers).await?;
+            let reached = match goal {
+                Goal::Intact if line.written_off_blocks > Some(0) => {
                     return Err(hopeless(&format!("blocks are written off for {name}")));
                 }
-                () if whole && has_only_time(&line) && line.damaged_blocks == Some(0) => {
+                Goal::Intact if line.damaged_blocks != Some(0) => None,
+                Goal::Intact if has_only_time(&line) => {
                     self.observer.has_copied(self.region, &mut goals).await.unwrap_or(false).then_some(index)
                 }
-                () if whole => line.recoverable.filter(|_| line.damaged_blocks == Some(0)),
-                () if *name != view.primary && line.has_own_history() => None,
-                () if *name == view.primary || self.region.nodes.is_empty() => line.committed,
-                () => line.mirror_applied,
+                _ if *name != view.primary && line.has_own_history() => None,
+                Goal::Intact | Goal::Recoverable => line.recoverable,
+                Goal::Applied if *name == view.primary || self.region.nodes.is_empty() => line.committed,
+                Goal::Applied => line.mirror_applied,
             };
             if reached >= Some(index) {
-                return Ok(index);
+                return Ok(line);
             }
             let why = format!("it needs entry {index}, and is at {}", known(reached, |reached| reached.to_string()));
-            self.pause(if whole { self.with_pause(why, &line)? } else { why }).await;
+            self.pause(if goal == Goal::Applied { why } else { self.with_pause(why, &line)? }).await;
         }
     }
 

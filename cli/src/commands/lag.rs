@@ -1,10 +1,10 @@
 //! `farshore lag`: all watermarks of all regions.
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
+use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
 use crate::output::{CLEAR, note, print, print_json};
 use crate::render;
-use farshore_control::observe::{Observer, overall, why_not_serving};
+use farshore_control::observe::{CALL_DEADLINE, Observer, overall, why_not_serving};
 use farshore_control::silence;
 use farshore_types::counted_with;
 use farshore_wire::health::Level;
@@ -37,8 +37,17 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.location().running()?;
-    let observers = silence::checked_volumes(&world, args.volume.as_deref()).await?;
+    let (world, volume) = match &args.volume {
+        Some(volume) => {
+            args.world.location().of_observer(volume, CALL_DEADLINE).await.map(|(world, name)| (world, Some(name)))?
+        }
+        None if args.world.token.is_some() && (DeploymentArgs { token: None, ..args.world.clone() }).names_nothing() => {
+            return Err(CliError::usage("a token does not say which volume it is for", "name the volume"));
+        }
+        None => (args.world.location().running()?, None),
+    };
+    let observers = silence::checked_volumes(&world, volume.as_deref()).await?;
+    let observers = Vec::from_iter(observers.into_iter().map(Observer::for_any_token));
     let (observer, further) = observers.split_first().expect("every topology has a volume");
     silence::note_refused_token(&world, observer).await;
     loop {

@@ -75,6 +75,40 @@ pub async fn resolve_as(word: &OsStr, last: LastLink, mut world: DeploymentArgs)
     if files::is_remote(word) {
         return Ok((files::parse(word)?, world));
     }
+    let ((mount, below), shown) = (mount_of(word, last)?, quoted(word.as_bytes()));
+    let described = socket::describe_with_root(&mount).await;
+    let (described, root) = described.map_err(|why| CliError::failed(format!("the mount of {shown}: {why}"), MEND))?;
+    if world.topology.is_none() && world.dir.is_none() {
+        (world.topology, world.dir) = (described.path("topology"), described.path("dir"));
+        // A client's machine has nothing but the mount's token.
+        if world.names_nothing() && !registry::has(mount.volume()) {
+            world.token = described.path("token");
+        }
+    }
+    let mut whole = OsString::from(format!("{}:{}", mount.volume(), root.trim_end_matches('/')));
+    whole.push(below);
+    Ok((Remote { slash: word.as_bytes().ends_with(b"/") && last == LastLink::Kept, ..files::parse(&whole)? }, world))
+}
+
+/// For a path in a mount whose token is for a directory: `VOLUME:/PATH` from that directory on, and the mount's world with its token. Any
+/// other word stays as it is. Only a command with one path may use this, because the token changes the meaning of all.
+pub async fn with_own_token(word: OsString, world: DeploymentArgs) -> (OsString, DeploymentArgs) {
+    if !files::is_remote(&word)
+        && crate::place::has_path(&word)
+        && let Ok((mount, below)) = mount_of(&word, LastLink::Followed)
+        && let Ok(described) = socket::describe(&mount).await
+        && let Some(token) = described.path("token").filter(|_| described.is_confined && !described.names_root)
+        && world.token.as_ref().is_none_or(|given| given.canonicalize().ok() == token.canonicalize().ok())
+    {
+        let mut whole = OsString::from(format!("{}:/", mount.volume()));
+        whole.extend([described.path("subdir").unwrap_or_default(), below].map(PathBuf::into_os_string));
+        return (whole, DeploymentArgs { topology: described.path("topology"), dir: described.path("dir"), token: Some(token) });
+    }
+    (word, world)
+}
+
+/// The mount in which a path lies, and the path from the root of that mount's file system.
+fn mount_of(word: &OsStr, last: LastLink) -> Result<(MountLine, PathBuf), CliError> {
     let (path, shown) = (Path::new(word), quoted(word.as_bytes()));
     let missing = |error| CliError::usage(io_error("find", path, &error).what, format!("name a path in a mount, or {MEND}"));
     let (real, rest) = split_real(path, last).map_err(missing)?;
@@ -85,16 +119,5 @@ pub async fn resolve_as(word: &OsStr, last: LastLink, mut world: DeploymentArgs)
     let Some((mount, below)) = around.min_by_key(|(_, below)| below.components().count()) else {
         return Err(CliError::usage(format!("{shown} is no path in a volume or in a mount of one"), MEND));
     };
-    let described = socket::describe_with_root(mount).await;
-    let (described, root) = described.map_err(|why| CliError::failed(format!("the mount of {shown}: {why}"), MEND))?;
-    if world.topology.is_none() && world.dir.is_none() {
-        (world.topology, world.dir) = (described.path("topology"), described.path("dir"));
-        // A client's machine has nothing but the mount's token.
-        if world.names_nothing() && !registry::has(mount.volume()) {
-            world.token = described.path("token");
-        }
-    }
-    let mut whole = OsString::from(format!("{}:{}", mount.volume(), root.trim_end_matches('/')));
-    whole.push(mount.root.join(below).join(rest));
-    Ok((Remote { slash: word.as_bytes().ends_with(b"/") && last == LastLink::Kept, ..files::parse(&whole)? }, world))
+    Ok((mount.clone(), mount.root.join(below).join(rest)))
 }

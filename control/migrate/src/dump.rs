@@ -264,8 +264,7 @@ async fn write_juicefs(part: &Deployment, export: File, path: &Path, storage: St
     })
     .await?;
     let (volume, context) = (&written.0.volume, &part.context);
-    let fix =
-        format!("`farshore wait {} --region {} --data` waits until it is copied; then dump again", volume.name, region.name);
+    let fix = format!("`farshore wait {} --region {}` waits until it is copied; then dump again", volume.name, region.name);
     let buckets = vec![open_bucket(&part.dir, &part.topology, region).await?];
     let own = OwnBlocks { buckets, volume: &volume.name, context, memory: Memory::default(), fix };
     let task = context.task("finding the blocks of other regions", Unit::Bytes, Some(bytes));

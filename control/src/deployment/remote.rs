@@ -12,6 +12,20 @@ use farshore_wire::admin_client::AdminClient;
 use std::time::Duration;
 
 impl Location {
+    /// As [`Location::of_client`], but it prefers a topology that has the token's volume. That has the objectives of the regions, and needs
+    /// no answer from a cluster.
+    #[boxed]
+    pub async fn of_observer(&self, volume: &str, patience: Duration) -> Result<(Deployment, String), Error> {
+        let fits = |found: &Deployment| {
+            let is_its_token = found.token_file().is_ok_and(|file| file.is_none_or(|file| file.world == found.topology.name));
+            (self.file().is_some() || found.dir.exists()) && found.topology.volume(volume).is_some() && is_its_token
+        };
+        match self.running().ok().filter(fits) {
+            Some(found) => Ok((found, volume.to_owned())),
+            None => self.of_client(volume, patience).await,
+        }
+    }
+
     /// The deployment of a client of `volume`, which is a name or a URL, and the volume's name. With a client's token, asks the clusters for the
     /// regions, for at most `patience`. Otherwise uses [`Location::running`].
     #[boxed]

@@ -28,10 +28,9 @@ impl Deployment {
         if clusters.deployment.topology.clusters().count() < 2 {
             return Ok(());
         }
-        let mut observer = clusters.deployment.observer(None)?;
+        let observer = clusters.deployment.observer(None)?.for_any_token();
         // A primary that does not answer is the wait's business.
-        observer.sees_only_watermarks = clusters.deployment.is_operator(None).await.is_ok_and(|is_operator| !is_operator);
-        if observer.sees_only_watermarks
+        if clusters.deployment.is_operator(None).await.is_ok_and(|is_operator| !is_operator)
             && call_primary_extended(&clusters.deployment, &ExtendedCall::Watermarks).await?.is_none()
         {
             let what = format!("the nodes of {} tell only operators whether the mirrors have its changes", clusters.volume);
@@ -86,7 +85,7 @@ async fn wait(clusters: &Clusters, observer: &Observer, copier: &mut Copier, bef
         }
         for line in behind.iter().filter(|line| line.outage.is_none()) {
             let Some(region) = topology.region(&line.region) else { continue };
-            if !observer.sees_only_watermarks {
+            if !observer.sees_only_watermarks() {
                 copier.help(clusters, region).await;
             } else if line.blocks_behind > Some(0) && wants_worker(observer, region).await {
                 copier.start(clusters, region);

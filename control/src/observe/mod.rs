@@ -12,6 +12,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 mod verdict;
+mod watermarks;
 pub(crate) mod zones;
 
 pub use buckets::bucket_health;
@@ -39,6 +40,7 @@ use futures::future::{join, join_all};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// How long one node may take to answer an observer. It may be far, on a line that is full of block copies.
@@ -102,8 +104,8 @@ pub struct Observer {
     volume: String,
     /// The zone that gets single calls. The views of the observer of zone 0 cover all zones.
     pub(crate) zone: ZoneId,
-    /// Whether it asks for the watermarks in place of the lag, as a caller must who is no operator.
-    pub(crate) sees_only_watermarks: bool,
+    /// For a caller who need not be an operator: whether a cluster has refused it the whole lag, so that it asks for the watermarks.
+    is_client: Option<AtomicBool>,
     /// By region: when its cluster has last said that it has one zone.
     single_at: Mutex<BTreeMap<String, Instant>>,
     /// By region: the addresses that its zone 0 has last named for each further zone.
@@ -126,7 +128,7 @@ impl Observer {
             topology,
             volume: volume.to_owned(),
             zone,
-            sees_only_watermarks: false,
+            is_client: None,
             single_at: Mutex::default(),
             zone_addresses: Mutex::default(),
             client,
@@ -225,15 +227,7 @@ impl Observer {
         self.ask_in(self.zone, region, call).await
     }
 
-    /// As [`Observer::ask`], in any zone.
-    #[boxed]
-    pub(crate) async fn ask_in(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        if self.sees_only_watermarks && *call == AdminCall::Lag {
-            return match self.ask_extended_in(zone, region, &ExtendedCall::Watermarks).await? {
-                ExtendedAnswer::Watermarks { view, .. } => Ok(AdminAnswer::Lag(*view)),
-                other => Err(unexpected(&region.name, &other)),
-            };
-        }
+    async fn ask_leader(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
         let (client, group) = (self.client.for_zone(zone), (region.name.clone(), zone));
         let known = self.leaders.locked().get(&group).cloned();
         if let Some(address) = known {

@@ -49,7 +49,7 @@ impl Admin {
             ExtendedCall::Parts { after } => self.parts(after),
             ExtendedCall::Paths { inos } => self.paths(inos, farshore_meta::path_of),
             ExtendedCall::PathsBeforeRemoval { inos } => self.paths(inos, farshore_meta::path_before_removal),
-            ExtendedCall::Walk { path, after } => self.walk(&path, after),
+            ExtendedCall::Walk { path, after } => self.walk(&path, after, grant.root),
             ExtendedCall::Loans { from } => self.loans(from),
             ExtendedCall::UnknownLoans { borrower, loans } => self.unknown_loans(borrower, loans),
             ExtendedCall::Resolve { path } => self.resolve(path),

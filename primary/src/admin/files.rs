@@ -7,13 +7,13 @@ use crate::machine::local;
 use crate::zones::loans::BlockRequest;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::quoted;
-use farshore_wire::zone::Crossing;
-
-use farshore_types::{Attr, BlockKey, ErrorKind, Ino, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
+use farshore_types::zone::{parse_top_name, split_first};
+use farshore_types::{Attr, BlockKey, ErrorKind, Ino, LogIndex, NodeKind, Presence, Query, QueryReply, Role, SliceId};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 use farshore_wire::admin_client::NO_SUCH_PATH;
 use farshore_wire::inventory::{FileBlocks, FilePage, PAGE_BLOCKS, TreeEntry, TreeView, WalkCursor};
-use std::collections::VecDeque;
+use farshore_wire::zone::Crossing;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Most names of a directory that are shown with their sizes, and the time after which the counting ends.
@@ -44,6 +44,36 @@ fn file_page(
         }
     };
     Ok(FilePage { index: farshore_meta::header(kv)?.index, files: files.into_iter().map(file).collect(), next })
+}
+
+/// Follows a path for a caller who sees only the directory `root`, up to the first junction. The path begins at that directory, or with
+/// the hidden name of a top below it. A top outside it is as missing as one that does not exist.
+fn reach_within(kv: &dyn KvRead, path: &[u8], root: Ino) -> Result<Option<(Attr, Vec<u8>)>, StorageError> {
+    let (top, below) = named_top(kv, path)?.filter(|_| root != Ino::ROOT).unwrap_or((root, path));
+    if !farshore_meta::is_within(kv, top, root)? {
+        return Ok(None);
+    }
+    Ok(farshore_meta::resolve_below(kv, top, below)?.ok())
+}
+
+/// The top with whose hidden name a path begins, and the rest of the path.
+fn named_top<'p>(kv: &dyn KvRead, path: &'p [u8]) -> Result<Option<(Ino, &'p [u8])>, StorageError> {
+    let has_zones = farshore_meta::header(kv)?.zones.is_some();
+    Ok(split_first(path).filter(|_| has_zones).and_then(|(first, rest)| Some((parse_top_name(first)?.1, rest))))
+}
+
+/// Those slices of these blocks that no file below `root` has.
+fn slices_outside(kv: &dyn KvRead, blocks: &[BlockKey], root: Ino) -> Result<BTreeSet<SliceId>, StorageError> {
+    let mut outside = BTreeSet::from_iter(blocks.iter().map(|block| block.slice).filter(|_| root != Ino::ROOT));
+    for slice in outside.clone() {
+        for (ino, _) in farshore_meta::slice_owners_after(kv, slice, None, usize::MAX)? {
+            if farshore_meta::is_within(kv, ino, root)? {
+                outside.remove(&slice);
+                break;
+            }
+        }
+    }
+    Ok(outside)
 }
 
 impl Admin {
@@ -86,12 +116,16 @@ impl Admin {
         Ok(self.state.read(|kv| file_page(kv, (path, &top), after, block_size, &mut vec![]))?)
     }
 
-    /// It finds the path and reads the page in one state, so no transfer comes between them (law 44).
-    pub(super) fn walk(&self, path: &[u8], after: Option<WalkCursor>) -> Result<ExtendedAnswer, Failure> {
+    /// It finds the path and reads the page in one state, so no transfer comes between them (law 44). `root` is the directory of the caller's token.
+    pub(super) fn walk(&self, path: &[u8], after: Option<WalkCursor>, root: Ino) -> Result<ExtendedAnswer, Failure> {
         self.check_history()?;
         let (block_size, mut crossings) = (self.volume()?.block_size, vec![]);
         let walked = self.state.read(|kv| {
-            let Ok((top, rest)) = farshore_meta::resolve_in_zone(kv, path)? else { return Ok(None) };
+            if let (Some(zone), None) = (farshore_meta::elsewhere(kv, root)?, named_top(kv, path)?) {
+                let crossings = vec![Crossing { names: vec![], zone, within: path.to_vec(), after }];
+                return Ok(Some(ExtendedAnswer::Walked { page: None, crossings }));
+            }
+            let Some((top, rest)) = reach_within(kv, path, root)? else { return Ok(None) };
             if let Some(mut crossing) = walk::crossing(kv, top.ino, vec![], after.clone())? {
                 crossing.within.extend(rest);
                 return Ok(Some(ExtendedAnswer::Walked { page: None, crossings: vec![crossing] }));
@@ -102,16 +136,34 @@ impl Admin {
         walked?.ok_or_else(|| missing(path))
     }
 
-    /// A mirror also answers for regions that have only a bucket, as of its last entry.
-    pub(super) async fn presence(&self, region: &str, index: LogIndex, blocks: &[BlockKey]) -> Result<AdminAnswer, Failure> {
+    /// Answers a caller whose token is for the directory `root`.
+    pub(crate) async fn answer_presence(&self, (region, index): (&str, LogIndex), blocks: &[BlockKey], root: Ino) -> AdminAnswer {
+        let answer = async {
+            self.consensus.confirm_lead().await?;
+            self.presence(region, index, blocks, root).await
+        };
+        answer.await.unwrap_or_else(|failure| failure.into_answer(false))
+    }
+
+    /// A mirror also answers for regions that have only a bucket, as of its last entry. A block that no file below `root` has gets the
+    /// answer for one that does not exist.
+    pub(super) async fn presence(
+        &self,
+        region: &str,
+        index: LogIndex,
+        blocks: &[BlockKey],
+        root: Ino,
+    ) -> Result<AdminAnswer, Failure> {
         self.check_history()?;
         if blocks.len() > PAGE_BLOCKS {
             return Err(Failure::Message(format!("ask for at most {PAGE_BLOCKS} blocks at once")));
         }
         let id = region_named(&self.volume()?, region)?.id;
         let is_behind = self.state.header()?.index < index;
+        let outside = self.state.read(|kv| slices_outside(kv, blocks, root))?;
         let states = self.ask_ledgers(id, BlockRequest::Presence, blocks.to_vec()).await?;
         let of_block = |kv: &dyn KvRead, block: &BlockKey| match states.get(block).copied().unwrap_or(Presence::Dropped) {
+            _ if outside.contains(&block.slice) => Ok(if is_behind { Presence::Owed } else { Presence::Dropped }),
             // In a mirror, the zone that has lent a slice may be behind this one.
             Presence::Dropped if is_behind || farshore_meta::slice_record(kv, block.slice)?.is_some() => Ok(Presence::Owed),
             presence => Ok(presence),

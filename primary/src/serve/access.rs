@@ -76,8 +76,12 @@ pub fn permit(principal: Result<Principal, String>, call: &ExtendedCall) -> Resu
     let is_its_own = matches!(call, ExtendedCall::TrashEvict { .. } | ExtendedCall::Unpurged { .. })
         && grant.is_confined()
         && grant.access == Access::ReadWrite;
-    // Every client gets the zones in its welcome anyway, and must be able to learn that its changes are safe (law 37).
-    if grant.is_operator || is_its_own || matches!(call, ExtendedCall::Zone | ExtendedCall::Watermarks) {
+    // Every client gets the zones in its welcome anyway, and must be able to learn that its changes are safe (law 37). A walk stays within
+    // the token's directory.
+    if grant.is_operator
+        || is_its_own
+        || matches!(call, ExtendedCall::Zone | ExtendedCall::Watermarks | ExtendedCall::Walk { .. })
+    {
         Ok(grant)
     } else {
         Err(for_operators())

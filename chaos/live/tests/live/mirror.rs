@@ -97,6 +97,6 @@ fn a_mirror_follows_the_successor_of_a_leader_that_hangs() {
     world.pause(&leader);
     wait_for("another leader", SOON, || world.leader(PRIMARY).filter(|other| *other != leader));
     world.operate(PRIMARY, &format!("cp -r {} demo:/later", world.scratch("empty").display())).done();
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 20s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 20s").done();
     world.resume(&leader);
 }

@@ -208,7 +208,7 @@ const TWO_ZONES: &str = "zones = 2\n[clients]\nsession_lease = \"3s\"\n";
 fn assert_a_further_zone_repacks_and_salvages(world: &World) {
     crate::zones::pin(world, "/old", 1);
     repack_uncopied(world, |_| ());
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 60s").done();
     world.kill_region(PRIMARY);
     let done = world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east --json").done().json();
     assert_eq!(done["absent"], json!([]), "{done}");

@@ -40,7 +40,7 @@ fn start() -> Machines {
 
 /// Waits until all zones serve. The move that is held up keeps writing entries to `files`, so this compares the digests of `vault`.
 fn wait_one_digest(machines: &Machines) {
-    soon(machines, "va1", "farshore ls files:/tree/homes --json && farshore wait files --region europe");
+    soon(machines, "va1", "farshore ls files:/tree/homes --json && farshore wait files --region europe --metadata");
     wait_for("all nodes to have one digest", 2 * SOON, || {
         let status = json(machines, "va1", "status vault");
         (stand(&status, "main", 3)? == stand(&status, "europe", 1)?).then_some(())

@@ -73,15 +73,9 @@ fn without_a_majority_a_change_of_the_members_says_what_it_waits_for_and_ends() 
 fn with_a_client_s_token_an_operator_s_command_says_why_it_is_refused() {
     let world = World::start(SINGLE);
     world.operate(PRIMARY, "token create demo --read-write --out client.token").done();
-    for verb in [
-        "info demo:/",
-        "staged list",
-        "upgrade --dry-run",
-        "wait demo --region eu-west",
-        "switchover --to eu-west",
-        "manifest show",
-        "lag",
-    ] {
+    for verb in
+        ["locate --only-in us-east", "staged list", "upgrade --dry-run", "switchover --to eu-west", "manifest show", "status"]
+    {
         let said = fails(&world, &format!("{verb} --token client.token"), 1, &["refuses this command: this is for operators"]);
         assert!(!said.contains("no cluster") && !said.contains("is silent"), "{verb}: {said}");
     }

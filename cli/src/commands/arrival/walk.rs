@@ -47,6 +47,8 @@ pub struct Walk<'a> {
     source: &'a RegionSpec,
     /// Where it begins. There is at least one.
     pub subtrees: Vec<Subtree>,
+    /// Whether it may use the call of operators, which nodes of every release know.
+    is_operator: bool,
     /// Regions that have failed to answer. [`Walk::presences`] does not ask them again.
     silent: RefCell<BTreeSet<String>>,
     /// See [`farshore_wire::view::LagView::is_encoded`].
@@ -54,11 +56,18 @@ pub struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// Reads the deployment's only volume from the cluster of `source`.
-    pub async fn at(world: &Deployment, source: &'a RegionSpec, path: &[u8]) -> Result<Walk<'a>, Error> {
+    /// Reads the deployment's only volume from the cluster of `source`. `asked` is an observer that a cluster has answered.
+    pub async fn at(world: &Deployment, asked: &Observer, source: &'a RegionSpec, path: &[u8]) -> Result<Walk<'a>, Error> {
         let (zones, subtrees) = world.first_subtrees(&source.name, path).await?;
         let observers = zones.iter().map(|zone| zone.observer(None)).collect::<Result<_, _>>()?;
-        Ok(Walk { observers, source, subtrees, silent: RefCell::default(), is_encoded: false })
+        Ok(Walk {
+            observers,
+            source,
+            subtrees,
+            is_operator: !asked.sees_only_watermarks(),
+            silent: RefCell::default(),
+            is_encoded: false,
+        })
     }
 
     pub fn zones(&self) -> impl ExactSizeIterator<Item = ZoneId> + use<> {
@@ -73,7 +82,7 @@ impl<'a> Walk<'a> {
         if view.stale {
             note(&format!("the primary is not heard: these are the files that {} knows", source.name));
         }
-        Ok(Walk { silent: silent.into(), is_encoded: view.is_encoded, ..Walk::at(world, source, path).await? })
+        Ok(Walk { silent: silent.into(), is_encoded: view.is_encoded, ..Walk::at(world, observer, source, path).await? })
     }
 
     /// A zone may run on other nodes of the region than zone 0.
@@ -117,7 +126,7 @@ impl<'a> Walk<'a> {
     /// Reads a page of a tree, and corrects the tree's place if it has moved.
     async fn read(&self, tree: &mut Subtree, after: Option<WalkCursor>) -> Result<(FilePage, Vec<Crossing>), AdminError> {
         // Nodes of an earlier release know only this call.
-        if self.observers.len() == 1 {
+        if self.observers.len() == 1 && self.is_operator {
             return match self.ask(tree.zone, self.source, &AdminCall::Files { path: tree.within.clone(), after }).await? {
                 AdminAnswer::Files(page) => Ok((page, vec![])),
                 other => Err(unexpected(&self.source.name, &other)),

@@ -209,18 +209,19 @@ impl Observer {
     #[doc(hidden)]
     #[boxed]
     pub async fn has_copied(&self, region: &RegionSpec, goals: &mut Vec<u64>) -> Result<bool, AdminError> {
-        let (keeper, name) = self.keeper(region).await?;
-        let (call, mut ledgers) = (AdminCall::ReplicationStatus { limit: 0, region: name }, vec![]);
-        for zone in self.zones(keeper).await? {
-            match self.ask_in(zone, keeper, &call).await.map_err(|error| named(zone, error))? {
-                AdminAnswer::Replication(view) => ledgers.push(view.figures),
-                other => return Err(unexpected(&keeper.name, &other)),
+        let (primary, mut lines) = (self.primary().await?, vec![]);
+        for zone in self.zones(primary).await? {
+            match self.ask_in(zone, primary, &AdminCall::Lag).await.map_err(|error| named(zone, error))? {
+                AdminAnswer::Lag(view) => lines.push(view.regions.into_iter().find(|line| line.region == region.name)),
+                other => return Err(unexpected(&primary.name, &other)),
             }
         }
+        let marks = lines.into_iter().map(|line| line.and_then(|line| line.committed.zip(line.recoverable)));
+        let Some(marks) = marks.collect::<Option<Vec<_>>>() else { return Ok(false) };
         if goals.is_empty() {
-            goals.extend(ledgers.iter().map(|figures| figures.applied));
+            goals.extend(marks.iter().map(|(committed, _)| *committed));
         }
-        Ok(ledgers.iter().zip(goals).all(|(figures, goal)| figures.recoverable >= Some(*goal)))
+        Ok(marks.iter().zip(goals).all(|((_, recoverable), goal)| recoverable >= goal))
     }
 }
 

@@ -435,6 +435,10 @@ impl NodeService {
         if let AdminCall::Cache { step } = call {
             return Ok(node.admin.answer_cache(step, principal.map_err(Status::permission_denied)?).await);
         }
+        if let AdminCall::Presence { region, index, blocks } = &call {
+            let root = principal.map_err(Status::permission_denied)?.grant.root;
+            return Ok(node.admin.answer_presence((region, *index), blocks, root).await);
+        }
         let denied = access::objection(principal, &call);
         if denied.is_none() && (matches!(call, AdminCall::Handover { .. }) || audit::of_call(&call).is_some()) {
             host.wake();

@@ -26,9 +26,8 @@ fn info_wait_and_locate_follow_the_blocks_and_a_write_off_frees_the_watermark() 
     run("replication pause").done();
     let early = world.blocks(PRIMARY);
     fs::write(mount.join("d/lost"), [2; 100_000]).unwrap();
-    run("wait demo /d/lost --region eu-west --timeout 1m").done();
-    run("wait demo /d/early --region eu-west --data --timeout 1m").done();
-    for (line, code) in [("/d --region eu-west --data", 3), ("--region eu-west --data", 3), ("--region gcp-us", 2)] {
+    run("wait demo /d/lost --region eu-west --metadata --timeout 1m").done();
+    for (line, code) in [("/d --region eu-west", 3), ("--region eu-west", 3), ("--region gcp-us --metadata", 2)] {
         assert_eq!(run(&format!("wait demo {line} --timeout 1s")).status.code(), Some(code), "{line}");
     }
     assert!(run("wait demo /none --region eu-west").stderr.contains("no /none"));
@@ -56,6 +55,7 @@ fn info_wait_and_locate_follow_the_blocks_and_a_write_off_frees_the_watermark() 
     for line in ["wait demo /d --region eu-west --data", "wait demo --region eu-west --data"] {
         assert!(run(line).stderr.contains("written off"), "{line}");
     }
+    run("wait demo /d/early --region eu-west --timeout 1m").done();
     lost.iter().for_each(|path| fs::rename(aside(path), path).unwrap());
     assert!(run(&format!("{write_off} --undo")).done().text().contains("2 blocks owed again"));
     run("replication retry").done();

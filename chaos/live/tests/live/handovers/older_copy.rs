@@ -242,7 +242,7 @@ fn law_42_an_older_copy_of_a_further_zone_is_found_while_the_floor_stands_still(
     world.operate(PRIMARY, &format!("cp far demo:/ --region {}", topology::DATA)).done();
     take_one_zone_back(&world, "use-s", || {
         ["z1/cause", "effect"].iter().for_each(|name| put(&world, PRIMARY, name));
-        world.operate(PRIMARY, "wait demo --region us-east --timeout 60s").done();
+        world.operate(PRIMARY, "wait demo --region us-east --metadata --timeout 60s").done();
     });
     run(&world, PRIMARY, "failover demo --to us-east --accept-divergence --force");
     assert!(!world.operate(PRIMARY, "ls demo:/").done().text().contains("effect"));

@@ -16,7 +16,7 @@ fn handovers_print_the_listed_keys() {
     world.operate(PRIMARY, "replication pause").done();
     put(&world, "absent");
     world.operate(PRIMARY, "token create demo --read-only --out undone.token").done();
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 1m").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 1m").done();
     world.kill_region(MIRROR);
     script.run_until("replication status --target", MIRROR, |view| view["regions"][0].get("error").map(drop));
     put(&world, "lost");

@@ -11,6 +11,7 @@ mod recoveries;
 mod restores;
 mod safe;
 mod users;
+mod waits;
 mod workers;
 
 use farshore_live::world::SOON;

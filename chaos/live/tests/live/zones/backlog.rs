@@ -21,7 +21,7 @@ fn law_28_a_zone_that_waits_for_another_still_hears_its_primary() {
     });
     let mount = mount_near(&world, "near");
     let file = File::create(mount.join("file")).unwrap();
-    let catch_up = || world.operate(PRIMARY, &format!("wait demo --region {MIRROR} --timeout 120s")).done();
+    let catch_up = || world.operate(PRIMARY, &format!("wait demo --region {MIRROR} --metadata --timeout 120s")).done();
     catch_up();
     world.kill_node("euw-x");
     let value = vec![7_u8; 60_000];

@@ -151,7 +151,7 @@ fn law_22_a_block_that_one_zone_lacks_takes_all_zones_back_even_one_that_was_add
     world.operate(PRIMARY, "quota set demo:/z2 --inodes 100").done();
     run(&world, PRIMARY, "zone pin demo:/z1 --spread");
     near.unmount();
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 60s").done();
     world.kill_region(PRIMARY);
 
     let preview = run(&world, MIRROR, "failover demo --to eu-west --dry-run");
@@ -210,7 +210,7 @@ fn law_22_the_manifest_and_its_export_follow_lost_renames_of_placed_directories(
     rename("parent", "moved");
     write(&near, "moved/old/g");
     near.unmount();
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 60s").done();
     world.kill_region(PRIMARY);
     run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east");
     world.start_region(PRIMARY);
@@ -234,7 +234,7 @@ fn law_22_absent_blocks_of_a_further_zone_are_listed_and_written_off_by_the_volu
     let world = start(2);
     run(&world, PRIMARY, "replication pause demo");
     write(&mount_near(&world, "near"), "z1/absent");
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 60s").done();
     world.kill_region(PRIMARY);
     assert_eq!(world.operate(MIRROR, "locate demo --only-in us-east").text(), "/z1/absent\n");
     let done = run(&world, MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east");
@@ -260,7 +260,7 @@ fn a_recovery_includes_the_group_of_a_zone_that_a_failover_has_taken_away() {
     pin(&world, "/z1", 1);
     write(&near, "z1/lost");
     near.unmount();
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 60s").done();
     world.kill_region(PRIMARY);
     run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east");
 

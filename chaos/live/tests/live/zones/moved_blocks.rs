@@ -32,7 +32,7 @@ fn append(path: &Path, content: &[u8]) {
 }
 
 fn lose_primary(world: &World) {
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 60s").done();
     world.kill_region(PRIMARY);
 }
 

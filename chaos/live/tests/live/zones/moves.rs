@@ -261,7 +261,7 @@ fn commands_find_a_path_whose_directory_changes_its_zone_between_their_calls() {
     pin(&world, "/top", 1);
     let near = mount(&world, "near", PRIMARY, &[]);
     fs::create_dir(near.join("top/d")).and_then(|()| fs::write(near.join("top/file"), "")).unwrap();
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 60s").done();
     // Each asks the cluster of the other region, which leaves time for a move between two calls.
     let commands = [
         (MIRROR, "zone move demo:/top/d --cancel", "no move of this directory"),

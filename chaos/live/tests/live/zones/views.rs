@@ -117,7 +117,7 @@ fn a_zone_without_a_leader_is_named(world: &World, mount: &Mount) {
         for (line, part) in [
             ("lag demo", "primary us-east LACKS A ZONE"),
             ("failover demo --to eu-west --dry-run", "start the nodes of zone 2 of us-east"),
-            ("wait demo --region eu-west --timeout 5s", "no leader in zone 2"),
+            ("wait demo --region eu-west --metadata --timeout 5s", "no leader in zone 2"),
             ("fsck demo --timeout 5s", "zone 2 of the primary"),
             ("trash list demo --timeout 5s", "zone 2 of the primary"),
             ("zone list demo", "its path is not known"),
@@ -185,7 +185,7 @@ fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
     pin(&world, "/busy", 4);
     let mount = mount_near(&world, "near");
     write_durably(&mount.join("busy/file"), &vec![7; 5 << 18]).unwrap();
-    world.operate(PRIMARY, "wait demo --region eu-west --timeout 60s").done();
+    world.operate(PRIMARY, "wait demo --region eu-west --metadata --timeout 60s").done();
     assert!(is_paused(&world, "euw-a", 4) && world.blocks(MIRROR).is_empty());
     run(&world, PRIMARY, "replication resume demo");
     // The limit lets the first of the twenty blocks pass, and then one a minute.

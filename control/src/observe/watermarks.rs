@@ -1,0 +1,38 @@
+//! Lets an observer work with any token. A cluster tells the whole lag only to operators, and its watermarks to everybody.
+
+use super::Observer;
+use farshore_macros::boxed;
+use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin_client::{AdminError, unexpected};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+impl Observer {
+    /// The same observer, which is content with the watermarks if its token is no operator's.
+    pub fn for_any_token(self) -> Observer {
+        Observer { is_client: Some(AtomicBool::new(false)), ..self }
+    }
+
+    /// Whether a cluster has said that its token is no operator's.
+    pub fn sees_only_watermarks(&self) -> bool {
+        self.is_client.as_ref().is_some_and(|is_client| is_client.load(Ordering::Relaxed))
+    }
+
+    /// As [`Observer::ask`], in any zone.
+    #[boxed]
+    pub(crate) async fn ask_in(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+        if *call != AdminCall::Lag || !self.sees_only_watermarks() {
+            match (self.ask_leader(zone, region, call).await, &self.is_client) {
+                (Err(error), Some(is_client)) if *call == AdminCall::Lag && error.is_for_operators() => {
+                    is_client.store(true, Ordering::Relaxed);
+                }
+                (answer, _) => return answer,
+            }
+        }
+        match self.ask_extended_in(zone, region, &ExtendedCall::Watermarks).await? {
+            ExtendedAnswer::Watermarks { view, .. } => Ok(AdminAnswer::Lag(*view)),
+            other => Err(unexpected(&region.name, &other)),
+        }
+    }
+}
