@@ -6,6 +6,7 @@ use crate::fullsync::state as fullsync;
 use crate::home;
 use crate::ledger::counters::Class;
 use crate::ledger::history::{self, replace_bucket};
+use crate::ledger::missed::MISSED_SINCE;
 use crate::ledger::owed::{self, OwedRow};
 use crate::ledger::{Ledger, writeoff};
 use crate::plant::{self, Plant};
@@ -99,8 +100,14 @@ fn drop_slice(ledger: &mut Ledger<'_, '_>, slice: &SliceDropped) -> Result<u64, 
         }
         queued += 1;
     }
-    if !uncopied.is_empty() && farshore_meta::header(ledger.txn.read())?.zones.is_some() {
-        uncopied.into_iter().try_for_each(|block| ledger.mark_uncopied(block))?;
+    if !uncopied.is_empty() {
+        let header = farshore_meta::header(ledger.txn.read())?;
+        if header.zones.is_some() {
+            uncopied.iter().try_for_each(|block| ledger.mark_uncopied(*block))?;
+        }
+        if header.version >= MISSED_SINCE {
+            uncopied.iter().try_for_each(|block| ledger.list_missed(slice, *block))?;
+        }
     }
     Ok(queued)
 }

@@ -1,6 +1,6 @@
 //! The dispatcher decides which worker copies what next. It lives in the leader's memory; losing it costs only duplicate copies.
 //!
-//! Order: slow copies of other workers (`stragglers`), blocks that readers wait for, owed blocks by add index (which advances the watermark), damaged blocks, deletions,
+//! Order: slow copies of other workers (`stragglers`), blocks that readers wait for, owed blocks by add index (which advances the watermark) in turns with those of the `goal`, damaged blocks, deletions,
 //! and then the listing. A cursor remembers which owed rows were handed out, so a lease costs O(log n) and never scans the
 //! backlog. A block behind the cursor that needs a new lease (because its lease expired, or its backoff is over) waits in
 //! `ready`. A block that keeps failing waits in `backoff`, and the others go on. While the bucket is down, only one task at a
@@ -8,8 +8,11 @@
 //!
 //! While a new bucket is backfilled with its history, new writes are copied first, because the backfill may take weeks.
 
+mod goal;
 mod steering;
 mod stragglers;
+
+pub use goal::GoalState;
 
 use crate::backoff::{BACKOFF_MIN_US, Backoff};
 use crate::cursor::{Cursor, PAGE};
@@ -20,13 +23,13 @@ use crate::ledger::counters::Class;
 use crate::ledger::damage::{damage, damage_after};
 use crate::ledger::deletions::{DeletionWindow, deletable, pending_deletion};
 use crate::ledger::history::history;
-use crate::ledger::owed::{OwedRow, owed, owed_since};
 use crate::limit::{TokenBucket, limit};
 use crate::local::{self, LocalOp};
 use crate::outage::Outage;
 use crate::workers::{Pace, Workers};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{AdaptiveLimit, BlockKey, BucketId, LocalTime, LogIndex, Reason, SessionId, TaskId};
+use goal::{Goal, Lacking};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -57,6 +60,7 @@ pub struct Dispatcher {
     cursor: Cursor,
     /// Runs ahead through the new writes while `cursor` is in the history.
     new_writes: Cursor,
+    goal: Option<Goal>,
     priority: VecDeque<BlockKey>,
     prioritised: BTreeSet<BlockKey>,
     ready: BTreeSet<OwedKey>,
@@ -91,6 +95,7 @@ impl Dispatcher {
             was_full: false,
             cursor: Cursor::default(),
             new_writes: Cursor::default(),
+            goal: None,
             priority: VecDeque::new(),
             prioritised: BTreeSet::new(),
             ready: BTreeSet::new(),
@@ -258,6 +263,7 @@ impl Dispatcher {
             self.failed_deletions = self.failed_deletions.and_one_at(now);
         }
         let LeaseTarget::Copy(block) = grant.target else { return None };
+        self.goal.iter_mut().for_each(|goal| goal.copy_failed(block, reason));
         let tries = self.backoff.fail(block, grant.added, reason, now);
         tries.is_power_of_two().then_some(LocalOp::Failing { block, reason, tries })
     }
@@ -286,7 +292,7 @@ impl Dispatcher {
                 self.backoff.forget(block);
             }
         }
-        Ok(())
+        self.goal.as_mut().map_or(Ok(()), |goal| goal.advance(kv))
     }
 
     /// Gives free slots their next tasks, one per worker in turn, so that a large offer does not starve a small one. `random`
@@ -366,7 +372,7 @@ impl Dispatcher {
             return Ok(Some((TaskKind::Delete { block }, LeaseTarget::Delete(block), LogIndex(0))));
         }
         if self.may_copy() {
-            if let Some((block, added, head_first, class)) = self.next_copy(kv, now)? {
+            if let Some((block, (added, head_first, class))) = self.next_copy(kv, now)? {
                 return Ok(Some((TaskKind::Copy { block, head_first, class }, LeaseTarget::Copy(block), added)));
             }
             if let Some(block) = self.next_repair(kv, now)? {
@@ -385,36 +391,39 @@ impl Dispatcher {
         }
     }
 
-    fn next_copy(&mut self, kv: &dyn KvRead, now: LocalTime) -> Result<Option<(BlockKey, LogIndex, bool, Class)>, StorageError> {
+    fn next_copy(&mut self, kv: &dyn KvRead, now: LocalTime) -> Result<Option<(BlockKey, Lacking)>, StorageError> {
         while let Some(block) = self.priority.pop_front() {
             self.prioritised.remove(&block);
-            if let Some((added, row)) = self.leasable(kv, block, now)? {
+            if let Some((added, head_first, _)) = self.leasable(kv, block, now)? {
                 self.ready.remove(&(added, block));
-                return Ok(Some((block, added, row.unverified, Class::Reader)));
+                return Ok(Some((block, (added, head_first, Class::Reader))));
             }
         }
         while let Some((_, block)) = self.ready.pop_first() {
-            if let Some((added, row)) = self.leasable(kv, block, now)? {
-                return Ok(Some((block, added, row.unverified, row.class)));
+            if let Some(lacking) = self.leasable(kv, block, now)? {
+                return Ok(Some((block, lacking)));
             }
-            if owed_since(kv, block)?.is_none() {
+            if self.lacking(kv, block)?.is_none() {
                 self.backoff.forget(block);
             }
         }
+        if self.is_goals_turn()
+            && let Some(copy) = self.next_for_goal(kv, now)?
+        {
+            return Ok(Some(copy));
+        }
         while let Some(block) = self.next_in_order(kv)? {
-            if let Some((added, row)) = self.leasable(kv, block, now)? {
-                return Ok(Some((block, added, row.unverified, row.class)));
+            if let Some(lacking) = self.leasable(kv, block, now)? {
+                return Ok(Some((block, lacking)));
             }
         }
-        Ok(None)
+        self.next_for_goal(kv, now)
     }
 
-    /// The add index and the row of an owed block that is neither leased nor delayed.
-    fn leasable(&self, kv: &dyn KvRead, block: BlockKey, now: LocalTime) -> Result<Option<(LogIndex, OwedRow)>, StorageError> {
-        if self.lease_table.is_leased(LeaseTarget::Copy(block)) || self.backoff.is_delayed(block, now) {
-            return Ok(None);
-        }
-        owed(kv, block)
+    /// `None` unless the block is lacking, and neither leased nor delayed.
+    fn leasable(&self, kv: &dyn KvRead, block: BlockKey, now: LocalTime) -> Result<Option<Lacking>, StorageError> {
+        let waits = self.lease_table.is_leased(LeaseTarget::Copy(block)) || self.backoff.is_delayed(block, now);
+        if waits { Ok(None) } else { self.lacking(kv, block) }
     }
 
     /// The next owed row after the cursor. When the rows are exhausted, the cursor starts over at the lowest block that

@@ -69,6 +69,7 @@ fn law_26_golden_rows() {
         applied: LogIndex(4),
     };
     golden(written, "01010102017201620304");
+    golden(crate::MissedRow { added: LogIndex(1), dropped: LogIndex(2), length: 3, crc32c: 4 }, "0101020304");
     golden(History { until: LogIndex(6), cursor: Some(SliceId(8)), pending: true, unverified: false }, "010601080100");
     golden(Pause { until: ControlTime(1), reason: "r".into(), by: "b".into(), since: ControlTime(2) }, "01010172016202");
     golden(
@@ -120,6 +121,7 @@ fn law_26_golden_entries() {
     golden(LocalOp::WriteOff { block: BLOCK, reason: "r".into(), by: "b".into() }, "0106820203802001720162");
     golden(LocalOp::UndoWriteOff { block: BLOCK, by: "b".into() }, "010782020380200162");
     golden(LocalOp::Pause { until: ControlTime(1), reason: "r".into(), by: "b".into() }, "01080101720162");
+    golden(LocalOp::Reached { index: LogIndex(300) }, "0113ac02");
     golden(LocalOp::Resume, "0109");
     let limit = Limit { bytes_per_second: 3, until: ControlTime(1), reason: "r".into(), by: "b".into() };
     golden(limit.clone(), "01030101720162");

@@ -39,7 +39,7 @@ mod workers;
 
 pub use apply::{LedgerEffects, after_reset, apply_changes};
 pub use backoff::{BACKOFF_MAX_US, BACKOFF_MIN_US, PROBE_EVERY_US};
-pub use dispatcher::{Dispatcher, LEASES_MAX};
+pub use dispatcher::{Dispatcher, GoalState, LEASES_MAX};
 pub use failures::Failures;
 pub use floors::{Floor, binding_floor, deletion_horizon, floor, known_floor, lowest_floor};
 pub use forecast::{CopyRate, Forecast, Sample};
@@ -49,6 +49,7 @@ pub use ledger::counters::{Class, Counters, Tally, counters};
 pub use ledger::damage::{DamageKind, DamageRow, damage, damage_after};
 pub use ledger::deletions::{DeletionDelay, DeletionWindow, deletable, dropped_after, pending_deletion};
 pub use ledger::history::{HISTORY_PAGE_MAX, History, history, replace_bucket};
+pub use ledger::missed::{MISSED_SINCE, MissedRow, missed};
 pub use ledger::owed::{OwedRow, owed, owed_from};
 pub use ledger::writeoff::{WriteOffState, WrittenOff, written_off, written_off_after};
 pub use limit::{Limit, limit};
@@ -56,5 +57,5 @@ pub use local::{Completion, LocalOp, LocalOutcome, Pause, apply_local, control_t
 pub use presence::{is_lost, presence, was_copied, was_lent_block_copied};
 pub use shared::RegionLedgers;
 pub use txn::LocalTxn;
-pub use watermarks::{Watermarks, data_synced, largest_complete, may_promise, watermarks};
+pub use watermarks::{Watermarks, data_synced, has_gaps, largest_complete, may_promise, watermarks};
 pub use workers::{SLOTS_MAX, WORKERS_MAX};

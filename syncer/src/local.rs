@@ -6,6 +6,7 @@ use crate::fullsync::state::{self as fullsync, Finding};
 use crate::ledger::Ledger;
 use crate::ledger::counters::Class;
 use crate::ledger::damage::{DamageKind, damage};
+use crate::ledger::missed::{MISSED_SINCE, missed};
 use crate::ledger::owed::{OwedRow, owed, owed_since};
 use crate::ledger::writeoff::{self, WriteOffState, WrittenOff};
 use crate::limit::{self, Limit};
@@ -104,6 +105,10 @@ pub enum LocalOp {
     },
     /// Limits the copy rate into the bucket; `None` removes the limit.
     Limit(Option<Limit>),
+    /// The missed blocks that were live at this goal have been copied. Refused if the ledger lacks one (law 13).
+    Reached {
+        index: LogIndex,
+    },
 }
 
 impl LocalOp {
@@ -139,6 +144,7 @@ impl LocalOp {
             | LocalOp::Damage { .. }
             | LocalOp::Identified { .. }
             | LocalOp::Limit(_) => 1,
+            LocalOp::Reached { .. } => MISSED_SINCE,
         }
     }
 }
@@ -151,7 +157,7 @@ pub struct LocalOutcome {
     pub copied_bytes: u64,
     /// Completions whose evidence contradicted metadata. They were not applied; an operator should look at the worker (law 16).
     pub rejected: Vec<TaskId>,
-    /// Completions for blocks that were here already, were dropped, or were copied to a replaced bucket.
+    /// Completions for blocks that were here already, can no longer count, or were copied to a replaced bucket.
     pub stale: u64,
     /// Blocks that became owed, and their lowest add index, for [`crate::Dispatcher::owed_again`].
     pub owed: u64,
@@ -275,6 +281,7 @@ fn on_blocks(
         }
         LocalOp::WriteOff { block, reason, by } => outcome.done = write_off(&mut ledger, *block, (reason, by), now, applied)?,
         LocalOp::UndoWriteOff { block, by } => outcome.done = undo_write_off(&mut ledger, *block, by, now, applied)?,
+        LocalOp::Reached { index } => outcome.done = ledger.reach(*index)?,
         LocalOp::OweHistory { cursor, limit } => {
             outcome.owed = ledger.owe_history(*cursor, *limit)?;
             outcome.done = !crate::ledger::history::history(ledger.txn.read())?.pending;
@@ -307,16 +314,17 @@ fn complete(
     let block = completion.block;
     let kv = ledger.txn.read();
     let awaited = owed_since(kv, block)?.is_some() || damage(kv, block)?.is_some() || writeoff::is_written_off(kv, block)?;
-    let slice = slices::live_slice(kv, block.slice)?;
-    let Some(slice) = slice.filter(|_| awaited && completion.incarnation == ledger.home.incarnation) else {
+    let (live, missed) = (slices::live_slice(kv, block.slice)?.filter(|_| awaited), missed(kv, block)?);
+    if (live.is_none() && missed.is_none()) || completion.incarnation != ledger.home.incarnation {
         outcome.stale += 1;
         return Ok(());
+    }
+    let expected = match live.filter(|slice| slice.has(block, ledger.home.block_size)) {
+        Some(slice) => slice.checksums.get(block.index as usize).map(|crc32c| (slice.stored_length(block), *crc32c)),
+        None => missed.map(|row| (row.length, row.crc32c)),
     };
-    let expected = slice.checksums.get(block.index as usize).copied();
-    let proven = slice.has(block, ledger.home.block_size)
-        && completion.length == slice.stored_length(block)
-        && expected == Some(completion.crc32c);
-    if !proven {
+    if expected != Some((completion.length, completion.crc32c)) {
+        ledger.give_up_missed(block)?;
         ledger.counters.rejected += 1;
         outcome.rejected.push(completion.task);
         if let Some((_, row)) = owed(ledger.txn.read(), block)? {
@@ -327,6 +335,7 @@ fn complete(
         }
         return Ok(());
     }
+    missed.map_or(Ok(()), |row| ledger.copied_missed(block, row))?;
     ledger.remove_owed(block)?;
     ledger.unlist_damage(block)?;
     ledger.end_write_off(block, WriteOffState::Found, now, applied)?;

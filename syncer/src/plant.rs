@@ -41,10 +41,14 @@ pub enum Plant {
     NoFloorsForABucket,
     /// A full sync deletes every object that no live slice names, even those that a session may still commit (17).
     UnknownIsOrphan,
+    /// A goal counts as reached without the blocks that were dropped after it (13).
+    GoalSkipsDropped,
+    /// An uncopied interval ends when the first of its blocks is copied (13).
+    IntervalEndsWithOneBlock,
 }
 
 impl Plant {
-    pub const ALL: [Plant; 17] = [
+    pub const ALL: [Plant; 19] = [
         Plant::SmallestPendingMinusOne,
         Plant::DeleteAtAck,
         Plant::NoSlots,
@@ -62,6 +66,8 @@ impl Plant {
         Plant::LeaseFromDrop,
         Plant::NoFloorsForABucket,
         Plant::UnknownIsOrphan,
+        Plant::GoalSkipsDropped,
+        Plant::IntervalEndsWithOneBlock,
     ];
 }
 

@@ -29,6 +29,9 @@ pub(crate) mod prefix {
     pub const UNCOPIED: &[u8; 2] = b"Lg";
     /// The union of all uncopied intervals as disjoint intervals, added -> dropped.
     pub const UNCOPIED_UNION: &[u8; 2] = b"Lu";
+    /// The blocks of the uncopied intervals by (dropped, added, block), and their evidence by block; from version 4 on.
+    pub const MISSED: &[u8; 2] = b"Lv";
+    pub const MISSED_BY_BLOCK: &[u8; 2] = b"Ly";
     /// Deletion queue by (dropped, block).
     pub const DELETION: &[u8; 2] = b"Ld";
     /// Index of the deletion queue: block -> dropped.

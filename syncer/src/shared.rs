@@ -48,22 +48,22 @@ impl SharedLedgers for RegionLedgers {
             require_identity_check(txn)?;
         }
         apply_changes(txn, changes, at.index)?;
-        if changes.dropped.is_empty() { Ok(()) } else { commit_floor(txn, at) }
+        // Only drops add intervals.
+        if !changes.dropped.is_empty() && counters(txn.read())?.uncopied > PASSED_MAX { commit_floor(txn, at) } else { Ok(()) }
     }
 
     fn operate(&mut self, rows: &mut dyn KvWrite, op: &[u8], at: &Header) -> Result<(), StorageError> {
         let op = LocalOp::decode(op)?;
-        self.outcome = Some(apply_local(&mut LocalTxn::new(rows), &op, at.index, &at.lineage)?);
-        Ok(())
+        let txn = &mut LocalTxn::new(rows);
+        self.outcome = Some(apply_local(txn, &op, at.index, &at.lineage)?);
+        // Each goal leaves a part of the intervals' union behind it.
+        if matches!(op, LocalOp::Reached { .. }) { commit_floor(txn, at) } else { Ok(()) }
     }
 }
 
-/// Commits the watermark as the ledger's floor when many uncopied intervals are kept, so that those below it are forgotten
-/// (law 13). Call it after drops, since only drops add intervals.
+/// Commits the watermark as the ledger's floor, so that the uncopied intervals below it are forgotten (law 13).
 fn commit_floor(txn: &mut LocalTxn<'_>, at: &Header) -> Result<(), StorageError> {
-    if counters(txn.read())?.uncopied > PASSED_MAX
-        && let Some(floor) = data_synced(txn.read(), at.index, &at.lineage)?
-    {
+    if let Some(floor) = data_synced(txn.read(), at.index, &at.lineage)? {
         apply_local(txn, &LocalOp::CommitFloor { floor }, at.index, &at.lineage)?;
     }
     Ok(())

@@ -52,6 +52,11 @@ pub fn largest_complete(kv: &dyn KvRead, applied: LogIndex) -> Result<LogIndex, 
     Ok(hole.map_or(below_owed, |added| LogIndex(added.0.saturating_sub(1))))
 }
 
+/// Whether dropped blocks may be lacking at some index above the floor.
+pub fn has_gaps(kv: &dyn KvRead, lineage: &Lineage) -> Result<bool, StorageError> {
+    uncopied::ends_after(kv, floors::floor(kv, lineage)?)
+}
+
 fn is_reportable(index: LogIndex, history: &History, unverified: u64, floor: LogIndex) -> bool {
     let sure = (unverified == 0 && index >= floor) || plant::is(Plant::NoNullAfterRewind);
     sure && !history.pending && index >= history.until

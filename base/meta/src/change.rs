@@ -23,6 +23,9 @@ pub struct SliceDropped {
     pub added: LogIndex,
     pub dropped: LogIndex,
     pub origin: Option<BucketId>,
+    /// As in its [`SliceRecord`](crate::SliceRecord).
+    pub checksums: Vec<u32>,
+    pub stored_lengths: Vec<u32>,
 }
 
 /// Metadata that changed, so that other clients must drop it from their caches.

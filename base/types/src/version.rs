@@ -44,7 +44,8 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
             "A token for a directory can change a file however many hard links it has, and however deep it lies. \
              A former owner's late chmod cannot reopen a directory. \
              A conditional DELETE at a gateway notices a write that a mount makes at the same moment. \
-             A read-only token can take shared locks, and a lock on a mount of a mirror waits for those of writers.",
+             A read-only token can take shared locks, and a lock on a mount of a mirror waits for those of writers. \
+             A mirror's recovery point keeps moving while a file is overwritten faster than it is copied.",
         ),
         _ => None,
     }

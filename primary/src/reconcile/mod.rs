@@ -16,7 +16,7 @@ use crate::machine::local;
 use crate::machine::role::Tenure;
 use crate::node::Node;
 use crate::replicate::dispatch;
-use crate::replicate::ledgers;
+use crate::replicate::{goals, ledgers};
 use crate::serve::ingress::{ClientRegistry, not_leader, shut_out};
 use crate::telemetry;
 use disk::{Disk, LogTask};
@@ -179,6 +179,7 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
         run_reconcilers(node, region, &regions::DATA_REGION, memory, now).await?;
     }
     for region in &kept {
+        goals::pursue(node, region, &mut lead.plan.given_up).await?;
         node.full_sync.drive(region.id).await?;
     }
     if lead.tenure.role == Role::Primary && node.state.tenure()? == lead.tenure {

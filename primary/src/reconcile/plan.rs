@@ -122,6 +122,8 @@ pub struct PlanState {
     /// Since when this leader has seen the cluster in a joint configuration.
     joint_since: Option<LocalTime>,
     pub(super) sight: super::sight::Sight,
+    /// The last goal that this zone could not reach.
+    pub(super) given_up: Option<farshore_types::zone::Cut>,
 }
 
 impl PlanState {
@@ -155,6 +157,7 @@ impl PlanState {
             recalled: BTreeSet::new(),
             joint_since: None,
             sight: Default::default(),
+            given_up: None,
         }
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod dispatch;
 pub(crate) mod feed;
+pub(crate) mod goals;
 pub mod handover;
 pub(crate) mod ledgers;
 pub(crate) mod listing;

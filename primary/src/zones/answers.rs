@@ -58,6 +58,7 @@ impl Node {
                 self.shared_log.link.prove_lead().await?;
                 return self.admin.answer_borrower(region, &request, &blocks).await.map(Answer::Blocks);
             }
+            Call::Goal { given_up } => return self.shared_log.link.goal(given_up).await.map(Answer::Goal),
             Call::Join { session, zone } => Control::Zone(ZoneChange::Join { session, zone }),
             Call::Expire { session } => Control::Expire { session },
             Call::Revoke { id } => Control::RevokeToken { id },

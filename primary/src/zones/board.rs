@@ -26,6 +26,7 @@ pub(super) struct Board {
     /// Some zone cannot go back to this cut or an earlier one.
     pub forgotten: Cut,
     searched_us: Option<LocalTime>,
+    goal: Option<Cut>,
 }
 
 /// Zone 0's own part.
@@ -96,6 +97,13 @@ impl Board {
         self.positions().map(of_zone).min().unwrap_or(Complete::At(bound))
     }
 
+    /// The zones' common goal (law 13). It stays until `recoverable` has got to it, or a zone has given it up.
+    pub fn goal(&mut self, given_up: Option<Cut>) -> Cut {
+        let closed = self.marks.closed;
+        self.goal.take_if(|goal| Some(*goal) <= self.marks.recoverable || Some(*goal) == given_up || *goal > closed);
+        *self.goal.get_or_insert(closed)
+    }
+
     /// Lets the next search begin at once, and from the top.
     pub fn search_again(&mut self) {
         (self.marks.probe, self.searched_us) = (None, None);
@@ -104,7 +112,7 @@ impl Board {
     /// Brings the marks up to date. `complete` gives zone 0's last cut up to a bound at which it lacks no block.
     pub fn advance<E>(&mut self, own: Own, complete: impl Fn(Cut) -> Result<Option<Cut>, E>, now: LocalTime) -> Result<(), E> {
         if self.under != own.under {
-            (self.under, self.marks, self.searched_us) = (own.under, Marks::default(), None);
+            (self.under, self.marks, self.searched_us, self.goal) = (own.under, Marks::default(), None, None);
         }
         self.births = own.births;
         self.closed_by_others = self.least(|position| position.closed);

@@ -179,3 +179,9 @@ fn law_26_the_messages_of_copies_and_of_the_balancer_have_golden_bytes() {
     ];
     check(&answers, &["0e0001000102030400050600", "0f010304", "1002000101", "110101030104"]);
 }
+
+#[test]
+fn law_26_the_messages_about_a_goal_have_golden_bytes() {
+    check(&[Call::Goal { given_up: Some(cut(5)) }], &["080101000005"]);
+    check(&[Answer::Goal(cut(5))], &["1201000005"]);
+}

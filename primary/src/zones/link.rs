@@ -242,6 +242,17 @@ impl Link {
         self.ask_whether(ZoneId::FIRST, &Call::Revoke { id }).await.map(drop)
     }
 
+    /// The cut whose dropped blocks all zones copy (law 13).
+    pub(crate) async fn goal(&self, given_up: Option<Cut>) -> Result<Cut, ProposeError> {
+        if self.zone.is_first() {
+            return Ok(self.observations.zones.lock().board.goal(given_up));
+        }
+        match self.call(ZoneId::FIRST, &Call::Goal { given_up }).await? {
+            Answer::Goal(cut) => Ok(cut),
+            other => Err(unexpected(&other)),
+        }
+    }
+
     /// In zone 0: waits until each zone has carried out all orders so far, or has no lease any more.
     pub(crate) async fn await_orders(&self) -> Result<(), ProposeError> {
         let (header, end) = (self.state.header()?, self.host.boot_us() + LEASE_US);

@@ -174,15 +174,25 @@ impl ZoneMemory {
         closed.filter(|_| header.zone().is_first()).map_or(Ok(closed), |closed| cut_until(kv, header, closed))
     }
 
+    /// Whether some cut is known at which no zone lacks a block.
+    pub(crate) fn has_recovery_point(&self) -> bool {
+        self.marks().recoverable.is_some()
+    }
+
+    /// This zone's index at a cut of the history that the cluster keeps.
+    pub(crate) fn index_of(&self, kv: &dyn KvRead, header: &Header, cut: Cut) -> Result<Option<LogIndex>, StorageError> {
+        let directive = self.lock().directive.clone();
+        match directive {
+            Some(directive) => steps::index_of(kv, header, &directive, cut),
+            None if header.zone().is_first() => super::index_at(kv, cut),
+            None => Ok(None),
+        }
+    }
+
     /// `None` if the volume has one zone.
     pub fn whole(&self, kv: &dyn KvRead, header: &Header) -> Result<Option<Whole>, StorageError> {
         let Some(own) = header.zones else { return Ok(None) };
-        let directive = self.lock().directive.clone();
-        let index = |cut: Option<Cut>| match (cut, &directive) {
-            (Some(cut), Some(directive)) => steps::index_of(kv, header, directive, cut),
-            (Some(cut), None) if own.zone.is_first() => super::index_at(kv, cut),
-            _ => Ok(None),
-        };
+        let index = |cut: Option<Cut>| cut.map_or(Ok(None), |cut| self.index_of(kv, header, cut));
         let complete = |cut| match index(cut)? {
             Some(at) => farshore_syncer::may_promise(kv, at, header.index, &header.lineage).map(|is| is.then_some(at)),
             None => Ok(None),

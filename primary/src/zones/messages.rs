@@ -43,6 +43,10 @@ pub(crate) enum Call {
         request: BlockRequest,
         blocks: Vec<BlockKey>,
     },
+    /// Asks for the cut whose dropped blocks all zones copy. The zone cannot reach the one that it has given up (law 13).
+    Goal {
+        given_up: Option<Cut>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -124,6 +128,7 @@ pub(crate) enum Answer {
     Fates(Vec<Option<bool>>),
     /// With the inode at which the next page begins.
     Sample(Vec<Way>, Option<Ino>),
+    Goal(Cut),
 }
 
 /// What a zone of the primary must commit before its next entry.

@@ -5,7 +5,6 @@
 
 use super::Dispatcher;
 use crate::leases::{Grant, LeaseTarget, TaskKind};
-use crate::ledger::owed::owed;
 use crate::workers::Pace;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{BlockKey, LocalTime, LogIndex, SessionId, TaskId};
@@ -44,8 +43,8 @@ impl Dispatcher {
         };
         self.lease_table.set_aside(task);
         self.workers.set_pace(straggler, Pace { bytes: block.size, took_us: age });
-        let Some((added, row)) = owed(kv, block)? else { return Ok(None) };
-        Ok(Some((TaskKind::Copy { block, head_first: row.unverified, class: row.class }, LeaseTarget::Copy(block), added)))
+        let Some((added, head_first, class)) = self.lacking(kv, block)? else { return Ok(None) };
+        Ok(Some((TaskKind::Copy { block, head_first, class }, LeaseTarget::Copy(block), added)))
     }
 
     /// Ends the leases for the copies of a block, and returns the one that is not a straggler's. If there are two, the unfinished one is revoked.

@@ -159,6 +159,10 @@ impl Ledger<'_, '_> {
         rows::put(self.txn, &uncopied_key(block), &())
     }
 
+    pub(super) fn unmark_uncopied(&mut self, block: BlockKey) -> Result<(), StorageError> {
+        if was_uncopied(self.txn.read(), block)? { self.txn.delete(&uncopied_key(block)) } else { Ok(()) }
+    }
+
     /// Removes a block from the queue; `false` if it was not queued.
     pub fn unqueue_deletion(&mut self, block: BlockKey) -> Result<bool, StorageError> {
         let Some(dropped) = pending_deletion(self.txn.read(), block)? else { return Ok(false) };
@@ -167,9 +171,8 @@ impl Ledger<'_, '_> {
         if was_damaged(self.txn.read(), block)? {
             self.txn.delete(&damage_key(block))?;
         }
-        if was_uncopied(self.txn.read(), block)? {
-            self.txn.delete(&uncopied_key(block))?;
-        }
+        self.unmark_uncopied(block)?;
+        self.give_up_missed(block)?;
         self.counters.deletions.sub(block.size);
         Ok(true)
     }

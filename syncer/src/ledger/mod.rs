@@ -9,6 +9,7 @@ pub(crate) mod counters;
 pub(crate) mod damage;
 pub(crate) mod deletions;
 pub(crate) mod history;
+pub(crate) mod missed;
 pub(crate) mod owed;
 pub(crate) mod uncopied;
 pub(crate) mod writeoff;

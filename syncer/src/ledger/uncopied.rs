@@ -1,11 +1,11 @@
 //! Uncopied intervals: `[added, dropped)` of blocks that were dropped before they were copied (law 13).
 //!
 //! Above the committed floor each interval has a row of its own, because a rewind removes exactly those whose drop it
-//! undoes. A second set of rows holds their union as disjoint intervals, so that one lookup finds the watermark. The union
-//! is never cut, only rebuilt from the intervals. The blocks that one entry drops leave intervals with the same end, so the
-//! union takes them as one.
+//! undoes. A second set of rows holds their union as disjoint intervals, so that one lookup finds the watermark. The blocks
+//! that one entry drops leave intervals with the same end, so the union takes them as one. An interval ends when its blocks are copied
+//! after all. The union then covers too much, until it is cut at a goal or rebuilt.
 
-use super::Ledger;
+use super::{Ledger, missed};
 use crate::plant::{self, Plant};
 use crate::rows::{self, Key, KeyReader, end_of, prefix};
 use farshore_meta::kv::{KvRead, Space, StorageError};
@@ -35,6 +35,11 @@ fn union_before(kv: &dyn KvRead, index: LogIndex) -> Result<Option<(LogIndex, Lo
 /// disjoint and maximal.
 pub(crate) fn uncopied_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<LogIndex>, StorageError> {
     Ok(union_before(kv, index)?.filter(|(_, dropped)| index < *dropped).map(|(added, _)| added))
+}
+
+/// Whether the union covers an index from this one on.
+pub(crate) fn ends_after(kv: &dyn KvRead, index: LogIndex) -> Result<bool, StorageError> {
+    Ok(union_before(kv, LogIndex(u64::MAX - 1))?.is_some_and(|(_, dropped)| dropped > index))
 }
 
 /// Whether a block with this interval was dropped before it was copied.
@@ -86,6 +91,39 @@ impl Ledger<'_, '_> {
         Ok(true)
     }
 
+    /// Removes an interval whose blocks are all copied.
+    pub(super) fn remove_uncopied(&mut self, added: LogIndex, dropped: LogIndex) -> Result<(), StorageError> {
+        if is_uncopied(self.txn.read(), added, dropped)? {
+            self.txn.delete(&uncopied_key(added, dropped))?;
+            self.counters.uncopied = self.counters.uncopied.checked_sub(1).expect("an uncopied interval is counted");
+        }
+        Ok(())
+    }
+
+    /// Takes an index out of the union, unless an interval contains it. Returns whether the union lacks it then. It reads the intervals that
+    /// were dropped since.
+    pub fn reach(&mut self, index: LogIndex) -> Result<bool, StorageError> {
+        let Some((start, end)) = union_before(self.txn.read(), index)?.filter(|(_, end)| index < *end) else { return Ok(true) };
+        let [from, to] = [index, end].map(|dropped| uncopied_key(LogIndex(0), dropped.next()));
+        let mut next = end;
+        for row in self.txn.read().scan(Space::Local, &from, Some(&to))? {
+            let mut reader = KeyReader::new(row?.0, prefix::UNCOPIED)?;
+            reader.index()?;
+            next = next.min(reader.index()?);
+        }
+        if plant::is(Plant::GoalSkipsDropped) {
+            next = next.max(index.next());
+        }
+        if next <= index {
+            return Ok(false);
+        }
+        self.txn.delete(&union_key(start))?;
+        for (added, dropped) in [(start, index), (next, end)].into_iter().filter(|(added, dropped)| added < dropped) {
+            rows::put(self.txn, &union_key(added), &dropped)?;
+        }
+        Ok(true)
+    }
+
     /// Adds an interval to the union.
     pub(super) fn join(&mut self, mut added: LogIndex, mut dropped: LogIndex) -> Result<(), StorageError> {
         let (from, to, mut joined) = (union_key(LogIndex(0)), union_key(dropped.next()), vec![]);
@@ -108,25 +146,20 @@ impl Ledger<'_, '_> {
     /// do no harm: below the floor data_synced is null.
     pub fn trim_uncopied(&mut self, floor: LogIndex) -> Result<(), StorageError> {
         let end = Key::new(prefix::UNCOPIED).number(floor.0.saturating_add(1)).done();
-        let forgotten = self.txn.keys(prefix::UNCOPIED, &end, FORGOTTEN_MAX)?;
-        if forgotten.is_empty() {
-            return Ok(());
-        }
-        forgotten.iter().try_for_each(|key| self.txn.delete(key))?;
+        let mut forgotten = self.txn.keys(prefix::UNCOPIED, &end, FORGOTTEN_MAX)?;
         self.counters.uncopied = self
             .counters
             .uncopied
             .checked_sub(forgotten.len() as u64)
             .expect("an uncopied interval is counted before it is forgotten");
-        // Each interval of the union contains at least one single interval, so this bound trims the union just as fast.
-        for key in self.txn.keys(prefix::UNCOPIED_UNION, &end_of(prefix::UNCOPIED_UNION), forgotten.len())? {
-            let dropped: LogIndex = rows::get(self.txn.read(), &key)?.unwrap_or_default();
-            if dropped > floor {
-                break;
+        forgotten.extend(self.txn.keys(prefix::MISSED, &missed::key_after(floor), FORGOTTEN_MAX)?);
+        for row in self.txn.read().scan(Space::Local, prefix::UNCOPIED_UNION, Some(&union_key(floor)))?.take(FORGOTTEN_MAX) {
+            let (key, bytes) = row?;
+            if rows::decode::<LogIndex>(key, bytes)? <= floor {
+                forgotten.push(key.to_vec());
             }
-            self.txn.delete(&key)?;
         }
-        Ok(())
+        forgotten.iter().try_for_each(|key| self.txn.delete(key))
     }
 
     /// After a rewind to `to`: removes the intervals that end beyond it, completely. Their blocks are live again and owed
@@ -138,7 +171,8 @@ impl Ledger<'_, '_> {
         let beyond = self.txn.delete_range(&Key::new(prefix::UNCOPIED).number(to.0 + 1).done(), &end_of(prefix::UNCOPIED))?;
         self.counters.uncopied =
             self.counters.uncopied.checked_sub(beyond).expect("an uncopied interval is counted before it is forgotten");
-        if beyond > 0 { self.rebuild_union() } else { Ok(()) }
+        self.txn.delete_range(&missed::key_after(to), &end_of(prefix::MISSED))?;
+        if beyond > 0 || ends_after(self.txn.read(), to)? { self.rebuild_union() } else { Ok(()) }
     }
 
     /// The planted fault: merged intervals cannot be told apart, so a rewind can only cut them.
@@ -163,6 +197,7 @@ impl Ledger<'_, '_> {
     pub fn clear_uncopied(&mut self) -> Result<(), StorageError> {
         self.txn.delete_range(prefix::UNCOPIED, &end_of(prefix::UNCOPIED))?;
         self.txn.delete_range(prefix::UNCOPIED_UNION, &end_of(prefix::UNCOPIED_UNION))?;
+        self.txn.delete_range(prefix::MISSED, &end_of(prefix::MISSED))?;
         self.counters.uncopied = 0;
         Ok(())
     }

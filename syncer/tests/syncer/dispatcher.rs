@@ -1,5 +1,6 @@
 //! The dispatcher's decisions, over real rows of the ledger.
 
+mod goals;
 mod stragglers;
 
 use crate::fixture::*;

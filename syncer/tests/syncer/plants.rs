@@ -19,6 +19,7 @@ fn first_broken(plant: Plant, from: u64) -> Option<(u64, String)> {
     let pace = match plant {
         Plant::UnknownIsOrphan => laws::Pace::Forgetful,
         Plant::NoFloorsForABucket => laws::Pace::FourBuckets,
+        Plant::GoalSkipsDropped | Plant::IntervalEndsWithOneBlock => laws::Pace::Overwriting,
         _ => laws::Pace::Restless,
     };
     plant::set(Some(plant));
@@ -48,6 +49,8 @@ macro_rules! found {
 
 found! {
     law_13_smallest_pending_minus_one_is_found: SmallestPendingMinusOne from 0,
+    law_13_a_goal_that_skips_dropped_blocks_is_found: GoalSkipsDropped from 0,
+    law_13_an_interval_that_ends_with_one_block_is_found: IntervalEndsWithOneBlock from 0,
     law_14_delete_at_ack_is_found: DeleteAtAck from 0,
     law_7_no_slots_is_found: NoSlots from 0,
     law_13_forget_interval_early_is_found: ForgetIntervalEarly from 0,

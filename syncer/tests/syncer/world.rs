@@ -11,6 +11,7 @@ const STEPS: usize = 120;
 
 fn pace_of(seed: u64) -> laws::Pace {
     match seed % 6 {
+        5 if seed % 12 == 5 => laws::Pace::Overwriting,
         2 | 5 => laws::Pace::Restless,
         3 => laws::Pace::FourBuckets,
         4 => laws::Pace::Merging,

@@ -359,7 +359,8 @@ impl Apply<'_> {
             return self.repay(id);
         }
         self.charge(-i64::from(size), 0)?;
-        self.changes.dropped.push(SliceDropped { id, size, added, dropped: self.index, origin });
+        let StoredSlice { checksums, stored_lengths, .. } = slice;
+        self.changes.dropped.push(SliceDropped { id, size, added, dropped: self.index, origin, checksums, stored_lengths });
         Ok(())
     }
 }

@@ -189,11 +189,13 @@ impl World {
 
     pub(super) fn answer(&mut self, at: usize) -> Step {
         let (k, proof) = self.answers.swap_remove(at);
+        let is_live = self.c[k].read(|kv| farshore_meta::slice_record(kv, proof.block.slice).unwrap().is_some());
         let outcome = self.c[k].local(&LocalOp::Completions(vec![proof]));
         demand(outcome.rejected.is_empty(), 16, || format!("{k} rejected the truth about {}", proof.block))?;
-        if outcome.copied > 0 {
+        if outcome.copied > 0 && is_live {
             self.c[k].have.insert(proof.block);
         }
+        self.c[k].has_late_copies |= outcome.copied > 0 && !is_live;
         Ok(())
     }
 

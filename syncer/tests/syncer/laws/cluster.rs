@@ -37,6 +37,8 @@ pub struct Cluster {
     pub incarnation: Incarnation,
     /// The blocks that are in the bucket with evidence, tracked by the test itself.
     pub have: BTreeSet<BlockKey>,
+    /// Whether a dropped block has been copied too. The watermark may then be higher than `have` allows.
+    pub has_late_copies: bool,
     /// When the cluster first applied an entry, by the chain after it. From then on its mounts read by the state with this entry.
     first_applied: BTreeMap<Chain, u64>,
     /// The leader's memory of the deletion horizon, and which deletions it allows now.
@@ -63,6 +65,7 @@ impl Cluster {
             heard: 0,
             incarnation: Incarnation(0),
             have: BTreeSet::new(),
+            has_late_copies: false,
             first_applied: BTreeMap::new(),
             delay: DeletionDelay::default(),
             window: DeletionWindow::default(),

@@ -99,7 +99,9 @@ impl World {
             let at = index.0 as usize;
             demand(!missing.covered()[at], 13, || format!("{k}: at data_synced {index} its bucket lacks a block"))?;
             let exact = holes.covered().iter().rposition(|hole| !hole).expect("index 0 has no blocks");
-            demand(at == exact, 13, || format!("{k}: data_synced {index}, by definition {exact}"))?;
+            demand(at == exact || (at > exact && c.has_late_copies), 13, || {
+                format!("{k}: data_synced {index}, by definition {exact}")
+            })?;
         }
         Ok(())
     }

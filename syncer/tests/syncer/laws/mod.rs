@@ -8,6 +8,7 @@
 mod actions;
 mod cluster;
 mod fourth;
+mod goals;
 mod judge;
 mod merges;
 mod orphans;
@@ -42,6 +43,8 @@ pub enum Pace {
     FourBuckets,
     /// As calm. Some slices are committed long after their upload, and some never; full syncs run meanwhile.
     Forgetful,
+    /// As restless. Dropped blocks are copied too, and clusters claim to have reached any index.
+    Overwriting,
 }
 
 /// A reported floor on its way to another cluster.
@@ -81,6 +84,7 @@ pub struct World {
     fourth: Option<fourth::Errands>,
     merges: bool,
     forgets: bool,
+    has_goals: bool,
     /// Slices that are not committed yet.
     uploaded: Vec<Uploaded>,
     weights: Vec<u64>,
@@ -93,7 +97,11 @@ impl World {
         let mut r = Random::new(seed);
         let weights = actions::WEIGHTS
             .iter()
-            .map(|(_, calm, restless)| if matches!(pace, Pace::Restless | Pace::FourBuckets) { restless } else { calm })
+            .map(
+                |(_, calm, restless)| {
+                    if matches!(pace, Pace::Restless | Pace::FourBuckets | Pace::Overwriting) { restless } else { calm }
+                },
+            )
             .map(|weight| weight * [2, 5, 10][r.below(3)])
             .collect();
         let paces = (0..REGIONS).map(|_| [3, 10, 20][r.below(3)]).collect();
@@ -116,6 +124,7 @@ impl World {
             fourth: (pace == Pace::FourBuckets).then(Default::default),
             merges: pace == Pace::Merging,
             forgets: pace == Pace::Forgetful,
+            has_goals: pace == Pace::Overwriting,
             uploaded: Vec::new(),
             weights,
             paces,
@@ -138,6 +147,9 @@ impl World {
         actions::act(self, action, k)?;
         if self.forgets {
             self.forget_some(k)?;
+        }
+        if self.has_goals && self.c[k].up {
+            self.pursue_any_goal(k)?;
         }
         self.serve_fourth()?;
         self.measure_floors();
