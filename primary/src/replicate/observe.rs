@@ -297,12 +297,12 @@ impl Figures {
             ..LagView::default()
         };
         if own.role.is_primary() {
-            view.regions.push(self.primary_region(&own));
+            view.regions.push(self.primary_region(kv, &own)?);
             for member in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != self.config.cluster) {
                 view.regions.push(self.mirror_region(kv, member, &name(member), own.index)?);
             }
         } else {
-            self.mirror_view(&own, &mut view);
+            self.mirror_view(kv, &own, &mut view)?;
         }
         self.add_data_regions(kv, &own, &mut view)?;
         Ok(view)
@@ -323,12 +323,12 @@ impl Figures {
         let near = view.regions.iter().find(|line| line.region == own.figures.region).cloned().unwrap_or_default();
         for region in volume.data_regions() {
             let figures = ledgers::read(kv, region.id, |ledger| self.ledger_figures(ledger, region.id))?.unwrap_or_default();
-            let data = heard.map(|(now, _)| self.data_seconds(&figures, now).max(near.metadata_seconds_behind.unwrap_or(0.0)));
+            let data = heard.map(|(now, _)| self.data_seconds(kv, &figures, now)).transpose()?;
             view.regions.push(RegionLag {
                 region: region.name.clone(),
                 committed: near.committed,
                 recoverable_us: time_of(kv, figures.recoverable)?,
-                data_seconds_behind: data,
+                data_seconds_behind: data.map(|data| data.max(near.metadata_seconds_behind.unwrap_or(0.0))),
                 at_least: near.at_least,
                 age_seconds: heard.map(|(_, age)| seconds(age)),
                 role: RegionRole::Data,
@@ -353,23 +353,29 @@ impl Figures {
         Ok(position.map_or(0, |position| self.entry_age(oldest, position.time.0, self.host.wall_us())))
     }
 
-    fn data_seconds(&self, figures: &RegionFigures, now_us: u64) -> f64 {
+    /// The age of the first entry above `recoverable`, or of the oldest owed block if that is older (law 28).
+    fn data_seconds(&self, kv: &dyn KvRead, figures: &RegionFigures, now_us: u64) -> Result<f64, StorageError> {
         // Without an index only the wall clock counts: no entry has this one.
-        let index = LogIndex(figures.oldest_owed_index.unwrap_or(u64::MAX));
-        figures.oldest_owed_us.map_or(0.0, |oldest| seconds(self.entry_age(index, oldest, now_us)))
+        let owed = figures.oldest_owed_us.map(|time| (LogIndex(figures.oldest_owed_index.unwrap_or(u64::MAX)), time));
+        let mut unsafe_entry = None;
+        if let Some(recoverable) = figures.recoverable.filter(|recoverable| *recoverable < figures.applied) {
+            let index = LogIndex(recoverable + 1).max(local::first_position(kv)?.unwrap_or_default());
+            unsafe_entry = time_of(kv, Some(index.0))?.map(|time| (index, time));
+        }
+        Ok(seconds(owed.into_iter().chain(unsafe_entry).map(|(at, time)| self.entry_age(at, time, now_us)).max().unwrap_or(0)))
     }
 
-    fn primary_region(&self, own: &OwnFigures) -> RegionLag {
-        RegionLag {
+    fn primary_region(&self, kv: &dyn KvRead, own: &OwnFigures) -> Result<RegionLag, StorageError> {
+        Ok(RegionLag {
             committed: Some(own.index.0),
             mirror_applied: None,
             entries_behind: Some(0),
             metadata_seconds_behind: Some(0.0),
-            data_seconds_behind: Some(self.data_seconds(&own.figures, self.host.wall_us())),
+            data_seconds_behind: Some(self.data_seconds(kv, &own.figures, self.host.wall_us())?),
             age_seconds: Some(0.0),
             role: own.role.into(),
             ..region_of(&own.figures)
-        }
+        })
     }
 
     /// A mirror's line in the primary's view of the lag.
@@ -392,7 +398,7 @@ impl Figures {
         let applied = farshore_meta::header(kv)?.zones.map_or(status.applied, |_| LogIndex(status.figures.applied));
         let behind = self.behind_us(kv, applied, committed)?;
         let behind = if silent { behind.max(age) } else { behind };
-        let data = self.data_seconds(&status.figures, now).max(seconds(behind));
+        let data = self.data_seconds(kv, &status.figures, now)?.max(seconds(behind));
         Ok(RegionLag {
             committed: Some(committed.0),
             mirror_applied: Some(applied.0),
@@ -408,7 +414,7 @@ impl Figures {
     }
 
     /// Adds all lines that a cluster has in its view of the lag while it is not the primary.
-    fn mirror_view(&self, own: &OwnFigures, view: &mut LagView) {
+    fn mirror_view(&self, kv: &dyn KvRead, own: &OwnFigures, view: &mut LagView) -> Result<(), StorageError> {
         let upstream =
             self.observations.upstream().clone().filter(|status| own.epoch.is_none_or(|epoch| epoch.id == status.epoch));
         let now = self.host.boot_us();
@@ -420,7 +426,7 @@ impl Figures {
                 committed: Some(status.committed.0),
                 entries_behind: Some(0),
                 metadata_seconds_behind: Some(0.0),
-                data_seconds_behind: Some(self.data_seconds(&status.figures, status.now_us)),
+                data_seconds_behind: Some(self.data_seconds(kv, &status.figures, status.now_us)?),
                 at_least: silent,
                 age_seconds: age.map(seconds),
                 role: Role::Primary.into(),
@@ -429,7 +435,8 @@ impl Figures {
         }
         if own.is_forked {
             let line = RegionLag { age_seconds: Some(0.0), at_least: true, role: own.role.into(), ..region_of(&own.figures) };
-            return view.regions.push(RegionLag { data_synced: None, recoverable: None, recoverable_us: None, ..line });
+            view.regions.push(RegionLag { data_synced: None, recoverable: None, recoverable_us: None, ..line });
+            return Ok(());
         }
         let committed = upstream.as_ref().map(|status| status.committed.max(own.index));
         let behind = upstream.as_ref().map(|status| {
@@ -437,19 +444,20 @@ impl Figures {
             if silent { base + age.unwrap_or(0) } else { base }
         });
         let primary_now = upstream.as_ref().map(|status| status.now_us + age.unwrap_or(0));
-        let data = primary_now.map(|now| self.data_seconds(&own.figures, now).max(behind.map_or(0.0, seconds)));
+        let data = primary_now.map(|now| self.data_seconds(kv, &own.figures, now)).transpose()?;
         view.regions.push(RegionLag {
             committed: committed.map(|index| index.0),
             mirror_applied: Some(own.figures.applied),
             entries_behind: committed.map(|index| index.0.saturating_sub(own.figures.applied)),
             metadata_seconds_behind: behind.map(seconds),
-            data_seconds_behind: data,
+            data_seconds_behind: data.map(|data| data.max(behind.map_or(0.0, seconds))),
             at_least: silent,
             age_seconds: Some(0.0),
             role: own.role.into(),
             catch_up: self.observations.catch_up().clone(),
             ..region_of(&own.figures)
         });
+        Ok(())
     }
 }
 

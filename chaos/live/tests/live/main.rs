@@ -67,6 +67,7 @@ mod power;
 mod promises;
 mod protocols;
 mod python;
+mod recovery_point;
 mod refused_locks;
 mod restart;
 mod rewind;

@@ -111,7 +111,7 @@ fn lag(text: &mut Text, view: &LagView) {
             }
         }
     }
-    text.family("farshore_replication_lag_seconds", "Age of the oldest entry not applied, or block owed.", &seconds);
+    text.family("farshore_replication_lag_seconds", "Age of the oldest entry not applied, or not recoverable.", &seconds);
     let ages: Vec<_> = view.regions.iter().filter_map(|line| Some((labels(line), line.age_seconds?))).collect();
     text.family("farshore_observation_age_seconds", "Seconds since the region's figures were observed.", &ages);
     if view.observer != "none" {

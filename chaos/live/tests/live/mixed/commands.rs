@@ -1,18 +1,20 @@
 //! What operators do to a healthy deployment. None of it may cost a client a change, or give it an error.
 
 use super::Event;
+use super::change::USER;
 use super::client::shell;
 use super::features::Feature::*;
 use super::journal::Journal;
 use super::past::assert_same;
 use super::run::{Run, Stage, TENANTS, read_tenants};
-use super::site::{MOUNTED_MAX, Site};
+use super::site::{LINE, MOUNTED_MAX, Site, becomes_true};
 use super::tree::{self, Tree};
 use crate::encryption::make_key;
 use crate::import::Source;
+use crate::recovery_point::while_overwriting;
 use crate::zones::moves::any_below;
 use farshore_live::world::{MIRROR, SOON};
-use farshore_live::{MountSpec, Output, wait_for};
+use farshore_live::{LineSpec, MountSpec, Output, wait_for};
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
@@ -37,6 +39,8 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("balanced zones", balance_zones).needs(&[Zones]),
     Event::under_load("racing programs", race_programs),
     Event::under_load("locking reader", lock_as_reader),
+    Event::under_load("closed directory", close_directory),
+    Event::under_load("overwritten page", overwrite_page),
     Event::whole("takeover", take_mounts_over),
     Event::whole("snapshot", take_snapshot).weight(2),
     Event::whole("restore in place", restore_in_place).weight(2),
@@ -73,6 +77,42 @@ fn lock_as_reader(stage: &mut Stage) {
         site.find("the lock of a read-only mount does not keep a writer out");
     }
     read.unlock().and_then(|()| written.lock()).unwrap();
+}
+
+/// A mount in either region has the directory's former owner and mode in its cache.
+fn close_directory(stage: &mut Stage) {
+    let (site, name) = (stage.site, stage.site.fresh("closed"));
+    let (writer, region) = (site.inspect(), Some(if stage.chance(5) { site.mirror() } else { site.primary() }));
+    shell(writer.path(), &format!("mkdir {name} {name}/inner; chown {USER} {name}")).unwrap();
+    if site.has(Zones) {
+        site.run(&format!("zone move demo:/{name}/inner --to 1"));
+    }
+    let shared = site.world.mount(MountSpec { name: &name, region, flags: &["--allow-other"], within: Some(MOUNTED_MAX) });
+    let as_user = |line: &str| shell(shared.path(), &format!("setpriv --reuid {USER} --regid {USER} --clear-groups {line}"));
+    as_user(&format!("ls {name}/inner")).unwrap();
+    shell(writer.path(), &format!("chown 0 {name}; chmod 700 {name}; echo secret > {name}/inner/new")).unwrap();
+    let line = if stage.chance(5) { format!("cat {name}/inner/new") } else { format!("chmod 777 {name}") };
+    if as_user(&line).is_ok() {
+        site.find(format_args!("`{line}` succeeds for the directory's former owner"));
+    }
+}
+
+/// The line takes up to 200 ms for a round trip meanwhile.
+fn overwrite_page(stage: &mut Stage) {
+    let (site, delay) = (stage.site, Duration::from_millis(stage.random.below(100)));
+    let (writer, name) = (site.inspect(), site.fresh("database"));
+    let set_line = |line| site.has(Distant).then(|| site.world.line().set(line));
+    let figure = |key: &str| site.world.lag_of(site.mirror())[key].as_u64();
+    fs::create_dir(writer.join(&name)).unwrap();
+    set_line(LineSpec { delay, ..LINE });
+    while_overwriting(&[writer.join(&name)], || {
+        stage.let_pass(500, 1500);
+        let committed = wait_for("the primary's index", SOON, || figure("committed"));
+        if !becomes_true(SOON, || figure("recoverable") >= Some(committed)) {
+            site.find("the recovery point stands still while a page is overwritten");
+        }
+    });
+    set_line(LINE);
 }
 
 fn steer_copies(stage: &mut Stage) {

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 /// No run takes so long.
 pub const MOUNTED_MAX: Duration = Duration::from_secs(3600);
-const LINE: LineSpec = LineSpec { bytes_per_second: Some(20 << 20), delay: Duration::from_millis(15) };
+pub const LINE: LineSpec = LineSpec { bytes_per_second: Some(20 << 20), delay: Duration::from_millis(15) };
 
 pub struct Site {
     pub world: World,
