@@ -41,13 +41,15 @@ pub struct Options {
     pub first_segment_bytes: u64,
     /// The size of the cache of newest entries in [`Log`](crate::Log).
     pub cache_bytes: usize,
+    /// The caller needs no entry below this index. Damage among those entries is passed over, and the log then begins behind it.
+    pub needed_from: RaftIndex,
 }
 
 impl Options {
     /// The default options.
     pub fn new(group: GroupId) -> Options {
         let (segment_bytes, cache_bytes) = (DEFAULT_SEGMENT_BYTES, crate::view::CACHE_BYTES);
-        Options { group, segment_bytes, first_segment_bytes: segment_bytes, cache_bytes }
+        Options { group, segment_bytes, first_segment_bytes: segment_bytes, cache_bytes, needed_from: RaftIndex(0) }
     }
 
     /// The size of the segment that follows those of this catalogue, if it must have at least `needed` bytes.

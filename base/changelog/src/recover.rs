@@ -7,6 +7,7 @@ use crate::batch::{Kind, Records};
 use crate::catalogue::Catalogue;
 use crate::classify::{Ending, classify};
 use crate::error::LogError;
+use crate::files::Options;
 use crate::format::{SECTOR, SegmentOffset, sealed};
 use crate::mark::FailureMark;
 use crate::reader::ReadBuffer;
@@ -70,6 +71,8 @@ struct Stop {
 
 struct Replayer<'a> {
     group: GroupId,
+    /// See [`Options::needed_from`].
+    needed_from: u64,
     found: &'a [SegmentFile],
     /// For each segment, the offset at which its replay ends.
     limits: Vec<u64>,
@@ -83,7 +86,7 @@ struct Replayer<'a> {
 }
 
 /// Replays all segments; `found` must not be empty. Stops at `mark`, unless the part behind it was already discarded.
-pub(crate) fn replay(found: &[SegmentFile], group: GroupId, mark: Option<SegmentOffset>) -> Result<Replay, LogError> {
+pub(crate) fn replay(found: &[SegmentFile], options: &Options, mark: Option<SegmentOffset>) -> Result<Replay, LogError> {
     let mut limits = limits(found);
     let marked = mark.and_then(|mark| {
         let at = found.iter().position(|segment| segment.ordinal == mark.ordinal)?;
@@ -93,7 +96,8 @@ pub(crate) fn replay(found: &[SegmentFile], group: GroupId, mark: Option<Segment
         limits[stop.at] = stop.offset;
     }
     let mut replayer = Replayer {
-        group,
+        group: options.group,
+        needed_from: options.needed_from.0,
         found,
         limits,
         marked,
@@ -186,7 +190,9 @@ impl Replayer<'_> {
                 && header.sequence == self.sequence
                 && header.previous == self.previous
                 && header.first == self.catalogue.next;
-            if !continues {
+            if !continues && self.may_begin_at(header.first) {
+                self.begin_at(header.first);
+            } else if !continues {
                 // The end of the segment before, or whole segments, are missing.
                 let used = self.catalogue.segments.back().map_or(0, |segment| segment.used);
                 return Some(Stop { at: at - 1, offset: used });
@@ -209,7 +215,11 @@ impl Replayer<'_> {
         let mut offset = SECTOR as u64;
         while offset < limit {
             let batch = window.batch(offset).map_err(failed)?;
-            let Some(length) = batch.and_then(|(header, bytes)| self.take(&header, bytes, offset)) else { break };
+            let Some(length) = batch.and_then(|(header, bytes)| self.take(&header, bytes, offset)) else {
+                let Some(next) = self.pass_over(&mut window, offset, found.length.min(limit)).map_err(failed)? else { break };
+                offset = next;
+                continue;
+            };
             offset += length;
             self.catalogue.segments.back_mut().expect("the segment was added").used = offset;
         }
@@ -228,6 +238,40 @@ impl Replayer<'_> {
             }
             Ending::Damage => Ok(Some(offset)),
         }
+    }
+
+    /// Whether the log may begin at this index, because the caller needs nothing before it.
+    fn may_begin_at(&self, index: u64) -> bool {
+        self.needed_from > 0 && index <= self.needed_from
+    }
+
+    /// Forgets all entries so far.
+    fn begin_at(&mut self, index: u64) {
+        self.catalogue.truncate(index);
+        self.catalogue.purge(index);
+        self.below = self.below.max(index);
+    }
+
+    /// Lets the log begin with the next intact batch behind the unreadable one at `offset`, unless a needed entry would be lost. Returns that
+    /// batch's offset, which is below `end`.
+    fn pass_over(&mut self, window: &mut ReadBuffer<'_>, offset: u64, end: u64) -> std::io::Result<Option<u64>> {
+        if !self.may_begin_at(self.catalogue.next) {
+            return Ok(None);
+        }
+        for offset in (offset + SECTOR as u64..end).step_by(SECTOR) {
+            let batch =
+                window.batch(offset)?.filter(|(header, bytes)| header.sequence > self.sequence && sealed(bytes).is_some());
+            let Some((header, bytes)) = batch else { continue };
+            // The index of a purge does not say where the log goes on.
+            let Some(first) = Records::of(&header, bytes).flatten().find(|record| record.kind != Kind::Purge) else { continue };
+            if !self.may_begin_at(first.index) {
+                break;
+            }
+            self.begin_at(first.index);
+            (self.sequence, self.previous) = (header.sequence, header.previous);
+            return Ok(Some(offset));
+        }
+        Ok(None)
     }
 
     /// Adds a batch completely if it is intact and continues the log. Returns its length, or `None` if nothing was added.

@@ -50,7 +50,7 @@ impl LogFiles {
             files.add_segment(None, 0)?;
         } else {
             let marked_at = files.mark.load().map(|mark| mark.position());
-            let replay = replay(&found, options.group, marked_at)?;
+            let replay = replay(&found, &options, marked_at)?;
             recovered.torn = replay.torn;
             let damage = replay.untrusted.as_ref().filter(|_| !replay.marked);
             recovered.damage = damage.map(|(damage, _)| damage.clone());

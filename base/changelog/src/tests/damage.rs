@@ -125,6 +125,37 @@ fn law_24_a_flipped_bit_in_any_written_byte_is_damage() {
     }
 }
 
+#[test]
+fn law_24_damage_is_passed_over_only_if_no_needed_entry_is_lost() {
+    let whole = sample();
+    let mut batches = vec![];
+    for path in whole.segments() {
+        let bytes = whole.bytes(&path);
+        batches.extend(
+            (SECTOR..bytes.len()).step_by(SECTOR).filter(|at| bytes[*at..].starts_with(b"FBAT")).map(|at| (path.clone(), at)),
+        );
+    }
+    // The entry that follows each batch. Nothing shows how many entries the last one had.
+    let ends = [2, 3, 5, 6, 8, u64::MAX];
+    assert_eq!(batches.len(), ends.len());
+    for ((path, at), end) in batches.iter().zip(ends) {
+        for (needed_from, byte) in (0..=10).flat_map(|needed_from| [(needed_from, 5), (needed_from, 100)]) {
+            let disk = whole.copy();
+            disk.flip(path, at + byte, 1);
+            let options = Options { needed_from: RaftIndex(needed_from), ..options(2560) };
+            let open = || LogFiles::open(dir(), options, Arc::new(disk.clone())).unwrap();
+            let (mut files, recovered) = open();
+            assert_eq!(recovered.damage.is_none(), end <= needed_from, "the batch before {end}, needed from {needed_from}");
+            if recovered.damage.is_none() {
+                files.append(&entries(10..11)).unwrap();
+                files.sync().unwrap();
+                drop(files);
+                assert_eq!(everything(&open().0), [&wanted()[end as usize..], &entries(10..11)].concat());
+            }
+        }
+    }
+}
+
 fn damaged_in_the_middle() -> (MemDisk, Damage) {
     let disk = sample();
     let path = disk.segments()[0].clone();

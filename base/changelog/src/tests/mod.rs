@@ -22,7 +22,7 @@ fn dir() -> &'static Path {
 }
 
 fn options(segment_bytes: u64) -> Options {
-    Options { group: GROUP, segment_bytes, first_segment_bytes: segment_bytes, cache_bytes: 1 << 20 }
+    Options { segment_bytes, first_segment_bytes: segment_bytes, cache_bytes: 1 << 20, ..Options::new(GROUP) }
 }
 
 /// An entry of `length` bytes that depend on index and version and contain no zeros.

@@ -74,10 +74,14 @@ impl DiskLog {
     /// As [`DiskLog::open`], with these options. `volume` labels the log's metrics.
     pub fn open_with(
         directory: &Path,
-        options: Options,
+        mut options: Options,
         volume: &str,
         disk: Arc<dyn Disk>,
     ) -> Result<(DiskLog, Recovered), DiskLogError> {
+        // A segment keeps purged entries as long as it has others. Damage among them costs nothing.
+        let purged = SmallFile::open(disk.clone(), &directory.join(PURGED))?.load().map(postcard::from_bytes::<LogId>);
+        let kept_from = purged.transpose().map_err(failed)?.map_or(RaftIndex(0), |purged| below(stored(purged.index + 1)));
+        options.needed_from = options.needed_from.max(kept_from);
         let (log, recovered) = Log::open(&directory.join(SEGMENTS), options, disk.clone())?;
         let (directory, volume) = (directory.to_owned(), Arc::from(volume));
         let opened = DiskLog { log, disk, directory, volume, small: Mutex::default(), unflushed: Arc::default() };
