@@ -53,30 +53,6 @@ impl World {
         world.up();
         world
     }
-
-    /// Starts a sample so that the nodes in `upgraded` use their stored state, as after an upgrade, and those in `rebooted` their checkpoints.
-    pub fn start_sample_both_ways(archive: &str, topology: &str, upgraded: &[&str], rebooted: &[&str]) -> World {
-        let world = World::start_sample(archive, topology);
-        // A node trusts its state only with the mark of the present boot, which the first start has written.
-        let marks: Vec<_> = upgraded.iter().flat_map(|node| marks(&world.dir().join("nodes").join(node))).collect();
-        let this_boot = fs::read(&marks[0]).unwrap();
-        world.kill_all();
-        fs::remove_dir_all(world.dir()).unwrap();
-        unpack(archive, &world.scratch(""));
-        marks.iter().for_each(|mark| fs::write(mark, &this_boot).unwrap());
-        world.up();
-        for node in [upgraded, rebooted].concat() {
-            let log = fs::read_to_string(world.dir().join(format!("logs/{node}.log"))).unwrap();
-            assert_eq!(log.contains("rebuilt from a checkpoint"), rebooted.contains(&node), "{node}");
-        }
-        world
-    }
-}
-
-/// The marks of the boot in a node's directory, one for each volume.
-fn marks(node: &Path) -> Vec<PathBuf> {
-    let further = fs::read_dir(node.join("volumes")).into_iter().flatten().map(|entry| entry.unwrap().path());
-    further.chain([node.to_owned()]).map(|directory| directory.join("state.mark")).collect()
 }
 
 /// Writes the samples' tree into a directory.

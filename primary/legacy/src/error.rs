@@ -31,7 +31,7 @@ impl From<StorageError> for Error {
     fn from(error: StorageError) -> Error {
         match error {
             StorageError::Backend(_) => Error::Unwritable(error.to_string()),
-            StorageError::Damaged { .. } => Error::Unreadable(error.to_string()),
+            StorageError::Damaged { .. } | StorageError::Corrupt(_) => Error::Unreadable(error.to_string()),
         }
     }
 }

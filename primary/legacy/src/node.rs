@@ -110,7 +110,8 @@ impl OldNode {
         let mut checkpoints: Vec<PathBuf> = files.map(|file| file.path()).collect();
         checkpoints.retain(|path| path.extension().is_some_and(|extension| extension == "checkpoint"));
         checkpoints.sort();
-        let state = boot::is_state_trusted(&self.directory).then(|| Base::StateFile(self.directory.join("state/data.mdb")));
+        let state =
+            boot::is_earlier_state_trusted(&self.directory).then(|| Base::StateFile(self.directory.join("state/data.mdb")));
         let checkpoints = checkpoints.into_iter().rev().map(Base::Checkpoint);
         state.into_iter().chain(checkpoints).chain([Base::Empty(self.directory.join("log"))]).collect()
     }
@@ -133,7 +134,7 @@ impl Base {
                 let (mut from, to) = (open()?, directory.join("data.mdb"));
                 let copied = File::create(&to).and_then(|mut to| io::copy(&mut from, &mut to));
                 copied.map_err(|error| Error::unwritable(&to, error))?;
-                Lmdb::open(directory).map_err(|error| Error::unreadable(path, error))
+                Lmdb::open_without_checksums(directory).map_err(|error| Error::unreadable(path, error))
             }
             Base::Checkpoint(path) => {
                 let store = layout::empty_store(directory)?;

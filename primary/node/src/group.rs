@@ -48,9 +48,22 @@ fn open(node: &NodeConfig, directory: &Path, footprint: Footprint) -> Result<OnD
         node: if drawn { draw() } else { node.id },
         name: node.name.clone(),
     };
-    let disk = boot::open_with(directory, &identity, drawn, node.peers.is_empty(), footprint)?;
-    disk.check_version(node.machine)?;
-    Ok(disk)
+    if directory.join(layout::UNVERIFIED).exists() {
+        tracing::warn!("the last process died before it had verified the state, which is rebuilt");
+        boot::distrust(directory);
+    }
+    set_unverified(directory, true);
+    let disk = boot::open_with(directory, &identity, drawn, node.peers.is_empty(), footprint);
+    disk.and_then(|disk| disk.check_version(node.machine).and(Ok(disk))).inspect_err(|_| set_unverified(directory, false))
+}
+
+fn set_unverified(directory: &Path, is_unverified: bool) {
+    let path = directory.join(layout::UNVERIFIED);
+    let changed = if is_unverified { std::fs::write(&path, "") } else { std::fs::remove_file(&path) };
+    // A state that is new or rebuilt has no such file.
+    if let Some(error) = changed.err().filter(|error| error.kind() != std::io::ErrorKind::NotFound) {
+        tracing::warn!(%error, path = %path.display(), "could not record whether the state is verified");
+    }
 }
 
 impl Running {
@@ -106,7 +119,13 @@ impl Running {
     /// Keeps the group's metrics, audit log and clock's history up to date. Returns when the group cannot go on, with the reason.
     pub async fn watch(&self) -> String {
         let (node, mut measured, mut saved) = (&self.group.node, None, Instant::now());
+        let mut is_verified = false;
         loop {
+            node.verify_if_due();
+            if !is_verified && node.state.is_verified() {
+                is_verified = true;
+                set_unverified(&self.directory, false);
+            }
             let interval = if node.host.is_resting() { MEASURE_RESTING } else { MEASURE };
             if measured.is_none_or(|at: Instant| at.elapsed() >= interval) {
                 node.update_metrics(&self.directory);
@@ -143,6 +162,7 @@ impl Running {
         self.group.host.wake();
         if failure.is_none() {
             self.save_clock().await;
+            set_unverified(&self.directory, false);
         }
         let Some(why) = failure.filter(|_| !self.group.node.peers.is_removed()) else { return Ok(()) };
         boot::distrust(&self.directory);

@@ -1,12 +1,14 @@
 //! The groups of a node's process, which start, fail and are removed each on its own (decision 0120).
 //!
 //! Only one change of a volume's group is under way at a time. A group that fails leaves the others running, and the listener answers its
-//! calls with the reason. The process ends when its last group has ended by itself.
+//! calls with the reason. The process ends when its last group has ended by itself. A group whose state is damaged starts again at
+//! once, and so rebuilds it.
 
 use crate::declared::Declared;
 use crate::group::Running;
 use crate::{RunConfig, RunError, layout};
 use farshore_control::enrollment::HostService;
+use farshore_meta::kv::StorageError;
 use farshore_primary::boot::Footprint;
 use farshore_primary::grpc::{GroupControl, HostOutcome, Routes, SharedCalls};
 use farshore_primary::{local, telemetry};
@@ -18,7 +20,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{OwnedMutexGuard, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
@@ -27,6 +29,11 @@ const OPENING_MAX: usize = 4;
 /// How often, and how many times, a removal looks whether the tasks of its group have ended. Then it deletes the files anyway.
 const RELEASE_POLL: Duration = Duration::from_millis(20);
 const RELEASE_POLLS: u32 = 100;
+/// The same for a rebuild, which is left to the next process if those tasks have not ended.
+const REBUILD_POLLS: u32 = 1500;
+/// Most rebuilds of a group's state in a row, each less than [`SOUND_AFTER`] after the last. At the next damage the group ends.
+const REBUILDS_MAX: u32 = 3;
+const SOUND_AFTER: Duration = Duration::from_secs(3600);
 
 /// A group and the task that watches it.
 type Watched = (Arc<Running>, JoinHandle<()>);
@@ -75,7 +82,7 @@ impl Groups {
         let mut further = self.declared.as_ref().map(Declared::groups).unwrap_or_default();
         further.retain(|volume| *volume != name);
         if further.is_empty() {
-            return self.launch(first).await;
+            return self.launch(first, 0).await;
         }
         self.starting.store(further.len() + 1, Ordering::SeqCst);
         for volume in further {
@@ -87,7 +94,7 @@ impl Groups {
                 drop(turn);
             });
         }
-        let started = self.launch(first).await;
+        let started = self.launch(first, 0).await;
         self.started(&name, started);
         Ok(())
     }
@@ -128,16 +135,17 @@ impl Groups {
             return Err(RunError::Undeclared(format!("this node runs without a topology, so it cannot start volume `{volume}`")));
         };
         let config = declared.configure(volume, at_start).await.map_err(|error| RunError::Undeclared(error.to_string()))?;
-        self.launch(config).await
+        self.launch(config, 0).await
     }
 
-    async fn launch(self: &Arc<Self>, config: RunConfig) -> Result<(), RunError> {
+    /// Starts a group whose state was just rebuilt so many times in a row.
+    async fn launch(self: &Arc<Self>, config: RunConfig, rebuilds: u32) -> Result<(), RunError> {
         let footprint = if config.directory == self.root { Footprint::Full } else { Footprint::Small };
         let volume = config.node.volume.clone();
         telemetry::show_volume(&volume, true);
         let permit = self.opening.acquire().await;
         let placement = self.declared.as_ref().map(|declared| declared.placement.clone());
-        let running = Arc::new(Running::start(config, footprint, self.shared.clone(), placement).await?);
+        let running = Arc::new(Running::start(config.clone(), footprint, self.shared.clone(), placement).await?);
         drop(permit);
         if self.is_stopping.load(Ordering::SeqCst) {
             return running.stop(None).await;
@@ -145,20 +153,51 @@ impl Groups {
         self.routes.set(&volume, Ok(running.group.clone()));
         // The watcher is started under the lock, so that it finds its own entry.
         let mut all = self.running.locked();
-        let watcher = tokio::spawn(self.clone().watch(volume.clone(), running.clone()));
+        let watcher = tokio::spawn(self.clone().watch(config, running.clone(), rebuilds));
         all.insert(volume, (running, watcher));
         Ok(())
     }
 
-    async fn watch(self: Arc<Self>, volume: String, running: Arc<Running>) {
-        let why = running.watch().await;
-        let _turn = self.turn(&volume).await;
-        if self.is_stopping.load(Ordering::SeqCst) {
-            return;
-        }
-        let result = running.stop(Some(why)).await;
+    // Boxed, because it and `launch` call each other.
+    fn watch(self: Arc<Self>, config: RunConfig, running: Arc<Running>, rebuilds: u32) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (volume, began) = (config.node.volume.clone(), Instant::now());
+            let mut why = running.watch().await;
+            let _turn = self.turn(&volume).await;
+            if self.is_stopping.load(Ordering::SeqCst) {
+                return;
+            }
+            let rebuilds = if began.elapsed() < SOUND_AFTER { rebuilds } else { 0 };
+            if StorageError::is_corruption(&why) {
+                if rebuilds < REBUILDS_MAX {
+                    return self.rebuild(config, running, why, rebuilds + 1).await;
+                }
+                why += &format!(
+                    ", and that after {rebuilds} rebuilds: check this machine's disk and memory, and then start the node with `farshore up`, \
+                     or move it with `farshore node replace`"
+                );
+            }
+            let result = running.stop(Some(why)).await;
+            self.running.locked().remove(&volume);
+            self.ended(&volume, result);
+        })
+    }
+
+    /// Stops a group whose state is damaged, and starts it again from its checkpoint and log, or else from its peers (law 24).
+    async fn rebuild(self: &Arc<Self>, config: RunConfig, running: Arc<Running>, why: String, rebuilds: u32) {
+        let volume = config.node.volume.clone();
+        tracing::error!(volume, %why, "the node stops serving, and rebuilds its state; if this recurs, check the disk and the memory");
+        self.starting.fetch_add(1, Ordering::SeqCst);
+        self.routes.set(&volume, Err(format!("this node rebuilds its state of volume `{volume}`: {why}")));
+        let mut result = running.stop(Some(why)).await;
         self.running.locked().remove(&volume);
-        self.ended(&volume, result);
+        if result.is_err() && release(running, REBUILD_POLLS).await {
+            result = self.launch(config, rebuilds).await.inspect(|()| tracing::info!(volume, "the node has rebuilt its state"));
+        }
+        self.starting.fetch_sub(1, Ordering::SeqCst);
+        if self.routes.get(&volume).is_none() {
+            self.ended(&volume, result);
+        }
     }
 
     fn all(&self) -> Vec<Arc<Running>> {
@@ -237,15 +276,7 @@ impl Groups {
         if let Some((running, watcher)) = watched {
             watcher.abort();
             running.stop(None).await.map_err(|error| error.to_string())?;
-            let node = Arc::downgrade(&running.group.node);
-            drop(running);
-            // A task that still runs could write into the directory while it is removed.
-            for _ in 0..RELEASE_POLLS {
-                tokio::time::sleep(RELEASE_POLL).await;
-                if node.strong_count() == 0 {
-                    break;
-                }
-            }
+            release(running, RELEASE_POLLS).await;
         }
         let (root, name) = (self.root.clone(), volume.clone());
         let removed =
@@ -255,6 +286,21 @@ impl Groups {
         tracing::info!(%volume, "the node has no files of this volume any more");
         Ok(())
     }
+}
+
+/// Drops a stopped group, and waits for its last tasks, which could still write into its directory. Returns whether they have ended.
+async fn release(running: Arc<Running>, polls: u32) -> bool {
+    let log = Arc::downgrade(&running.group.node.log);
+    drop(running);
+    for _ in 0..polls {
+        // The log's threads end a moment after its last owner.
+        let is_released = log.strong_count() == 0;
+        tokio::time::sleep(RELEASE_POLL).await;
+        if is_released {
+            return true;
+        }
+    }
+    false
 }
 
 /// Runs a change in a task of its own, so that a caller who hangs up does not interrupt it.

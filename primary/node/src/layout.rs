@@ -21,6 +21,9 @@ const REMOVED: &str = "node.removed";
 pub const AUDIT: &str = "audit";
 /// The file of a group's [`farshore_primary::clock::ClockHistory`].
 pub const CLOCK: &str = "clock";
+/// Exists from the start of a group until it has verified its state, or stops. Damage in LMDB's own structures can crash the process, so a
+/// start that finds this file rebuilds the state.
+pub const UNVERIFIED: &str = "state/unverified";
 
 /// The directory of a volume that is not the first of the node at `root`.
 pub fn further(root: &Path, volume: &str) -> PathBuf {

@@ -132,6 +132,10 @@ impl Admin {
         self.host.run(Box::new(move || {
             let kv = state.store().read_through().map_err(Into::into);
             let outcome = kv.and_then(|kv| export(&*kv, cut, &written.file));
+            if let Err(farshore_meta::DumpError::Storage(error)) = &outcome {
+                // The caller gets the cause below.
+                let _ = state.or_stop(Err::<(), _>(error));
+            }
             written.outcome.get_or_init(|| outcome.map_err(|error| error.to_string()));
         }));
         self.host.spawn(expire(self.host.clone(), Arc::downgrade(&self.dumps), run));

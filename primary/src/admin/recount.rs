@@ -4,7 +4,7 @@
 use super::{Admin, Failure, accepted};
 use crate::consensus::raft::types::Response;
 use farshore_meta::kv::Store;
-use farshore_types::{Control, ErrorKind, Locked, Recount, Role, SharedBody, Uuid};
+use farshore_types::{Control, ErrorKind, FaultKind, Locked, Recount, Role, SharedBody, Uuid};
 use farshore_wire::admin::AdminAnswer;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -54,7 +54,9 @@ impl Admin {
         self.host.run(Box::new(move || {
             let progress = |read: u64| rows.store(read, Ordering::Relaxed);
             let counted = state.store().read_through().and_then(|kv| farshore_meta::recount(&*kv, &progress));
-            let recount = state.or_stop(counted).ok();
+            // A node whose own copy is damaged stops and rebuilds it, and the caller's next call begins again.
+            let is_sound = |recount: &Recount| recount.faults.iter().all(|fault| fault.kind != FaultKind::Store);
+            let recount = state.or_stop(counted).ok().filter(|recount| is_sound(recount) || state.verify(&mut || true).is_ok());
             recounts.locked().finish(run, recount);
         }));
         Ok(AdminAnswer::Recount { rows: 0, recount: None })
@@ -85,7 +87,7 @@ mod tests {
     use crate::fake;
     use crate::node::Node;
     use farshore_meta::PlantedFault;
-    use farshore_types::{FaultKind, RegionId};
+    use farshore_types::RegionId;
     use farshore_wire::admin::AdminCall;
     use std::time::Duration;
 

@@ -3,16 +3,19 @@
 //! LMDB runs without fsync, so the node trusts the state's file only in the same boot of the same machine, and only if the log holds the
 //! state's last applied entry. Otherwise the node starts from a checkpoint and replays the log (law 24).
 
+mod log_directory;
+
 use super::peers::REMOVED;
 use super::raft::log::{LogFailure, RaftLog};
 use super::raft::snapshot::{CheckpointError, Checkpoints, restore};
-use super::raft::types::Entry;
-use super::raft::{DiskLog, DiskLogError, LogContents, stored};
-use super::voting::{PURGED, VotingState};
+use super::raft::types::{Entry, LogId};
+use super::raft::{DiskLog, DiskLogError, stored};
+use super::voting::PURGED;
 use crate::machine::local;
-use farshore_changelog::{Disk, Options, OsDisk, Recovered};
+use farshore_changelog::{Disk, Options, OsDisk};
 use farshore_meta::kv::{Lmdb, StorageError, Store};
 use farshore_types::{ClusterId, GroupId, NodeId};
+use log_directory::LogDirectory;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
@@ -26,6 +29,8 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(30);
 /// File in a node's directory that names its owner.
 pub const IDENTITY: &str = "node.json";
 const MARK: &str = "state.mark";
+/// The mark's second line. Releases whose rows have no checksums neither write nor accept it, so each side rebuilds the other's state.
+const WITH_CHECKSUMS: &str = "rows have checksums\n";
 const STATE: &str = "state";
 const LOG: &str = "log";
 const CHECKPOINTS: &str = "checkpoints";
@@ -51,8 +56,8 @@ pub enum BootError {
     #[error(transparent)]
     Log(#[from] DiskLogError),
     #[error(
-        "{0}: a cluster of one node has no peer to recover from; fail over to a mirror or restore a backup, and read the runbook \
-         node-lost before you put back a copy of its directory"
+        "{0}: a cluster of one node has no peer to recover from; `farshore failover` promotes a mirror, `farshore restore` restores a \
+         backup, and `farshore mirror remove` gives up a mirror. Read the runbook node-lost before you put back a copy of its directory"
     )]
     Damaged(String),
     #[error(transparent)]
@@ -159,32 +164,26 @@ pub fn open_with(
     let (options, volume) = (footprint.log_options(group), identity.volume.clone());
     let logs = LogDirectory { path: directory.join(LOG), disk: Arc::new(OsDisk), options, volume, alone };
     create_dir(&logs.path)?;
-    let (log, sound) = if drawn && node == identity.node { logs.begin()? } else { logs.open()? };
+    let checkpoints = Checkpoints::in_directory(&directory.join(CHECKPOINTS)).map_err(|error| io_of(directory, error))?;
+    let covered = || last_covered(directory, &checkpoints, footprint);
+    let (log, sound) = if drawn && node == identity.node { logs.begin()? } else { logs.open(covered)? };
     if log.load_small(REMOVED)?.is_some() {
         return Err(BootError::Removed { name: identity.name.clone(), directory: directory.to_owned() });
     }
-    let checkpoints = Checkpoints::in_directory(&directory.join(CHECKPOINTS)).map_err(|error| io_of(directory, error))?;
-    let mark = this_boot(directory);
-    let state = directory.join(STATE);
     // If the log lost bytes, the state's file cannot be trusted either, because it was never fsynced (law 24).
-    let trusted = sound && is_state_trusted(directory);
-    if trusted && state.exists() {
-        create_dir(&state)?;
-        let store = footprint.open_state(&state)?;
-        if matches_log(&store, &log)? {
-            let applied = local::applied(&*store.read()?)?.log_id.map(|id| id.index);
-            checkpoints.prove_above(applied).map_err(|error| io_of(directory, error))?;
+    if sound && let Some((store, applied)) = trusted_state(directory, footprint)? {
+        if matches_log(applied, &log)? {
+            checkpoints.prove_above(applied.map(|id| id.index)).map_err(|error| io_of(directory, error))?;
             return Ok(OnDisk { node, store, log: Arc::new(log), checkpoints: Arc::new(checkpoints) });
         }
         tracing::warn!("the state does not match the log: starting from a checkpoint");
-        drop(store);
     }
-    if let Some(store) = rebuild(directory, &state, &mark, &log, &checkpoints, footprint)? {
+    if let Some(store) = rebuild(directory, &log, &checkpoints, footprint)? {
         return Ok(OnDisk { node, store, log: Arc::new(log), checkpoints: Arc::new(checkpoints) });
     }
     drop(log);
     let log = logs.begin_anew("no checkpoint can be used, and the log does not reach back to the beginning")?;
-    let store = rebuild(directory, &state, &mark, &log, &checkpoints, footprint)?;
+    let store = rebuild(directory, &log, &checkpoints, footprint)?;
     let store = store.ok_or_else(|| BootError::Damaged("the state cannot be rebuilt from an empty log".to_owned()))?;
     Ok(OnDisk { node, store, log: Arc::new(log), checkpoints: Arc::new(checkpoints) })
 }
@@ -194,9 +193,39 @@ pub fn identity_in(directory: &Path) -> Option<Identity> {
     serde_json::from_slice(&fs::read(directory.join(IDENTITY)).ok()?).ok()
 }
 
-/// Whether the state's file was written in this boot, through this mount, by a node that has not failed since.
-pub fn is_state_trusted(directory: &Path) -> bool {
+/// Whether a release whose rows have no checksums has written the state's file in this boot, and has not failed since.
+pub fn is_earlier_state_trusted(directory: &Path) -> bool {
     fs::read_to_string(directory.join(MARK)).is_ok_and(|found| found == this_boot(directory))
+}
+
+/// Opens the state, and returns it with its last entry, if its file was written in this boot, through this mount, by a node that has not
+/// failed since.
+fn trusted_state(directory: &Path, footprint: Footprint) -> Result<Option<(Lmdb, Option<LogId>)>, BootError> {
+    let state = directory.join(STATE);
+    if !state.exists() || !fs::read_to_string(directory.join(MARK)).is_ok_and(|found| found == mark_of(directory)) {
+        return Ok(None);
+    }
+    let opened = footprint.open_state(&state).and_then(|store| {
+        // A start needs the header too, so damage there must be found here.
+        let applied = store.read().and_then(|kv| farshore_meta::header(&*kv).and_then(|_| local::applied(&*kv)))?;
+        Ok((store, applied.log_id))
+    });
+    if let Err(error @ StorageError::Corrupt(_)) = &opened {
+        tracing::error!(%error, "the state is rebuilt");
+        return Ok(None);
+    }
+    Ok(Some(opened?))
+}
+
+/// The last entry that an intact checkpoint has, after one was taken of the state if that can be trusted.
+fn last_covered(directory: &Path, checkpoints: &Checkpoints, footprint: Footprint) -> Result<Option<LogId>, BootError> {
+    if let Some((store, Some(_))) = trusted_state(directory, footprint)?
+        && let Err(error) = checkpoints.take(&store)
+    {
+        tracing::error!(%error, "the state cannot take the place of the log's damaged entries");
+    }
+    checkpoints.prove_above(None).map_err(|error| io_of(directory, error))?;
+    Ok(checkpoints.newest().and_then(|(meta, _)| meta.last_log_id))
 }
 
 /// Marks the state's file as untrusted after a failure, so that the next start rebuilds it (law 24).
@@ -206,107 +235,6 @@ pub fn distrust(directory: &Path) {
             tracing::warn!(%error, "could not remove the state's mark; the next start trusts the state if it matches the log");
         }
         _ => {}
-    }
-}
-
-/// Location of a node's log, and whether the node is `alone`, without peers to refill it.
-struct LogDirectory {
-    path: PathBuf,
-    disk: Arc<dyn Disk>,
-    options: Options,
-    volume: String,
-    alone: bool,
-}
-
-impl LogDirectory {
-    fn open_files(&self) -> Result<(DiskLog, Recovered), DiskLogError> {
-        DiskLog::open_with(&self.path, self.options, &self.volume, self.disk.clone())
-    }
-
-    /// Creates the log of a new node. The node has its vote at once, because no earlier node can have voted under its id.
-    fn begin(&self) -> Result<(DiskLog, bool), BootError> {
-        DiskLog::give_up(&self.path, &self.disk, &VotingState::Member)?;
-        Ok((self.open_files()?.0, true))
-    }
-
-    /// Opens the log. The flag says whether everything in it could be trusted.
-    fn open(&self) -> Result<(DiskLog, bool), BootError> {
-        let found = DiskLog::inspect(&self.path, &self.disk)?;
-        let given_up = self.reset_if_lost(&found)?;
-        let (log, recovered) = self.open_files()?;
-        if let Some(torn) = &recovered.torn {
-            tracing::info!(?torn, "the log ended in an incomplete batch, which was never acknowledged");
-        }
-        let damage = recovered
-            .damage
-            .as_ref()
-            .map(|damage| format!("the log was damaged in {} at byte {}", damage.segment.display(), damage.offset));
-        // Entries after the last successful flush cannot be trusted, even if they can be read.
-        let failure = recovered.failure.as_ref().map(|failure| format!("an earlier flush had failed: {}", failure.cause));
-        let Some(why) = damage.or(failure) else { return Ok((log, !given_up)) };
-        self.require_peers(&why)?;
-        tracing::error!(%why, "the rest of the log is discarded and fetched from the other nodes");
-        if !matches!(VotingState::load(&log)?, VotingState::Lost { .. }) {
-            VotingState::healing(why).store(&log)?;
-        }
-        log.discard_untrusted()?;
-        Ok((log, false))
-    }
-
-    fn require_peers(&self, why: &str) -> Result<(), BootError> {
-        if self.alone { Err(BootError::Damaged(why.to_owned())) } else { Ok(()) }
-    }
-
-    /// Starts an empty log if small files are damaged or all segments are gone. Returns whether anything was lost; a new
-    /// directory has lost nothing.
-    fn reset_if_lost(&self, found: &LogContents) -> Result<bool, BootError> {
-        if let Some(path) = found.damaged.first() {
-            let why = format!("both copies in {} were damaged", path.display());
-            self.require_peers(&why)?;
-            let vote_is_kept = found.vote.is_some() && found.voting_state.is_some();
-            let voting_state = if vote_is_kept { VotingState::healing(why) } else { VotingState::lost(why) };
-            self.give_up(&self.of(found, voting_state))?;
-            return Ok(true);
-        }
-        if found.segments {
-            return Ok(false);
-        }
-        if found.voting_state.is_none() && found.vote.is_none() {
-            self.give_up(&VotingState::lost("its directory was empty"))?;
-            return Ok(false);
-        }
-        if matches!(found.voting_state.as_deref().map(VotingState::decode).transpose()?, Some(VotingState::Lost { .. })) {
-            return Ok(false);
-        }
-        let why = format!("the log in {} was gone", self.path.display());
-        self.require_peers(&why)?;
-        let voting_state = if found.vote.is_some() { VotingState::healing(why) } else { VotingState::lost(why) };
-        self.give_up(&voting_state)?;
-        Ok(true)
-    }
-
-    /// Keeps `Lost` if the node was in that state already, because a lost vote does not come back.
-    fn of(&self, found: &LogContents, voting_state: VotingState) -> VotingState {
-        match found.voting_state.as_deref().map(VotingState::decode) {
-            Some(Ok(lost @ VotingState::Lost { .. })) => lost,
-            _ => voting_state,
-        }
-    }
-
-    fn give_up(&self, voting_state: &VotingState) -> Result<(), BootError> {
-        if let Some(trouble) = voting_state.trouble() {
-            tracing::warn!(%trouble, "the log in this directory begins anew");
-        }
-        Ok(DiskLog::give_up(&self.path, &self.disk, voting_state)?)
-    }
-
-    /// Replaces the log by an empty one, and keeps the vote.
-    fn begin_anew(&self, why: &str) -> Result<DiskLog, BootError> {
-        self.require_peers(why)?;
-        let found = DiskLog::inspect(&self.path, &self.disk)?;
-        let voting_state = if found.vote.is_some() { VotingState::healing(why) } else { VotingState::lost(why) };
-        self.give_up(&self.of(&found, voting_state))?;
-        Ok(self.open_files()?.0)
     }
 }
 
@@ -355,6 +283,10 @@ fn this_boot(directory: &Path) -> String {
     format!("{} {} {mount}\n", read("/proc/sys/kernel/random/boot_id"), read("/etc/machine-id"))
 }
 
+fn mark_of(directory: &Path) -> String {
+    this_boot(directory) + WITH_CHECKSUMS
+}
+
 /// Returns the kernel's id of the mount that holds a directory. Since Linux 6.8 ids are never reused.
 fn mount_of(directory: &Path) -> io::Result<u64> {
     use std::os::unix::ffi::OsStrExt;
@@ -369,9 +301,8 @@ fn mount_of(directory: &Path) -> io::Result<u64> {
 }
 
 /// Whether the log holds the state's last applied entry at its index.
-fn matches_log(store: &Lmdb, log: &DiskLog) -> Result<bool, BootError> {
-    let applied = local::applied(&*store.read()?)?;
-    let Some(at) = applied.log_id else { return Ok(log.last().0 == 0 || first_of(log)?.is_some_and(|first| first <= 1)) };
+fn matches_log(applied: Option<LogId>, log: &DiskLog) -> Result<bool, BootError> {
+    let Some(at) = applied else { return Ok(log.last().0 == 0 || first_of(log)?.is_some_and(|first| first <= 1)) };
     let index = stored(at.index);
     if index > log.flushed() {
         // The state must not be ahead of its own log (law 5). Only an empty log after a snapshot is allowed.
@@ -389,15 +320,8 @@ fn first_of(log: &DiskLog) -> Result<Option<u64>, BootError> {
 
 /// Rebuilds the state from the newest valid checkpoint, or from nothing if the log begins with the first entry. Returns `None` if
 /// neither is possible.
-fn rebuild(
-    directory: &Path,
-    state: &Path,
-    mark: &str,
-    log: &DiskLog,
-    checkpoints: &Checkpoints,
-    footprint: Footprint,
-) -> Result<Option<Lmdb>, BootError> {
-    let mark_path = directory.join(MARK);
+fn rebuild(directory: &Path, log: &DiskLog, checkpoints: &Checkpoints, footprint: Footprint) -> Result<Option<Lmdb>, BootError> {
+    let (mark_path, state) = (directory.join(MARK), &directory.join(STATE));
     // Removes the mark first, so that a half-built state is not trusted after a crash.
     if mark_path.exists() {
         fs::remove_file(&mark_path).map_err(|error| BootError::Io { path: mark_path.clone(), error })?;
@@ -408,7 +332,9 @@ fn rebuild(
     create_dir(state)?;
     let store = footprint.open_state(state)?;
     let mut restored = false;
-    for (_, body) in checkpoints.all() {
+    let purged = log.load_small(PURGED)?.and_then(|bytes| postcard::from_bytes::<LogId>(&bytes).ok()).map(|id| id.index);
+    // The log must go on where the checkpoint ends.
+    for (_, body) in checkpoints.all().into_iter().filter(|(meta, _)| meta.last_log_id.map(|id| id.index) >= purged) {
         match restore(&store, &body) {
             Ok(meta) => {
                 tracing::info!(at = ?meta.last_log_id, "the state was rebuilt from a checkpoint");
@@ -423,6 +349,6 @@ fn rebuild(
     if !restored && !begins {
         return Ok(None);
     }
-    write_durably(&mark_path, mark.as_bytes())?;
+    write_durably(&mark_path, mark_of(directory).as_bytes())?;
     Ok(Some(store))
 }

@@ -10,3 +10,4 @@ pub mod revocations;
 pub(crate) mod role;
 pub(crate) mod state;
 pub(crate) mod store;
+mod verify;

@@ -2,6 +2,7 @@
 //! Otherwise a part of the node could fail silently, or a client could get a storage error as an answer.
 
 use super::store::SharedStore;
+use super::verify::Schedule;
 use crate::consensus::raft::{Observer, ProposeError};
 use farshore_meta::Header;
 use farshore_meta::kv::{KvRead, StorageError, Store};
@@ -21,12 +22,13 @@ pub struct State {
     store: SharedStore,
     own: ClusterId,
     observer: Arc<dyn Observer>,
+    pub(super) verification: Arc<Schedule>,
 }
 
 impl State {
     /// The state of a node of the cluster `own`. A failed read is reported to `observer`.
     pub fn new(store: SharedStore, own: ClusterId, observer: Arc<dyn Observer>) -> State {
-        State { store, own, observer }
+        State { store, own, observer, verification: Arc::default() }
     }
 
     /// Reads one consistent version of this node's state. Entries applied meanwhile are not in it, so `reader` must be short.

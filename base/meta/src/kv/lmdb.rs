@@ -11,19 +11,18 @@
 //! There are two sets of these databases, and a row that says which one is the state. A new state is written to the spare set in
 //! many transactions, and the last one makes that set the state.
 //!
-//! An earlier program writes entries without the index of names. So each commit records its own number, and [`Lmdb::open`] builds the
-//! index anew unless the last commit has done that.
+//! Each value ends in a [checksum](super::checksum). Releases up to `2bf94daa` store none, so a node never opens a state that one of them has
+//! written, and they never open this one: the node's mark tells them apart, and the state is rebuilt.
 //!
 //! LMDB must not open one environment twice in a process; heed refuses a second [`Lmdb::open`] of a path.
 
-use super::tables::{TABLES, space_of, table_of};
+use super::tables::{TABLES, space_of};
 use super::view::Reader;
 use super::writeback::Writeback;
 use super::writer::{Replacement, Writer};
-use super::{KvRead, KvWrite, Space, StorageError, Store, names};
-use crate::key::ENTRY_TAG;
+use super::{KvRead, KvWrite, Space, StorageError, Store};
 use heed::types::Bytes;
-use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, RwTxn, WithoutTls};
+use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RwTxn, WithoutTls};
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
@@ -40,10 +39,8 @@ const SPARE_NAMES: [&str; TABLES] = ["shared.1", "undo.1", "local.1", "names.1",
 const CHOICE: &str = "choice";
 /// Says which set is the state. Without the row it is the first set.
 const CHOSEN: &[u8] = b"chosen";
-/// The number of the last transaction that has left the index of names complete.
-const INDEXED: &[u8] = b"indexed";
 
-type Table = Database<'static, Bytes, Bytes>;
+pub(super) type Table = Database<'static, Bytes, Bytes>;
 pub(super) type Tables = [Table; TABLES];
 
 /// The size of the pages with a database's rows. The file also contains free pages.
@@ -70,7 +67,13 @@ pub struct Lmdb {
 const FILE: &str = "data.mdb";
 
 pub(super) fn backend(error: heed::Error) -> StorageError {
-    StorageError::Backend(error.to_string())
+    use MdbError::{Corrupted, Incompatible, Invalid, PageNotFound, VersionMismatch};
+    match error {
+        heed::Error::Mdb(Corrupted | Incompatible | Invalid | PageNotFound | VersionMismatch) => {
+            StorageError::Corrupt(error.to_string())
+        }
+        _ => StorageError::Backend(error.to_string()),
+    }
 }
 
 impl Lmdb {
@@ -113,13 +116,9 @@ impl Lmdb {
         };
         let txn = env.read_txn().map_err(backend)?;
         let chosen = usize::from(choice.get(&txn, CHOSEN).map_err(backend)? == Some([1].as_slice()));
-        let is_indexed = choice.get(&txn, INDEXED).map_err(backend)? == Some(number_of(txn.id()).as_slice());
         drop(txn);
         let writeback = Writeback::over(&directory.join(FILE)).map_err(|error| StorageError::Backend(error.to_string()))?;
         let store = Lmdb { env, sets, choice, chosen: Arc::new(RwLock::new(chosen)), writeback: Arc::new(writeback) };
-        if !is_indexed {
-            store.index_names(&store.sets[chosen])?;
-        }
         // Removes the rows of a replacement that was never committed.
         let mut txn = store.env.write_txn().map_err(backend)?;
         clear(&store.sets[1 - chosen], &mut txn)?;
@@ -127,28 +126,22 @@ impl Lmdb {
         Ok(store)
     }
 
-    /// Builds the index of names in several transactions. None of them records its number, so an interrupted build begins again.
-    fn index_names(&self, tables: &Tables) -> Result<(), StorageError> {
-        let mut txn = self.env.write_txn().map_err(backend)?;
-        let entries = tables[table_of(Space::Shared, &[ENTRY_TAG])].len(&txn).map_err(backend)?;
-        if entries > 0 {
-            tracing::info!(entries, "an earlier program has written the state: indexing its names");
+    /// Opens a copy of a state whose rows have no checksums, and adds them. For the conversion of a directory of version 0.
+    pub fn open_without_checksums(directory: &Path) -> Result<Lmdb, StorageError> {
+        let store = Lmdb::open(directory)?;
+        let (old, mut new) = (store.reader()?, store.replace()?);
+        for (at, table) in old.tables.iter().enumerate().filter(|(at, _)| space_of(*at) != Space::Names) {
+            for row in table.iter(&old.txn).map_err(backend)? {
+                let (key, value) = row.map_err(backend)?;
+                new.put(space_of(at), key, value)?;
+            }
         }
-        tables[Space::Names as usize].clear(&mut txn).map_err(backend)?;
-        txn.commit().map_err(backend)?;
-        let mut next = Some(vec![ENTRY_TAG]);
-        while let Some(from) = next {
-            let mut writer = Writer::new(self.env.write_txn().map_err(backend)?, tables, self);
-            next = names::index_from(&mut writer, &from)?;
-            writer.txn.commit().map_err(backend)?;
-        }
-        Ok(())
+        drop(old);
+        new.commit()?;
+        Ok(store)
     }
 
-    /// Commits a transaction that leaves the index of names complete.
-    pub(super) fn commit(&self, mut txn: RwTxn<'_>) -> Result<(), StorageError> {
-        let number = number_of(txn.id());
-        self.choice.put(&mut txn, INDEXED, &number).map_err(backend)?;
+    pub(super) fn commit(&self, txn: RwTxn<'_>) -> Result<(), StorageError> {
         txn.commit().map_err(backend)?;
         self.writeback.mark_dirty();
         Ok(())
@@ -185,11 +178,6 @@ impl Lmdb {
         })
         .collect()
     }
-}
-
-/// A transaction's number as the row [`INDEXED`] has it. A read transaction has the number of the last commit.
-fn number_of(id: usize) -> [u8; 8] {
-    (id as u64).to_be_bytes()
 }
 
 /// Removes all rows of a set.

@@ -7,6 +7,7 @@
 //! wait for the writer. Neither store fsyncs: the log and the checkpoints are durable instead. Keys have 1 to
 //! [`MAX_KEY_LENGTH`] bytes; the store refuses to put others, and finds none.
 
+mod checksum;
 mod lmdb;
 #[cfg(feature = "test-support")]
 mod memory;
@@ -14,6 +15,7 @@ mod names;
 mod overlay;
 mod readahead;
 mod tables;
+mod verify;
 mod view;
 mod writeback;
 mod writer;
@@ -23,6 +25,7 @@ pub use lmdb::{Lmdb, Pages};
 pub use memory::Memory;
 pub(crate) use names::name_in;
 pub(crate) use overlay::merged;
+pub use verify::verify_state;
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -58,9 +61,19 @@ pub enum StorageError {
     Backend(String),
     #[error("the state holds damaged bytes at {space:?} {key}: {what}")]
     Damaged { space: Space, key: String, what: &'static str },
+    /// The store does not have what was written to it. Only this node has the fault, and a rebuild of its state removes it.
+    #[error("{CORRUPT}: {0}")]
+    Corrupt(String),
 }
 
+const CORRUPT: &str = "this node's copy of the metadata is damaged";
+
 impl StorageError {
+    /// Whether a node has stopped for [`StorageError::Corrupt`]. Consensus passes a cause on only as text.
+    pub fn is_corruption(reason: &str) -> bool {
+        reason.contains(CORRUPT)
+    }
+
     /// Damaged bytes at a key.
     pub fn damaged(space: Space, key: &[u8], what: &'static str) -> Self {
         StorageError::Damaged { space, key: format!("{}", Hex(key)), what }
@@ -111,13 +124,18 @@ pub trait KvRead {
     fn scan_back<'a>(&'a self, space: Space, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'a>, StorageError> {
         self.range(space, from, to, Order::Descending)
     }
+
+    /// The number of rows in a space, if the store counts them apart from the rows themselves.
+    fn counted_rows(&self, _space: Space) -> Result<Option<u64>, StorageError> {
+        Ok(None)
+    }
 }
 
 /// A write transaction. It reads its own writes; others see them only after `commit`. Dropping it without a commit discards
 /// them.
 pub trait KvWrite: KvRead {
     fn put(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<(), StorageError>;
-    /// Puts a row if its key is absent, and returns whether it did. LMDB's implementation searches for the key only once.
+    /// Puts a row if its key is absent, and returns whether it did. LMDB's implementation needs no search for a new last key.
     fn put_absent(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<bool, StorageError> {
         let absent = self.get(space, key)?.is_none();
         if absent {

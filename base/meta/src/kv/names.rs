@@ -5,13 +5,10 @@
 //! of it. It is in no digest, checkpoint or backup, and apply never reads it.
 
 use super::{KvRead, KvWrite, MAX_KEY_LENGTH, Space, StorageError};
-use crate::key::{ENTRY_TAG, Key};
+use crate::key::ENTRY_TAG;
 use crate::packed;
 use crate::row::{Dentry, decode};
 use farshore_types::Ino;
-
-/// Most entries that one call of [`index_from`] adds, which bounds the memory of its transaction.
-const PART: usize = 1 << 16;
 
 /// The first name that an inode has in a directory.
 pub(crate) fn name_in(kv: &dyn KvRead, parent: Ino, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
@@ -40,18 +37,4 @@ pub(super) fn remove(kv: &mut impl KvWrite, space: Space, key: &[u8]) -> Result<
 pub(super) fn add(kv: &mut impl KvWrite, space: Space, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
     let name = if is_entry(space, key) { key_of(key, value) } else { None };
     name.map_or(Ok(()), |name| kv.put(Space::Names, &name, &[]))
-}
-
-/// Adds some stored entries, from the key `from` on (inclusive). Returns the key at which to go on, unless these were the last.
-pub(super) fn index_from(kv: &mut impl KvWrite, from: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-    let (mut rows, mut names) = (kv.scan(Space::Shared, from, Some(&Key::tag(ENTRY_TAG).end()))?, Vec::new());
-    for row in rows.by_ref().take(PART) {
-        let (key, value) = row?;
-        names.extend(key_of(key, value));
-    }
-    let next = rows.next().transpose()?.map(|(key, _)| key.to_vec());
-    drop(rows);
-    names.sort_unstable();
-    names.iter().try_for_each(|name| kv.put(Space::Names, name, &[]))?;
-    Ok(next)
 }

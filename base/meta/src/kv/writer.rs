@@ -1,20 +1,23 @@
 //! Writes LMDB's databases: in ordinary transactions ([`Writer`]), or as a new state that replaces the old one ([`Replacement`]).
 
+use super::checksum::{seal, verified};
 use super::lmdb::{Lmdb, Tables, backend};
 use super::tables::{TABLES, space_of, table_of};
 use super::view::View;
-use super::{KvWrite, Space, StorageError, check_key, names};
+use super::{KvRead, KvWrite, Space, StorageError, check_key, names};
 use heed::{AnyTls, PutFlags, RoTxn, RwTxn};
 
 /// Approximate bytes of rows in one transaction of a [`Replacement`].
 const PART: usize = 16 << 20;
 
 pub(super) struct Writer<'s> {
-    pub txn: RwTxn<'s>,
+    txn: RwTxn<'s>,
     tables: &'s Tables,
     store: &'s Lmdb,
     /// An upper bound of each database's keys; empty if the database is empty; `None` if it was not read yet.
     last: [Option<Vec<u8>>; TABLES],
+    /// The buffer for a value and its checksum.
+    stored: Vec<u8>,
 }
 
 impl View for Writer<'_> {
@@ -25,19 +28,22 @@ impl View for Writer<'_> {
 
 impl<'s> Writer<'s> {
     pub fn new(txn: RwTxn<'s>, tables: &'s Tables, store: &'s Lmdb) -> Writer<'s> {
-        Writer { txn, tables, store, last: Default::default() }
+        Writer { txn, tables, store, last: Default::default(), stored: Vec::new() }
     }
 
-    /// Puts a row whose key is greater than all others of the database.
-    fn append(&mut self, table: usize, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
-        self.tables[table].put_with_flags(&mut self.txn, PutFlags::APPEND, key, value).map_err(backend)
+    /// Puts a row with its checksum, and indexes it. It `is_last` if its key is greater than all others of the database.
+    fn store(&mut self, space: Space, key: &[u8], value: &[u8], is_last: bool) -> Result<(), StorageError> {
+        let flags = if is_last { PutFlags::APPEND } else { PutFlags::empty() };
+        seal(key, value, &mut self.stored);
+        self.tables[table_of(space, key)].put_with_flags(&mut self.txn, flags, key, &self.stored).map_err(backend)?;
+        names::add(self, space, key, value)
     }
 
     /// Whether the key is greater than all others of its database. If so, the caller must put it, since it is recorded as the
     /// last one.
     fn is_last(&mut self, table: usize, key: &[u8]) -> Result<bool, StorageError> {
         if self.last[table].is_none() {
-            let last = self.tables[table].last(&self.txn).map_err(backend)?;
+            let last = self.tables[table].last(&self.txn).map_err(backend)?.map(verified).transpose()?;
             self.last[table] = Some(last.map_or(Vec::new(), |(key, _)| key.to_vec()));
         }
         let last = self.last[table].get_or_insert_default();
@@ -85,10 +91,10 @@ impl KvWrite for Replacement<'_> {
         self.bytes += key.len() + value.len();
         if self.bytes > PART {
             self.bytes = 0;
-            let Writer { txn, tables, store, last } = self.writer.take().ok_or_else(broken)?;
+            let Writer { txn, tables, store, last, stored } = self.writer.take().ok_or_else(broken)?;
             store.commit(txn)?;
             let txn = store.env.write_txn().map_err(backend)?;
-            self.writer = Some(Writer { txn, tables, store, last });
+            self.writer = Some(Writer { txn, tables, store, last, stored });
         }
         self.writer()?.put(space, key, value)
     }
@@ -110,25 +116,20 @@ impl KvWrite for Replacement<'_> {
 impl KvWrite for Writer<'_> {
     fn put(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
         check_key(key)?;
-        let table = table_of(space, key);
-        if self.is_last(table, key)? {
-            self.append(table, key, value)?;
-        } else {
+        let is_last = self.is_last(table_of(space, key), key)?;
+        if !is_last {
             names::remove(self, space, key)?;
-            self.tables[table].put(&mut self.txn, key, value).map_err(backend)?;
         }
-        names::add(self, space, key, value)
+        self.store(space, key, value, is_last)
     }
 
     fn put_absent(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<bool, StorageError> {
         check_key(key)?;
-        let table = table_of(space, key);
-        if self.is_last(table, key)? {
-            self.append(table, key, value)?;
-        } else if self.tables[table].get_or_put(&mut self.txn, key, value).map_err(backend)?.is_some() {
+        let is_last = self.is_last(table_of(space, key), key)?;
+        if !is_last && self.get(space, key)?.is_some() {
             return Ok(false);
         }
-        names::add(self, space, key, value).and(Ok(true))
+        self.store(space, key, value, is_last).and(Ok(true))
     }
 
     fn delete(&mut self, space: Space, key: &[u8]) -> Result<(), StorageError> {
@@ -136,7 +137,9 @@ impl KvWrite for Writer<'_> {
             return Ok(());
         }
         names::remove(self, space, key)?;
-        self.tables[table_of(space, key)].delete(&mut self.txn, key).map(drop).map_err(backend)
+        let was_there = self.tables[table_of(space, key)].delete(&mut self.txn, key).map_err(backend)?;
+        // A damaged key may have hidden the row.
+        if was_there { Ok(()) } else { self.get(space, key).map(drop) }
     }
 
     fn clear(&mut self, space: Space) -> Result<(), StorageError> {

@@ -7,6 +7,7 @@ mod atime;
 mod clock;
 mod clones;
 mod codecs;
+mod damage;
 mod determinism;
 mod dump;
 mod exactly_once;

@@ -2,7 +2,7 @@
 
 use crate::support::large::Counting;
 use crate::support::*;
-use farshore_meta::kv::{KvRead, Lmdb, Memory, Space, Store};
+use farshore_meta::kv::{KvRead, Memory, Space, Store};
 use farshore_meta::{
     DumpHeader, LastPaths, MAX_PATH_BYTES, MAX_PATH_DEPTH, load_into, path_of, query, rewind, trash_page, write_dump,
 };
@@ -56,36 +56,6 @@ fn the_index_follows_every_change_of_names_a_rewind_and_a_load() {
         assert_indexed(&h.store, 4);
         assert_eq!(paths(&h.store), ["/d/a", "/d/b", "/d/c"]);
     });
-}
-
-#[test]
-fn the_index_is_built_anew_only_if_a_program_without_it_has_written_the_state() {
-    const FILES: usize = 70_000;
-    let directory = tempfile::tempdir().unwrap();
-    let mut h = History::started(Lmdb::open(directory.path()).unwrap());
-    h.make_many((0..FILES).map(|number| (Ino::ROOT, format!("f{number}"))), NewNode::File);
-    let mut kv = h.store.write().unwrap();
-    kv.put(Space::Names, b"\xffstray", b"").unwrap();
-    kv.commit().unwrap();
-    drop(h);
-    for _ in 0..2 {
-        let store = Lmdb::open(directory.path()).unwrap();
-        assert!(store.read().unwrap().get(Space::Names, b"\xffstray").unwrap().is_some(), "the index was kept");
-    }
-
-    // SAFETY: nothing else has the directory open.
-    let env = unsafe { heed::EnvOpenOptions::new().map_size(1 << 30).max_dbs(13).open(directory.path()) }.unwrap();
-    let txn = env.write_txn().unwrap();
-    let renamed = env.create_databases_and_commit(txn, |opener, txn| {
-        let entries = opener.create_database::<heed::types::Bytes, heed::types::Bytes>(txn, Some("entries"))?;
-        let (key, value) = entries.last(txn)?.map(|(key, value)| (key.to_vec(), value.to_vec())).unwrap();
-        entries.delete(txn, &key)?;
-        entries.put(txn, &[&key[..], b" renamed"].concat(), &value)?;
-        Ok::<_, heed::Error>(heed::CommitOrAbort::<_, ()>::Commit(()))
-    });
-    renamed.unwrap();
-    env.prepare_for_closing().wait();
-    assert_indexed(&Lmdb::open(directory.path()).unwrap(), FILES);
 }
 
 /// Counts the reads for three paths of a directory that lies behind so many other names: for a client, the audit log and the trash.

@@ -14,15 +14,15 @@ use std::path::Path;
 /// The version that the release has written.
 const VERSION: u32 = 3;
 const VOLUMES: [&str; 2] = ["files", "vault"];
-/// The hosts with their nodes. The first two use their stored state, as after an upgrade, and the others their checkpoints.
+/// The hosts with their nodes. The first two start as after an upgrade, and the others as after a reboot.
 const NODES: [(&str, &str); 4] = [("va1", "main-1"), ("va2", "main-2"), ("va3", "main-3"), ("eu1", "europe-1")];
 const UPGRADED: usize = 2;
 
 fn start() -> Machines {
     let machines = Machines::start(&HOSTS[..7], LineSpec::default());
-    // A node trusts its state only with the mark of the present boot, which a deployment beside it shows.
+    // The release's mark of the present boot is the first line of that of a deployment beside it.
     let probe = "mkdir /var/probe; cd /var/probe; farshore format probe --bucket ./blocks
-        cp $(find . -name state.mark) ~/mark; farshore down --purge";
+        head -n 1 $(find . -name state.mark) >~/mark; farshore down --purge";
     NODES[..UPGRADED].iter().for_each(|(host, _)| drop(machines.run(host, probe)));
     sample::unpack("2bf94daa/sample.tar.xz", &machines.hosts.dir(""));
     buckets(&machines.hosts);
@@ -31,9 +31,9 @@ fn start() -> Machines {
         machines.run(host, "systemctl enable --now $(ls /etc/systemd/system/enabled)");
     }
     wait_one_digest(&machines);
-    for (at, (host, node)) in NODES.into_iter().enumerate() {
+    for (host, node) in NODES {
         let log = machines.run(host, &format!("cat farshore-node@{node}.log"));
-        assert_eq!(log.contains("rebuilt from a checkpoint"), at >= UPGRADED, "{log}");
+        assert!(log.contains("rebuilt from a checkpoint") && !log.contains("is damaged"), "{log}");
     }
     machines
 }

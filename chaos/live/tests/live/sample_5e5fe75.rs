@@ -85,7 +85,7 @@ fn both_regions_write(world: &World, near: &Mount, far: &Mount, source: &str) {
 #[test]
 fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised() {
     fuse::require_fuse();
-    let world = World::start_sample_both_ways(ARCHIVE, "5e5fe75/topology.toml", &["use-a", "use-b"], &["use-c", "euw-a"]);
+    let world = World::start_sample(ARCHIVE, "5e5fe75/topology.toml");
     assert!(world.lag_of(MIRROR)["blocks_behind"].as_u64() > Some(0), "the sample owes blocks");
     assert!(
         world.operate(PRIMARY, "audit --since 2026-01-01T00:00:00Z --path /tree/late").done().text().contains("/tree/late/fifo")

@@ -161,7 +161,8 @@ fn the_state_file_the_checkpoint_and_the_whole_log_of_7dc3be6_give_the_same_stat
     let this_boot = {
         let other = unpack();
         other.cli(&["upgrade"]).done();
-        fs::read(node(&other, "use-a").join("state.mark")).unwrap()
+        // That release's mark has only the first line.
+        fs::read_to_string(node(&other, "use-a").join("state.mark")).unwrap().split_inclusive('\n').next().unwrap().to_owned()
     };
     let world = unpack();
     let convert_from = |source: &str| {

@@ -218,8 +218,7 @@ fn each_region_has_everything(world: &World) {
 #[test]
 fn law_26_the_sample_of_e34e12a9_is_whole_before_and_after_its_version_is_raised() {
     fuse::require_fuse();
-    let (upgraded, rebooted) = (["use-a", "use-b"], ["use-c", "euw-a"]);
-    let world = World::start_sample_both_ways("e34e12a9/sample.tar.xz", "e34e12a9/topology.toml", &upgraded, &rebooted);
+    let world = World::start_sample("e34e12a9/sample.tar.xz", "e34e12a9/topology.toml");
     assert!(world.lag_of(MIRROR)["blocks_behind"].as_u64() > Some(0), "the sample owes blocks");
     assert!(operate(&world, "audit demo --since 2026-01-01T00:00:00Z --path /tree/late").contains("/tree/late/more/xattrs"));
     assert_same_answers(&world, "");

@@ -307,8 +307,14 @@ impl Checkpoints {
         let spaces = Space::ALL.to_vec();
         let dump = DumpHeader { group, raft, index: header.index, chain: header.chain, digest, spaces: spaces.clone() };
         // The closure owns the read transaction, and so ends it before the dump is verified.
-        let body = self.write(&meta, "writing", move |out| Ok(farshore_meta::write_dump(&*kv, &spaces, &dump, out)?))?;
-        Ok((meta, body))
+        let body = self.write(&meta, "writing", move |out| Ok(farshore_meta::write_dump(&*kv, &spaces, &dump, out)?));
+        match body {
+            // The file's checksums were right, so it has the rows as the state gave them.
+            Err(CheckpointError::Dump(error @ DumpError::OtherDigest { .. })) => {
+                Err(StorageError::Corrupt(error.to_string()).into())
+            }
+            body => Ok((meta, body?)),
+        }
     }
 
     /// Stores a checkpoint that a peer sends. It is verified and durable when this returns (law 25).
