@@ -4,6 +4,7 @@
 mod acknowledge;
 mod clusters;
 mod comparison;
+mod divergence;
 mod gossip;
 mod handover;
 mod history;

@@ -6,7 +6,7 @@ use crate::clusters::{Clusters, hears_primary, running};
 use crate::pace::Pace;
 use crate::release::Releaser;
 use crate::upstream::{Upstream, UpstreamError};
-use crate::{revocations, snapshot};
+use crate::{divergence, revocations, snapshot};
 use farshore_changelog::extend;
 use farshore_primary::raft::types::{Refusal, Response};
 use farshore_primary::zones::{Following, Held};
@@ -60,8 +60,8 @@ enum Ended {
     Closed,
     #[error("the judge refused entry {index}: {why:?}")]
     Judged { index: LogIndex, why: Refusal },
-    #[error("this cluster differs from its primary at {0}")]
-    Diverged(LogIndex),
+    #[error("this cluster differs from its primary at {index}")]
+    Diverged { index: LogIndex, has_agreed: bool },
     #[error("the primary's message is malformed: {0}")]
     Malformed(&'static str),
 }
@@ -100,6 +100,8 @@ struct Search {
     at: usize,
     hint: Option<String>,
     pause: Duration,
+    /// The node that the last attempt has found intact, like this one, although their digests differed.
+    intact: Option<String>,
 }
 
 /// Follows one node of the primary until the stream ends, and then pauses.
@@ -122,6 +124,7 @@ async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterI
         leader = successor(node, clusters, &address) => Ended::Refused { kind: Why::NotLeader, text: "it is silent".to_owned(), leader },
     };
     tracing::debug!(%address, error = %ended, "the tail ended");
+    let were_intact = search.intact.take().is_some_and(|intact| intact == address);
     match &ended {
         Ended::Refused { kind: Why::NotLeader, leader, .. } if !leader.is_empty() => search.hint = Some(leader.clone()),
         Ended::Refused { kind: Why::Fork, text, .. } if node.state.read(handover::fork) == Ok(None) || source(node).is_none() => {
@@ -137,7 +140,12 @@ async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterI
             // If the entry is lost, the next attempt is refused again.
             let _ = node.consensus.propose(&Proposal::Retire).await;
         }
-        Ended::Diverged(index) => diverge(node, *index).await,
+        Ended::Diverged { index, has_agreed: false } if were_intact => divergence::record(node, *index).await,
+        // The digests are compared once more, because the primary's node may have rebuilt its state before it was asked.
+        Ended::Diverged { index, .. } => {
+            search.intact = divergence::are_both_intact(node, upstream, &address, *index).await.then_some(address);
+            search.hint.clone_from(&search.intact);
+        }
         _ => search.at += 1,
     }
     if let Some(view) = &mut *node.observations.catch_up() {
@@ -187,15 +195,6 @@ fn source(node: &Node) -> Option<Option<ClusterId>> {
     source.ok().flatten()
 }
 
-/// Records that this cluster's digest differs from the primary's, and logs an error. The cluster then no longer counts as a
-/// mirror (law 2).
-async fn diverge(node: &Node, index: LogIndex) {
-    tracing::error!(%index, "the digest differs from the primary's: this cluster is no longer a mirror");
-    if let Err(error) = node.consensus.propose(&Proposal::Diverged { index }).await {
-        tracing::warn!(%error, "the divergence was not recorded; the next comparison will find it again");
-    }
-}
-
 /// The state of one stream.
 struct Stream<'a> {
     releaser: Releaser<'a>,
@@ -209,6 +208,8 @@ struct Stream<'a> {
     next: LogIndex,
     chain: Chain,
     followed: Lineage,
+    /// Whether a comparison of the digests has found them equal.
+    has_agreed: bool,
 }
 
 async fn tail(node: &Arc<Node>, upstream: &dyn Upstream, address: &str, following: &Following<'_>) -> Ended {
@@ -230,7 +231,7 @@ async fn follow(node: &Arc<Node>, upstream: &dyn Upstream, address: &str, follow
         ended = read(node, &mut stream, address, input) => ended,
     };
     for left in (0..LINGER_POLLS).rev() {
-        if !stream.releaser.held.has_whole_cut() || matches!(ended, Err(Ended::Diverged(_) | Ended::Judged { .. })) {
+        if !stream.releaser.held.has_whole_cut() || matches!(ended, Err(Ended::Diverged { .. } | Ended::Judged { .. })) {
             break;
         }
         node.host.sleep(POLL).await;
@@ -301,10 +302,8 @@ fn start<'a>(node: &Node, following: &'a Following<'a>) -> Result<(Stream<'a>, m
     let (next, chain) = (position.index.next(), position.chain);
     let (pace, floors, pending) = (Pace::default(), None, VecDeque::new());
     let held = Held::new(node.config.zone(), node.config.cluster, position.zones.unwrap_or_default().entered.cut);
-    Ok((
-        Stream { releaser: Releaser::new(held, following), acknowledgements, pace, floors, pending, next, chain, followed },
-        frames,
-    ))
+    let releaser = Releaser::new(held, following);
+    Ok((Stream { releaser, acknowledgements, pace, floors, pending, next, chain, followed, has_agreed: false }, frames))
 }
 
 async fn take_frame(node: &Arc<Node>, stream: &mut Stream<'_>, address: &str, frame: ChangelogFrame) -> Result<(), Ended> {
@@ -403,7 +402,7 @@ async fn take_beat(node: &Arc<Node>, stream: &mut Stream<'_>, address: &str, bea
         seconds_left: stream.pace.seconds_left(),
     });
     learn_floors(node, stream, &decode::<Vec<(ClusterId, LogIndex, Lineage)>>(&beat.floors)?).await?;
-    compare_digest(node, &beat)
+    compare_digest(node, stream, &beat)
 }
 
 /// Stores the addresses of the primary's nodes, so that the next leader of this cluster finds them.
@@ -441,7 +440,7 @@ async fn learn_floors(node: &Arc<Node>, stream: &mut Stream<'_>, floors: &[(Clus
 
 /// Compares this cluster's digest with the primary's (law 2). The primary names an index that this cluster has acknowledged, so there is
 /// nothing to wait for.
-fn compare_digest(node: &Node, beat: &v1::Beat) -> Result<(), Ended> {
+fn compare_digest(node: &Node, stream: &mut Stream<'_>, beat: &v1::Beat) -> Result<(), Ended> {
     node.observations.heartbeats.expect(Part::Digest, node.host.boot_us());
     if Part::Digest.is_stopped_by_test() {
         return Ok(());
@@ -456,5 +455,6 @@ fn compare_digest(node: &Node, beat: &v1::Beat) -> Result<(), Ended> {
     is_equal.inspect(|is_equal| node.compared_digest(index, *is_equal));
     // On a saturated link the next heartbeat may take long, which is not this part's fault.
     node.observations.heartbeats.rest(Part::Digest);
-    if is_equal == Some(false) { Err(Ended::Diverged(index)) } else { Ok(()) }
+    stream.has_agreed |= is_equal == Some(true);
+    if is_equal == Some(false) { Err(Ended::Diverged { index, has_agreed: stream.has_agreed }) } else { Ok(()) }
 }

@@ -3,7 +3,8 @@
 
 use crate::lines::Line;
 use crate::node::{self, applied, digest, make, request, until};
-use farshore_meta::kv::{Space, Store};
+use farshore_meta::kv::{Space, StorageError, Store};
+use farshore_meta::{PlantedFault, plant_fault};
 use farshore_primary::raft::MemoryLog;
 use farshore_primary::{Node, local};
 use farshore_types::{Ino, Op};
@@ -27,14 +28,9 @@ async fn law_2_a_mirror_that_differs_says_so_and_is_not_recoverable() {
     request(&us, 2, vec![make("lost")]).await;
     until("the mirror to have all", || applied(&eu) == applied(&us)).await;
     assert!(!diverged(&eu));
-    // A row of the mirror's shared state is lost, as by a fault of its machine; the entries that come after it find out.
-    let key = {
-        let kv = store.read().unwrap();
-        let mut rows = kv.scan(Space::Shared, b"e", Some(b"f")).unwrap();
-        rows.find_map(|row| row.ok().filter(|(key, _)| key.ends_with(b"lost")).map(|(key, _)| key.to_vec())).unwrap()
-    };
+    // The mirror loses a row and its digest follows, as by a bug in apply. So neither side is damaged.
     let mut kv = store.write().unwrap();
-    kv.delete(Space::Shared, &key).unwrap();
+    plant_fault(&mut *kv, PlantedFault::LostEntry(Ino::ROOT, "lost")).unwrap();
     kv.commit().unwrap();
     request(&us, 3, vec![Op::Unlink { parent: Ino::ROOT, name: b"lost".to_vec() }]).await;
     until("the difference to be found", || diverged(&eu)).await;
@@ -55,4 +51,25 @@ async fn law_2_a_mirror_that_does_not_differ_compares_and_goes_on() {
     until("the mirror to have all", || applied(&eu) == applied(&us)).await;
     assert_eq!(digest(&us), digest(&eu));
     assert!(!diverged(&eu));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_2_only_the_side_that_has_lost_a_row_stops() {
+    for wrong in 0..2 {
+        let (us, eu, _) = two_clusters().await;
+        request(&us, 1, vec![make("lost")]).await;
+        until("the mirror to have all", || applied(&eu) == applied(&us)).await;
+        let nodes = [&us, &eu];
+        {
+            let mut kv = nodes[wrong].state.store().write().unwrap();
+            let key = kv.scan(Space::Shared, b"e", Some(b"f")).unwrap().next().unwrap().unwrap().0.to_vec();
+            kv.delete(Space::Shared, &key).unwrap();
+            kv.commit().unwrap();
+        }
+        request(&us, 2, vec![Op::Unlink { parent: Ino::ROOT, name: b"lost".to_vec() }]).await;
+        until("the damaged node to stop", || nodes[wrong].registry.stop_reason().is_some()).await;
+        assert!(StorageError::is_corruption(&nodes[wrong].registry.stop_reason().unwrap()));
+        assert_eq!(nodes[1 - wrong].registry.stop_reason(), None);
+        assert!(!diverged(&eu));
+    }
 }

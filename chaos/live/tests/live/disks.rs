@@ -1,6 +1,8 @@
 //! Disks that lose data, fill up, turn read-only or are replaced. The node reports the problem, the cluster continues, and
 //! the other nodes restore the lost data (laws 24, 25, 28).
 
+mod bits;
+
 use crate::restart::{get, put};
 use farshore_live::world::{PRIMARY, stand};
 use farshore_live::{LoopDisk, Random, World, WorldOptions, require_loop_disks, tree, wait_for};

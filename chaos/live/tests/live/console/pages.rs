@@ -5,8 +5,9 @@ use super::{ONE, browser, go, log_in};
 use farshore_live::browser::Browser;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Crowd, MountSpec, World, WorldOptions, topology, tree, wait_for};
+use farshore_meta::kv::{Lmdb, Store};
+use farshore_meta::{PlantedFault, plant_fault};
 use std::fs;
-use std::os::unix::fs::FileExt;
 
 /// Waits until each of these columns has a cell with this text.
 #[track_caller]
@@ -179,18 +180,15 @@ fn the_page_shows_a_lost_bucket_and_a_lost_region_and_hands_the_volume_over() {
     assert!(["use-a", "euw-a"].iter().all(|node| world.pids()[*node] != before[*node]));
 }
 
-/// Flips a bit of the digest in a node's state, as a bad disk would. The state has it in seven bits a byte, the lowest first.
-fn spoil_digest(world: &World, node: &str) -> Option<()> {
-    let digest: u128 = world.node(node)?["digest"].as_str()?.parse().unwrap();
-    let stored: Vec<u8> = (0..12).map(|at| (digest >> (7 * at)) as u8 | 0x80).collect();
-    let files = fs::read_dir(world.dir().join("nodes").join(node).join("state")).unwrap().flatten();
-    for path in files.map(|file| file.path()).filter(|path| path.is_file()) {
-        let file = fs::File::options().write(true).open(&path).unwrap();
-        for (at, _) in fs::read(&path).unwrap().windows(stored.len()).enumerate().filter(|(_, bytes)| *bytes == stored) {
-            file.write_all_at(&[stored[0] ^ 1], at as u64).unwrap();
-        }
-    }
-    (world.lag_of(MIRROR)["diverged"] == true).then_some(())
+/// Gives the mirror a wrong count and the digest that goes with it, as a bug in apply would.
+fn spoil_mirror(world: &World) {
+    world.kill_node("euw-a");
+    let store = Lmdb::open(&world.dir().join("nodes/euw-a/state")).unwrap();
+    let mut kv = store.write().unwrap();
+    plant_fault(&mut *kv, PlantedFault::Usage { bytes: 1, inodes: 0 }).unwrap();
+    kv.commit().unwrap();
+    drop(store);
+    world.cli(&["up"]);
 }
 
 #[test]
@@ -198,14 +196,16 @@ fn the_page_forbids_a_mirror_that_has_diverged() {
     let mut page = browser();
     let world = World::start(ONE);
     log_in(&mut page, &world, &["--operator"]);
-    wait_for("the mirror to find its digest spoilt", SOON, || spoil_digest(&world, "euw-a"));
+    world.wait_recoverable();
+    spoil_mirror(&world);
+    wait_for("the mirror to diverge", SOON, || (world.lag_of(MIRROR)["diverged"] == true).then_some(()));
     page.shows("#promote", &["No: there is no mirror that may be promoted.", "DIVERGED"]);
     assert_banner(&mut page, "diverged", "bad", &["eu-west has diverged"]);
     page.activate("Switchover");
     page.shows("#outcome", &["It has failed"]);
     assert_eq!(page.evaluate("document.getElementById('confirm').disabled"), true, "a dry run that fails allows nothing");
     assert_accessible(&mut page, "refused");
-    let mismatches = "farshore_mirror_digest_mismatches_total{node=\"euw-a\",region=\"eu-west\"} 1";
+    let mismatches = "farshore_mirror_digest_mismatches_total{node=\"euw-a\",region=\"eu-west\"} 2";
     assert!(super::scrape(&super::address(&world, "\"euw-a\"", "metrics")).contains(mismatches));
 }
 
