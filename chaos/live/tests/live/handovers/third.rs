@@ -57,7 +57,7 @@ fn law_22_a_target_behind_another_needs_force_and_the_other_regions_follow_it() 
     assert_eq!(world.standing(MIRROR).roster.len(), 3, "the old primary is on the roster");
     world.operate(MIRROR, "mirror remove demo --region us-east --destroyed --keep-bucket").done();
     assert_eq!(world.standing(MIRROR).roster.len(), 2);
-    run(&world, MIRROR, "manifest dismiss demo --force");
+    run(&world, MIRROR, "manifest dismiss demo --force --yes");
     world.up();
     assert!(!world.pids().contains_key("use-a"));
     assert_has(&world, MIRROR, "owed");

@@ -108,7 +108,7 @@ fn fail_over_and_back(world: &World, mounts: [&Mount; 2], round: u64) {
     assert_exported(world, &manifest["lines"][0]["epoch"], &names[kept..]);
     run(world, PRIMARY, "failback demo --to us-east --timeout 60s");
     mounts.into_iter().for_each(|mount| assert_eq!(unbroken_prefix(mount, &names), kept));
-    run(world, PRIMARY, "manifest dismiss demo");
+    run(world, PRIMARY, "manifest dismiss demo --yes");
     assert_eq!(complete_manifest(world)["operations"], 0);
 }
 

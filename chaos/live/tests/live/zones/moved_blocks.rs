@@ -89,7 +89,7 @@ fn law_22_the_manifest_follows_lost_transfers_and_keeps_the_blocks_that_another_
     let exported = ["z1/d/old", "z2/b/final", "z2/b/last/e", "z2/b/last/f", "z2/b/last/g", "z2/b/last/h"]
         .map(|name| fs::read_to_string(world.scratch("lost").join("epoch-1").join(name)).unwrap_or_default());
     assert_eq!(exported, ["z1/d/old+", "a/draft", "a/sub/e", "a/sub/f", "c/sub/g", "z2/b/last/h"]);
-    run(&world, MIRROR, "manifest dismiss demo");
+    run(&world, MIRROR, "manifest dismiss demo --yes");
     wait_until("the hold to end", || garbage(&world), |report| !is_held(report));
 }
 
