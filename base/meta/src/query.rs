@@ -23,7 +23,8 @@ pub const MAX_READ_DIR: u32 = 4096;
 pub const MAX_PATH_DEPTH: usize = 4096;
 
 /// Answers a query. `Open` is answered like `GetAttr`, `Close` like `Done`, and `NextMerge` by the first crowded chunk: only the
-/// leader's memory knows which inodes are open and which chunks are leased. `Endangered` lists nothing, since it needs the ledger.
+/// leader's memory knows which inodes are open and which chunks are leased. `Endangered` lists nothing and `DoubtfulSlices` everything,
+/// since they need the ledger.
 pub fn query(kv: &dyn KvRead, query: &Query) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
     query_within(kv, query, Ino::ROOT)
 }
@@ -51,7 +52,7 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
             Ok(QueryReply::Xattrs { version: inode.shown_version(), xattrs: crate::xattrs::all(&kv, *ino, &inode)? })
         }
         Query::ReadDir { ino, after, limit } => read_dir(kv, *ino, after.as_deref(), *limit),
-        Query::Slices { ino, chunk } => slices(kv, *ino, *chunk),
+        Query::Slices { ino, chunk } | Query::DoubtfulSlices { ino, chunk } => slices(kv, *ino, *chunk),
         Query::Seek { ino, offset, target } => {
             let inode = inode(kv, *ino)?;
             let (size, _) = take_content(&mut inode.clone())?;

@@ -425,6 +425,11 @@ pub enum Query {
         ino: Ino,
         lock: crate::FileLock,
     },
+    /// Like [`Query::Slices`], but has no extents if the cluster knows that a bucket has all their blocks (law 35).
+    DoubtfulSlices {
+        ino: Ino,
+        chunk: u32,
+    },
 }
 
 /// One entry of a directory.

@@ -176,6 +176,7 @@ macro_rules! subject {
             | Query::Usage { ino }
             | Query::ReadDir { ino, .. }
             | Query::Slices { ino, .. }
+            | Query::DoubtfulSlices { ino, .. }
             | Query::TestLock { ino, .. }
             | Query::Seek { ino, .. }
             | Query::Sources { ino, .. }

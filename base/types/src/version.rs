@@ -42,7 +42,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
         ),
         4 => Some(
             "A token for a directory can change a file however many hard links it has, and however deep it lies. \
-             A former owner's late chmod cannot reopen a directory. \
+             A former owner's late chmod cannot reopen a directory. A lost block does not slow the fsync of other files. \
              A conditional DELETE at a gateway notices a write that a mount makes at the same moment. \
              A read-only token can take shared locks, and a lock on a mount of a mirror waits for those of writers. \
              A mirror's recovery point keeps moving while a file is overwritten faster than it is copied.",
@@ -170,7 +170,7 @@ impl Query {
     pub fn since(&self) -> u32 {
         match self {
             Query::Usage { .. } => crate::quota::QUOTAS_SINCE,
-            Query::TestLock { .. } => 4,
+            Query::TestLock { .. } | Query::DoubtfulSlices { .. } => 4,
             Query::Seek { .. } => 2,
             Query::Lookup { .. }
             | Query::GetAttr { .. }

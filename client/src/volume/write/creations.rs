@@ -326,6 +326,7 @@ impl Creations {
             Query::GetAttr { ino } | Query::Parent { ino } => creation.inode.ino == *ino || creation.parent == *ino,
             Query::Open { ino }
             | Query::Slices { ino, .. }
+            | Query::DoubtfulSlices { ino, .. }
             | Query::PathOf { ino }
             | Query::ReadLink { ino }
             | Query::Xattrs { ino } => creation.inode.ino == *ino,

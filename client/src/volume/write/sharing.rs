@@ -84,12 +84,13 @@ impl Volume {
         // The cache keeps slices only together with current attributes.
         self.committed_attr_of(source.inode()).await?;
         let views = self.slices_of(source.inode(), (start / CHUNK_SIZE) as u32).await?;
+        let wanted = (range.start - start) as u32..(range.end - start).min(CHUNK_SIZE) as u32;
+        let may_share = self.may_share((source.ino(), (start / CHUNK_SIZE) as u32), wanted.clone()).await?;
         // A query that waits through a failover is answered from the new history (law 9).
         self.valid(source)?;
         self.valid(target)?;
-        let wanted = (range.start - start) as u32..(range.end - start).min(CHUNK_SIZE) as u32;
         let context = || format!("share a range of {} with {}", source.ino(), target.ino());
-        let planned = if self.may_share(&views, wanted.clone()).await? { plan(&views, wanted, to) } else { None };
+        let planned = if may_share { plan(&views, wanted, to) } else { None };
         let (ranges, bytes) = planned.ok_or_else(|| FsError::refused(ErrorKind::TooManyLinks, context()))?;
         self.resize(target.inode(), share(source, target, ranges), context).await?;
         Ok(bytes)

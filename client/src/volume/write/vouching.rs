@@ -1,6 +1,7 @@
 //! Looks for the blocks that a copy or an fsync vouches for, while the cluster says that some may be lost (law 35).
 //!
-//! Caches do not count, because only a bucket keeps a block. A healthy volume costs no request.
+//! Caches do not count, because only a bucket keeps a block. A healthy volume costs no request. Otherwise the cluster says
+//! which chunks are in doubt, and only their blocks are looked for.
 
 use crate::error::{FsError, FsErrorKind};
 use crate::layout::{BlockRef, Fragment, segments};
@@ -11,7 +12,7 @@ use crate::volume::names::entries::unexpected;
 use crate::volume::read::blocks::Access;
 use crate::volume::read::blocks::BlockError;
 use farshore_macros::boxed;
-use farshore_types::{CHUNK_SIZE, ErrorKind, ExtentView, Ino, InodeFlags, Locked, NodeKind, Query, QueryReply};
+use farshore_types::{CHUNK_SIZE, ErrorKind, Ino, InodeFlags, Locked, NodeKind, Query, QueryReply};
 use futures::StreamExt;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -160,21 +161,18 @@ impl Volume {
     }
 
     /// Whether a range of a chunk may be shared. Otherwise its bytes must be read, which finds them elsewhere or fails.
-    pub(super) async fn may_share(&self, views: &[ExtentView], range: Range<u32>) -> Result<bool, FsError> {
-        Ok(!self.session.may_lack_blocks() || self.lacking_here(&self.fragments_in(views, range)?).await.is_empty())
+    pub(super) async fn may_share(&self, (ino, chunk): (Ino, u32), range: Range<u32>) -> Result<bool, FsError> {
+        Ok(!self.session.may_lack_blocks()
+            || self.lacking_here(&self.doubtful_fragments(ino, chunk, range).await?).await.is_empty())
     }
 
     /// The bytes were written after at least so many `failovers`. Only a later one makes a bucket that does not answer count as lost.
     #[boxed]
     async fn vouch_for(&self, ino: Ino, range: Range<u64>, failovers: u32) -> Result<(), FsError> {
         for chunk in range.start / CHUNK_SIZE..range.end.div_ceil(CHUNK_SIZE) {
-            let (start, context) = (chunk * CHUNK_SIZE, || format!("slices of chunk {chunk} of {ino}"));
-            let views = match self.ask_primary(Query::Slices { ino, chunk: chunk as u32 }, context).await? {
-                QueryReply::Slices(views) => views,
-                other => return Err(unexpected(&other, context())),
-            };
+            let start = chunk * CHUNK_SIZE;
             let inside = range.start.saturating_sub(start) as u32..(range.end - start).min(CHUNK_SIZE) as u32;
-            let fragments = self.fragments_in(&views, inside)?;
+            let fragments = self.doubtful_fragments(ino, chunk as u32, inside).await?;
             for block in self.lacking_here(&fragments).await {
                 if let Err(error) = self.blocks.fetch_uncached(&block).await
                     && (error == BlockError::Absent || self.session.failovers() > failovers)
@@ -198,9 +196,16 @@ impl Volume {
         self.gather(ino, own.collect(), &mut vec![0; block.key.size as usize], Access::Random).await.lost.is_empty()
     }
 
-    fn fragments_in(&self, views: &[ExtentView], range: Range<u32>) -> Result<Vec<Fragment>, FsError> {
+    /// The fragments in a range of a chunk; none if the cluster knows that a bucket has all blocks of the chunk.
+    async fn doubtful_fragments(&self, ino: Ino, chunk: u32, range: Range<u32>) -> Result<Vec<Fragment>, FsError> {
+        let (doubtful, context) = (Query::DoubtfulSlices { ino, chunk }, || format!("slices of chunk {chunk} of {ino}"));
+        let query = if self.session.knows(doubtful.since()) { doubtful } else { Query::Slices { ino, chunk } };
+        let views = match self.ask_primary(query, context).await? {
+            QueryReply::Slices(views) => views,
+            other => return Err(unexpected(&other, context())),
+        };
         let found =
-            segments(views, range.start, range.end, self.record.block_size).map_err(|error| FsError::io(error.to_string()))?;
+            segments(&views, range.start, range.end, self.record.block_size).map_err(|error| FsError::io(error.to_string()))?;
         Ok(found.iter().filter_map(|segment| segment.fragment(segment.at)).collect())
     }
 

@@ -8,7 +8,10 @@ use crate::replicate::sources::{Evidence, unbacked};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::WriteOffState;
 use farshore_types::loss::ByteRange;
-use farshore_types::{BlockKey, ExtentView, Ino, LogIndex, Query, QueryReply, Reason, Span, file_offset, visible_spans};
+use farshore_types::{
+    BlockKey, ExtentView, Ino, LogIndex, Presence, Query, QueryReply, Reason, SliceId, Span, blocks_of, file_offset,
+    visible_spans,
+};
 use farshore_wire::admin::ExtendedAnswer;
 use farshore_wire::handover::{LackingBlock, LackingCursor};
 use std::ops::Range;
@@ -24,8 +27,7 @@ impl crate::Node {
     /// Whether some files may have blocks that no bucket has: this cluster's bucket has lost some, or still lacks some from before a
     /// failover, or a worker has found one nowhere (law 35).
     pub(crate) fn may_lack_blocks(&self) -> Result<bool, crate::Stopped> {
-        let is_missed = |status: &crate::MirrorStatus| status.figures.failing.contains_key(Reason::NoSource.label());
-        if self.observations.mirrors().values().any(is_missed) {
+        if self.missed_above().is_some() {
             return Ok(true);
         }
         // A client may use a moved file without the zone that has issued its slices, but every client hears zone 0.
@@ -41,6 +43,33 @@ impl crate::Node {
             let owes_older = marks.oldest_owed.zip(failover).is_some_and(|((added, _), failover)| added <= failover.start);
             Ok(owes_older || marks.damaged > 0 || marks.written_off > 0)
         })
+    }
+
+    /// If a mirror's worker has found a block nowhere: an index above which that block was added. This cluster's ledger may not know of it.
+    fn missed_above(&self) -> Option<LogIndex> {
+        let mirrors = self.observations.mirrors();
+        let missing = mirrors.values().filter(|status| status.figures.failing.contains_key(Reason::NoSource.label()));
+        let is_sound = |status: &crate::MirrorStatus| status.figures.blocks_damaged == 0;
+        missing.map(|status| LogIndex(status.figures.data_synced.filter(|_| is_sound(status)).unwrap_or(0))).min()
+    }
+
+    /// Whether this cluster's bucket is known to have all blocks of these extents, so that no client has to look for them. The ledger
+    /// speaks only for the slices of its own zone (law 44).
+    pub(crate) fn has_all_blocks(&self, kv: &dyn KvRead, extents: &[ExtentView]) -> Result<bool, StorageError> {
+        let (header, missed_above) = (farshore_meta::header(kv)?, self.missed_above());
+        let Some(home) = farshore_syncer::home(kv)? else { return Ok(false) };
+        for slice in extents.iter().map(|extent| &extent.slice).filter(|slice| slice.id != SliceId::HOLE) {
+            let record = farshore_meta::slice_record(kv, slice.id)?.filter(|_| header.owns_slice(slice.id));
+            if record.is_none_or(|record| missed_above.is_some_and(|above| record.added > above)) {
+                return Ok(false);
+            }
+            for block in blocks_of(slice.id, slice.size, home.block_size) {
+                if farshore_syncer::presence(kv, block)? != Presence::Present {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 }
 

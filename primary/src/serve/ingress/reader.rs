@@ -215,6 +215,11 @@ fn answer(node: &Arc<Node>, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Opti
     }
     let result = farshore_meta::query_within(kv, &asked.query, asked.grant.root)?;
     let result = asked.capabilities.downgrade_answer(&asked.query, result);
+    if let (Query::DoubtfulSlices { .. }, Ok(QueryReply::Slices(extents))) = (&asked.query, &result)
+        && node.has_all_blocks(kv, extents)?
+    {
+        return Ok(Some(Ok(QueryReply::Slices(vec![]))));
+    }
     if let (&Query::TestLock { ino, lock }, Ok(QueryReply::TestLock { against: Some(_), .. })) = (&asked.query, &result) {
         farshore_meta::held_against(kv, ino, lock)?.iter().for_each(|held| node.registry.needs_end_of(held.session));
     }

@@ -140,3 +140,8 @@ fn law_26_the_rows_of_a_snapshot_have_golden_bytes_in_each_of_its_states() {
     h.control(schedule()).unwrap();
     assert_eq!(rows_with(&h, &["P", "b", "n"]), "P  1003\nP 0168 100168012f3c020000\n");
 }
+
+#[test]
+fn law_26_the_query_for_doubtful_slices_has_golden_bytes() {
+    assert_eq!(hex(&postcard::to_stdvec(&Query::DoubtfulSlices { ino: Ino(7), chunk: 2 }).unwrap()), "110702");
+}

@@ -41,6 +41,9 @@ fn law_35_after_a_failover_at_metadata_no_copy_and_no_fsync_vouches_for_an_absen
     assert_eq!(["lost", "whole"].map(|name| copy(name).status.success()), [false, true]);
     let cloned = world.operate(MIRROR, "clone demo:/lost demo:/twin");
     assert!(!cloned.status.success() && cloned.stderr.contains("is lost"), "{cloned:?}");
+    world.kill_bucket(MIRROR);
+    assert!(syncs("whole.copy"), "the cluster knows the blocks of this file, so nobody asks a bucket");
+    world.start_bucket(MIRROR);
 
     world.operate(MIRROR, "snapshot create demo damaged").done();
     write_durably(&mount.join("open"), b"new").unwrap();
