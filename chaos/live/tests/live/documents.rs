@@ -292,7 +292,8 @@ fn the_runbook_replication_stuck_works() {
 fn the_runbook_region_lost_works() {
     let environment = rehearse("region-lost");
     let manifest = std::fs::read_to_string(environment.world.dir().join("loss.jsonl")).unwrap();
-    assert!(manifest.lines().any(|line| line.contains("\"absent\"") && line.contains("new\"")), "{manifest}");
+    assert!(manifest.lines().any(|line| line.contains("\"write\"") && line.contains("new\"")), "{manifest}");
+    assert!(!manifest.contains("\"absent\""), "{manifest}");
 }
 
 #[test]
