@@ -16,7 +16,7 @@ use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::layout::BlockRef;
 use bytes::Bytes;
-use farshore_objects::{Bucket, BucketError};
+use farshore_objects::{Bucket, BucketError, PutOutcome};
 use farshore_types::{BlockKey, BucketId, BucketIdentity, Incarnation, Locked, VolumeRecord};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -250,7 +250,7 @@ impl Site {
     }
 
     /// Stores a block, in a slot of this bucket. If the object exists already, its content must be the same (law 16).
-    pub async fn put(&self, slot: &Slot, key: &BlockKey, data: Bytes, crc32c: u32) -> Result<(), BucketError> {
+    pub async fn put(&self, slot: &Slot, key: &BlockKey, data: Bytes, crc32c: u32) -> Result<PutOutcome, BucketError> {
         self.counters.bucket_put();
         let name = object_name(&self.volume, key);
         let result = slot.run(data.len() as u64, BucketError::is_transient, self.bucket.put_new(&name, data, crc32c)).await;
@@ -258,7 +258,7 @@ impl Site {
         if matches!(result, Err(BucketError::Conflict { .. })) {
             self.counters.health.conflict(*key);
         }
-        result.map(drop)
+        result
     }
 
     /// Deletes a block. An absent one counts as deleted.

@@ -5,21 +5,21 @@ use super::ids::Issued;
 use super::upload::SliceUpload;
 use crate::error::FsError;
 use bytes::Bytes;
-use farshore_types::BlockKey;
 use farshore_types::zone::ZoneId;
+use farshore_types::{BlockKey, Locked};
 use std::sync::Arc;
 
 pub(crate) struct SliceStream {
     zone: ZoneId,
     uploads: Arc<Uploads>,
     upload: Arc<SliceUpload>,
-    lengths: Vec<u32>,
+    blocks: usize,
     checksums: Vec<u32>,
 }
 
 impl SliceStream {
     pub fn new(zone: ZoneId, uploads: Arc<Uploads>) -> SliceStream {
-        SliceStream { zone, uploads, upload: Arc::default(), lengths: vec![], checksums: vec![] }
+        SliceStream { zone, uploads, upload: Arc::default(), blocks: 0, checksums: vec![] }
     }
 
     /// Uploads the next block, and waits until the bucket has it. All but the last have the volume's block size.
@@ -30,11 +30,10 @@ impl SliceStream {
     /// As [`SliceStream::push`] for several blocks, which are uploaded at the same time.
     pub async fn push_all(&mut self, blocks: Vec<Bytes>) -> Result<(), FsError> {
         for block in blocks {
-            let index = self.lengths.len() as u32;
-            self.lengths.push(block.len() as u32);
-            self.uploads.start(self.zone, &self.upload, index, block);
+            self.uploads.start(self.zone, &self.upload, self.blocks as u32, block);
+            self.blocks += 1;
         }
-        self.checksums = self.uploads.wait(&self.upload, self.lengths.len()).await?;
+        self.checksums = self.uploads.wait(&self.upload, self.blocks).await?;
         Ok(())
     }
 
@@ -45,9 +44,18 @@ impl SliceStream {
 
     /// Deletes the blocks, because the cluster has refused the slice, or no commit of it was ever sent (law 17).
     pub async fn withdraw(self) {
-        let Some(slice) = self.upload.id() else { return };
-        for (index, size) in (0..).zip(self.lengths) {
-            self.uploads.withdraw(&BlockKey { slice, index, size }).await;
+        let created = self.upload.created.locked().clone();
+        self.uploads.withdraw(&created).await;
+    }
+}
+
+impl Uploads {
+    /// Deletes objects that this client has made, and whose commit was refused or never sent. They stay if the bucket does not answer.
+    pub async fn withdraw(&self, created: &[BlockKey]) {
+        for block in created {
+            if let Err(error) = self.stores().first().delete(block).await {
+                tracing::debug!(%block, "an object that no file names stays in the bucket: {error}");
+            }
         }
     }
 }

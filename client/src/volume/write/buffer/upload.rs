@@ -24,7 +24,7 @@ use crate::volume::write::staging::{self, Staging};
 use bytes::Bytes;
 use farshore_codec::{CodecError, Encoding};
 use farshore_macros::SendSync;
-use farshore_objects::BucketError;
+use farshore_objects::{BucketError, PutOutcome};
 use farshore_types::zone::ZoneId;
 use farshore_types::{BlockKey, CODECS_SINCE, Compression, Locked, SliceId, join_checksums};
 use futures::FutureExt;
@@ -119,6 +119,8 @@ pub(super) struct SliceUpload {
     blocks: Mutex<Vec<State>>,
     /// An object with this slice id has other content, so the id must not be used again.
     has_conflict: AtomicBool,
+    /// The objects that this upload has made. Any other one under its id may belong to a copy of the cluster (law 19).
+    pub created: Mutex<Vec<BlockKey>>,
     /// Set if the bytes were stored in a pack instead.
     pub packed: OnceLock<Part>,
 }
@@ -340,7 +342,8 @@ impl Uploads {
         let key = BlockKey { slice: issued.id, index, size: data.len() as u32 };
         let stored = self.encode(upload, key, data).await?;
         let block = BlockRef { key, crc32c: crc32c::crc32c(&stored), stored_length: stored.len() as u32 };
-        self.watched(slot, acked_max, first.put(slot, &key, stored.clone(), block.crc32c)).await?;
+        let outcome = self.watched(slot, acked_max, first.put(slot, &key, stored.clone(), block.crc32c)).await?;
+        upload.created.locked().extend((outcome == PutOutcome::Created).then_some(key));
         if self.options.cache_whole || key.size < self.block_size {
             self.cache.remember(block, &stored);
         }
@@ -474,23 +477,19 @@ impl Uploads {
         self.ids.discard();
     }
 
-    /// Uploads a slice that is in no write buffer. Returns its checksums, and its id, which must be kept until the commit is
-    /// answered.
-    pub async fn store(self: &Arc<Self>, zone: ZoneId, blocks: &[Bytes]) -> Result<(Issued, Vec<u32>), FsError> {
+    /// Uploads a slice that is in no write buffer. Returns its checksums, its id, which must be kept until the commit is
+    /// answered, and the objects that it has made.
+    pub async fn store(self: &Arc<Self>, zone: ZoneId, blocks: &[Bytes]) -> Result<(Issued, Vec<u32>, Vec<BlockKey>), FsError> {
         loop {
             let upload = Arc::new(SliceUpload::default());
             match self.finish(zone, &upload, blocks).await {
                 Err(_) if self.is_void(&upload) => {}
                 Err(error) => return Err(error),
-                Ok((_, checksums)) => return Ok((upload.issued().expect("the upload has an id, since it is done"), checksums)),
+                Ok((_, checksums)) => {
+                    let issued = upload.issued().expect("the upload has an id, since it is done");
+                    return Ok((issued, checksums, upload.created.locked().clone()));
+                }
             }
-        }
-    }
-
-    /// Deletes a block whose commit was refused or never sent: nobody else knows its id. The block stays if the bucket does not answer.
-    pub async fn withdraw(&self, block: &BlockKey) {
-        if let Err(error) = self.stores.first().delete(block).await {
-            tracing::debug!(%block, "an object that no file names stays in the bucket: {error}");
         }
     }
 }

@@ -260,7 +260,7 @@ impl Volume {
                     break;
                 }
                 let Some((record, data)) = read(directory, file, serial).await? else { continue };
-                let (of, checksums) = self.uploads.store(self.session.zone_of(ino.0), &self.cut_blocks(&data)).await?;
+                let (of, checksums, _) = self.uploads.store(self.session.zone_of(ino.0), &self.cut_blocks(&data)).await?;
                 let id = of.id;
                 // The id stays open until the commit is answered.
                 issued.push(of);

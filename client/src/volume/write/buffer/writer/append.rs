@@ -7,7 +7,7 @@ use crate::volume::write::buffer::pending::PendingSlice;
 use crate::volume::write::buffer::tails::LastSlice;
 use crate::volume::write::staging::Sent;
 use bytes::{Bytes, BytesMut};
-use farshore_types::{BlockKey, ErrorKind, NewSlice, Op, Reply, SliceId, file_offset};
+use farshore_types::{ErrorKind, NewSlice, Op, Reply, SliceId, file_offset};
 
 /// An append that was sealed, so that it does not grow any more. Its upload has not begun.
 struct Append {
@@ -65,7 +65,7 @@ impl Writer {
     ) -> Result<bool, FsError> {
         let Append { serial, chunk, position, clear_set_id, is_appended, .. } = append;
         let (session, size) = (&self.uploads.session, blocks.iter().map(|block| block.len() as u32).sum());
-        let (issued, checksums) = self.uploads.store(self.zone(), &blocks).await?;
+        let (issued, checksums, created) = self.uploads.store(self.zone(), &blocks).await?;
         if !self.uploads.is_current(&issued) {
             return Ok(false);
         }
@@ -92,8 +92,8 @@ impl Writer {
                 // Whatever the reason is, the ordinary commit follows.
                 self.uploads.commit_failed(OpError::Refused(kind));
                 // After a conflict a file has a slice with this id, and perhaps these objects.
-                for (index, block) in (0..).zip(&blocks).filter(|_| kind != ErrorKind::SliceConflict) {
-                    self.uploads.withdraw(&BlockKey { slice: id, index, size: block.len() as u32 }).await;
+                if kind != ErrorKind::SliceConflict {
+                    self.uploads.withdraw(&created).await;
                 }
                 Ok(false)
             }
