@@ -93,7 +93,7 @@ pub use moves::samples::{Way, inode_count, sample_inodes, way_to};
 pub use moves::{Prepared, Visit, is_balancing, last_transfer, moves, open_transfer, prepared, visits};
 pub use packs::{is_pack_within, pack_page, packs_to_repack, sparse_pack};
 pub use parts::{PartRole, abandoned_holds, has_junction, is_pinned, parts, spans_zones};
-pub use paths::{LastPaths, MAX_PATH_BYTES, path_of, resolve, resolve_below, resolve_in_zone};
+pub use paths::{LastPaths, MAX_PATH_BYTES, PathPage, all_paths, path_of, resolve, resolve_below, resolve_in_zone};
 #[cfg(feature = "planted-faults")]
 pub use plant::{MetaFault, set_meta_fault};
 pub use query::{

@@ -3,8 +3,9 @@
 
 use crate::inode::Inode;
 use crate::key;
-use crate::kv::{KvRead, StorageError};
+use crate::kv::{KvRead, Space, StorageError};
 use crate::moves::places::name_elsewhere;
+use crate::packed::{self, Unpack};
 use crate::parts::{has_junction, top_named};
 use crate::query::{MAX_PATH_DEPTH, a_parent, query};
 use crate::row::Dentry;
@@ -58,6 +59,36 @@ pub fn resolve_below(kv: &dyn KvRead, top: Ino, path: &[u8]) -> Result<Result<Re
 /// One path of an inode; `None` only if no path leads to it. The path of an inode in another zone is its hidden name.
 pub fn path_of(kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
     path_with(kv, &Names::new(), ino)
+}
+
+/// A page of [`all_paths`]. `next` is the number of links before the next one.
+pub struct PathPage {
+    pub paths: Vec<(Ino, Vec<u8>)>,
+    pub next: Option<usize>,
+}
+
+/// The paths of all links that these inodes have in this zone, after the first `skipped` links. A page ends at [`MAX_PATH_BYTES`].
+pub fn all_paths(kv: &dyn KvRead, inos: &[Ino], skipped: usize) -> Result<PathPage, StorageError> {
+    let (mut paths, mut passed, mut bytes) = (vec![], 0, 0);
+    for &ino in inos {
+        // The keys of the index are `ino parent name`.
+        let prefix = packed::id(ino.0);
+        for row in kv.scan(Space::Names, &prefix, None)? {
+            let Some(mut link) = row?.0.strip_prefix(&*prefix).map(Unpack) else { break };
+            if bytes >= MAX_PATH_BYTES {
+                return Ok(PathPage { paths, next: Some(passed) });
+            }
+            passed += 1;
+            let (Some(parent), name) = (link.id().map(Ino).filter(|_| passed > skipped), link.rest()) else { continue };
+            if is_named(kv, (parent, name), ino)?
+                && let Some(path) = path_with(kv, &Names::from([(ino, (parent, name.to_vec()))]), ino)?
+            {
+                bytes += path.len() + size_of::<(Ino, Vec<u8>)>();
+                paths.push((ino, path));
+            }
+        }
+    }
+    Ok(PathPage { paths, next: None })
 }
 
 /// Like [`path_of`], but the names in `instead` override those in the state.

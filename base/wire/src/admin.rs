@@ -5,7 +5,7 @@ mod extended;
 mod members;
 mod status;
 
-pub use extended::{ExtendedAnswer, ExtendedCall};
+pub use extended::{ExtendedAnswer, ExtendedCall, OWED_MAX, OwedCursor};
 pub use members::{MemberView, MembersView, NewMember};
 pub use status::{CallView, ClusterStatus, Health};
 

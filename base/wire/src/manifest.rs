@@ -38,6 +38,8 @@ pub struct Manifest {
     pub xattrs: Vec<LostXattrs>,
     /// A lower bound on the lost entries that no cluster has recorded. An entry has up to 256 operations, or none.
     pub unread_entries: u64,
+    /// The paths that the files of the operations have in the history that is kept. A merge leaves this empty.
+    pub kept_paths: BTreeMap<Ino, BTreeSet<Vec<u8>>>,
     /// The clusters that may know of more losses.
     pub unread_clusters: Vec<ClusterId>,
 }
@@ -94,6 +96,7 @@ impl Manifest {
         let (branched, others): (Vec<&LostTail>, Vec<&LostTail>) = tails.iter().copied().partition(is_branch);
         let unread_of_branches = branched.iter().map(|tail| tail.read_after.0 - tail.after.0).max().unwrap_or(0);
         Manifest {
+            kept_paths: BTreeMap::new(),
             chunks: last_of(chunks, |chunk| (chunk.end, chunk.attr.ino, chunk.chunk), (&others, &branched)),
             xattrs: last_of(xattrs, |of| (of.end, of.ino, 0), (&others, &branched)),
             operations,

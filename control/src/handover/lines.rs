@@ -59,6 +59,9 @@ pub struct ZonedLine<'a> {
     /// For an operation of a volume with several zones: the one in which its `index` and `sequence` count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<u16>,
+    /// For a change of a file's content or attributes: its names besides `path` in the history that is kept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_paths: Vec<String>,
 }
 
 pub fn verb(op: &LostOperation) -> String {
@@ -106,10 +109,14 @@ impl Losses {
         self.manifest.changes.iter().map(Change::from).collect()
     }
 
-    /// Adds the zones to all of [`Losses::operations`] or of [`Losses::lines`].
+    /// Adds the zones and the further names to all of [`Losses::operations`] or of [`Losses::lines`].
     pub fn with_zones<'a>(&'a self, lines: impl Iterator<Item = Line<'a>>) -> impl Iterator<Item = ZonedLine<'a>> {
-        let mut zones = self.zones.iter().map(|zone| zone.0);
-        lines.map(move |line| ZonedLine { zone: if matches!(line, Line::Operation { .. }) { zones.next() } else { None }, line })
+        let (mut zones, mut operations) = (self.zones.iter().map(|zone| zone.0), self.manifest.operations.iter());
+        lines.map(move |line| {
+            let op = if matches!(line, Line::Operation { .. }) { operations.next() } else { None };
+            let other_paths = op.into_iter().flat_map(|op| self.other_paths(op)).map(name::text).collect();
+            ZonedLine { zone: op.and_then(|_| zones.next()), other_paths, line }
+        })
     }
 
     /// All lines of an export.

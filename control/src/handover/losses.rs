@@ -8,11 +8,13 @@ use super::{bounded, changes};
 use crate::Error;
 use crate::buckets::Buckets;
 use crate::text::{bytes, known};
+use farshore_macros::boxed;
+use farshore_types::loss::{LostOperation, Verb};
 use farshore_types::name::quoted;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
-use farshore_types::{ClusterId, Lineage, MACHINE_VERSION, Role, rfc3339};
-use farshore_wire::admin::AdminAnswer;
+use farshore_types::{ClusterId, Ino, Lineage, MACHINE_VERSION, Role, rfc3339};
+use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::handover::{HandoverCall, Standing};
 use farshore_wire::manifest::{Manifest, Part};
@@ -20,6 +22,12 @@ use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
+
+/// The operations that change a file under all its names.
+const OF_INODES: [Verb; 6] = [Verb::Write, Verb::Truncate, Verb::SetAttr, Verb::SetXattr, Verb::RemoveXattr, Verb::SetFlags];
+/// Most further names of a file in a row of the table, and most inodes whose names one call asks for.
+const OTHER_PATHS_SHOWN: usize = 3;
+const ASKED_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
@@ -74,12 +82,42 @@ impl Losses {
             losses.add_zones(clusters, &parts, standing, how.announces_lineage).await?;
         }
         losses.manifest.keep_changed_inodes();
+        losses.add_kept_paths(clusters, primary).await?;
         losses.is_open |= losses.manifest != Manifest::default();
         drop(progress);
         if failover.is_some() {
             losses.absent = absent::list(clusters, primary, failover, Some(buckets)).await;
         }
         Ok(losses.with_silent(&standing.roster))
+    }
+
+    /// Asks the primary for all names of the files that lost operations have changed. The record of an operation has only one, which the
+    /// failover may have undone. Any zone may have the file, because its move may be undone too.
+    #[boxed]
+    async fn add_kept_paths(&mut self, clusters: &Clusters, primary: &RegionSpec) -> Result<(), Error> {
+        let of = |verbs: &[Verb]| {
+            BTreeSet::from_iter(self.manifest.operations.iter().filter(|op| verbs.contains(&op.verb)).filter_map(|op| op.ino))
+        };
+        // After a return from older disks, another file may have the number of one that was lost.
+        let inos =
+            Vec::from_iter(of(&OF_INODES).difference(&of(&[Verb::Create, Verb::Mkdir, Verb::Symlink, Verb::Clone])).copied());
+        if inos.is_empty() {
+            return Ok(());
+        }
+        let (further, mut names) = (clusters.further_zones(primary).await?, clusters.observer.path_names(primary));
+        for asked in Vec::from_iter(std::iter::once(clusters).chain(&further)) {
+            for (ino, path) in all_paths(asked, primary, &inos).await? {
+                let path = if further.is_empty() { path } else { names.of(asked.deployment.zone(), &path).await };
+                self.manifest.kept_paths.entry(ino).or_default().insert(path);
+            }
+        }
+        names.check()
+    }
+
+    /// The names besides its own path under which the kept history has the file that an operation has changed.
+    pub(super) fn other_paths<'a>(&'a self, op: &'a LostOperation) -> impl Iterator<Item = &'a [u8]> {
+        let kept = op.ino.filter(|_| OF_INODES.contains(&op.verb)).and_then(|ino| self.manifest.kept_paths.get(&ino));
+        kept.into_iter().flatten().map(Vec::as_slice).filter(move |path| Some(*path) != op.path.as_deref())
     }
 
     /// Counts each silent cluster as unread, because it may have been promoted without the other clusters' knowledge.
@@ -135,6 +173,8 @@ impl Losses {
         bounded(&head, &self.manifest.operations, &self.lister(), |op| {
             let path = op.path.as_deref().map_or_else(|| known(op.ino, |ino| format!("(inode {ino})")), quoted);
             let to = op.to.as_deref().map(|to| format!(" -> {}", quoted(to))).unwrap_or_default();
+            let mut others = self.other_paths(op);
+            let also: String = others.by_ref().take(OTHER_PATHS_SHOWN).map(|path| format!(", also {}", quoted(path))).collect();
             vec![
                 op.epoch.number.to_string(),
                 rfc3339(op.time.0),
@@ -142,7 +182,7 @@ impl Losses {
                 String::from(if op.acknowledged { "acknowledged" } else { "in doubt" }),
                 verb(op),
                 render_ranges(&op.ranges),
-                path + &to,
+                path + &to + &also + if others.next().is_some() { " and more" } else { "" },
             ]
         })
     }
@@ -182,6 +222,26 @@ async fn recorded(clusters: &Clusters, region: &RegionSpec, announce: Option<&Li
         return Some(first);
     }
     clusters.watch(region, announce, NEEDED, is_ready).await.or(Some(first))
+}
+
+/// The paths of all links that these inodes have in one zone; none if its leader is of a release that cannot tell.
+async fn all_paths(zone: &Clusters, region: &RegionSpec, inos: &[Ino]) -> Result<Vec<(Ino, Vec<u8>)>, AdminError> {
+    let mut all = vec![];
+    for some in inos.chunks(ASKED_MAX) {
+        let mut page = Some(0);
+        while let Some(skipped) = page {
+            match zone.ask_extended_with_retry(region, &ExtendedCall::AllPaths { inos: some.to_vec(), skipped }, NEEDED).await {
+                Ok(ExtendedAnswer::AllPaths { paths, next }) => {
+                    all.extend(paths);
+                    page = next;
+                }
+                Ok(other) => return Err(unexpected(&region.name, &other)),
+                Err(error) if error.is_unknown_call() => return Ok(all),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(all)
 }
 
 /// Merges the parts of one zone. `standing` is the primary's.

@@ -7,6 +7,7 @@ mod buckets;
 mod lag;
 mod node_log;
 mod outage;
+mod owed;
 mod status;
 mod summary;
 #[cfg(test)]
@@ -315,9 +316,12 @@ impl Observer {
     /// Asks the cluster of `keeper` about one region's ledger.
     #[boxed]
     pub async fn replication_of(&self, region: &RegionSpec, keeper: &RegionSpec, limit: u32) -> RegionReplication {
-        let call = AdminCall::ReplicationStatus { limit, region: region.nodes.is_empty().then(|| region.name.clone()) };
-        match self.ask_zones(keeper, &call).await {
-            Ok(AdminAnswer::Replication(view)) => RegionReplication::Known(Box::new(view)),
+        let name = region.nodes.is_empty().then(|| region.name.clone());
+        match self.ask_zones(keeper, &AdminCall::ReplicationStatus { limit, region: name.clone() }).await {
+            Ok(AdminAnswer::Replication(mut view)) => match self.list_owed(&mut view, (keeper, name), limit as usize).await {
+                Ok(()) => RegionReplication::Known(Box::new(view)),
+                Err(error) => unknown(&region.name, &error),
+            },
             Ok(other) => unknown(&region.name, &unexpected(&region.name, &other)),
             Err(error) => unknown(&region.name, &error),
         }

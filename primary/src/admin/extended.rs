@@ -19,6 +19,7 @@ impl Admin {
         self.consensus.confirm_lead().await?;
         if let ExtendedCall::Parts { .. }
         | ExtendedCall::Paths { .. }
+        | ExtendedCall::AllPaths { .. }
         | ExtendedCall::Resolve { .. }
         | ExtendedCall::PathsBeforeRemoval { .. }
         | ExtendedCall::Walk { .. } = call
@@ -49,6 +50,8 @@ impl Admin {
             ExtendedCall::Parts { after } => self.parts(after),
             ExtendedCall::Paths { inos } => self.paths(inos, farshore_meta::path_of),
             ExtendedCall::PathsBeforeRemoval { inos } => self.paths(inos, farshore_meta::path_before_removal),
+            ExtendedCall::AllPaths { inos, skipped } => self.all_paths(&inos, skipped),
+            ExtendedCall::Owed { region, from } => Box::pin(self.owed_page(region, from)).await,
             ExtendedCall::Walk { path, after } => self.walk(&path, after, grant.root),
             ExtendedCall::Loans { from } => self.loans(from),
             ExtendedCall::UnknownLoans { borrower, loans } => self.unknown_loans(borrower, loans),

@@ -38,6 +38,14 @@ impl Admin {
         Ok(ExtendedAnswer::Paths { paths })
     }
 
+    pub(super) fn all_paths(&self, inos: &[Ino], skipped: usize) -> Result<ExtendedAnswer, Failure> {
+        if inos.len() > PATHS_MAX {
+            return Err(Failure::Message(format!("ask for at most {PATHS_MAX} paths at once")));
+        }
+        let farshore_meta::PathPage { paths, next } = self.state.read(|kv| farshore_meta::all_paths(kv, inos, skipped))?;
+        Ok(ExtendedAnswer::AllPaths { paths, next })
+    }
+
     pub(super) fn loans(&self, from: u64) -> Result<ExtendedAnswer, Failure> {
         let BorrowedPage { slices, next } = self.state.read(|kv| farshore_meta::borrowed_slices(kv, from))?;
         let loans = slices.into_iter().map(|(slice, lender, arrived, ino)| Loan { lender, slice, arrived, ino });

@@ -3,25 +3,21 @@
 use super::regions::not_formatted;
 use super::{Admin, Failure};
 use crate::machine::local;
-use crate::replicate::owners::Search;
+use crate::replicate::owners::{Owner, Search, Use};
 use crate::replicate::scheduler::{Scheduler, WorkerTally};
 use crate::replicate::{dispatch, ledgers};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, Limit, OwedRow};
 use farshore_types::{BlockKey, ClusterId, Ino, LogIndex, RegionId, RegionRecord, SliceId};
-use farshore_wire::admin::AdminAnswer;
+use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, OWED_MAX, OwedCursor};
 use farshore_wire::health::LimitView;
 use farshore_wire::view::{Amount, LedgerView, OwedBlock, ReplicationView, WorkerView};
 use std::collections::BTreeMap;
 
 /// Owed rows that are searched for failures which a new leader has not seen itself. A block that keeps failing becomes the oldest.
 const OLDEST_SEARCHED: usize = 1024;
-/// Most owed blocks in one answer, and most workers.
-const OWED_MAX: usize = 10_000;
+/// Most workers in one answer.
 const WORKERS_MAX: usize = 1000;
-
-/// The files that other zones have of each lent slice, with their paths.
-type MovedFiles = BTreeMap<SliceId, BTreeMap<Ino, Vec<u8>>>;
 
 impl Admin {
     /// The region that a call names, whose ledger this cluster must keep.
@@ -87,20 +83,63 @@ impl Admin {
         Ok(AdminAnswer::Blocks { blocks, more })
     }
 
-    /// As [`with_files`], after it has asked the zones that have borrowed some of the slices.
+    /// Lists a page of all owed blocks. Their files are found in the order of the blocks' names, so it takes the blocks in batches.
+    pub(super) async fn owed_page(&self, region: Option<String>, from: OwedCursor) -> Result<ExtendedAnswer, Failure> {
+        let region = self.kept(region)?.id;
+        let of_ledger = |ledger: &dyn KvRead| farshore_syncer::owed_from(ledger, from.first, OWED_MAX + 1);
+        let mut rows = self.state.read(|kv| ledgers::read(kv, region, of_ledger))?.unwrap_or_default();
+        let end = from.end.or(rows.get(OWED_MAX).map(|(added, block, _)| (*added, *block)));
+        rows.retain(|(added, block, _)| end.is_none_or(|end| (*added, *block) < end));
+        let mut blocks = Vec::from_iter(rows.into_iter().map(owed_view));
+        self.add_failures(region, &mut blocks);
+        let (blocks, after) = self.with_files(blocks, from.after, OWED_MAX).await?;
+        let next = match after {
+            Some(_) => Some(OwedCursor { end, after, ..from }),
+            None => end.map(|(added, block)| OwedCursor { first: (added, Some(block)), end: None, after: None }),
+        };
+        Ok(ExtendedAnswer::Owed { blocks, next })
+    }
+
+    /// The first `limit` lines of [`Admin::with_files`], and whether there are more.
     async fn add_files(&self, blocks: Vec<OwedBlock>, more: bool, limit: usize) -> Result<(Vec<OwedBlock>, bool), Failure> {
-        let (mut search, mut moved) = (Search::new([], OWED_MAX), MovedFiles::new());
-        for block in blocks.iter().filter_map(|view| BlockKey::parse(&view.block).ok()) {
-            if !moved.contains_key(&block.slice) && !self.state.read(|kv| farshore_meta::borrowers(kv, block.slice))?.is_empty() {
-                moved.insert(block.slice, BTreeMap::new());
-                search.blocks.insert(block);
-            }
-        }
+        let (mut lines, next) = self.with_files(blocks, None, limit + 1).await?;
+        let more = more || next.is_some() || lines.len() > limit;
+        lines.truncate(limit);
+        Ok((lines, more))
+    }
+
+    /// Gives a block a line for each file that has it, in any zone, or one line if none has. It reads at most `limit` uses after another one,
+    /// and also returns the last of them if more may follow.
+    async fn with_files(
+        &self,
+        blocks: Vec<OwedBlock>,
+        after: Option<Use>,
+        limit: usize,
+    ) -> Result<(Vec<OwedBlock>, Option<Use>), Failure> {
+        let blocks = Vec::from_iter(blocks.into_iter().filter_map(|view| Some((BlockKey::parse(&view.block).ok()?, view))));
+        let search = Search { after, ..Search::new(blocks.iter().map(|(block, _)| *block), limit) };
         let owners = self.shared_log.find_owners(&search).await?;
-        for (&(block, (ino, _)), owner) in &owners {
-            moved.entry(block.slice).or_default().extend(owner.path_from(self.config.zone(), ino).map(|path| (ino, path)));
+        let (next, mut files) = (search.next(&owners), BTreeMap::<BlockKey, BTreeMap<Ino, &Owner>>::new());
+        // The last page may have ended among the chunks of a file.
+        let is_new = |(block, (ino, _)): &Use| after.is_none_or(|(begun, (last, _))| (begun, last) != (*block, *ino));
+        for ((block, (ino, _)), owner) in owners.iter().filter(|(used, _)| is_new(used)) {
+            files.entry(*block).or_default().insert(*ino, owner);
         }
-        Ok(self.state.read(|kv| with_files(kv, (blocks, moved), more || search.next(&owners).is_some(), limit))?)
+        let is_passed = |block| after.is_none_or(|(begun, _)| begun < block) && next.is_none_or(|(last, _)| block < last);
+        let lines = self.state.read(|kv| {
+            let mut lines = vec![];
+            for (block, view) in &blocks {
+                lines.extend((!files.contains_key(block) && is_passed(*block)).then(|| view.clone()));
+                for (&ino, owner) in files.get(block).into_iter().flatten() {
+                    let elsewhere = owner.path_from(self.config.zone(), ino);
+                    let path = elsewhere.map_or_else(|| farshore_meta::path_of(kv, ino), |path| Ok(Some(path)))?;
+                    let path = path.map(|path| farshore_types::name::text(&path));
+                    lines.push(OwedBlock { inode: Some(ino.number()), path, ..view.clone() });
+                }
+            }
+            Ok(lines)
+        })?;
+        Ok((lines, next))
     }
 
     /// Adds the failures in the leader's memory. A local ledger stores only some failures, and a shared ledger stores none.
@@ -219,55 +258,21 @@ fn failing_blocks(kv: &dyn KvRead, failed: &[BlockKey], limit: usize) -> Result<
     Ok((views(kv, rows, limit)?, more))
 }
 
-/// At most `limit` blocks: first the owed blocks in `rows`, then damaged blocks.
-fn views(kv: &dyn KvRead, rows: Vec<(LogIndex, BlockKey, OwedRow)>, limit: usize) -> Result<Vec<OwedBlock>, StorageError> {
-    let mut owed = vec![];
-    let view = |block: BlockKey| OwedBlock { block: block.object_name(), bytes: u64::from(block.size), ..OwedBlock::default() };
-    for (added, block, row) in rows.into_iter().take(limit) {
-        let class = format!("{:?}", row.class).to_lowercase();
-        let reason = row.reason.map(|reason| reason.label().to_owned());
-        owed.push(OwedBlock { added: added.0, class, reason, tries: row.tries, ..view(block) });
-    }
-    for (block, row) in farshore_syncer::damage_after(kv, None, limit.saturating_sub(owed.len()))? {
-        let reason = Some(row.reason.map_or("damaged", |reason| reason.label()).to_owned());
-        owed.push(OwedBlock { class: "repair".to_owned(), reason, tries: row.tries, ..view(block) });
-    }
-    Ok(owed)
+fn block_view(block: BlockKey) -> OwedBlock {
+    OwedBlock { block: block.object_name(), bytes: u64::from(block.size), ..OwedBlock::default() }
 }
 
-/// Gives each block its file. One that fails or is damaged is listed for each file that has it. Also returns whether there are more than `limit` lines.
-fn with_files(
-    kv: &dyn KvRead,
-    (blocks, moved): (Vec<OwedBlock>, MovedFiles),
-    mut more: bool,
-    limit: usize,
-) -> Result<(Vec<OwedBlock>, bool), StorageError> {
-    let mut owed = vec![];
-    for view in blocks {
-        if owed.len() > limit {
-            break;
-        }
-        let Ok(BlockKey { slice, .. }) = BlockKey::parse(&view.block) else { continue };
-        let mut files = match view.reason {
-            Some(_) => farshore_meta::slice_owners(kv, slice)?.into_iter().map(|(ino, _)| Some(ino.0)).collect(),
-            None => vec![],
-        };
-        files.dedup();
-        let elsewhere = moved.get(&slice).into_iter().flat_map(BTreeMap::keys);
-        files.extend(elsewhere.take(if view.reason.is_some() { usize::MAX } else { 1 }).map(|ino| Some(ino.0)));
-        if files.is_empty() {
-            files.push(farshore_meta::slice_record(kv, slice)?.map(|record| record.ino.0).filter(|ino| *ino != Ino::ROOT.0));
-        }
-        owed.extend(files.into_iter().map(|inode| OwedBlock { inode, ..view.clone() }));
+fn owed_view((added, block, row): (LogIndex, BlockKey, OwedRow)) -> OwedBlock {
+    let (class, reason) = (format!("{:?}", row.class).to_lowercase(), row.reason.map(|reason| reason.label().to_owned()));
+    OwedBlock { added: added.0, class, reason, tries: row.tries, ..block_view(block) }
+}
+
+/// At most `limit` blocks: first the owed blocks in `rows`, then damaged blocks.
+fn views(kv: &dyn KvRead, rows: Vec<(LogIndex, BlockKey, OwedRow)>, limit: usize) -> Result<Vec<OwedBlock>, StorageError> {
+    let mut owed = Vec::from_iter(rows.into_iter().take(limit).map(owed_view));
+    for (block, row) in farshore_syncer::damage_after(kv, None, limit.saturating_sub(owed.len()))? {
+        let reason = Some(row.reason.map_or("damaged", |reason| reason.label()).to_owned());
+        owed.push(OwedBlock { class: "repair".to_owned(), reason, tries: row.tries, ..block_view(block) });
     }
-    more |= owed.len() > limit;
-    owed.truncate(limit);
-    let elsewhere = BTreeMap::from_iter(moved.into_values().flatten());
-    for view in &mut owed {
-        let Some(ino) = view.inode.map(Ino) else { continue };
-        let path = elsewhere.get(&ino).map_or_else(|| farshore_meta::path_of(kv, ino), |path| Ok(Some(path.clone())))?;
-        view.path = path.map(|path| farshore_types::name::text(&path));
-        view.inode = Some(ino.number());
-    }
-    Ok((owed, more))
+    Ok(owed)
 }

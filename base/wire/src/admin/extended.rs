@@ -5,7 +5,7 @@ use crate::base64::Base64;
 use crate::garbage::{GarbageCursor, GarbagePage};
 use crate::handover::{LackingBlock, LackingCursor};
 use crate::inventory::{FilePage, WalkCursor};
-use crate::view::LagView;
+use crate::view::{LagView, OwedBlock};
 use crate::zone::{Crossing, Loan, PartPage, ZoneView};
 use farshore_types::pack::PackPage;
 use farshore_types::trash::{RemovedLink, TrashCursor};
@@ -79,8 +79,26 @@ pub enum ExtendedCall {
     Balancing { on: bool },
     /// Asks zone 0 for the directories that have a quota, in whichever zone they are.
     QuotaDirectories,
+    /// Returns a page of the blocks that a region's bucket is owed in the called zone, with a line for each of their files.
+    Owed { region: Option<String>, from: OwedCursor },
+    /// As `Paths`, with one for each hard link. A page begins after `skipped` links.
+    AllPaths { inos: Vec<Ino>, skipped: usize },
     /// As [`super::AdminCall::Lag`], with only what shows how far the regions have come. Every token may make this call.
     Watermarks,
+}
+
+/// Most owed blocks in one answer, and most of their files.
+pub const OWED_MAX: usize = 10_000;
+
+/// Where a page of [`ExtendedCall::Owed`] begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct OwedCursor {
+    /// The first block of a batch (inclusive), after the index that has added it.
+    pub first: (LogIndex, Option<BlockKey>),
+    /// The first block of the next batch, if this one has begun and there is one.
+    pub end: Option<(LogIndex, BlockKey)>,
+    /// The block, file and chunk that the last page has ended with, if the batch has begun.
+    pub after: Option<(BlockKey, (Ino, u32))>,
 }
 
 /// The answer to an [`ExtendedCall`] that has succeeded. `next` is where the next page begins.
@@ -164,6 +182,14 @@ pub enum ExtendedAnswer {
     },
     Directories {
         inos: Vec<Ino>,
+    },
+    Owed {
+        blocks: Vec<OwedBlock>,
+        next: Option<OwedCursor>,
+    },
+    AllPaths {
+        paths: Vec<(Ino, Vec<u8>)>,
+        next: Option<usize>,
     },
     Watermarks {
         view: Box<LagView>,
