@@ -335,6 +335,7 @@ impl Admin {
         let formatted = self.state.read(farshore_meta::volume)?.is_some();
         let volume = self.state.read(local::known_volume)?;
         let region_of = |cluster: ClusterId| volume.as_ref()?.region_of(cluster);
+        let may_be_copied = self.ledgers.ownership().is_in_doubt;
         Ok(Health {
             name: self.config.name.clone(),
             region: self.config.region.clone(),
@@ -353,6 +354,7 @@ impl Admin {
             failovers: epoch.map_or(0, |epoch| epoch.failovers),
             role,
             notices: self.notices(volume.as_ref())?,
+            may_be_copied,
             primary: epoch.and_then(|epoch| region_of(epoch.id.cluster)).map(|region| region.name.clone()),
             trouble: self.healing.trouble(),
             digest: Some(digest.to_string()),

@@ -89,6 +89,9 @@ pub struct RegionLag {
     /// Why the region does not serve although its role is `primary`. Only its own leader knows that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed: Option<String>,
+    /// The leader of a copy of the region's cluster, such as a cloned host, that uses the same bucket. Only its own leader knows that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<String>,
     /// Why the region's own cluster does not answer the observer. The figures, if there are any, are older or from another cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage: Option<Outage>,

@@ -75,9 +75,13 @@ impl World {
         });
     }
 
-    /// Puts back what [`World::copy_disks`] has copied.
+    /// Puts back what [`World::copy_disks`] has copied. The bucket loses its owner's claim, so that the copy serves until other evidence comes.
     pub fn restore_disks(&self, region: &str) {
         self.with_disks(region, |directory, copy| {
+            process::succeed(
+                Command::new("find").arg(self.bucket_dir(region)).args(["-name", "farshore_owner_*", "-delete"]),
+                SOON,
+            );
             std::fs::remove_dir_all(directory).and_then(|()| std::fs::rename(copy, directory)).expect("there is a copy");
         });
     }

@@ -14,6 +14,7 @@ const ADVICE = {
   fenced: { says: "was replaced as the primary", action: "failback" },
   frozen: { says: "takes no writes during a switchover" },
   closed: { says: "does not serve", runbook: "runbooks/region-lost.md" },
+  copied: { says: "shares its bucket with a copy of its cluster", repeats: true },
   diverged: { says: "has diverged from the primary", runbook: "docs/operating/MONITORING.md" },
   no_leader: { says: "has no leader, and serves nobody", repeats: true },
   untrusted: { says: "runs with certificates that are refused" },

@@ -17,6 +17,10 @@ pub async fn examine(deployment: &Deployment, running: &Topology) -> Result<Vec<
     let lag = Observer::new(deployment.identity()?, running.clone(), volume).poll_lag().await;
     let mut report = Report::about(format!("volume {volume}"));
     for line in &lag.regions {
+        if let Some(copy) = &line.copy {
+            let found = format!("{} shares its bucket with a copy of its cluster, led by {copy}", line.region);
+            report.add("copies", Severity::Failed, found, "stop the clone, as runbooks/older-copy.md says");
+        }
         if let Some(outage) = line.outage.as_ref().filter(|outage| outage.kind == OutageKind::NoLeader) {
             let found = format!("{} has no leader: {}", line.region, outage.cause);
             report.add("leaders", Severity::Failed, found, "bring a majority of its nodes back, as runbooks/node-lost.md says");

@@ -24,6 +24,7 @@ enum Concern {
     Fenced,
     Frozen,
     Closed,
+    Copied,
     Diverged,
     NoLeader,
     Untrusted,
@@ -52,6 +53,7 @@ impl Concern {
             Concern::Fenced => ("fenced", "FENCED", Level::Late),
             Concern::Frozen => ("frozen", "FROZEN", Level::Late),
             Concern::Closed => ("closed", "CLOSED", Level::Late),
+            Concern::Copied => ("copied", "COPIED", Level::Late),
             Concern::Diverged => ("diverged", "DIVERGED", Level::Late),
             Concern::NoLeader => ("no_leader", "DOWN", Level::Late),
             Concern::Untrusted => ("untrusted", "UNTRUSTED", Level::Late),
@@ -256,6 +258,12 @@ fn is_only_unwatched(line: &RegionLag) -> bool {
 }
 
 fn problems(line: &RegionLag, found: &mut Concerns) {
+    if let Some(copy) = &line.copy {
+        found.push((
+            Concern::Copied,
+            format!("shares its bucket with a copy of its cluster, led by {copy}: see runbooks/older-copy.md"),
+        ));
+    }
     if let Some(count) = line.damaged_blocks.filter(|count| *count > 0) {
         found.push((Concern::Damaged, format!("has damaged blocks ({count}): see `farshore replication status`")));
     }

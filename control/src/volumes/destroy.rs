@@ -7,6 +7,7 @@ use super::{edited, no_deployment};
 use crate::apply::groups::{call_each, holders};
 use crate::deployment::record::{Change, Record};
 use crate::deployment::{bootstrap, hosts};
+use crate::observe::{CALL_DEADLINE, all_addresses, halt};
 use crate::progress::Unit;
 use crate::supervisor::Process;
 use crate::{Deployment, Error, workers};
@@ -25,6 +26,8 @@ use std::time::Duration;
 const PAGE: usize = 1000;
 const DELETIONS_AT_ONCE: usize = 32;
 const WORKERS_LEAVE_WITHIN: Duration = Duration::from_secs(10);
+/// How long a new leader may take to become the owner of its bucket.
+const OWNED_WITHIN: Duration = Duration::from_secs(45);
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// The options of [`Deployment::destroy_volume`].
@@ -120,6 +123,7 @@ impl Deployment {
         topology.origin.clone_from(&self.topology.origin);
         let mut part = rest.clone();
         part.topology = topology;
+        check_not_copied(&part, name).await?;
         if applied.volume(name).is_some() && !options.force {
             check_unused(&part, name).await?;
         }
@@ -170,6 +174,7 @@ impl Deployment {
             return Err(Error::refused(what, format!("repeat `farshore destroy {other}` first")));
         }
         let (uuid, _) = record.ids(name).ok_or_else(|| no_deployment(self))?;
+        check_not_copied(&whole, name).await?;
         if !is_begun && !force {
             check_unused(&whole, name).await?;
         }
@@ -194,6 +199,28 @@ impl Deployment {
             }
         }
         Ok(Destroyed { volume: name.to_owned(), objects, was_last: true, leaves_objects })
+    }
+}
+
+/// The objects may be those of a host of which this one is a clone (law 19). A new leader needs some time to rule that out.
+async fn check_not_copied(part: &Deployment, name: &str) -> Result<(), Error> {
+    let (client, addresses) = (part.admin(CALL_DEADLINE)?, all_addresses(&part.topology));
+    let wait = part.context.wait("the leaders to rule out a copy of their clusters", part.context.at_most(OWNED_WITHIN));
+    let refused = |why: &str| {
+        let fix =
+            "`farshore status` has the details; on a clone, `farshore down --purge` removes its directory and leaves the buckets";
+        Error::refused(format!("{name} was not destroyed, because another host may need its objects: {why}"), fix)
+    };
+    loop {
+        let nodes = Vec::from_iter(client.health_of_all(&addresses).await.into_iter().flatten());
+        if let Some(notice) = nodes.iter().find_map(halt) {
+            return Err(refused(notice));
+        }
+        let Some(leader) = nodes.iter().find(|node| node.is_leader && node.formatted && node.may_be_copied) else {
+            return Ok(());
+        };
+        let why = format!("{} has not ruled out that a copy of its cluster runs", leader.name);
+        wait.pause(why.clone(), POLL_EVERY).await.map_err(|_| refused(&why))?;
     }
 }
 

@@ -17,6 +17,7 @@ use farshore_types::topology::NodeInRegion;
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::Health;
 use farshore_wire::handover::At;
+use futures::future::{FutureExt, join};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -243,7 +244,10 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
     let examiner = Some(examiner(deployment, &node.name));
     let (tls, settings) = (deployment.identity()?, hosts::settings(&deployment.topology));
     let (audit, deployment) = (volume.audit, deployment.clone());
-    let backups: BackgroundTask = Arc::new(move |node| Box::pin(crate::backup::upload::run(deployment.clone(), node)));
+    let companion: BackgroundTask = Arc::new(move |node| {
+        let owner = crate::owner::run(deployment.clone(), node.clone());
+        Box::pin(join(owner, crate::backup::upload::run(deployment.clone(), node)).map(drop))
+    });
     Ok(RunConfig {
         node: config,
         listen: node.listen,
@@ -253,6 +257,6 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
         mirror,
         examiner,
         audit,
-        companion: Some(backups),
+        companion: Some(companion),
     })
 }

@@ -10,6 +10,7 @@ mod declared;
 mod group;
 mod groups;
 mod layout;
+mod owner;
 mod zones;
 
 pub use declared::{Volumes, configure, configure_volumes, find_node};
@@ -54,7 +55,7 @@ pub struct RunConfig {
 }
 
 /// A task that runs as long as the node, for work on buckets, which consensus cannot reach. [`configure`] makes the one that
-/// writes the backups.
+/// writes the backups and looks for copies of the cluster.
 pub type BackgroundTask = Arc<dyn Fn(Arc<Node>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The node did not start, or stopped by itself.

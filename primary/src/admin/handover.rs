@@ -141,6 +141,11 @@ impl Admin {
             notices
                 .push(format!("a clock was ahead, and the time of {name} stands at {time}; `farshore upgrade` lets it go back"));
         }
+        let (own, history::Ownership { copy, trouble, .. }) = (&self.config.region, self.ledgers.ownership().clone());
+        notices.extend(
+            copy.map(|copy| format!("{own} deletes nothing while a copy of its cluster runs, led by {copy}; stop the clone")),
+        );
+        notices.extend(trouble.map(|why| format!("{own} deletes nothing until its leader can use the region's bucket: {why}")));
         notices.extend(self.observations.backup_troubles().values().cloned());
         notices.extend(self.audit.get().and_then(|log| log.notice(&self.config.name)));
         Ok(notices)

@@ -54,7 +54,10 @@ fn view(record: &JournalRecord, contact: Option<Contact>, wall_us: u64) -> Journ
 
 impl Admin {
     pub(super) async fn lag(&self) -> Result<LagView, Failure> {
-        let lag = self.figures.lag().await?;
+        let mut lag = self.figures.lag().await?;
+        if let Some(own) = lag.regions.iter_mut().find(|line| line.region == self.config.region) {
+            own.copy.clone_from(&self.ledgers.ownership().copy);
+        }
         let (records, tenure) = (self.state.read(farshore_meta::journals)?, self.state.tenure()?);
         let (now, wall_us) = (self.host.boot_us(), self.host.wall_us());
         // No client could be heard before this node led in its present role.

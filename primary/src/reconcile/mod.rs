@@ -251,7 +251,11 @@ async fn execute(node: &Arc<Node>, region: &RegionRecord, command: Command) -> R
                 node.shared_log.link.expire(&node.shared_log, session).await?;
             }
         }
-        Command::AllowDeletions(window) => node.dispatch.allow_deletions(window),
+        Command::AllowDeletions(window) => {
+            // A copy of this cluster may need what this one has dropped, or has never known (law 19).
+            let is_in_doubt = node.ownership().is_in_doubt;
+            node.dispatch.allow_deletions(if is_in_doubt { Default::default() } else { window });
+        }
         Command::StartFullSync { begin } => node.full_sync.begin_run(region, begin).await?,
         Command::MarkUnlessPeerHas { mirror, entry } => {
             if node.peers.entries(entry, entry).await.is_empty() {

@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::handover::history::Ownership;
 use crate::consensus::proposal::Proposal;
 use crate::consensus::raft::types::{LocalAnswer, Response};
 use crate::consensus::raft::{Consensus, ProposeError};
@@ -13,8 +14,8 @@ use crate::machine::state::State;
 use crate::node::NodeDeps;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
-use farshore_types::{ClusterId, Control, RegionId, RegionRecord, RegionState, Role, SharedBody};
-use std::sync::Arc;
+use farshore_types::{ClusterId, Control, Locked, RegionId, RegionRecord, RegionState, Role, SharedBody};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Finds and changes the ledgers that this cluster keeps.
 pub(crate) struct Ledgers {
@@ -22,6 +23,7 @@ pub(crate) struct Ledgers {
     consensus: Arc<dyn Consensus>,
     state: State,
     shared_log: Arc<SharedLog>,
+    ownership: Mutex<Ownership>,
 }
 
 /// Reads a region's ledger: `reader` sees its rows as the local space. `None` if this cluster's state does not have that ledger.
@@ -38,7 +40,18 @@ pub(crate) fn read<T>(
 
 impl Ledgers {
     pub(crate) fn new(deps: &NodeDeps, shared_log: Arc<SharedLog>) -> Ledgers {
-        Ledgers { cluster: deps.config.cluster, consensus: deps.consensus.clone(), state: deps.state.clone(), shared_log }
+        Ledgers {
+            cluster: deps.config.cluster,
+            consensus: deps.consensus.clone(),
+            state: deps.state.clone(),
+            shared_log,
+            ownership: Mutex::default(),
+        }
+    }
+
+    /// Whether the buckets of these ledgers are this cluster's alone.
+    pub fn ownership(&self) -> MutexGuard<'_, Ownership> {
+        self.ownership.locked()
     }
 
     /// The regions whose ledgers this cluster keeps, its own first. Empty before it knows its volume.

@@ -36,6 +36,9 @@ pub struct Health {
     /// Notices for the operator about handovers and fencing, as sentences. Only a leader has any.
     #[serde(default)]
     pub notices: Vec<String>,
+    /// Whether the node has not yet ruled out that a copy of its cluster uses the same buckets. Only a leader ever does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_copied: bool,
     /// The region whose cluster started `epoch`: the primary, as far as this node knows.
     #[serde(default)]
     pub primary: Option<String>,

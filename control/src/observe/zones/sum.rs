@@ -120,6 +120,7 @@ fn add_line(all: &mut RegionLag, own: RegionLag) {
     both(&mut all.data_seconds_behind, own.data_seconds_behind, f64::max);
     both(&mut all.age_seconds, own.age_seconds, f64::max);
     all.pause = all.pause.take().or(own.pause);
+    all.copy = all.copy.take().or(own.copy);
     either(&mut all.catch_up, own.catch_up, |one, other| if other.seconds_left > one.seconds_left { other } else { one });
     by_name(&mut all.failing, own.failing, u64::saturating_add);
     add_parts(&mut all.stopped, own.stopped);

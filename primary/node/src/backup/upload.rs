@@ -188,7 +188,9 @@ impl Backup<'_> {
         let catalogue = &listed.catalogue;
         super::older_copy::check(self.node, &*bucket, catalogue, self.failovers).await?;
         // Pruning frees space in a full bucket. The probe fails before a checkpoint is taken for a bucket that refuses writes.
-        self.prune(&*bucket, &listed, target).await?;
+        if self.may_prune() {
+            self.prune(&*bucket, &listed, target).await?;
+        }
         bucket.put_replace(&format!("{}/backup/probe", self.root), "probe".into()).await?;
         Spans::begin(&*bucket, &self.root).await?;
         // A backup that was switched off for a while has lost blocks, and is not continued.
@@ -298,7 +300,7 @@ impl Backup<'_> {
 
     /// Uploads an object, unless this node has stopped leading or a failover has changed the history.
     async fn put(&self, bucket: &dyn Bucket, name: &str, data: Bytes) -> Result<(), Failure> {
-        if leads(self.node) != Some(self.failovers) {
+        if leads(self.node) != Some(self.failovers) || self.node.has_halted()? {
             return Err("this node leads no more".into());
         }
         let crc32c = crc32c::crc32c(&data);
@@ -313,7 +315,7 @@ impl Backup<'_> {
         mut newest: Option<Checkpoint>,
         marks: &Marks,
     ) -> Result<Infallible, Failure> {
-        let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, boot_us());
+        let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, self.lowest()[target].map(|_| boot_us()));
         loop {
             let (least, applied) = (marks.needed.load(Relaxed), self.node.state.header()?.index.0);
             if is_checkpoint_due(newest, least, applied, every_us, wall_us()) {
@@ -323,8 +325,8 @@ impl Backup<'_> {
                     newest = Some(uploaded);
                 }
             }
-            if newest.is_some() && pruned_us + every_us <= boot_us() {
-                pruned_us = boot_us();
+            if newest.is_some() && pruned_us.is_none_or(|at| at + every_us <= boot_us()) && self.may_prune() {
+                pruned_us = Some(boot_us());
                 self.prune(bucket, &self.list(bucket).await?, target).await?;
             }
             sleep(POLL_EVERY).await;
@@ -378,6 +380,11 @@ impl Backup<'_> {
             (Catalogue::of(bucket, &self.root).await?, Some(first))
         };
         Ok(Listed { catalogue, first, shard_error: before.and(bucket.head(&identity).await).err() })
+    }
+
+    /// A copy of this cluster may have written the backup, and need its blocks (law 19).
+    fn may_prune(&self) -> bool {
+        !self.node.ownership().is_in_doubt
     }
 
     /// Deletes the objects that no moment within `keep` needs, but keeps the last confirmed moment. Then releases the blocks that no

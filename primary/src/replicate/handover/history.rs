@@ -17,6 +17,7 @@ use farshore_syncer::LocalTxn;
 use farshore_types::loss::{LossRecord, LostBranch};
 use farshore_types::{Chain, ClusterId, LogIndex, Rank, Role};
 use serde::{Deserialize, Serialize};
+use std::sync::MutexGuard;
 
 /// The epoch in which this cluster has halted, and the evidence.
 const HALTED: &[u8] = b"Px";
@@ -33,6 +34,17 @@ pub struct Mark {
     pub index: LogIndex,
     /// The chain at `index`, if it is known.
     pub chain: Option<Chain>,
+}
+
+/// What a leader has learned from its region's bucket about copies of its cluster (law 19). `farshore-node` finds that out.
+#[derive(Clone, Debug, Default)]
+pub struct Ownership {
+    /// Whether a copy may use the same buckets. The leader then deletes nothing.
+    pub is_in_doubt: bool,
+    /// The leader of a copy that runs now, for people.
+    pub copy: Option<String>,
+    /// Why the doubt lasts, if the bucket is the cause.
+    pub trouble: Option<String>,
 }
 
 /// What has shown a primary that it has lost entries. The order of the variants is part of the persisted format.
@@ -63,9 +75,7 @@ impl Evidence {
             Evidence::Backup => "it runs on an older copy of its disks: a backup has entries that it lacks",
             Evidence::Client => "it runs on an older copy of its disks: a client has seen entries that it lacks",
             Evidence::Zone => "it runs on an older copy of its disks: one zone knows entries that another has lost",
-            Evidence::Bucket => {
-                "it runs on an older copy of its disks: a bucket has other data under a slice id that it has just issued"
-            }
+            Evidence::Bucket => "it runs on an older copy of its disks: its bucket has what another copy has written",
         }
     }
 }
@@ -182,7 +192,7 @@ impl Node {
     }
 
     /// Closes the gate at once, and commits that for the next leaders. A volume of version 1 cannot store it, so each leader finds out anew.
-    pub(crate) async fn halt(&self, rank: Rank, evidence: Evidence) -> Result<(), ProposeError> {
+    pub async fn halt(&self, rank: Rank, evidence: Evidence) -> Result<(), ProposeError> {
         let is_news = self.observations.handover().gate.halt(rank, evidence);
         if is_news {
             tracing::error!("this cluster stops serving, because {}; see runbooks/older-copy.md", evidence.cause());
@@ -202,6 +212,11 @@ impl Node {
             gate.halt(rank, evidence);
         }
         Ok(gate.halted(rank).is_some())
+    }
+
+    /// What this node knows of copies of its cluster.
+    pub fn ownership(&self) -> MutexGuard<'_, Ownership> {
+        self.ledgers.ownership()
     }
 
     /// See [`awaits_comparison`].

@@ -3,6 +3,7 @@
 mod apart;
 mod bare_tags;
 mod choices;
+mod cloned;
 mod emptied;
 mod features;
 mod lost;

@@ -89,7 +89,7 @@ fn law_19_a_bucket_halts_an_older_copy_and_the_mirror_follows_if_the_operator_ke
     put(&world, PRIMARY, "new1");
     fs::write(world.scratch("sources").join("new2"), "new2").unwrap();
     let mut copy = world.command(&["cp", "sources/new2", "demo:/"]).stderr(Stdio::null()).spawn().unwrap();
-    let cause = "a bucket has other data under a slice id that it has just issued";
+    let cause = "its bucket has what another copy has written";
     wait_halted(&world, cause);
     copy.kill().and_then(|()| copy.wait()).unwrap();
     world.kill_node("use-a");
