@@ -56,6 +56,7 @@ pub fn describe_metrics() {
     describe_gauge!("farshore_volume_epoch", Unit::Count, "Number of the volume's epoch.");
     describe_gauge!("farshore_volume_fenced", Unit::Count, "1 while this cluster takes no writes, because another one may.");
     describe_gauge!("farshore_node_has_vote", Unit::Count, "0 while this node has no vote, because it lacks part of its log.");
+    describe_counter!("farshore_node_repairs_total", Unit::Count, "How often this node has found its state or log damaged.");
     describe_gauge!("farshore_node_leads", Unit::Count, "1 while this node leads its cluster.");
     describe_gauge!("farshore_tls_certificate_expiry_timestamp_seconds", Unit::Seconds, "When this node's certificate expires.");
     describe_gauge!(
@@ -141,10 +142,16 @@ impl Node {
         }
     }
 
+    /// Counts the times that this node has stopped in order to repair its files.
+    pub fn count_repairs(&self, repairs: u64) {
+        counter!("farshore_node_repairs_total", &self.labels()).increment(repairs);
+    }
+
     /// Measures what the process uses, and updates all gauges. To be called about every second, by a task that none of the parts can hold
     /// up. `directory` is the node's.
     pub fn update_metrics(&self, directory: &Path) {
         let (usage, labels) = (self.measure(directory), self.labels());
+        self.count_repairs(0);
         gauge!("farshore_log_retained_bytes", &labels).set(usage.log_bytes as f64);
         gauge!("farshore_log_retention_limit_bytes", &labels).set(usage.log_limit_bytes as f64);
         if let Some((free, size)) = usage.disk_free_bytes.zip(usage.disk_bytes) {

@@ -20,7 +20,7 @@ pub enum LogError {
     #[error("the log is poisoned: {cause}; everything after the last flushed entry must be fetched again")]
     Poisoned { cause: String },
     /// Damage inside the log, found when it was opened or read (law 24).
-    #[error("the log is damaged in {segment} at byte {offset}: entries from {index} on are not trusted")]
+    #[error("{DAMAGED} {segment} at byte {offset}: entries from {index} on are not trusted")]
     Damaged { segment: PathBuf, offset: u64, index: RaftIndex },
     /// An append that does not continue the log.
     #[error("append at {got}, but the log continues at {expected}")]
@@ -48,7 +48,14 @@ pub enum LogError {
     Closed,
 }
 
+const DAMAGED: &str = "the log is damaged in";
+
 impl LogError {
+    /// Whether a node has stopped for [`LogError::Damaged`]. Consensus passes a cause on only as text.
+    pub fn is_damage(reason: &str) -> bool {
+        reason.contains(DAMAGED)
+    }
+
     /// Converts an error of the operating system. A full disk becomes [`LogError::NoSpace`].
     pub(crate) fn io(action: &'static str, path: &Path, error: &io::Error) -> LogError {
         match error.kind() {

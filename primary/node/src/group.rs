@@ -162,10 +162,10 @@ impl Running {
         self.group.host.wake();
         if failure.is_none() {
             self.save_clock().await;
-            set_unverified(&self.directory, false);
         }
-        let Some(why) = failure.filter(|_| !self.group.node.peers.is_removed()) else { return Ok(()) };
-        boot::distrust(&self.directory);
-        Err(RunError::Stopped { why, directory: self.directory.clone() })
+        let failure = failure.filter(|_| !self.group.node.peers.is_removed());
+        failure.iter().for_each(|why| boot::record_failure(&self.directory, why));
+        set_unverified(&self.directory, false);
+        failure.map_or(Ok(()), |why| Err(RunError::Stopped { why, directory: self.directory.clone() }))
     }
 }

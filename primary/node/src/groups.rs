@@ -1,15 +1,14 @@
 //! The groups of a node's process, which start, fail and are removed each on its own (decision 0120).
 //!
 //! Only one change of a volume's group is under way at a time. A group that fails leaves the others running, and the listener answers its
-//! calls with the reason. The process ends when its last group has ended by itself. A group whose state is damaged starts again at
-//! once, and so rebuilds it.
+//! calls with the reason. The process ends when its last group has ended by itself. A group whose state or log is damaged starts
+//! again at once, and so repairs it.
 
 use crate::declared::Declared;
 use crate::group::Running;
 use crate::{RunConfig, RunError, layout};
 use farshore_control::enrollment::HostService;
-use farshore_meta::kv::StorageError;
-use farshore_primary::boot::Footprint;
+use farshore_primary::boot::{self, Footprint};
 use farshore_primary::grpc::{GroupControl, HostOutcome, Routes, SharedCalls};
 use farshore_primary::{local, telemetry};
 use farshore_types::zone::ZoneId;
@@ -29,10 +28,10 @@ const OPENING_MAX: usize = 4;
 /// How often, and how many times, a removal looks whether the tasks of its group have ended. Then it deletes the files anyway.
 const RELEASE_POLL: Duration = Duration::from_millis(20);
 const RELEASE_POLLS: u32 = 100;
-/// The same for a rebuild, which is left to the next process if those tasks have not ended.
-const REBUILD_POLLS: u32 = 1500;
-/// Most rebuilds of a group's state in a row, each less than [`SOUND_AFTER`] after the last. At the next damage the group ends.
-const REBUILDS_MAX: u32 = 3;
+/// The same for a repair, which is left to the next process if those tasks have not ended.
+const REPAIR_POLLS: u32 = 1500;
+/// Most repairs of a group in a row, each less than [`SOUND_AFTER`] after the last. At the next damage the group ends.
+const REPAIRS_MAX: u32 = 3;
 const SOUND_AFTER: Duration = Duration::from_secs(3600);
 
 /// A group and the task that watches it.
@@ -138,8 +137,8 @@ impl Groups {
         self.launch(config, 0).await
     }
 
-    /// Starts a group whose state was just rebuilt so many times in a row.
-    async fn launch(self: &Arc<Self>, config: RunConfig, rebuilds: u32) -> Result<(), RunError> {
+    /// Starts a group that was just repaired so many times in a row.
+    async fn launch(self: &Arc<Self>, config: RunConfig, repairs: u32) -> Result<(), RunError> {
         let footprint = if config.directory == self.root { Footprint::Full } else { Footprint::Small };
         let volume = config.node.volume.clone();
         telemetry::show_volume(&volume, true);
@@ -153,13 +152,13 @@ impl Groups {
         self.routes.set(&volume, Ok(running.group.clone()));
         // The watcher is started under the lock, so that it finds its own entry.
         let mut all = self.running.locked();
-        let watcher = tokio::spawn(self.clone().watch(config, running.clone(), rebuilds));
+        let watcher = tokio::spawn(self.clone().watch(config, running.clone(), repairs));
         all.insert(volume, (running, watcher));
         Ok(())
     }
 
     // Boxed, because it and `launch` call each other.
-    fn watch(self: Arc<Self>, config: RunConfig, running: Arc<Running>, rebuilds: u32) -> BoxFuture<'static, ()> {
+    fn watch(self: Arc<Self>, config: RunConfig, running: Arc<Running>, repairs: u32) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let (volume, began) = (config.node.volume.clone(), Instant::now());
             let mut why = running.watch().await;
@@ -167,13 +166,13 @@ impl Groups {
             if self.is_stopping.load(Ordering::SeqCst) {
                 return;
             }
-            let rebuilds = if began.elapsed() < SOUND_AFTER { rebuilds } else { 0 };
-            if StorageError::is_corruption(&why) {
-                if rebuilds < REBUILDS_MAX {
-                    return self.rebuild(config, running, why, rebuilds + 1).await;
+            let repairs = if began.elapsed() < SOUND_AFTER { repairs } else { 0 };
+            if boot::is_repairable(&why) {
+                if repairs < REPAIRS_MAX {
+                    return self.repair(config, running, why, repairs + 1).await;
                 }
                 why += &format!(
-                    ", and that after {rebuilds} rebuilds: check this machine's disk and memory, and then start the node with `farshore up`, \
+                    ", and that after {repairs} repairs: check this machine's disk and memory, and then start the node with `farshore up`, \
                      or move it with `farshore node replace`"
                 );
             }
@@ -183,16 +182,17 @@ impl Groups {
         })
     }
 
-    /// Stops a group whose state is damaged, and starts it again from its checkpoint and log, or else from its peers (law 24).
-    async fn rebuild(self: &Arc<Self>, config: RunConfig, running: Arc<Running>, why: String, rebuilds: u32) {
+    /// Stops a group whose files are damaged, and starts it again from what is intact, or else from its peers (law 24).
+    async fn repair(self: &Arc<Self>, config: RunConfig, running: Arc<Running>, why: String, repairs: u32) {
         let volume = config.node.volume.clone();
-        tracing::error!(volume, %why, "the node stops serving, and rebuilds its state; if this recurs, check the disk and the memory");
+        tracing::error!(volume, %why, "the node stops serving, and repairs its files; if this recurs, check the disk and the memory");
+        running.group.node.count_repairs(1);
         self.starting.fetch_add(1, Ordering::SeqCst);
-        self.routes.set(&volume, Err(format!("this node rebuilds its state of volume `{volume}`: {why}")));
+        self.routes.set(&volume, Err(format!("this node repairs its files of volume `{volume}`: {why}")));
         let mut result = running.stop(Some(why)).await;
         self.running.locked().remove(&volume);
-        if result.is_err() && release(running, REBUILD_POLLS).await {
-            result = self.launch(config, rebuilds).await.inspect(|()| tracing::info!(volume, "the node has rebuilt its state"));
+        if result.is_err() && release(running, REPAIR_POLLS).await {
+            result = self.launch(config, repairs).await.inspect(|()| tracing::info!(volume, "the node has repaired its files"));
         }
         self.starting.fetch_sub(1, Ordering::SeqCst);
         if self.routes.get(&volume).is_none() {

@@ -12,7 +12,7 @@ use super::raft::types::{Entry, LogId};
 use super::raft::{DiskLog, DiskLogError, stored};
 use super::voting::PURGED;
 use crate::machine::local;
-use farshore_changelog::{Disk, Options, OsDisk};
+use farshore_changelog::{Disk, LogError, Options, OsDisk};
 use farshore_meta::kv::{Lmdb, StorageError, Store};
 use farshore_types::{ClusterId, GroupId, NodeId};
 use log_directory::LogDirectory;
@@ -226,6 +226,19 @@ fn last_covered(directory: &Path, checkpoints: &Checkpoints, footprint: Footprin
     }
     checkpoints.prove_above(None).map_err(|error| io_of(directory, error))?;
     Ok(checkpoints.newest().and_then(|(meta, _)| meta.last_log_id))
+}
+
+/// Whether a node that has stopped for this reason repairs its files when it starts again.
+pub fn is_repairable(reason: &str) -> bool {
+    StorageError::is_corruption(reason) || LogError::is_damage(reason)
+}
+
+/// Records that a node has stopped for this reason. Damage in the log says nothing about the state, which may have to stand in for the
+/// damaged entries.
+pub fn record_failure(directory: &Path, reason: &str) {
+    if !LogError::is_damage(reason) {
+        distrust(directory);
+    }
 }
 
 /// Marks the state's file as untrusted after a failure, so that the next start rebuilds it (law 24).

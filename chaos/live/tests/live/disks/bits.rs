@@ -1,14 +1,16 @@
 //! A bit flips in a node's state or log. Nobody gets a wrong answer, the node heals, and no other node takes the blame (laws 2, 5, 24).
 
-use super::{SOON, directory, flip, forget_boot, log_of, segment, wait_equal};
+use super::{Alone, SOON, directory, forget_boot, log_of, segment, wait_equal};
 use crate::restart::{get, put};
+use crate::zones;
 use farshore_live::world::{MIRROR, PRIMARY, stand};
-use farshore_live::{World, WorldOptions, wait_for};
+use farshore_live::{MountSpec, World, WorldOptions, fuse, topology, wait_for};
 use farshore_meta::kv::{Lmdb, Space, Store};
 use std::fs;
 use std::os::unix::fs::{FileExt, symlink};
+use std::path::Path;
 
-const REBUILT: &str = "the node has rebuilt its state";
+const REPAIRED: &str = "the node has repaired its files";
 
 fn world_of(nodes: usize) -> World {
     let world = World::start(WorldOptions { nodes, ..WorldOptions::default() });
@@ -33,11 +35,15 @@ fn wait_logged(world: &World, node: &str, text: &str) {
 
 /// Flips a bit in each copy of `text` in a node's state file. `place` gets the file and the text's offset, and chooses the byte.
 fn flip_state(world: &World, node: &str, text: &str, bit: u8, place: impl Fn(&[u8], usize) -> Option<usize>) {
-    let path = directory(world, node).join("state/data.mdb");
-    let (bytes, file) = (fs::read(&path).unwrap(), fs::File::options().write(true).open(&path).unwrap());
+    flip_text(&directory(world, node).join("state/data.mdb"), text, bit, place);
+}
+
+/// The same for any file, which may be in use.
+fn flip_text(path: &Path, text: &str, bit: u8, place: impl Fn(&[u8], usize) -> Option<usize>) {
+    let (bytes, file) = (fs::read(path).unwrap(), fs::File::options().write(true).open(path).unwrap());
     let copies = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes()));
     let places = Vec::from_iter(copies.filter_map(|at| place(&bytes, at)));
-    assert!(!places.is_empty(), "the state of {node} lacks `{text}`");
+    assert!(!places.is_empty(), "{} lacks `{text}`", path.display());
     places.into_iter().for_each(|at| file.write_all_at(&[bytes[at] ^ (1 << bit)], at as u64).unwrap());
 }
 
@@ -65,13 +71,31 @@ fn law_5_a_flipped_inode_number_at_the_leader_reads_no_other_file_and_the_node_h
     let inode = |bytes: &[u8], at| Some(at + "second".len() + usize::from(bytes[entry_header(bytes, at, "second")?]) - 3);
     flip_state(&world, &leader, "second", 0, inode);
     assert_eq!(get(&world, "second"), b"second");
-    wait_logged(&world, &leader, REBUILT);
+    wait_logged(&world, &leader, REPAIRED);
     assert!(log_of(&world, &leader).contains("has a wrong checksum"));
     world.cli(&["rm", "demo:/second"]).done();
     wait_equal(&world);
     wait_mirrored(&world, 3);
     assert_eq!(get(&world, "first"), b"first");
     assert_eq!(world.pids()[&leader], pids[&leader]);
+}
+
+#[test]
+fn law_5_a_flipped_name_stays_taken_and_a_mount_outlives_the_repair_of_each_zone() {
+    fuse::require_fuse();
+    let world = zones::start_from(2, || topology::made(WorldOptions { nodes: 1, ..WorldOptions::default() }));
+    let mount = world.mount(MountSpec { name: "mount", region: Some(PRIMARY), flags: &[], within: None });
+    for (round, (parent, files)) in [("", ""), ("z1", "volumes/demo@1")].into_iter().enumerate() {
+        let source = world.scratch("sources").join("taken");
+        fs::write(&source, "content").unwrap();
+        let path = Path::new(parent).join("taken");
+        world.cli(&["cp", source.to_str().unwrap(), &format!("demo:/{}", path.display())]).done();
+        let state = directory(&world, "use-a").join(files).join("state/data.mdb");
+        flip_text(&state, "taken", 0, |bytes, at| entry_header(bytes, at, "taken").and(Some(at)));
+        assert_eq!(fs::File::create_new(mount.join(&path)).unwrap_err().kind(), std::io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read(mount.join(&path)).unwrap(), b"content");
+        wait_for("the repair", SOON, || (log_of(&world, "use-a").matches(REPAIRED).count() > round).then_some(()));
+    }
 }
 
 #[test]
@@ -90,7 +114,7 @@ fn law_2_a_mirror_finds_a_flipped_bit_and_a_lost_row_that_nobody_reads() {
         damage();
         world.up();
         wait_logged(&world, "euw-a", cause);
-        wait_for("the rebuild", SOON, || (log_of(&world, "euw-a").matches(REBUILT).count() > round).then_some(()));
+        wait_for("the rebuild", SOON, || (log_of(&world, "euw-a").matches(REPAIRED).count() > round).then_some(()));
         wait_mirrored(&world, 1);
     }
     world.cli(&["switchover", "demo", "--to", MIRROR]).done();
@@ -112,7 +136,7 @@ fn law_2_the_side_that_has_lost_a_row_is_named_and_heals_and_the_other_keeps_its
     // Only the primary finds this name free. What it answers depends on when it notices.
     world.operate(PRIMARY, "cp sources/first demo:/first");
     wait_logged(&world, "euw-a", "this node is intact");
-    wait_logged(&world, "use-a", REBUILT);
+    wait_logged(&world, "use-a", REPAIRED);
     put(&world, "later", b"later");
     wait_mirrored(&world, 1);
     assert_eq!(get(&world, "first"), b"first");
@@ -134,8 +158,7 @@ fn law_24_damage_that_crashes_a_node_does_so_only_until_its_state_is_rebuilt() {
 /// Stops everything, and flips a bit in the batch of the log that has this text.
 fn damage_log(world: &World, text: &str) {
     world.down();
-    let path = segment(world, "use-a");
-    flip(&path, fs::read(&path).unwrap().windows(text.len()).position(|bytes| bytes == text.as_bytes()).unwrap());
+    flip_text(&segment(world, "use-a"), text, 0, |_, at| Some(at));
 }
 
 #[test]
@@ -159,4 +182,21 @@ fn law_24_a_lone_node_starts_without_a_damaged_entry_that_its_state_has() {
     forget_boot(&world, "use-a");
     let refused = world.cli(&["node", "use-a"]).stderr;
     assert!(refused.contains("the log was damaged in") && refused.contains("`farshore failover`"), "{refused}");
+}
+
+#[test]
+fn law_24_a_lone_node_that_reads_a_damaged_entry_for_its_mirror_goes_on_and_sends_a_snapshot() {
+    let world = world_of(1);
+    world.kill_node("euw-a");
+    put(&world, "missed", b"missed");
+    // A new process has no entries in memory.
+    world.kill_node("use-a");
+    let _primary = Alone::start(&world, "use-a");
+    put(&world, "later", b"later");
+    flip_text(&segment(&world, "use-a"), "missed", 0, |_, at| Some(at));
+    let _mirror = Alone::start(&world, "euw-a");
+    wait_logged(&world, "use-a", REPAIRED);
+    wait_logged(&world, "euw-a", "the snapshot has arrived");
+    wait_mirrored(&world, 1);
+    assert_eq!(get(&world, "missed"), b"missed");
 }
