@@ -1,7 +1,8 @@
 //! Unpacks the stored samples of releases in `chaos/samples`, and compares a tree with a sample's listing.
 
 use crate::network::Network;
-use crate::world::{Preloaded, SOON};
+use crate::topology::NO_WORKER;
+use crate::world::{MIRROR, PRIMARY, Preloaded, SOON};
 use crate::{World, process};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -47,9 +48,12 @@ impl World {
         world
     }
 
-    /// The same after `up`.
+    /// The same after `up`. No worker runs, so the blocks that the sample owes stay owed.
     pub fn start_sample(archive: &str, topology: &str) -> World {
         let world = World::stopped_sample(archive, topology);
+        for section in [PRIMARY, MIRROR].map(|region| format!("[region.{region}]\n")) {
+            world.edit_topology(|text| text.replace(&section, &format!("{section}{NO_WORKER}")));
+        }
         world.up();
         world
     }
