@@ -63,6 +63,7 @@ mod owed_files;
 mod packs;
 mod pjdfstest;
 mod posix;
+mod postgres;
 mod power;
 mod promises;
 mod protocols;
