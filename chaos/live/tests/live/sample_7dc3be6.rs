@@ -125,6 +125,8 @@ fn law_26_the_sample_of_7dc3be6_is_whole_after_a_conversion_that_was_interrupted
         |region| world.blocks(region).keys().filter(|name| name.ends_with("_2_37822") || name.ends_with("_2_7822")).count();
     assert_eq!((is_left(PRIMARY), is_left(MIRROR)), (2, 1));
 
+    // Workers would copy the owed blocks before they are counted.
+    world.edit_topology(|text| text.replace("\nbucket = ", "\nworker = false\nbucket = "));
     world.up();
     assert_eq!(world.status()["volumes"][0]["machine"], 1);
     let owed = state["regions"][1]["owed_blocks"].as_u64().filter(|owed| *owed > 0).expect("the mirror's bucket lacks blocks");
