@@ -33,7 +33,7 @@ use walk::{Cursor, Page, Walk};
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub const WAIT_HELP: &str = "\
-It waits for what was committed when it began, so close or fsync the files first. After exit code 0, a failover to that region keeps it all, \
+It waits for what was committed when it began, so close the files first, and fsync them in a mount with --writeback. After exit code 0, a failover to that region keeps it all, \
 also with `--at data`. So a mirror must have the blocks of all earlier writes, even if a PATH is named; but only blocks at that PATH count as damaged or written off. \
 Any token of the volume will do. The exit code is 3 after the timeout, and 1 if it cannot arrive, such as blocks that are written off.";
 pub const LOCATE_HELP: &str = "\
