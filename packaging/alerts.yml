@@ -135,11 +135,11 @@ groups:
           runbook: docs/operating/MONITORING.md
       - alert: FarshoreFencedOrTwoEpochs
         expr: |
-          farshore_volume_concern_info{concern=~"fenced|two_primaries"}
+          farshore_volume_concern_info{concern=~"fenced|two_primaries|copied"}
           or min_over_time(farshore_volume_fenced[1m]) == 1 and farshore_volume_fenced offset 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.region }} is fenced or frozen, or a second primary."
+          summary: "{{ $labels.region }} is fenced or frozen, a second primary, or has a clone."
           runbook: runbooks/two-primaries.md
       - alert: FarshoreNoLeader
         expr: |
