@@ -43,21 +43,21 @@ fn in_table<'a>(
     if order == Order::Descending {
         to.map(|to| first_from(table, txn, to)).transpose()?;
         let range: Bounds = (Unbounded, to.map_or(Unbounded, Excluded));
-        let (rows, from) = (table.rev_range(txn, &range).map_err(backend)?, from.to_vec());
-        return Ok(Box::new(rows.map(verify).take_while(move |row| !matches!(row, Ok((key, _)) if *key < &from[..]))));
+        let mut rows = table.rev_range(txn, &range).map_err(backend)?;
+        let Some(first) = rows.next().transpose().map_err(backend)? else { return Ok(Box::new(std::iter::empty())) };
+        let (first, from) = (to.map_or_else(|| verified(first), |to| beside(to, first, true)), from.to_vec());
+        let is_within = move |row: &Row<'a>| !matches!(row, Ok((key, _)) if *key < &from[..]);
+        return Ok(Box::new(std::iter::once(first).chain(rows.map(verify)).take_while(is_within)));
     }
     // LMDB refuses to seek to an empty key.
     let start = Some(from).filter(|from| !from.is_empty());
     start.map(|from| verify_below(table, txn, from)).transpose()?;
     let range: Bounds = (start.map_or(Unbounded, Included), Unbounded);
     let mut rows = table.range(txn, &range).map_err(backend)?;
-    let first = rows.next().map(|row| beside(from, row.map_err(backend)?, false));
-    let to = to.map(<[u8]>::to_vec);
+    let Some(first) = rows.next().transpose().map_err(backend)? else { return Ok(Box::new(std::iter::empty())) };
+    let (first, to) = (beside(from, first, false), to.map(<[u8]>::to_vec));
     let is_within = move |row: &Row<'a>| !matches!((row, &to), (Ok((key, _)), Some(to)) if *key >= &to[..]);
-    Ok(match first {
-        None => Box::new(std::iter::empty()),
-        Some(first) => Box::new(std::iter::once(first).chain(rows.map(verify)).take_while(is_within)),
-    })
+    Ok(Box::new(std::iter::once(first).chain(rows.map(verify)).take_while(is_within)))
 }
 
 /// The stored rows of a range, which may lie in several databases.
