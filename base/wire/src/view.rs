@@ -97,6 +97,9 @@ pub struct RegionLag {
     pub outage: Option<Outage>,
     pub failing_blocks: Option<u64>,
     pub diverged: bool,
+    /// Why the mirror cannot be promoted. Only its own leader knows that.
+    #[serde(default, skip_serializing_if = "crate::handover::Refusals::is_empty")]
+    pub refusals: crate::handover::Refusals,
     /// How a mirror that is far behind catches up; `null` if it is not, or if that is unknown.
     #[serde(default)]
     pub catch_up: Option<CatchUpView>,

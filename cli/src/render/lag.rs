@@ -87,9 +87,16 @@ fn losses(view: &LagView) -> String {
         view.regions.iter().filter(|line| line.region != view.primary && line.role != RegionRole::Data && !line.has_own_history())
     {
         let (Some(committed), Some(applied)) = (line.committed, line.mirror_applied) else { continue };
+        let (primary, region) = (&view.primary, &line.region);
+        if let Some(why) =
+            line.refusals.metadata.as_deref().or(line.diverged.then_some("its metadata differs from its primary's"))
+        {
+            text += &format!("If {primary} were lost now, {region} could not go on: {why}\n");
+            continue;
+        }
         let least = if view.stale || line.at_least { "at least " } else { "" };
         let entries = |index: u64| counted(committed.saturating_sub(index), "entry");
-        let data = match (line.recoverable, doubt(view, line)) {
+        let data = match (line.recoverable.filter(|_| line.refusals.data.is_none()), doubt(view, line)) {
             (None, _) => "is not possible yet".to_owned(),
             (Some(index), None) => format!("loses {least}{} (to {index})", entries(index)),
             (Some(index), Some(why)) => format!("loses at least {} (to {index} at best: {why})", entries(index)),
@@ -100,7 +107,6 @@ fn losses(view: &LagView) -> String {
             (Some(blocks), Some(size), _) => format!(" and {} ({})", counted(blocks, "block"), bytes(size)),
             _ => " and an unknown number of blocks".to_owned(),
         };
-        let (primary, region) = (&view.primary, &line.region);
         text += &format!(
             "If {primary} were lost now, {region} could go on: --at metadata loses {least}{}{absent}; --at data {data}\n",
             entries(applied)

@@ -58,6 +58,9 @@ pub(super) fn merge_with_outages(
         line.bucket = bucket;
         line.buckets_seen.clear();
         let has_answered = answers.iter().any(|answer| answer.region == line.region && answer.fresh());
+        let own = answers.iter().filter(|answer| answer.region == line.region).flat_map(|answer| &answer.view.regions);
+        line.refusals =
+            own.filter(|own| own.region == line.region).map(|own| own.refusals.clone()).next_back().unwrap_or_default();
         line.outage = outages.get(&line.region).filter(|_| !has_answered).cloned();
     }
     view.verdicts = region_verdicts(topology, &view);

@@ -238,7 +238,7 @@ fn stopped_parts(view: &LagView, line: &RegionLag) -> Concerns {
 }
 
 fn promotion(view: &LagView, line: &RegionLag, is_in_doubt: bool) -> Promotion {
-    if line.region == view.primary || line.role == RegionRole::Data || line.diverged {
+    if line.region == view.primary || line.role == RegionRole::Data || line.diverged || line.refusals.metadata.is_some() {
         return Promotion::Impossible;
     }
     let is_complete = line.recoverable.is_some() && line.recoverable == line.committed;

@@ -57,6 +57,9 @@ impl Admin {
         let mut lag = self.figures.lag().await?;
         if let Some(own) = lag.regions.iter_mut().find(|line| line.region == self.config.region) {
             own.copy.clone_from(&self.ledgers.ownership().copy);
+            if own.region != lag.primary {
+                own.refusals = self.standing()?.refusals;
+            }
         }
         let (records, tenure) = (self.state.read(farshore_meta::journals)?, self.state.tenure()?);
         let (now, wall_us) = (self.host.boot_us(), self.host.wall_us());

@@ -128,6 +128,8 @@ fn law_42_a_mirror_whose_zones_cannot_agree_is_not_called_promotable() {
     let why = preview["metadata"]["why_not"].as_str().unwrap();
     assert!(why.contains("one of its zones has lost entries") && preview["data"]["possible"] == false, "{preview}");
     assert!(refused(&world, &format!("{FAILOVER} --force"), 1).contains(why));
+    let lag = world.operate(MIRROR, "lag demo").text();
+    assert!(lag.contains(&format!("eu-west could not go on: {why}")), "{lag}");
 }
 
 #[test]
