@@ -23,6 +23,8 @@ use std::time::{Duration, Instant};
 
 /// Longest wait for a promotion. Under a witness the old leases must run out first, and again for each new leader.
 const PROMOTION_MAX: Duration = Duration::from_secs(120);
+/// How long the other clusters are waited for after the promotion, if all of them were silent before it.
+const ONCE_MORE: Duration = Duration::from_secs(1);
 /// Why a primary that may go back does not do so unasked.
 const NEEDS_FORCE: &str = "it is the primary, and going back to `recoverable` also undoes all that was written since its failover; \
                            add --force to do that";
@@ -137,6 +139,8 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
     let afterwards = |error: Error| Error { what: format!("{done}; but {}", error.what), ..error };
     let buckets = Buckets::new(&clusters.deployment, &survey.record);
     // Reading also announces the new epoch to every cluster.
+    let were_silent = survey.regions.iter().all(|status| status.region == *to || status.standing.is_none());
+    let patience = if were_silent { ONCE_MORE } else { USUAL.max(patience) };
     let losses =
         Losses::read(clusters, &survey, &buckets, Reading { announces_lineage: true, patience }).await.map_err(afterwards)?;
     outputs.write(&clusters.deployment, &losses, &buckets).await.map_err(afterwards)?;
