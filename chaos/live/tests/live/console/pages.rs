@@ -157,13 +157,14 @@ fn the_page_shows_a_lost_bucket_and_a_lost_region_and_hands_the_volume_over() {
     assert_eq!(page.text("#promote .ok"), "", "nothing is green");
     let cause = ["The primary us-east does not answer", "use-a: connection refused", "region-lost", "Fail over to eu-west"];
     assert_banner(&mut page, "region-lost", "bad", &cause);
-    act(
-        &mut page,
-        "Failover",
-        &["nothing has changed", "--at metadata", "refuses connections"],
-        &[("at", "data"), ("dead", PRIMARY)],
-    );
+    act(&mut page, "Failover", &["nothing has changed", "--at metadata", "refuses connections"], &[("dead", PRIMARY)]);
     page.shows("body", &["epoch 2, primary eu-west", "eu-west is the primary in epoch 2", "live"]);
+    page.shows("#notices", &["save the lost files with", "manifest export"]);
+    page.activate("List what was lost");
+    page.shows("dialog", &["before you dismiss the manifest"]);
+    page.activate("List what was lost");
+    page.shows("dialog", &["Done.", "lost operations"]);
+    page.press("Escape");
 
     world.operate(MIRROR, "replication resume --target eu-west").done();
     world.start_region(PRIMARY);

@@ -148,7 +148,7 @@ fn law_22_without_a_mirror_the_manifest_of_an_older_copy_is_incomplete() {
     run(&world, PRIMARY, "failover demo --to us-east --accept-divergence --force");
     assert_eq!(run(&world, PRIMARY, "manifest show demo")["complete"], false);
     assert!(refused(&world, "manifest dismiss demo", 1).contains("--force"));
-    run(&world, PRIMARY, "manifest dismiss demo --force");
+    run(&world, PRIMARY, "manifest dismiss demo --force --yes");
 }
 
 #[test]
