@@ -1,4 +1,4 @@
-//! A real PostgreSQL on a volume whose region is lost. `./verify --all postgres` runs it.
+//! A real PostgreSQL on a volume whose region is lost, as `docs/guides/DATABASES.md` describes. `./verify --all postgres` runs it.
 
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{LineSpec, Mount, MountSpec, World, WorldOptions, fuse, process, wait_for};

@@ -67,9 +67,10 @@ const TOPOLOGIES: [(&str, &str, &str); 5] = [
 const WHOLE_TOPOLOGY: &str = "reference/TOPOLOGY.md";
 
 /// Pages whose first example another test runs, with the file of that test.
-const ELSEWHERE: [(&str, &str); 9] = [
+const ELSEWHERE: [(&str, &str); 10] = [
     ("start/MIGRATION.md", "chaos/live/tests/live/juicefs/mod.rs"),
     ("concepts/SEMANTICS.md", "chaos/live/tests/live/documents.rs"),
+    ("guides/DATABASES.md", "chaos/live/tests/live/postgres.rs"),
     ("guides/IMPORT.md", "chaos/live/tests/live/import.rs"),
     ("guides/SYNC.md", "chaos/live/tests/live/sync.rs"),
     ("access/GATEWAY.md", "chaos/live/tests/live/protocols/gateway.rs"),
