@@ -263,8 +263,8 @@ impl Dispatcher {
             self.failed_deletions = self.failed_deletions.and_one_at(now);
         }
         let LeaseTarget::Copy(block) = grant.target else { return None };
-        self.goal.iter_mut().for_each(|goal| goal.copy_failed(block, reason));
         let tries = self.backoff.fail(block, grant.added, reason, now);
+        self.goal.iter_mut().for_each(|goal| goal.copy_failed(block, tries));
         tries.is_power_of_two().then_some(LocalOp::Failing { block, reason, tries })
     }
 

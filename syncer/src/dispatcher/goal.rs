@@ -9,11 +9,13 @@ use crate::ledger::missed::{MissedKey, missed, missed_after};
 use crate::ledger::owed::{first_owed, owed};
 use crate::ledger::uncopied::uncopied_at;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{BlockKey, LocalTime, LogIndex, Reason};
+use farshore_types::{BlockKey, LocalTime, LogIndex};
 use std::collections::VecDeque;
 
 /// The most rows that are read at once. No more are read while so many of their blocks wait.
 const ROWS_MAX: usize = 16_384;
+/// A goal fails with a block whose copy has failed so often. Its source may be lost, and a later goal does not need it.
+const TRIES_MAX: u32 = 3;
 
 /// How far the copies for a goal are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +25,7 @@ pub enum GoalState {
     Copied,
     /// The ledger knows that no block is lacking there.
     Reached,
-    /// No bucket has one of its blocks.
+    /// One of its blocks cannot be copied.
     Failed,
 }
 
@@ -63,8 +65,12 @@ impl Goal {
         Ok(())
     }
 
-    pub fn copy_failed(&mut self, block: BlockKey, reason: Reason) {
-        self.has_failed |= matches!(reason, Reason::NoSource | Reason::Checksum) && self.blocks.contains(&block);
+    pub fn copy_failed(&mut self, block: BlockKey, tries: u32) {
+        self.has_failed |= tries >= TRIES_MAX && self.blocks.contains(&block);
+    }
+
+    fn wants_copies(&self) -> bool {
+        self.has_live_blocks && !self.has_failed
     }
 }
 
@@ -97,12 +103,12 @@ impl Dispatcher {
         }))
     }
 
-    /// `None` unless the block is owed, or is missed and was live at the goal.
+    /// `None` unless the block is owed, or is missed and the goal wants it now.
     pub(super) fn lacking(&self, kv: &dyn KvRead, block: BlockKey) -> Result<Option<Lacking>, StorageError> {
         if let Some((added, row)) = owed(kv, block)? {
             return Ok(Some((added, row.unverified, row.class)));
         }
-        let Some(goal) = self.goal() else { return Ok(None) };
+        let Some(goal) = self.goal.as_ref().filter(|goal| goal.wants_copies()).map(|goal| goal.index) else { return Ok(None) };
         Ok(missed(kv, block)?.filter(|row| (row.added..row.dropped).contains(&goal)).map(|row| (row.added, false, Class::Live)))
     }
 
@@ -117,7 +123,7 @@ impl Dispatcher {
     /// The first block is offered each time, because the table of backoffs may have had no room for it.
     pub(super) fn next_for_goal(&mut self, kv: &dyn KvRead, now: LocalTime) -> Result<Option<(BlockKey, Lacking)>, StorageError> {
         let mut at = 0;
-        while let Some(goal) = self.goal.as_mut().filter(|goal| goal.has_live_blocks && !goal.has_failed)
+        while let Some(goal) = self.goal.as_mut().filter(|goal| goal.wants_copies())
             && let Some(&block) = goal.blocks.get(at)
         {
             goal.handed_out = goal.handed_out.max(at + 1);

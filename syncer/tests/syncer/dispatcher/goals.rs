@@ -38,7 +38,7 @@ fn law_13_one_copy_of_a_dropped_block_moves_the_watermark_to_the_goal() {
 }
 
 #[test]
-fn law_13_a_goal_waits_for_its_live_blocks_and_fails_with_a_block_that_no_bucket_has() {
+fn law_13_a_goal_waits_for_its_live_blocks_and_fails_with_a_block_that_cannot_be_copied() {
     let mut fixture = Fixture::new();
     let (report, mut live) = (fixture.shore.add(THERE, 1), fixture.shore.add(THERE, 1));
     let (wanted, goal) = overwrite(&mut fixture.shore, &mut live, 2)[0];
@@ -46,10 +46,27 @@ fn law_13_a_goal_waits_for_its_live_blocks_and_fails_with_a_block_that_no_bucket
     fixture.dispatcher.offer(worker(1), 9);
     assert_eq!(fixture.blocks(0), [report[0], live[0]]);
     fixture.shore.copy(&report);
-    let [(_, lease)] = &fixture.leases(0)[..] else { panic!("one block is left") };
-    assert_eq!(block_of(lease), wanted);
-    fixture.dispatcher.failed(lease.task, Reason::NoSource, 0);
+    fixture.shore.copy(&live);
+    for now in [0, 1, 2].map(|attempt| attempt * BACKOFF_MAX_US) {
+        assert_eq!(state(&mut fixture), GoalState::Copying);
+        let [(_, lease)] = &fixture.leases(now)[..] else { panic!("one block is left") };
+        assert_eq!(block_of(lease), wanted);
+        fixture.dispatcher.failed(lease.task, Reason::SourceUnreachable, now);
+    }
     assert_eq!(state(&mut fixture), GoalState::Failed);
+}
+
+#[test]
+fn law_13_a_failing_block_that_is_dropped_takes_no_slot_from_the_live_blocks_of_the_goal() {
+    let mut fixture = Fixture::new();
+    let [dropped, live] = [(); 2].map(|()| fixture.shore.add(THERE, 1));
+    fixture.dispatcher.aim(Some(fixture.shore.applied()));
+    fixture.dispatcher.offer(worker(1), 1);
+    let (_, lease) = fixture.leases(0).remove(0);
+    fixture.dispatcher.failed(lease.task, Reason::SourceUnreachable, 0);
+    fixture.shore.control(Control::Version(MACHINE_VERSION));
+    fixture.shore.drop_slice(&dropped);
+    assert_eq!(fixture.blocks(BACKOFF_MAX_US), live);
 }
 
 #[test]
