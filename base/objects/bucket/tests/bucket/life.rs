@@ -20,6 +20,8 @@ const BOUND: Duration = Duration::from_secs(60);
 /// The environment variable with the directory for [`child_server`]. Without it, that test does nothing.
 const CHILD: &str = "FARSHORE_TEST_BUCKET_DIRECTORY";
 const READY: &str = "listening on ";
+/// A child that is starting shares this process's lock files. So no test opens a directory a second time while another one starts children.
+static CHILDREN: tokio::sync::RwLock<()> = tokio::sync::RwLock::const_new(());
 
 #[tokio::test]
 async fn a_port_in_use_is_named_before_anything_is_created() {
@@ -34,6 +36,7 @@ async fn a_port_in_use_is_named_before_anything_is_created() {
 
 #[tokio::test]
 async fn a_directory_has_one_server_and_no_other_files() {
+    let _children = CHILDREN.read().await;
     let directory = TempDir::new().unwrap();
     let server = Server::bind(config(directory.path(), any_port())).await.unwrap();
     let second = Server::bind(config(directory.path(), any_port())).await.err().unwrap();
@@ -58,6 +61,7 @@ async fn names_that_are_no_buckets_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn serve_ends_when_it_is_told_to_and_objects_stay() {
+    let _children = CHILDREN.read().await;
     let directory = TempDir::new().unwrap();
     let first = start_and_stop(directory.path()).await;
     first.expect("the first life ends well");
@@ -156,6 +160,7 @@ fn content(writer: usize, number: usize) -> Vec<u8> {
 /// After a SIGKILL at any moment, all acknowledged objects are there, and none is half written.
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_in_the_middle() {
+    let _children = CHILDREN.write().await;
     let directory = TempDir::new().unwrap();
     let acknowledged = Arc::new(Mutex::new(HashMap::new()));
     for life in 0..3 {
