@@ -78,13 +78,24 @@ async fn shard(deployment: &Deployment, region: &RegionSpec, url: &BucketUrl, vo
     report
 }
 
+/// The object with which [`BucketCheck::rights`] has tried a bucket.
+struct Probe {
+    name: String,
+    /// When it was written, in seconds since 1970 by this machine's clock.
+    written: u64,
+    read: Option<farshore_objects::ObjectMeta>,
+    is_deleted: bool,
+}
+
 /// Checks the rights and the rules below each volume's prefix. The first volume also stands for the service's clock and conditions.
 async fn probe(bucket: &Arc<dyn Bucket>, volumes: &[&str], holds: Holds, report: &mut Report) {
     let Some((&volume, further)) = volumes.split_first() else { return };
     let mut first = BucketCheck { bucket, volume, report: Report::about(report.subject.clone()) };
     let goes_on = match holds {
         Holds::Blocks => {
-            first.rights(true).await;
+            if let Some(probe) = first.rights().await {
+                first.service(probe).await;
+            }
             true
         }
         Holds::Witness => first.swaps().await,
@@ -203,7 +214,7 @@ impl<'a> BucketCheck<'a> {
     /// Checks only what may differ between the volumes of one bucket.
     async fn further(mut self, holds: Holds) -> Report {
         match holds {
-            Holds::Blocks => self.rights(false).await,
+            Holds::Blocks => drop(self.rights().await),
             Holds::Witness => self.replacement(&leftovers::new_probe(self.volume)).await,
         }
         self.report
@@ -249,29 +260,41 @@ impl<'a> BucketCheck<'a> {
         None
     }
 
-    /// `with_service`: it also checks what is the same for all prefixes.
-    async fn rights(&mut self, with_service: bool) {
+    /// Writes, reads, lists and deletes an object below the volume's prefix. `None` if it cannot be written.
+    async fn rights(&mut self) -> Option<Probe> {
         let (bucket, name) = (self.bucket, leftovers::new_probe(self.volume));
         let put = bucket.put_new(&name, Bytes::from_static(CONTENT), crc32c::crc32c(CONTENT));
-        if self.attempt("write", "write objects", put).await.is_none() {
-            return;
-        }
+        self.attempt("write", "write objects", put).await?;
         let written = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let read = self.attempt("read", "read objects", bucket.get(&name)).await.filter(|_| with_service);
-        if let Some(skew) = read.as_ref().and_then(|(_, meta)| meta.modified_unix_seconds).map(|theirs| theirs.abs_diff(written))
-        {
-            self.report.warn_if("clock", skew > SKEW_MAX, format!("{skew} s from this machine's"), super::machine::SET_CLOCKS);
-        } else if read.is_some() {
-            self.report.add("clock", Severity::Unknown, "the service does not tell its time", super::machine::SET_CLOCKS);
-        }
+        let read = self.attempt("read", "read objects", bucket.get(&name)).await.map(|(_, meta)| meta);
         if self.attempt("list", "list objects", bucket.list(&name, None, 1)).await.is_some() {
             self.tidy(&name).await;
         }
         self.versions(&name, Holds::Blocks).await;
-        if self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some() && with_service {
+        let is_deleted = self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some();
+        Some(Probe { name, written, read, is_deleted })
+    }
+
+    /// Checks what is the same for all prefixes: the service's clock, and its conditional writes.
+    async fn service(&mut self, probe: Probe) {
+        match probe.read.map(|meta| meta.modified_unix_seconds.map(|theirs| theirs.abs_diff(probe.written))) {
+            Some(Some(skew)) => {
+                self.report.warn_if(
+                    "clock",
+                    skew > SKEW_MAX,
+                    format!("{skew} s from this machine's"),
+                    super::machine::SET_CLOCKS,
+                );
+            }
+            Some(None) => {
+                self.report.add("clock", Severity::Unknown, "the service does not tell its time", super::machine::SET_CLOCKS)
+            }
+            None => {}
+        }
+        if probe.is_deleted {
             // Google throttles the changes of one name.
-            let fresh = format!("{name}_race");
-            self.race("conditional writes", "write objects", check_conditions(bucket, &fresh)).await;
+            let fresh = format!("{}_race", probe.name);
+            self.race("conditional writes", "write objects", check_conditions(self.bucket, &fresh)).await;
         }
     }
 
@@ -376,7 +399,8 @@ mod tests {
         let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
         let bucket = open(&url, Some(Credentials::new("a", "b"))).await.unwrap();
         let mut checker = BucketCheck { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
-        checker.rights(true).await;
+        let probe = checker.rights().await.unwrap();
+        checker.service(probe).await;
         let severity = |check: &str| checker.report.findings.iter().find(|finding| finding.check == check).unwrap().severity;
         assert_eq!(["delete", "clock", "conditional writes"].map(severity), [Severity::Ok, Severity::Unknown, Severity::Danger]);
     }
