@@ -41,10 +41,12 @@ pub struct Buckets<'a> {
 /// Whether the object of a block is whole, as far as that shows without its checksum in metadata.
 #[boxed]
 pub async fn is_stored_whole(bucket: &dyn Bucket, name: &str, block: BlockKey) -> Result<bool, BucketError> {
-    let length = bucket.head(name).await?.size;
-    let Some(from) = length.checked_sub(MAGIC.len() as u64).filter(|_| length != u64::from(block.size)) else {
+    let found = bucket.head(name).await?;
+    let (length, from) = (found.size, found.size.saturating_sub(MAGIC.len() as u64));
+    // Only a read tells whether an archived object is restored.
+    if (length == u64::from(block.size) || length < MAGIC.len() as u64) && !found.is_archived() {
         return Ok(is_whole(&block, length, &[]));
-    };
+    }
     let (end, _) = match bucket.get_range(name, from..length).await {
         // Not every service gives ranges.
         Err(BucketError::Other { .. }) => bucket.get(name).await?,
@@ -61,7 +63,7 @@ struct Source {
     identity: String,
     patience: Duration,
     given_up: AtomicBool,
-    /// Whether some request has failed in all its attempts.
+    /// Whether some request has failed in all its attempts, or has met an archived object.
     failed: AtomicBool,
 }
 
@@ -200,7 +202,7 @@ impl<'a> Buckets<'a> {
 }
 
 impl Source {
-    /// Returns `None` if the object is missing or damaged, if all attempts fail, or if the bucket was given up.
+    /// Returns `None` if the object is missing, damaged or archived, if all attempts fail, or if the bucket was given up.
     async fn request<T, F: Future<Output = Result<T, BucketError>>>(&self, request: impl Fn() -> F) -> Option<T> {
         for attempt in 1..=TRIES {
             if self.given_up.load(Relaxed) {
@@ -210,6 +212,12 @@ impl Source {
             match request().await {
                 Ok(found) => return Some(found),
                 Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => break,
+                Err(error @ BucketError::Archived { .. }) => {
+                    if !self.failed.swap(true, Relaxed) {
+                        self.context.note(&printable(&error.to_string()));
+                    }
+                    break;
+                }
                 Err(error) if attempt == TRIES => {
                     self.failed.store(true, Relaxed);
                     self.context.note(&printable(&error.to_string()));

@@ -90,6 +90,15 @@ pub(crate) fn promise(txn: &mut LocalTxn<'_>, floor: LogIndex, lineage: &Lineage
     remember(txn, prefix::PROMISE, &Floor { floor, lineage: lineage.clone() })
 }
 
+/// The version from which on a cluster has [`lacking_failover`].
+pub const LACKING_FAILOVER_SINCE: u32 = 4;
+
+/// The count of the last failover to this cluster, if that has kept entries whose blocks its bucket lacked. The uncopied intervals tell
+/// that only until the floor has passed them.
+pub fn lacking_failover(kv: &dyn KvRead) -> Result<Option<u32>, StorageError> {
+    Ok(rows::get(kv, prefix::LACKING_FAILOVER)?.flatten())
+}
+
 /// Stores the floor that another cluster reported.
 pub(crate) fn learn(txn: &mut LocalTxn<'_>, cluster: ClusterId, floor: &Floor) -> Result<(), StorageError> {
     remember(txn, &known_prefix(cluster), floor)

@@ -122,6 +122,9 @@ fn law_26_golden_entries() {
     golden(LocalOp::UndoWriteOff { block: BLOCK, by: "b".into() }, "010782020380200162");
     golden(LocalOp::Pause { until: ControlTime(1), reason: "r".into(), by: "b".into() }, "01080101720162");
     golden(LocalOp::Reached { index: LogIndex(300) }, "0113ac02");
+    golden(LocalOp::LackingFailover(Some(2)), "01140102");
+    golden(LocalOp::Failing { block: BLOCK, reason: Reason::Archived, tries: 2 }, "010582020380200e02");
+    golden(LocalOp::FullSyncFindings { run: 1, findings: vec![Finding::Archived(BLOCK)] }, "010e0101048202038020");
     golden(LocalOp::Resume, "0109");
     let limit = Limit { bytes_per_second: 3, until: ControlTime(1), reason: "r".into(), by: "b".into() };
     golden(limit.clone(), "01030101720162");

@@ -41,7 +41,9 @@ pub use apply::{LedgerEffects, after_reset, apply_changes};
 pub use backoff::{BACKOFF_MAX_US, BACKOFF_MIN_US, PROBE_EVERY_US};
 pub use dispatcher::{Dispatcher, GoalState, LEASES_MAX};
 pub use failures::Failures;
-pub use floors::{Floor, binding_floor, deletion_horizon, floor, known_floor, lowest_floor};
+pub use floors::{
+    Floor, LACKING_FAILOVER_SINCE, binding_floor, deletion_horizon, floor, known_floor, lacking_failover, lowest_floor,
+};
 pub use forecast::{CopyRate, Forecast, Sample};
 pub use home::{Home, home, is_identity_due, set_home};
 pub use leases::{Lease, TaskKind};

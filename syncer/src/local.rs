@@ -109,9 +109,31 @@ pub enum LocalOp {
     Reached {
         index: LogIndex,
     },
+    /// Sets [`floors::lacking_failover`], just before that failover.
+    LackingFailover(Option<u32>),
 }
 
+/// The version from which on a ledger tells archived blocks from missing ones.
+const ARCHIVED_SINCE: u32 = 4;
+
 impl LocalOp {
+    /// The entry for a state machine of this version, in which an archived block may count as a missing one (law 4).
+    pub fn at_version(mut self, version: u32) -> LocalOp {
+        match &mut self {
+            _ if version >= ARCHIVED_SINCE => {}
+            LocalOp::Failing { reason: reason @ Reason::Archived, .. } => *reason = Reason::NoSource,
+            LocalOp::FullSyncFindings { findings, .. } => {
+                for finding in findings {
+                    if let Finding::Archived(block) = *finding {
+                        *finding = Finding::Missing(block);
+                    }
+                }
+            }
+            _ => {}
+        }
+        self
+    }
+
     /// The entry's canonical bytes: a format byte, then the postcard encoding.
     pub fn encode(&self) -> Vec<u8> {
         rows::encode(self)
@@ -125,6 +147,11 @@ impl LocalOp {
     /// The version of the state machine that introduced this entry (law 4).
     pub fn since(&self) -> u32 {
         match self {
+            LocalOp::Failing { reason: Reason::Archived, .. } => ARCHIVED_SINCE,
+            LocalOp::FullSyncFindings { findings, .. } if findings.iter().any(|it| matches!(it, Finding::Archived(_))) => {
+                ARCHIVED_SINCE
+            }
+            LocalOp::LackingFailover(_) => floors::LACKING_FAILOVER_SINCE,
             LocalOp::Completions(_)
             | LocalOp::Absent { .. }
             | LocalOp::Deleted { .. }
@@ -218,6 +245,10 @@ pub fn apply_local(
             LocalOutcome { done, ..LocalOutcome::default() }
         }
         LocalOp::Limit(wanted) => LocalOutcome { done: limit::set(txn, wanted.as_ref())?, ..LocalOutcome::default() },
+        LocalOp::LackingFailover(failovers) => {
+            rows::put(txn, prefix::LACKING_FAILOVER, failovers)?;
+            LocalOutcome { done: true, ..LocalOutcome::default() }
+        }
         LocalOp::Tick { delta } => {
             rows::put(txn, prefix::CONTROL, &ControlTime(now.0.saturating_add(delta.0)))?;
             LocalOutcome { done: true, ..LocalOutcome::default() }

@@ -20,6 +20,16 @@ pub enum PutOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tag(pub String);
 
+/// Whether an object can be read at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tier {
+    Online,
+    /// It is in an archive, and can be read only while it is restored.
+    Archived,
+    /// A listing has the object in a class that may archive it, and only [`Bucket::head`] tells.
+    Unknown,
+}
+
 /// An object's attributes, as its bucket reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectMeta {
@@ -37,6 +47,7 @@ pub struct ObjectMeta {
     pub mtime: Option<farshore_types::Timestamp>,
     /// This version of the object; `None` in the listings of a [`Bucket`].
     pub tag: Option<Tag>,
+    pub tier: Tier,
 }
 
 impl ObjectMeta {
@@ -44,7 +55,12 @@ impl ObjectMeta {
     pub fn plain(name: &str, size: u64, modified_unix_seconds: Option<i64>, tag: Option<&str>) -> ObjectMeta {
         let modified_unix_seconds = modified_unix_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         let tag = tag.map(|tag| Tag(tag.to_owned()));
-        ObjectMeta { name: name.to_owned(), size, crc32c: None, parts: None, modified_unix_seconds, mtime: None, tag }
+        let (name, tier) = (name.to_owned(), Tier::Online);
+        ObjectMeta { name, size, crc32c: None, parts: None, modified_unix_seconds, mtime: None, tag, tier }
+    }
+
+    pub fn is_archived(&self) -> bool {
+        self.tier == Tier::Archived
     }
 }
 
@@ -77,7 +93,7 @@ pub trait Bucket: Send + Sync + 'static + Debug {
     /// the checksums of the parts.
     async fn put_new(&self, name: &str, data: Bytes, crc32c: u32) -> Result<PutOutcome, BucketError>;
 
-    /// Stores the object, and replaces an existing one. Callers replace a block only if it is damaged (law 16).
+    /// Stores the object, and replaces an existing one. Callers replace a block only if it is damaged or archived (law 16).
     async fn put_replace(&self, name: &str, data: Bytes) -> Result<(), BucketError>;
 
     /// Replaces the object if it is still the version `was`, and returns the new one. `None`: it is another version by now, or gone. Of

@@ -40,6 +40,11 @@ pub enum BucketError {
     #[error("{bucket}: `{object}` is damaged: {detail}")]
     Damaged { bucket: String, object: String, detail: String },
     #[error(
+        "{bucket}: the service has archived `{object}`, so it cannot be read ({detail}): {restore}, and remove the setting of the \
+         bucket that archives objects"
+    )]
+    Archived { bucket: String, object: String, detail: String, restore: &'static str },
+    #[error(
         "{bucket}: no connection for `{object}`: too many files are open on this machine or in this process; see `ulimit -n`"
     )]
     TooManyFiles { bucket: String, object: String },

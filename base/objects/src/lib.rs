@@ -48,7 +48,7 @@ pub mod store;
 mod transfer;
 
 pub use address::as_url;
-pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag};
+pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag, Tier};
 pub use credentials::{Credentials, CredentialsError, KeyKind, key_file};
 pub use error::BucketError;
 pub use farshore_types::{BucketUrl, BucketUrlError};

@@ -7,7 +7,8 @@ use crate::bucket::{compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
 use crate::store::{Condition, ListRequest, Listed, ObjectInfo, Published, Sharing, Store, StoreError};
 use crate::{
-    Bucket, BucketError, BucketUrl, BucketUrlError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag, Transfer,
+    Bucket, BucketError, BucketUrl, BucketUrlError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag, Tier,
+    Transfer,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -234,5 +235,6 @@ fn meta(name: &str, info: &ObjectInfo) -> ObjectMeta {
         modified_unix_seconds: Some(info.modified_unix_ms / 1000),
         mtime: None,
         tag: Some(Tag(info.tag())),
+        tier: Tier::Online,
     }
 }

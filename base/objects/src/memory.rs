@@ -35,7 +35,7 @@ impl Object {
         let parts = Some(self.parts.clone()).filter(|parts| parts.sums().len() > 1);
         let (size, crc32c) = (self.data.len() as u64, Some(self.crc32c));
         let tag = Some(Tag(self.version.to_string()));
-        ObjectMeta { name: name.to_owned(), size, crc32c, parts, modified_unix_seconds: None, mtime: None, tag }
+        ObjectMeta { crc32c, parts, tag, ..ObjectMeta::plain(name, size, None, None) }
     }
 }
 

@@ -29,10 +29,12 @@ pub enum Reason {
     Other,
     /// The worker knows no bucket for the region, or one that is not the region's present bucket (law 12).
     WrongBucket,
+    /// No bucket can give the block, and one has it in an archive. From version 4 on.
+    Archived,
 }
 
 impl Reason {
-    pub const ALL: [Reason; 14] = [
+    pub const ALL: [Reason; 15] = [
         Reason::NoSource,
         Reason::SourceUnreachable,
         Reason::TargetUnreachable,
@@ -47,6 +49,7 @@ impl Reason {
         Reason::Evidence,
         Reason::Other,
         Reason::WrongBucket,
+        Reason::Archived,
     ];
 
     /// The label in metrics and messages.
@@ -66,6 +69,7 @@ impl Reason {
             Reason::Evidence => "evidence",
             Reason::Other => "other",
             Reason::WrongBucket => "wrong_bucket",
+            Reason::Archived => "archived",
         }
     }
 }

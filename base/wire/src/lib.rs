@@ -47,4 +47,9 @@ pub use codec::{CodecError, MAX_MESSAGE_BYTES, PROTOCOL, PROTOCOLS, check_header
 #[allow(clippy::all, clippy::unwrap_used, missing_docs)]
 pub mod v1 {
     tonic::include_proto!("farshore.v1");
+
+    impl ListedObject {
+        /// The size with which a worker lists an archived object, none of whose bytes can be read.
+        pub const ARCHIVED: u64 = u64::MAX;
+    }
 }

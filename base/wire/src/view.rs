@@ -463,6 +463,9 @@ pub struct FullSyncView {
     pub next_in_seconds: Option<u64>,
     pub listed: u64,
     pub missing: u64,
+    /// The missing blocks whose objects the bucket has moved to an archive.
+    #[serde(default)]
+    pub archived: u64,
     pub repaired: u64,
     pub unknown: u64,
     pub damaged: u64,

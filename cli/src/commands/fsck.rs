@@ -87,10 +87,14 @@ fn summary(checked: &Checked) -> String {
         let found = format!("{} missing, {} damaged, {} repaired", report.missing, report.damaged, report.repaired);
         text += &format!("{}: {listed}, {found}\n", report.region);
         if left > 0 {
-            let lost = report.findings.iter().filter(|line| line.starts_with("missing ") || line.starts_with("wrong-size "));
+            let lost = report
+                .findings
+                .iter()
+                .filter(|line| ["missing ", "archived ", "wrong-size "].iter().any(|kind| line.starts_with(kind)));
             text.extend(lost.take(BLOCKS_SHOWN).map(|line| format!("  {line}\n")));
             text += "  `farshore fsck --repair` copies the blocks that another region has\n";
         }
+        text += &crate::render::archived(&report.region, report);
     }
     text
 }

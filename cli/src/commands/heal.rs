@@ -53,7 +53,8 @@ fn summary(report: &FullSyncView, dry_run: bool) -> String {
     let follow = unrepaired(report).saturating_sub(report.unrepairable);
     if !dry_run && report.unrepairable > 0 {
         let (blocks, them) = (counted(report.unrepairable, "block"), if report.unrepairable == 1 { "it" } else { "them" });
-        text += &format!("{}: {blocks} cannot be repaired, because no region has {them}\n", report.region);
+        let place = if report.archived > 0 { " outside an archive" } else { "" };
+        text += &format!("{}: {blocks} cannot be repaired, because no region has {them}{place}\n", report.region);
     }
     if !dry_run && follow > 0 {
         let watch = "repairs go on as soon as a client copies; `farshore replication status` counts what is left as DAMAGED";

@@ -9,7 +9,7 @@ mod tests;
 mod verdict;
 
 pub use lag::lag;
-pub use replication::{blocks, full_sync, replication, workers};
+pub use replication::{archived, blocks, full_sync, replication, workers};
 pub use staged::{NOT_REPLAYED, NOT_UPLOADED, staged};
 pub use status::{old_clients, status};
 pub use verdict::verdicts;

@@ -143,5 +143,17 @@ pub fn full_sync(region: &str, view: &FullSyncView) -> String {
         (false, _) => view.next_in_seconds.map(|next| format!("; next in {}", seconds(next as f64))).unwrap_or_default(),
     };
     let findings: String = view.findings.iter().map(|finding| format!("  {}\n", printable(finding))).collect();
-    format!("FULL SYNC {region}  {last}{now}\n{findings}")
+    format!("FULL SYNC {region}  {last}{now}\n{findings}{}", archived(region, view))
+}
+
+/// The cause and the fix of the missing blocks that are archived; empty if none is.
+pub fn archived(region: &str, view: &FullSyncView) -> String {
+    if view.archived == 0 {
+        return String::new();
+    }
+    format!(
+        "{region}: {} found in an archive class, which cannot be read; remove the bucket's rule that archives objects, and restore \
+         what `farshore heal` cannot copy from another region; see runbooks/heal.md\n",
+        counted_with(view.archived, "missing block", ["was", "were"])
+    )
 }

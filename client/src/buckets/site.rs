@@ -102,6 +102,8 @@ pub(crate) enum SiteError {
     Skipped,
     /// The length or checksum differs from metadata (law 16).
     Damaged(String),
+    /// The service has moved the object to an archive.
+    Archived(String),
     /// A transient failure: the same request may succeed later.
     Unanswered(String),
     Failed(String),
@@ -222,9 +224,9 @@ impl Site {
         self.probe(&object_name(&self.volume, key)).await;
     }
 
-    /// Whether the bucket answers that it has a block. A silent one is not asked.
+    /// Whether the bucket answers that it has a block, and not in an archive. A silent one is not asked.
     pub async fn has(&self, key: &BlockKey) -> bool {
-        !self.is_silent() && self.bucket.head(&object_name(&self.volume, key)).await.is_ok()
+        !self.is_silent() && self.bucket.head(&object_name(&self.volume, key)).await.is_ok_and(|found| !found.is_archived())
     }
 
     /// Whether a bucket that a reader has skipped answers again. Concurrent readers share one probe.
@@ -272,6 +274,7 @@ fn site_error(error: BucketError) -> SiteError {
     match error {
         BucketError::NotFound { .. } => SiteError::Absent,
         BucketError::Corrupt { .. } | BucketError::Damaged { .. } => SiteError::Damaged(error.to_string()),
+        BucketError::Archived { .. } => SiteError::Archived(error.to_string()),
         error if error.is_transient() => SiteError::Unanswered(error.to_string()),
         error => SiteError::Failed(error.to_string()),
     }

@@ -128,10 +128,10 @@ impl ServiceCopies {
     }
 }
 
-/// The checksums that the source has stored with a block. `None` unless the object can be the block's, and has all the checksums that an
+/// The checksums that the source has stored with a block. `None` unless the object is readable, can be the block's, and has all the checksums that an
 /// upload would give the copy.
 async fn stored_sums(from: &Site, name: &str, key: &BlockKey) -> Option<PartSums> {
-    let meta = from.bucket.head(name).await.ok()?;
+    let meta = from.bucket.head(name).await.ok().filter(|meta| !meta.is_archived())?;
     let (size, crc32c) = (meta.size, meta.crc32c?);
     let parts = meta.parts.or_else(|| PartSums::from_stored(size, vec![crc32c])).filter(|parts| parts.crc32c() == crc32c)?;
     let end = size.saturating_sub(END_BYTES)..size;

@@ -1,15 +1,19 @@
 //! Executes one task in the buckets, and builds its result.
 
+mod repair;
+
 use super::meter::{CopyPhase, Position};
 use crate::buckets::site::{Site, object_name, read_identity};
 use crate::buckets::stores::Stores;
 use crate::counters::Counters;
 use crate::error::ConnectError;
+use crate::volume::read::blocks::Reported;
 use bytes::Bytes;
 use farshore_codec::is_whole;
-use farshore_objects::{Bandwidth, BucketError, Transfer};
+use farshore_objects::{Bandwidth, BucketError, ObjectMeta, Transfer};
 use farshore_types::{BlockKey, BucketIdentity, Locked, Reason, RegionId, RegionRecord, SliceId, VolumeRecord};
 use farshore_wire::v1;
+use repair::Found;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,7 +29,7 @@ const LACKING_REST: Duration = Duration::from_secs(30);
 /// Whether a task failed because of a bucket, so that the next task would probably fail too. False if the cause is the block itself, or
 /// an unreachable source while some bucket has been down for long. `label` is that of a [`Reason`].
 pub(super) fn is_bucket_failure(label: &str, is_source_down: bool) -> bool {
-    let of_block = [Reason::NoSource, Reason::Checksum, Reason::Other];
+    let of_block = [Reason::NoSource, Reason::Archived, Reason::Checksum, Reason::Other];
     let of_source = is_source_down.then_some(Reason::SourceUnreachable);
     !of_block.into_iter().chain(of_source).any(|reason| reason.label() == label)
 }
@@ -57,6 +61,7 @@ impl Failed {
             BucketError::Unreachable { .. } | BucketError::Throttled { .. } => Reason::SourceUnreachable,
             BucketError::Denied { .. } | BucketError::Expired { .. } => Reason::Denied,
             BucketError::Corrupt { .. } | BucketError::Damaged { .. } => Reason::Checksum,
+            BucketError::Archived { .. } => Reason::Archived,
             _ => Reason::Other,
         };
         Failed(reason, error.to_string())
@@ -67,6 +72,7 @@ impl Failed {
             BucketError::Unreachable { .. } | BucketError::Throttled { .. } => Reason::TargetUnreachable,
             BucketError::Denied { .. } | BucketError::Expired { .. } => Reason::Denied,
             BucketError::Full { .. } => Reason::NoSpace,
+            BucketError::Archived { .. } => Reason::Archived,
             BucketError::NoBucket { .. } | BucketError::WrongRegion { .. } => Reason::WrongBucket,
             BucketError::Conflict { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. } => Reason::Checksum,
             _ => Reason::Other,
@@ -143,6 +149,8 @@ pub(super) struct Tasks {
     pub is_drained: AtomicBool,
     /// The regions for which the worker has the wrong bucket, and until when it asks for no tasks there.
     wrong: Mutex<BTreeMap<u32, Instant>>,
+    /// The blocks that [`Tasks::look_elsewhere`] has read lately.
+    looked_at: Reported,
 }
 
 impl Tasks {
@@ -163,6 +171,7 @@ impl Tasks {
             bandwidth,
             is_drained: AtomicBool::new(false),
             wrong: Mutex::default(),
+            looked_at: Reported::default(),
         }
     }
 
@@ -256,19 +265,23 @@ impl Tasks {
         let name = object_name(&self.volume, &key);
         // The worker asks for no more leases than fit into memory, but its sessions with other clusters share the budget, so this may wait.
         let _permit = progress.transfer.hold(self.memory.take(key.size)).await;
-        let evidence = match lease.expected_crc32c {
-            Some(expected) => intact(&target, &name, expected).await?,
+        let found = match lease.expected_crc32c {
+            Some(expected) => repair::examine(&target, &name, expected).await.map_err(|error| Failed::at_target(&error))?,
             None if lease.head_first => self.evidence(&target, &name, lease.stored_length.unwrap_or(key.size)).await?,
-            None => None,
+            None => Found::Nothing,
         };
-        if let Some((length, crc32c)) = evidence {
+        if let Found::Intact { length, crc32c } = found {
+            self.look_elsewhere(lease, &name, key).await;
             return Ok(Done::Copied(v1::Copied { length, crc32c, from_region: lease.target_region }));
         }
         #[cfg(feature = "s3")]
         if let Some(copied) = self.copy_by_service(lease, &target, &key).await {
             return Ok(Done::Copied(copied));
         }
-        let fetched = self.fetch(lease, &target, &name, &key).await;
+        let fetched = match (self.fetch(lease, &target, &name, &key).await, found) {
+            (Err(Failed(Reason::NoSource, _)), Found::Archived(error)) => Err(Failed::at_target(&error)),
+            (fetched, _) => fetched,
+        };
         if let Err(Failed(Reason::NoSource, _)) = fetched {
             self.stores.counters().health.absent(key);
         }
@@ -285,12 +298,26 @@ impl Tasks {
         progress.writes.store(true, Ordering::Relaxed);
         let length = data.len() as u32;
         let put = match lease.expected_crc32c {
-            // `intact` has found no object, or a damaged one, and `fetch` has compared the new bytes with metadata (law 16).
-            Some(_) => target.bucket.put_replace(&name, data).await,
-            None => store(&target, &name, data, crc32c).await,
+            // `examine` has found no object that is of use, and `fetch` has compared the new bytes with metadata (law 16).
+            Some(_) => repair::replace(&target, &name, data).await,
+            None => repair::store(&target, &name, data, crc32c).await,
         };
         put.map_err(|error| Failed::at_target(&error))?;
         Ok(Done::Copied(v1::Copied { length, crc32c, from_region }))
+    }
+
+    /// Reports a block that was to be repaired and is intact, if another bucket has it damaged or archived. A reader tells only the
+    /// cluster of its session, which repairs only its own buckets, whereas a worker tells all clusters (law 15).
+    async fn look_elsewhere(&self, lease: &v1::Lease, name: &str, key: BlockKey) {
+        // The report comes back as another such task.
+        let Some(expected) = lease.expected_crc32c.filter(|_| self.looked_at.is_due(key, Instant::now().into_std())) else {
+            return;
+        };
+        for site in lease.source_regions.iter().filter_map(|region| self.site(*region).ok()) {
+            if !self.stores.counters().health.is_silent(&site.region) && repair::is_spoiled(&site, name, expected).await {
+                return self.stores.counters().health.damaged(key);
+            }
+        }
     }
 
     /// Has the target's service copy the block, if a source is there too. A repair is left to the worker, which compares bytes first.
@@ -309,16 +336,17 @@ impl Tasks {
         None
     }
 
-    /// The length and checksum of the object in the target, or `None` if there is no object or a corrupt one. A wrong length is an error.
-    async fn evidence(&self, target: &Site, name: &str, length: u32) -> Result<Option<(u32, u32)>, Failed> {
+    /// The object in the target, by its attributes. A corrupt or archived one counts as none, and a wrong length is an error.
+    async fn evidence(&self, target: &Site, name: &str, length: u32) -> Result<Found, Failed> {
         let meta = match target.bucket.head(name).await {
-            Err(BucketError::NotFound { .. }) => return Ok(None),
+            Err(BucketError::NotFound { .. }) => return Ok(Found::Nothing),
+            Ok(meta) if meta.is_archived() => return Ok(Found::Nothing),
             head => head.map_err(|error| Failed::at_target(&error))?,
         };
         let crc32c = match meta.crc32c {
             Some(crc32c) => crc32c,
             None => match target.bucket.get(name).await {
-                Err(BucketError::Corrupt { .. }) => return Ok(None),
+                Err(BucketError::Corrupt { .. }) => return Ok(Found::Nothing),
                 read => crc32c::crc32c(&read.map_err(|error| Failed::at_target(&error))?.0),
             },
         };
@@ -326,7 +354,7 @@ impl Tasks {
             let text = format!("{name} has {} bytes in the target, and must have {length}", meta.size);
             return Err(Failed(Reason::Checksum, text));
         }
-        Ok(Some((length, crc32c)))
+        Ok(Found::Intact { length, crc32c })
     }
 
     /// The sources by their regions: healthy ones first, then failing ones, then replaced buckets.
@@ -364,7 +392,7 @@ impl Tasks {
                 }
                 Err(error) => Failed::at_source(&error),
             };
-            if failed.0 == Reason::Checksum {
+            if matches!(failed.0, Reason::Checksum | Reason::Archived) {
                 self.stores.counters().health.damaged(*key);
             }
             // A 404 does not replace the failure of another source, which may have the block.
@@ -402,11 +430,10 @@ impl Tasks {
             let listed = listed.map_err(|error| Failed::at_target(&error))?;
             after = listed.objects.last().map(|object| object.name.clone());
             let relative = |name: &str| name.strip_prefix(&below).unwrap_or(name).to_owned();
-            let objects: Vec<_> = listed
-                .objects
-                .iter()
-                .map(|object| v1::ListedObject { name: relative(&object.name), size: object.size })
-                .collect();
+            let objects = repair::with_tiers(&target, listed.objects).await.map_err(|error| Failed::at_target(&error))?;
+            let size = |it: &ObjectMeta| if it.is_archived() { v1::ListedObject::ARCHIVED } else { it.size };
+            let entry = |it: &ObjectMeta| v1::ListedObject { name: relative(&it.name), size: size(it) };
+            let objects = Vec::from_iter(objects.iter().map(entry));
             if !objects.is_empty() {
                 let listing = v1::Listing { task: lease.task.clone(), objects, last: false, failed: String::new() };
                 let gone = |_| Failed(Reason::Other, "the session ended".to_owned());
@@ -417,27 +444,6 @@ impl Tasks {
                 return Ok(());
             }
         }
-    }
-}
-
-/// Stores a block. The target verifies the checksum, or compares it with that of the object which it has. If that object should have this
-/// very checksum and does not, the service has copied a damaged source, and the object is repaired (law 16).
-async fn store(target: &Site, name: &str, data: Bytes, crc32c: u32) -> Result<(), BucketError> {
-    let stored = target.bucket.put_new(name, data.clone(), crc32c).await;
-    if matches!(stored, Err(BucketError::Conflict { .. }))
-        && matches!(target.bucket.get(name).await, Err(BucketError::Corrupt { expected, .. }) if expected == crc32c)
-    {
-        return target.bucket.put_replace(name, data).await;
-    }
-    stored.map(drop)
-}
-
-/// Reads an object that may be damaged. Returns its length and checksum if that is the expected one.
-async fn intact(target: &Site, name: &str, expected: u32) -> Result<Option<(u32, u32)>, Failed> {
-    match target.bucket.get(name).await {
-        Ok((data, _)) => Ok((crc32c::crc32c(&data) == expected).then_some((data.len() as u32, expected))),
-        Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => Ok(None),
-        Err(error) => Err(Failed::at_target(&error)),
     }
 }
 

@@ -54,6 +54,7 @@ async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usiz
         match crate::is_stored_whole(&**bucket, &format!("{}/{}", clusters.volume, block.object_name()), block).await {
             Ok(is_whole) => Ok(!is_whole),
             Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => Ok(true),
+            Err(BucketError::Archived { .. }) => Ok(true),
             Err(error) => Err(bucket_error(region, &error)),
         }
     };
@@ -99,6 +100,11 @@ impl<'a> Inspection<'a> {
                 return Ok(lost);
             }
             if is_listed && sync.unrepairable >= damaged {
+                if sync.archived > 0 {
+                    let what =
+                        format!("the bucket of {name} has archived blocks, and no bucket can give {damaged} of its blocks");
+                    return Err(Error::refused(what, "restore the objects with the service's tools, and repeat the command"));
+                }
                 let fix = "`farshore replication status --failing` names their files; remove those, or write them off, and repeat the \
                             command\n`farshore switchover --allow-behind` does not wait for blocks";
                 return Err(Error::refused(format!("the bucket of {name} has lost blocks that no bucket has: {damaged}"), fix));

@@ -80,6 +80,12 @@ impl Deployment {
         let target = survey.needed(&to.name)?;
         let mut report = FailoverPreview { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
         report.journals = kept::list(clusters, to).await;
+        // The ledger does not know what the bucket has lost or archived since its last full sync.
+        if let Some(lost) = super::inspection::sample(clusters, to).await {
+            clusters.remark(&format!(
+                "{lost} are missing, damaged or archived; `farshore heal` finds all, and the dry run lists their files then"
+            ));
+        }
         let buckets = Buckets::new(&clusters.deployment, &survey.record);
         count(clusters, to, target, &buckets, &mut report).await?;
         for zone in clusters.further_zones(to).await? {

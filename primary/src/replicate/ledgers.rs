@@ -82,6 +82,7 @@ impl Ledgers {
     /// Changes a region's ledger by an entry: a local one, or a shared one if the ledger is shared state.
     pub async fn propose(&self, region: RegionId, op: LocalOp) -> Result<LocalAnswer, ProposeError> {
         let is_own = self.state.read(farshore_syncer::home)?.is_some_and(|home| home.region == region);
+        let op = op.at_version(self.state.header()?.version);
         let response = if is_own {
             self.consensus.propose(&Proposal::Local(op)).await?
         } else {

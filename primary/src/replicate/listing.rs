@@ -21,6 +21,8 @@ use std::sync::Arc;
 const SWEEP: usize = 256;
 /// Most findings in one view.
 const SHOWN: usize = 1000;
+/// The failures of a repair that say that no bucket can give the block.
+const UNREPAIRABLE: [Reason; 2] = [Reason::NoSource, Reason::Archived];
 
 /// A run that this leader drives.
 struct Active {
@@ -60,6 +62,7 @@ fn begin(run: u64, at: LogIndex, comparer: Comparer, dry: bool) -> Active {
 fn describe(finding: &Finding) -> (FindingKind, String) {
     match finding {
         Finding::Missing(block) => (FindingKind::Missing, format!("missing {block}")),
+        Finding::Archived(block) => (FindingKind::Archived, format!("archived {block}")),
         Finding::WrongSize { block, found } => (FindingKind::WrongSize, format!("wrong-size {block} ({found} bytes)")),
         Finding::Unknown { block, .. } => (FindingKind::Unknown, format!("unknown {block}")),
         Finding::Foreign { name, .. } => (FindingKind::Foreign, format!("foreign {name}")),
@@ -159,7 +162,9 @@ impl FullSync {
         (worker, task): (SessionId, TaskId),
         page: v1::Listing,
     ) -> Result<Vec<LocalOp>, StorageError> {
-        let objects: Vec<(String, u64)> = page.objects.into_iter().map(|object| (object.name, object.size)).collect();
+        let objects = Vec::from_iter(
+            page.objects.into_iter().map(|it| (it.name, (it.size != v1::ListedObject::ARCHIVED).then_some(it.size))),
+        );
         let mut inner = self.dispatch.inner();
         let Some(Scheduler { dispatcher, listings, .. }) = inner.open_scheduler(region) else { return Ok(vec![]) };
         let Some(active) = listings.active.as_mut() else { return Ok(vec![]) };
@@ -288,12 +293,13 @@ impl FullSync {
         let damaged = counters.damaged.blocks;
         let without_source = if damaged <= SHOWN as u64 {
             let rows = farshore_syncer::damage_after(kv, None, SHOWN)?;
-            rows.iter().filter(|(_, row)| row.reason == Some(Reason::NoSource)).count() as u64
+            rows.iter().filter(|(_, row)| row.reason.is_some_and(|reason| UNREPAIRABLE.contains(&reason))).count() as u64
         } else {
             // The counter also has owed blocks, but is read at once.
-            counters.failing.get(&Reason::NoSource).copied().unwrap_or(0)
+            UNREPAIRABLE.iter().filter_map(|reason| counters.failing.get(reason)).sum()
         };
-        let remembered = self.dispatch.failing(region).get(&Reason::NoSource).copied().unwrap_or(0);
+        let failing = self.dispatch.failing(region);
+        let remembered: u64 = UNREPAIRABLE.iter().filter_map(|reason| failing.get(reason)).sum();
         view.unrepairable = (without_source + remembered).min(damaged);
         view.repaired = (view.missing + view.damaged).saturating_sub(damaged);
         Ok(())
@@ -303,7 +309,8 @@ impl FullSync {
 fn fill(report: &Report, (wall_us, now): (u64, ControlTime), view: &mut FullSyncView) {
     let count = |kind| report.counts.get(&kind).copied().unwrap_or(0);
     view.listed = view.listed.max(report.listed);
-    view.missing = count(FindingKind::Missing);
+    view.archived = count(FindingKind::Archived);
+    view.missing = count(FindingKind::Missing) + view.archived;
     view.damaged = count(FindingKind::WrongSize);
     view.unknown = count(FindingKind::Unknown) + count(FindingKind::Foreign);
     view.last_finished_us = report.finished.map(|at| wall_us.saturating_sub(now.0.saturating_sub(at.0)));

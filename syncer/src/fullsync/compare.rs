@@ -31,8 +31,8 @@ pub const RANGES_MAX: usize = 1 << 20;
 /// be reported as missing, and is then repaired without need.
 const OWED_MAX: usize = 65_536;
 
-/// One object of a listing.
-pub type Listed = (String, u64);
+/// The name and the size of one object of a listing. An archived object has no size, because none of its bytes can be read.
+pub type Listed = (String, Option<u64>);
 
 /// Why a page was refused. The listing restarts after [`Comparer::resume_after`].
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ pub enum CompareError {
 
 struct Group {
     directory: u64,
-    objects: Vec<(BlockKey, u64)>,
+    objects: Vec<(BlockKey, Option<u64>)>,
     overflowed: bool,
 }
 
@@ -131,7 +131,7 @@ impl Comparer {
             match block {
                 Ok(block) => self.object(kv, block, *size, &mut findings)?,
                 Err(_) if name == BucketIdentity::OBJECT => {}
-                Err(_) => findings.push(Finding::Foreign { name: name.clone(), size: *size }),
+                Err(_) => findings.push(Finding::Foreign { name: name.clone(), size: size.unwrap_or(0) }),
             }
         }
         if let Some((name, _)) = page.last() {
@@ -161,7 +161,13 @@ impl Comparer {
         Ok(())
     }
 
-    fn object(&mut self, kv: &dyn KvRead, block: BlockKey, size: u64, findings: &mut Vec<Finding>) -> Result<(), StorageError> {
+    fn object(
+        &mut self,
+        kv: &dyn KvRead,
+        block: BlockKey,
+        size: Option<u64>,
+        findings: &mut Vec<Finding>,
+    ) -> Result<(), StorageError> {
         let directory = block.slice.0 / GROUP_SLICES;
         if self.group.as_ref().is_some_and(|group| group.directory != directory) {
             self.finish_group(kv, findings)?;
@@ -212,7 +218,7 @@ impl Comparer {
         &self,
         kv: &dyn KvRead,
         directory: u64,
-        objects: &[(BlockKey, u64)],
+        objects: &[(BlockKey, Option<u64>)],
         findings: &mut Vec<Finding>,
     ) -> Result<(), StorageError> {
         let (from, to) = group_bounds(directory);
@@ -220,21 +226,22 @@ impl Comparer {
         for slice in slices::live_slices_in(kv, from, to, GROUP_SLICES as usize)? {
             for block in slice.blocks(self.block_size) {
                 while let Some((other, found)) = objects.next_if(|(other, _)| *other < block) {
-                    findings.push(Finding::Unknown { block: *other, found: *found });
+                    findings.push(Finding::Unknown { block: *other, found: found.unwrap_or(0) });
                 }
                 match objects.next_if(|(other, _)| *other == block) {
-                    Some((_, found)) if *found == u64::from(slice.stored_length(block)) => {}
-                    Some((_, found)) => findings.push(Finding::WrongSize { block, found: *found }),
-                    None if self.is_missing(kv, &slice, block)? => findings.push(Finding::Missing(block)),
-                    None => {}
+                    Some((_, Some(found))) if *found == u64::from(slice.stored_length(block)) => {}
+                    Some((_, Some(found))) => findings.push(Finding::WrongSize { block, found: *found }),
+                    _ if !self.is_missing(kv, &slice, block)? => {}
+                    Some((_, None)) => findings.push(Finding::Archived(block)),
+                    None => findings.push(Finding::Missing(block)),
                 }
             }
         }
-        findings.extend(objects.map(|(block, found)| Finding::Unknown { block: *block, found: *found }));
+        findings.extend(objects.map(|(block, found)| Finding::Unknown { block: *block, found: found.unwrap_or(0) }));
         Ok(())
     }
 
-    /// Whether an unlisted block should be in the bucket. Apply checks this again ([`crate::LocalOp::FullSyncFindings`]).
+    /// Whether an unlisted or archived block should be in the bucket. Apply checks this again ([`crate::LocalOp::FullSyncFindings`]).
     fn is_missing(&self, kv: &dyn KvRead, slice: &LiveSlice, block: BlockKey) -> Result<bool, StorageError> {
         let was_due = slice.added <= self.begin && !self.owed.contains(&block);
         let expected = was_due && owed_since(kv, block)?.is_none() && !is_written_off(kv, block)?;

@@ -37,6 +37,8 @@ pub enum FindingKind {
     Unknown,
     /// An object whose name is not a block's.
     Foreign,
+    /// A live block that is not owed, and whose object is in an archive. From version 4 on.
+    Archived,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +47,7 @@ pub enum Finding {
     WrongSize { block: BlockKey, found: u64 },
     Unknown { block: BlockKey, found: u64 },
     Foreign { name: String, size: u64 },
+    Archived(BlockKey),
 }
 
 /// The result of a run.
@@ -178,7 +181,7 @@ pub(crate) fn take_findings(
     for finding in findings.iter().take(FINDINGS_MAX) {
         let Some(kind) = classify(ledger, finding, report.begin, applied, control, &mut issued)? else { continue };
         *report.counts.entry(kind).or_default() += 1;
-        damaged += u64::from(matches!(kind, FindingKind::Missing | FindingKind::WrongSize));
+        damaged += u64::from(matches!(kind, FindingKind::Missing | FindingKind::WrongSize | FindingKind::Archived));
         if kind != FindingKind::PendingDeletion && report.kept < FINDINGS_KEPT {
             let key = Key::new(prefix::FINDING).number(run).number(u64::from(report.kept)).done();
             rows::put(ledger.txn, &key, &shortened(finding))?;
@@ -208,16 +211,14 @@ fn classify(
     control: ControlTime,
     issued: &mut Option<IssuedSlices>,
 ) -> Result<Option<FindingKind>, StorageError> {
-    let (block, kind) = match finding {
-        Finding::Missing(block) => (*block, DamageKind::Missing),
-        Finding::WrongSize { block, .. } => (*block, DamageKind::WrongSize),
+    let (block, damage, kind) = match finding {
+        Finding::Missing(block) => (*block, DamageKind::Missing, FindingKind::Missing),
+        Finding::Archived(block) => (*block, DamageKind::Missing, FindingKind::Archived),
+        Finding::WrongSize { block, .. } => (*block, DamageKind::WrongSize, FindingKind::WrongSize),
         Finding::Unknown { block, .. } => return classify_unknown(ledger, *block, applied, issued),
         Finding::Foreign { .. } => return Ok(Some(FindingKind::Foreign)),
     };
-    Ok(damage_found(ledger, block, kind, Some(begin), control)?.then_some(match kind {
-        DamageKind::Missing => FindingKind::Missing,
-        _ => FindingKind::WrongSize,
-    }))
+    Ok(damage_found(ledger, block, damage, Some(begin), control)?.then_some(kind))
 }
 
 /// Classifies an object that is no block of a live slice. Killed clients leave uncommitted objects behind, and so do uploads that

@@ -6,7 +6,7 @@ use farshore_syncer::*;
 use farshore_types::*;
 
 fn listing(blocks: &[BlockKey]) -> Vec<Listed> {
-    let mut names: Vec<Listed> = blocks.iter().map(|block| (block.object_name(), u64::from(block.size))).collect();
+    let mut names: Vec<Listed> = blocks.iter().map(|block| (block.object_name(), Some(u64::from(block.size)))).collect();
     names.sort();
     names
 }
@@ -111,7 +111,7 @@ fn law_17_unknown_and_foreign_objects_are_reported_and_those_that_wait_for_delet
     let stranger = BlockKey { slice: SliceId(777), index: 0, size: 9 };
     let other_size = BlockKey { size: 4, ..live[0] };
     let mut names = listing(&[live[0], dropped[0], stranger, other_size]);
-    names.push(("chunks/x".into(), 3));
+    names.push(("chunks/x".into(), Some(3)));
     names.sort();
     let findings = compare(&shore, shore.applied(), &names, 2);
     assert_eq!(findings.len(), 4, "{findings:?}");
@@ -220,6 +220,18 @@ fn a_rewind_gives_a_running_sync_up_and_it_is_due_again() {
 }
 
 #[test]
+fn law_4_before_version_4_an_archived_block_is_stored_as_a_missing_one() {
+    let block = BlockKey { slice: farshore_types::SliceId(1), index: 0, size: 1 };
+    let found = |finding| LocalOp::FullSyncFindings { run: 1, findings: vec![finding] };
+    let failing = |reason| LocalOp::Failing { block, reason, tries: 1 };
+    let reasons = [farshore_types::Reason::Archived, farshore_types::Reason::NoSource];
+    for [new, old] in [[Finding::Archived(block), Finding::Missing(block)].map(found), reasons.map(failing)] {
+        assert_eq!([new.since(), old.since()], [4, 1]);
+        assert_eq!([4, 3].map(|version| new.clone().at_version(version)), [new, old]);
+    }
+}
+
+#[test]
 fn law_27_a_million_names_pass_in_bounded_memory() {
     let shore = Shore::new();
     let mut comparer = Comparer::new(shore.applied(), BLOCK);
@@ -230,7 +242,8 @@ fn law_27_a_million_names_pass_in_bounded_memory() {
     shore.read(|kv| {
         for directory in directories {
             let ids = (0..250).map(|n| directory * 1000 + n).filter(|id| *id > 0);
-            let mut page: Vec<Listed> = ids.map(|id| (format!("chunks/{}/{directory}/{id}_0_1", directory / 1000), 1)).collect();
+            let mut page: Vec<Listed> =
+                ids.map(|id| (format!("chunks/{}/{directory}/{id}_0_1", directory / 1000), Some(1))).collect();
             page.sort();
             unknown += comparer.page(kv, &page, false).unwrap().len();
         }

@@ -23,7 +23,7 @@ use farshore_objects::remote::{
     self, Condition, Failure, Http, Listed, Listing, MTIME, Mark, OwnSum, Service, SumKind, SumNames, Target, TimeFormat, Upload,
     part_name, size_of_whole,
 };
-use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Tier, Transfer};
 use farshore_types::{BucketKind, Timestamp};
 use futures::TryStreamExt;
 use identity::Identity;
@@ -85,7 +85,9 @@ impl Azure {
         let (name, about) = (blob.name.unwrap_or_default(), blob.properties.unwrap_or_default());
         let (modified, tag) = (about.last_modified.map(|time| time.unix_timestamp()), about.etag.map(|tag| tag.to_string()));
         let key = if self.is_verbatim { name } else { name::key(&name) };
-        ObjectMeta::plain(&key, about.content_length.unwrap_or(0), modified, tag.as_deref()).with_mtime(mtime.as_deref())
+        let tier = if about.access_tier == Some(AccessTier::Archive) { Tier::Archived } else { Tier::Online };
+        let plain = ObjectMeta::plain(&key, about.content_length.unwrap_or(0), modified, tag.as_deref());
+        ObjectMeta { tier, ..plain }.with_mtime(mtime.as_deref())
     }
 
     fn failed(&self, target: Target<'_>) -> impl Fn(azure_core::Error) -> Failure {
@@ -231,10 +233,7 @@ fn listed_metadata<'a>(blob: &'a BlobItem, name: &str) -> Option<&'a str> {
 
 /// Azure's own directories and those of Hadoop's driver are empty blobs with the metadata `hdi_isfolder`.
 fn mark(blob: &BlobItem) -> Option<Mark> {
-    if listed_metadata(blob, "hdi_isfolder").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-        return Some(Mark::Directory);
-    }
-    (blob.properties.as_ref()?.access_tier == Some(AccessTier::Archive)).then_some(Mark::Archived)
+    listed_metadata(blob, "hdi_isfolder")?.eq_ignore_ascii_case("true").then_some(Mark::Directory)
 }
 
 fn meta(target: Target<'_>, headers: &Headers) -> ObjectMeta {
@@ -243,5 +242,6 @@ fn meta(target: Target<'_>, headers: &Headers) -> ObjectMeta {
     let modified = header("last-modified").and_then(|text| parse_rfc7231(text).ok()).map(|time| time.unix_timestamp());
     let plain = ObjectMeta::plain(target.object, size.unwrap_or(0), modified, header("etag"));
     let stored = |name: &str| header(&format!("x-ms-meta-{name}"));
-    SUMS.read(plain, stored).with_mtime(stored(MTIME))
+    let tier = if header("x-ms-access-tier") == Some("Archive") { Tier::Archived } else { Tier::Online };
+    SUMS.read(ObjectMeta { tier, ..plain }, stored).with_mtime(stored(MTIME))
 }

@@ -85,9 +85,9 @@ impl Target<'_> {
     }
 
     /// The error for an object that must be brought back from an archive before it can be read. `restore` says how.
-    pub fn archived(self, detail: &str, restore: &str) -> Failure {
-        let mend = format!("{restore}, and remove the setting of the bucket that archives objects");
-        Failure::Final(self.other(format!("the service has archived it, so it cannot be read ({detail}): {mend}")))
+    pub fn archived(self, detail: &str, restore: &'static str) -> Failure {
+        let (bucket, object) = (self.bucket.to_owned(), self.object.to_owned());
+        Failure::Final(BucketError::Archived { bucket, object, detail: detail.to_owned(), restore })
     }
 
     /// The error after a silence.

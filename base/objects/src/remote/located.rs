@@ -37,7 +37,8 @@ impl Located {
     }
 
     /// Has the service copy `source` to this place, with this bucket's credentials, unless an object is here. Fails with
-    /// [`BucketError::Damaged`] unless the object here then has the length and the checksum of `parts`; that object stays.
+    /// [`BucketError::Damaged`] unless the object here then has the length and the checksum of `parts`, and is not archived; that
+    /// object stays.
     ///
     /// The service must have passed [`Located::check_copies`].
     #[boxed]
@@ -46,7 +47,7 @@ impl Located {
             Some(copy) => (Some(copy), PutOutcome::Created),
             None => (self.bucket.head(&self.name).await?, PutOutcome::Existed),
         };
-        if found.is_some_and(|found| found.size == parts.size() && found.crc32c == Some(parts.crc32c())) {
+        if found.is_some_and(|found| found.size == parts.size() && found.crc32c == Some(parts.crc32c()) && !found.is_archived()) {
             return Ok(outcome);
         }
         let detail = "the service does not confirm that it has the length and the CRC-32C of its source".to_owned();

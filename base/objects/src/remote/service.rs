@@ -182,8 +182,6 @@ pub struct Listed {
 pub enum Mark {
     /// It stands for a directory, whatever its key ends in.
     Directory,
-    /// It is in an archive, and can be read only while it is restored.
-    Archived,
 }
 
 /// The names under which an object's metadata holds its checksum, and those of its parts.

@@ -1,6 +1,6 @@
 //! Copies within the service, by CopyObject.
 
-use super::{S3, bytes, checksum, meta};
+use super::{S3, checksum, head_meta};
 use crate::remote::{Failure, Original, Target};
 use crate::{ObjectMeta, percent};
 use aws_sdk_s3::types::{ChecksumAlgorithm, ChecksumMode, MetadataDirective, ServerSideEncryption, StorageClass};
@@ -31,8 +31,6 @@ impl S3 {
     pub(super) async fn head_copy(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
         let request = self.client.head_object().bucket(self.url.bucket()).key(target.key()).checksum_mode(ChecksumMode::Enabled);
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
-        let found =
-            meta(target.object, bytes(answer.content_length()), answer.metadata(), answer.last_modified(), answer.e_tag());
-        Ok(found.confirmed(answer.metadata(), answer.checksum_crc32_c().and_then(checksum::parse_crc32c)))
+        Ok(head_meta(target, &answer).confirmed(answer.metadata(), answer.checksum_crc32_c().and_then(checksum::parse_crc32c)))
     }
 }

@@ -18,17 +18,19 @@ mod transport;
 use crate::parts::PartSums;
 use crate::remote::paced::Paced;
 use crate::remote::{
-    self, Condition, Download, Failure, Listed, Listing, MTIME, Mark, Original, OwnSum, Service, SumNames, Target, TimeFormat,
-    Upload, size_of_whole,
+    self, Condition, Download, Failure, Listed, Listing, MTIME, Original, OwnSum, Service, SumNames, Target, TimeFormat, Upload,
+    size_of_whole,
 };
 use crate::{
-    Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer, percent,
+    Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Tier, Transfer,
+    percent,
 };
 use async_trait::async_trait;
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::Region;
 use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::SdkError;
+use aws_sdk_s3::operation::head_object::HeadObjectOutput;
 use aws_sdk_s3::operation::put_object::{PutObjectError, PutObjectOutput};
 use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
 use aws_sdk_s3::types::{ChecksumMode, EncodingType, ObjectStorageClass, ServerSideEncryption, StorageClass};
@@ -119,6 +121,7 @@ impl Service for S3 {
         let length = bytes(answer.content_length());
         let size = answer.content_range().map_or(Some(length), size_of_whole).unwrap_or(0);
         let found = meta(target.object, size, answer.metadata(), answer.last_modified(), answer.e_tag());
+        let found = ObjectMeta { tier: tier_of(answer.storage_class().map(StorageClass::as_str)), ..found };
         let mut download = Download::begin(length);
         while let Some(buf) = answer.body.try_next().await.map_err(|error| target.interrupted(&error))? {
             download.add(&buf).await;
@@ -136,7 +139,7 @@ impl Service for S3 {
                 confirmed => return confirmed,
             }
         }
-        Ok(meta(target.object, bytes(answer.content_length()), answer.metadata(), answer.last_modified(), answer.e_tag()))
+        Ok(head_meta(target, &answer))
     }
 
     async fn own_sum(&self, target: Target<'_>) -> Result<Option<OwnSum>, Failure> {
@@ -186,22 +189,23 @@ impl Service for S3 {
         let list = list.set_start_after(listing.start().map(str::to_owned)).max_keys(listing.limit as i32);
         let answer = list.encoding_type(EncodingType::Url).send().await.map_err(|error| target.failure(&error))?;
         let encoded = answer.encoding_type() == Some(&EncodingType::Url);
-        let (mut objects, mut marks) = (Vec::with_capacity(answer.contents().len()), HashMap::new());
+        let mut objects = Vec::with_capacity(answer.contents().len());
         for object in answer.contents() {
             let key = object.key().unwrap_or_default();
             let key = if encoded { percent::decode_listed(key) } else { Some(key.to_owned()) };
             let key = key.ok_or_else(|| Failure::Final(target.other("the service lists a key that cannot be read")))?;
-            objects.push(meta(&key, bytes(object.size()), None, object.last_modified(), object.e_tag()));
-            if matches!(object.storage_class(), Some(ObjectStorageClass::Glacier | ObjectStorageClass::DeepArchive)) {
-                marks.insert(key, Mark::Archived);
-            }
+            let tier = match object.storage_class() {
+                Some(ObjectStorageClass::IntelligentTiering) => Tier::Unknown,
+                class => tier_of(class.map(ObjectStorageClass::as_str)),
+            };
+            objects.push(ObjectMeta { tier, ..meta(&key, bytes(object.size()), None, object.last_modified(), object.e_tag()) });
         }
         let next = answer.next_continuation_token().filter(|token| !token.is_empty()).map(str::to_owned);
         let next = next.filter(|_| answer.is_truncated() != Some(false));
         if answer.is_truncated() == Some(true) && next.is_none() {
             return Err(Failure::Final(target.other("the service cuts a listing short, and gives no token for the rest")));
         }
-        Ok(Listed { objects, next, marks })
+        Ok(Listed { objects, next, marks: HashMap::new() })
     }
 
     async fn begin_parts(&self, target: Target<'_>, mtime: Option<Timestamp>) -> Result<Option<String>, Failure> {
@@ -245,6 +249,18 @@ fn body(data: Bytes) -> ByteStream {
 
 fn bytes(length: Option<i64>) -> u64 {
     length.and_then(|length| u64::try_from(length).ok()).unwrap_or(0)
+}
+
+/// The tier of a storage class. `GLACIER_IR` is read at once.
+fn tier_of(class: Option<&str>) -> Tier {
+    if matches!(class, Some("GLACIER" | "DEEP_ARCHIVE")) { Tier::Archived } else { Tier::Online }
+}
+
+/// Only an answer to HEAD tells of the archive tiers of Intelligent-Tiering.
+fn head_meta(target: Target<'_>, answer: &HeadObjectOutput) -> ObjectMeta {
+    let of_class = tier_of(answer.storage_class().map(StorageClass::as_str));
+    let found = meta(target.object, bytes(answer.content_length()), answer.metadata(), answer.last_modified(), answer.e_tag());
+    ObjectMeta { tier: answer.archive_status().map_or(of_class, |_| Tier::Archived), ..found }
 }
 
 fn meta(

@@ -2,7 +2,7 @@
 
 use crate::amazon::{answering, replying};
 use farshore_objects::conformance::canned::{answer, serve};
-use farshore_objects::{BucketError, BucketUrl, Credentials, OldVersions, Tag, check_conditions, open};
+use farshore_objects::{BucketError, BucketUrl, Credentials, OldVersions, Tag, Tier, check_conditions, open};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -108,10 +108,33 @@ async fn a_probe_that_meets_a_stall_is_repeated_and_both_objects_are_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn listings_and_attributes_tell_archives_from_classes_that_are_read_at_once() {
+    let classes = ["DEEP_ARCHIVE", "GLACIER", "GLACIER_IR", "INTELLIGENT_TIERING", "STANDARD_IA"];
+    let bucket = replying(move |head| {
+        let Some(key) = head.strip_prefix("HEAD /shore/").and_then(|rest| rest.split([' ', '?']).next()) else {
+            let entry = |class| format!("<Contents><Key>{class}</Key><StorageClass>{class}</StorageClass></Contents>");
+            return answer("200 OK", "", &format!("<ListBucketResult>{}</ListBucketResult>", classes.map(entry).concat()));
+        };
+        match key {
+            "unread" => {
+                answer("200 OK", "x-amz-storage-class: INTELLIGENT_TIERING\r\nx-amz-archive-status: ARCHIVE_ACCESS\r\n", "")
+            }
+            class => answer("200 OK", &format!("x-amz-storage-class: {class}\r\n"), ""),
+        }
+    })
+    .await;
+    let listed = Vec::from_iter(bucket.list("", None, 10).await.unwrap().objects.iter().map(|object| object.tier));
+    assert_eq!(listed, [Tier::Archived, Tier::Archived, Tier::Online, Tier::Unknown, Tier::Online]);
+    for (name, is_archived) in classes.into_iter().chain(["unread"]).zip([true, true, false, false, false, true]) {
+        assert_eq!(bucket.head(name).await.unwrap().is_archived(), is_archived, "{name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rare_refusals_name_their_cause_and_the_way_round() {
     let refused = async |status, code, message| replying(move |_| error(status, code, message)).await.get("x").await.unwrap_err();
     let archived = refused("403 Forbidden", "InvalidObjectState", "not valid for the object's access tier").await;
-    assert!(matches!(&archived, BucketError::Other { detail, .. } if detail.contains("restore-object")), "{archived:?}");
+    assert!(matches!(&archived, BucketError::Archived { restore, .. } if restore.contains("restore-object")), "{archived:?}");
     let absent_key = refused("400 Bad Request", "KMS.NotFoundException", "Alias alias/farshore is not found.").await;
     for key in [absent_key, refused("403 Forbidden", "AccessDenied", "not authorized to perform: kms:Decrypt").await] {
         assert!(matches!(&key, BucketError::Denied { detail, .. } if detail.contains("full ARN")), "{key:?}");

@@ -1,5 +1,7 @@
 //! Volumes in the buckets of several clouds. Amazon is moto or the embedded server, Azure is Azurite, and Google is our own fake.
 
+mod archived;
+
 use farshore_clouds::Cloud;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, WorldOptions, binary, fuse, process, topology, tree, wait_for};

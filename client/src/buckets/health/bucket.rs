@@ -61,12 +61,13 @@ fn failure(error: &BucketError, of_identity: bool) -> Option<&'static str> {
     match error {
         BucketError::NotFound { .. } if of_identity => Some(EMPTIED),
         BucketError::NotFound { .. } | BucketError::Conflict { .. } => None,
-        BucketError::Unreachable { .. } => Some("unreachable"),
+        BucketError::Unreachable { .. } => Some(super::UNREACHABLE),
         BucketError::Throttled { .. } => Some("throttled"),
         BucketError::Denied { .. } | BucketError::Expired { .. } => Some("denied"),
         BucketError::NoBucket { .. } => Some("no_bucket"),
         BucketError::Full { .. } => Some("full"),
         BucketError::Corrupt { .. } | BucketError::Damaged { .. } => Some("damaged"),
+        BucketError::Archived { .. } => Some("archived"),
         _ => Some("other"),
     }
 }

@@ -31,6 +31,7 @@ const LOST_MAX: usize = 256;
 
 /// Why a bucket without the volume's identity object cannot be used: it was emptied or replaced.
 const EMPTIED: &str = "emptied";
+const UNREACHABLE: &str = "unreachable";
 
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +131,7 @@ impl Tally {
 enum Loss {
     /// No bucket has it.
     Absent,
-    /// A bucket has an object with other bytes.
+    /// A bucket has an object with other bytes, or an archived one.
     Damaged,
     /// The upload of a new block has met an object with other bytes.
     Conflict,
@@ -236,6 +237,11 @@ impl Health {
         self.stats().buckets.get(region).is_some_and(fails)
     }
 
+    /// Whether the last request to the bucket of `region` got no answer.
+    pub fn is_silent(&self, region: &str) -> bool {
+        self.stats().buckets.get(region).is_some_and(|tally| tally.failing_since.is_some() && tally.reason == UNREACHABLE)
+    }
+
     /// Whether the bucket of `region` has answered nothing for [`SHORT_OUTAGE`], or has never answered this client.
     pub fn is_long_silent(&self, region: &str) -> bool {
         self.stats().buckets.get(region).is_some_and(|tally| tally.is_long_silent(Instant::now()))
@@ -286,7 +292,7 @@ impl Health {
         self.lost((block, Loss::Absent));
     }
 
-    /// Records a block that is damaged in a bucket. Each cluster that gets the report checks its own bucket.
+    /// Records a block that is damaged or archived in a bucket. Each cluster that gets the report checks its own bucket.
     pub fn damaged(&self, block: BlockKey) {
         self.lost((block, Loss::Damaged));
     }

@@ -237,6 +237,7 @@ pub(crate) fn add_full_sync(all: &mut FullSyncView, own: FullSyncView) {
     both(&mut all.last_finished_us, own.last_finished_us, u64::min);
     all.listed += own.listed;
     all.missing += own.missing;
+    all.archived += own.archived;
     all.repaired += own.repaired;
     all.unknown += own.unknown;
     all.damaged += own.damaged;

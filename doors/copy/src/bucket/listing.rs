@@ -17,7 +17,7 @@ fn directory(marker: Entry, name_bytes: usize) -> Entry {
 
 /// Recognises the markers that say what they are.
 fn entry((object, mark): ListedObject, markers: Markers) -> Option<Entry> {
-    let entry = Entry { is_archived: mark == Some(Mark::Archived), ..entry_of(object) };
+    let entry = Entry { is_archived: object.is_archived(), ..entry_of(object) };
     // The empty key marks the top itself.
     if entry.key.is_empty() || names(&entry.key).any(is_own) {
         return None;

@@ -80,7 +80,8 @@ impl World {
         if !self.c[k].up || self.wiped.contains(&k) || begin == LogIndex(0) {
             return;
         }
-        let mut names: Vec<Listed> = self.bucket[k].iter().map(|block| (block.object_name(), u64::from(block.size))).collect();
+        let mut names: Vec<Listed> =
+            self.bucket[k].iter().map(|block| (block.object_name(), Some(u64::from(block.size)))).collect();
         names.sort();
         let found = self.c[k].read(|kv| Comparer::new(begin, BLOCK_SIZE).page(kv, &names, true).expect("the listing is sound"));
         let findings = found.into_iter().filter(|finding| matches!(finding, Finding::Unknown { .. })).collect();

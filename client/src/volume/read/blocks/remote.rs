@@ -158,6 +158,13 @@ impl Remote {
                 }
                 format!("damaged: {text}")
             }
+            SiteError::Archived(text) => {
+                self.counters.health.damaged(block.key);
+                if self.damaged.is_due(block.key, Instant::now()) {
+                    tracing::warn!(block = %block.key, region = site.region, "trying other buckets: {text}");
+                }
+                text
+            }
             SiteError::Failed(text) => text,
         };
         missed.failures.push(format!("{}: {why}", site.region));
