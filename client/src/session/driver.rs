@@ -380,11 +380,17 @@ impl Driver {
         if self.shared.orders.is_detached() {
             return End::Closed;
         }
-        // A command ends at its first failed upload, and the cluster must still hear of a conflict. A full stream drops the report.
-        let renewal = self.health_report();
-        if !renewal.conflicts.is_empty() {
-            let _ = link.out.try_send(frame(Send::Renew(renewal)));
-        }
+        // A command may end before its next renewal, and the cluster must still hear of the lost blocks that it has met (law 15).
+        let last = frame(Send::Renew(self.health_report()));
+        let has_losses = |it: &v1::Renew| !(it.absent.is_empty() && it.damaged.is_empty() && it.conflicts.is_empty());
+        self.outbox.push_back(last);
+        self.outbox.retain(|unsent| matches!(&unsent.frame, Some(Send::Renew(renewal)) if has_losses(renewal)));
+        let report = async {
+            while let Some(unsent) = self.outbox.pop_front() {
+                drop(link.out.send(unsent).await);
+            }
+        };
+        drop(tokio::time::timeout(link::GOODBYE_TIMEOUT, report).await);
         link::say_goodbye(link).await;
         End::Closed
     }

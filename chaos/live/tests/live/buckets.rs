@@ -1,5 +1,7 @@
 //! Two buckets: fallback reads, `--flip`, `--bucket`, and the data that is lost with a bucket.
 
+mod reported;
+
 use farshore_live::{MountSpec, World, WorldOptions, fuse, tree, wait_for};
 use std::collections::BTreeSet;
 use std::fs;

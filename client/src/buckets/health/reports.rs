@@ -37,6 +37,8 @@ pub(crate) struct Reports {
     reported: ReportedTotals,
     news: Receiver<u64>,
     renewed: tokio::time::Instant,
+    /// Whether the last renewal had lost blocks.
+    told_losses: bool,
 }
 
 impl Reports {
@@ -59,8 +61,17 @@ impl Reports {
         drop(stats);
         let renewed = tokio::time::Instant::now();
         let (region_name, news) = (region.to_owned(), health.news.subscribe());
-        let mut reports =
-            Reports { health: health.clone(), region_name, region: 0, regions: vec![], watched, reported, news, renewed };
+        let mut reports = Reports {
+            health: health.clone(),
+            region_name,
+            region: 0,
+            regions: vec![],
+            watched,
+            reported,
+            news,
+            renewed,
+            told_losses: false,
+        };
         reports.follow(regions);
         reports
     }
@@ -111,16 +122,24 @@ impl Reports {
         };
         self.reported.failed_writes = stats.failed_writes;
         self.reported.absent_reads = stats.absent_reads;
+        self.told_losses = self.reported.lost_ever < stats.lost_ever;
         self.reported.lost_ever = stats.lost_ever;
         renew
     }
 
     /// Waits for a change that should be reported before the next regular renewal. A cancelled wait loses no change.
+    ///
+    /// The first of a series of lost blocks is reported at once, because a program may exit without ending its session.
     pub async fn changed(&mut self) {
         // A session calls this for each of its frames, so the timer starts only when there is news.
         self.news.changed().await.expect("`health` holds the sender");
+        let mut further = self.news.clone();
         self.news.mark_changed();
-        tokio::time::sleep_until(self.renewed + NEWS_EVERY).await;
+        while self.told_losses || self.health.stats().lost_ever == self.reported.lost_ever {
+            if tokio::time::timeout_at(self.renewed + NEWS_EVERY, further.changed()).await.is_err() {
+                break;
+            }
+        }
         self.news.mark_unchanged();
     }
 }
@@ -211,6 +230,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_first_lost_block_is_reported_without_a_pause() {
+        let health = Arc::new(Health::default());
+        let mut reports = Reports::new(&health, &regions(), "one", Watched::All);
+        reports.renewed += 3600 * NEWS_EVERY;
+        health.request("one", Purpose::Read, None);
+        let mut changed = std::pin::pin!(reports.changed());
+        assert!(futures::poll!(&mut changed).is_pending());
+        health.damaged(BlockKey { slice: SliceId(9), index: 0, size: 5 });
+        assert!(futures::poll!(&mut changed).is_ready());
+    }
+
+    #[tokio::test]
     async fn absent_blocks_are_reported_once_by_each_session() {
         let health = Arc::new(Health::default());
         let block = |index| BlockKey { slice: SliceId(9), index, size: 5 };
@@ -220,7 +251,7 @@ mod tests {
         health.damaged(block(2));
         for reports in &mut sessions {
             // A wait that is cancelled during the pause loses nothing.
-            reports.renewed = tokio::time::Instant::now() + 3600 * NEWS_EVERY;
+            (reports.renewed, reports.told_losses) = (tokio::time::Instant::now() + 3600 * NEWS_EVERY, true);
             assert_eq!(futures::FutureExt::now_or_never(reports.changed()), None);
             reports.renewed = tokio::time::Instant::now();
             // It does not wait for the next regular renewal.
