@@ -5,9 +5,11 @@ use crate::clusters::{Clusters, hears_primary, running};
 use crate::{comparison, witness};
 use farshore_primary::handover::losses::Recorder;
 use farshore_primary::handover::steps::{self, Promotion, Step, StepInputs};
-use farshore_primary::handover::{FailoverRequest, unfinished_recovery};
+use farshore_primary::handover::{FailoverRequest, standing, unfinished_recovery};
 use farshore_primary::raft::types::Response;
+use farshore_primary::zones::Whole;
 use farshore_primary::{Node, Proposal, ProposeError, newest_lineage};
+use farshore_syncer::{LACKING_FAILOVER_SINCE, LocalOp};
 use farshore_types::{EpochId, LocalTime, LogIndex, LogTime, Role, SharedEntry};
 use farshore_wire::handover::{At, Failover};
 use std::sync::{Arc, Weak};
@@ -181,6 +183,9 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
             Promotion::Done => return Ok(None),
             Promotion::Refused(why) => return Ok(Some(why)),
             Promotion::Next(step) => {
+                if matches!(step, Step::Start(_)) {
+                    record_lack(node, order.at, failovers, whole).await?;
+                }
                 if execute(node, step).await? {
                     let mut memory = node.observations.handover();
                     memory.gate.started();
@@ -190,6 +195,22 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
         }
     }
     Ok(Some("its state keeps changing; stop its writers and repeat the command".to_owned()))
+}
+
+/// Commits whether this failover keeps entries without their blocks. A later order to go back must fail if it comes too late, and must not
+/// be taken for a repetition (law 20).
+async fn record_lack(node: &Node, at: At, failovers: u32, whole: Option<Whole>) -> Result<(), ProposeError> {
+    let (before, now) = node.state.read(|kv| {
+        let (here, before) = (standing(kv, node.config.cluster)?, farshore_syncer::lacking_failover(kv)?);
+        let point = |at| steps::failover_point(kv, &here, whole, at);
+        // A primary that takes over from itself keeps what its last failover has kept.
+        let lacks = at == At::Metadata && (before == Some(here.lineage.rank().failovers) || point(At::Data)? != point(at)?);
+        Ok((before, lacks.then_some(failovers)))
+    })?;
+    if now != before && node.state.header()?.version >= LACKING_FAILOVER_SINCE {
+        node.consensus.propose(&Proposal::Local(LocalOp::LackingFailover(now))).await?;
+    }
+    Ok(())
 }
 
 /// Returns whether the step has started an epoch.

@@ -182,6 +182,9 @@ pub struct LeaderStanding {
     /// Whether a voter refuses this primary its lease because it has voted for a failover.
     #[serde(default)]
     pub outbid: bool,
+    /// Whether the last failover was to this cluster, and has kept entries whose blocks its bucket lacked then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub kept_lacking: bool,
 }
 
 impl Standing {

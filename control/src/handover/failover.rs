@@ -28,6 +28,9 @@ const ONCE_MORE: Duration = Duration::from_secs(1);
 /// Why a primary that may go back does not do so unasked.
 const NEEDS_FORCE: &str = "it is the primary, and going back to `recoverable` also undoes all that was written since its failover; \
                            add --force to do that";
+/// Why a primary does not go back any more.
+const PAST_RETURN: &str = "`recoverable` has passed its failover --at metadata, because all blocks that it lacked were overwritten, \
+                           removed or copied since";
 
 /// The options of [`Deployment::failover`]. It needs either `confirm_dead` or `accept_divergence`.
 #[derive(Clone, Debug)]
@@ -126,8 +129,13 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
     let changed = promotes(&survey, order)?;
     outputs.check()?;
     let journals = Box::pin(kept::before_promotion(clusters, target)).await;
+    let undoes = survey.newest.head().map(|epoch| epoch.start).filter(|_| changed && from == *to && at == At::Data);
     if changed {
         survey.newest = promote(clusters, target, Order { at, above: survey.newest.rank() }, order.force).await?;
+    }
+    // The last absent block may have gone after the check.
+    if undoes.zip(survey.newest.head()).is_some_and(|(start, epoch)| epoch.start >= start) {
+        return Err(past_return(to));
     }
     context.next_step();
     let unfinished = |error: Error| Error { what: format!("{to} is the primary of {volume}; but {}", error.what), ..error };
@@ -214,6 +222,9 @@ fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
             || survey.standings().any(|voter| !voter.promised.allows(survey.newest.rank().failovers));
         let is_repeated = order.at == Some(At::Data) && !target.halted && survey.newest.rank().failovers > 0;
         let is_due = is_outbid || (order.force && !is_repeated) || goes_back(target, order);
+        if order.at == Some(At::Data) && is_past_return(target) {
+            return Err(past_return(to));
+        }
         return if is_due { decide() } else { Ok(false) };
     }
     let rivals = rivals(survey, to);
@@ -238,7 +249,17 @@ fn promotes(survey: &Survey, order: &FailoverOptions) -> Result<bool, Error> {
 
 /// Whether the order asks the primary to undo what a failover `--at metadata` has kept.
 pub fn goes_back(primary: &Standing, order: &FailoverOptions) -> bool {
-    order.at == Some(At::Data) && primary.may_go_back()
+    order.at == Some(At::Data) && (primary.may_go_back() || is_past_return(primary))
+}
+
+/// Whether the primary's failover has kept entries without their blocks, and no state before it is recoverable any more.
+fn is_past_return(primary: &Standing) -> bool {
+    primary.leader.as_ref().is_some_and(|leader| leader.kept_lacking) && primary.recoverable.is_some() && !primary.may_go_back()
+}
+
+fn past_return(region: &str) -> Error {
+    let fix = "a snapshot or a backup can give an earlier state; to keep the present one, leave out --at";
+    Error::refused(format!("{region} is the primary, and cannot go back: {PAST_RETURN}"), fix)
 }
 
 /// A primary that has halted answers, and serves nobody.
@@ -273,6 +294,9 @@ pub fn rivals(survey: &Survey, to: &str) -> Vec<String> {
 /// reach clusters that the leader does not.
 pub fn objection(survey: &Survey, target: &Standing, at: At, force: bool) -> Option<String> {
     if at == At::Data && target.cluster == survey.newest.head_id().cluster {
+        if is_past_return(target) {
+            return Some(PAST_RETURN.to_owned());
+        }
         if !target.may_go_back() {
             return Some(format!("{KEEPS_ALL}; leave out --at"));
         }
@@ -358,6 +382,10 @@ mod tests {
         assert_eq!([false, true].map(|force| promotes(&whole, &data(force))), [Ok(false), Ok(false)]);
         assert!(refusal(&lacking, &data(false)).contains("add --force"));
         assert_eq!(promotes(&lacking, &data(true)), Ok(true));
+        let mut late = whole;
+        late.regions[0].standing.as_mut().unwrap().leader.as_mut().unwrap().kept_lacking = true;
+        assert!([false, true].iter().all(|force| refusal(&late, &data(*force)).contains(PAST_RETURN)));
+        assert_eq!(promotes(&late, &FailoverOptions { at: None, ..data(false) }), Ok(false));
     }
 
     #[test]

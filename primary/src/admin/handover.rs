@@ -120,8 +120,10 @@ impl Admin {
         let now = self.host.boot_us();
         let (here, upstream) = (self.standing()?, self.observations.upstream().clone());
         let outbid = here.role == Role::Primary && self.observations.handover().outbid;
+        let kept_lacking = self.state.read(farshore_syncer::lacking_failover)? == Some(here.lineage.rank().failovers);
         let leader = leads.then(|| LeaderStanding {
             outbid,
+            kept_lacking,
             address: self.consensus.address_of(self.config.id).unwrap_or_default(),
             heard: upstream.as_ref().filter(|status| status.epoch == here.newest.head_id()).map(|status| status.committed),
             silent_seconds: upstream.map(|status| now.saturating_sub(status.heard_us) as f64 / 1e6),

@@ -97,6 +97,23 @@ fn law_42_after_a_failover_at_metadata_all_zones_can_go_back_to_recoverable() {
 }
 
 #[test]
+fn law_20_an_order_to_go_back_fails_once_no_file_has_an_absent_block() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    lose_the_region(&world, "");
+    assert_eq!(paths(&run(&world, MIRROR, FAILOVER)["absent"]), BTreeSet::from(["absent"]));
+    let mount = world.mount(MountSpec { name: "after", region: Some(MIRROR), ..MountSpec::default() });
+    write_durably(&mount.join("absent"), b"overwritten").unwrap();
+    let preview = || run(&world, MIRROR, "failover demo --to eu-west --dry-run --force");
+    let is_late = |why: &str| why.contains("`recoverable` has passed its failover");
+    wait_until("the way back to end", preview, |preview| preview["data"]["why_not"].as_str().is_some_and(is_late));
+    for flags in ["", "--force"] {
+        assert!(is_late(&refused(&world, &format!("{AT_DATA} {flags}"), 1)));
+    }
+    assert_eq!(run(&world, MIRROR, FAILOVER)["changed"], false);
+}
+
+#[test]
 fn law_22_a_primary_behind_a_long_link_is_not_taken_for_dead() {
     let world = World::start_apart(SINGLE, LineSpec::default());
     wait_follows(&world, MIRROR, PRIMARY);
