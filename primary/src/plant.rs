@@ -12,6 +12,7 @@ thread_local! {
     static IGNORED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
     static UNFENCED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
     static UNPROVEN: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+    static AIMLESS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
 /// Breaks law 10 on this thread while `ignored` is true: a retried request is carried out again.
@@ -29,6 +30,16 @@ pub fn set_reads_unproven(unproven: bool) {
 /// Whether queries are answered without a proof of leadership.
 pub(crate) fn reads_unproven() -> bool {
     ENABLED && UNPROVEN.with(|cell| cell.get())
+}
+
+/// Breaks law 13 on this thread while `unnamed` is true: no leader names a goal.
+#[cfg(feature = "planted-faults")]
+pub fn set_goals_unnamed(unnamed: bool) {
+    AIMLESS.with(|cell| cell.set(unnamed));
+}
+
+pub(crate) fn goals_unnamed() -> bool {
+    ENABLED && AIMLESS.with(|cell| cell.get())
 }
 
 /// Breaks law 19 on this thread while `ignored` is true: a fenced cluster goes on applying its own entries.

@@ -36,6 +36,8 @@ pub struct Common {
     older: AtomicUsize,
     /// Whether the groups of nodes that start from now on rest when they are idle.
     pub rests: AtomicBool,
+    /// Whether the writer of a hot page goes on. It outlasts the other writers.
+    pub is_hot: AtomicBool,
     /// Is set before the first node starts, if the world has one.
     pub witness: OnceLock<SimWitness>,
 }
@@ -57,6 +59,7 @@ impl Common {
             writers: AtomicU64::new(0),
             older: AtomicUsize::new(usize::MAX),
             rests: AtomicBool::new(false),
+            is_hot: AtomicBool::new(false),
             witness: OnceLock::new(),
         })
     }

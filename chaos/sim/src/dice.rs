@@ -39,6 +39,11 @@ impl Dice {
         self.below(1000) < permille
     }
 
+    /// The same, but draws nothing for a chance of 0, so that the seeds of scenarios without a fault keep their worlds.
+    pub fn is_drawn(&self, permille: u64) -> bool {
+        permille > 0 && self.chance(permille)
+    }
+
     /// A random item; `None` if there is none.
     pub fn pick<T: Clone>(&self, items: &[T]) -> Option<T> {
         if items.is_empty() { None } else { Some(items[self.below(items.len() as u64) as usize].clone()) }

@@ -1,6 +1,7 @@
 //! Injects faults. Each step draws new ones, and ends earlier ones after a drawn number of steps.
 
 use crate::common::Common;
+use crate::flips;
 use crate::nodes::{self, EU, Loss, US};
 use crate::oracle::Place;
 use crate::scenario::Scenario;
@@ -46,6 +47,7 @@ impl Faults {
     /// Runs one step: ends the faults that are due, and may start new ones.
     pub async fn step(&mut self) -> Result<(), String> {
         self.step += 1;
+        flips::watch(&self.common, self.scenario.full_sync_every_us).await?;
         let now = self.step;
         let due: Vec<Mend> = self.due.iter().filter(|(at, _)| *at <= now).map(|(_, mend)| *mend).collect();
         self.due.retain(|(at, _)| *at > now);
@@ -54,7 +56,7 @@ impl Faults {
         }
         let Scenario { kills, power_losses, partitions, isolations, bucket_outages, damages, trims, purges, rewinds, .. } =
             self.scenario;
-        let Scenario { lost_logs, lost_disks, failed_flushes, .. } = self.scenario;
+        let Scenario { lost_logs, lost_disks, failed_flushes, flipped_rows, .. } = self.scenario;
         let dice = self.common.dice.clone();
         if dice.chance(kills) {
             self.kill(Loss::Unflushed)?;
@@ -70,6 +72,9 @@ impl Faults {
         }
         if dice.chance(failed_flushes) {
             self.fail_flush().await?;
+        }
+        if dice.is_drawn(flipped_rows) {
+            flips::flip(&self.common, self.pick())?;
         }
         if dice.chance(partitions) && !self.is_under_way(Mend::Join) {
             self.common.trace.say("the regions are cut apart");
@@ -289,7 +294,7 @@ impl Faults {
         common.oracle.look(vec![]);
         let told = |error: farshore_meta::kv::StorageError| error.to_string();
         let below = {
-            let kv = life.node.state.store().read().map_err(told)?;
+            let kv = life.store.intact.read().map_err(told)?;
             if farshore_syncer::home(&*kv).map_err(told)?.is_none() {
                 return Ok(());
             }

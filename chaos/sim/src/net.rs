@@ -5,6 +5,7 @@
 mod lines;
 
 use crate::dice::Dice;
+use crate::flips::Flippable;
 use crate::plant::{self, Fault};
 use crate::trace::Trace;
 use farshore_primary::Node;
@@ -44,12 +45,13 @@ const SNAPSHOT: Duration = Duration::from_secs(10);
 /// One life of a node: from its start to its kill.
 pub struct Life {
     pub node: Arc<Node>,
+    pub store: Flippable,
     dead: Arc<AtomicBool>,
 }
 
 impl Life {
-    pub fn new(node: Arc<Node>, dead: Arc<AtomicBool>) -> Arc<Self> {
-        Arc::new(Life { node, dead })
+    pub fn new(node: Arc<Node>, store: Flippable, dead: Arc<AtomicBool>) -> Arc<Self> {
+        Arc::new(Life { node, store, dead })
     }
 
     pub fn is_dead(&self) -> bool {
@@ -303,7 +305,7 @@ impl Net {
         let (low, high) = if self.dice.chance(SLOW_PERMILLE) { SLOW_US } else { NEAR_US };
         let mut us = self.dice.between(low, high) + self.lines.stretch_us(a, b);
         if self.side(a).0 != self.side(b).0 {
-            us += self.dice.between(OCEAN_US.0, OCEAN_US.1);
+            us += self.dice.between(OCEAN_US.0, OCEAN_US.1) + self.lines.detour_us();
         } else if let (End::Node(at), End::Node(_)) = (a, b) {
             us += self.lines.slow_us(self.cluster(at));
         }

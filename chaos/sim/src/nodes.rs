@@ -3,6 +3,7 @@
 use crate::common::{Common, VOLUME};
 use crate::dice::Dice;
 use crate::disk::{SimDisk, copy_checkpoints, copy_state, rebuilt_state};
+use crate::flips::Flippable;
 use crate::host::SimHost;
 use crate::net::{Group, Life, Net, SimTransport};
 use crate::oracle::{NodeStorage, Place};
@@ -126,7 +127,7 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
         let mut storages = common.oracle.storages();
         let storage = &mut storages[at];
         storage.running = true;
-        (storage.store.clone(), storage.disk.clone(), storage.checkpoints.clone())
+        (Flippable::new(storage.store.clone()), storage.disk.clone(), storage.checkpoints.clone())
     };
     let net = common.net.clone();
     let dead = Arc::new(AtomicBool::new(false));
@@ -135,7 +136,7 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     let transport = Arc::new(SimTransport { net: net.clone(), from: at, dead: dead.clone() });
     let parts = NodeParts {
         config: config(&net, at, full_sync_every_us, common.machine(at)),
-        store: SharedStore::new(store),
+        store: SharedStore::new(store.clone()),
         log: Arc::new(disk),
         checkpoints,
         transport: transport.clone(),
@@ -143,7 +144,7 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     };
     let node = farshore_sim_node::start(parts).await;
     let node = node.map_err(|error| format!("{} does not start: {error}", net.name(at)))?;
-    let life = Life::new(node.clone(), dead.clone());
+    let life = Life::new(node.clone(), store, dead.clone());
     if let Some(group) = group {
         drop(SimRuntime::spawn(resting::run_timer(group, life.clone())));
     }

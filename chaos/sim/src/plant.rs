@@ -32,6 +32,14 @@ pub enum Fault {
     VoteAfterLoss,
     /// Messages are accepted without checking their checksum.
     FlippedBitsBelieved,
+    /// A row of the state is read without checking its checksum (5).
+    FlippedRowBelieved,
+    /// A row with a wrong checksum counts as absent (5).
+    FlippedRowSkipped,
+    /// No node verifies its state in the background (5).
+    StateNeverVerified,
+    /// No leader names a goal, so no dropped block is copied (13).
+    NoGoals,
     /// A worker's evidence does not match the object in the bucket (16).
     FalseEvidence,
     /// A broken rule of a mount's two streams (9, 29).
@@ -90,6 +98,7 @@ pub fn set(fault: Option<Fault>) {
     farshore_syncer::plant::set(fault.and_then(Fault::of_syncer));
     farshore_meta::set_meta_fault(if let Some(Fault::Meta(fault)) = fault { Some(fault) } else { None });
     farshore_primary::plant::set_reads_unproven(fault == Some(Fault::StaleRead));
+    farshore_primary::plant::set_goals_unnamed(fault == Some(Fault::NoGoals));
     farshore_primary::plant::set_reply_table_ignored(fault == Some(Fault::ReplyTableIgnored));
     farshore_primary::plant::set_promise_fault(if let Some(Fault::Promises(fault)) = fault { Some(fault) } else { None });
     farshore_primary::plant::set_zone_fault(if let Some(Fault::Zones(fault)) = fault { Some(fault) } else { None });

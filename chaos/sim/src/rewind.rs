@@ -4,9 +4,9 @@
 use crate::common::Common;
 use crate::disk::rows;
 use crate::nodes::{self, EU, US};
-use farshore_meta::kv::{Space, Store};
+use farshore_meta::kv::{Memory, Space, Store};
+use farshore_primary::Proposal;
 use farshore_primary::raft::types::Response;
-use farshore_primary::{Proposal, SharedStore};
 use farshore_types::LogIndex;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub async fn rewind_mirror(common: &Arc<Common>) -> Result<(), String> {
     let Some(life) = nodes::leader(&common.net, EU).and_then(|at| common.net.life(at)) else { return Ok(()) };
     let (low, high, lineage) = {
-        let kv = life.node.state.store().read().map_err(|error| error.to_string())?;
+        let kv = life.store.intact.read().map_err(|error| error.to_string())?;
         let header = farshore_meta::header(&*kv).map_err(|error| error.to_string())?;
         let reach = farshore_meta::lowest_reachable(&*kv).map_err(|error| error.to_string())?;
         // Half of the rewinds go below the mirror's own floor, as in a failover to a third cluster. The mirror's watermarks are
@@ -30,8 +30,7 @@ pub async fn rewind_mirror(common: &Arc<Common>) -> Result<(), String> {
         (reach.max(floor), header.index, header.lineage)
     };
     if low >= high
-        || farshore_syncer::home(&*life.node.state.store().read().map_err(|error| error.to_string())?)
-            .is_ok_and(|home| home.is_none())
+        || farshore_syncer::home(&*life.store.intact.read().map_err(|error| error.to_string())?).is_ok_and(|home| home.is_none())
     {
         return Ok(());
     }
@@ -43,11 +42,11 @@ pub async fn rewind_mirror(common: &Arc<Common>) -> Result<(), String> {
         common.trace.say(format!("the rewind was not answered: {answer:?}"));
         return Ok(());
     }
-    compare(common, life.node.state.store(), to)
+    compare(common, &life.store.intact, to)
 }
 
 /// Compares the shared rows with those of a fresh replay to the state's index.
-fn compare(common: &Common, store: &SharedStore, to: LogIndex) -> Result<(), String> {
+fn compare(common: &Common, store: &Memory, to: LogIndex) -> Result<(), String> {
     let kv = store.read().map_err(|error| error.to_string())?;
     let index = farshore_meta::header(&*kv).map_err(|error| error.to_string())?.index;
     common.trace.say(format!("the mirror has rewound to {to} and stands at {index}"));

@@ -23,6 +23,8 @@ pub struct Scenario {
     pub lost_logs: u64,
     pub lost_disks: u64,
     pub failed_flushes: u64,
+    /// Chance that a bit flips in the state of a running node.
+    pub flipped_rows: u64,
     pub partitions: u64,
     pub isolations: u64,
     /// Chances that a node of the primary's cluster is cut off from all other nodes but not from its clients, and that it is
@@ -39,6 +41,10 @@ pub struct Scenario {
     pub flips: u64,
     /// Bytes a second that a stream between the regions may carry; 0 means any number.
     pub line_rate: u64,
+    /// Chances per world, in 1000, that a round trip between the regions takes up to 200 ms instead of 40, and that a further writer
+    /// overwrites one page without pause.
+    pub long_links: u64,
+    pub hot_pages: u64,
     /// Whether copies fail.
     pub failing_copies: bool,
     /// Virtual microseconds between full syncs.
@@ -68,6 +74,7 @@ impl Scenario {
             lost_logs: 0,
             lost_disks: 0,
             failed_flushes: 0,
+            flipped_rows: 0,
             partitions: 0,
             isolations: 0,
             peer_partitions: 0,
@@ -80,6 +87,8 @@ impl Scenario {
             loss: 0,
             flips: 0,
             line_rate: 0,
+            long_links: 0,
+            hot_pages: 0,
             failing_copies: false,
             full_sync_every_us: 3_600_000_000,
             older: false,
@@ -100,6 +109,7 @@ impl Scenario {
             lost_logs: 8,
             lost_disks: 4,
             failed_flushes: 8,
+            flipped_rows: 10,
             partitions: 25,
             isolations: 15,
             bucket_outages: 15,
@@ -109,6 +119,8 @@ impl Scenario {
             rewinds: 20,
             loss: 10,
             flips: 2,
+            long_links: 500,
+            hot_pages: 400,
             failing_copies: true,
             full_sync_every_us: 20_000_000,
             ..Scenario::calm()
@@ -135,11 +147,15 @@ impl Scenario {
             trims: 10,
             rewinds: 0,
             damages: 0,
+            flipped_rows: 0,
+            long_links: 0,
+            hot_pages: 0,
             ..Scenario::mixed()
         }
     }
 
-    /// Disks lose acknowledged entries, on one node of a cluster at a time, while other nodes are killed and cut off.
+    /// Disks lose acknowledged entries, on one node of a cluster at a time, while other nodes are killed and cut off. Bits flip
+    /// in the states of all nodes, and callers check the answers to their queries.
     pub fn rotting() -> Self {
         Scenario {
             name: "rotting",
@@ -148,6 +164,9 @@ impl Scenario {
             lost_logs: 60,
             lost_disks: 40,
             failed_flushes: 60,
+            flipped_rows: 80,
+            callers: 2,
+            caller_pace_us: 200_000,
             isolations: 40,
             flips: 10,
             purges: 60,
@@ -157,12 +176,20 @@ impl Scenario {
 
     /// One node of the two clusters is older than the others, and every kind of fault occurs at a low rate.
     pub fn upgrade() -> Self {
-        Scenario { name: "upgrade", steps: 60, writers: 2, rewinds: 0, older: true, ..Scenario::mixed() }
+        Scenario { name: "upgrade", steps: 60, writers: 2, rewinds: 0, flipped_rows: 0, older: true, ..Scenario::mixed() }
     }
 
     /// Each cluster loses a voter, whose place its standby node takes among all other faults.
     pub fn standby() -> Self {
-        Scenario { name: "standby", writers: 2, callers: 2, caller_pace_us: 200_000, standby: true, ..Scenario::mixed() }
+        Scenario {
+            name: "standby",
+            writers: 2,
+            callers: 2,
+            caller_pace_us: 200_000,
+            flipped_rows: 0,
+            standby: true,
+            ..Scenario::mixed()
+        }
     }
 
     /// Groups rest, and faults and clients wake them. Callers pause for so long that followers rest in between.

@@ -24,6 +24,9 @@ const NAMES: u64 = 12;
 /// The number of inode numbers per request.
 const INOS: u32 = 6;
 
+/// The name of the file that a hot writer overwrites.
+const PAGE: &str = "page";
+
 /// A request and its effect.
 #[derive(Clone, Debug)]
 pub struct PlannedOp {
@@ -86,6 +89,8 @@ impl Effect {
 pub struct Work {
     directory: Directory,
     bucket: ClusterId,
+    /// Whether it only overwrites one page.
+    is_hot: bool,
     common: Arc<Common>,
     slices: Vec<SliceId>,
     /// The newest extent of each file, if it is a slice from the file's first byte on: its id and size.
@@ -101,10 +106,23 @@ pub struct Work {
 }
 
 impl Work {
-    pub fn new(directory: Directory, bucket: ClusterId, common: Arc<Common>) -> Self {
+    pub fn new(directory: Directory, bucket: ClusterId, is_hot: bool, common: Arc<Common>) -> Self {
         let (slices, busy, asked_directory, asked_slices) = Default::default();
         let (numbers, asked_numbers, numbered, newest) = Default::default();
-        Work { directory, bucket, common, slices, newest, busy, asked_directory, asked_slices, numbers, asked_numbers, numbered }
+        Work {
+            directory,
+            bucket,
+            is_hot,
+            common,
+            slices,
+            newest,
+            busy,
+            asked_directory,
+            asked_slices,
+            numbers,
+            asked_numbers,
+            numbered,
+        }
     }
 
     /// The next operation; `None` if every possible one has to wait for an answer.
@@ -128,7 +146,7 @@ impl Work {
         if let Some(planned) = self.planned_of_leases(dice) {
             return Some(planned);
         }
-        let name = format!("f{}", dice.below(NAMES));
+        let name = if self.is_hot { PAGE.to_owned() } else { format!("f{}", dice.below(NAMES)) };
         let other = format!("f{}", dice.below(NAMES));
         if self.busy.contains(&name) || self.busy.contains(&other) || name == other {
             return None;
@@ -165,6 +183,11 @@ impl Work {
             };
             return Some(PlannedOp { op, effect: Effect::Make { name } });
         };
+        if self.is_hot {
+            let slice = self.slice(dice, 0, BLOCK_SIZE)?;
+            let effect = Effect::Commit { name, slice: slice.id, size: BLOCK_SIZE };
+            return Some(PlannedOp { op: Op::CommitSlices { ino: file.ino, slices: vec![slice], clear_set_id: false }, effect });
+        }
         let there = self.directory.files.contains_key(&other);
         let rename = |mode| Op::Rename { parent, name: bytes(&name), new_parent: parent, new_name: bytes(&other), mode };
         match dice.below(100) {

@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// The number of leases that a worker executes at once.
 const SLOTS: u32 = 4;
+/// The same on a long link, where so few could not keep up with the writers.
+const FAR_SLOTS: u32 = 32;
 /// The number of objects on one page of a listing.
 const PAGE: usize = 16;
 /// The pause between two attempts to find the leader.
@@ -69,7 +71,8 @@ async fn converse(common: &Arc<Common>, Group { cluster: region, zone }: Group, 
                 silent = 0;
                 match message.frame {
                     Some(Out::Welcome(_)) => {
-                        let offer = frame(In::Capacity(Capacity { slots: SLOTS, regions: vec![] }));
+                        let slots = if common.net.lines.detour_us() > 0 { FAR_SLOTS } else { SLOTS };
+                        let offer = frame(In::Capacity(Capacity { slots, regions: vec![] }));
                         if connection.send.send(offer).await.is_err() {
                             return;
                         }
@@ -102,10 +105,12 @@ async fn converse(common: &Arc<Common>, Group { cluster: region, zone }: Group, 
 async fn execute(common: &Arc<Common>, region: ClusterId, lease: Lease) -> Vec<In> {
     let stalled = common.is_faulty() && common.dice.chance(10);
     let (low, high) = if stalled { STALL_US } else { WORK_US };
+    let mut work_us = common.dice.between(low, high);
     if lease.kind() == Task::Copy {
         check_resurrection(common, region, &lease);
+        work_us += 2 * common.net.lines.detour_us();
     }
-    SimRuntime::sleep(Duration::from_micros(common.dice.between(low, high))).await;
+    SimRuntime::sleep(Duration::from_micros(work_us)).await;
     if lease.kind() == Task::List {
         return list(common, region, &lease);
     }

@@ -14,7 +14,7 @@ use crate::scenario::Scenario;
 use crate::standby::Standby;
 use crate::trace::Trace;
 use crate::writer::Writer;
-use crate::{invariants, panics, resting, worker};
+use crate::{flips, hot_page, invariants, panics, resting, worker};
 use farshore_history::Checked;
 use farshore_meta::kv::Store;
 use farshore_types::{ClusterId, Compression, GroupId, Incarnation, RegionId, RegionRecord, Uuid, VolumeRecord};
@@ -143,6 +143,9 @@ pub(crate) async fn found(common: &Arc<Common>, full_sync_every_us: u64) -> Resu
 async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64, Checked), String> {
     let dice = Arc::new(Dice::new(seed));
     let net = Net::new(dice.clone(), trace.clone(), nodes::names_of(&[US, EU], nodes::NODES + u64::from(scenario.standby)));
+    if dice.is_drawn(scenario.long_links) {
+        net.lengthen_link();
+    }
     let buckets = Arc::new(Buckets::default());
     let oracle = Oracle::new(US, buckets.clone(), trace, nodes::storages(&net), !scenario.judged);
     let common = Common::new(net, buckets, oracle);
@@ -154,6 +157,11 @@ async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64,
     let mut faults = Faults::new(common.clone(), scenario.clone());
     if scenario.rests {
         resting::idle(&common, &mut faults, scenario).await?;
+    }
+    start_workers(&common);
+    let has_hot_page = dice.is_drawn(scenario.hot_pages);
+    if has_hot_page {
+        hot_page::begin(&common, scenario).await?;
     }
     start_clients(&common, scenario);
     common.set_faulty(scenario.failing_copies);
@@ -171,10 +179,13 @@ async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64,
     if let Some(standby) = &mut standby {
         standby.finish().await?;
     }
+    if has_hot_page {
+        hot_page::end(&common, scenario).await?;
+    }
     if let Some(at) = older {
         upgrade(&common, at, scenario).await?;
     }
-    converge(&common, scenario.judged).await?;
+    converge(&common, scenario).await?;
     common.end();
     let entries = common.oracle.model().last().0;
     common.trace.say(format!("converged at {entries}"));
@@ -199,19 +210,22 @@ pub(crate) fn look(common: &Common) -> Result<(), String> {
     common.trace.verdict().map_or(Ok(()), Err)
 }
 
-fn start_clients(common: &Arc<Common>, scenario: &Scenario) {
+fn start_workers(common: &Arc<Common>) {
     for region in [US, EU] {
         for number in 1..=WORKERS {
             drop(SimRuntime::spawn(worker::run(common.clone(), region.into(), format!("worker-{region}-{number}"))));
         }
     }
+}
+
+fn start_clients(common: &Arc<Common>, scenario: &Scenario) {
     for number in 1..=scenario.writers {
         // The last writer writes as `--flip` does: from the other region, and first to that region's bucket.
         let flip = number > 1 && number == scenario.writers;
         let region = if flip { EU } else { US };
         let (common, name) = (common.clone(), format!("writer-{number}"));
-        let writer =
-            Writer { common, name, region, bucket: region, primary: US, pace_us: scenario.pace_us, sleeps: scenario.sleeps };
+        let Scenario { pace_us, sleeps, .. } = *scenario;
+        let writer = Writer { common, name, region, bucket: region, primary: US, pace_us, sleeps, is_hot: false };
         drop(SimRuntime::spawn(writer.run()));
     }
     for number in 1..=scenario.callers {
@@ -265,16 +279,17 @@ async fn upgrade(common: &Arc<Common>, at: usize, scenario: &Scenario) -> Result
 
 /// Waits until the world has converged: all digests equal, no block owed, recoverable equal to committed. Then compares the
 /// directories.
-async fn converge(common: &Arc<Common>, judged: bool) -> Result<(), String> {
+async fn converge(common: &Arc<Common>, scenario: &Scenario) -> Result<(), String> {
     common.stop_writing();
     let mut why = None;
     for _ in 0..CONVERGE_LOOKS {
         SimRuntime::sleep(CONVERGE_PAUSE).await;
+        flips::watch(common, scenario.full_sync_every_us).await?;
         look(common)?;
-        why = common.oracle.why_not_converged().or_else(|| voteless(common));
+        why = common.oracle.why_not_converged().or_else(|| voteless(common)).or_else(|| flips::damaged_node(common));
         if why.is_none() && common.is_quiet() {
             // A blind oracle has no history to compare with.
-            if !judged {
+            if !scenario.judged {
                 return Ok(());
             }
             let model = common.oracle.model();

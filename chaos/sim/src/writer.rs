@@ -19,6 +19,7 @@ use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The most requests in flight.
@@ -44,6 +45,8 @@ pub struct Writer {
     pub pace_us: u64,
     /// Chance before each operation, in 1000, that the writer first sleeps for longer than a session lease.
     pub sleeps: u64,
+    /// Whether it only overwrites one page, in as few sessions as it can.
+    pub is_hot: bool,
 }
 
 struct Session {
@@ -71,7 +74,7 @@ impl Writer {
     pub async fn run(self) {
         let (mut number, mut carried) = (0, vec![]);
         self.common.writer_began();
-        while self.common.is_writing() {
+        while self.goes_on() {
             number += 1;
             carried = self.session(number, carried).await;
         }
@@ -79,10 +82,14 @@ impl Writer {
         self.common.trace.say(format!("{} has ended", self.name));
     }
 
+    fn goes_on(&self) -> bool {
+        if self.is_hot { self.common.is_hot.load(Ordering::Relaxed) } else { self.common.is_writing() }
+    }
+
     /// Runs one session. Returns the unanswered operations, which only the planted `RetryUnderNewSession` uses.
     async fn session(&self, number: u64, carried: Vec<PlannedOp>) -> Vec<PlannedOp> {
         let directory = Directory { name: format!("{}-{number}", self.name), ..Directory::default() };
-        let work = Work::new(directory, self.bucket, self.common.clone());
+        let work = Work::new(directory, self.bucket, self.is_hot, self.common.clone());
         let mut session = Session {
             identity: Identity::new(self.common.dice.id(), Kind::Writer),
             next: 1,
@@ -173,7 +180,7 @@ impl Writer {
                 _ => {}
             }
             if welcome {
-                let enough = !self.common.is_writing() || session.next > OPERATIONS;
+                let enough = !self.goes_on() || (session.next > OPERATIONS && !self.is_hot);
                 if enough && session.unanswered.is_empty() {
                     let _ = connection.send.send(frame(In::Goodbye(Goodbye {}))).await;
                     session.work.publish();
@@ -188,8 +195,7 @@ impl Writer {
 
     /// Starts new operations, as many as fit into the window.
     async fn more(&self, session: &mut Session, connection: &Connection) -> Result<(), ()> {
-        // Scenarios without sleeps must not draw here, or their seeds would produce other worlds.
-        if self.sleeps > 0 && self.common.dice.chance(self.sleeps) {
+        if self.common.dice.is_drawn(self.sleeps) {
             self.common.trace.say(format!("{} sleeps", self.name));
             SimRuntime::sleep(2 * SESSION_LEASE).await;
             session.slept = Some(session.next);

@@ -3,16 +3,19 @@
 //! An ordinary stream of the simulator carries one frame at a time, which makes 50 frames a second between two regions. Marks, promises and
 //! positions need more.
 
-use super::{End, FRAMES, LOOK, Net, pair};
+use super::{End, FRAMES, LOOK, Net, OCEAN_US, pair};
 use crate::trace::now_us;
 use farshore_types::{ClusterId, Locked};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
+
+/// The longest round trip between two regions, in microseconds.
+const ROUND_TRIP_US_MAX: u64 = 200_000;
 
 #[derive(Default)]
 struct Faults {
@@ -35,6 +38,7 @@ struct Faults {
 #[derive(Default)]
 pub struct Lines {
     is_pipelined: AtomicBool,
+    detour_us: AtomicU64,
     faults: Mutex<Faults>,
 }
 
@@ -46,6 +50,11 @@ impl Lines {
 
     pub(super) fn is_pipelined(&self) -> bool {
         self.is_pipelined.load(Ordering::Relaxed)
+    }
+
+    /// What each message between regions takes longer than on the usual link, in microseconds.
+    pub fn detour_us(&self) -> u64 {
+        self.detour_us.load(Ordering::Relaxed)
     }
 
     /// Cuts the nodes of two clusters apart. Clients still reach both.
@@ -114,6 +123,18 @@ impl Lines {
 }
 
 impl Net {
+    /// Draws a longer link between the regions, for good. To be called before the first stream is opened.
+    pub fn lengthen_link(&self) {
+        self.lines.pipeline();
+        self.lines.detour_us.store(self.dice.between(1, ROUND_TRIP_US_MAX / 2 - OCEAN_US.1), Ordering::Relaxed);
+        self.trace.say(format!("a round trip between the regions takes {} ms", self.round_trip_us() / 1000));
+    }
+
+    /// The longest ordinary round trip between the regions, in microseconds.
+    pub fn round_trip_us(&self) -> u64 {
+        2 * (OCEAN_US.1 + self.lines.detour_us())
+    }
+
     fn lag_us(&self, from: End, to: End) -> u64 {
         let (End::Node(_), End::Node(to)) = (from, to) else { return 0 };
         let cluster = self.cluster(to);

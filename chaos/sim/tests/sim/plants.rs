@@ -103,6 +103,27 @@ fn a_flipped_bit_that_is_believed_is_found() {
 }
 
 #[test]
+fn law_13_a_recovery_point_without_goals_is_found() {
+    is_found(Fault::NoGoals, &["recovery point"]);
+}
+
+/// No other fault takes the damaged state away.
+fn only_flipped_rows() -> Scenario {
+    Scenario { flipped_rows: 300, callers: 2, caller_pace_us: 200_000, ..Scenario::calm() }
+}
+
+#[test]
+fn law_5_a_flipped_row_that_is_believed_or_skipped_is_found() {
+    is_found_in(0, &only_flipped_rows(), Fault::FlippedRowBelieved, &["digest", "law 10", "answered_once", "history"]);
+    is_found_in(0, &only_flipped_rows(), Fault::FlippedRowSkipped, &["repair"]);
+}
+
+#[test]
+fn law_5_a_state_that_is_never_verified_is_found() {
+    is_found_in(0, &only_flipped_rows(), Fault::StateNeverVerified, &["repair"]);
+}
+
+#[test]
 fn law_16_evidence_about_nothing_is_found() {
     is_found(Fault::FalseEvidence, &["synced", "promised"]);
 }
