@@ -49,7 +49,7 @@ fn a_bucket_that_agrees_has_no_findings_at_any_page_border() {
     let names = listing(&all);
     assert_ne!(
         names,
-        all.iter().map(|block| (block.object_name(), u64::from(block.size))).collect::<Vec<_>>(),
+        all.iter().map(|block| (block.object_name(), Some(u64::from(block.size)))).collect::<Vec<_>>(),
         "the orders differ"
     );
     for page in [1, 2, 3, 7, 1000] {
@@ -153,7 +153,7 @@ fn law_15_damage_is_judged_again_in_apply_and_a_dropped_block_is_not_brought_bac
     let mut shore = Shore::new();
     let (lost, cut, dropped) = (shore.add(HERE, 5), shore.add(HERE, 6), shore.add(HERE, 7));
     let run = shore.local(LocalOp::FullSyncStart { begin: shore.applied() }).run.unwrap();
-    let found = compare(&shore, shore.applied(), &[(cut[0].object_name(), 1)], 1);
+    let found = compare(&shore, shore.applied(), &[(cut[0].object_name(), Some(1))], 1);
     assert_eq!(found, [Finding::Missing(lost[0]), Finding::WrongSize { block: cut[0], found: 1 }, Finding::Missing(dropped[0])]);
     shore.drop_slice(&dropped);
     let outcome = shore.local(LocalOp::FullSyncFindings { run, findings: found.clone() });
