@@ -111,6 +111,13 @@ tests:
       - { eval_time: 77m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreFullSyncOverdue"}', value: 1 }] }
   - interval: 1m
     input_series:
+      - { series: 'farshore_scrub_unverified_seconds{volume="v",region="r"}', values: 0+60x99 }
+      - { series: 'farshore_scrub_interval_seconds{volume="v",region="r"}', values: 600x99 }
+    promql_expr_test:
+      - { eval_time: 79m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreScrubOverdue"})', exp_samples: [] }
+      - { eval_time: 82m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreScrubOverdue"}', value: 1 }] }
+  - interval: 1m
+    input_series:
       - { series: 'farshore_fullsync_findings_blocks{volume="v",region="r",kind="unrepairable"}', values: 0x3 1x3 }
     promql_expr_test:
       - { eval_time: 3m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreFullSyncUnrepairable"})', exp_samples: [] }

@@ -197,6 +197,13 @@ groups:
         annotations:
           summary: "The full sync of {{ $labels.region }} is overdue."
           runbook: runbooks/heal.md
+      - alert: FarshoreScrubOverdue
+        expr: farshore_scrub_unverified_seconds > 2 * farshore_scrub_interval_seconds
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "No scrub has read the whole bucket of {{ $labels.region }} for {{ $value | humanizeDuration }}."
+          runbook: runbooks/heal.md
       - alert: FarshoreFullSyncUnrepairable
         expr: farshore_fullsync_findings_blocks{kind="unrepairable"} > 0
         labels: { severity: page }

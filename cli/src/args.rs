@@ -89,6 +89,9 @@ pub enum Command {
     /// Compare every bucket with the metadata now, and copy what is missing
     #[command(after_help = commands::heal::HELP)]
     Heal(commands::heal::Args),
+    /// Read every block in every bucket now, and repair those that are damaged
+    #[command(after_help = commands::scrub::HELP)]
+    Scrub(commands::scrub::Args),
     /// Recount links, references, usage and quotas, and check the blocks
     #[command(after_help = commands::fsck::HELP)]
     Fsck(commands::fsck::Args),
@@ -212,7 +215,7 @@ pub const GROUPS: [(&str, &str); 8] = [
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),
     ("Control access", "token key quota certificate session audit"),
-    ("Examine", "doctor fsck gc debug bench mdtest"),
+    ("Examine", "doctor fsck scrub gc debug bench mdtest"),
 ];
 
 /// clap has no headings for verbs, so the help's template has their list.

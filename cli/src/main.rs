@@ -157,6 +157,7 @@ async fn run(command: Command) -> Done {
         Command::Handover(verb) => commands::handover::run(verb).await,
         Command::Doctor(args) => commands::doctor::run(args).await,
         Command::Heal(args) => commands::heal::run(args).await,
+        Command::Scrub(args) => commands::scrub::run(args).await,
         Command::Fsck(args) => commands::fsck::run(args).await,
         Command::Gc(args) => commands::gc::run(args).await,
         Command::Format(args) => commands::format::run(args).await,

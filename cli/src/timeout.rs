@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 54] = [
+const WAITING: [&str; 55] = [
     "adopt",
     "backup",
     "cat",
@@ -39,6 +39,7 @@ const WAITING: [&str; 54] = [
     "quota set",
     "restore",
     "rm",
+    "scrub",
     "staged upload",
     "stat",
     "summary",

@@ -1,6 +1,10 @@
 //! Heals a volume: a full sync of every region's bucket against the metadata, and the repairs that follow from it. It also does the upkeep
 //! that mounts do in the background, so that a volume without a mount gets it too.
 
+mod scrub;
+
+pub use scrub::{ScrubOptions, ScrubReport, Scrubbed};
+
 use crate::connect::{self, ClientOptions};
 use crate::deployment::secrets;
 use crate::keys::KEY_VARIABLE;
@@ -234,7 +238,7 @@ impl<'a> FullSync<'a> {
 
     /// Starts a full sync, and waits for the sync and its repairs. If a full sync already runs, waits for its end first.
     async fn run(&self, dry_run: bool) -> Result<FullSyncView, Error> {
-        self.check_bucket().await?;
+        check_bucket(self.deployment, self.observer.volume(), self.region).await?;
         let before = self.patiently(|| self.view()).await?;
         let before = if before.running { self.finished(None).await? } else { before };
         self.patiently(|| async {
@@ -275,7 +279,7 @@ impl<'a> FullSync<'a> {
             if now.listed > moved.0 {
                 moved = (now.listed, Instant::now());
             } else if moved.1.elapsed() >= STILL_MAX {
-                self.check_bucket().await?;
+                check_bucket(self.deployment, self.observer.volume(), self.region).await?;
                 let figures = self.patiently(|| self.replication()).await?.figures;
                 check_unpaused(self.observer.volume(), &self.region.name, &figures, PAUSE_MAX)?;
                 moved.1 = Instant::now();
@@ -332,20 +336,20 @@ impl<'a> FullSync<'a> {
             Error::unavailable(what, "it may go on by itself; `farshore replication status` shows it")
         })
     }
+}
 
-    /// Checks that the bucket can be listed, which the full sync needs.
-    async fn check_bucket(&self) -> Result<(), Error> {
-        let (name, url) = (&self.region.name, &self.region.bucket.url);
-        let keys = secrets::of_region(&self.deployment.dir, &self.deployment.topology, self.region)?;
-        let list = async {
-            let bucket = farshore_objects::open(url, Some(keys)).await?;
-            bucket.list(&format!("{}/", self.observer.volume()), None, 1).await
-        };
-        // A request ends by itself when nothing moves on its connection.
-        let Err(why) = list.await else { return Ok(()) };
-        let what = format!("the bucket of {name} ({url}) cannot be listed: {why}");
-        Err(Error::unavailable(what, "bring it back, then repeat the command; see `farshore status` and the runbook bucket-lost"))
-    }
+/// Checks that the bucket can be listed.
+async fn check_bucket(deployment: &Deployment, volume: &str, region: &RegionSpec) -> Result<(), Error> {
+    let (name, url) = (&region.name, &region.bucket.url);
+    let keys = secrets::of_region(&deployment.dir, &deployment.topology, region)?;
+    let list = async {
+        let bucket = farshore_objects::open(url, Some(keys)).await?;
+        bucket.list(&format!("{volume}/"), None, 1).await
+    };
+    // A request ends by itself when nothing moves on its connection.
+    let Err(why) = list.await else { return Ok(()) };
+    let what = format!("the bucket of {name} ({url}) cannot be listed: {why}");
+    Err(Error::unavailable(what, "bring it back, then repeat the command; see `farshore status` and the runbook bucket-lost"))
 }
 
 #[cfg(test)]

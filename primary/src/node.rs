@@ -235,6 +235,11 @@ impl Node {
         self.admin.examiner.get_or_init(|| examiner);
     }
 
+    /// Lets the node scrub its buckets in the background while it leads. The first call counts.
+    pub fn set_scrub(&self, spec: farshore_types::topology::ScrubSpec) {
+        self.dispatch.scrub.get_or_init(|| spec);
+    }
+
     /// Lets the node record what it answers. To be called before it serves; the first log stays.
     pub fn set_audit_log(&self, mut log: AuditLog) {
         self.config.volume_name().clone_into(&mut log.volume);

@@ -125,6 +125,22 @@ fn law_26_golden_entries() {
     golden(LocalOp::LackingFailover(Some(2)), "01140102");
     golden(LocalOp::Failing { block: BLOCK, reason: Reason::Archived, tries: 2 }, "010582020380200e02");
     golden(LocalOp::FullSyncFindings { run: 1, findings: vec![Finding::Archived(BLOCK)] }, "010e0101048202038020");
+    let tally = |blocks| Tally { blocks, bytes: ByteCount(9) };
+    let scrub = crate::scrub::Scrub {
+        incarnation: Incarnation(2),
+        pass: 3,
+        is_running: true,
+        began_us: 4,
+        begin: LogIndex(5),
+        after: Some(BLOCK),
+        read: tally(6),
+        damaged: 7,
+        unreadable: tally(8),
+        skipped: tally(10),
+        verified_us: Some(11),
+    };
+    golden(scrub, "01020301040501820203802006090708090a09010b");
+    golden(LocalOp::Scrub(scrub), "0115020301040501820203802006090708090a09010b");
     golden(LocalOp::Resume, "0109");
     let limit = Limit { bytes_per_second: 3, until: ControlTime(1), reason: "r".into(), by: "b".into() };
     golden(limit.clone(), "01030101720162");

@@ -17,6 +17,8 @@ pub enum TaskKind {
     List { run: u64, after: Option<String> },
     /// Read the bucket's identity object.
     Identify,
+    /// Read a block from the region's bucket alone, for the scrub.
+    Scrub { block: BlockKey },
 }
 
 /// A task that a worker holds until a deadline.

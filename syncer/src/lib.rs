@@ -11,6 +11,7 @@
 //! - [`Dispatcher`] holds the leases in the leader's memory. Losing it costs only duplicate copies.
 //! - [`CopyRate`] says how fast copies go, and when they will be done.
 //! - [`fullsync`] compares a listing with metadata.
+//! - [`scrub`] has the blocks read, and compares them with metadata.
 
 mod apply;
 mod backoff;
@@ -31,6 +32,7 @@ mod outage;
 pub mod plant;
 mod presence;
 mod rows;
+pub mod scrub;
 mod shared;
 mod slices;
 mod txn;

@@ -12,6 +12,7 @@ use crate::ledger::writeoff::{self, WriteOffState, WrittenOff};
 use crate::limit::{self, Limit};
 use crate::plant::{self, Plant};
 use crate::rows::{self, prefix};
+use crate::scrub::{SCRUB_SINCE, Scrub};
 use crate::slices;
 use crate::txn::LocalTxn;
 use crate::watermarks;
@@ -111,6 +112,8 @@ pub enum LocalOp {
     },
     /// Sets [`floors::lacking_failover`], just before that failover.
     LackingFailover(Option<u32>),
+    /// Stores how far the scrub is.
+    Scrub(Scrub),
 }
 
 /// The version from which on a ledger tells archived blocks from missing ones.
@@ -172,6 +175,7 @@ impl LocalOp {
             | LocalOp::Identified { .. }
             | LocalOp::Limit(_) => 1,
             LocalOp::Reached { .. } => MISSED_SINCE,
+            LocalOp::Scrub(_) => SCRUB_SINCE,
         }
     }
 }
@@ -247,6 +251,10 @@ pub fn apply_local(
         LocalOp::Limit(wanted) => LocalOutcome { done: limit::set(txn, wanted.as_ref())?, ..LocalOutcome::default() },
         LocalOp::LackingFailover(failovers) => {
             rows::put(txn, prefix::LACKING_FAILOVER, failovers)?;
+            LocalOutcome { done: true, ..LocalOutcome::default() }
+        }
+        LocalOp::Scrub(scrub) => {
+            rows::put(txn, prefix::SCRUB, scrub)?;
             LocalOutcome { done: true, ..LocalOutcome::default() }
         }
         LocalOp::Tick { delta } => {

@@ -48,6 +48,8 @@ pub(crate) mod prefix {
     pub const KNOWN: &[u8; 2] = b"Fk";
     /// The count of the last failover to this cluster, if that has kept entries without their blocks; from version 4 on.
     pub const LACKING_FAILOVER: &[u8] = b"Fl";
+    /// From version 4 on.
+    pub const SCRUB: &[u8] = b"Wc";
     pub const FULL_SYNC: &[u8] = b"Ws";
     /// Findings by (run, number).
     pub const FINDING: &[u8; 2] = b"Wf";

@@ -30,6 +30,7 @@ pub mod primary;
 pub mod quota;
 pub mod recovery;
 pub mod roles;
+pub mod scrub;
 mod silence;
 pub mod size;
 pub mod tls;

@@ -48,6 +48,9 @@ pub struct RegionFigures {
     pub paused: bool,
     pub full_sync_last_us: Option<u64>,
     pub full_sync_next_in_seconds: Option<u64>,
+    /// As in [`BucketView`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verified_us: Option<u64>,
     pub diverged: bool,
     /// `blocks_failing` by reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -112,6 +115,9 @@ pub struct RegionLag {
     /// Blocks of files that an operator has declared lost for this region. `recoverable` does not wait for them.
     #[serde(default)]
     pub written_off_blocks: Option<u64>,
+    /// As in [`BucketView`].
+    #[serde(default)]
+    pub verified_us: Option<u64>,
     /// The parts that have stopped.
     #[serde(default)]
     pub stopped: Parts,
@@ -227,6 +233,9 @@ pub struct BucketView {
     /// The bucket's health, as clients report it.
     #[serde(default)]
     pub health: BucketHealth,
+    /// When a scrub has last read the whole bucket, in microseconds since 1970; `null` if none has, or if that is unknown.
+    #[serde(default)]
+    pub verified_us: Option<u64>,
     /// Statistics of the clients' recent requests to this bucket.
     #[serde(default)]
     pub operations: Vec<OperationStats>,
@@ -394,6 +403,9 @@ pub struct ReplicationView {
     pub more: bool,
     pub workers: Vec<WorkerView>,
     pub full_sync: FullSyncView,
+    /// `null` from a node that does not scrub.
+    #[serde(default)]
+    pub scrub: Option<crate::scrub::ScrubView>,
     /// `null` from a node that does not say.
     #[serde(default)]
     pub ledger: Option<LedgerView>,

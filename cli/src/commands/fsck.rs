@@ -84,7 +84,7 @@ fn summary(checked: &Checked) -> String {
     }
     for report in &checked.regions {
         let (listed, left) = (counted(report.listed, "object"), unrepaired(report));
-        let found = format!("{} missing, {} damaged, {} repaired", report.missing, report.damaged, report.repaired);
+        let found = format!("{} missing, {} of the wrong length, {} repaired", report.missing, report.damaged, report.repaired);
         text += &format!("{}: {listed}, {found}\n", report.region);
         if left > 0 {
             let lost = report
@@ -95,6 +95,9 @@ fn summary(checked: &Checked) -> String {
             text += "  `farshore fsck --repair` copies the blocks that another region has\n";
         }
         text += &crate::render::archived(&report.region, report);
+    }
+    if !checked.regions.is_empty() {
+        text += "the content of the blocks was not read; `farshore scrub` reads it\n";
     }
     text
 }

@@ -41,6 +41,7 @@ pub mod quota;
 pub mod regions;
 pub mod replication;
 pub mod restore;
+pub mod scrub;
 pub mod server;
 pub mod session;
 pub mod snapshot;

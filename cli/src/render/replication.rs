@@ -4,6 +4,7 @@ use crate::output::{Table, bytes, known, or_dash, seconds};
 use farshore_control::observe::{RegionReplication, ReplicationStatus};
 use farshore_types::name::printable;
 use farshore_types::{counted_with, rfc3339};
+use farshore_wire::scrub::ScrubView;
 use farshore_wire::view::{FullSyncView, OwedBlock, RegionFigures, ReplicationView};
 
 pub fn replication(status: &ReplicationStatus) -> String {
@@ -78,7 +79,22 @@ fn details(view: &ReplicationView) -> String {
         text.push_str(&format!("\n{}", workers([view])));
     }
     text.push_str(&format!("\n{}", full_sync(&view.region, &view.full_sync)));
+    text.extend(view.scrub.as_ref().map(|it| scrub(&view.region, it)));
     text
+}
+
+/// One line on a region's scrub. It counts damage only among the blocks that were read.
+fn scrub(region: &str, view: &ScrubView) -> String {
+    let verified = view.verified_us.map_or("never verified".to_owned(), |at| format!("verified {}", rfc3339(at)));
+    let counts = format!("{} read, {} of them damaged, {} unreadable", view.blocks, view.damaged, view.unreadable);
+    let pass = match view.pass {
+        0 => String::new(),
+        _ if view.running => format!("; running, {:.0} %: {counts}", view.progress.unwrap_or(0.0) * 100.0),
+        _ => format!("; last pass: {counts}"),
+    };
+    let off = if view.interval_seconds.is_none() { "; off in the background" } else { "" };
+    let problem = view.problem.as_deref().map(|why| format!("  ! {}\n", printable(why))).unwrap_or_default();
+    format!("SCRUB {region}  {verified}{pass}{off}\n{problem}")
 }
 
 fn reason(given: &str) -> String {
@@ -126,7 +142,7 @@ pub fn workers<'a>(views: impl IntoIterator<Item = &'a ReplicationView>) -> Stri
 pub fn full_sync(region: &str, view: &FullSyncView) -> String {
     let last = match view.last_finished_us {
         Some(at) => format!(
-            "last {}: {} listed, {} missing, {} repaired, {} unknown, {} damaged, {} unrepairable",
+            "last {}: {} listed, {} missing, {} repaired, {} unknown, {} of the wrong length, {} unrepairable",
             rfc3339(at),
             view.listed,
             view.missing,

@@ -26,11 +26,11 @@ pub fn status(view: &StatusView) -> String {
             ends,
         ]);
     }
-    let mut buckets = Table::new(&["BUCKET", "STATE", "ANSWERED", "PID", "URL"]);
+    let mut buckets = Table::new(&["BUCKET", "STATE", "ANSWERED", "VERIFIED", "PID", "URL"]);
     for bucket in &view.buckets {
         let (state, pid) = (bucket.health.state.word().to_owned(), known(bucket.pid, |pid| pid.to_string()));
         let answered = known(bucket.health.answered_seconds_ago, |ago| format!("{} ago", seconds(ago)));
-        buckets.row(vec![bucket.region.clone(), state, answered, pid, bucket.url.clone()]);
+        buckets.row(vec![bucket.region.clone(), state, answered, known(bucket.verified_us, rfc3339), pid, bucket.url.clone()]);
     }
     let mut text: String = view.volumes.iter().map(volume).collect();
     if view.volumes.is_empty() {

@@ -209,8 +209,8 @@ use-b  us-east  down    -        -    127.0.0.1:7411  -
 
 use-b: no space left on the disk
 
-BUCKET   STATE  ANSWERED  PID  URL
-us-east  down   40 s ago  -    s3+http://127.0.0.1:7421/us-east
+BUCKET   STATE  ANSWERED  VERIFIED  PID  URL
+us-east  down   40 s ago  -         -    s3+http://127.0.0.1:7421/us-east
 
 SESSION   KIND    HOST  REGION  MOUNT  OPTIONS
 01234567  writer  h     -       -      -

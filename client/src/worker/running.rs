@@ -35,6 +35,10 @@ impl Goal {
         let block = lease.block.as_ref().map(|block| (block.slice, block.index, block.size));
         Goal { kind: lease.kind, region: lease.target_region, incarnation: lease.target_incarnation, block }
     }
+
+    fn target(self) -> (u32, bool) {
+        (self.region, self.kind == i32::from(v1::lease::Kind::Scrub))
+    }
 }
 
 pub(super) type Ended = (Goal, Done);
@@ -42,8 +46,8 @@ pub(super) type Ended = (Goal, Done);
 /// All tasks of one cluster.
 pub(super) struct RunningTasks {
     tasks: Arc<Tasks>,
-    /// The buckets that have had a task, by region.
-    targets: BTreeMap<u32, Target>,
+    /// The buckets that have had a task, by region, and by whether the tasks are a scrub's. Those must not sway the limit of copies.
+    targets: BTreeMap<(u32, bool), Target>,
     /// Most tasks that run at once on one bucket.
     slots: u32,
     started: Instant,
@@ -66,8 +70,8 @@ impl RunningTasks {
             return v1::Capacity::default();
         }
         let free_blocks = self.tasks.memory.blocks();
-        let mut regions: BTreeMap<u32, u32> =
-            self.targets.iter().map(|(&region, target)| (region, target.slots(free_blocks))).collect();
+        let targets = self.targets.iter().filter(|((_, is_scrub), _)| !is_scrub);
+        let mut regions: BTreeMap<u32, u32> = targets.map(|(&(region, _), target)| (region, target.slots(free_blocks))).collect();
         regions.extend(self.tasks.lacking().into_iter().map(|region| (region, 0)));
         let regions = regions.into_iter().map(|(region, slots)| v1::RegionCapacity { region, slots });
         v1::Capacity { slots: Target::new(self.slots).slots(free_blocks), regions: regions.collect() }
@@ -101,7 +105,7 @@ impl RunningTasks {
         let mut free_slots = TASKS_MAX.saturating_sub(self.running().count());
         for lease in leases {
             let goal = Goal::of(&lease);
-            let target = self.targets.entry(goal.region).or_insert_with(|| Target::new(self.slots));
+            let target = self.targets.entry(goal.target()).or_insert_with(|| Target::new(self.slots));
             if lease.kind() == v1::lease::Kind::List
                 && let Some(earlier) = target.running.remove(&goal)
             {
@@ -124,7 +128,7 @@ impl RunningTasks {
         let now = self.started.elapsed();
         let is_source_down = !self.tasks.stores.in_order().iter().all(|site| site.is_soon_back());
         for (goal, result) in results {
-            if let Some(target) = self.targets.get_mut(&goal.region) {
+            if let Some(target) = self.targets.get_mut(&goal.target()) {
                 target.end(now, goal, result, is_source_down);
             }
         }

@@ -66,6 +66,7 @@ impl WorkerSession {
             // The hello names no rank: a cluster that has not reached the newest epoch needs its copies all the more.
             let mut hello = link::hello(&name, group, link::new_session_id(), v1::hello::Kind::Worker, encode(&self.info));
             hello.region = Some(self.tasks.stores.reports(Watched::All).region());
+            hello.set_scrubs(self.scrubs());
             let opened = tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => return,
                 opened = link::open(&self.identity, &node, finder.connect_timeout(), hello) => opened,
@@ -91,6 +92,12 @@ impl WorkerSession {
                 _ = tokio::time::sleep(wait) => {}
             }
         }
+    }
+
+    /// Only the session of `farshore worker` has this option. All others work beside something else, such as a mount or a command.
+    fn scrubs(&self) -> v1::hello::Scrubs {
+        let is_dedicated = self.info.options.split(',').any(|option| option == "worker");
+        if is_dedicated { v1::hello::Scrubs::Always } else { v1::hello::Scrubs::AsStopgap }
     }
 
     /// Takes the volume's record and the nodes of the zones, for both of which only zone 0 is trusted.

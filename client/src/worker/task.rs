@@ -1,6 +1,7 @@
 //! Executes one task in the buckets, and builds its result.
 
 mod repair;
+mod scrub;
 
 use super::meter::{CopyPhase, Position};
 use crate::buckets::site::{Site, object_name, read_identity};
@@ -194,6 +195,7 @@ impl Tasks {
             v1::lease::Kind::Copy => self.copy(lease, progress).await,
             v1::lease::Kind::Delete => self.delete(lease).await.map(|()| Done::Deleted(true)),
             v1::lease::Kind::Identify => self.identify(lease).await.map(Done::Identified),
+            v1::lease::Kind::Scrub => self.scrub(lease, progress).await,
             v1::lease::Kind::List => Err(Failed(Reason::Other, "a listing task has no completion".to_owned())),
         };
         done.unwrap_or_else(|failed| Done::Failed(failed.message()))

@@ -130,12 +130,14 @@ function stuck(view, { name, line, verdict, nodes, replication, isHeard }, detai
     ...nodes.filter(node => node.parts.disk >= view.stopped_seconds).map(node => ["bad", `${node.name}: its disk has STOPPED`]),
   ];
   const terms = it => `by ${it.by} until ${moment(it.until_us)}${it.reason && `: “${it.reason}”`}`;
-  const sync = replication?.full_sync, act = action => button(view, { action, region: name });
+  const sync = replication?.full_sync, scrub = replication?.scrub, act = action => button(view, { action, region: name });
   const state = facts([
     ["Copying", line.pause ? toned("late", `paused ${terms(line.pause)}`) : figure(replication?.ledger && replication.state, String)],
     ledger?.limit && ["Limit", toned("late", `${rate(ledger.limit.bytes_per_second)} ${terms(ledger.limit)}`)],
     sync && ["Full sync", sync.running ? ["runs: ", figure(sync.progress, percent)]
       : known(sync.last_finished_us) ? `${moment(sync.last_finished_us)}: ${sync.repaired} repaired, ${sync.unrepairable} unrepairable` : "none yet"],
+    scrub && ["Scrub", [known(scrub.verified_us) ? `verified ${moment(scrub.verified_us)}` : "never verified",
+      scrub.running && ["; runs: ", figure(scrub.progress, percent)], scrub.problem && toned("late", `; ${scrub.problem}`)].flat()],
     ledger?.deletion_held_bytes > 0 && ["Deletions", `${bytes(ledger.deletion_held_bytes)} wait for ${ledger.deletion_held_by ?? name}`],
   ]);
   const lists = details.error ? note(`Workers and failing blocks are unknown: ${details.error}`)

@@ -85,11 +85,12 @@ export function bucketsPage(view) {
     quantile(it, 0.99), rate(it.bytes),
   ];
   const headings = ["Operation", "Clients in", "Requests", "Errors", "Throttled", "Median", "99 %", "Bytes"];
-  const bucket = ({ region, url, health, operations }, at) => {
+  const bucket = ({ region, url, health, verified_us, operations }, at) => {
     const failures = health.seen.flatMap(({ from, failed = {} }) => Object.entries(failed).map(([why, times]) => `${why} (${times}, from ${from})`));
     return section(`bucket-${at}`, region, null,
       h("p", null, h("b", { class: { ok: "ok", unknown: "grey" }[health.state] ?? "bad" }, health.state), ` ${url}; last answer: `,
         figure(health.answered_seconds_ago, ago => `${seconds(ago)} ago`), failures.length > 0 && toned("bad", `; ${failures.join(", ")}`)),
+      h("p", null, "Last read completely by a scrub: ", figure(verified_us, moment)),
       table(headings, operations.map(row), "No client has reported a request lately."));
   };
   return { sections: view.buckets.map(bucket) };

@@ -202,7 +202,10 @@ pub async fn await_node(deployment: &Deployment, member: NodeInRegion<'_>) -> Re
 /// A digest of what nodes read only when they start.
 pub fn settings(topology: &Topology) -> String {
     let of_volumes: Vec<_> = topology.volumes().iter().map(|volume| (volume.full_sync_every, volume.audit)).collect();
-    let text = format!("{:?}", (topology.raft, topology.log, topology.witness(), of_volumes, topology.backup()));
+    let mut text = format!("{:?}", (topology.raft, topology.log, topology.witness(), of_volumes, topology.backup()));
+    // With the defaults, the digest is that of a node that knows no scrub.
+    let scrubs = topology.volumes().iter().filter(|volume| volume.scrub != Default::default());
+    text.extend(scrubs.map(|volume| format!("{:?}", (&volume.name, volume.scrub))));
     blake3::hash(text.as_bytes()).to_hex()[..16].to_owned()
 }
 

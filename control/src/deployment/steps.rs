@@ -276,12 +276,14 @@ fn not_yet(what: &str) -> Error {
 /// Names the changed settings among those that the nodes read when they start.
 fn changed_settings(running: &Topology, declared: &Topology) -> Vec<String> {
     let full_sync = |topology: &Topology| topology.volumes().iter().map(|volume| volume.full_sync_every).collect::<Vec<_>>();
+    let scrub = |topology: &Topology| topology.volumes().iter().map(|volume| volume.scrub).collect::<Vec<_>>();
     let audit = |topology: &Topology| topology.volumes().first().and_then(|volume| volume.audit);
     let changed = [
         ("raft", running.raft != declared.raft),
         ("log", running.log != declared.log),
         ("fencing", running.witness() != declared.witness()),
         ("full_sync", full_sync(running) != full_sync(declared)),
+        ("scrub", scrub(running) != scrub(declared)),
         ("backup", running.backup() != declared.backup()),
         ("audit", audit(running) != audit(declared)),
     ];

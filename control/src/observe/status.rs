@@ -49,6 +49,7 @@ pub fn merge_status(
         url: region.bucket.url.to_string(),
         pid: pid_of(&bucket_process(&region.name)),
         health: lag.regions.iter().find(|line| line.region == region.name).map(|line| line.bucket.clone()).unwrap_or_default(),
+        verified_us: lag.regions.iter().find(|line| line.region == region.name).and_then(|line| line.verified_us),
         operations: operations(&region.name, probes),
     });
     let newest = newest(topology, probes);

@@ -243,8 +243,9 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
     };
     let examiner = Some(examiner(deployment, &node.name));
     let (tls, settings) = (deployment.identity()?, hosts::settings(&deployment.topology));
-    let (audit, deployment) = (volume.audit, deployment.clone());
-    let companion: BackgroundTask = Arc::new(move |node| {
+    let (audit, scrub, deployment) = (volume.audit, volume.scrub, deployment.clone());
+    let companion: BackgroundTask = Arc::new(move |node: Arc<farshore_primary::Node>| {
+        node.set_scrub(scrub);
         let owner = crate::owner::run(deployment.clone(), node.clone());
         Box::pin(join(owner, crate::backup::upload::run(deployment.clone(), node)).map(drop))
     });

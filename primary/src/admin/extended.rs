@@ -52,6 +52,9 @@ impl Admin {
             ExtendedCall::PathsBeforeRemoval { inos } => self.paths(inos, farshore_meta::path_before_removal),
             ExtendedCall::AllPaths { inos, skipped } => self.all_paths(&inos, skipped),
             ExtendedCall::Owed { region, from } => Box::pin(self.owed_page(region, from)).await,
+            ExtendedCall::Scrub { region, hurry } => {
+                Ok(ExtendedAnswer::Scrub(self.dispatch.scrub_view(&self.kept(region)?, hurry)?))
+            }
             ExtendedCall::Walk { path, after } => self.walk(&path, after, grant.root),
             ExtendedCall::Loans { from } => self.loans(from),
             ExtendedCall::UnknownLoans { borrower, loans } => self.unknown_loans(borrower, loans),

@@ -67,6 +67,7 @@ impl Admin {
             workers,
             ledger: self.ledger_view(region.id)?,
             full_sync,
+            scrub: Some(self.dispatch.scrub_view(&region, None)?),
             figures,
         }))
     }

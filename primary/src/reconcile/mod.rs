@@ -181,6 +181,7 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
     for region in &kept {
         goals::pursue(node, region, &mut lead.plan.given_up).await?;
         node.full_sync.drive(region.id).await?;
+        node.dispatch.drive_scrub(region).await?;
     }
     if lead.tenure.role == Role::Primary && node.state.tenure()? == lead.tenure {
         if node.has_halted()? || node.closed(lead.tenure.rank).is_some() {

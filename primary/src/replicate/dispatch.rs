@@ -13,12 +13,13 @@ use crate::node::{Node, NodeDeps};
 use crate::serve::ingress::ClientRegistry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, DeletionWindow, Lease, LocalOp, TaskKind};
+use farshore_types::topology::ScrubSpec;
 use farshore_types::{BlockKey, LocalTime, LogIndex, Reason, RegionId, RegionRecord, SessionId, SliceId, TaskId, VolumeRecord};
 use farshore_wire::parts::{Part, Parts};
 use farshore_wire::v1::{self, lease::Kind, server_frame::Frame};
 use farshore_wire::view::RegionFigures;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 /// Longest pause between two searches for work.
@@ -46,14 +47,16 @@ pub struct Dispatch {
     memory: Mutex<Inner>,
     pub(crate) ledgers: Arc<Ledgers>,
     pub(crate) state: State,
-    host: SharedHost,
+    pub(super) host: SharedHost,
     pub(crate) registry: Arc<ClientRegistry>,
+    /// Without it, no scrub begins by itself.
+    pub(crate) scrub: OnceLock<ScrubSpec>,
 }
 
 impl Dispatch {
     pub(crate) fn new(deps: &NodeDeps, ledgers: Arc<Ledgers>) -> Self {
         let (state, host, registry) = (deps.state.clone(), deps.host.clone(), deps.registry.clone());
-        Dispatch { memory: Mutex::default(), ledgers, state, host, registry }
+        Dispatch { memory: Mutex::default(), ledgers, state, host, registry, scrub: OnceLock::new() }
     }
 
     pub(crate) fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -226,6 +229,9 @@ impl Dispatch {
             let mut random = || TaskId(self.host.random());
             let next = ledgers::read(kv, region.id, |ledger| scheduler.next_leases(ledger, now, &mut random))?;
             leases.extend(next.into_iter().flatten());
+            let (scrubber, times) = (&mut scheduler.scrubber, (now, self.host.wall_us()));
+            let reads = |ledger: &dyn KvRead| scrubber.next_leases(ledger, times, LEASE.as_micros() as u64, &mut random);
+            leases.extend(ledgers::read(kv, region.id, reads)?.into_iter().flatten());
         }
         Ok(leases)
     }
@@ -337,6 +343,10 @@ fn message(kv: &dyn KvRead, volume: &VolumeRecord, lease: &Lease) -> Result<v1::
         }
         TaskKind::Delete { block } => {
             message.kind = Kind::Delete.into();
+            *block
+        }
+        TaskKind::Scrub { block } => {
+            message.kind = Kind::Scrub.into();
             *block
         }
         TaskKind::Identify => {

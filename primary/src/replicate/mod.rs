@@ -10,5 +10,6 @@ pub(crate) mod listing;
 pub(crate) mod observe;
 pub(crate) mod owners;
 pub(crate) mod scheduler;
+pub(crate) mod scrubbing;
 pub(crate) mod snapshot_feed;
 pub mod sources;

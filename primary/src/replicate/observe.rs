@@ -255,6 +255,7 @@ impl Figures {
             full_sync_next_in_seconds: sync.next.map(|next| next.0.saturating_sub(now.0) / 1_000_000),
             full_sync_last_us: sync.last.and_then(|last| last.finished).map(wall_us),
             paused: pause.is_some(),
+            verified_us: self.dispatch.verified_us(ledger, region)?,
             pause,
             ..RegionFigures::default()
         };
@@ -483,6 +484,7 @@ fn region_of(figures: &RegionFigures) -> RegionLag {
         failing: figures.failing.clone(),
         damaged_blocks: Some(figures.blocks_damaged),
         written_off_blocks: Some(figures.blocks_written_off),
+        verified_us: figures.verified_us,
         stopped: figures.stopped.clone(),
         pause: figures.pause.clone(),
         clients: figures.clients.clone(),

@@ -5,13 +5,15 @@
 mod tests;
 
 use super::listing::Listings;
+use super::scrubbing::answer_of;
 use farshore_meta::kv::{KvRead, StorageError};
+use farshore_syncer::scrub::{Reader, Scrubber};
 use farshore_syncer::{Class, Completion, CopyRate, Dispatcher, Forecast, Lease, LocalOp, Sample, TaskKind};
 use farshore_types::{
     BlockKey, Control, Incarnation, LocalTime, Reason, RegionId, RegionRecord, SessionId, TRANSFER_COST, TaskId, Uuid,
 };
 use farshore_wire::parts::{Part, Parts};
-use farshore_wire::v1::{self, completion::Result as Done};
+use farshore_wire::v1::{self, completion::Result as Done, hello::Scrubs};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,6 +25,7 @@ pub const LEASE: Duration = Duration::from_secs(30);
 pub struct WorkerOffer {
     pub region: RegionId,
     pub capacity: v1::Capacity,
+    pub scrubs: Scrubs,
 }
 
 /// Counters of one worker, for status views.
@@ -52,6 +55,7 @@ pub(crate) struct Scheduler {
     /// Since when there is work for workers, and none has moved or answered anything.
     waits_since: Option<LocalTime>,
     pub listings: Listings,
+    pub scrubber: Scrubber,
 }
 
 impl Scheduler {
@@ -68,6 +72,7 @@ impl Scheduler {
             workers: BTreeMap::new(),
             waits_since: None,
             listings: Listings::default(),
+            scrubber: Scrubber::default(),
         }
     }
 
@@ -84,11 +89,14 @@ impl Scheduler {
         let slots = if of_bucket { offer.capacity.slots_for(self.region) } else { 0 };
         self.workers.entry(worker).or_default().slots = slots;
         self.dispatcher.offer(worker, slots);
+        let reader = Reader { is_far: offer.region != self.region, is_stopgap: offer.scrubs == Scrubs::AsStopgap };
+        self.scrubber.offer(worker, (slots > 0 && offer.scrubs != Scrubs::Never).then_some(reader));
     }
 
     /// Removes a disconnected worker.
     pub fn withdraw(&mut self, worker: SessionId) {
         self.dispatcher.withdraw(worker);
+        self.scrubber.withdraw(worker);
         self.workers.remove(&worker);
     }
 
@@ -125,7 +133,7 @@ impl Scheduler {
     /// Keeps the lease of a task that has moved `bytes` in all, if the worker holds it here.
     pub fn progress(&mut self, worker: SessionId, task: TaskId, bytes: u64, now: LocalTime) {
         if !self.dispatcher.progress(worker, task, now) {
-            return;
+            return self.scrubber.progress(task, now + LEASE.as_micros() as u64);
         }
         self.waits_since = None;
         if let Some(Lease { kind: TaskKind::Copy { block, .. }, .. }) = self.tasks.get(&task) {
@@ -192,6 +200,11 @@ impl Scheduler {
     pub fn answer(&mut self, worker: SessionId, completions: &[v1::Completion], now: LocalTime) -> Vec<LocalOp> {
         let mut answered = CompletionBatch::default();
         for completion in completions {
+            if let Some((task, done)) = task_id(&completion.task).zip(completion.result.as_ref())
+                && self.scrubber.has_leased(task)
+            {
+                self.scrubber.answer(task, answer_of(done), now);
+            }
             let Some(lease) = task_id(&completion.task).and_then(|task| self.tasks.remove(&task)) else { continue };
             let Some(done) = &completion.result else { continue };
             self.waits_since = None;

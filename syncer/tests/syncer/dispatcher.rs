@@ -49,7 +49,7 @@ impl Fixture {
 
 fn block_of(lease: &Lease) -> BlockKey {
     match lease.kind {
-        TaskKind::Copy { block, .. } | TaskKind::Delete { block } => block,
+        TaskKind::Copy { block, .. } | TaskKind::Delete { block } | TaskKind::Scrub { block } => block,
         TaskKind::List { .. } | TaskKind::Identify => panic!("this task has no block"),
     }
 }

@@ -9,5 +9,6 @@ mod laws;
 mod ledger;
 mod plants;
 mod scale;
+mod scrub;
 mod shared;
 mod world;

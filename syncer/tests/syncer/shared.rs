@@ -119,7 +119,7 @@ fn an_idle_volume_gets_no_entry_from_a_region_without_a_cluster() {
                 TaskKind::Delete { block } => {
                     (block, LocalOp::Deleted { blocks: vec![block], incarnation: lease.bucket.incarnation })
                 }
-                TaskKind::List { .. } | TaskKind::Identify => panic!("nobody wants that"),
+                TaskKind::List { .. } | TaskKind::Identify | TaskKind::Scrub { .. } => panic!("nobody wants that"),
             };
             assert!(shore.operate(AP, &op).done);
             dispatcher.release(block);

@@ -14,6 +14,7 @@ mod nearest;
 mod parse;
 mod remote;
 mod rewrite;
+mod scrub;
 mod secrets;
 mod section;
 mod sets;
@@ -28,6 +29,7 @@ pub use error::{TopologyError, TopologyErrorKind};
 pub use fencing::{AutomaticFailover, WitnessSpec};
 pub use keeping::{AuditSpec, BackupSpec};
 pub use nearest::nearest;
+pub use scrub::ScrubSpec;
 pub use standby::{STANDBY_MAX, StandbyKind, StandbySpec};
 pub use volumes::VOLUMES_MAX;
 
@@ -192,6 +194,7 @@ pub struct VolumeSpec {
     pub targets: Vec<TargetSpec>,
     /// Interval between two full syncs of each region's bucket.
     pub full_sync_every: Duration,
+    pub scrub: ScrubSpec,
     /// Bytes in a full block.
     pub block_size: u32,
     pub compression: Compression,

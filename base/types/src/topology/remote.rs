@@ -36,6 +36,7 @@ impl Topology {
             mirrors: vec![],
             targets: vec![],
             full_sync_every: parse::FULL_SYNC_EVERY,
+            scrub: Default::default(),
             block_size: volume.block_size,
             compression: volume.compression,
             encryption: volume.encrypted.then_some(EncryptionSpec { key_file: None }),

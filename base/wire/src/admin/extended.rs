@@ -5,6 +5,7 @@ use crate::base64::Base64;
 use crate::garbage::{GarbageCursor, GarbagePage};
 use crate::handover::{LackingBlock, LackingCursor};
 use crate::inventory::{FilePage, WalkCursor};
+use crate::scrub::{Hurry, ScrubView};
 use crate::view::{LagView, OwedBlock};
 use crate::zone::{Crossing, Loan, PartPage, ZoneView};
 use farshore_types::pack::PackPage;
@@ -85,6 +86,8 @@ pub enum ExtendedCall {
     AllPaths { inos: Vec<Ino>, skipped: usize },
     /// As [`super::AdminCall::Lag`], with only what shows how far the regions have come. Every token may make this call.
     Watermarks,
+    /// Describes the scrub of a region's bucket in the called zone.
+    Scrub { region: Option<String>, hurry: Option<Hurry> },
 }
 
 /// Most owed blocks in one answer, and most of their files.
@@ -196,4 +199,5 @@ pub enum ExtendedAnswer {
         /// Whether no worker is connected to this cluster, and the caller's token may be one.
         wants_worker: bool,
     },
+    Scrub(ScrubView),
 }

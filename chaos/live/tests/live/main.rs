@@ -77,6 +77,7 @@ mod sample_2bf94daa;
 mod sample_5e5fe75;
 mod sample_7dc3be6;
 mod sample_e34e12a9;
+mod scrub;
 mod servers;
 mod sessions;
 mod set_id;

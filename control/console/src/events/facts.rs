@@ -74,7 +74,7 @@ fn of_ledger(view: &ReplicationView, facts: &mut Vec<Event>) {
     let sync = &view.full_sync;
     if let Some(ended) = sync.last_finished_us.filter(|_| !sync.running && sync.runs > 0) {
         let text = format!(
-            "a full sync ended at {}: {} listed, {} missing, {} damaged",
+            "a full sync ended at {}: {} listed, {} missing, {} of the wrong length",
             rfc3339(ended),
             sync.listed,
             sync.missing,

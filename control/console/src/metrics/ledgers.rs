@@ -1,11 +1,11 @@
-//! The series about each region's ledger, its workers and its full syncs.
+//! The series about each region's ledger, its workers, its full syncs and its scrub.
 
 use super::{Labels, Text, index, labels_of, shown};
 use crate::observe::RegionReplication;
 use farshore_wire::view::{LagView, LedgerView, ReplicationView};
 
 type Figure = fn(&ReplicationView, &LedgerView) -> Option<f64>;
-const FAMILIES: [(&str, &str, Figure); 9] = [
+const FAMILIES: [(&str, &str, Figure); 12] = [
     ("farshore_replication_owed_bytes_total", "Bytes that the region's bucket was ever owed.", |_, it| {
         Some(it.owed_bytes_total as f64)
     }),
@@ -29,6 +29,15 @@ const FAMILIES: [(&str, &str, Figure); 9] = [
     }),
     ("farshore_fullsync_interval_seconds", "The time between two full syncs.", |view, _| index(view.full_sync.interval_seconds)),
     ("farshore_fullsync_progress_ratio", "How far the running full sync is.", |view, _| view.full_sync.progress),
+    ("farshore_scrub_last_success_timestamp_seconds", "When a scrub has last read the whole bucket.", |view, _| {
+        Some(view.scrub.as_ref()?.verified_us? as f64 / 1e6)
+    }),
+    ("farshore_scrub_unverified_seconds", "The time for which no scrub has read the whole bucket.", |view, _| {
+        Some(view.scrub.as_ref()?.unverified_seconds as f64)
+    }),
+    ("farshore_scrub_interval_seconds", "The time between the beginnings of two scrubs.", |view, _| {
+        index(view.scrub.as_ref()?.interval_seconds)
+    }),
 ];
 
 pub(super) fn render(text: &mut Text, lag: &LagView, regions: &[RegionReplication]) {

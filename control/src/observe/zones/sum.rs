@@ -12,6 +12,7 @@ use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::journal::{JOURNALS_SHOWN, JournalView};
 use farshore_wire::parts::Parts;
 use farshore_wire::roles::RegionRole;
+use farshore_wire::scrub::ScrubView;
 use farshore_wire::view::{
     FullSyncView, LagView, LedgerView, OwedBlock, RegionFigures, RegionLag, ReplicationView, SessionView, WorkerView,
 };
@@ -117,6 +118,7 @@ fn add_line(all: &mut RegionLag, own: RegionLag) {
     both(&mut all.failing_blocks, own.failing_blocks, u64::saturating_add);
     both(&mut all.damaged_blocks, own.damaged_blocks, u64::saturating_add);
     both(&mut all.written_off_blocks, own.written_off_blocks, u64::saturating_add);
+    both(&mut all.verified_us, own.verified_us, u64::min);
     both(&mut all.data_seconds_behind, own.data_seconds_behind, f64::max);
     both(&mut all.age_seconds, own.age_seconds, f64::max);
     all.pause = all.pause.take().or(own.pause);
@@ -161,6 +163,7 @@ fn add_replication(all: &mut ReplicationView, own: ReplicationView) {
     add_figures(&mut all.figures, own.figures);
     own.workers.into_iter().for_each(|worker| add_worker(&mut all.workers, worker));
     add_full_sync(&mut all.full_sync, own.full_sync);
+    both(&mut all.scrub, own.scrub, scrub_sum);
     both(&mut all.ledger, own.ledger, ledger_sum);
 }
 
@@ -190,6 +193,7 @@ fn add_figures(all: &mut RegionFigures, own: RegionFigures) {
     either(&mut all.full_sync_next_in_seconds, own.full_sync_next_in_seconds, u64::min);
     all.pause = all.pause.take().or(own.pause);
     both(&mut all.full_sync_last_us, own.full_sync_last_us, u64::min);
+    both(&mut all.verified_us, own.verified_us, u64::min);
     by_name(&mut all.failing, own.failing, u64::saturating_add);
     add_parts(&mut all.stopped, own.stopped);
     if own.recoverable.is_none() {
@@ -225,6 +229,23 @@ fn ledger_sum(mut all: LedgerView, own: LedgerView) -> LedgerView {
         all.workers = own.workers;
     }
     add_parts(&mut all.parts, own.parts);
+    all
+}
+
+/// A bucket is verified when the blocks of each zone are.
+pub(crate) fn scrub_sum(mut all: ScrubView, own: ScrubView) -> ScrubView {
+    // The problem of a pass that still runs comes first.
+    all.problem = if own.running { own.problem.or(all.problem) } else { all.problem.or(own.problem) };
+    all.running |= own.running;
+    all.pass = all.pass.max(own.pass);
+    either(&mut all.progress, own.progress, f64::min);
+    both(&mut all.verified_us, own.verified_us, u64::min);
+    all.unverified_seconds = all.unverified_seconds.max(own.unverified_seconds);
+    all.blocks += own.blocks;
+    all.bytes += own.bytes;
+    all.damaged += own.damaged;
+    all.unreadable += own.unreadable;
+    all.skipped += own.skipped;
     all
 }
 

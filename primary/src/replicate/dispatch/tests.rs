@@ -10,7 +10,7 @@ const EU: RegionId = RegionId(1);
 
 /// The offer of a worker in the node's region, with `slots` for each bucket.
 fn offer(slots: u32) -> WorkerOffer {
-    WorkerOffer { region: US, capacity: v1::Capacity { slots, regions: vec![] } }
+    WorkerOffer { region: US, scrubs: Default::default(), capacity: v1::Capacity { slots, regions: vec![] } }
 }
 
 #[tokio::test]

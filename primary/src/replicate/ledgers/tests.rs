@@ -22,7 +22,10 @@ fn name() -> Option<String> {
 
 /// A worker offers a slot for each bucket.
 fn offer(node: &Node) {
-    node.dispatch.offer(WORKER, WorkerOffer { region: US, capacity: v1::Capacity { slots: 1, regions: vec![] } });
+    node.dispatch.offer(
+        WORKER,
+        WorkerOffer { region: US, scrubs: Default::default(), capacity: v1::Capacity { slots: 1, regions: vec![] } },
+    );
 }
 
 fn leases(node: &Node) -> Vec<Lease> {

@@ -46,6 +46,7 @@ struct Admitted {
     session: SessionId,
     region: RegionId,
     kind: Kind,
+    scrubs: v1::hello::Scrubs,
     principal: Principal,
     capabilities: Capabilities,
     /// `None` without an audit log.
@@ -208,7 +209,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
             node.registry.send_on(session, ino);
         }
     }
-    Ok(Admitted { session, region: *region, kind, principal, capabilities, actor: None, tenure, route, connection, wake })
+    let (region, scrubs) = (*region, hello.scrubs());
+    Ok(Admitted { session, region, kind, scrubs, principal, capabilities, actor: None, tenure, route, connection, wake })
 }
 
 /// Refuses a client that names the session of another token, unless it writes and that token has the same rights: then its token file was
@@ -400,7 +402,7 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
             Ok(())
         }
         In::Capacity(capacity) => {
-            node.dispatch.offer(client.session, WorkerOffer { region: client.region, capacity });
+            node.dispatch.offer(client.session, WorkerOffer { region: client.region, capacity, scrubs: client.scrubs });
             node.registry.work.notify_one();
             Ok(())
         }

@@ -85,6 +85,9 @@ fn observations(script: &mut Script) {
         fill::<Vec<OwedBlock>>(regions.get_mut(PRIMARY)?.get_mut("blocks")?)
     });
     script.run_until("heal", "", |healed| fill::<Vec<FullSyncView>>(healed.get_mut("regions")?));
+    script.run_until("scrub", "", |scrubbed| {
+        fill::<Vec<farshore_control::heal::ScrubReport>>(scrubbed.pointer_mut("/volumes/0/regions")?)
+    });
     script.run_until("fsck", "", |checked| {
         fill::<farshore_types::Recount>(checked.get_mut("metadata")?)?;
         checked["after_repair"] = checked["metadata"].clone();

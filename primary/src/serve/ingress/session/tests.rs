@@ -41,6 +41,7 @@ async fn law_29_the_first_junction_waits_for_the_promises_of_clients_and_mirrors
         let client = Admitted {
             session: SessionId([7; 16]),
             region: RegionId(0),
+            scrubs: Default::default(),
             kind: Kind::Writer,
             principal: Principal { token: None, grant: Grant::ALL },
             capabilities: Capabilities::CURRENT,

@@ -1,0 +1,206 @@
+//! Scrubs a volume now: has the leaders hurry through a pass over each bucket, follows it, and waits for the repairs.
+
+use super::{HELPER_MAX, Heal, POLL_EVERY, REPAIRS_STILL_MAX, SILENT_MAX, check_bucket};
+use crate::Error;
+use crate::observe::zones::named;
+use crate::observe::zones::sum::scrub_sum;
+use crate::progress::Unit;
+use farshore_macros::boxed;
+use farshore_types::topology::RegionSpec;
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::scrub::{Hurry, ScrubView};
+use farshore_wire::view::{OwedBlock, RegionFigures};
+use futures::future::{join_all, try_join_all};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a pass may stand still for a known reason. A worker that restarts is back much sooner.
+const STUCK_MAX: Duration = Duration::from_secs(30);
+/// Most damaged blocks of a region that a report names.
+const NAMED_MAX: u32 = 100;
+
+/// What [`Heal::scrub`] does.
+#[derive(Clone, Debug, Default)]
+pub struct ScrubOptions {
+    /// `None`: all regions.
+    pub region: Option<String>,
+    /// Finishes a pass that is under way, and does not begin again.
+    pub resume: bool,
+    /// The limit for each bucket.
+    pub bytes_per_second: Option<u64>,
+}
+
+/// What a scrub has found in one volume.
+#[derive(Debug, Serialize)]
+pub struct Scrubbed {
+    pub volume: String,
+    /// The regions whose pass has ended.
+    pub regions: Vec<ScrubReport>,
+    /// Why those of other regions have not.
+    #[serde(skip)]
+    pub errors: Vec<Error>,
+}
+
+/// The result of a pass over one bucket. The counts are as in [`ScrubView`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ScrubReport {
+    pub region: String,
+    pub blocks: u64,
+    pub bytes: u64,
+    pub damaged: u64,
+    pub unreadable: u64,
+    pub skipped: u64,
+    /// Why the last unreadable block was not read.
+    pub problem: Option<String>,
+    /// The blocks that are still damaged after the repairs, whoever has found them.
+    pub unrepaired: u64,
+    /// The first of them, with their files.
+    pub unrepaired_blocks: Vec<OwedBlock>,
+}
+
+impl Scrubbed {
+    /// Whether every block was read, and none is damaged any more.
+    pub fn is_whole(&self) -> bool {
+        self.errors.is_empty() && self.regions.iter().all(|report| report.unreadable == 0 && report.unrepaired == 0)
+    }
+}
+
+impl Heal {
+    /// Scrubs the buckets at once. If the future is dropped, the passes go on at the rate of the background.
+    #[boxed]
+    pub async fn scrub(&mut self, options: &ScrubOptions) -> Scrubbed {
+        let mut passes = vec![];
+        for region in self.deployment.topology.regions() {
+            if options.region.as_ref().is_none_or(|name| *name == region.name) {
+                passes.push(Pass { heal: &*self, region, options }.within_timeout());
+            }
+        }
+        let mut scrubbed = Scrubbed { volume: self.observer.volume().to_owned(), regions: vec![], errors: vec![] };
+        for report in join_all(passes).await {
+            match report {
+                Ok(report) => scrubbed.regions.push(report),
+                Err(error) => scrubbed.errors.push(error),
+            }
+        }
+        self.stop_workers(HELPER_MAX).await;
+        scrubbed
+    }
+}
+
+/// A pass over one region's bucket, in all zones.
+struct Pass<'a> {
+    heal: &'a Heal,
+    region: &'a RegionSpec,
+    options: &'a ScrubOptions,
+}
+
+impl Pass<'_> {
+    async fn within_timeout(self) -> Result<ScrubReport, Error> {
+        let context = &self.heal.deployment.context;
+        let wait = context.wait(format!("the scrub of {}", self.region.name), context.limit(Duration::MAX)).quiet();
+        wait.set_reason("`farshore scrub --resume` goes on with it");
+        wait.attempt(self.run()).await?
+    }
+
+    async fn run(&self) -> Result<ScrubReport, Error> {
+        check_bucket(&self.heal.deployment, self.heal.observer.volume(), self.region).await?;
+        let ScrubView { blocks, bytes, damaged, unreadable, skipped, problem, .. } = self.read().await?;
+        let (unrepaired, unrepaired_blocks) = self.repaired().await?;
+        let region = self.region.name.clone();
+        Ok(ScrubReport { region, blocks, bytes, damaged, unreadable, skipped, problem, unrepaired, unrepaired_blocks })
+    }
+
+    /// Keeps the pass of each zone in a hurry until all have ended.
+    async fn read(&self) -> Result<ScrubView, Error> {
+        let (observer, name) = (&self.heal.observer, &self.region.name);
+        let further = self.patiently(|| async { observer.further_zones(observer.keeper(self.region).await?.0).await }).await?;
+        let mut wishes = vec![];
+        for zone in [ZoneId::FIRST].into_iter().chain(further) {
+            let before = self.patiently(|| self.ask(zone, None)).await?;
+            let pass = before.pass + u64::from(!(before.running && self.options.resume));
+            wishes.push((zone, Hurry { pass, bytes_per_second: self.options.bytes_per_second }));
+        }
+        let (progress, mut moved) = (self.heal.deployment.context.task(name.clone(), Unit::Bytes, None), (0, Instant::now()));
+        loop {
+            let hurry = |(zone, hurry): (ZoneId, Hurry)| self.patiently(move || self.ask(zone, Some(hurry)));
+            let asked = Vec::from_iter(wishes.iter().copied().map(hurry));
+            let view = try_join_all(asked).await?.into_iter().reduce(scrub_sum).unwrap_or_default();
+            if !view.running {
+                return Ok(view);
+            }
+            if let Some(part) = view.progress.filter(|part| *part > 0.0) {
+                progress.set_total((view.bytes as f64 / part) as u64);
+            }
+            progress.set_position(view.bytes);
+            progress.set_message(&view.problem.clone().unwrap_or_else(|| format!("read, {} damaged so far", view.damaged)));
+            let done = view.blocks + view.unreadable + view.skipped;
+            match view.problem.filter(|_| done == moved.0) {
+                None => moved = (done, Instant::now()),
+                Some(why) if moved.1.elapsed() >= STUCK_MAX => {
+                    let fix = "see `farshore status`, and go on with `farshore scrub --resume`";
+                    return Err(Error::unavailable(format!("the scrub of {name} stands still: {why}"), fix));
+                }
+                Some(_) => {}
+            }
+            sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Waits while repairs go on that can succeed. Returns the number of the damaged blocks that are left, and the first of them.
+    async fn repaired(&self) -> Result<(u64, Vec<OwedBlock>), Error> {
+        let mut moved = (u64::MAX, Instant::now());
+        loop {
+            let (RegionFigures { blocks_damaged: left, copy_bytes_per_second, .. }, blocks) = self.damage().await?;
+            let is_lost = |block: &OwedBlock| matches!(block.reason.as_deref(), Some("no_source" | "checksum" | "archived"));
+            let are_lost = blocks.len() as u64 >= left && blocks.iter().all(is_lost);
+            // One block may take minutes on a slow link.
+            if left < moved.0 || (copy_bytes_per_second > Some(0) && blocks.iter().any(|block| block.tries == 0)) {
+                moved = (left, Instant::now());
+            }
+            if are_lost || moved.1.elapsed() >= REPAIRS_STILL_MAX {
+                return Ok((left, blocks));
+            }
+            sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// The region's figures, and its first damaged blocks.
+    async fn damage(&self) -> Result<(RegionFigures, Vec<OwedBlock>), Error> {
+        let ask = |call: fn(Option<String>) -> AdminCall| self.heal.observer.ask_keepers(self.region, call);
+        self.patiently(|| async {
+            let failing = ask(|region| AdminCall::ReplicationFailing { limit: NAMED_MAX, region }).await?;
+            match (ask(|region| AdminCall::ReplicationStatus { limit: 0, region }).await?, failing) {
+                (AdminAnswer::Replication(view), AdminAnswer::Blocks { mut blocks, .. }) => {
+                    blocks.retain(|block| block.class == "repair" && view.figures.blocks_damaged > 0);
+                    Ok((view.figures, blocks))
+                }
+                other => Err(unexpected(&self.region.name, &other)),
+            }
+        })
+        .await
+    }
+
+    async fn ask(&self, zone: ZoneId, hurry: Option<Hurry>) -> Result<ScrubView, AdminError> {
+        let (keeper, region) = self.heal.observer.keeper(self.region).await?;
+        match self.heal.observer.ask_extended_in(zone, keeper, &ExtendedCall::Scrub { region, hurry }).await {
+            Ok(ExtendedAnswer::Scrub(view)) => Ok(view),
+            Ok(other) => Err(unexpected(&keeper.name, &other)),
+            Err(error) => Err(named(zone, error)),
+        }
+    }
+
+    /// Asks again while nobody answers, usually for [`SILENT_MAX`].
+    async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(&self, ask: impl Fn() -> F) -> Result<T, Error> {
+        let name = &self.region.name;
+        let wait =
+            self.heal.deployment.context.wait_for_answer(format!("the cluster that keeps the ledger of {name}"), SILENT_MAX);
+        wait.retry(ask).await.map_err(|error| {
+            let fix =
+                if error.is_unknown_call() { "upgrade its nodes first" } else { "see `farshore status`, and repeat the command" };
+            Error::unavailable(format!("the scrub of {name} cannot be followed: {error}"), fix)
+        })
+    }
+}
