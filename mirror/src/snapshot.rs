@@ -2,6 +2,8 @@
 //! needs. The snapshot's rows travel through the mirror's own Raft log, so that every node has all of them before they take
 //! effect (law 19).
 //!
+//! With several zones, each takes its snapshot alone, and keeps the way back to its former state (law 42).
+//!
 //! On a slow link the transfer takes hours. Rows that have arrived survive a broken stream and a change of leader: the next attempt asks
 //! only for the remaining rows.
 
@@ -109,7 +111,10 @@ async fn stage(node: &Node, announced: &Announced, chunk: &SnapshotChunk) -> Res
 async fn commit(node: &Node, announced: &Announced) -> Result<(), SnapshotError> {
     tracing::info!(index = %announced.index, "the snapshot has arrived and becomes the state");
     match node.consensus.propose(&Proposal::ResetCommit { snapshot: announced.snapshot }).await? {
-        Response::Shared { .. } => Ok(()),
+        Response::Shared { .. } => {
+            tracing::info!(index = %announced.index, "the snapshot has become the state");
+            Ok(())
+        }
         _ => {
             // Drops the rows.
             node.consensus.propose(&announced.clone().proposal()).await?;

@@ -185,7 +185,7 @@ fn source(node: &Node) -> Option<Option<ClusterId>> {
     }
     let source = node.state.read(|kv| {
         let is_ready = match handover::fork(kv)? {
-            Some(fork) => fork < farshore_meta::lowest_reachable(kv)? && handover::losses::is_recorded(kv, fork)?,
+            Some(fork) => farshore_meta::reachable_until(kv, fork)?.is_none() && handover::losses::is_recorded(kv, fork)?,
             None => true,
         };
         let follows =

@@ -172,6 +172,8 @@ pub enum ZoneFault {
     UnprovenMirror,
     /// A failover chooses a cut that a zone has left behind by a snapshot.
     SnapshotIgnored,
+    /// A zone cannot undo its snapshot.
+    SnapshotFinal,
     /// A recovery keeps the last entries of every zone.
     RecoveryKeepsHeads,
     /// A new zone does not count as empty at the cuts before it was added.

@@ -123,10 +123,8 @@ fn rewind(ledger: &mut Ledger<'_, '_>, changes: &Changes, to: LogIndex) -> Resul
     }
     ledger.unqueue_beyond(to)?;
     ledger.rewind_uncopied(to)?;
-    let mut history = history::history(ledger.txn.read())?;
-    if history.until > to {
-        history.until = to;
-        history::save(ledger.txn, &history)?;
+    if history::history(ledger.txn.read())?.until > to {
+        history::move_end(ledger.txn, to)?;
     }
     fullsync::cancel(ledger.txn)?;
     let mut owed = 0;
@@ -186,7 +184,8 @@ fn follow_bucket(txn: &mut LocalTxn<'_>, changes: &Changes, applied: LogIndex) -
 /// Updates the ledger after a snapshot of another cluster has replaced shared state (law 25). `old` is a snapshot read
 /// before the reset. With `old`, the ledger applies the difference: new slices are owed, and vanished ones are dropped at
 /// `applied`. Without `old`, [`crate::LocalOp::OweHistory`] owes every block as unverified. In both cases data_synced is null
-/// until all owed blocks are copied. The work grows with the number of live slices; the memory does not, since slices are read in
+/// until all owed blocks are copied, unless a rewind can cross the snapshot: the earlier states then stay as complete as they were (law 42).
+/// The work grows with the number of live slices; the memory does not, since slices are read in
 /// pages.
 pub fn after_reset(txn: &mut LocalTxn<'_>, old: Option<&dyn KvRead>, applied: LogIndex) -> Result<LedgerEffects, StorageError> {
     fullsync::cancel(txn)?;
@@ -198,10 +197,18 @@ pub fn after_reset(txn: &mut LocalTxn<'_>, old: Option<&dyn KvRead>, applied: Lo
             effects.history_restarted = true;
         }
         Some(old) => {
-            ledger.clear_uncopied()?;
             let before = history::history(ledger.txn.read())?;
-            history::save(ledger.txn, &history::History { until: applied, ..before })?;
-            difference(&mut ledger, old, applied, &mut effects)?;
+            // A history that is still being listed has no complete state.
+            let skip = farshore_meta::skips(ledger.txn.read())?.pop().filter(|skip| skip.to == applied && !before.pending);
+            if let Some(skip) = skip {
+                // Nothing is known of the blocks that came and went in the skipped entries.
+                ledger.add_uncopied(skip.from.next(), applied)?;
+                history::move_end(ledger.txn, applied)?;
+            } else {
+                ledger.clear_uncopied()?;
+                history::save(ledger.txn, &history::History { until: applied, ..before })?;
+            }
+            difference(&mut ledger, (old, skip.is_some()), applied, &mut effects)?;
             effects.history_restarted = before.pending;
         }
     }
@@ -209,10 +216,10 @@ pub fn after_reset(txn: &mut LocalTxn<'_>, old: Option<&dyn KvRead>, applied: Lo
     Ok(effects)
 }
 
-/// Merges the old and new live slices in order of their ids.
+/// Merges the old and new live slices in order of their ids. If the old state `is_kept`, a block that it has lacked leaves an interval.
 fn difference(
     ledger: &mut Ledger<'_, '_>,
-    old: &dyn KvRead,
+    (old, is_kept): (&dyn KvRead, bool),
     applied: LogIndex,
     effects: &mut LedgerEffects,
 ) -> Result<(), StorageError> {
@@ -228,7 +235,9 @@ fn difference(
         match (a, b) {
             (Some(old), None) => {
                 for block in old.blocks(ledger.home.block_size) {
-                    ledger.remove_owed(block)?;
+                    if ledger.remove_owed(block)?.is_some() && is_kept {
+                        ledger.add_uncopied(old.added, applied)?;
+                    }
                     ledger.queue_dropped(block, applied)?;
                     effects.queued += 1;
                 }

@@ -6,7 +6,7 @@
 use crate::floors;
 use crate::home::is_identity_due;
 use crate::ledger::counters::{self, Tally};
-use crate::ledger::history::{self, History};
+use crate::ledger::history;
 use crate::ledger::{owed, uncopied, writeoff};
 use crate::plant::{self, Plant};
 use farshore_meta::kv::{KvRead, StorageError};
@@ -57,9 +57,10 @@ pub fn has_gaps(kv: &dyn KvRead, lineage: &Lineage) -> Result<bool, StorageError
     uncopied::ends_after(kv, floors::floor(kv, lineage)?)
 }
 
-fn is_reportable(index: LogIndex, history: &History, unverified: u64, floor: LogIndex) -> bool {
+fn is_reportable(kv: &dyn KvRead, index: LogIndex, unverified: u64, floor: LogIndex) -> Result<bool, StorageError> {
     let sure = (unverified == 0 && index >= floor) || plant::is(Plant::NoNullAfterRewind);
-    sure && !history.pending && index >= history.until
+    let history = history::history(kv)?;
+    Ok(sure && !history.pending && (index >= history.until || index >= history::known_from(kv)?))
 }
 
 /// data_synced by law 13, or `None` by law 20.
@@ -67,7 +68,7 @@ pub fn data_synced(kv: &dyn KvRead, applied: LogIndex, lineage: &Lineage) -> Res
     let index = largest_complete(kv, applied)?;
     let floor = floors::floor(kv, lineage)?;
     let unverified = counters::counters(kv)?.unverified;
-    Ok((is_reportable(index, &history::history(kv)?, unverified, floor) && !is_identity_due(kv)?).then_some(index))
+    Ok((is_reportable(kv, index, unverified, floor)? && !is_identity_due(kv)?).then_some(index))
 }
 
 /// Whether `index` may be promised as a floor: every block that is live there is proven to be here, and the present floor
@@ -78,7 +79,7 @@ pub fn may_promise(kv: &dyn KvRead, index: LogIndex, applied: LogIndex, lineage:
         && (uncopied::uncopied_at(kv, index)?.is_none() || plant::is(Plant::SmallestPendingMinusOne));
     let unverified = counters::counters(kv)?.unverified;
     let floor = floors::floor(kv, lineage)?;
-    Ok(complete && index >= floor && is_reportable(index, &history::history(kv)?, unverified, floor))
+    Ok(complete && index >= floor && is_reportable(kv, index, unverified, floor)?)
 }
 
 /// All watermarks of the region.

@@ -210,7 +210,9 @@ pub fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, Stora
     if index == present.index {
         return Ok(Some(present.chain));
     }
-    let Some(images) = crate::undo::images_of(kv, index.next())? else { return Ok(None) };
+    let Some(images) = crate::undo::images_of(kv, index.next())? else {
+        return Ok(crate::skips(kv)?.iter().find(|skip| skip.from == index).map(|skip| skip.chain));
+    };
     match images.iter().find(|image| image.key == key::HEADER).and_then(|image| image.value) {
         Some(row) => Ok(Some(decode::<HeaderRow>(key::HEADER, row)?.body.chain)),
         None => Ok(Some(Chain::default())),

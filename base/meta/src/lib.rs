@@ -42,6 +42,7 @@ mod retrace;
 mod rewind;
 mod row;
 mod settings;
+mod skips;
 mod slice_index;
 mod snapshot_parts;
 mod snapshots;
@@ -111,6 +112,7 @@ pub use removed_links::removed_links;
 pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
 pub use settings::settings;
+pub use skips::{SKIPS_SINCE, Skip, keep_skipped, skips};
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_owners_after, slice_record};
 pub use snapshot_parts::{SnapshotProgress, copied_tops, is_in_snapshot, snapshot_progress, unswept_snapshot};
 pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_catalog, withheld};
@@ -119,7 +121,7 @@ pub use subtree::{covering_directory, covering_directory_of_entry, deciding_dire
 pub use trash::{
     MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, path_before_removal, removed_from, trash_page, trash_within,
 };
-pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
+pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, reachable_until, trim_undo};
 pub use unnamed::awaits_its_creator;
 pub use waiting::{WaitingRequest, premise_holds, waiting_requests};
 pub use zones::{is_ending, zone_births, zone_orders};

@@ -6,8 +6,9 @@ use crate::digest::RowHasher;
 use crate::header::{digest, header, put_digest, volume};
 use crate::inode::{Body, Inode};
 use crate::key;
-use crate::kv::{KvWrite, Space, StorageError};
+use crate::kv::{KvRead, KvWrite, Space, StorageError};
 use crate::row::{Extent, StoredSlice, decode, extent_key, key_id};
+use crate::skips::{Skip, skips};
 use crate::undo::{decode_undo, lowest_reachable, undo_key};
 use farshore_types::{ClusterId, Digest, Ino, LogIndex, SessionId, SliceId, VolumeRecord};
 use std::collections::BTreeMap;
@@ -31,12 +32,22 @@ pub fn rewind(kv: &mut dyn KvWrite, to: LogIndex) -> Result<Changes, RewindError
     if to > applied {
         return Err(RewindError::Ahead { to, applied });
     }
-    check_reach(kv, to, applied)?;
+    let mut crossed = skips(kv)?;
+    crossed.retain(|skip| skip.to > to);
+    check_reach(kv, to, applied, &crossed)?;
     let old_volume = volume(kv)?;
     let mut watched = RewindDiff::default();
     let mut hasher = RowHasher::new(digest(kv)?);
-    for index in (to.0 + 1..=applied.0).rev() {
-        undo_one(kv, LogIndex(index), &mut hasher, &mut watched)?;
+    let mut index = applied;
+    while index > to {
+        if let Some(skip) = crossed.pop_if(|skip| skip.to == index) {
+            skip.pages(kv)?.iter().try_for_each(|page| undo_row(kv, page, &mut hasher, &mut watched))?;
+            skip.forget(kv)?;
+            index = skip.from;
+        } else {
+            undo_row(kv, &undo_key(index), &mut hasher, &mut watched)?;
+            index.0 -= 1;
+        }
     }
     put_digest_of(kv, to, hasher.digest())?;
     watched.slices.retain(|id, _| present.owns_slice(*id));
@@ -70,8 +81,20 @@ impl RewindDiff {
     }
 }
 
+/// Checks that rows and these skips lead from `applied` down to `to`.
+fn check_reach(kv: &dyn KvRead, to: LogIndex, mut applied: LogIndex, crossed: &[Skip]) -> Result<(), RewindError> {
+    for skip in crossed.iter().rev() {
+        check_rows(kv, skip.to, applied)?;
+        if skip.from < to {
+            return Err(RewindError::TooLow { to, lowest: skip.to });
+        }
+        applied = skip.from;
+    }
+    check_rows(kv, to, applied)
+}
+
 /// Checks that there is a before-image for every index from `applied` down to `to` (exclusive).
-fn check_reach(kv: &dyn crate::kv::KvRead, to: LogIndex, applied: LogIndex) -> Result<(), RewindError> {
+fn check_rows(kv: &dyn KvRead, to: LogIndex, applied: LogIndex) -> Result<(), RewindError> {
     let mut lowest = applied;
     for row in kv.scan_back(Space::Undo, &undo_key(to.next()), Some(&undo_key(applied.next())))? {
         if row?.0 != undo_key(lowest) {
@@ -83,10 +106,9 @@ fn check_reach(kv: &dyn crate::kv::KvRead, to: LogIndex, applied: LogIndex) -> R
     if lowest == to { Ok(()) } else { Err(RewindError::TooLow { to, lowest: lowest.max(lowest_reachable(kv)?) }) }
 }
 
-fn undo_one(kv: &mut dyn KvWrite, index: LogIndex, hasher: &mut RowHasher, watched: &mut RewindDiff) -> Result<(), StorageError> {
-    let undo = undo_key(index);
-    let row = kv.get(Space::Undo, &undo)?.ok_or_else(|| StorageError::damaged(Space::Undo, &undo, "the row vanished"))?.to_vec();
-    for image in decode_undo(&undo, &row)? {
+fn undo_row(kv: &mut dyn KvWrite, undo: &[u8], hasher: &mut RowHasher, watched: &mut RewindDiff) -> Result<(), StorageError> {
+    let row = kv.get(Space::Undo, undo)?.ok_or_else(|| StorageError::damaged(Space::Undo, undo, "the row vanished"))?.to_vec();
+    for image in decode_undo(undo, &row)? {
         let new = kv.get(Space::Shared, image.key)?;
         if is_watched(image.key) && !watched.rows.contains_key(image.key) {
             watched.rows.insert(image.key.to_vec(), new.map(<[u8]>::to_vec));
@@ -107,7 +129,7 @@ fn undo_one(kv: &mut dyn KvWrite, index: LogIndex, hasher: &mut RowHasher, watch
             None => kv.delete(Space::Shared, image.key)?,
         }
     }
-    kv.delete(Space::Undo, &undo)
+    kv.delete(Space::Undo, undo)
 }
 
 /// Stores the digest. The empty history has no digest row, like a new store.

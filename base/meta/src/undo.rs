@@ -2,6 +2,7 @@
 //! entry changed. `primary` removes those below the lowest floor of the roster with [`trim_undo`].
 
 use crate::kv::{KvRead, KvWrite, Space, StorageError};
+use crate::skips::{RECORDS, skips};
 use farshore_types::LogIndex;
 use serde::{Deserialize, Serialize};
 
@@ -50,9 +51,24 @@ pub(crate) fn images_of(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Vec<B
     kv.get(Space::Undo, &key)?.map(|row| decode_undo(&key, row)).transpose()
 }
 
-/// The lowest index to which [`crate::rewind`] can go; the applied one when there is no undo row.
+/// The lowest index from which on [`crate::rewind`] can go to every one; the applied one when there is no undo row.
 pub fn lowest_reachable(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
-    match kv.scan(Space::Undo, &[], None)?.next() {
+    skips(kv)?.last().map_or_else(|| before_first_row(kv), |skip| Ok(skip.to))
+}
+
+/// The highest index up to this one to which [`crate::rewind`] can go. It is a lower one if a snapshot has skipped this one.
+pub fn reachable_until(kv: &dyn KvRead, index: LogIndex) -> Result<Option<LogIndex>, StorageError> {
+    let skips = skips(kv)?;
+    if let Some(skip) = skips.iter().find(|skip| (skip.from..skip.to).contains(&index)) {
+        return Ok(Some(skip.from));
+    }
+    let is_above_skip = skips.first().is_some_and(|skip| skip.from <= index);
+    Ok((is_above_skip || before_first_row(kv)? <= index).then_some(index))
+}
+
+/// The index before the first entry that has an undo row; the applied one when none has.
+fn before_first_row(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
+    match kv.scan(Space::Undo, &[], Some(RECORDS))?.next() {
         Some(row) => {
             let (key, _) = row?;
             let first = crate::key::number(key, 0).filter(|first| *first > 0);
@@ -71,8 +87,16 @@ pub fn changed_rows(kv: &dyn KvRead, index: LogIndex) -> Result<Vec<bool>, Stora
 }
 
 /// Removes the before-images that only a rewind to an index below `below` needs. Removes at most [`MAX_TRIM`] rows and returns
-/// their number; fewer mean that none are left.
+/// their number; fewer mean that none are left. A snapshot's skip goes at once, with all that lies below it, and does not count.
 pub fn trim_undo(kv: &mut dyn KvWrite, below: LogIndex) -> Result<usize, StorageError> {
+    for skip in skips(kv)?.into_iter().filter(|skip| skip.to <= below) {
+        while trim_rows(kv, skip.from)? == MAX_TRIM {}
+        skip.forget(kv)?;
+    }
+    trim_rows(kv, below)
+}
+
+fn trim_rows(kv: &mut dyn KvWrite, below: LogIndex) -> Result<usize, StorageError> {
     let mut keys = Vec::new();
     for row in kv.scan(Space::Undo, &[], Some(&undo_key(below.next())))?.take(MAX_TRIM) {
         keys.push(row?.0.to_vec());

@@ -185,6 +185,9 @@ pub struct LeaderStanding {
     /// Whether the last failover was to this cluster, and has kept entries whose blocks its bucket lacked then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub kept_lacking: bool,
+    /// Whether this is zone 0 of a mirror, and lacks a report of another zone. Its [`Refusals`] are not known then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_zones: bool,
 }
 
 impl Standing {

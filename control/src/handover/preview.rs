@@ -76,7 +76,12 @@ impl Deployment {
     pub async fn preview_failover(&self, options: &FailoverOptions) -> Result<FailoverPreview, Error> {
         let (clusters, force) = (&Clusters::of(self, options.volume.as_deref())?, options.force);
         let to = clusters.region(&options.to)?;
-        let survey = clusters.survey(Some(to), options.patience).await?;
+        let mut survey = clusters.survey(Some(to), options.patience).await?;
+        if awaits_zones(survey.needed(&to.name)?) {
+            // The promotion would wait for them too.
+            Box::pin(clusters.watch(to, None, USUAL, |now| !awaits_zones(now))).await;
+            survey = clusters.survey(Some(to), options.patience).await?;
+        }
         let target = survey.needed(&to.name)?;
         let mut report = FailoverPreview { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
         report.journals = kept::list(clusters, to).await;
@@ -103,6 +108,10 @@ impl Deployment {
         report.advice = advice(&report, &survey, force);
         Ok(report)
     }
+}
+
+fn awaits_zones(target: &Standing) -> bool {
+    target.leader.as_ref().is_some_and(|leader| leader.awaits_zones)
 }
 
 /// Fills in what one zone of the target would lose and lack.
@@ -161,7 +170,8 @@ fn outline(survey: &Survey, target: &Standing, force: bool) -> FailoverPreview {
     };
     let committed = survey.standings().map(reach).max().unwrap_or_default();
     let choice = |at: At, index: Option<LogIndex>, lost: Option<u64>| {
-        let why_not = objection(survey, target, at, force);
+        let silent = awaits_zones(target).then(|| "its zone 0 does not hear all other zones; see `farshore status`".to_owned());
+        let why_not = silent.or_else(|| objection(survey, target, at, force));
         Choice {
             possible: why_not.is_none(),
             why_not,
@@ -290,6 +300,14 @@ mod tests {
         assert!(lost.contains("not --at metadata: it is behind ap"), "{lost}");
         let alive = shown([Some(9), Some(9), None]);
         assert!(alive.contains("farshore switchover demo --to eu") && !alive.contains("--confirm-dead"), "{alive}");
+    }
+
+    #[test]
+    fn law_42_a_dry_run_offers_nothing_before_the_target_has_heard_its_zones() {
+        let mut survey = Survey::sample([None, Some(9), None]);
+        survey.regions[1].standing.as_mut().unwrap().leader.as_mut().unwrap().awaits_zones = true;
+        let report = outline(&survey, survey.needed("eu").unwrap(), true);
+        assert_eq!([report.metadata.possible, report.data.possible], [false; 2]);
     }
 
     #[test]

@@ -118,12 +118,14 @@ impl Admin {
         }
         let leads = self.consensus.is_leader() && self.host.timeout(PROOF, self.consensus.confirm_lead()).await == Some(Ok(()));
         let now = self.host.boot_us();
+        let lacks_reports = self.observations.zones.lacks_reports(&self.state.header()?, now);
         let (here, upstream) = (self.standing()?, self.observations.upstream().clone());
         let outbid = here.role == Role::Primary && self.observations.handover().outbid;
         let kept_lacking = self.state.read(farshore_syncer::lacking_failover)? == Some(here.lineage.rank().failovers);
         let leader = leads.then(|| LeaderStanding {
             outbid,
             kept_lacking,
+            awaits_zones: lacks_reports && here.role == Role::Mirror,
             address: self.consensus.address_of(self.config.id).unwrap_or_default(),
             heard: upstream.as_ref().filter(|status| status.epoch == here.newest.head_id()).map(|status| status.committed),
             silent_seconds: upstream.map(|status| now.saturating_sub(status.heard_us) as f64 / 1e6),

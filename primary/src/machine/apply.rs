@@ -275,14 +275,17 @@ fn apply_reset(
     let Some(announced) = reset::commit(kv, snapshot)? else {
         return Ok(Effect::refused(Refusal::Fork, before.index));
     };
+    let continues = history::common(kv)?.is_none() && announced.lineage.reach(before.index, &before.lineage) == before.index;
     // A token that a lost tail has made is absent too, and was not revoked.
-    if history::common(kv)?.is_none() && announced.lineage.reach(before.index, &before.lineage) == before.index {
+    if continues {
         revocations::remember_skipped(kv, &tokens)?;
     }
     history::rewound(kv, LogIndex(0))?;
     follow_lineage(kv, &announced.lineage)?;
     local::forget_digests(kv)?;
-    boundaries::forget(kv, LogIndex(0)..before.index.next())?;
+    if !reset::keep_way_back(kv, old.filter(|_| continues))? {
+        boundaries::forget(kv, LogIndex(0)..before.index.next())?;
+    }
     boundaries::record(kv)?;
     local::forget_positions(kv, LogIndex(0), before.index.next(), usize::MAX)?;
     let home = syncer::home(kv)?;

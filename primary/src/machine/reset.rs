@@ -5,6 +5,7 @@
 //! (law 19). Local state stays (law 2).
 
 use crate::consensus::proposal::Proposal;
+use crate::plant::{ZoneFault, has_zone_fault};
 use farshore_meta::kv::{KvRead, KvWrite, Order, Row, Rows, Space, StorageError};
 use farshore_types::{Chain, Digest, Lineage, LogIndex};
 use serde::{Deserialize, Serialize};
@@ -66,7 +67,7 @@ pub fn stage(kv: &mut dyn KvWrite, snapshot: [u8; 16], rows: &[(Vec<u8>, Vec<u8>
     Ok(())
 }
 
-/// Makes the staged rows the shared state. Changes nothing and returns `None` if they are not the announced snapshot.
+/// Makes the staged rows the shared state, and leaves the before-images to the caller. Changes nothing and returns `None` if they are not the announced snapshot.
 pub fn commit(kv: &mut dyn KvWrite, snapshot: [u8; 16]) -> Result<Option<Announced>, StorageError> {
     let Some(announced) = announced(kv)?.filter(|announced| announced.snapshot == snapshot) else { return Ok(None) };
     let digest = farshore_meta::digest_of(&Staged(kv))?;
@@ -74,7 +75,6 @@ pub fn commit(kv: &mut dyn KvWrite, snapshot: [u8; 16]) -> Result<Option<Announc
         return Ok(None);
     }
     clear(kv, Space::Shared, &[], None)?;
-    clear(kv, Space::Undo, &[], None)?;
     loop {
         let rows: Vec<(Vec<u8>, Vec<u8>)> = kv
             .scan(Space::Local, STAGED, Some(STAGED_END))?
@@ -93,6 +93,25 @@ pub fn commit(kv: &mut dyn KvWrite, snapshot: [u8; 16]) -> Result<Option<Announc
     let header = farshore_meta::header(kv)?;
     assert_eq!((header.index, header.chain), (announced.index, announced.chain), "a snapshot's rows hold its own header");
     Ok(Some(announced))
+}
+
+/// Keeps the way back from a snapshot that has just become the state, and returns whether it does. `old` is the replaced state, if the
+/// snapshot continues it.
+///
+/// Each zone takes its snapshot alone. Until all have reached a later cut, the last one that they had in common must stay within reach
+/// (law 42).
+pub fn keep_way_back(kv: &mut dyn KvWrite, old: Option<&dyn KvRead>) -> Result<bool, StorageError> {
+    let header = farshore_meta::header(kv)?;
+    let is_needed =
+        header.zones.is_some() && header.version >= farshore_meta::SKIPS_SINCE && !has_zone_fault(ZoneFault::SnapshotFinal);
+    // A further zone is empty at the cuts before its birth, but an empty zone 0 is no state of the volume.
+    let is_state = |index| index < header.index && (index > LogIndex(0) || !header.zone().is_first());
+    match old {
+        Some(old) if is_needed && is_state(farshore_meta::header(old)?.index) => {
+            farshore_meta::keep_skipped(kv, old).map(|()| true)
+        }
+        _ => clear(kv, Space::Undo, &[], None).map(|()| false),
+    }
 }
 
 /// Reads the staged rows as if they were the shared state already.

@@ -219,6 +219,10 @@ pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Pl
 pub fn trim(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
     let lowest = farshore_syncer::lowest_floor(kv, &lineage, &dispatch::roster(kv)?)?;
+    // The images of a snapshot may be as large as the state, so they wait for no further entries.
+    if let Some(skip) = farshore_meta::skips(kv)?.first().filter(|skip| skip.to <= lowest) {
+        return Ok(vec![Command::Propose(Proposal::Trim { below: skip.to })]);
+    }
     let below = local::first_position(kv)?.map(|first| LogIndex(first.0 + TRIM)).filter(|below| *below <= lowest);
     if let (Some(below), Some(_)) = (below, farshore_meta::blocks_kept_from(kv)?) {
         let now = farshore_meta::header(kv)?.time;

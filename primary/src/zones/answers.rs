@@ -51,6 +51,10 @@ impl Node {
             }
             Call::Question { zone, orders } => return self.open_cut(zone, orders).await.map(Answer::Open),
             Call::Report { report, tag, patience_us } => return self.direct(&report, tag, patience_us).await,
+            Call::ReportWithGaps { mut report, tag, patience_us, gaps } => {
+                report.position.gaps = gaps;
+                return self.direct(&report, tag, patience_us).await;
+            }
             Call::Owners(search) => {
                 return self.shared_log.search_here(&search).await.map(|(owners, borrowers)| Answer::Owners(owners, borrowers));
             }

@@ -3,6 +3,7 @@
 //! One zone may have all blocks at the cuts 5 and 9, and another at 5 and 7. So `recoverable` is not the least of the zones' own
 //! watermarks. The search for it descends until all zones agree, and asks them about a *probe* where their reports do not reach.
 
+use super::boundaries::{Gap, below_gaps};
 use super::messages::{Marks, Position, Report};
 use crate::plant::{ZoneFault, has_zone_fault};
 use farshore_types::zone::{Cut, ZoneId};
@@ -36,6 +37,7 @@ pub(super) struct Own {
     pub received: Cut,
     pub closed: Cut,
     pub floor: Option<Cut>,
+    pub gaps: Vec<Gap>,
 }
 
 /// What is known about the last cut up to some bound at which no block is lacking.
@@ -83,6 +85,14 @@ impl Board {
         self.positions().map(|(birth, position)| position.map_or(birth, &mark).max(birth)).min().unwrap_or_default()
     }
 
+    /// The last cut up to this one that no zone has skipped by a snapshot. A zone is empty at its birth, whatever it has skipped.
+    fn common(&self, cut: Cut, mut gaps: Vec<Gap>) -> Cut {
+        for (birth, position) in self.positions() {
+            gaps.extend(position.iter().flat_map(|position| &position.gaps).map(|(last, end)| (birth.max(*last), *end)));
+        }
+        if has_zone_fault(ZoneFault::SnapshotIgnored) { cut } else { below_gaps(&gaps, cut) }
+    }
+
     /// The least of what the further zones say about a bound.
     fn complete(&self, bound: Cut) -> Complete {
         let of_zone = |(birth, position): (Cut, Option<&Position>)| {
@@ -118,7 +128,7 @@ impl Board {
         self.closed_by_others = self.least(|position| position.closed);
         self.forgotten = self.positions().filter_map(|(_, position)| Some(position?.forgotten)).max().unwrap_or_default();
         self.marks.received = self.least(|position| position.received).min(own.received);
-        (self.marks.closed, self.marks.floor) = (self.closed_by_others.min(own.closed), own.floor);
+        (self.marks.closed, self.marks.floor) = (self.common(self.closed_by_others.min(own.closed), own.gaps), own.floor);
         if let Some(cut) = self.marks.recoverable
             && (complete(cut)? != Some(cut) || ![Complete::At(cut), Complete::Unreported].contains(&self.complete(cut)))
         {
@@ -164,7 +174,14 @@ mod tests {
                 let position = Position { closed: cut(9), complete: complete.collect(), ..Position::default() };
                 board.take(Report { zone, position, ..Report::default() }, round);
             }
-            let own = Own { under: Rank::default(), births: vec![cut(1); 2], received: cut(9), closed: cut(9), floor: None };
+            let own = Own {
+                under: Rank::default(),
+                births: vec![cut(1); 2],
+                received: cut(9),
+                closed: cut(9),
+                floor: None,
+                gaps: vec![],
+            };
             board.advance(own, |bound| Ok::<_, ()>(Some(bound)), round).unwrap();
         }
         board.marks.recoverable.map(|cut| cut.index.0)
@@ -174,6 +191,25 @@ mod tests {
     fn law_42_recoverable_is_a_cut_at_which_every_zone_has_its_blocks() {
         assert_eq!(recoverable(&mut Board::default(), &[&[3, 5, 9], &[3, 4, 7]]), Some(3));
         assert_eq!(recoverable(&mut Board::default(), &[&[9]]), Some(1), "a zone that never reported is empty at its birth");
+    }
+
+    #[test]
+    fn law_42_the_closed_cut_is_one_that_no_zone_has_skipped() {
+        let closed = |closed, gaps: [&[(u64, u64)]; 3]| {
+            let [own, others @ ..] = gaps.map(|gaps| Vec::from_iter(gaps.iter().map(|(last, end)| (cut(*last), cut(*end)))));
+            let mut board = Board::default();
+            for (zone, gaps) in (1..).map(ZoneId).zip(others) {
+                let position = Position { closed: cut(closed), gaps, ..Position::default() };
+                board.take(Report { zone, position, ..Report::default() }, 0);
+            }
+            let (births, closed) = (vec![cut(2); 2], cut(closed));
+            let own = Own { under: Rank::default(), births, received: closed, closed, floor: None, gaps: own };
+            board.advance(own, |_| Ok::<_, ()>(None), 0).unwrap();
+            board.marks.closed.index.0
+        };
+        assert_eq!([5, 6, 9, 10].map(|at| closed(at, [&[], &[(5, 9)], &[]])), [5, 5, 5, 10]);
+        assert_eq!(closed(9, [&[(3, 5)], &[(7, 9)], &[(4, 8)]]), 3, "each gap leads into the next");
+        assert_eq!(closed(9, [&[], &[(0, 9)], &[]]), 2, "a zone that was empty goes back to its birth");
     }
 
     #[test]

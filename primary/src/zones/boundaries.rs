@@ -26,6 +26,21 @@ pub(crate) fn forget(kv: &mut dyn KvWrite, indexes: Range<LogIndex>) -> Result<(
     crate::machine::reset::clear(kv, Space::Local, &key(indexes.start), Some(&key(indexes.end)))
 }
 
+/// The cuts above the first, up to the second (inclusive), at which a zone has no state because a snapshot has skipped them.
+pub(super) type Gap = (Cut, Cut);
+
+pub(super) fn gaps(kv: &dyn KvRead) -> Result<Vec<Gap>, StorageError> {
+    Ok(farshore_meta::skips(kv)?.iter().map(|skip| skip.cuts).collect())
+}
+
+/// The last cut up to this one that lies in none of the gaps.
+pub(super) fn below_gaps(gaps: &[Gap], mut cut: Cut) -> Cut {
+    while let Some((last, _)) = gaps.iter().find(|(last, end)| *last < cut && cut <= *end) {
+        cut = *last;
+    }
+    cut
+}
+
 /// The last boundary up to this index (inclusive).
 pub(super) fn last_until(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Boundary>, StorageError> {
     let row = kv.scan_back(Space::Local, BOUNDARY, Some(&key(index.next())))?.next().transpose()?;
@@ -75,7 +90,7 @@ pub(super) fn cut_until(kv: &dyn KvRead, header: &Header, bound: Cut) -> Result<
 /// The last cut up to `bound` at which this zone's ledger lacks no block (law 13); `None` as for `data_synced`.
 pub(super) fn complete_until(kv: &dyn KvRead, header: &Header, bound: Cut) -> Result<Option<Cut>, StorageError> {
     let Some(synced) = farshore_syncer::data_synced(kv, header.index, &header.lineage)? else { return Ok(None) };
-    let is_first = header.zone().is_first();
+    let (is_first, bound) = (header.zone().is_first(), below_gaps(&gaps(kv)?, bound));
     let mut next = if is_first {
         cut_until(kv, header, bound)?.map(|cut| (cut, cut.index))
     } else {

@@ -35,7 +35,13 @@ fn law_26_calls_have_golden_bytes() {
         zone,
         stamp: (4, 5),
         under: rank(6),
-        position: Position { received: cut(7), closed: cut(8), forgotten: cut(9), complete: vec![(cut(10), Some(cut(11)))] },
+        position: Position {
+            received: cut(7),
+            closed: cut(8),
+            forgotten: cut(9),
+            complete: vec![(cut(10), Some(cut(11)))],
+            gaps: vec![],
+        },
         epoch: rank(12),
         entered: cut(13),
         newest: rank(14),
@@ -178,6 +184,13 @@ fn law_26_the_messages_of_copies_and_of_the_balancer_have_golden_bytes() {
         Answer::Sample(vec![vec![top]], Some(Ino(4))),
     ];
     check(&answers, &["0e0001000102030400050600", "0f010304", "1002000101", "110101030104"]);
+}
+
+#[test]
+fn law_26_a_report_with_gaps_has_golden_bytes() {
+    let call = Call::ReportWithGaps { report: Box::default(), tag: 1, patience_us: 2, gaps: vec![(cut(3), cut(4))] };
+    let report = farshore_mutate::hex(&farshore_wire::encode(&Report::default()));
+    check(&[call], &[&format!("09{report}0102010100000301000004")]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::POLL;
 use super::board::Own;
-use super::boundaries::{complete_until, cut_at};
+use super::boundaries::{complete_until, cut_at, gaps};
 use super::memory::{Whole, ZoneMemory, kept_lineage};
 use super::messages::Marks;
 use crate::handover::steps::failover_point;
@@ -164,6 +164,7 @@ impl Node {
                 received: received.max(closed),
                 closed,
                 floor: cut_at(kv, &header, farshore_syncer::floor(kv, &header.lineage)?)?,
+                gaps: gaps(kv)?,
             };
             let complete = |bound| header.zones.map_or(Ok(None), |_| complete_until(kv, &header, bound));
             zones.lock().board.advance(own, complete, self.host.boot_us())?;
@@ -235,24 +236,36 @@ impl ZoneMemory {
         Ok(Some(Whole { applied, recoverable, ..whole }))
     }
 
-    /// Whether this is zone 0, and its marks follow from present reports of all other zones.
-    fn knows_all_zones(&self, header: &Header, now: LocalTime) -> bool {
+    /// Whether this is zone 0 of several, and its marks do not follow from present reports of all others.
+    pub(crate) fn lacks_reports(&self, header: &Header, now: LocalTime) -> bool {
         let known = self.lock();
         let report = |zone| known.board.heard(ZoneId(zone), now).filter(|report| report.under == known.board.under);
         let closed = (1..header.zone_count()).map(|zone| Some(report(zone)?.position.closed)).min().flatten();
-        header.zone().is_first() && closed.is_some_and(|closed| closed <= known.board.closed_by_others)
+        header.zones.is_some() && header.zone().is_first() && closed.is_none_or(|closed| closed > known.board.closed_by_others)
     }
 
     /// As [`ZoneMemory::standing`], with the reasons for which a promotion would be refused now.
     pub fn standing_with_refusals(&self, kv: &dyn KvRead, own: ClusterId, now: LocalTime) -> Result<Standing, StorageError> {
         let (here, header) = (self.standing(kv, own)?, farshore_meta::header(kv)?);
-        if header.zones.is_some() && !self.knows_all_zones(&header, now) {
+        if !header.zone().is_first() {
+            return without_snapshots_after(kv, here, self.whole(kv, &header)?);
+        }
+        if self.lacks_reports(&header, now) {
             return Ok(here);
         }
         let whole = self.reachable(kv, &header, here.role.is_primary())?;
         let refusal = |at| failover_point(kv, &here, whole, at).map(|point| point.err().map(str::to_owned));
         let refusals =
             Refusals { metadata: refusal(At::Metadata)?, data: refusal(At::Data)?.filter(|_| here.recoverable.is_some()) };
-        Ok(Standing { refusals, ..here })
+        without_snapshots_after(kv, Standing { refusals, ..here }, whole)
     }
+}
+
+/// A snapshot that a failover would undo does not count as applied. Otherwise this mirror would seem to keep more than another one.
+fn without_snapshots_after(kv: &dyn KvRead, here: Standing, whole: Option<Whole>) -> Result<Standing, StorageError> {
+    let Some(applied) = whole.and_then(|whole| whole.applied).filter(|_| here.role == Role::Mirror) else { return Ok(here) };
+    if farshore_meta::skips(kv)?.last().is_none_or(|skip| skip.to <= applied) {
+        return Ok(here);
+    }
+    Ok(Standing { applied, chain: farshore_meta::chain_at(kv, applied)?, ..here })
 }

@@ -64,7 +64,7 @@ pub async fn ask_open_cut(transport: &dyn PeerTransport, address: &str, zone: Zo
 async fn call_node(transport: &dyn PeerTransport, address: &str, call: &Call) -> Option<Answer> {
     let (kind, ttl) = match call {
         Call::Question { .. } => (PeerCall::OpenCut, ANSWER),
-        Call::Report { .. } => (PeerCall::Zone, ANSWER + POLL),
+        Call::Report { .. } | Call::ReportWithGaps { .. } => (PeerCall::Zone, ANSWER + POLL),
         _ => (PeerCall::Zone, ANSWER),
     };
     farshore_wire::decode(&transport.call(0, address, kind, farshore_wire::encode(call).into(), ttl).await.ok()?).ok()

@@ -45,7 +45,11 @@ async fn round(node: &Node, term: u64, tag: &mut u64) -> Result<(), ProposeError
     let is_settled = report.position.complete.first().is_some_and(|(closed, complete)| Some(closed) == complete.as_ref());
     let patience_us = if is_settled { POLL } else { BUSY_ROUND }.as_micros() as u64;
     let seen = (report.epoch, report.entered);
-    let call = Call::Report { report: Box::new(report), tag: *tag, patience_us };
+    let (gaps, report) = (report.position.gaps.clone(), Box::new(report));
+    let call = match gaps[..] {
+        [] => Call::Report { report, tag: *tag, patience_us },
+        _ => Call::ReportWithGaps { report, tag: *tag, patience_us, gaps },
+    };
     // In a task of its own, because servers limit the calls that a peer may break off.
     let ((answered, answer), log) = (tokio::sync::oneshot::channel(), node.shared_log.clone());
     node.host.spawn(async move { drop(answered.send(log.link.call(ZoneId::FIRST, &call).await)) });

@@ -1,5 +1,6 @@
 //! What the leaders of one cluster's zones tell each other. The order of the variants is part of the wire format.
 
+use super::boundaries::Gap;
 use super::loans::{BlockRequest, BlockStates};
 use crate::handover::history::Evidence;
 use crate::replicate::owners::{Owners, Search};
@@ -46,6 +47,13 @@ pub(crate) enum Call {
     /// Asks for the cut whose dropped blocks all zones copy. The zone cannot reach the one that it has given up (law 13).
     Goal {
         given_up: Option<Cut>,
+    },
+    /// A `Report` of a zone whose position has gaps, which it can have from version 4 on.
+    ReportWithGaps {
+        report: Box<Report>,
+        tag: u64,
+        patience_us: u64,
+        gaps: Vec<Gap>,
     },
 }
 
@@ -149,7 +157,7 @@ pub(crate) struct Opening {
 pub(crate) struct Marks {
     /// Every zone has the entries of this cut, at least in its leader's memory.
     pub received: Cut,
-    /// Every zone has applied them.
+    /// Every zone has applied them, and none has skipped this cut by a snapshot.
     pub closed: Cut,
     /// No zone lacks a block at this cut.
     pub recoverable: Option<Cut>,
@@ -216,4 +224,7 @@ pub(crate) struct Position {
     pub forgotten: Cut,
     /// For some bounds, the last cut up to that bound at which it lacks no block; `None` if it knows none (law 20).
     pub complete: Vec<(Cut, Option<Cut>)>,
+    /// Travels in [`Call::ReportWithGaps`].
+    #[serde(skip)]
+    pub gaps: Vec<Gap>,
 }

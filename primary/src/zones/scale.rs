@@ -86,7 +86,7 @@ fn worst_lag(delay: u64) -> u64 {
         }
         // Zone 0 receives a cut before any other zone has entered it, and applies it last.
         let (received, closed) = (cut(now.saturating_sub(LINK.end) / period * period), board.closed_by_others);
-        let own = Own { under: Rank::default(), births: vec![cut(0); ZONES - 1], received, closed, floor: None };
+        let own = Own { under: Rank::default(), births: vec![cut(0); ZONES - 1], received, closed, floor: None, gaps: vec![] };
         if now % 10 == 0 {
             let Ok(()) = board.advance::<std::convert::Infallible>(own, |bound| Ok(Some(bound)), now * 1000);
         }

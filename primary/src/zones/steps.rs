@@ -1,6 +1,6 @@
 //! What a further zone reports and commits, as a function of its state and of what zone 0 has said.
 
-use super::boundaries::{complete_until, first_from, index_at, last_until};
+use super::boundaries::{complete_until, first_from, gaps, index_at, last_until};
 use super::messages::{Directive, Opening, Position};
 use crate::Proposal;
 use crate::handover::steps::Step;
@@ -87,7 +87,10 @@ pub(super) fn position(kv: &dyn KvRead, header: &Header, directive: &Directive, 
     for bound in [Some(closed), directive.marks.probe, directive.marks.recoverable].into_iter().flatten() {
         complete.push((bound, if first.is_some() && bound <= closed { complete_until(kv, header, bound)? } else { None }));
     }
-    Ok(Position { received, closed, forgotten: first.map_or(open, |first| first.after), complete })
+    let gaps = gaps(kv)?;
+    let was_empty = is_sound && gaps.first().is_some_and(|(last, _)| *last == Cut::default());
+    let forgotten = if was_empty { Cut::default() } else { first.map_or(open, |first| first.after) };
+    Ok(Position { received, closed, forgotten, complete, gaps })
 }
 
 /// The next step by which a zone follows zone 0 through the handovers of the cluster `own`, if one is due.
@@ -112,10 +115,11 @@ pub(super) fn due(
     if directive.role.is_primary() && crate::newest_lineage(kv)?.rank() < directive.lineage.rank() {
         return start(kv, &header, directive, time);
     }
+    let can_rewind = |to| farshore_meta::reachable_until(kv, to).map(|index| index.is_some());
     match fork(kv)? {
         _ if is_in_doubt => Ok(None),
         Some(after) if !losses::is_recorded(kv, after)? => Ok(Some(Step::Record { after })),
-        Some(after) if may_follow(kv, directive)? && (role == Role::Fenced || after >= farshore_meta::lowest_reachable(kv)?) => {
+        Some(after) if may_follow(kv, directive)? && (role == Role::Fenced || can_rewind(after)?) => {
             propose(Proposal::Rejoin { chain: header.chain })
         }
         None if losses::has_dismissed(kv)? => propose(Proposal::ForgetLosses),
@@ -150,7 +154,9 @@ fn start(kv: &dyn KvRead, header: &Header, directive: &Directive, time: LogTime)
     let (Some([common, next, ..]), Some(head)) = (epochs, directive.lineage.head()) else { return Ok(None) };
     let cut = Cut { rank: common.rank(), index: next.start };
     let keeps_all = header.zones.is_none_or(|own| own.entered.cut < cut) || has_zone_fault(ZoneFault::StartAtHead);
-    let Some(after) = (if keeps_all { Some(header.index) } else { index_at(kv, cut)? }) else { return Ok(None) };
+    let Some(after) = (if keeps_all { Some(header.index) } else { index_at(kv, cut)? }) else {
+        return back_to_empty(kv, header);
+    };
     let planned = head.failovers == header.lineage.rank().failovers && after == header.index;
     if !planned && !losses::is_recorded(kv, after)? {
         return Ok(Some(Step::Record { after }));
@@ -160,4 +166,13 @@ fn start(kv: &dyn KvRead, header: &Header, directive: &Directive, time: LogTime)
     let entry =
         SharedEntry { epoch: epoch.id, time, body: SharedBody::Control(Control::Start { epoch, slot: directive.slots.1 }) };
     Ok(Some(Step::Start(Proposal::Shared(encode_entry(&entry)))))
+}
+
+/// Undoes a snapshot that has filled an empty zone. A failover to a cut up to its birth needs that, since the zone has never entered one.
+fn back_to_empty(kv: &dyn KvRead, header: &Header) -> Result<Option<Step>, StorageError> {
+    let Some(skip) = farshore_meta::skips(kv)?.into_iter().find(|skip| skip.cuts.0 == Cut::default()) else { return Ok(None) };
+    if !losses::is_recorded(kv, skip.from)? {
+        return Ok(Some(Step::Record { after: skip.from }));
+    }
+    Ok(Some(Step::Propose(Proposal::Rewind { to: skip.from, lineage: header.lineage.clone() })))
 }

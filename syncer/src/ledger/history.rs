@@ -20,11 +20,13 @@ pub const HISTORY_PAGE_MAX: u32 = 4096;
 const PAGE_BLOCKS: usize = 8192;
 /// [`PAGE_BLOCKS`] for a ledger in shared state. It is lower, because clients' requests wait behind these entries.
 const SHARED_PAGE_BLOCKS: usize = 1024;
+/// The key of [`known_from`], while a snapshot that a rewind can cross has left it below [`History::until`]; from version 4 on.
+const KNOWN_FROM: &[u8] = b"Lhk";
 
 /// The progress of the history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// data_synced is null below this index.
+    /// The ledger has seen every entry after this index.
     pub until: LogIndex,
     /// Slices up to this id are owed. The next page starts after it.
     pub cursor: Option<SliceId>,
@@ -47,7 +49,22 @@ pub fn history(kv: &dyn KvRead) -> Result<History, StorageError> {
 }
 
 pub(crate) fn save(txn: &mut LocalTxn<'_>, history: &History) -> Result<(), StorageError> {
+    if txn.get(KNOWN_FROM)?.is_some() {
+        txn.delete(KNOWN_FROM)?;
+    }
     rows::put(txn, prefix::HISTORY, history)
+}
+
+/// data_synced is null below this index.
+pub(crate) fn known_from(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
+    rows::get(kv, KNOWN_FROM)?.map_or_else(|| Ok(history(kv)?.until), Ok)
+}
+
+/// Lets the history end at another index, while the ledger still knows which earlier states are complete.
+pub(crate) fn move_end(txn: &mut LocalTxn<'_>, until: LogIndex) -> Result<(), StorageError> {
+    let (before, known) = (history(txn.read())?, known_from(txn.read())?);
+    save(txn, &History { until, ..before })?;
+    if known < until { rows::put(txn, KNOWN_FROM, &known) } else { Ok(()) }
 }
 
 impl Ledger<'_, '_> {

@@ -5,7 +5,8 @@ use crate::support::random::{Play, Step, step};
 use crate::support::{ALICE, BOB, EU, Either, History, Rows, commit, on_both, slice, unlink};
 use farshore_meta::kv::{Memory, Space, Store};
 use farshore_meta::{
-    Changes, Event, RewindError, SliceRecord, digest, digest_of, live_slices, lowest_reachable, rewind, trim_undo,
+    Changes, Event, RewindError, SliceRecord, digest, digest_of, keep_skipped, live_slices, lowest_reachable, reachable_until,
+    rewind, trim_undo,
 };
 use farshore_types::*;
 use proptest::prelude::*;
@@ -138,6 +139,48 @@ fn law_20_a_rewind_reports_restored_orphans_and_changed_buckets() {
     let lineage = Event::Lineage(h.header().lineage);
     assert_eq!(events, [Event::Orphaned(purged), Event::BucketReplaced(RegionId(1)), lineage]);
     assert_eq!((h.attr(purged).nlink, h.attr(kept).nlink), (0, 1));
+}
+
+/// Replaces a history's state by a later one, as a snapshot does.
+fn skip_to(h: &History<Memory>, later: &History<Memory>) {
+    let old = h.store.read().unwrap();
+    let mut kv = h.store.write().unwrap();
+    kv.clear(Space::Shared).unwrap();
+    later.rows(Space::Shared).iter().for_each(|(key, value)| kv.put(Space::Shared, key, value).unwrap());
+    keep_skipped(&mut *kv, &*old).unwrap();
+    drop(old);
+    kv.commit().unwrap();
+}
+
+#[test]
+fn law_42_a_rewind_crosses_snapshots_but_ends_in_none() {
+    let [mut h, mut ahead] = [(); 2].map(|()| History::started(Memory::new()));
+    let first = (h.header().index, state(&h.store));
+    for history in [&mut h, &mut ahead] {
+        history.make(Ino::ROOT, "a", NewNode::File);
+    }
+    let (old, mut ends) = (h.header(), vec![]);
+    for round in 0..2 {
+        // The second difference has several pages.
+        for number in 0..2 + 600 * round {
+            ahead.make(Ino::ROOT, &format!("{round}-{number:0>200}"), NewNode::File);
+        }
+        skip_to(&h, &ahead);
+        ends.push(h.header().index);
+    }
+    let reach = |h: &History<Memory>, index| reachable_until(&*h.store.read().unwrap(), index).unwrap();
+    let asked = [first.0, old.index.next(), ends[0], ends[0].next(), ends[1]];
+    assert_eq!(asked.map(|index| reach(&h, index).unwrap()), [first.0, old.index, ends[0], ends[0], ends[1]]);
+    assert_eq!(farshore_meta::chain_at(&*h.store.read().unwrap(), old.index).unwrap(), Some(old.chain));
+    assert!(matches!(rewind_to(&h.store, old.index.0 + 1), Err(RewindError::TooLow { .. })));
+    rewind_to(&h.store, first.0.0).unwrap();
+    assert!(state(&h.store) == first.1);
+
+    skip_to(&h, &ahead);
+    let mut kv = h.store.write().unwrap();
+    trim_undo(&mut *kv, ends[1]).unwrap();
+    kv.commit().unwrap();
+    assert!(h.rows(Space::Undo).is_empty() && reach(&h, first.0).is_none());
 }
 
 #[test]

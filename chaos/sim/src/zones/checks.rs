@@ -79,7 +79,7 @@ fn check_start(world: &World, truth: &Truth, standing: &Standing) -> Result<(), 
     for group in groups().filter(|group| group.cluster == standing.cluster && standing.role.is_primary()) {
         if let Some(start) = truth.head(group).filter(|head| head.facts().rank == cut.rank).and_then(|head| head.at_cut(cut))
             && let Some(life) = world.leader(group)
-            && start.index < or_unreadable(life.node.state.read(farshore_meta::lowest_reachable))?
+            && or_unreadable(life.node.state.read(|kv| farshore_meta::reachable_until(kv, start.index)))? != Some(start.index)
         {
             return Err(format!("start: epoch {} needs {group:?} at {}, to which it cannot go back", epoch.id, start.index));
         }

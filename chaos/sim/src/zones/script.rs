@@ -42,6 +42,8 @@ pub enum Step {
     CutOff(ClusterId),
     /// The group's logs lose entries that a mirror may need.
     PurgeLogs(Group),
+    /// Waits until the group's state has come from a snapshot.
+    AwaitSnapshot(Group),
     AddZones(u16),
     /// Replaces the token of the guests.
     Revoke,
@@ -124,11 +126,8 @@ impl Script {
     /// The scene of this name. The seed chooses among its variants.
     pub fn named(name: &str, seed: u64) -> Option<Script> {
         let others = vec![Script::of_quotas(seed), Script::of_late_tallies(seed), Script::drawn(seed)];
-        let mut all =
-            [Script::of_cuts(seed), Script::of_handovers(seed), Script::of_takeovers(seed), Script::of_moves(seed), others]
-                .into_iter()
-                .flatten();
-        all.find(|script| script.name == name)
+        let kinds = [Script::of_cuts, Script::of_handovers, Script::of_snapshots, Script::of_takeovers, Script::of_moves];
+        kinds.into_iter().flat_map(|of| of(seed)).chain(others).find(|script| script.name == name)
     }
 
     fn replicated(self, cluster: ClusterId) -> Script {
@@ -169,7 +168,6 @@ impl Script {
         let (late, far) = ((seed as usize + 1) % 3, [(Locker(1), EU), (Builder, EU), (Reader, AP)]);
         let switch = |to, at| [Freeze(to, at), AwaitPrimary(to), Wait(1000)];
         let void = [Late(eu[1], 300), Wait(300), Freeze(EU, Metadata), Separate(eu[1]), AwaitPrimary(US), Wait(500), Heal];
-        let snapshot = [Separate(eu[2]), Wait(600), Kill(eu[1]), Wait(1000), PurgeLogs(us[1]), Heal, Separate(eu[2]), Wait(3000)];
         let unmirrored = [Write(EU, 1), Write(EU, 2), Wait(500), Separate(eu[late]), Wait(300), Write(EU, late as u16)];
         let again = [Heal, Failback, Wait(2000)];
         vec![
@@ -191,7 +189,6 @@ impl Script {
                 &[],
                 &[&[Separate(eu[1]), Wait(2500), Separate(ap[0])], &lose(US, EU, Metadata), &[Wait(1500)], &lose(EU, AP, Data)],
             ),
-            scene("snapshot", &[], &[&snapshot, &[CutOff(US), Promote(EU, Metadata), AwaitZones]]),
             Script {
                 zones: if seed % 4 < 2 { 2 } else { 1 },
                 ..scene(
@@ -211,6 +208,50 @@ impl Script {
             ),
             scene("recovery", &[(Builder, US)], &[&[Recover(US, RECOVERED[seed as usize % RECOVERED.len()]), Wait(1000)]])
                 .replicated(US),
+        ]
+    }
+
+    /// The primary is lost while a mirror catches up from snapshots.
+    fn of_snapshots(seed: u64) -> Vec<Script> {
+        let [us, eu] = [US, EU].map(|cluster| [0, 1, 2].map(|zone| group(cluster, zone)));
+        let ([one, other], at) = ([1, 2].map(|shift| (seed as usize + shift) % 3), if seed % 2 == 1 { Data } else { Metadata });
+        let outrun = |zone: usize| [Kill(eu[zone]), Wait(1500), PurgeLogs(us[zone]), Heal];
+        // The late zone is among the cuts that the other has skipped.
+        let (late, apart) = (Late(eu[other], 1500), Separate(eu[other]));
+        let again = [apart, Wait(1000), Kill(eu[(one + 2) % 3]), Heal, apart, Wait(2500)];
+        let elsewhere = [CutOff(US), Promote(AP, at), AwaitPrimary(AP), Heal, CutOff(US), apart, Wait(3000)];
+        let programs = [(Rewriter(one as u16), US)];
+        vec![
+            scene("snapshot", &programs, &[&[late], &outrun(one), &[late, AwaitSnapshot(eu[one]), Wait(300)], &lose(US, EU, at)]),
+            scene(
+                "two_snapshots",
+                &programs,
+                &[&[apart], &outrun(one), &[apart, AwaitSnapshot(eu[one])], &outrun(one), &again, &lose(US, EU, at)],
+            ),
+            // The other mirror takes over at a cut that this one has skipped, and is lost too.
+            scene(
+                "snapshot_of_a_lost_tail",
+                &[],
+                &[
+                    &[apart, Wait(800), Separate(group(AP, 0))],
+                    &outrun(one),
+                    &[apart, Separate(group(AP, 0)), AwaitSnapshot(eu[one])],
+                    &elsewhere,
+                    &lose(AP, EU, Metadata),
+                ],
+            ),
+            Script {
+                zones: 2,
+                ..scene(
+                    "snapshot_of_a_new_zone",
+                    &[(Builder, US)],
+                    &[
+                        &[Separate(eu[1]), Kill(eu[2]), AddZones(3), Wait(1500), PurgeLogs(us[2]), PurgeLogs(us[0])],
+                        &[Kill(eu[0]), Heal, Separate(eu[1]), AwaitSnapshot(eu[2]), Wait(1500)],
+                        &lose(US, EU, Metadata),
+                    ],
+                )
+            },
         ]
     }
 
@@ -310,7 +351,7 @@ impl Script {
     }
 
     /// All programs, and rounds of drawn faults of which most end with a handover. One seed in five has a witness, one in four
-    /// has tenants, and three in eight have moves.
+    /// has tenants, three in eight have moves, and one in three has mirrors that need snapshots.
     pub fn drawn(seed: u64) -> Script {
         let dice = Dice::new(!seed);
         let (cluster, zone) = (|| ClusterId(dice.below(3) as u8), || dice.below(3) as u16);
@@ -321,6 +362,10 @@ impl Script {
         for _ in 0..if witness.is_some() { ROUNDS / 2 } else { ROUNDS } {
             let to = ClusterId((primary.0 + dice.between(1, 2) as u8) % 3);
             let fault = || draw_fault(&dice, group([primary, to, cluster()][usize::from(zone())], zone()));
+            if seed % 3 == 2 && dice.chance(500) {
+                let zone = zone();
+                steps.extend([Kill(group(to, zone)), Wait(dice.below(1000)), PurgeLogs(group(primary, zone)), Heal]);
+            }
             if has_land {
                 steps.extend(dice.chance(300).then_some(Echo(primary)));
                 steps.extend([Wait(dice.below(2000)), InTransfer]);

@@ -57,6 +57,7 @@ impl World {
             }
             Step::CutOff(cluster) => CLUSTERS.into_iter().for_each(|other| net.set_cut(cluster, other, other != cluster)),
             Step::PurgeLogs(group) => self.purge_logs(group).await,
+            Step::AwaitSnapshot(group) => until(self, "a snapshot is taken", async || self.check_snapshot(group)).await?,
             Step::AddZones(count) => until(self, "the zones are added", async || self.add_zones(count).await).await?,
             Step::Revoke => self.replace_token().await,
             Step::Evict => self.evict().await,
@@ -151,6 +152,12 @@ impl World {
                 drop(life.node.consensus.purge_log(upto).await);
             }
         }
+    }
+
+    /// No world lives long enough to trim its before-images.
+    fn check_snapshot(&self, group: Group) -> Result<(), String> {
+        let lowest = self.leader(group).and_then(|life| life.node.state.read(farshore_meta::lowest_reachable).ok());
+        lowest.filter(|lowest| lowest.0 > 0).map(|_| self.note("snapshot")).ok_or_else(String::new)
     }
 
     async fn add_zones(&self, count: u16) -> Result<(), String> {

@@ -106,7 +106,13 @@ fn script_of_two_histories_holds() {
 
 #[test]
 fn script_of_a_snapshot_holds() {
-    holds("snapshot", 1, &["failover refused"]);
+    holds("snapshot", 2, &["failover at metadata", "failover at data"]);
+    holds("snapshot_of_a_new_zone", 1, &["failover at metadata"]);
+    // Only the long check has the time for these variants.
+    if worlds::seeds(0) > 0 {
+        holds("two_snapshots", 1, &["snapshot"]);
+        holds("snapshot_of_a_lost_tail", 1, &["snapshot"]);
+    }
 }
 
 #[test]
@@ -241,8 +247,13 @@ fn law_42_a_mirror_that_shows_half_a_cut_is_found() {
 }
 
 #[test]
-fn law_42_a_failover_to_before_a_snapshot_is_found() {
+fn law_42_a_failover_to_a_cut_that_a_snapshot_has_skipped_is_found() {
     is_found(Fault::Zones(ZoneFault::SnapshotIgnored), "snapshot", "start:");
+}
+
+#[test]
+fn law_42_a_snapshot_that_leaves_no_common_cut_is_found() {
+    is_found(Fault::Zones(ZoneFault::SnapshotFinal), "snapshot", "liveness: waited in vain until all zones lead");
 }
 
 #[test]

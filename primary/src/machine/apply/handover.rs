@@ -97,10 +97,10 @@ pub fn rejoin(kv: &mut dyn KvWrite, chain: Chain) -> Result<Effect, ApplyError> 
         Some(to) if header.chain == chain && losses::is_recorded(kv, to)? => to,
         _ => return Ok(Effect::refused(Refusal::Fork, header.index)),
     };
-    if to < farshore_meta::lowest_reachable(kv)? {
+    let Some(to) = farshore_meta::reachable_until(kv, to)? else {
         local::decide(kv, |all| all.yielded = Some(header.lineage.head_id()))?;
         return Ok(Effect::accepted());
-    }
+    };
     apply_rewind(kv, to, &header.lineage)
 }
 

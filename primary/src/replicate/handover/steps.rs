@@ -53,7 +53,7 @@ pub fn due(kv: &dyn KvRead, own: ClusterId, inputs: &StepInputs) -> Result<Optio
             return Ok(Some(Step::Record { after }));
         }
         // A fenced primary waits for the operator, who may prefer its history. A mirror that cannot rewind takes a snapshot.
-        let rewinds = crate::role(kv, own)? == Role::Mirror && after >= farshore_meta::lowest_reachable(kv)?;
+        let rewinds = crate::role(kv, own)? == Role::Mirror && farshore_meta::reachable_until(kv, after)?.is_some();
         return Ok(rewinds.then_some(Step::Propose(Proposal::Rejoin { chain: header.chain })));
     }
     let Some(freeze) = header.frozen else {
@@ -87,14 +87,14 @@ pub fn failover_point(
     whole: Option<Whole>,
     at: At,
 ) -> Result<Result<LogIndex, &'static str>, StorageError> {
-    let (floor, lowest) = (farshore_syncer::floor(kv, &here.lineage)?, farshore_meta::lowest_reachable(kv)?);
+    let floor = farshore_syncer::floor(kv, &here.lineage)?;
     Ok(match point(here, whole, at) {
         Some(after) if whole.is_some() && here.role == Role::Mirror && after < floor => Err(
             "one of its zones has lost entries, as on an older copy of its disks; promote another region, or restore a backup",
         ),
-        Some(after) if after >= lowest => Ok(after),
+        Some(after) if farshore_meta::reachable_until(kv, after)? == Some(after) => Ok(after),
         _ if at == At::Data => Err(NO_WHOLE_STATE),
-        _ => Err("its zones have no state in common, as just after a snapshot; promote another region, or restore a backup"),
+        _ => Err("its zones have no state in common to which all can go back; promote another region, or restore a backup"),
     })
 }
 

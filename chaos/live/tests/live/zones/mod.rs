@@ -2,6 +2,7 @@
 
 mod backlog;
 mod balance;
+mod catch_up;
 mod copies;
 mod deployment;
 mod doors;
