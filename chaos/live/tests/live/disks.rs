@@ -1,7 +1,7 @@
 //! Disks that lose data, fill up, turn read-only or are replaced. The node reports the problem, the cluster continues, and
 //! the other nodes restore the lost data (laws 24, 25, 28).
 
-mod bits;
+pub mod bits;
 
 use crate::restart::{get, put};
 use farshore_live::world::{PRIMARY, stand};
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const SOON: Duration = Duration::from_secs(90);
 const NODES: [&str; 3] = ["use-a", "use-b", "use-c"];
 /// Frequent checkpoints, with the log purged behind them.
-const SHORT: &str = "[log]\ncheckpoint_entries = 150\nretention = \"1MiB\"\n";
+pub const SHORT: &str = "[log]\ncheckpoint_entries = 150\nretention = \"1MiB\"\n";
 /// Space for two segments of the log and little more.
 const SMALL_DISK_MIB: u64 = 260;
 
@@ -23,7 +23,7 @@ pub fn directory(world: &World, node: &str) -> PathBuf {
     world.dir().join("nodes").join(node)
 }
 
-fn log_of(world: &World, node: &str) -> String {
+pub fn log_of(world: &World, node: &str) -> String {
     fs::read_to_string(world.dir().join("logs").join(format!("{node}.log"))).unwrap_or_default()
 }
 

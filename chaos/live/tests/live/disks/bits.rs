@@ -10,7 +10,7 @@ use std::fs;
 use std::os::unix::fs::{FileExt, symlink};
 use std::path::Path;
 
-const REPAIRED: &str = "the node has repaired its files";
+pub const REPAIRED: &str = "the node has repaired its files";
 
 fn world_of(nodes: usize) -> World {
     let world = World::start(WorldOptions { nodes, ..WorldOptions::default() });
@@ -40,11 +40,16 @@ fn flip_state(world: &World, node: &str, text: &str, bit: u8, place: impl Fn(&[u
 
 /// The same for any file, which may be in use.
 fn flip_text(path: &Path, text: &str, bit: u8, place: impl Fn(&[u8], usize) -> Option<usize>) {
+    assert!(flip_copies(path, text, bit, place) > 0, "{} lacks `{text}`", path.display());
+}
+
+/// The same for a file that may lack the text. Returns the number of flipped bits.
+pub fn flip_copies(path: &Path, text: &str, bit: u8, place: impl Fn(&[u8], usize) -> Option<usize>) -> usize {
     let (bytes, file) = (fs::read(path).unwrap(), fs::File::options().write(true).open(path).unwrap());
     let copies = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes()));
     let places = Vec::from_iter(copies.filter_map(|at| place(&bytes, at)));
-    assert!(!places.is_empty(), "{} lacks `{text}`", path.display());
-    places.into_iter().for_each(|at| file.write_all_at(&[bytes[at] ^ (1 << bit)], at as u64).unwrap());
+    places.iter().for_each(|at| file.write_all_at(&[bytes[*at] ^ (1 << bit)], *at as u64).unwrap());
+    places.len()
 }
 
 /// The offset of LMDB's header of the directory entry whose name lies at `at`. It has the value's length in four bytes, two bytes of flags,

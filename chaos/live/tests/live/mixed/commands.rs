@@ -7,7 +7,7 @@ use super::features::Feature::*;
 use super::journal::Journal;
 use super::past::assert_same;
 use super::run::{Run, Stage, TENANTS, read_tenants};
-use super::site::{LINE, MOUNTED_MAX, Site, becomes_true};
+use super::site::{MOUNTED_MAX, Site, becomes_true};
 use super::tree::{self, Tree};
 use crate::encryption::make_key;
 use crate::import::Source;
@@ -48,7 +48,7 @@ pub const COMMANDS: &[Event] = &[
     Event::whole("clone", clone_tenants),
 ];
 
-fn switch_over(stage: &mut Stage) {
+pub fn switch_over(stage: &mut Stage) {
     stage.site.run(&format!("switchover demo --to {} --timeout 2m", stage.site.mirror()));
     stage.site.exchange_roles();
     stage.let_pass(500, 1500);
@@ -104,7 +104,7 @@ fn overwrite_page(stage: &mut Stage) {
     let set_line = |line| site.has(Distant).then(|| site.world.line().set(line));
     let figure = |key: &str| site.world.lag_of(site.mirror())[key].as_u64();
     fs::create_dir(writer.join(&name)).unwrap();
-    set_line(LineSpec { delay, ..LINE });
+    set_line(LineSpec { delay, ..site.line });
     while_overwriting(&[writer.join(&name)], || {
         stage.let_pass(500, 1500);
         let committed = wait_for("the primary's index", SOON, || figure("committed"));
@@ -112,7 +112,7 @@ fn overwrite_page(stage: &mut Stage) {
             site.find("the recovery point stands still while a page is overwritten");
         }
     });
-    set_line(LINE);
+    set_line(site.line);
 }
 
 fn steer_copies(stage: &mut Stage) {

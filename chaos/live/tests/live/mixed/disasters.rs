@@ -1,10 +1,11 @@
-//! What can happen to a deployment, each with the steps of its runbook. `region.rs` has those that begin a new epoch.
+//! What can happen to a deployment, each with the steps of its runbook. `region.rs` has those that begin a new epoch, and
+//! `disks.rs` the flipped bits.
 
 use super::client::{Door, shell};
 use super::features::Feature::*;
 use super::journal::Journal;
 use super::run::{Run, Stage, read_tenants};
-use super::{Event, region};
+use super::{Event, disks, region};
 use crate::handovers::wait_follows;
 use farshore_live::wait_for;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
@@ -14,8 +15,11 @@ use std::fs;
 const MONTH: i64 = 30 * 24 * 3600;
 
 pub const DISASTERS: &[Event] = &[
-    Event::whole("region lost, at metadata", |run| region::lose(run, "metadata")).weight(6).disaster(),
-    Event::whole("region lost, at data", |run| region::lose(run, "data")).weight(5).disaster(),
+    Event::whole("region lost, at metadata", |run| region::lose(run, &["metadata"])).weight(6).disaster(),
+    Event::whole("region lost, at data", |run| region::lose(run, &["data"])).weight(5).disaster(),
+    Event::whole("region lost, at metadata and back", |run| region::lose(run, &["metadata", "data --force"]))
+        .weight(3)
+        .disaster(),
     Event::whole("two primaries", region::split).needs(&[Distant]).weight(3).disaster(),
     Event::whole("majority lost", region::lose_majority).needs(&[Close, ThreeNodes]).weight(4).disaster(),
     Event::under_load("sessions evicted", evict_sessions).disaster(),
@@ -31,9 +35,13 @@ pub const DISASTERS: &[Event] = &[
     Event::whole("clients' disks dead", kill_disks_of_clients).disaster(),
     Event::whole("bucket emptied", empty_bucket).needs(&[Close]).disaster(),
     Event::whole("block lost everywhere", lose_block).weight(2).disaster(),
+    Event::whole("flipped bit in a state", disks::flip_state).weight(2).disaster(),
+    Event::whole("flipped bit in a log", disks::flip_log).weight(2).disaster(),
+    Event::under_load("flipped bit in a block", disks::flip_block).disaster(),
+    Event::under_load("mirror behind the log", disks::outrun_mirror).needs(&[Close]).weight(3).disaster(),
 ];
 
-fn any_region(stage: &mut Stage) -> &'static str {
+pub fn any_region(stage: &mut Stage) -> &'static str {
     if stage.chance(7) { stage.site.primary() } else { stage.site.mirror() }
 }
 

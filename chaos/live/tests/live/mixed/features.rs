@@ -9,6 +9,8 @@ pub enum Feature {
     ThreeNodes,
     /// The regions are apart, with a slow line between them.
     Distant,
+    /// A round trip on that line takes 80 to 200 ms instead of 30.
+    LongLine,
     /// All processes share one network, so that one command can start and stop each of them.
     Close,
     SmallBlocks,
@@ -52,13 +54,14 @@ pub fn all() -> Features {
     CHANCES
         .into_iter()
         .map(|(feature, _)| feature)
-        .chain([Feature::Close, Feature::DeclaredWorkers, Feature::Packing, Feature::Promises, Feature::Zones])
+        .chain([Feature::Close, Feature::LongLine, Feature::DeclaredWorkers, Feature::Packing, Feature::Promises, Feature::Zones])
         .collect()
 }
 
 pub fn draw(seed: u64, random: &mut Random) -> Features {
     let mut drawn: Features = CHANCES.into_iter().filter(|(_, tenths)| random.below(10) < *tenths).map(|(it, _)| it).collect();
     drawn.extend((!drawn.contains(&Feature::Distant)).then_some(Feature::Close));
+    drawn.extend((drawn.contains(&Feature::Distant) && seed % 7 < 4).then_some(Feature::LongLine));
     drawn.extend(seed.is_multiple_of(2).then_some(Feature::DeclaredWorkers));
     drawn.extend((!seed.is_multiple_of(3)).then_some(Feature::Packing));
     drawn.extend((seed % 4 != 1 && !drawn.contains(&Feature::Audit)).then_some(Feature::Promises));

@@ -7,6 +7,7 @@ mod client;
 mod commands;
 mod coverage;
 mod disasters;
+mod disks;
 mod features;
 mod journal;
 mod past;
@@ -68,15 +69,19 @@ fn events() -> impl Iterator<Item = &'static Event> {
     commands::COMMANDS.iter().chain(disasters::DISASTERS)
 }
 
-/// Returns the findings of one seed. A run ends early if it cannot go on, which is a finding too.
-fn findings_of(seed: u64, pairs: &mut Pairs) -> Vec<String> {
+/// Returns the findings of one seed. A run ends early if it cannot go on, which is a finding too. The `named` events take the places
+/// of the first drawn ones.
+fn findings_of(seed: u64, named: &[&str], pairs: &mut Pairs) -> Vec<String> {
     let mut run = Run::start(seed);
     let wanted = std::env::var("FARSHORE_EVENTS").unwrap_or_default();
     let is_wanted = |event: &&Event| wanted.split('|').any(|part| event.name.contains(part));
     let possible = events().filter(is_wanted).filter(|event| event.needs.iter().all(|feature| run.site.has(*feature)));
     let lots: Vec<&Event> = possible.flat_map(|event| vec![event; event.weight]).collect();
     // The choice of events does not depend on how many numbers each of them draws.
-    let drawn: Vec<&Event> = (0..EVENTS).map(|_| *run.random.pick(&lots)).collect();
+    let mut drawn: Vec<&Event> = (0..EVENTS).map(|_| *run.random.pick(&lots)).collect();
+    for (event, name) in drawn.iter_mut().zip(named) {
+        *event = events().find(|event| event.name == *name).unwrap();
+    }
     let ended = catch_unwind(AssertUnwindSafe(|| drawn.iter().for_each(|event| run.play(event, pairs))));
     let mut findings = run.site.findings.locked().clone();
     findings

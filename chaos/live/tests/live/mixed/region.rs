@@ -90,9 +90,10 @@ fn complete(site: &Site, client: &Client, name: &str, id: &str) -> Result<(), St
     if answer.contains("<Error>") { Err(answer) } else { Ok(()) }
 }
 
-pub fn lose(run: &mut Run, at: &str) {
+/// The operator fails over once for each of the `points`, which are the words after `--at`.
+pub fn lose(run: &mut Run, points: &[&str]) {
     let lost = run.site.primary();
-    let (promoted, unfinished) = run.under_load(|stage| strike(stage, at));
+    let (promoted, unfinished) = run.under_load(|stage| strike(stage, points));
     unfinished.into_iter().for_each(|file| file.finish(run));
     let leftovers = run.collect_leftovers();
 
@@ -166,8 +167,8 @@ fn settle(site: &Site, losses: &[Loss], leftovers: &str, is_complete: bool) {
     shell(site.inspect().path(), "rm -f tenants/*/.unfinished*").unwrap();
 }
 
-/// Returns the answer of `failover`.
-fn strike(stage: &mut Stage, at: &str) -> (Value, Vec<Unfinished>) {
+/// Returns the answer of the last `failover`.
+fn strike(stage: &mut Stage, points: &[&str]) -> (Value, Vec<Unfinished>) {
     let (site, old, new) = (stage.site, stage.site.primary(), stage.site.mirror());
     if stage.chance(7) {
         site.run("replication pause demo");
@@ -203,8 +204,14 @@ fn strike(stage: &mut Stage, at: &str) -> (Value, Vec<Unfinished>) {
         site.world.line().mend();
     }
     site.exchange_roles();
-    let promoted = site.json(&format!("failover demo --to {new} --at {at} --confirm-dead {old}"));
+    let fail_over = |at: &str| site.json(&format!("failover demo --to {new} --at {at} --confirm-dead {old}"));
+    let mut promoted = fail_over(points[0]);
     site.run(&format!("config demo --bucket {old}={new}"));
+    for at in &points[1..] {
+        site.tell(format_args!("the absent files: {}", promoted["absent"]));
+        stage.let_pass(500, 3000);
+        promoted = fail_over(at);
+    }
     (promoted, unfinished)
 }
 

@@ -106,7 +106,7 @@ impl Drop for Stage<'_> {
 impl Run {
     pub fn start(seed: u64) -> Run {
         let mut random = Random::new(seed);
-        let site = Site::start(features::draw(seed, &mut random));
+        let site = Site::start(seed, features::draw(seed, &mut random));
         site.tell(format_args!("FARSHORE_SEED={seed}: {:?}", site.features));
         if site.has(Feature::Zones) {
             // So one tenant lies in its parent's zone, and the path of another one returns to zone 0.

@@ -18,11 +18,15 @@ use std::time::{Duration, Instant};
 
 /// No run takes so long.
 pub const MOUNTED_MAX: Duration = Duration::from_secs(3600);
-pub const LINE: LineSpec = LineSpec { bytes_per_second: Some(20 << 20), delay: Duration::from_millis(15) };
+const LINE: LineSpec = LineSpec { bytes_per_second: Some(20 << 20), delay: Duration::from_millis(15) };
+/// The delays of a long line in each direction, in milliseconds.
+const LONG_MS: [u64; 3] = [40, 70, 100];
 
 pub struct Site {
     pub world: World,
     pub features: Features,
+    /// The line between distant regions.
+    pub line: LineSpec,
     /// What belongs to no region: the volume's keys, and its witness.
     outside: tempfile::TempDir,
     /// Whether the first mirror's region is the primary now.
@@ -33,17 +37,19 @@ pub struct Site {
 }
 
 impl Site {
-    pub fn start(features: Features) -> Site {
+    pub fn start(seed: u64, features: Features) -> Site {
         let outside = tempfile::tempdir().unwrap();
         make_key(&outside.path().join("key.pem"), &[]);
         std::fs::create_dir(outside.path().join("witness")).unwrap();
-        let line = features.contains(&Feature::Distant).then_some(LINE);
-        let world = World::start_faulty(|| features::topology(&features, outside.path()), line);
+        let long = LineSpec { delay: Duration::from_millis(LONG_MS[seed as usize / 7 % LONG_MS.len()]), ..LINE };
+        let line = if features.contains(&Feature::LongLine) { long } else { LINE };
+        let apart = features.contains(&Feature::Distant).then_some(line);
+        let world = World::start_faulty(|| features::topology(&features, outside.path()), apart);
         if !features.contains(&Feature::DeclaredWorkers) {
             [PRIMARY, MIRROR].into_iter().for_each(|region| world.worker(region));
         }
         let (is_moved, serial, findings) = Default::default();
-        Site { world, features, outside, is_moved, serial, began: Instant::now(), findings }
+        Site { world, features, line, outside, is_moved, serial, began: Instant::now(), findings }
     }
 
     pub fn has(&self, feature: Feature) -> bool {
