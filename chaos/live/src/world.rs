@@ -73,7 +73,7 @@ pub struct Output {
 impl Output {
     /// Returns the output. Panics if the command failed.
     pub fn done(self) -> Output {
-        assert!(self.status.success(), "the command failed ({}): {}{}", self.status, self.text(), self.stderr);
+        assert!(self.status.success(), "the command failed ({}): {}{}", self.status, self.stderr, self.text());
         self
     }
 

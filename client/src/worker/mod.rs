@@ -98,7 +98,6 @@ impl Worker {
         config.first_bucket = None;
         config.connections.background = true;
         let stores = Arc::new(Stores::open(&config, &counters).await?);
-        health::watch(&stores, &config.volume, Watched::All);
         config.metadata = MetadataChoice::Primary;
         let (record, welcome) = loop {
             let asked = tokio::select! {
@@ -112,6 +111,7 @@ impl Worker {
             }
         };
         stores.follow_at(crate::session::link::rank(&welcome), record.clone()).await;
+        health::watch(&stores, &config.volume, Watched::All);
         let memory = task::CopyBudget::new(options.inflight_bytes, record.block_size);
         let bandwidth = options.bandwidth.map(|bytes| Arc::new(Bandwidth::new(bytes))).or(shared);
         let tasks = Arc::new(task::Tasks::new(&config.volume, record, stores, memory, bandwidth));

@@ -1,9 +1,12 @@
 //! The verdict follows the buckets (law 28): `lag --check` and `status` say what is wrong with them, and when it is over.
 
 use crate::lag::{console, get};
-use farshore_live::{MountSpec, World, WorldOptions, fuse, wait_for};
+use farshore_live::world::PRIMARY;
+use farshore_live::{MountSpec, World, WorldOptions, fuse, topology, wait_for};
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::ErrorKind;
+use std::net::TcpListener;
 use std::process::Command;
 use std::time::Duration;
 
@@ -99,4 +102,23 @@ fn assert_described(text: &str, one: &str) {
         |kind: &str| -> BTreeSet<&str> { text.lines().filter_map(|line| line.strip_prefix(kind)?.split(' ').next()).collect() };
     assert_eq!(names("# TYPE "), names("# HELP "));
     assert!(names("# TYPE ").contains(one), "{text}");
+}
+
+/// Such a bucket has no identity yet, so it would be reported as emptied as soon as the volume gets it.
+#[test]
+fn law_28_a_worker_does_not_judge_a_declared_bucket_that_the_volume_has_not_got_yet() {
+    let world = World::start_from(|| topology::without_mirror(WorldOptions { nodes: 1, ..WorldOptions::default() }));
+    let later = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, keys) = (later.local_addr().unwrap(), world.dir().join("secrets/us-east.json"));
+    let bucket = format!("bucket = {{ url = \"s3+http://{address}/later\", credentials = {{ file = {keys:?} }} }}");
+    world.edit_topology(|text| {
+        format!("{text}[region.later]\n{bucket}\nworkers_from = [\"{PRIMARY}\"]\n[volume.demo.targets.later]\n")
+    });
+    world.worker(PRIMARY);
+    wait_for("the worker's report on its own bucket", SOON, || {
+        let lag = world.cli(&["lag", "demo", "--json"]).json();
+        (lag["regions"][0]["bucket"]["state"] == "ok").then_some(())
+    });
+    later.set_nonblocking(true).unwrap();
+    assert_eq!(later.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 }

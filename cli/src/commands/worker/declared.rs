@@ -95,7 +95,7 @@ async fn change(name: &str, args: &Args, present: &Assignment) -> Assignment {
 async fn copy(part: &Deployment, region: &str, session_options: &str, options: &WorkerOptions, stopped: watch::Receiver<bool>) {
     let attempt = async || {
         let (volume, mut stop) = (part.volume(None).map_err(|error| error.what)?, stopped.clone());
-        // Until the volume has a primary, its buckets may lack their identities, and would be reported as emptied.
+        // A volume that has no primary yet is worth no warning.
         tokio::select! {
             primary = connect::primary(part, volume, Duration::MAX) => drop(primary.map_err(|error| error.what)?),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),

@@ -27,7 +27,8 @@ pub(crate) enum Watched {
     Failing,
 }
 
-/// Watches the buckets until `stores` is dropped.
+/// Watches the buckets until `stores` is dropped. It must have the volume's record, because the configuration may name a bucket that the
+/// volume gets only later, and that would seem emptied.
 pub(crate) fn watch(stores: &Arc<Stores>, volume: &str, watched: Watched) {
     tokio::spawn(run(Arc::downgrade(stores), BucketIdentity::object_of(volume), watched));
 }
