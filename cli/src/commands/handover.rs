@@ -284,7 +284,7 @@ async fn fence(FenceArgs { region, dry_run, common }: FenceArgs) -> Result<(), C
 fn print_whole(losses: &Losses) {
     print_json(&Whole {
         summary: losses.summary(),
-        lines: losses.with_zones(losses.operations()).collect(),
+        lines: losses.with_zones_and_names(losses.operations()).collect(),
         absent: losses.absent.as_deref(),
         changes: losses.changes(),
     });
@@ -308,7 +308,7 @@ async fn export(ExportArgs { epoch, outputs, common }: ExportArgs) -> Result<(),
         (true, true) => print_json(&losses.summary()),
         (true, false) => print_whole(&losses),
         (false, true) => print(&format!("{losses}{}", losses.advice(exported))),
-        (false, false) => losses.with_zones(losses.lines()).for_each(|line| print_json_line(&line)),
+        (false, false) => losses.with_zones_and_names(losses.lines()).for_each(|line| print_json_line(&line)),
     }
     if exported == Exported::Doubtful {
         let fix = "keep the manifest, and repeat the command when all buckets answer and this machine has their credentials";

@@ -110,7 +110,7 @@ impl Losses {
     }
 
     /// Adds the zones and the further names to all of [`Losses::operations`] or of [`Losses::lines`].
-    pub fn with_zones<'a>(&'a self, lines: impl Iterator<Item = Line<'a>>) -> impl Iterator<Item = ZonedLine<'a>> {
+    pub fn with_zones_and_names<'a>(&'a self, lines: impl Iterator<Item = Line<'a>>) -> impl Iterator<Item = ZonedLine<'a>> {
         let (mut zones, mut operations) = (self.zones.iter().map(|zone| zone.0), self.manifest.operations.iter());
         lines.map(move |line| {
             let op = if matches!(line, Line::Operation { .. }) { operations.next() } else { None };

@@ -32,7 +32,7 @@ impl Receipts {
     pub fn add(&self, losses: &Losses) -> io::Result<()> {
         let mut all = self.read();
         all.extend(files(&losses.manifest).map(|chunks| line(&chunks[0])));
-        fs::write(&self.0, String::from_iter(all))
+        farshore_disk::write_durably(&self.0, String::from_iter(all).as_bytes(), 0o600)
     }
 
     /// The first chunk of each lost file that has content and no receipt.
