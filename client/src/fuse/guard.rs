@@ -2,7 +2,8 @@
 //!
 //! The kernel checks a path against the modes, owners, ACLs and names in its cache, and only then asks the mount. So before an answer shows
 //! an entry, the mount makes sure that it knows the present access of the directories on the way. That takes no query while the cluster
-//! reports their changes. Another zone's reports have no order with the answer, so that zone is asked if the entry is new. Once an access has changed, the kernel must drop it, and the mount checks each thread's next request itself.
+//! reports their changes. Another zone's reports have no order with the answer, so that zone is asked if the entry is new.
+//! Once an access has changed, the kernel must drop it, and the mount checks each thread's next request itself.
 //!
 //! A request that fails this check, or has come by a name from a time when its caller was kept out, gets ESTALE. The kernel then looks the whole path up again,
 //! and decides. It does that only once, so a caller who has always been admitted must never be refused.
@@ -89,6 +90,10 @@ impl Shared {
         self.kernel.access.owner(ino).filter(|owner| !visitor.is_root() && visitor.ids.is_some_and(|(uid, _)| uid == *owner))
     }
 
+    fn is_same_zone(&self, one: Ino, other: Ino) -> bool {
+        self.volume.zone_of(one) == self.volume.zone_of(other)
+    }
+
     fn way(&self, ino: Ino, since: Stamp) -> Vec<Step> {
         self.kernel.access.way(ino, (&self.kernel.changes, since))
     }
@@ -101,7 +106,7 @@ impl Shared {
         found: fn(&T) -> Vec<&Attr>,
     ) -> Result<T, Errno> {
         let (since, volume) = (self.kernel.changes.stamp(), &self.volume);
-        let is_beside = |ino: Ino| volume.zone_of(ino) == volume.zone_of(directory);
+        let is_beside = |ino: Ino| self.is_same_zone(ino, directory);
         // These questions travel together with the query, and the cluster then reports changes again.
         let unreported =
             self.refresh(directory, self.way(directory, since), |step| !step.is_reported && is_beside(step.directory));
@@ -144,7 +149,7 @@ impl Shared {
     async fn ask_access(&self, step: Step, below: Ino) -> Result<(), Errno> {
         let (order, asked) = (&self.kernel.changes, self.kernel.changes.stamp());
         let learnt = async {
-            let attr = match self.volume.zone_of(step.directory) == self.volume.zone_of(below) {
+            let attr = match self.is_same_zone(step.directory, below) {
                 true => self.volume.getattr(step.directory).await?,
                 false => self.volume.getattr_uncached(step.directory).await?,
             };
