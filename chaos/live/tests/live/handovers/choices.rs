@@ -141,9 +141,10 @@ fn law_42_a_mirror_whose_zones_cannot_agree_is_not_called_promotable() {
     world.start_region(MIRROR);
 
     let preview = || run(&world, MIRROR, "failover demo --to eu-west --dry-run --force");
-    let preview = wait_until("the dry run to know", preview, |preview| preview["metadata"]["possible"] == false);
+    let knows = |preview: &Value| preview["metadata"]["why_not"].to_string().contains("one of its zones has lost entries");
+    let preview = wait_until("the dry run to know", preview, knows);
     let why = preview["metadata"]["why_not"].as_str().unwrap();
-    assert!(why.contains("one of its zones has lost entries") && preview["data"]["possible"] == false, "{preview}");
+    assert!(preview["metadata"]["possible"] == false && preview["data"]["possible"] == false, "{preview}");
     assert!(refused(&world, &format!("{FAILOVER} --force"), 1).contains(why));
     let lag = world.operate(MIRROR, "lag demo").text();
     assert!(lag.contains(&format!("eu-west could not go on: {why}")), "{lag}");

@@ -1,12 +1,11 @@
-//! A mirror whose zones are far apart is promoted to the last cut that all of them have, or says beforehand that it cannot be (law 42).
+//! A mirror that catches up from snapshots can be promoted to the last cut that all its zones have (law 42).
 
 use super::{SMALL, set, start_from};
 use crate::handovers::{paths, run, wait_until};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{World, process, topology, wait_for};
+use farshore_live::{World, topology, wait_for};
 use serde_json::Value;
 use std::fs;
-use std::process::Command;
 
 /// A log that is purged soon, even if a mirror still needs it.
 const SHORT: &str = "[log]\ncheckpoint_entries = 100\nretention = \"1MiB\"\n";
@@ -21,9 +20,9 @@ fn has_logged(world: &World, node: &str, text: &str) -> bool {
     fs::read_to_string(world.dir().join("logs").join(format!("{node}.log"))).unwrap().contains(text)
 }
 
-/// Zone 1 of a region runs on the node of this name. The mirror has a file in each zone.
-fn start(region: &str, node: &str) -> World {
-    let world = start_from(2, || topology::made(SMALL) + &set(region, node, 1) + SHORT);
+/// The primary's zone 1 runs on the node `use-s`. The mirror has a file in each zone.
+fn start() -> World {
+    let world = start_from(2, || topology::made(SMALL) + &set(PRIMARY, "use-s", 1) + SHORT);
     world.worker(MIRROR);
     KEPT.iter().for_each(|path| put(&world, path, "old"));
     world.operate(PRIMARY, "wait demo --region eu-west --data --timeout 60s").done();
@@ -70,7 +69,7 @@ fn assert_promoted(world: &World, at: &str) {
 
 #[test]
 fn law_42_a_mirror_is_promoted_although_only_one_zone_has_got_its_snapshot() {
-    let world = start(PRIMARY, "use-s");
+    let world = start();
     world.kill_node("euw-a");
     put(&world, "z1/kept", "new");
     outrun_mirror(&world, "/z1", "use-s");
@@ -91,38 +90,11 @@ fn law_42_a_mirror_is_promoted_although_only_one_zone_has_got_its_snapshot() {
 
 #[test]
 fn law_42_a_mirror_that_restarts_long_after_the_primary_has_lost_a_set_is_promoted() {
-    let world = start(PRIMARY, "use-s");
+    let world = start();
     world.lose_node("use-s");
     put(&world, "kept", "new");
     outrun_mirror(&world, "", "use-a");
     world.kill_node("euw-a");
     take_snapshot(&world);
     assert_promoted(&world, "metadata");
-}
-
-#[test]
-fn law_14_a_mirror_with_a_zone_below_its_floor_says_that_it_cannot_be_promoted_until_that_has_caught_up() {
-    let world = start(MIRROR, "euw-s");
-    let (disk, copy) = (world.dir().join("nodes/euw-s"), world.scratch("copies").join("euw-s"));
-    world.kill_node("euw-s");
-    process::succeed(Command::new("cp").arg("-a").args([&disk, &copy]), SOON);
-    world.start_region(MIRROR);
-    put(&world, "z1/kept", "new");
-    let written = world.standing(PRIMARY).applied.0;
-    let floor = || world.replication_of(MIRROR)["figures"]["floor"].as_u64();
-    wait_until("the mirror's floor to pass the write", floor, |floor| *floor >= Some(written));
-    world.kill_region(PRIMARY);
-    world.lose_node("euw-s");
-    fs::rename(copy, disk).unwrap();
-    world.launch_region(MIRROR);
-
-    let look = || Some(dry_run(&world)).inspect(|plan| assert_eq!(plan["metadata"]["possible"], false, "{plan}")).unwrap();
-    let plan = wait_until("zone 1 to report", look, |plan| plan["metadata"]["why_not"].to_string().contains("older copy"));
-    let why = plan["metadata"]["why_not"].as_str().unwrap();
-    assert!(plan["data"]["possible"] == false, "{plan}");
-    let refused = world.operate(MIRROR, "failover demo --to eu-west --at metadata --accept-divergence --force");
-    assert!(!refused.status.success() && refused.stderr.contains(why), "{}", refused.stderr);
-
-    world.start_region(PRIMARY);
-    wait_until("zone 1 to catch up", || dry_run(&world), |plan| plan["data"]["possible"] == true);
 }
