@@ -187,7 +187,7 @@ pub fn empty_trash(stage: &mut Stage) {
 }
 
 fn clean_up(stage: &mut Stage) {
-    stage.site.expect(stage.random.pick::<&str>(&["gc demo --delete", "heal demo", "fsck demo --repair"]));
+    stage.site.expect(stage.random.pick::<&str>(&["gc demo --delete", "heal demo", "fsck demo --repair", "scrub demo"]));
 }
 
 fn change_schedule(stage: &mut Stage) {

@@ -46,6 +46,7 @@ pub const DRAWN: &[&str] = &[
     "replication status",
     "restore",
     "rm",
+    "scrub",
     "session evict",
     "session list",
     "snapshot create",

@@ -80,6 +80,7 @@ pub fn topology(features: &Features, outside: &Path) -> String {
     text = text.replace(topology::NO_WORKER, if has(Feature::DeclaredWorkers) { "" } else { topology::NO_WORKER });
     text += if has(Feature::Trash) { "" } else { "trash_days = 0\n" };
     text += if has(Feature::Compression) { "compression = \"zstd\"\n" } else { "compression = \"none\"\n" };
+    text += "scrub = { every = \"20s\", bandwidth = \"1MiB/s\" }\n";
     text += &when(Feature::Zones, "zones = 3");
     text += &when(Feature::Packing, "packing = true");
     text += &when(Feature::Encryption, &format!("encryption = {{ key = {{ file = {key:?} }} }}"));
