@@ -2,7 +2,7 @@
 //! the order of its Raft log. They are never mirrored (law 2).
 
 use crate::floors::{self, Floor};
-use crate::fullsync::state::{self as fullsync, Finding};
+use crate::fullsync::state::{self as fullsync, Finding, FindingKind};
 use crate::ledger::Ledger;
 use crate::ledger::counters::Class;
 use crate::ledger::damage::{DamageKind, damage};
@@ -117,7 +117,7 @@ pub enum LocalOp {
 }
 
 /// The version from which on a ledger tells archived blocks from missing ones.
-const ARCHIVED_SINCE: u32 = 4;
+pub(crate) const ARCHIVED_SINCE: u32 = 4;
 
 impl LocalOp {
     /// The entry for a state machine of this version, in which an archived block may count as a missing one (law 4).
@@ -152,7 +152,7 @@ impl LocalOp {
         match self {
             LocalOp::Failing { reason: Reason::Archived, .. } => ARCHIVED_SINCE,
             LocalOp::FullSyncFindings { findings, .. } if findings.iter().any(|it| matches!(it, Finding::Archived(_))) => {
-                ARCHIVED_SINCE
+                FindingKind::Archived.since()
             }
             LocalOp::LackingFailover(_) => floors::LACKING_FAILOVER_SINCE,
             LocalOp::Completions(_)

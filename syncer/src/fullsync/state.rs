@@ -37,8 +37,18 @@ pub enum FindingKind {
     Unknown,
     /// An object whose name is not a block's.
     Foreign,
-    /// A live block that is not owed, and whose object is in an archive. From version 4 on.
+    /// A live block that is not owed, and whose object is in an archive.
     Archived,
+}
+
+impl FindingKind {
+    /// The version of the state machine that introduced this kind (law 4).
+    pub(crate) fn since(self) -> u32 {
+        match self {
+            FindingKind::Archived => crate::local::ARCHIVED_SINCE,
+            _ => 1,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
