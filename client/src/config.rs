@@ -7,6 +7,7 @@ use farshore_wire::tls::Identity;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::SocketAddr;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,6 +97,17 @@ pub enum FreeSpace {
     Share(f64),
 }
 
+/// Limits on a client's traffic with the buckets. The default limits nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TransferLimits {
+    /// Most blocks of written and of merged data that are uploaded at once. The copies of the client's worker do not count.
+    pub uploads: Option<NonZeroU32>,
+    /// Bytes a second to all buckets together, including the copies of the client's worker.
+    pub upload_rate: Option<NonZeroU64>,
+    /// Bytes a second from all buckets together, including the copies of the client's worker.
+    pub download_rate: Option<NonZeroU64>,
+}
+
 /// Configuration of a client.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
@@ -118,6 +130,7 @@ pub struct ClientConfig {
     pub keys: Arc<dyn KeySource>,
     /// How connections to buckets behave.
     pub connections: Connections,
+    pub limits: TransferLimits,
     /// Directories in which blocks are cached on disk. Without any, blocks are cached in memory only.
     pub cache_dirs: Vec<PathBuf>,
     /// Bound of the disk cache in bytes; 0: no disk cache. Each directory has an equal part of it.
@@ -151,6 +164,9 @@ pub struct ClientConfig {
     pub key_is_optional: bool,
     /// The cache group that the client takes part in.
     pub cache_group: Option<CacheGroupOptions>,
+    /// A new client first commits the journals that others have left in its directories, which can take long. While they move, it calls
+    /// this about once a second.
+    pub on_progress: fn(),
 }
 
 impl ClientConfig {
@@ -175,6 +191,7 @@ impl ClientConfig {
             first_bucket: None,
             keys: Arc::new(NoKeys),
             connections: Connections::default(),
+            limits: TransferLimits::default(),
             cache_dirs: vec![],
             cache_size: DEFAULT_CACHE_SIZE,
             cache_free: DEFAULT_CACHE_FREE,
@@ -191,6 +208,7 @@ impl ClientConfig {
             encryption_key: None,
             key_is_optional: false,
             cache_group: None,
+            on_progress: || (),
         }
     }
 

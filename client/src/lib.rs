@@ -88,10 +88,9 @@ mod volume;
 mod warmup;
 mod worker;
 
-pub use buckets::limits::TransferLimits;
 pub use config::{
     CacheGroupOptions, ClientConfig, ClusterEndpoints, Consistency, DEFAULT_CALL_TIMEOUT, Durable, FreeSpace, HARD, KeySource,
-    MetadataChoice, RegionBucket,
+    MetadataChoice, RegionBucket, TransferLimits,
 };
 pub use connecting::{AccessError, ConnectOptions, connect};
 pub use counters::{Counters, describe_metrics};
@@ -108,9 +107,7 @@ pub use timer::Timed;
 #[doc(hidden)]
 pub use user::process_owner;
 pub use volume::read::imported;
-pub use volume::write::staging::{
-    Export, Exported, JournalListing, StagedListing, export_staged, export_staged_with, list_journals, list_staged,
-};
+pub use volume::write::staging::{Export, Exported, JournalListing, StagedListing, export_staged, list_journals, list_staged};
 pub use volume::write::writeback::rules as writeback;
 pub use volume::{
     ATTRIBUTE_TTL, FileHandle, OpenFlags, READ_MAX, ReadBuffer, ReadData, Reading, Recovered, SetAttr, StatFs, Volume,

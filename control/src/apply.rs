@@ -81,7 +81,7 @@ impl Deployment {
     pub async fn apply(&self, options: &ApplyOptions) -> Result<Applied, Error> {
         let mut deployment = self.clone();
         if hosts::adopt(&mut deployment).await? {
-            return Change::plan(deployment, options.clone()).await?.make().await;
+            return Change::plan(deployment, options.clone(), None).await?.make().await;
         }
         options.preflight.run(&deployment, &deployment.regions(None)?, &[]).await?;
         hosts::bootstrap(&deployment).await?;
@@ -100,15 +100,10 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// Finds the steps, and checks all that they depend on. Changes nothing.
+    /// Finds the steps, and checks all that they depend on. Changes nothing. A command that adds zones passes the plan to which the
+    /// operator has `agreed`.
     #[boxed]
-    pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
-        Change::plan_with(deployment, options, None).await
-    }
-
-    /// The same for a command that adds zones, to whose plan the operator has agreed.
-    #[boxed]
-    pub async fn plan_with(deployment: Deployment, options: ApplyOptions, agreed: Option<&ZonesChange>) -> Result<Change, Error> {
+    pub async fn plan(deployment: Deployment, options: ApplyOptions, agreed: Option<&ZonesChange>) -> Result<Change, Error> {
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
         let difference = Difference { agreed: agreed.cloned(), ..Difference::of(deployment, &options.lost).await? };
         difference.check(&options).await?;

@@ -203,7 +203,12 @@ async fn discover(
 /// Connects; the error says what to look at.
 #[boxed]
 pub async fn connect(context: &Context, config: ClientConfig) -> Result<Arc<Volume>, Error> {
-    connect_with(context, config, farshore_client::TransferLimits::default()).await
+    let wait = context.wait(format!("a session with the cluster of {}", config.volume), config.call_timeout);
+    wait.noting(Volume::connect(config)).await.map_err(|error| match error {
+        ConnectError::Key { volume, source } => Error::invalid(format!("{volume}: {}", source.what), source.fix),
+        error @ ConnectError::CacheGroup { .. } => Error::refused(error.to_string(), ""),
+        error => Error::unavailable(error.to_string(), crate::error::IS_IT_UP),
+    })
 }
 
 /// Connects a client that changes only metadata. It needs no key, and does no work in the background.
@@ -211,31 +216,6 @@ pub async fn connect(context: &Context, config: ClientConfig) -> Result<Arc<Volu
 pub async fn for_metadata(deployment: &Deployment, volume: &VolumeSpec) -> Result<Arc<Volume>, Error> {
     let config = without_key(config(deployment, volume, &ClientOptions::default()).await?);
     connect(&deployment.context, ClientConfig { background_jobs: false, ..config }).await
-}
-
-/// As [`connect`], with limits on the traffic with the buckets.
-pub async fn connect_with(
-    context: &Context,
-    config: ClientConfig,
-    limits: farshore_client::TransferLimits,
-) -> Result<Arc<Volume>, Error> {
-    connect_reporting(context, config, limits, &|| ()).await
-}
-
-/// As [`connect_with`]. `on_progress` is that of [`Volume::connect_reporting`].
-#[boxed]
-pub async fn connect_reporting(
-    context: &Context,
-    config: ClientConfig,
-    limits: farshore_client::TransferLimits,
-    on_progress: &(dyn Fn() + Sync),
-) -> Result<Arc<Volume>, Error> {
-    let wait = context.wait(format!("a session with the cluster of {}", config.volume), config.call_timeout);
-    wait.noting(Volume::connect_reporting(config, limits, on_progress)).await.map_err(|error| match error {
-        ConnectError::Key { volume, source } => Error::invalid(format!("{volume}: {}", source.what), source.fix),
-        error @ ConnectError::CacheGroup { .. } => Error::refused(error.to_string(), ""),
-        error => Error::unavailable(error.to_string(), crate::error::IS_IT_UP),
-    })
 }
 
 impl ClientOptions {

@@ -269,7 +269,7 @@ impl RegionRequest {
         let options = ApplyOptions { lost: vec![], destroyed, wait: self.wait, preflight: self.preflight };
         let mut declared = before.clone();
         declared.topology = topology;
-        let mut change = Change::plan(declared, options).await?;
+        let mut change = Change::plan(declared, options, None).await?;
         change.subject = Some(volume.name.clone());
         let heir = if let RegionEdit::RemoveTarget { hand_to } = &self.edit { hand_to.as_deref() } else { None };
         let is_asked_for = |step: &Step| match step {

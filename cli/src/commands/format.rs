@@ -45,28 +45,23 @@ fn compression(name: &str) -> Result<Compression, &'static str> {
     Compression::named(name).ok_or("write none, lz4 or zstd")
 }
 
-impl Args {
-    fn blocks(&self) -> BlockOptions {
-        BlockOptions { compression: self.compress, encryption_key: self.encrypt_rsa_key.clone() }
-    }
-}
-
 pub async fn run(args: Args) -> Done {
     let Args { founding, world, volume, json, .. } = &args;
     let new = NewVolume {
         name: volume.clone(),
         primary: args.primary.clone(),
         mirrors: args.mirror.clone(),
+        blocks: BlockOptions { compression: args.compress, encryption_key: args.encrypt_rsa_key.clone() },
         preflight: args.preflight.get(),
     };
     let founding = Founding::of(&new, founding, world, *json);
     let location = if args.founding.bucket.is_some() || args.founding.listen.is_some() {
-        founding.run(None, &|topology| Ok((args.blocks().declared(topology, volume)?, None))).await?
+        founding.run(None, &|topology| Ok((new.blocks.declared(topology, volume)?, None))).await?
     } else {
         args.founding.credentials.check_unused()?;
         world.location_for(*json)
     };
-    let made = Box::pin(in_deployment(&new, &args.blocks(), &location)).await?;
+    let made = Box::pin(in_deployment(&new, &location)).await?;
     if args.json {
         print_json(&made);
     } else {
@@ -76,10 +71,10 @@ pub async fn run(args: Args) -> Done {
     Ok(EXIT_DONE)
 }
 
-async fn in_deployment(new: &NewVolume, blocks: &BlockOptions, location: &Location) -> Result<VolumeRecord, CliError> {
+async fn in_deployment(new: &NewVolume, location: &Location) -> Result<VolumeRecord, CliError> {
     let deployment = match location.running()? {
         running if running.topology.volumes().len() == 1 && running.topology.volume(&new.name).is_some() => running,
         _ => location.declared()?,
     };
-    Ok(deployment.add_volume_with(new, blocks).await?)
+    Ok(deployment.add_volume(new).await?)
 }

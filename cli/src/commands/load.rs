@@ -101,7 +101,13 @@ fn format(name: &str) -> Result<DumpFormat, &'static str> {
 
 pub async fn load(args: LoadArgs) -> Done {
     let options = LoadOptions {
-        volume: NewVolume { name: args.volume, primary: args.primary, mirrors: args.mirror, preflight: args.preflight.get() },
+        volume: NewVolume {
+            name: args.volume,
+            primary: args.primary,
+            mirrors: args.mirror,
+            preflight: args.preflight.get(),
+            ..NewVolume::default()
+        },
         dump: args.dump,
         is_stopped: args.confirm_stopped,
         drops_unsupported: args.drop_unsupported,

@@ -6,9 +6,7 @@ use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::render;
-use farshore_client::{
-    Export, Exported, FsError, JournalListing, Recovered, Volume, export_staged_with, list_journals, list_staged,
-};
+use farshore_client::{Export, Exported, FsError, JournalListing, Recovered, Volume, export_staged, list_journals, list_staged};
 use farshore_control::Deployment;
 use farshore_control::connect::{self, ClientOptions};
 use farshore_control::journals::{self, RUNBOOK};
@@ -193,7 +191,7 @@ fn shown(path: &Path) -> String {
 
 fn export(directory: &Path, to: &Path, key: &KeyArgs) -> Done {
     let key = key.file().or_else(|| std::env::var_os(KEY_VARIABLE).map(KeyFile::new));
-    let Export { files, skipped } = export_staged_with(directory, to, key.as_ref()).map_err(|error| {
+    let Export { files, skipped } = export_staged(directory, to, key.as_ref()).map_err(|error| {
         let what = format!("cannot export from {} to {}: {error}", directory.display(), to.display());
         CliError::failed(what, "name a new directory, as the user of the mounts")
     })?;

@@ -1,21 +1,10 @@
 //! The user's limits on one client's traffic with all buckets together. They lie above the adaptive limits of [`super::concurrency`].
 
+use crate::config::TransferLimits;
 use farshore_objects::{Bandwidth, Transfer};
-use std::num::{NonZeroU32, NonZeroU64};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
-
-/// Limits on a client's traffic with the buckets, for [`Volume::connect_with`](crate::Volume::connect_with). The default limits nothing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TransferLimits {
-    /// Most blocks of written and of merged data that are uploaded at once. The copies of the client's worker do not count.
-    pub uploads: Option<NonZeroU32>,
-    /// Bytes a second to all buckets together, including the copies of the client's worker.
-    pub upload_rate: Option<NonZeroU64>,
-    /// Bytes a second from all buckets together, including the copies of the client's worker.
-    pub download_rate: Option<NonZeroU64>,
-}
 
 /// Enforces [`TransferLimits`]. Clones share the limits.
 #[derive(Clone, Debug, Default)]

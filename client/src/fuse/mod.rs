@@ -85,7 +85,7 @@ pub use flags::MountFlags;
 pub use kernel::{
     MountLine, UnmountError, is_dead, is_mounted, mount_on, mount_point, mounts_of, our_mounts, remount, unmount_dir,
 };
-pub use mount::{MountError, MountOptions, Mounted, mount, mount_configured, mount_with};
+pub use mount::{MountError, MountOptions, Mounted, mount, mount_configured};
 pub use settings::{AtimeMode, MountSettings};
 pub use takeover::{TakeoverError, take_over};
 

@@ -122,15 +122,10 @@ pub struct Mounted {
 
 /// Mounts a volume on a directory and serves it on the current tokio runtime.
 pub fn mount(volume: Arc<Volume>, dir: &Path, options: MountOptions) -> Result<Mounted, MountError> {
-    mount_with(volume, dir, options, MountFlags::default())
+    mount_configured(volume, dir, options, MountFlags::default(), MountSettings::default())
 }
 
-/// As [`mount`], with other flags than the default ones.
-pub fn mount_with(volume: Arc<Volume>, dir: &Path, options: MountOptions, flags: MountFlags) -> Result<Mounted, MountError> {
-    mount_configured(volume, dir, options, flags, MountSettings::default())
-}
-
-/// As [`mount_with`], with other settings than the default ones.
+/// As [`mount`], with other flags and settings than the default ones.
 pub fn mount_configured(
     volume: Arc<Volume>,
     dir: &Path,

@@ -12,7 +12,7 @@ use super::write::staging::stall_monitor::StallMonitor;
 use super::write::staging::{self, Staging};
 use super::write::{flusher, home, merging, writeback};
 use crate::buckets::health::{self, Watched};
-use crate::buckets::limits::{Limiter, TransferLimits};
+use crate::buckets::limits::Limiter;
 use crate::buckets::stores::Stores;
 use crate::config::{ClientConfig, DEFAULT_CALL_TIMEOUT, Durable, MetadataChoice};
 use crate::counters::Counters;
@@ -61,14 +61,10 @@ impl Background {
     }
 }
 
-pub(super) async fn connect(
-    mut config: ClientConfig,
-    limits: TransferLimits,
-    on_progress: &(dyn Fn() + Sync),
-) -> Result<Arc<Volume>, ConnectError> {
+pub(super) async fn connect(mut config: ClientConfig) -> Result<Arc<Volume>, ConnectError> {
     let began = Instant::now();
     let counters = Arc::new(Counters::new(&config.region));
-    let stores = Arc::new(Stores::open(&config, &counters).await?.limited(Limiter::new(limits)));
+    let stores = Arc::new(Stores::open(&config, &counters).await?.limited(Limiter::new(config.limits)));
     let nodes = config.session_nodes();
     let timeout = config.call_timeout.min(DEFAULT_CALL_TIMEOUT);
     let (record, welcome) = session::fetch_record(&config, timeout).await?;
@@ -165,7 +161,7 @@ pub(super) async fn connect(
     let volume = Arc::new(volume);
     tokio::select! {
         () = recover_left(&volume) => {}
-        () = report_progress(&volume, on_progress) => {}
+        () = report_progress(&volume) => {}
     }
     if volume.config.background_jobs && !volume.is_read_only() {
         volume.background.add(|stopped| merging::run(Arc::downgrade(&volume), stopped));
@@ -276,12 +272,12 @@ async fn recover_left(volume: &Arc<Volume>) {
     }
 }
 
-/// Calls `on_progress` after each interval in which an upload or a commit has succeeded. Never returns.
-async fn report_progress(volume: &Volume, on_progress: &(dyn Fn() + Sync)) {
+/// Calls [`ClientConfig::on_progress`] after each interval in which an upload or a commit has succeeded. Never returns.
+async fn report_progress(volume: &Volume) {
     loop {
         tokio::time::sleep(PROGRESS_EVERY).await;
         if volume.uploads.progress.still_for() < PROGRESS_EVERY {
-            on_progress();
+            (volume.config.on_progress)();
         }
     }
 }

@@ -43,7 +43,6 @@ pub use read::content::READ_MAX;
 pub(crate) use takeover::{Adoption, VolumeState};
 pub use write::staging::recover::Recovered;
 
-use crate::buckets::limits::TransferLimits;
 use crate::config::ClientConfig;
 use crate::counters::Counters;
 use crate::error::{ConnectError, FsError};
@@ -92,24 +91,7 @@ impl Volume {
     /// Opens the buckets, checks their identity (law 12) and starts a session with the leader.
     #[boxed]
     pub async fn connect(config: ClientConfig) -> Result<Arc<Volume>, ConnectError> {
-        Volume::connect_with(config, TransferLimits::default()).await
-    }
-
-    /// As [`Volume::connect`], with limits on the traffic with the buckets.
-    #[boxed]
-    pub async fn connect_with(config: ClientConfig, limits: TransferLimits) -> Result<Arc<Volume>, ConnectError> {
-        Volume::connect_reporting(config, limits, &|| ()).await
-    }
-
-    /// As [`Volume::connect_with`]. A new client first commits the journals that others have left in its directories, which can take
-    /// long. While they move, it calls `on_progress` about once a second.
-    #[boxed]
-    pub async fn connect_reporting(
-        config: ClientConfig,
-        limits: TransferLimits,
-        on_progress: &(dyn Fn() + Sync),
-    ) -> Result<Arc<Volume>, ConnectError> {
-        connect::connect(config, limits, on_progress).await
+        connect::connect(config).await
     }
 
     /// The settings that `format` has fixed for this volume.

@@ -126,7 +126,7 @@ async fn law_9_what_a_stale_session_has_written_is_kept_and_reaches_no_file() {
     until("the report and a free buffer", || !state.staged().is_empty() && volume.buffered_bytes() == 0).await;
     volume.shutdown().await.unwrap();
     assert_eq!(list_staged(&world.cache_dir()).unwrap()[0].path.as_deref(), Some("/a"));
-    let exported = export_staged(&world.cache_dir(), &world.path("export")).unwrap();
+    let exported = export_staged(&world.cache_dir(), &world.path("export"), None).unwrap();
     assert_eq!(std::fs::read(&exported.files[0].file).unwrap(), b"\0\0stranded");
     let next = world.client("us-east").await;
     assert_eq!(next.upload_staged(&world.cache_dir()).await.unwrap().conflicts.len(), 1);

@@ -2,7 +2,7 @@
 
 use crate::server::BLOCK;
 use crate::world::*;
-use farshore_client::{TransferLimits, Volume};
+use farshore_client::Volume;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -14,9 +14,9 @@ const MOMENT: Duration = Duration::from_millis(300);
 async fn law_27_uploads_keep_to_their_number_and_their_rate() {
     for most in [NonZeroU32::new(1), None] {
         let world = World::start().await;
-        let mut limits = TransferLimits::default();
-        (limits.uploads, limits.upload_rate) = (most, NonZeroU64::new(1));
-        let volume = Volume::connect_with(world.config("us-east"), limits).await.unwrap();
+        let mut config = world.config("us-east");
+        (config.limits.uploads, config.limits.upload_rate) = (most, NonZeroU64::new(1));
+        let volume = Volume::connect(config).await.unwrap();
         let file = create(&volume, "file").await;
         volume.write(&file, 0, pattern(1, 8 * BLOCK as usize).into()).await.unwrap();
         let begun = || volume.counters().bucket_puts();
@@ -30,9 +30,9 @@ async fn law_27_uploads_keep_to_their_number_and_their_rate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_27_downloads_keep_to_their_rate_and_do_not_slow_uploads() {
     let world = World::start().await;
-    let mut limits = TransferLimits::default();
-    limits.download_rate = NonZeroU64::new(1);
-    let limited = Volume::connect_with(world.config("us-east"), limits).await.unwrap();
+    let mut config = world.config("us-east");
+    config.limits.download_rate = NonZeroU64::new(1);
+    let limited = Volume::connect(config).await.unwrap();
     let (free, data) = (world.client("us-east").await, pattern(2, 4 * BLOCK as usize));
     write_all(&limited, "theirs", &data).await;
     assert_eq!(read_all(&free, "theirs").await, data);

@@ -39,6 +39,7 @@ const BLOCK_GONE: &str = "the block was lost, or was deleted since the dump afte
 #[derive(Clone, Debug, Default)]
 pub struct LoadOptions {
     /// The new volume. The bucket of its primary's region has the blocks of JuiceFS, or gets those of a volume of Farshore.
+    /// The dump decides its compression and its encryption.
     pub volume: NewVolume,
     pub dump: PathBuf,
     /// The operator's word that JuiceFS's clients were stopped before the dump, and stay so.
@@ -72,7 +73,7 @@ impl fmt::Display for Loaded {
 pub async fn load(deployment: &Deployment, options: &LoadOptions) -> Result<Loaded> {
     let (name, context) = (&options.volume.name, deployment.context.clone());
     // Refuses a wrong name or region at once.
-    deployment.with_new_volume(&options.volume, &Default::default())?;
+    deployment.with_new_volume(&options.volume)?;
     let (path, drops) = (options.dump.clone(), options.drops_unsupported);
     let id = blocking(move || fingerprint(&path, drops, &context)).await?;
     let (mut existing, state) = existing(deployment, name, id).await?.unzip();

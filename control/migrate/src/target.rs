@@ -7,7 +7,7 @@ use crate::primary::{Primary, out_of_place};
 use farshore_codec::Codec;
 use farshore_control::deployment::rewritten;
 use farshore_control::keys::{KEY_VARIABLE, KeyFile};
-use farshore_control::volumes::BlockOptions;
+use farshore_control::volumes::{BlockOptions, NewVolume};
 use farshore_control::{Deployment, Error};
 use farshore_types::topology::Topology;
 use farshore_types::{Compression, Keyring};
@@ -122,7 +122,7 @@ fn declared(deployment: &Deployment, options: &LoadOptions, settings: &Settings,
     let name = options.volume.name.as_str();
     let Some(spec) = deployment.topology.volume(name) else {
         let blocks = BlockOptions { compression: settings.compression, encryption_key: key };
-        return with_settings(&deployment.with_new_volume(&options.volume, &blocks)?, name, settings);
+        return with_settings(&deployment.with_new_volume(&NewVolume { blocks, ..options.volume.clone() })?, name, settings);
     };
     if (spec.block_size, spec.encryption.is_some()) != (settings.block_size, settings.is_encrypted) {
         let what = format!("the topology declares {name} with another block size or encryption than the dump has");
@@ -131,7 +131,7 @@ fn declared(deployment: &Deployment, options: &LoadOptions, settings: &Settings,
     if spec.trash_days < settings.trash_days {
         deployment.context.note(&format!("{name} keeps its trash for fewer days than the dumped volume: {}", spec.trash_days));
     }
-    deployment.with_new_volume(&options.volume, &BlockOptions::default())
+    deployment.with_new_volume(&options.volume)
 }
 
 /// The keyring of a volume that exists, if an earlier run has made it for this kind of dump.

@@ -137,7 +137,7 @@ mod tests {
         let nowhere = deployment.volume(Some("dem")).unwrap_err();
         assert!(nowhere.what.starts_with("no deployment") && !nowhere.fix.contains("demo"), "{nowhere}");
         let new = crate::volumes::NewVolume { name: "dem".to_owned(), ..Default::default() };
-        assert_eq!(deployment.with_new_volume(&new, &Default::default()).unwrap_err().what, nowhere.what);
+        assert_eq!(deployment.with_new_volume(&new).unwrap_err().what, nowhere.what);
         Record::draw(&deployment.topology, Default::default).save(&deployment.dir).unwrap();
         assert!(deployment.volume(Some("dem")).unwrap_err().fix.contains("\"demo\""));
         assert!(deployment.region("us-eats").unwrap_err().fix.contains("us-east"));

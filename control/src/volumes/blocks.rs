@@ -8,7 +8,7 @@ use farshore_types::topology::Topology;
 use std::path::PathBuf;
 use toml_edit::{InlineTable, value};
 
-/// The default declares nothing.
+/// The compression and the encryption of a new volume. The default declares neither.
 #[derive(Clone, Debug, Default)]
 pub struct BlockOptions {
     pub compression: Compression,

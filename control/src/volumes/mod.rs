@@ -29,6 +29,7 @@ pub struct NewVolume {
     /// The region that is its first primary. It may be `None` if only one region has nodes.
     pub primary: Option<String>,
     pub mirrors: Vec<String>,
+    pub blocks: BlockOptions,
     pub preflight: Preflight,
 }
 
@@ -95,26 +96,20 @@ impl Deployment {
     /// The other volumes go on meanwhile. It can be repeated. Returns the volume's record.
     #[boxed]
     pub async fn add_volume(&self, new: &NewVolume) -> Result<VolumeRecord, Error> {
-        self.add_volume_with(new, &BlockOptions::default()).await
+        self.add_volume_as(new, self.with_new_volume(new)?, None).await
     }
 
-    /// As [`Deployment::add_volume`], for a volume that is compressed or encrypted.
-    #[boxed]
-    pub async fn add_volume_with(&self, new: &NewVolume, blocks: &BlockOptions) -> Result<VolumeRecord, Error> {
-        self.add_volume_as(new, self.with_new_volume(new, blocks)?, None).await
-    }
-
-    /// The topology that [`Deployment::add_volume_with`] would declare.
+    /// The topology that [`Deployment::add_volume`] would declare.
     #[doc(hidden)]
-    pub fn with_new_volume(&self, new: &NewVolume, blocks: &BlockOptions) -> Result<Topology, Error> {
+    pub fn with_new_volume(&self, new: &NewVolume) -> Result<Topology, Error> {
         self.check_found(&new.name)?;
-        blocks.check(&self.topology, &new.name)?;
+        new.blocks.check(&self.topology, &new.name)?;
         let topology = with_volume(&self.topology, new)?;
         if self.topology.volume(&new.name).is_some() {
             return Ok(topology);
         }
         let topology = if self.dir.is_enrolled() { with_audit_of_first(&topology, &new.name)? } else { topology };
-        blocks.declared(&topology, &new.name)
+        new.blocks.declared(&topology, &new.name)
     }
 
     /// Adds the volume as `topology` declares it. An encrypted one gets this keyring, or else a new one.
@@ -134,7 +129,8 @@ impl Deployment {
         if record.running(&self.dir)?.volume(&new.name).is_some() {
             return Box::pin(declared.create_volume(&new.name, new.preflight)).await;
         }
-        let change = Change::plan(declared.clone(), ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() }).await?;
+        let options = ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() };
+        let change = Change::plan(declared.clone(), options, None).await?;
         let is_asked_for = |step: &Step| *step == Step::RestartConsole || *step == Step::AddVolume { volume: new.name.clone() };
         if let Some(other) = change.difference.other_change(is_asked_for) {
             let what = format!("the topology has another change that is not applied: {other}");

@@ -199,7 +199,7 @@ impl Deployment {
             declared.topology.text.clone(),
             ApplyOptions { preflight: crate::doctor::Preflight::Skip, ..ApplyOptions::default() },
         );
-        let change = Change::plan_with(declared, options, Some(plan)).await?;
+        let change = Change::plan(declared, options, Some(plan)).await?;
         if let Some(other) = change.difference.other_change(|step| *step == Step::RestartConsole) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));

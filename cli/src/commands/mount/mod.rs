@@ -167,9 +167,8 @@ async fn connect_with_session(
     is_takeover: bool,
 ) -> Result<(Arc<Volume>, Option<Subdir>, MountSettings), CliError> {
     mounting::bucket::check_keys(&config).await?;
-    let limits = args.tuning.limits();
-    let volume =
-        connect::connect_reporting(&crate::terminal::context(false), config, limits, &background::report_progress).await?;
+    let config = ClientConfig { limits: args.tuning.limits(), on_progress: background::report_progress, ..config };
+    let volume = connect::connect(&crate::terminal::context(false), config).await?;
     match find_root(&volume, args, is_takeover).await {
         Ok((subdir, settings)) => Ok((volume, subdir, settings)),
         Err(error) => {

@@ -247,7 +247,7 @@ async fn an_export_has_the_files_of_a_journal_and_names_what_is_damaged() {
     let left = crash(&world, volume);
     // Returns the content of each file by its name, and the number of skipped things.
     let export = |to: &str| {
-        let all = export_staged(&left, &world.path(to)).unwrap();
+        let all = export_staged(&left, &world.path(to), None).unwrap();
         let named = |path: &Path| (path.file_name().unwrap().to_str().unwrap().to_owned(), std::fs::read(path).unwrap());
         (all.files.iter().map(|it| named(&it.file)).collect::<std::collections::BTreeMap<_, _>>(), all.skipped.len())
     };

@@ -90,7 +90,7 @@ impl Request<'_> {
             }
             Action::AddVolume { name, primary, mirror } => {
                 let mirrors = Vec::from_iter((!mirror.is_empty()).then_some(mirror));
-                let new = NewVolume { name, primary: Some(primary), mirrors, preflight: Preflight::Run };
+                let new = NewVolume { name, primary: Some(primary), mirrors, preflight: Preflight::Run, ..NewVolume::default() };
                 let made = Box::pin(self.declared()?.add_volume(&new)).await?;
                 Ok(format!("volume {} is there: {}", made.name, made.uuid))
             }

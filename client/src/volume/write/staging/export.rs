@@ -37,12 +37,9 @@ pub struct Export {
 
 /// Exports all that is staged below a cache directory, each file as `to/STAGING/INODE-NAME`. The name of a file that lacks a slice ends
 /// in `.partial`. Replaces no file. Of a journal it exports the new files and the written data, and no other change.
-pub fn export_staged(directory: &Path, to: &Path) -> io::Result<Export> {
-    export_staged_with(directory, to, None)
-}
-
-/// As [`export_staged`], with the RSA key that an encrypted volume had when its client started.
-pub fn export_staged_with(directory: &Path, to: &Path, key_file: Option<&KeyFile>) -> io::Result<Export> {
+///
+/// An encrypted volume needs `key_file`, the RSA key that it had when its client started.
+pub fn export_staged(directory: &Path, to: &Path, key_file: Option<&KeyFile>) -> io::Result<Export> {
     let mut all = Export::default();
     for (root, _) in directories_in(&directory.join(TOP))? {
         for (path, staging) in directories_in(&root)? {

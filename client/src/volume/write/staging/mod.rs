@@ -21,7 +21,7 @@ pub(in crate::volume) mod stall_monitor;
 pub(in crate::volume) mod stranded;
 
 pub(crate) use directory::{Directory, StagedFile, directories_in};
-pub use export::{Export, Exported, export_staged, export_staged_with};
+pub use export::{Export, Exported, export_staged};
 pub(crate) use format::{FileRecord, STRANDED, Sent, SliceRecord, UNMATCHED};
 pub use journal::{JournalListing, list_journals};
 pub(crate) use journal::{Segments, Stored, journals_root};
@@ -361,7 +361,7 @@ mod tests {
             stage(&staging, ino, serial, 0).await.unwrap();
         }
         fs::write(staging.path().unwrap().join(directory::slice_name(Ino(3), 1)), [0; 32]).unwrap();
-        let Export { files, skipped } = export_staged(cache.path(), &cache.path().join("out")).unwrap();
+        let Export { files, skipped } = export_staged(cache.path(), &cache.path().join("out"), None).unwrap();
         assert!(skipped.len() == 1 && skipped[0].contains("3-1.slice"), "{skipped:?}");
         assert!(files[0].file.ends_with("3-unnamed.partial") && files[1].file.ends_with("4-unnamed"), "{files:?}");
         assert_eq!(fs::read(&files[0].file).unwrap(), b"\0\0x");
