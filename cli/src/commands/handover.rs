@@ -6,8 +6,8 @@ use crate::output::{note, print, print_json, print_json_line, print_outcome};
 use crate::{prompt, shutdown, terminal};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use farshore_control::handover::{
-    At, Change, DismissOptions, Export, Exported, FailbackOptions, FailoverOptions, FenceOptions, Gaps, Losses, ManifestOptions,
-    NOT_EXPORTED, Outputs, Summary, SwitchoverOptions, ZonedLine,
+    At, Change, DismissOptions, Export, Exported, FailbackOptions, FailoverOptions, FenceOptions, Gaps, Line, Losses,
+    ManifestOptions, NOT_EXPORTED, Outputs, Summary, SwitchoverOptions,
 };
 use futures::FutureExt;
 use serde::Serialize;
@@ -209,7 +209,7 @@ pub struct DismissArgs {
 struct Whole<'a> {
     #[serde(flatten)]
     summary: Summary,
-    lines: Vec<ZonedLine<'a>>,
+    lines: Vec<Line<'a>>,
     absent: Option<&'a [Gaps]>,
     changes: Vec<Change>,
 }
@@ -284,7 +284,7 @@ async fn fence(FenceArgs { region, dry_run, common }: FenceArgs) -> Result<(), C
 fn print_whole(losses: &Losses) {
     print_json(&Whole {
         summary: losses.summary(),
-        lines: losses.with_zones_and_names(losses.operations()).collect(),
+        lines: losses.operations().collect(),
         absent: losses.absent.as_deref(),
         changes: losses.changes(),
     });
@@ -308,7 +308,7 @@ async fn export(ExportArgs { epoch, outputs, common }: ExportArgs) -> Result<(),
         (true, true) => print_json(&losses.summary()),
         (true, false) => print_whole(&losses),
         (false, true) => print(&format!("{losses}{}", losses.advice(exported))),
-        (false, false) => losses.with_zones_and_names(losses.lines()).for_each(|line| print_json_line(&line)),
+        (false, false) => losses.lines().for_each(|line| print_json_line(&line)),
     }
     if exported == Exported::Doubtful {
         let fix = "keep the manifest, and repeat the command when all buckets answer and this machine has their credentials";

@@ -57,7 +57,7 @@ impl Outputs {
     pub(super) async fn write(&self, deployment: &Deployment, losses: &Losses, buckets: &Buckets<'_>) -> Result<Exported, Error> {
         let context = &deployment.context;
         if let Some(path) = &self.manifest {
-            let text: String = losses.with_zones_and_names(losses.lines()).map(|line| json(&line, false) + "\n").collect();
+            let text: String = losses.lines().map(|line| json(&line, false) + "\n").collect();
             manifest_file::write(context, path, &text).map_err(|error| io_error("write the manifest to", path, &error))?;
             remark(context, &format!("the manifest is in {}", path.display()));
         }

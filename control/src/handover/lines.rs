@@ -45,23 +45,15 @@ pub enum Line<'a> {
         path: Option<String>,
         to: Option<String>,
         ranges: &'a [ByteRange],
+        /// On a volume with several zones: the one in which `index` and `sequence` count.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        zone: Option<u16>,
+        /// For a change of a file's content or attributes: its names besides `path` in the history that is kept.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        other_paths: Vec<String>,
     },
     Absent(&'a Gaps),
     Change(Change),
-}
-
-/// A line as it is written. [`Line::Operation`] can gain no field.
-#[derive(Debug, Serialize)]
-#[non_exhaustive]
-pub struct ZonedLine<'a> {
-    #[serde(flatten)]
-    pub line: Line<'a>,
-    /// For an operation of a volume with several zones: the one in which its `index` and `sequence` count.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub zone: Option<u16>,
-    /// For a change of a file's content or attributes: its names besides `path` in the history that is kept.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub other_paths: Vec<String>,
 }
 
 pub fn verb(op: &LostOperation) -> String {
@@ -87,7 +79,7 @@ impl Losses {
 
     /// The lost operations.
     pub fn operations(&self) -> impl Iterator<Item = Line<'_>> {
-        self.manifest.operations.iter().map(move |op| Line::Operation {
+        self.manifest.operations.iter().enumerate().map(move |(at, op)| Line::Operation {
             epoch: op.epoch.number,
             region: self.survey.name(op.epoch.cluster),
             index: op.index,
@@ -101,22 +93,14 @@ impl Losses {
             path: op.path.as_deref().map(name::text),
             to: op.to.as_deref().map(name::text),
             ranges: &op.ranges,
+            zone: self.zones.get(at).map(|zone| zone.0),
+            other_paths: self.other_paths(op).map(name::text).collect(),
         })
     }
 
     /// The lost changes of regions, tokens and settings.
     pub fn changes(&self) -> Vec<Change> {
         self.manifest.changes.iter().map(Change::from).collect()
-    }
-
-    /// Adds the zones and the further names to all of [`Losses::operations`] or of [`Losses::lines`].
-    pub fn with_zones_and_names<'a>(&'a self, lines: impl Iterator<Item = Line<'a>>) -> impl Iterator<Item = ZonedLine<'a>> {
-        let (mut zones, mut operations) = (self.zones.iter().map(|zone| zone.0), self.manifest.operations.iter());
-        lines.map(move |line| {
-            let op = if matches!(line, Line::Operation { .. }) { operations.next() } else { None };
-            let other_paths = op.into_iter().flat_map(|op| self.other_paths(op)).map(name::text).collect();
-            ZonedLine { zone: op.and_then(|_| zones.next()), other_paths, line }
-        })
     }
 
     /// All lines of an export.

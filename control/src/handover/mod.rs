@@ -43,7 +43,7 @@ pub use failback::{Failback, FailbackOptions};
 pub use failover::{Failover, FailoverOptions};
 pub use farshore_wire::handover::At;
 pub use fence::{Fence, FenceOptions};
-pub use lines::{Line, Summary, ZonedLine};
+pub use lines::{Line, Summary};
 pub use losses::Losses;
 pub use manifest::{DismissOptions, Dismissal, Export, ManifestOptions, NOT_EXPORTED};
 pub use preview::{Choice, FailoverPreview};
