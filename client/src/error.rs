@@ -5,6 +5,7 @@ use std::fmt;
 
 /// Why an operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum FsErrorKind {
     /// The cluster refused the operation, or the client did for the same reason.
     Refused(ErrorKind),
@@ -20,36 +21,37 @@ pub enum FsErrorKind {
     Closed,
     /// The lock would not exclude those whom it is meant to exclude. The context says why.
     LockRefused,
+    /// A rename, a link or a clone was refused because it would span zones (`EXDEV`). A copy does work.
+    AcrossZones,
 }
 
 /// A failed operation of the file system.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{context}: {}", Reason(self))]
+#[error("{context}{}", Reason(self.kind))]
 pub struct FsError {
     pub kind: FsErrorKind,
     /// The operation that failed, for messages.
     pub context: String,
 }
 
-struct Reason<'a>(&'a FsError);
+/// What follows the context in the message.
+struct Reason(FsErrorKind);
 
-impl fmt::Display for Reason<'_> {
+impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0.kind {
-            _ if self.0.crosses_zones() => f.write_str("only a copy can cross it"),
-            FsErrorKind::Refused(kind) => kind.fmt(f),
-            FsErrorKind::Forbidden => f.write_str("the key's user lacks this right"),
-            FsErrorKind::Unknown => f.write_str("no answer in time; the operation may or may not have taken effect"),
-            FsErrorKind::Unreadable => ErrorKind::Io.fmt(f),
-            FsErrorKind::BadHandle => f.write_str("the handle is not open for this operation"),
-            FsErrorKind::Closed => f.write_str("the client was shut down"),
-            FsErrorKind::LockRefused => f.write_str("the lock is refused"),
-        }
+        let reason: &dyn fmt::Display = match &self.0 {
+            FsErrorKind::AcrossZones => return f.write_str(" across the border of a zone: only a copy can cross it"),
+            FsErrorKind::Refused(kind) => kind,
+            FsErrorKind::Forbidden => &"the key's user lacks this right",
+            FsErrorKind::Unknown => &"no answer in time; the operation may or may not have taken effect",
+            FsErrorKind::Unreadable => &ErrorKind::Io,
+            FsErrorKind::BadHandle => &"the handle is not open for this operation",
+            FsErrorKind::Closed => &"the client was shut down",
+            FsErrorKind::LockRefused => &"the lock is refused",
+        };
+        write!(f, ": {reason}")
     }
 }
-
-/// Ends the context of an operation that would span zones. The kinds of errors can gain no variant, and [`FsError`] no field.
-const ACROSS_ZONES: &str = " across the border of a zone";
 
 impl FsError {
     pub fn new(kind: FsErrorKind, context: impl Into<String>) -> FsError {
@@ -61,12 +63,12 @@ impl FsError {
     }
 
     pub(crate) fn across_zones(context: String) -> FsError {
-        FsError::refused(ErrorKind::Unsupported, context + ACROSS_ZONES)
+        FsError::new(FsErrorKind::AcrossZones, context)
     }
 
-    /// Whether a rename, a link or a clone was refused because it would span zones (`EXDEV`). A copy does work.
+    /// Whether its kind is [`FsErrorKind::AcrossZones`].
     pub fn crosses_zones(&self) -> bool {
-        self.is(ErrorKind::Unsupported) && self.context.ends_with(ACROSS_ZONES)
+        self.kind == FsErrorKind::AcrossZones
     }
 
     pub(crate) fn io(context: impl Into<String>) -> FsError {
@@ -104,18 +106,18 @@ impl FsError {
     pub fn is_general(&self) -> bool {
         match self.kind {
             FsErrorKind::Unknown | FsErrorKind::Closed => true,
-            FsErrorKind::BadHandle | FsErrorKind::Forbidden | FsErrorKind::Unreadable | FsErrorKind::LockRefused => false,
             FsErrorKind::Refused(kind) => matches!(
                 kind,
                 ErrorKind::ReadOnly | ErrorKind::NoSpace | ErrorKind::Unavailable | ErrorKind::NotLeader | ErrorKind::Fenced
             ),
+            _ => false,
         }
     }
 
     /// The errno value for the kernel.
     pub fn errno(&self) -> i32 {
         match self.kind {
-            _ if self.crosses_zones() => libc::EXDEV,
+            FsErrorKind::AcrossZones => libc::EXDEV,
             FsErrorKind::Refused(kind) => errno_of(kind),
             FsErrorKind::Unknown | FsErrorKind::Unreadable => libc::EIO,
             FsErrorKind::Forbidden => libc::EACCES,
@@ -263,5 +265,8 @@ mod tests {
         assert_eq!(error.to_string(), "make `a`: the volume is read-only here");
         let lost = FsError::of_op(OpError::SessionLost, "rename");
         assert_eq!(lost.errno(), libc::EIO, "in doubt is EIO, never success and never a retry");
+        let across = FsError::across_zones("rename `a`".to_owned());
+        assert_eq!(across.errno(), libc::EXDEV);
+        assert_eq!(across.to_string(), "rename `a` across the border of a zone: only a copy can cross it");
     }
 }

@@ -87,5 +87,5 @@ impl Unfinished {
 }
 
 fn had_no_effect(error: &FsError) -> bool {
-    matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::Io)
+    error.crosses_zones() || matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::Io)
 }

@@ -33,7 +33,7 @@ pub(crate) fn of_volume(error: &FsError) -> S3Error {
     use ErrorKind as K;
     let code = match error.kind {
         // The key's directory has come to lie in another zone, and no meeting came about. The next attempt begins there.
-        _ if error.crosses_zones() => S3ErrorCode::ServiceUnavailable,
+        FsErrorKind::AcrossZones => S3ErrorCode::ServiceUnavailable,
         FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) | FsErrorKind::Forbidden => {
             S3ErrorCode::AccessDenied
         }

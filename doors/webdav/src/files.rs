@@ -178,7 +178,10 @@ impl Visit {
         }
         .await;
         // After any other error the rename may have been made.
-        if matches!(&replaced, Err(error) if matches!(error.kind, FsErrorKind::Refused(kind) if kind != ErrorKind::SessionLost)) {
+        if let Err(error) = &replaced
+            && matches!(error.kind, FsErrorKind::Refused(_) | FsErrorKind::AcrossZones)
+            && !error.is(ErrorKind::SessionLost)
+        {
             self.of(own.give_to(&self.volume, moved.ino).await)?;
         }
         self.of(replaced)?;

@@ -48,7 +48,7 @@ impl From<FsError> for Refusal {
     fn from(error: FsError) -> Refusal {
         use ErrorKind as K;
         let status = match error.kind {
-            _ if error.crosses_zones() => return Refusal::between_zones(),
+            FsErrorKind::AcrossZones => return Refusal::between_zones(),
             FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) | FsErrorKind::Forbidden => {
                 StatusCode::FORBIDDEN
             }

@@ -93,7 +93,7 @@ impl Volume {
             Ok(top) if top.flags.has_any(InodeFlags::JUNCTION) => {
                 self.ask_attr(Query::GetAttr { ino: top.ino }, || context.clone()).await
             }
-            refused @ Err(FsError { kind: FsErrorKind::Refused(_), .. }) => {
+            refused @ Err(FsError { kind: FsErrorKind::Refused(_) | FsErrorKind::AcrossZones, .. }) => {
                 cloning.cancel(clone).await;
                 refused
             }
