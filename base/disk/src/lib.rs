@@ -2,7 +2,7 @@
 //! people write.
 //!
 //! Both the control plane and the crates that move data write such files. `types` is the only other crate that both may use, and
-//! it does no I/O. This crate depends on `std` and `libc` alone.
+//! it does no I/O.
 
 mod rewrite;
 pub mod text;

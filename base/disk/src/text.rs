@@ -3,15 +3,14 @@
 //! Editors and shells save such a file in UTF-8 or UTF-16, with or without a byte order mark, and with either kind of line end. A flag may
 //! also name a pipe or a device without an end, so every read has a bound (law 27).
 
+use encoding_rs::{UTF_16BE, UTF_16LE};
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use std::fs::File;
 use std::io::{self, Cursor, Read};
 use std::path::Path;
 
 /// Most bytes of a file of settings.
 pub const SETTINGS_BYTES_MAX: u64 = 1 << 20;
-const MARK: &[u8] = "\u{feff}".as_bytes();
-/// Bytes of UTF-16 that are converted at once.
-const STEP_BYTES: u64 = 64 << 10;
 
 /// Reads a file of settings.
 pub fn read(path: &Path) -> io::Result<String> {
@@ -40,47 +39,21 @@ pub fn bytes(from: impl Read, max: u64) -> io::Result<Vec<u8>> {
 }
 
 /// The stream in UTF-8, without a byte order mark. It is for texts that are too long for memory. A stream that is no text passes unchanged,
-/// unless it begins like UTF-16.
-pub fn as_utf8<'a>(mut from: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+/// unless it begins like UTF-16. Whatever is no character in UTF-16 becomes U+FFFD.
+pub fn as_utf8(mut from: impl Read) -> io::Result<impl Read> {
     let mut first = Vec::new();
-    from.by_ref().take(MARK.len() as u64).read_to_end(&mut first)?;
-    let (unit, mark): (Option<Unit>, usize) = match first[..] {
-        [0xff, 0xfe, ..] => (Some(u16::from_le_bytes), 2),
-        [0xfe, 0xff, ..] => (Some(u16::from_be_bytes), 2),
-        [1..=0x7f, 0, ..] => (Some(u16::from_le_bytes), 0),
-        [0, 1..=0x7f, ..] => (Some(u16::from_be_bytes), 0),
-        _ => (None, if first == MARK { MARK.len() } else { 0 }),
+    from.by_ref().take(2).read_to_end(&mut first)?;
+    // The decoder knows UTF-16 only by its byte order mark, and the manual also allows it without one.
+    let unmarked = match first[..] {
+        [1..=0x7f, 0] => Some(UTF_16LE),
+        [0, 1..=0x7f] => Some(UTF_16BE),
+        _ => None,
     };
-    let from = Cursor::new(first.split_off(mark)).chain(from);
-    Ok(match unit {
-        Some(unit) => Box::new(Utf16 { from, unit, converted: Cursor::default() }),
-        None => Box::new(from),
-    })
-}
-
-type Unit = fn([u8; 2]) -> u16;
-
-/// Converts UTF-16 to UTF-8. A unit that is no character becomes U+FFFD.
-struct Utf16<R> {
-    from: R,
-    unit: Unit,
-    converted: Cursor<String>,
-}
-
-impl<R: Read> Read for Utf16<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.converted.position() == self.converted.get_ref().len() as u64 {
-            let mut bytes = Vec::new();
-            self.from.by_ref().take(STEP_BYTES).read_to_end(&mut bytes)?;
-            let is_first_of_two = |pair: &[u8; 2]| (0xd800..0xdc00).contains(&(self.unit)(*pair));
-            if bytes.last_chunk().is_some_and(is_first_of_two) {
-                self.from.by_ref().take(2).read_to_end(&mut bytes)?;
-            }
-            self.converted =
-                Cursor::new(String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().copied().map(self.unit))));
-        }
-        self.converted.read(buffer)
-    }
+    Ok(DecodeReaderBytesBuilder::new()
+        .encoding(unmarked)
+        .utf8_passthru(true)
+        .strip_bom(true)
+        .build(Cursor::new(first).chain(from)))
 }
 
 /// What a line of a list says, without the blanks and the quotes around it, and without a comment that begins with `#`. `None` if it says
@@ -107,16 +80,15 @@ mod tests {
 
     #[test]
     fn each_way_to_save_a_text_gives_the_same() {
-        // The pair of units for the last character lies across the end of a step, in one of the two.
-        for filling in [STEP_BYTES / 2 - 6, STEP_BYTES / 2 - 5] {
-            let plain = format!("a é\n{}\u{1f30a}\n", "b".repeat(filling as usize));
-            for text in
-                [plain.clone(), plain.replace('\n', "\r\n")].into_iter().flat_map(|text| [format!("\u{feff}{text}"), text])
-            {
-                for saved in [utf16(&text, u16::to_le_bytes), utf16(&text, u16::to_be_bytes), text.into_bytes()] {
-                    assert!(bytes(&saved[..], SETTINGS_BYTES_MAX).unwrap() == plain.as_bytes(), "{:?}", &saved[..8]);
-                }
+        let plain = "a é\nb\u{1f30a}\n";
+        for text in [plain.to_owned(), plain.replace('\n', "\r\n")].into_iter().flat_map(|text| [format!("\u{feff}{text}"), text])
+        {
+            for saved in [utf16(&text, u16::to_le_bytes), utf16(&text, u16::to_be_bytes), text.into_bytes()] {
+                assert_eq!(bytes(&saved[..], SETTINGS_BYTES_MAX).unwrap(), plain.as_bytes(), "{saved:?}");
             }
+        }
+        for (marked, text) in [(&b"\xff\xfe"[..], &b""[..]), (b"\xef\xbb\xbf", b""), (b"\xef\xbb\xbfcaf\xe9", b"caf\xe9")] {
+            assert_eq!(bytes(marked, 100).unwrap(), text);
         }
         for kept in [&b""[..], b"a", b"caf\xe9\n", b"Icon\r\nother\n", b"\0\0\0\x01"] {
             assert_eq!(bytes(kept, 100).unwrap(), kept);
