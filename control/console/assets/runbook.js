@@ -37,7 +37,7 @@ function blocks(markdown) {
 }
 
 export function runbookPage() {
-  const name = /^(runbooks|docs(\/\w+)?)\/[\w-]+\.md$/.test(place().name) ? place().name : "docs/operating/MONITORING.md", { markdown, error } = load(name);
+  const name = /^(runbooks|docs\/\w+)\/[\w-]+\.md$/.test(place().name) ? place().name : "docs/operating/MONITORING.md", { markdown, error } = load(name);
   const [, title, body] = markdown?.match(/^# (.*?)\n(.*)/s) ?? [];
   return { sections: section("runbook", title ?? name, null,
     body ? [note(`${name}. Its examples name the volume demo and the regions of the shipped topology.`), blocks(body)]

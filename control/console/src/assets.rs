@@ -26,11 +26,7 @@ const RUNBOOKS: &[(&str, &str)] = files! {
 };
 
 pub(crate) async fn asset(Path(name): Path<String>) -> Response {
-    // Releases up to e34e12a9 name a page of the manual without its folder.
-    let is_former = |known: &str| {
-        name.strip_prefix("docs").is_some_and(|page| known.starts_with("docs/") && known.ends_with(page) && page.starts_with('/'))
-    };
-    let Some((_, content)) = ASSETS.iter().chain(RUNBOOKS).find(|(known, _)| *known == name || is_former(known)) else {
+    let Some((_, content)) = ASSETS.iter().chain(RUNBOOKS).find(|(known, _)| *known == name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let kind = match name.rsplit('.').next() {
@@ -56,8 +52,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_page_of_the_manual_is_also_served_at_its_former_path() {
-        for (name, status) in [("docs/operating/MONITORING.md", 200), ("docs/MONITORING.md", 200), ("docs.md", 404)] {
+    async fn a_page_of_the_manual_is_served_at_its_path() {
+        for (name, status) in [("docs/operating/MONITORING.md", 200), ("docs.md", 404)] {
             assert_eq!(asset(Path(name.to_owned())).await.status(), status, "{name}");
         }
     }
