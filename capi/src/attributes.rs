@@ -2,7 +2,8 @@
 
 use crate::boundary::{Failure, Result, bytes, fill, guard, store, string};
 use crate::clients::on_volume;
-use farshore_client::{SetAttr, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::SetAttr;
 use farshore_types::{Attr, Ino, InodeFlags, LogIndex, NodeKind, TimeChange, Timestamp, XattrMode};
 use std::ffi::c_char;
 

@@ -5,7 +5,8 @@ use crate::boundary::{Failure, Result, bytes, fill, guard, not_null, run, store,
 use crate::clients::on_volume;
 use crate::table::Table;
 use bytes::Bytes;
-use farshore_client::{FileHandle, OpenFlags, READ_MAX, Volume};
+use farshore_client::internal::{FileHandle, OpenFlags};
+use farshore_client::{READ_MAX, Volume};
 use farshore_types::Ino;
 use std::ffi::c_char;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use crate::attributes::{Stat, checked_mode};
 use crate::boundary::{Failure, fill, guard, not_null, store, string};
 use crate::clients::on_volume;
-use farshore_client::paths::{self, PathError, Removal};
+use farshore_client::internal::paths::{self, PathError, Removal};
 use farshore_types::{Ino, MAX_NAME, NewNode, RenameMode};
 use std::ffi::c_char;
 

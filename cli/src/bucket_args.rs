@@ -2,7 +2,7 @@
 
 use crate::error::CliError;
 use clap::builder::{PathBufValueParser, TypedValueParser};
-pub use farshore_control::credentials::Source;
+pub use farshore_control::internal::credentials::Source;
 use farshore_control::volumes::Storage;
 use farshore_objects::{BucketUrl, Credentials, as_url};
 use std::path::Path;
@@ -31,7 +31,7 @@ pub fn region_url(text: &str) -> Result<String, CliError> {
 /// and is never replaced.
 pub fn write_keys(path: &Path, text: &str) -> Result<bool, CliError> {
     if !path.exists() {
-        return Ok(farshore_control::deployment::tls::write(path, text).map(|()| true)?);
+        return Ok(farshore_control::internal::deployment::tls::write(path, text).map(|()| true)?);
     }
     let is_same = Credentials::from_file(path).is_ok_and(|known| known.text().as_deref() == Some(text));
     let fix = "name it with --credentials, or remove it";

@@ -2,7 +2,8 @@
 
 use crate::error::CliError;
 use crate::output::{bytes, note};
-use farshore_client::{ClientConfig, FreeSpace, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::{ClientConfig, FreeSpace};
 use farshore_control::Deployment;
 use farshore_types::topology::units;
 use std::ffi::{CString, OsStr, OsString};

@@ -2,8 +2,8 @@
 
 use crate::terminal;
 use crate::world::{registry, supervisor};
-use farshore_control::deployment::dir::DEFAULT_DIR;
 use farshore_control::doctor::Preflight;
+use farshore_control::internal::deployment::dir::DEFAULT_DIR;
 use farshore_control::keys::KeyFile;
 use farshore_control::{Directory, Location};
 use std::path::PathBuf;

@@ -1,11 +1,11 @@
 //! The one error of the command line, and the one place that prints errors.
 
 use crate::output::note;
-use farshore_control::exit::exit_code;
+use farshore_control::internal::exit::exit_code;
 use farshore_types::name::printable;
 use std::fmt;
 
-pub use farshore_control::exit::{EXIT_DONE, EXIT_FAILED, EXIT_USAGE};
+pub use farshore_control::internal::exit::{EXIT_DONE, EXIT_FAILED, EXIT_USAGE};
 
 /// A region is late (`--check`), or `wait` has timed out.
 pub const EXIT_LATE: u8 = 3;
@@ -75,10 +75,10 @@ impl<E: Into<farshore_control::Error>> From<E> for CliError {
 
 /// A failed file operation, with its path.
 pub fn io_error(doing: &str, path: &std::path::Path, error: &std::io::Error) -> CliError {
-    farshore_control::io_error(doing, path, error).into()
+    farshore_control::internal::io_error(doing, path, error).into()
 }
 
 /// A failed operation of the system, for example `start the mount`.
 pub fn io_failed(doing: &str, error: &std::io::Error) -> CliError {
-    farshore_control::io_failed(doing, error).into()
+    farshore_control::internal::io_failed(doing, error).into()
 }

@@ -1,6 +1,6 @@
 //! Output to stdout: tables for people, JSON for scripts, names as they are for programs.
 
-pub use farshore_control::text::{Table, bytes, json, known, or_dash, seconds};
+pub use farshore_control::internal::text::{Table, bytes, json, known, or_dash, seconds};
 
 use farshore_types::name::{is_hidden, printable};
 use serde::Serialize;

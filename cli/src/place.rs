@@ -4,7 +4,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::CliError;
 use crate::files;
 use crate::mounting::path::{LastLink, resolve_as};
-use farshore_control::deployment::SCHEME;
+use farshore_control::internal::deployment::SCHEME;
 use farshore_types::name::quoted;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

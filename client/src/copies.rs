@@ -4,7 +4,8 @@
 //! ACL changes, and that stays so if the new one cannot be set.
 
 pub use crate::volume::OWNER_BITS;
-use crate::{FsError, SetAttr, Volume};
+use crate::volume::SetAttr;
+use crate::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::xattr::{ACCESS_ACL, CAPABILITY};
 use farshore_types::{Attr, SET_GID, Xattr, XattrMode};

@@ -44,7 +44,8 @@
 //! | `gs://` | the crate `farshore-google`, and a call of `farshore_google::register()` |
 //! | `opendal://` | the crate `farshore-opendal`, and a call of `farshore_opendal::register()` |
 //!
-//! The feature `fuse`, which is on by default, adds the module `fuse`, which mounts a [`Volume`]. Nothing else depends on it.
+//! The feature `fuse`, which is on by default, adds the module `fuse`, which mounts the [`Volume`] that [`FileSystem::volume`] returns.
+//! Nothing else depends on it.
 //!
 //! # Logs and metrics
 //!
@@ -52,26 +53,12 @@
 //! path, and each request of the kernel has a span `fuse`. Metrics go to the recorder of the crate `metrics`, if the program has installed
 //! one; [`describe_metrics`] gives it their help texts. `farshore_library_failures_total` and `farshore_fuse_failures_total` count the
 //! failures by operation and errno.
-//!
-//! # The layers below
-//!
-//! - [`Volume`] has the operations on inodes, for programs that keep inode numbers as a kernel does. It checks no permissions, its
-//!   handles must be released explicitly, and its changes must not be cancelled halfway. [`paths`] resolves paths on it.
-//! - [`Session`] talks to the cluster's leader over one stream, in batched frames. Each operation takes effect exactly
-//!   once (law 10), and a new session never resends operations of an old one.
-//! - `write` uploads blocks before it commits their metadata. `staged` keeps on disk what does not get through for a while.
-//!   `read` verifies the checksum of every block, or of the part that it needs (law 16).
-//! - [`Volume::enable_writeback`] keeps changes back in a journal on the client's disk. [`writeback`] has the rules for that.
-//! - [`CacheWork`] fills the cache on disk before anybody reads, says what is in it, and empties it.
-//! - [`Worker`] copies, deletes and lists blocks for the ledger of each cluster of the volume.
-//! - [`FsError`] maps errors to errno values.
 
 mod backoff;
 mod buckets;
 mod config;
-pub mod connecting;
-#[doc(hidden)]
-pub mod copies;
+mod connecting;
+mod copies;
 mod counters;
 mod error;
 pub mod fs;
@@ -79,7 +66,7 @@ pub mod fs;
 pub mod fuse;
 mod invalidation;
 mod layout;
-pub mod paths;
+mod paths;
 mod session;
 mod stats;
 mod timer;
@@ -88,30 +75,55 @@ mod volume;
 mod warmup;
 mod worker;
 
-pub use config::{
-    CacheGroupOptions, ClientConfig, ClusterEndpoints, Consistency, DEFAULT_CALL_TIMEOUT, Durable, FreeSpace, HARD, KeySource,
-    MetadataChoice, RegionBucket, TransferLimits,
-};
+pub use config::{CacheGroupOptions, Consistency, HARD};
 pub use connecting::{AccessError, ConnectOptions, connect};
-pub use counters::{Counters, describe_metrics};
-pub use error::{ConnectError, FsError, FsErrorKind, OpError};
+pub use counters::describe_metrics;
+pub use error::{ConnectError, FsError, FsErrorKind};
 pub use farshore_codec::{KeyError, KeyFile};
 pub use fs::FileSystem;
-pub use invalidation::{Invalidation, InvalidationStream};
-pub use layout::{BlockRef, Fragment, chunk_fragments};
-pub use session::{Session, streams};
+pub use volume::{READ_MAX, StatFs, Volume};
+
+/// What only Farshore's own crates use. It may change in any release, and so may the hidden methods of the public types.
 #[doc(hidden)]
-pub use session::{histories, promises};
-pub use stats::MountStats;
-pub use timer::Timed;
-#[doc(hidden)]
-pub use user::process_owner;
-pub use volume::read::imported;
-pub use volume::write::staging::{Export, Exported, JournalListing, StagedListing, export_staged, list_journals, list_staged};
-pub use volume::write::writeback::rules as writeback;
-pub use volume::{
-    ATTRIBUTE_TTL, FileHandle, OpenFlags, READ_MAX, ReadBuffer, ReadData, Reading, Recovered, SetAttr, StatFs, Volume,
-};
-pub use warmup::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork};
-pub use worker::{DEFAULT_SLOTS, Worker, WorkerError, WorkerOptions};
-pub use writeback::WriteBackOptions;
+pub mod internal {
+    pub use crate::config::{
+        ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, Durable, FreeSpace, KeySource, MetadataChoice, RegionBucket,
+        TransferLimits,
+    };
+    pub use crate::error::OpError;
+    pub use crate::fs::uses::Use;
+    pub use crate::invalidation::{Invalidation, InvalidationStream};
+    pub use crate::layout::{BlockRef, Fragment, chunk_fragments};
+    pub use crate::session::{Session, histories, promises, streams};
+    pub use crate::stats::MountStats;
+    pub use crate::timer::Timed;
+    pub use crate::user::process_owner;
+    pub use crate::volume::read::imported;
+    pub use crate::volume::write::staging::{Export, Exported, JournalListing, export_staged, list_journals, list_staged};
+    pub use crate::volume::write::writeback::rules::{self as writeback, WriteBackOptions};
+    pub use crate::volume::{ATTRIBUTE_TTL, FileHandle, OpenFlags, ReadBuffer, Reading, Recovered, SetAttr};
+    pub use crate::warmup::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork};
+    pub use crate::worker::{DEFAULT_SLOTS, Worker, WorkerError, WorkerOptions};
+
+    pub mod connecting {
+        pub use crate::connecting::{
+            Placement, SCHEME, TokenAccess, VolumeUrl, any_volume, hostname, responsive_first, token_credentials, volume_record,
+        };
+    }
+
+    pub mod copies {
+        pub use crate::copies::{Attributes, OWNER_BITS, SHARED_BITS, Step};
+    }
+
+    #[cfg(feature = "fuse")]
+    pub mod fuse {
+        pub use crate::fuse::control::{ControlError, MountControl};
+        pub use crate::fuse::kernel::{
+            MountLine, is_dead, is_mounted, mount_on, mount_point, mounts_of, our_mounts, remount, unmount_dir,
+        };
+    }
+
+    pub mod paths {
+        pub use crate::paths::{IMPLICIT, Links, PathError, Removal, Walk, remove, resolve};
+    }
+}

@@ -9,7 +9,6 @@ use farshore_types::name::quoted;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NodeKind};
 use futures::stream::{self, StreamExt};
 
-#[doc(hidden)]
 pub use crate::volume::{Links, Walk};
 
 /// Names that a recursive removal removes at once.
@@ -22,7 +21,6 @@ const DEEP_PAGE: u32 = 64;
 const PASSES_MAX: u32 = 8;
 
 /// The extended attribute of a directory that a gateway has made for an object, and that goes with its last one.
-#[doc(hidden)]
 pub const IMPLICIT: &str = "user.s3.implicit";
 
 /// A path that could not be resolved or removed.

@@ -2,7 +2,7 @@
 
 use crate::deployment::running::call_primary;
 use crate::{Deployment, connect};
-use farshore_client::paths::{IMPLICIT, resolve};
+use farshore_client::internal::paths::{IMPLICIT, resolve};
 use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::Ino;

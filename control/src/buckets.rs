@@ -2,7 +2,7 @@
 
 use crate::{Context, Deployment, connect};
 use bytes::Bytes;
-use farshore_client::{BlockRef, RegionBucket};
+use farshore_client::internal::{BlockRef, RegionBucket};
 use farshore_codec::{Codec, MAGIC, is_whole};
 use farshore_macros::boxed;
 use farshore_objects::{Bucket, BucketError, BucketUrl};

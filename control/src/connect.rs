@@ -7,12 +7,10 @@ use crate::deployment::record::Record;
 use crate::deployment::{Directory, secrets};
 use crate::observe::{CALL_DEADLINE, member_addresses};
 use crate::{Context, Error};
-pub use farshore_client::connecting::hostname;
-use farshore_client::connecting::{self, responsive_first, token_credentials};
-use farshore_client::{
-    ClientConfig, ClusterEndpoints, ConnectError, Consistency, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket,
-    Volume,
-};
+pub use farshore_client::internal::connecting::hostname;
+use farshore_client::internal::connecting::{self, responsive_first, token_credentials};
+use farshore_client::internal::{ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket};
+use farshore_client::{ConnectError, Consistency, Volume};
 use farshore_macros::boxed;
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::BucketKind;

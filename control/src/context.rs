@@ -44,7 +44,11 @@ impl Context {
     pub fn timeout(&self) -> Option<Duration> {
         self.step.as_ref().map(|(timeout, _)| *timeout)
     }
+}
 
+/// What operations call.
+#[doc(hidden)]
+impl Context {
     /// Begins a step, which gets the whole of the timeout.
     pub fn next_step(&self) {
         if let Some((_, began)) = &self.step {

@@ -14,7 +14,7 @@ use crate::progress::{Task, Unit};
 use crate::replication::check_unpaused;
 use crate::text::bytes;
 use crate::{Deployment, Error, ErrorKind};
-use farshore_client::{ClientConfig, Worker, WorkerError, WorkerOptions};
+use farshore_client::internal::{ClientConfig, Worker, WorkerError, WorkerOptions};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
@@ -137,6 +137,7 @@ impl Drop for Heal {
 }
 
 /// Counts the missing or damaged blocks that a full sync has found and that are not repaired yet.
+#[doc(hidden)]
 pub fn unrepaired(report: &FullSyncView) -> u64 {
     (report.missing + report.damaged).saturating_sub(report.repaired)
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The variable that names the key's file for all encrypted volumes.
+#[doc(hidden)]
 pub const KEY_VARIABLE: &str = "FARSHORE_ENCRYPT_RSA_KEY";
 /// How long a rotation waits for the mirrors, and the pause between two looks at them.
 const MIRRORS_WITHIN: Duration = Duration::from_secs(30);

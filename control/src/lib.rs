@@ -5,7 +5,10 @@
 //!
 //! The clusters make and store all decisions. So a caller may drop an operation at any point, and repeat it to go on.
 //!
-//! Modules that this manual does not show are shared with the command line and the node, and may change in any release.
+//! The modules have the options and the results of the operations. This example is a file in `control/examples`, and the tests run it against
+//! a real deployment.
+//!
+#![doc = concat!("```no_run\n", include_str!("../examples/snapshot.rs"), "```")]
 
 mod anchors;
 pub mod apply;
@@ -15,60 +18,52 @@ mod bucket_name;
 mod buckets;
 pub mod certificate;
 pub mod check;
-pub mod clones;
+mod clones;
 mod config;
-pub mod connect;
+mod connect;
 mod context;
-#[doc(hidden)]
-pub mod credentials;
-pub mod deployment;
+mod credentials;
+mod deployment;
 pub mod doctor;
-#[doc(hidden)]
-pub mod drafts;
-#[doc(hidden)]
-pub mod enrollment;
+mod drafts;
+mod enrollment;
 mod error;
-#[doc(hidden)]
-pub mod exit;
+mod exit;
 #[cfg(test)]
 mod fake_nodes;
 pub mod handover;
 pub mod heal;
 #[doc(hidden)]
-pub mod journals;
+pub mod internal;
+mod journals;
 pub mod keys;
 pub mod members;
-pub mod observe;
+mod observe;
 pub mod packing;
-#[doc(hidden)]
-pub mod periodic;
+mod periodic;
 pub mod plan;
 pub mod progress;
 pub mod quotas;
 pub mod regions;
 pub mod replication;
-#[doc(hidden)]
-pub mod silence;
+mod silence;
 pub mod snapshots;
 #[cfg(test)]
 mod spawnable;
 pub mod supervisor;
-#[doc(hidden)]
-pub mod text;
+mod text;
 pub mod token;
 pub mod trash;
 pub mod upgrade;
 mod volume_error;
 pub mod volumes;
-pub mod wait;
-pub mod workers;
+mod wait;
+mod workers;
 pub mod zones;
 
-#[doc(hidden)]
-pub use buckets::is_stored_whole;
 pub use context::Context;
 pub use deployment::{Deployment, Directory, Location};
-pub use error::{Error, ErrorKind, io_error, io_failed};
-pub use volume_error::volume_error;
-#[doc(hidden)]
-pub use volume_error::with_quota;
+pub use error::{Error, ErrorKind};
+
+use error::{io_error, io_failed};
+use volume_error::volume_error;

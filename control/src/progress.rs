@@ -46,6 +46,7 @@ pub struct TaskState {
 }
 
 /// Long work, which reports each change of its state. It ends when it is dropped.
+#[doc(hidden)]
 pub struct Task {
     context: Context,
     state: Mutex<TaskState>,

@@ -4,7 +4,7 @@ use crate::deployment::running::call_primary;
 use crate::zones::anchors::{are_announced, exchange_usage, is_announced, quota_directories};
 use crate::zones::paths::{PathNames, Primary};
 use crate::{Deployment, Error, connect};
-use farshore_client::paths::{Links, Walk};
+use farshore_client::internal::paths::{Links, Walk};
 use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::name::{quoted, text};
@@ -324,6 +324,7 @@ fn no_quota(subject: impl Display) -> Error {
 }
 
 /// The totals of a tree, as a quota counts them: every name below a directory, or a file itself.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Summary {
@@ -353,6 +354,7 @@ impl Summary {
 }
 
 /// Asks the cluster for the totals, which it has while the volume has any quota. Otherwise walks the tree.
+#[doc(hidden)]
 #[boxed]
 pub async fn summary(volume: &Volume, top: &Attr) -> Result<Summary, FsError> {
     if top.kind != NodeKind::Directory {

@@ -45,6 +45,7 @@ impl Terms {
 }
 
 /// Reads a rate in bytes a second, as people type it for `option`. Reports a note if it has no unit.
+#[doc(hidden)]
 pub fn parse_rate(context: &Context, option: &str, text: &str) -> Result<u64, Error> {
     let fix = "write for example 50MiB/s or 50MB/s for bytes, or 400Mbit/s for bits";
     let rate = units::parse_rate(text).map(|rate| rate.0).filter(|rate| *rate > 0);

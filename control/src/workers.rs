@@ -56,6 +56,7 @@ pub(crate) async fn examine(part: &Deployment, report: &mut Report) {
 
 impl Deployment {
     /// Makes a note about the first volume for which no worker is declared and none runs.
+    #[doc(hidden)]
     #[boxed]
     pub async fn note_missing_workers(&self) {
         for part in self.created_volumes(None).unwrap_or_default() {

@@ -2,8 +2,8 @@
 
 use crate::error;
 use crate::runtime::{Owned, Runtime};
-use farshore_client::ReadBuffer;
 use farshore_client::fs::{self, File};
+use farshore_client::internal::ReadBuffer;
 use farshore_types::Locked;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyTypeError;

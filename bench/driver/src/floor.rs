@@ -3,7 +3,7 @@
 //! The kernel treats it as it treats a mount of Farshore: it checks permissions, keeps names for the same time, and keeps pages.
 
 use crate::error::BenchError;
-use farshore_client::ATTRIBUTE_TTL;
+use farshore_client::internal::ATTRIBUTE_TTL;
 use farshore_types::Locked;
 use fuser::{
     Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner, MountOption,

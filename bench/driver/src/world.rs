@@ -2,8 +2,9 @@
 
 use crate::error::BenchError;
 use farshore_client::Volume;
-use farshore_control::deployment::tls;
-use farshore_control::{Deployment, Location, connect};
+use farshore_control::internal::connect;
+use farshore_control::internal::deployment::tls;
+use farshore_control::{Deployment, Location};
 use farshore_primary::grpc::GrpcTransport;
 use farshore_types::topology::VolumeSpec;
 use farshore_types::{Attr, Ino, LogIndex, NewNode, Op, Reply};

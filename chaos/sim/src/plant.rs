@@ -1,9 +1,9 @@
 //! Planted faults. Tests plant one at a time, to show that the simulator finds it. Builds without debug assertions have none of those in
 //! the product's own crates.
 
-pub use farshore_client::promises::Fault as HolderFault;
-pub use farshore_client::streams::Fault as StreamFault;
-pub use farshore_client::writeback::Fault as WriteBackFault;
+pub use farshore_client::internal::promises::Fault as HolderFault;
+pub use farshore_client::internal::streams::Fault as StreamFault;
+pub use farshore_client::internal::writeback::Fault as WriteBackFault;
 pub use farshore_meta::MetaFault;
 pub use farshore_primary::plant::{PromiseFault, PurgeFault, ZoneFault};
 

@@ -4,7 +4,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::shutdown;
 use farshore_bucket::BucketConfig;
-use farshore_control::deployment::secrets;
+use farshore_control::internal::deployment::secrets;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -8,7 +8,7 @@ use crate::output::print_outcome;
 use crate::progress::{Progress, Unit};
 use farshore_client::Volume;
 use farshore_client::fs::Caller;
-use farshore_control::clones::{Cloned, clone_tree};
+use farshore_control::internal::clones::{Cloned, clone_tree};
 use farshore_types::CloneProgress;
 use std::ffi::OsString;
 use std::sync::Arc;

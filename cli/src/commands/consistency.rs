@@ -4,8 +4,9 @@
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::mounting::socket;
 use crate::output::print;
-use farshore_client::streams::Source;
-use farshore_client::{Consistency, fuse};
+use farshore_client::Consistency;
+use farshore_client::internal::fuse;
+use farshore_client::internal::streams::Source;
 use farshore_types::name::quoted;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;

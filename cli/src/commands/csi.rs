@@ -7,7 +7,7 @@ use crate::output::try_print;
 use crate::shutdown;
 use farshore_client::FileSystem;
 use farshore_client::fs::Caller;
-use farshore_control::connect::{self, ClientOptions};
+use farshore_control::internal::connect::{self, ClientOptions};
 use farshore_control::token::{CertificateFiles, TokenOptions};
 use farshore_csi::{Controller, ControllerOptions, Driver, Issuer, MountOptions, Mounter, Node, Sharing};
 use farshore_types::Access;

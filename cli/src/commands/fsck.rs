@@ -7,8 +7,8 @@ use crate::shutdown;
 use farshore_control::Deployment;
 use farshore_control::check::{Checked, FsckOptions};
 use farshore_control::heal::unrepaired;
-use farshore_control::observe::Observer;
-use farshore_control::silence::checked_volumes;
+use farshore_control::internal::observe::Observer;
+use farshore_control::internal::silence::checked_volumes;
 use farshore_types::{Recount, counted};
 
 #[derive(Debug, clap::Args)]

@@ -8,9 +8,10 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
-use farshore_client::{ClientConfig, DEFAULT_CALL_TIMEOUT, OpError, Session, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::{ClientConfig, DEFAULT_CALL_TIMEOUT, OpError, Session};
 use farshore_control::Deployment;
-use farshore_control::connect;
+use farshore_control::internal::connect;
 use farshore_history::{Answer, Arena, Call, Record, Request, answer_of_op, answer_of_query, lines};
 use farshore_types::{Locked, LogIndex};
 use rand::rngs::StdRng;

@@ -8,7 +8,7 @@ use crate::files::{self, Drafts};
 use crate::mounting::path::LastLink;
 use crate::output::{note, print_json};
 use crate::progress::{Progress, Unit};
-use farshore_client::imported::ImportCredentials;
+use farshore_client::internal::imported::ImportCredentials;
 use farshore_objects::{BucketUrl, Credentials, as_url};
 use farshore_treesync::import::{Counts, Options, Outcome, import};
 use farshore_treesync::{Error, ErrorKind, VolumeDirectory, umask};

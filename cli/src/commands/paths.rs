@@ -8,8 +8,9 @@ use crate::mounting::path::{LastLink, check_removable, resolve_as};
 use crate::output::{Table, print, print_bytes, print_json, print_json_line};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
-use farshore_client::{Durable, Volume};
-use farshore_control::connect::{self, ClientOptions};
+use farshore_client::Volume;
+use farshore_client::internal::Durable;
+use farshore_control::internal::connect::{self, ClientOptions};
 use farshore_types::name::{quoted, text};
 use farshore_types::{Attr, NodeKind, rfc3339};
 use std::ffi::OsString;
@@ -133,7 +134,7 @@ pub async fn connect_in_deployment(
     volume: &str,
     writes: bool,
 ) -> Result<(farshore_control::Deployment, Arc<Volume>), CliError> {
-    let (world, _) = at.world.location().of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+    let (world, _) = at.world.location().of_client(volume, farshore_client::internal::DEFAULT_CALL_TIMEOUT).await?;
     let world = world.with_encryption_key(key.and_then(KeyArgs::file));
     let volume = world.volume(Some(volume))?;
     let mut config = connect::config(&world, volume, &at.client(!writes)).await?;

@@ -5,7 +5,7 @@ use crate::bucket_args::{CredentialArgs, region_url, write_keys};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, known, print, print_json, print_outcome};
-use farshore_control::enrollment::{Host, KEYS_SUFFIX, key_copies};
+use farshore_control::internal::enrollment::{Host, KEYS_SUFFIX, key_copies};
 use farshore_control::regions::{BucketOptions, Mirrors, RegionEdit, RegionRequest};
 use farshore_objects::BucketUrl;
 

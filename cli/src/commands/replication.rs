@@ -6,7 +6,7 @@ use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{note, print, print_json};
 use crate::place::Place;
 use crate::{render, terminal};
-use farshore_control::observe::{Observer, RegionReplication};
+use farshore_control::internal::observe::{Observer, RegionReplication};
 use farshore_control::replication::{self, Steering};
 use farshore_types::topology::{RegionSpec, nearest};
 use farshore_wire::admin::{AdminAnswer, AdminCall};

@@ -6,8 +6,8 @@ use crate::output::{bytes, print, print_json};
 use crate::world::process::SOON;
 use crate::{render, shutdown};
 use farshore_control::heal::{ScrubOptions, ScrubReport, Scrubbed};
+use farshore_control::internal::silence::checked_volumes;
 use farshore_control::replication::parse_rate;
-use farshore_control::silence::checked_volumes;
 use farshore_types::name::printable;
 use farshore_types::{counted, counted_with};
 

@@ -3,7 +3,7 @@
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, known, note, or_dash, print, print_json, seconds};
-use farshore_control::observe::Observer;
+use farshore_control::internal::observe::Observer;
 use farshore_types::SessionId;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::AdminCall;

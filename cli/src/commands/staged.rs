@@ -6,13 +6,14 @@ use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::render;
-use farshore_client::{Export, Exported, FsError, JournalListing, Recovered, Volume, export_staged, list_journals, list_staged};
+use farshore_client::internal::{Export, Exported, JournalListing, Recovered, export_staged, list_journals, list_staged};
+use farshore_client::{FsError, Volume};
 use farshore_control::Deployment;
-use farshore_control::connect::{self, ClientOptions};
-use farshore_control::journals::{self, RUNBOOK};
+use farshore_control::internal::connect::{self, ClientOptions};
+use farshore_control::internal::journals::{self, RUNBOOK};
+use farshore_control::internal::observe::why_not_serving;
+use farshore_control::internal::silence;
 use farshore_control::keys::{KEY_VARIABLE, KeyFile};
-use farshore_control::observe::why_not_serving;
-use farshore_control::silence;
 use farshore_types::counted;
 use farshore_types::{Op, Uuid};
 use farshore_wire::journal::JournalState;
@@ -104,7 +105,7 @@ pub async fn run(args: Args) -> Done {
             list(&world.location().running()?, volume.as_deref(), journals, json).await
         }
         Action::Upload { volume, cache_dir, take, key, world } => {
-            let (world, name) = world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+            let (world, name) = world.location().of_client(&volume, farshore_client::internal::DEFAULT_CALL_TIMEOUT).await?;
             upload(&world.with_encryption_key(key.file()), &name, cache_dir, take.as_deref()).await
         }
         Action::Export { to, cache_dir: Some(directory), key, .. } => export(&directory, &to, &key),

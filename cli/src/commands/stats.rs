@@ -3,8 +3,8 @@
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::moment;
 use crate::output::{CLEAR, Table, bytes, known, print, print_json_line};
-use farshore_client::fuse::{ControlError, MountControl};
-use farshore_client::{MountStats, Timed};
+use farshore_client::internal::fuse::{ControlError, MountControl};
+use farshore_client::internal::{MountStats, Timed};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::mounting::socket::Peer;
-use farshore_client::fuse;
+use farshore_client::internal::fuse;
 use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]

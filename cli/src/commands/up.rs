@@ -12,14 +12,14 @@ use crate::world::host;
 use crate::world::ports;
 use crate::world::process::{self, ProcessSpec};
 use farshore_control::Deployment;
-use farshore_control::deployment::Directory;
-use farshore_control::deployment::bootstrap;
-use farshore_control::deployment::hosts;
-use farshore_control::deployment::record::{Change, Record};
-use farshore_control::deployment::secrets;
-use farshore_control::deployment::tls;
-use farshore_control::enrollment::Host;
-use farshore_control::observe::why_not_serving;
+use farshore_control::Directory;
+use farshore_control::internal::deployment::bootstrap;
+use farshore_control::internal::deployment::hosts;
+use farshore_control::internal::deployment::record::{Change, Record};
+use farshore_control::internal::deployment::secrets;
+use farshore_control::internal::deployment::tls;
+use farshore_control::internal::enrollment::Host;
+use farshore_control::internal::observe::why_not_serving;
 use farshore_control::supervisor::Process;
 use farshore_types::Uuid;
 use farshore_types::counted;
@@ -387,7 +387,7 @@ mod tests {
 
     #[test]
     fn a_world_of_two_regions_is_eleven_processes() {
-        let topology = Topology::parse(farshore_control::deployment::DEFAULT_TOPOLOGY, "t").unwrap();
+        let topology = Topology::parse(farshore_control::internal::deployment::DEFAULT_TOPOLOGY, "t").unwrap();
         let regions: Vec<&RegionSpec> = topology.regions().iter().collect();
         let names = |regions| processes(&topology, regions).into_iter().map(|spec| spec.name).collect::<Vec<_>>();
         let all = ["bucket-us-east", "bucket-eu-west", "use-a", "use-b", "use-c", "euw-a", "euw-b", "euw-c", "console"];
@@ -395,7 +395,7 @@ mod tests {
         assert_eq!(names(&regions[..1]), ["bucket-us-east", "use-a", "use-b", "use-c", "console", "worker-us-east"]);
         assert_eq!(names(&regions[1..]), ["bucket-eu-west", "euw-a", "euw-b", "euw-c", "worker-eu-west"]);
         let data_region = include_str!("../../../base/types/src/topology/data-region.toml");
-        let text = [farshore_control::deployment::DEFAULT_TOPOLOGY, data_region].concat();
+        let text = [farshore_control::internal::deployment::DEFAULT_TOPOLOGY, data_region].concat();
         let topology = Topology::parse(&text, "t").unwrap();
         let third = processes(&topology, &[topology.region("gcp-us").unwrap()]);
         assert_eq!(third.iter().map(|spec| spec.name.as_str()).collect::<Vec<_>>(), ["bucket-gcp-us"]);

@@ -3,7 +3,7 @@
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, bytes, known, print, print_json, seconds};
-use farshore_control::observe::VolumeVerdict;
+use farshore_control::volumes::VolumeVerdict;
 
 const HELP: &str = "\
 LAG is that of the slowest region. SIZE counts the data that one bucket stores, before compression: also that of the trash and of snapshots, and shared data once. \

@@ -7,9 +7,10 @@ use crate::files::{self, Drafts};
 use crate::output::{bytes, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
-use farshore_client::fuse::{ControlError, MountControl};
-use farshore_client::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork, Volume};
-use farshore_control::connect;
+use farshore_client::Volume;
+use farshore_client::internal::fuse::{ControlError, MountControl};
+use farshore_client::internal::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork};
+use farshore_control::internal::connect;
 use farshore_disk::text;
 use farshore_types::counted;
 use farshore_types::name::text;
@@ -264,7 +265,7 @@ async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Resu
     }
     let (volume, paths) = parse_all(paths)?;
     let connecting = async {
-        let (world, _) = args.at.world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+        let (world, _) = args.at.world.location().of_client(&volume, farshore_client::internal::DEFAULT_CALL_TIMEOUT).await?;
         let mut config =
             connect::without_key(connect::config(&world, world.volume(Some(&volume))?, &args.at.client(true)).await?);
         config.cache_group =

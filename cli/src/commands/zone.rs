@@ -8,7 +8,7 @@ use crate::mounting::path::{LastLink, resolve_as};
 use crate::output::{note, print, print_json, print_outcome};
 use crate::{prompt, render};
 use farshore_client::fs::Caller;
-use farshore_client::paths::{self, PathError};
+use farshore_client::internal::paths::{self, PathError};
 use farshore_client::{FsError, Volume};
 use farshore_control::zones::MoveState;
 use farshore_types::name::text;

@@ -6,14 +6,14 @@ mod path;
 mod streams;
 mod tally;
 
-pub use farshore_control::drafts::Drafts;
+pub use farshore_control::internal::drafts::Drafts;
 pub use path::{Remote, is_remote, parent_of, parse, remove, resolve, resolve_followed};
 pub use streams::{OutputFile, stdin};
 pub use tally::Tally;
 
 use crate::error::CliError;
 use farshore_client::FsError;
-use farshore_client::paths::PathError;
+use farshore_client::internal::paths::PathError;
 use farshore_types::name::quoted;
 
 /// Directory entries asked for at once.
@@ -62,5 +62,5 @@ impl From<PathError> for Failure {
 
 /// The error of a failed operation, with its path as it is to be shown.
 pub fn failed(path: &str, error: &FsError) -> CliError {
-    farshore_control::volume_error(path, error).into()
+    farshore_control::internal::volume_error(path, error).into()
 }

@@ -3,7 +3,7 @@
 use super::{Failure, Tally};
 use crate::error::CliError;
 use farshore_client::Volume;
-use farshore_client::paths::{self, PathError, Removal};
+use farshore_client::internal::paths::{self, PathError, Removal};
 use farshore_types::name::{names_of, quoted};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use std::ffi::OsStr;

@@ -4,8 +4,9 @@ use super::file_system::FileSystem;
 use crate::error::CliError;
 use crate::files::{Remote, failed};
 use bytes::Bytes;
-use farshore_client::paths::{self, Removal};
-use farshore_client::{FsError, OpenFlags, Volume};
+use farshore_client::internal::OpenFlags;
+use farshore_client::internal::paths::{self, Removal};
+use farshore_client::{FsError, Volume};
 use farshore_types::{ErrorKind, Ino, NewNode};
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -38,7 +39,7 @@ impl Session {
     }
 
     fn make(&self, parent: Ino, name: &str, node: NewNode, mode: u16) -> Result<Ino, CliError> {
-        let (uid, gid) = farshore_client::process_owner();
+        let (uid, gid) = farshore_client::internal::process_owner();
         Ok(self.wait(name, self.volume.make(parent, name.as_bytes(), node, mode, uid, gid))?.ino)
     }
 }
@@ -78,7 +79,8 @@ impl FileSystem for Session {
         count: u64,
         wrote: &dyn Fn() -> Result<(), CliError>,
     ) -> Result<(), CliError> {
-        let created = self.volume.create(*parent, name.as_bytes(), FILE, farshore_client::process_owner(), OpenFlags::READ_WRITE);
+        let created =
+            self.volume.create(*parent, name.as_bytes(), FILE, farshore_client::internal::process_owner(), OpenFlags::READ_WRITE);
         let (handle, _) = self.wait(name, created)?;
         let mut done = Ok(());
         let mut offset = 0;

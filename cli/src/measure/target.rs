@@ -10,7 +10,7 @@ use crate::error::CliError;
 use crate::files::{self, Remote};
 use crate::shutdown;
 use farshore_client::Volume;
-use farshore_control::connect;
+use farshore_control::internal::connect;
 use farshore_types::{NodeKind, name};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -102,7 +102,7 @@ async fn on_volume<W: Workload>(
 
 /// Connects a client that copies no blocks in the background.
 async fn open(target: &TargetArgs, path: &Remote) -> Result<Arc<Volume>, CliError> {
-    let (world, _) = target.at.world.location().of_client(&path.volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+    let (world, _) = target.at.world.location().of_client(&path.volume, farshore_client::internal::DEFAULT_CALL_TIMEOUT).await?;
     let world = world.with_encryption_key(target.key.file());
     let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &target.at.client(false)).await?;
     config.background_jobs = false;

@@ -1,7 +1,7 @@
 //! Whether there are credentials for the buckets that `--bucket` and `--bucket2` name.
 
 use crate::error::CliError;
-use farshore_client::ClientConfig;
+use farshore_client::internal::ClientConfig;
 use farshore_objects::BucketUrl;
 use farshore_types::BucketKind;
 use std::time::Duration;

@@ -20,7 +20,7 @@ pub mod subdir;
 
 /// The effective user of this process.
 pub fn user() -> u32 {
-    farshore_client::process_owner().0
+    farshore_client::internal::process_owner().0
 }
 
 pub const ROOT: u32 = 0;

@@ -5,7 +5,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, io_error};
 use crate::files::{self, Remote};
 use crate::world::registry;
-use farshore_client::fuse::{self, MountLine};
+use farshore_client::internal::fuse::{self, MountLine};
 use farshore_types::name::quoted;
 use std::ffi::{OsStr, OsString};
 use std::io;

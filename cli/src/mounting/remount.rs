@@ -2,7 +2,8 @@
 
 use super::socket::{self, Description};
 use crate::error::{CliError, Done, EXIT_DONE};
-use farshore_client::fuse::{self, MountFlags};
+use farshore_client::fuse::MountFlags;
+use farshore_client::internal::fuse;
 use farshore_types::name::quoted;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;

@@ -4,7 +4,7 @@ use crate::error::CliError;
 use crate::output::note;
 use farshore_client::Volume;
 use farshore_client::fs::Caller;
-use farshore_client::paths::{self, Links, PathError, Walk};
+use farshore_client::internal::paths::{self, Links, PathError, Walk};
 use farshore_treesync::umask;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use std::sync::Arc;

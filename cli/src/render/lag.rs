@@ -3,8 +3,8 @@
 use super::verdicts;
 use crate::commands::BYTES_HELP;
 use crate::output::{Table, bytes, known, seconds};
-use farshore_control::journals;
-use farshore_control::observe::{HEARD_SECONDS_MAX, leaderless_zones};
+use farshore_control::internal::journals;
+use farshore_control::internal::observe::{HEARD_SECONDS_MAX, leaderless_zones};
 use farshore_types::{counted, rfc3339};
 use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};

@@ -1,7 +1,7 @@
 //! `farshore replication status`, and what a full sync found.
 
 use crate::output::{Table, bytes, known, or_dash, seconds};
-use farshore_control::observe::{RegionReplication, ReplicationStatus};
+use farshore_control::internal::observe::{RegionReplication, ReplicationStatus};
 use farshore_types::name::printable;
 use farshore_types::{counted_with, rfc3339};
 use farshore_wire::scrub::ScrubView;

@@ -2,7 +2,7 @@
 
 use super::verdicts;
 use crate::output::{Table, bytes, known, or_dash, seconds};
-use farshore_control::journals;
+use farshore_control::internal::journals;
 use farshore_types::{counted, rfc3339};
 use farshore_wire::cache_group::{CacheGroupView, CacheMemberView, MemberFigures};
 use farshore_wire::parts::stopped;

@@ -1,7 +1,7 @@
 //! Golden text of each table.
 
 use super::*;
-use farshore_control::observe::{RegionReplication, ReplicationStatus, region_verdicts};
+use farshore_control::internal::observe::{RegionReplication, ReplicationStatus, region_verdicts};
 use farshore_types::Role;
 use farshore_types::topology::Topology;
 use farshore_wire::health::*;
@@ -11,7 +11,7 @@ use farshore_wire::view::*;
 
 /// The text of a view, after the verdict on it.
 fn lag_text(view: &LagView) -> String {
-    let topology = Topology::parse(farshore_control::deployment::DEFAULT_TOPOLOGY, "t").unwrap();
+    let topology = Topology::parse(farshore_control::internal::deployment::DEFAULT_TOPOLOGY, "t").unwrap();
     lag(&LagView { verdicts: region_verdicts(&topology, view), ..view.clone() })
 }
 

@@ -3,7 +3,7 @@
 
 use super::process::{self, PidFile, Stopped};
 use crate::error::CliError;
-use farshore_client::fuse;
+use farshore_client::internal::fuse;
 use farshore_control::Directory;
 use farshore_disk::write_durably;
 use farshore_types::name::quoted;

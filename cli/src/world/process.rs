@@ -6,7 +6,7 @@
 use crate::error::{CliError, io_error, io_failed};
 use crate::log_file;
 use farshore_control::Directory;
-use farshore_control::enrollment::Host;
+use farshore_control::internal::enrollment::Host;
 use farshore_disk::write_durably;
 use serde::{Deserialize, Serialize};
 use std::fs;

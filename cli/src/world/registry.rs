@@ -7,7 +7,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::CliError;
 use crate::{files, log_file, place};
 use clap::ArgMatches;
-use farshore_control::enrollment::Host;
+use farshore_control::internal::enrollment::Host;
 use farshore_control::{Deployment, Location};
 use farshore_objects::key_file;
 use farshore_types::topology::Credentials;
@@ -41,8 +41,8 @@ pub fn add(deployment: &Deployment) {
     let Some((directory, topology)) = directory().zip(std::path::absolute(&deployment.topology.origin).ok()) else { return };
     let entry = Entry { topology, dir: deployment.dir.root().to_owned() };
     let name = blake3::hash(entry.dir.canonicalize().unwrap_or(entry.dir.clone()).as_os_str().as_encoded_bytes()).to_hex();
-    let written =
-        serde_json::to_string(&entry).map(|json| farshore_control::deployment::tls::write(&directory.join(&name[..32]), &json));
+    let written = serde_json::to_string(&entry)
+        .map(|json| farshore_control::internal::deployment::tls::write(&directory.join(&name[..32]), &json));
     if let Ok(Err(error)) = written {
         deployment
             .context

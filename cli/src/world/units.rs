@@ -6,7 +6,7 @@
 use super::process::PROGRAM;
 use crate::error::{CliError, io_error, io_failed};
 use farshore_control::Deployment;
-use farshore_control::enrollment::Host;
+use farshore_control::internal::enrollment::Host;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 

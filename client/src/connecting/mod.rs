@@ -8,7 +8,7 @@
 //! 3. The buckets are opened with the credentials in the token file ([`token_credentials`]). No cluster has them (law 31).
 //! 4. The client opens a session. From then on it follows new leaders and new primaries by itself.
 //!
-//! A program calls [`connect`] or [`ConnectOptions::connect`]. The single steps are public for tools that also know a topology file.
+//! A program calls [`connect`] or [`ConnectOptions::connect`]. `farshore-control` takes single steps, because it also knows a topology file.
 #![warn(missing_docs)]
 
 mod discovery;

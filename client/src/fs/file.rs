@@ -51,7 +51,13 @@ impl File {
     }
 
     /// As [`read_at`](Self::read_at), but on the calling thread. Returns `None` if that would have to wait, or fail.
-    pub fn read_now<'a>(&self, offset: u64, len: u32, buffer: &'a mut crate::ReadBuffer) -> Option<crate::ReadData<'a>> {
+    #[doc(hidden)]
+    pub fn read_now<'a>(
+        &self,
+        offset: u64,
+        len: u32,
+        buffer: &'a mut crate::volume::ReadBuffer,
+    ) -> Option<crate::volume::ReadData<'a>> {
         // Readahead starts tasks.
         let _runtime = self.0.fs.calls.runtime.enter();
         self.0.fs.volume.read_now(self.handle(), offset, len, buffer)

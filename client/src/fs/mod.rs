@@ -40,7 +40,7 @@ mod names;
 mod need;
 mod open;
 mod stream;
-mod uses;
+pub(crate) mod uses;
 mod xattrs;
 
 pub use crate::error::Cause;
@@ -54,8 +54,6 @@ pub use metadata::Metadata;
 pub(crate) use need::Need;
 pub use open::OpenOptions;
 pub use stream::FileStream;
-#[doc(hidden)]
-pub use uses::Use;
 
 use crate::error::FsError;
 use crate::paths;
@@ -115,7 +113,7 @@ impl FileSystem {
         &self.caller
     }
 
-    /// The operations on inodes. They check no permissions.
+    /// The connected volume, which a program can mount.
     pub fn volume(&self) -> &Arc<Volume> {
         &self.volume
     }

@@ -5,7 +5,6 @@ use super::{Cause, Volume};
 use farshore_types::Attr;
 
 /// What a server is about to do with an inode.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub enum Use<'a> {
     /// Looks a name up in the directory.

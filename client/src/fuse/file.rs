@@ -27,7 +27,7 @@ const FMODE_EXEC: i32 = 0x20;
 /// A file that is open through this mount.
 #[derive(Debug)]
 pub(super) struct OpenFile {
-    pub handle: crate::FileHandle,
+    pub handle: crate::volume::FileHandle,
     pub writers: Writers,
     /// Whether its writes bypass the page cache.
     pub is_direct: bool,
@@ -40,7 +40,7 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
-    fn new(handle: crate::FileHandle, attr: &Attr, page_drop: Option<PageDrop>) -> OpenFile {
+    fn new(handle: crate::volume::FileHandle, attr: &Attr, page_drop: Option<PageDrop>) -> OpenFile {
         let is_direct = !flags_of_appender(handle.flags(), attr).is_empty();
         OpenFile {
             handle,
@@ -83,9 +83,9 @@ impl Reopens {
 
 /// Converts the flags of an open. A file that is also read may be mapped, and the pages of a mapping are written at their own offsets. So
 /// its handle does not append, and each write says whether it does.
-fn open_flags(flags: OpenFlags, uid: u32) -> crate::OpenFlags {
+fn open_flags(flags: OpenFlags, uid: u32) -> crate::volume::OpenFlags {
     let mode = flags.acc_mode();
-    crate::OpenFlags {
+    crate::volume::OpenFlags {
         read: mode != OpenAccMode::O_WRONLY,
         write: mode != OpenAccMode::O_RDONLY,
         append: flags.0 & libc::O_APPEND != 0 && mode != OpenAccMode::O_RDWR,
@@ -96,7 +96,7 @@ fn open_flags(flags: OpenFlags, uid: u32) -> crate::OpenFlags {
 
 /// Lets a file that only appends bypass the page cache, which would split a write at the border of a page into two requests. The kernel
 /// clears set-id bits only on the way through the cache.
-fn flags_of_appender(flags: crate::OpenFlags, attr: &Attr) -> FopenFlags {
+fn flags_of_appender(flags: crate::volume::OpenFlags, attr: &Attr) -> FopenFlags {
     let has_set_id = u32::from(attr.mode) & (libc::S_ISUID | libc::S_ISGID) != 0;
     let is_privileged = has_set_id || attr.flags.has_any(InodeFlags::CAPABILITY);
     if flags.append && flags.write && !is_privileged { FopenFlags::FOPEN_DIRECT_IO } else { FopenFlags::empty() }
@@ -191,9 +191,9 @@ impl Shared {
         &self,
         thread: Thread,
         ino: Ino,
-        wanted: crate::OpenFlags,
+        wanted: crate::volume::OpenFlags,
         retry: Option<&Retry>,
-    ) -> Result<(crate::FileHandle, Attr), Errno> {
+    ) -> Result<(crate::volume::FileHandle, Attr), Errno> {
         let (handle, attr) = self.open_file(ino, wanted).await.map_err(gone)?;
         // A file in the trash has 0 links too. It is meant only if the kernel finds it again after resolving the path anew.
         let may_reopen = || (!attr.is_orphan() || self.kernel.is_open(ino)) && self.reopens.is_repeated(thread, &attr);
@@ -210,8 +210,8 @@ impl Shared {
         &self,
         (thread, ids): (Thread, (u32, u32)),
         (parent, name): (Ino, &[u8]),
-        (mode, flags, wanted): (u16, OpenFlags, crate::OpenFlags),
-    ) -> Result<(crate::FileHandle, Attr), Errno> {
+        (mode, flags, wanted): (u16, OpenFlags, crate::volume::OpenFlags),
+    ) -> Result<(crate::volume::FileHandle, Attr), Errno> {
         let retry = self.retries.take(thread);
         for _ in 0..CHANGES_MAX {
             match self.volume.create(parent, name, mode, ids, wanted).await {
@@ -221,7 +221,7 @@ impl Shared {
             if retry.is_none() {
                 break;
             }
-            let wanted = crate::OpenFlags { truncate: flags.0 & libc::O_TRUNC != 0, ..wanted };
+            let wanted = crate::volume::OpenFlags { truncate: flags.0 & libc::O_TRUNC != 0, ..wanted };
             if let Some(opened) = Box::pin(self.open_taken((thread, ids), (parent, name), wanted)).await? {
                 return Ok(opened);
             }

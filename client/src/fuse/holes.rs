@@ -75,7 +75,7 @@ impl Shared {
 
     /// A shared mapping may have dirty pages inside a hole, which the kernel does not write back for a seek. A program that copies the
     /// file would skip them. So if the file may be mapped, they are written back before a hole is reported.
-    async fn seek(&self, file: &crate::FileHandle, offset: u64, target: SeekTarget) -> Result<Option<u64>, Errno> {
+    async fn seek(&self, file: &crate::volume::FileHandle, offset: u64, target: SeekTarget) -> Result<Option<u64>, Errno> {
         let seek = |offset, target| self.volume.seek(file, offset, target).map_err(errno);
         let (ino, found) = (file.ino(), seek(offset, target).await?);
         let start = if target == SeekTarget::Hole { found } else { (found != Some(offset)).then_some(offset) };

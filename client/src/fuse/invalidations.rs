@@ -13,8 +13,8 @@ use super::kernel_cache::KernelCache;
 use super::kernel_names::Name;
 use super::notify::is_gone;
 use super::root::Root;
+use crate::invalidation::{Invalidation, InvalidationStream};
 use crate::volume::AGE_MAX;
-use crate::{Invalidation, InvalidationStream};
 use farshore_types::{Ino, Locked};
 use fuser::Notifier;
 use std::collections::BTreeSet;
@@ -266,8 +266,8 @@ fn unless_gone(result: io::Result<()>) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ATTRIBUTE_TTL;
     use crate::invalidation::Subscribers;
+    use crate::volume::ATTRIBUTE_TTL;
     use farshore_types::{Attr, NodeKind};
     use futures::FutureExt;
 

@@ -4,7 +4,7 @@
 //! middle of a rename(2), which then fails with ESTALE. So the last name of each directory is remembered for longer.
 
 use super::changes::{ChangeOrder, Stamp, Subject};
-use crate::ATTRIBUTE_TTL;
+use crate::volume::ATTRIBUTE_TTL;
 use farshore_types::{Attr, Ino, Locked, NodeKind};
 use quick_cache::unsync::Cache;
 use std::collections::HashMap;

@@ -44,7 +44,7 @@ mod caller;
 mod changes;
 mod chattr;
 mod connection;
-mod control;
+pub(crate) mod control;
 mod cursor;
 mod dir;
 mod eager;
@@ -56,7 +56,7 @@ mod handles;
 mod holes;
 mod interrupts;
 mod invalidations;
-mod kernel;
+pub(crate) mod kernel;
 mod kernel_cache;
 mod kernel_names;
 mod locks;
@@ -79,12 +79,8 @@ mod takeover;
 mod write;
 mod xattrs;
 
-pub use control::{ControlError, MountControl};
 pub use ending::EndError;
 pub use flags::MountFlags;
-pub use kernel::{
-    MountLine, UnmountError, is_dead, is_mounted, mount_on, mount_point, mounts_of, our_mounts, remount, unmount_dir,
-};
 pub use mount::{MountError, MountOptions, Mounted, mount, mount_configured};
 pub use settings::{AtimeMode, MountSettings};
 pub use takeover::{TakeoverError, take_over};

@@ -9,7 +9,8 @@ use super::removed::Removed;
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
 use crate::volume::Remover;
-use crate::{FsError, SetAttr, StatFs};
+use crate::volume::SetAttr;
+use crate::{FsError, StatFs};
 use farshore_types::{Attr, Ino, MAX_NAME, NewNode, NodeKind, Op, RenameMode};
 use fuser::{
     Errno, FileHandle, Owner, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyStatx, Request,

@@ -5,7 +5,8 @@
 //! client's close, but before its invalidation (law 29).
 
 use super::shared::Shared;
-use crate::{FileHandle, FsError, OpenFlags};
+use crate::FsError;
+use crate::volume::{FileHandle, OpenFlags};
 use farshore_types::{Attr, Ino, Locked};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -7,7 +7,7 @@
 //! Attributes are enough: a removed directory is empty, and nothing can be created in it. The kernel enforces that if this mount has
 //! removed the directory, and otherwise the cluster does.
 
-use crate::SetAttr;
+use crate::volume::SetAttr;
 use farshore_types::{Attr, Ino, Locked};
 use std::collections::BTreeMap;
 use std::sync::Mutex;

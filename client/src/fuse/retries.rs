@@ -7,8 +7,9 @@
 use super::ROOT_UID;
 use super::caller::Thread;
 use super::shared::{Shared, errno_of_names};
+use crate::FsError;
 use crate::fs::{Caller, Cause, Need};
-use crate::{FileHandle, FsError, OpenFlags};
+use crate::volume::{FileHandle, OpenFlags};
 use farshore_types::{Attr, Ino, Locked, NodeKind, without_set_id};
 use fuser::Errno;
 use std::collections::BTreeMap;

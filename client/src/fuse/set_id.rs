@@ -9,7 +9,7 @@
 use super::ROOT_UID;
 use super::file::gone;
 use super::shared::Shared;
-use crate::SetAttr;
+use crate::volume::SetAttr;
 use farshore_types::without_set_id;
 use farshore_types::{Attr, Ino, NodeKind};
 use fuser::Errno;

@@ -47,9 +47,9 @@ impl Default for MountSettings {
     fn default() -> MountSettings {
         MountSettings {
             root: Ino::ROOT,
-            attr_cache: crate::ATTRIBUTE_TTL,
-            entry_cache: crate::ATTRIBUTE_TTL,
-            dir_entry_cache: crate::ATTRIBUTE_TTL,
+            attr_cache: crate::volume::ATTRIBUTE_TTL,
+            entry_cache: crate::volume::ATTRIBUTE_TTL,
+            dir_entry_cache: crate::volume::ATTRIBUTE_TTL,
             open_cache: Duration::ZERO,
             atime: AtimeMode::default(),
             root_squash: None,
@@ -99,6 +99,6 @@ impl Shared {
 
     /// The default is shorter while a mirror answers, whose state may already be old.
     fn ttl(&self, configured: Duration) -> Duration {
-        if configured == crate::ATTRIBUTE_TTL { self.volume.attribute_ttl() } else { configured }
+        if configured == crate::volume::ATTRIBUTE_TTL { self.volume.attribute_ttl() } else { configured }
     }
 }

@@ -88,7 +88,7 @@ impl Shared {
     }
 
     /// Commits a synchronous write. The commit goes on if the caller gives up. That is not EINTR, after which it would append the data again.
-    async fn commit_write(&self, caller: Caller, handle: crate::FileHandle) -> Result<(), Errno> {
+    async fn commit_write(&self, caller: Caller, handle: crate::volume::FileHandle) -> Result<(), Errno> {
         let volume = self.volume.clone();
         let commit = self.runtime.spawn(async move { volume.fsync(&handle).await.map_err(errno) });
         self.wait_for(caller, commit).await.ok().and_then(Result::ok).unwrap_or(Err(Errno::EIO))

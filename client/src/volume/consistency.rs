@@ -7,7 +7,7 @@ use farshore_types::{Query, QueryReply};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How a client with [`MetadataChoice::Region`](crate::MetadataChoice::Region) reads at present.
+/// How a client with [`MetadataChoice::Region`](crate::config::MetadataChoice::Region) reads at present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Reading {
@@ -17,6 +17,7 @@ pub struct Reading {
 
 impl Volume {
     /// `None` if the client always reads at one cluster.
+    #[doc(hidden)]
     pub fn reading(&self) -> Option<Reading> {
         self.session.reading().map(|(consistency, source)| Reading { consistency, source })
     }
@@ -39,6 +40,7 @@ impl Volume {
     }
 
     /// [`ATTRIBUTE_TTL`], less the age that names and attributes may already have when the client's region answers with them.
+    #[doc(hidden)]
     pub fn attribute_ttl(&self) -> Duration {
         match self.session.reading() {
             Some((_, Source::Region)) => ATTRIBUTE_TTL.saturating_sub(REGION_AGE_MAX),

@@ -109,6 +109,7 @@ impl FileHandle {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Opens a file. Asks the leader for its version, unless it is only read and a promise covers it (law 29).
     #[boxed]

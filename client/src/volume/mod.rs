@@ -61,7 +61,7 @@ use table::OpenInodes;
 use write::creations::Creations;
 use write::staging::stall_monitor::StallMonitor;
 
-/// A connected volume.
+/// A connected volume, which [`FileSystem::volume`](crate::FileSystem::volume) returns.
 #[derive(SendSync)]
 pub struct Volume {
     config: ClientConfig,
@@ -87,6 +87,7 @@ pub struct Volume {
     background: connect::Background,
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Opens the buckets, checks their identity (law 12) and starts a session with the leader.
     #[boxed]

@@ -34,6 +34,7 @@ struct Known {
     files: HashMap<Ino, (u64, Instant)>,
 }
 
+#[doc(hidden)]
 impl Volume {
     /// The totals of a directory, and the limits that apply to an inode. Data that is not committed yet is not included.
     #[boxed]

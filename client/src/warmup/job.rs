@@ -2,12 +2,13 @@
 //! read, and goes on.
 
 use super::{CacheAction, CacheFigures, CacheReport, CacheStart, CacheTarget};
+use crate::Volume;
 use crate::buckets::concurrency::Slots;
 use crate::error::FsError;
 use crate::layout::BlockRef;
 use crate::volume::FileHandle;
+use crate::volume::OpenFlags;
 use crate::volume::read::blocks::{BlockError, NotKept};
-use crate::{OpenFlags, Volume};
 use farshore_types::name::quoted;
 use farshore_types::{Attr, CHUNK_SIZE, ErrorKind, Ino, Locked, NodeKind};
 use futures::stream::{self, StreamExt, TryStreamExt};

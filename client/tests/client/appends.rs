@@ -2,7 +2,8 @@
 
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{FileHandle, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::FileHandle;
 use farshore_types::{ExtentView, Ino, Query, QueryReply};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

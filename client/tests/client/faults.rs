@@ -3,7 +3,8 @@
 use crate::server::{BLOCK, Cluster, record};
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{ConnectError, Invalidation, InvalidationStream, MetadataChoice, OpenFlags, Volume};
+use farshore_client::internal::{Invalidation, InvalidationStream, MetadataChoice, OpenFlags};
+use farshore_client::{ConnectError, Volume};
 use farshore_types::{Control, ErrorKind, Ino, NewNode, Query, QueryReply, RenameMode, SharedBody};
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use crate::server::BLOCK;
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{Invalidation, OpenFlags, ReadBuffer, SetAttr, paths};
+use farshore_client::internal::{Invalidation, OpenFlags, ReadBuffer, SetAttr, paths};
 use farshore_types::{ErrorKind, Ino, NewNode, RenameMode, TimeChange, Timestamp};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -2,7 +2,7 @@
 
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::SetAttr;
+use farshore_client::internal::SetAttr;
 use farshore_types::{Ino, NewNode, RenameMode};
 
 const FUTURE_BYTES_MAX: usize = 16 << 10;

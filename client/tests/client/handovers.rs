@@ -3,7 +3,8 @@
 use crate::server::{BLOCK, Cluster, record, start_epoch};
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{ClusterEndpoints, MetadataChoice, Volume, export_staged, list_staged};
+use farshore_client::Volume;
+use farshore_client::internal::{ClusterEndpoints, MetadataChoice, export_staged, list_staged};
 use farshore_types::{
     ClusterId, Compression, Control, ErrorKind, Freeze, Ino, NewNode, Query, SharedBody, VolumeRecord, XattrMode,
 };

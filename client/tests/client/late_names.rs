@@ -3,7 +3,8 @@
 use crate::fs::{as_root, errno};
 use crate::world::*;
 use farshore_client::fs::{Caller, FileSystem, OpenOptions};
-use farshore_client::{ClusterEndpoints, Consistency, MetadataChoice, Volume};
+use farshore_client::internal::{ClusterEndpoints, MetadataChoice};
+use farshore_client::{Consistency, Volume};
 use farshore_types::{ErrorKind, Ino, Query};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -3,7 +3,8 @@
 
 use crate::world::{PATIENCE, READ_WRITE, World, until};
 use bytes::Bytes;
-use farshore_client::{Durable, FileHandle, OpenFlags, SetAttr, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::{Durable, FileHandle, OpenFlags, SetAttr};
 use farshore_types::*;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

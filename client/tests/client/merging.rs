@@ -2,7 +2,8 @@
 
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{FileHandle, Invalidation, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::{FileHandle, Invalidation};
 use farshore_types::{CHUNK_SIZE, ExtentView, Ino, Query, QueryReply};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -2,7 +2,7 @@
 
 use crate::world::*;
 use farshore_client::Volume;
-use farshore_client::paths::{self, PathError, Removal};
+use farshore_client::internal::paths::{self, PathError, Removal};
 use farshore_types::{ErrorKind, Ino, NewNode};
 
 async fn directory(volume: &Volume, parent: Ino, name: &[u8]) -> Ino {

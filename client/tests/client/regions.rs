@@ -3,7 +3,7 @@
 use crate::server::BLOCK;
 use crate::worker::lease;
 use crate::world::*;
-use farshore_client::{Worker, WorkerOptions};
+use farshore_client::internal::{Worker, WorkerOptions};
 use farshore_types::BlockKey;
 use farshore_wire::v1::{completion::Result as Done, lease::Kind};
 use std::sync::atomic::Ordering;

@@ -3,7 +3,8 @@
 use crate::server::BLOCK;
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{ClientConfig, Durable, HARD, SetAttr, Volume, list_staged};
+use farshore_client::internal::{ClientConfig, Durable, SetAttr, list_staged};
+use farshore_client::{HARD, Volume};
 use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Acl, AclTag, Control, Ino, InodeFlags, NewNode, Query, QueryReply, RenameMode, SharedBody, XattrMode};
 use std::path::{Path, PathBuf};

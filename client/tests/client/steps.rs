@@ -2,7 +2,8 @@
 
 use crate::world::{PATIENCE, READ_WRITE, World, create, until};
 use bytes::Bytes;
-use farshore_client::{Durable, FsErrorKind, SetAttr, Volume};
+use farshore_client::internal::{Durable, SetAttr};
+use farshore_client::{FsErrorKind, Volume};
 use farshore_types::{Attr, Control, ErrorKind, Ino, NewNode, Query, QueryReply, SharedBody, TimeChange, Timestamp};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -226,7 +227,7 @@ async fn data_that_is_refused_at_the_close_of_an_inherited_descriptor_is_heard_o
     let world = World::start().await;
     let one = at_close(&world).await;
     let file = create(&one, "a").await;
-    let (earlier, _) = one.open(file.ino(), farshore_client::OpenFlags::READ_WRITE).await.unwrap();
+    let (earlier, _) = one.open(file.ino(), farshore_client::internal::OpenFlags::READ_WRITE).await.unwrap();
     one.unlink(Ino::ROOT, b"a").await.unwrap();
     one.write(&file, 0, Bytes::from_static(b"lost")).await.unwrap();
     world.cluster.state.apply(SharedBody::Control(Control::Purge { inos: vec![file.ino()] }));

@@ -2,7 +2,8 @@
 
 use crate::world::{READ_WRITE, World, create, until};
 use bytes::Bytes;
-use farshore_client::{Durable, FileHandle, OpenFlags, SetAttr, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::{Durable, FileHandle, OpenFlags, SetAttr};
 use farshore_types::{Attr, Ino, NewNode, Query, QueryReply, TimeChange, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;

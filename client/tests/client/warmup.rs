@@ -2,7 +2,8 @@
 
 use crate::server::BLOCK;
 use crate::world::*;
-use farshore_client::{CacheAction, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::{CacheAction, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork};
 use farshore_types::{Ino, NewNode, Query};
 use std::sync::Arc;
 use std::time::Duration;

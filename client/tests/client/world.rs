@@ -3,7 +3,8 @@
 use crate::server::{BLOCK, Cluster, record};
 use bytes::Bytes;
 use farshore_bucket::{BucketConfig, Server};
-use farshore_client::{ClientConfig, ClusterEndpoints, FileHandle, FreeSpace, OpenFlags, RegionBucket, Volume};
+use farshore_client::Volume;
+use farshore_client::internal::{ClientConfig, ClusterEndpoints, FileHandle, FreeSpace, OpenFlags, RegionBucket};
 use farshore_objects::slow_line::SlowLine;
 use farshore_objects::{Bucket, BucketUrl, Credentials};
 use farshore_types::{BucketIdentity, Ino, RegionId, RegionRecord, Uuid, VolumeRecord};

@@ -2,9 +2,10 @@
 
 use crate::fs::{as_root, errno};
 use crate::world::*;
+use farshore_client::Volume;
 use farshore_client::fs::AclTag::*;
 use farshore_client::fs::{Acl, Caller, InodeFlags, OpenOptions, XattrMode};
-use farshore_client::{Durable, SetAttr, Volume};
+use farshore_client::internal::{Durable, SetAttr};
 use farshore_types::xattr::{ACCESS_ACL, CAPABILITY, DEFAULT_ACL};
 use farshore_types::{Control, Ino, MACHINE_VERSION, NewNode, Query, SharedBody};
 use libc::{EACCES, ENODATA, EPERM};

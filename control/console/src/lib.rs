@@ -17,7 +17,7 @@ mod metrics;
 mod poller;
 mod webhook;
 
-pub use farshore_control::observe;
+pub use farshore_control::internal::observe;
 pub use http::{ConsoleConfig, ConsoleOptions, serve, serve_deployment};
 pub use login::{LINK_PATH, Login, OPERATOR_CODE};
 pub use poller::last_poll_us;

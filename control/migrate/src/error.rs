@@ -1,6 +1,7 @@
 //! The errors that several parts return (law 30).
 
-use farshore_control::{Error, io_failed};
+use farshore_control::Error;
+use farshore_control::internal::io_failed;
 use farshore_meta::DumpError;
 use farshore_objects::BucketError;
 use std::fmt::Display;

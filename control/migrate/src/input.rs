@@ -3,8 +3,9 @@
 use crate::error::{Result, malformed, of_export, unreadable};
 use crate::juicefs::{self, Setting};
 use crate::tree::{Rows, Tree};
+use farshore_control::internal::io_error;
 use farshore_control::progress::{Task, Unit};
-use farshore_control::{Context, Error, io_error};
+use farshore_control::{Context, Error};
 use farshore_meta::{EXPORT_MAGIC, ExportHead, ExportReader};
 use farshore_types::load::Record;
 use farshore_types::zone::ZoneId;

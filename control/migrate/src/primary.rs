@@ -2,8 +2,8 @@
 
 use crate::error::Result;
 use farshore_control::Deployment;
-use farshore_control::deployment::running::patiently;
-use farshore_control::observe::{self, member_addresses};
+use farshore_control::internal::deployment::running::patiently;
+use farshore_control::internal::observe::{self, member_addresses};
 use farshore_types::VolumeRecord;
 use farshore_types::load::LoadState;
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};

@@ -5,7 +5,7 @@ use crate::input::Head;
 use crate::load::LoadOptions;
 use crate::primary::{Primary, out_of_place};
 use farshore_codec::Codec;
-use farshore_control::deployment::rewritten;
+use farshore_control::internal::deployment::rewritten;
 use farshore_control::keys::{KEY_VARIABLE, KeyFile};
 use farshore_control::volumes::{BlockOptions, NewVolume};
 use farshore_control::{Deployment, Error};

@@ -9,8 +9,9 @@ use super::state::State;
 use crate::buckets::Buckets;
 use crate::progress::Task;
 use crate::{Context, Error, volume_error};
-use farshore_client::copies::Attributes;
-use farshore_client::{FileHandle, Fragment, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
+use farshore_client::internal::copies::Attributes;
+use farshore_client::internal::{FileHandle, Fragment, OpenFlags, SetAttr, chunk_fragments};
+use farshore_client::{FsError, Volume};
 use farshore_types::name::quoted;
 use farshore_types::{
     Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply, SliceId, Sources, TimeChange,

@@ -9,7 +9,7 @@ use super::state::State;
 use crate::deployment::running::call_primary;
 use crate::trash::TrashFilter;
 use crate::{Deployment, Error, volume_error};
-use farshore_client::paths::Walk;
+use farshore_client::internal::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_meta::TRASH_PAGE;
 use farshore_types::name::{names_of, quoted};

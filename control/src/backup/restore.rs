@@ -14,7 +14,7 @@ use crate::connect::{self, ClientOptions};
 use crate::progress::Unit;
 use crate::{Context, Deployment, Error, journals, volume_error};
 use farshore_backup::Catalogue;
-use farshore_client::Durable;
+use farshore_client::internal::Durable;
 use farshore_macros::boxed;
 use farshore_meta::JournalRecord;
 use farshore_meta::kv::{KvRead, StorageError};

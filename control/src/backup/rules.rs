@@ -5,7 +5,7 @@
 use super::copy::TreeCopy;
 use crate::deployment::running::call_primary;
 use crate::{Deployment, Error, volume_error};
-use farshore_client::paths::Walk;
+use farshore_client::internal::paths::Walk;
 use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::quota::{Limits, QuotaChange, QuotaTarget};

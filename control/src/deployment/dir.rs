@@ -57,7 +57,11 @@ impl Directory {
     pub fn root(&self) -> &Path {
         &self.root
     }
+}
 
+/// The files in it, which only Farshore's own processes use.
+#[doc(hidden)]
+impl Directory {
     pub fn record(&self) -> PathBuf {
         self.root.join("world.json")
     }
@@ -87,7 +91,6 @@ impl Directory {
         self.root.join("invitations.json")
     }
 
-    #[doc(hidden)]
     pub fn destroying(&self) -> PathBuf {
         self.root.join("destroying")
     }
@@ -217,6 +220,7 @@ impl Directory {
     }
 }
 
+#[doc(hidden)]
 impl Directory {
     /// Fails if a symbolic link stands in place of a part, of a node's or a bucket's directory. The data behind it would survive
     /// the removal of the deployment, and may be somebody else's.

@@ -9,7 +9,7 @@ use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
 use crate::enrollment::{Host, declaration};
 use crate::error::Error;
-use farshore_client::connecting::any_volume;
+use farshore_client::internal::connecting::any_volume;
 use farshore_macros::boxed;
 use farshore_types::Uuid;
 use farshore_types::topology::{NodeInRegion, Topology};

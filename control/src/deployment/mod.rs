@@ -1,30 +1,23 @@
 //! A deployment: its topology, its directory on this machine, and the identity with which this process talks to its nodes.
 
-#[doc(hidden)]
 pub mod bootstrap;
 pub mod dir;
 pub(crate) mod edit;
 pub(crate) mod filling;
 mod former_buckets;
-#[doc(hidden)]
 pub mod hosts;
 mod location;
 mod node_steps;
-#[doc(hidden)]
 pub mod record;
 mod remote;
-#[doc(hidden)]
 pub mod running;
-#[doc(hidden)]
 pub mod secrets;
 pub mod steps;
-#[doc(hidden)]
 pub mod tls;
 
 pub use dir::Directory;
-#[doc(hidden)]
 pub use edit::rewritten;
-pub use farshore_client::connecting::SCHEME;
+pub use farshore_client::internal::connecting::SCHEME;
 pub use location::Location;
 
 use crate::observe::Observer;
@@ -96,6 +89,7 @@ impl Deployment {
         Deployment { keyring, ..self }
     }
 
+    #[doc(hidden)]
     pub fn with_identity(self, identity: Identity) -> Deployment {
         Deployment { identity: Arc::new(identity.into()), ..self }
     }
@@ -126,6 +120,7 @@ impl Deployment {
     }
 
     /// Returns the identity that this process presents to nodes.
+    #[doc(hidden)]
     pub fn identity(&self) -> Result<Identity, Error> {
         if let Some(identity) = self.identity.get() {
             return Ok(identity.clone());
@@ -135,11 +130,13 @@ impl Deployment {
     }
 
     /// The file of `--token`, as it is now.
+    #[doc(hidden)]
     pub fn token_file(&self) -> Result<Option<TokenFile>, Error> {
         self.token.as_deref().map(TokenFile::read).transpose().map_err(tls::unusable_token)
     }
 
     /// A client for operators' calls, each of which may take as long as `deadline`.
+    #[doc(hidden)]
     pub fn admin(&self, deadline: Duration) -> Result<AdminClient, Error> {
         Ok(AdminClient::new(self.identity()?, self.group_name()?, deadline))
     }
@@ -179,6 +176,7 @@ impl Deployment {
     }
 
     /// An observer that asks the nodes about the volume of this name; `None` means the only one.
+    #[doc(hidden)]
     pub fn observer(&self, volume: Option<&str>) -> Result<Observer, Error> {
         let part = self.for_volume(volume)?;
         Ok(Observer::new(self.identity()?, part.topology.clone(), part.group_name()?).knowing(&part))

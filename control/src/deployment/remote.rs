@@ -5,7 +5,7 @@ use crate::deployment::{Deployment, Directory, Location};
 use crate::error::Error;
 use crate::observe::CALL_DEADLINE;
 use farshore_client::AccessError;
-use farshore_client::connecting::{TokenAccess, VolumeUrl, volume_record};
+use farshore_client::internal::connecting::{TokenAccess, VolumeUrl, volume_record};
 use farshore_macros::boxed;
 use farshore_types::topology::Topology;
 use farshore_wire::admin_client::AdminClient;

@@ -2,7 +2,7 @@
 
 use super::dir::Directory;
 use crate::error::{Error, io_error};
-use farshore_client::connecting::token_credentials;
+use farshore_client::internal::connecting::token_credentials;
 use farshore_disk::write_durably;
 use farshore_objects::{Credentials, key_file};
 use farshore_types::topology::{self, BucketSpec, RegionSpec, Topology};

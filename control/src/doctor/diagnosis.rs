@@ -105,6 +105,7 @@ impl Deployment {
     }
 
     /// Makes the checks with which a node answers [`Deployment::doctor`]. It must be called on the machine of that node.
+    #[doc(hidden)]
     #[boxed]
     pub async fn examine_machine(&self, node: &str) -> Result<Vec<Finding>, Error> {
         let record = Record::load(&self.dir)?;

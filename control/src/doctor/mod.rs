@@ -1,14 +1,14 @@
 //! The checks of `farshore doctor`. Each is made from the machine that this process runs on, and leaves nothing behind.
 
-pub mod bucket;
+pub(crate) mod bucket;
 mod diagnosis;
 mod leftovers;
-pub mod machine;
+mod machine;
 mod versions;
-pub mod volume;
+mod volume;
 
 pub use diagnosis::{Diagnosis, DoctorOptions, SourcedFinding};
-pub use leftovers::new_probe;
+pub(crate) use leftovers::new_probe;
 
 use crate::deployment::Deployment;
 use crate::deployment::record::Record;
@@ -17,7 +17,7 @@ use farshore_types::topology::RegionSpec;
 use farshore_wire::doctor::{Finding, Severity};
 
 /// The findings about one subject.
-pub struct Report {
+pub(crate) struct Report {
     subject: String,
     pub findings: Vec<Finding>,
 }

@@ -15,9 +15,8 @@ pub(crate) mod seat;
 mod service;
 mod stored;
 
-pub use calls::{InvitationState, InvitationView, NewBucket};
+pub use calls::NewBucket;
 pub use declaration::KEYS_SUFFIX;
 pub use host::Host;
 pub use invitation::Invitation;
-pub use join::Joined;
 pub use service::HostService;

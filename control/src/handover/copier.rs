@@ -3,7 +3,7 @@
 use super::clusters::{ASK_EVERY, Clusters, USUAL};
 use super::remark;
 use crate::connect;
-use farshore_client::{ClientConfig, Worker, WorkerOptions};
+use farshore_client::internal::{ClientConfig, Worker, WorkerOptions};
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use std::time::Duration;

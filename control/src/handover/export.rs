@@ -10,7 +10,7 @@ use crate::buckets::Buckets;
 use crate::progress::Unit;
 use crate::text::json;
 use crate::{Context, Deployment, Error, io_error};
-use farshore_client::chunk_fragments;
+use farshore_client::internal::chunk_fragments;
 use farshore_types::loss::{ByteRange, LostChunk};
 use farshore_types::name::quoted;
 use farshore_types::{CHUNK_SIZE, InodeFlags, counted_with};

@@ -51,7 +51,7 @@ async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usiz
     };
     let bucket = &open_bucket(&clusters.deployment.dir, &clusters.deployment.topology, region).await?;
     let is_missing = |block: BlockKey| async move {
-        match crate::is_stored_whole(&**bucket, &format!("{}/{}", clusters.volume, block.object_name()), block).await {
+        match crate::buckets::is_stored_whole(&**bucket, &format!("{}/{}", clusters.volume, block.object_name()), block).await {
             Ok(is_whole) => Ok(!is_whole),
             Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => Ok(true),
             Err(BucketError::Archived { .. }) => Ok(true),

@@ -108,6 +108,7 @@ impl Deployment {
     }
 
     /// Names the lost clients that have kept changes back, which `capture` may therefore lack. Only an operator can learn of them.
+    #[doc(hidden)]
     #[boxed]
     pub async fn note_lost_journals(&self, volume: Option<&str>, capture: &str) {
         let Ok(observer) = self.observer(volume) else { return };

@@ -1,6 +1,7 @@
 //! Merges the regions' answers into one lag view. Pure.
 
-use super::{CALL_DEADLINE, bucket_health, region_verdicts};
+use super::buckets::bucket_health;
+use super::{CALL_DEADLINE, region_verdicts};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Rank, Role, rfc3339};
 use farshore_wire::health::Outage;
@@ -39,10 +40,7 @@ impl LagAnswer {
 }
 
 /// Merges the answers, and computes each region's verdict.
-pub fn merge_lag(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) -> LagView {
-    merge_with_outages(topology, volume, answers, &BTreeMap::new(), now_us)
-}
-
+///
 /// `outages` says by region why the last question has failed. That counts only for a cluster without a fresh answer, so that an election
 /// raises no alarm in the console.
 pub(super) fn merge_with_outages(

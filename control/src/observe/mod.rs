@@ -1,7 +1,7 @@
 //! Asks every region's cluster, and merges the answers into one view.
 //!
 //! An [`Observer`] keeps each region's last answer with its time. So a region that stops answering is still shown, with its last
-//! figures and a growing age. Merging is pure ([`merge_lag`], [`merge_status`]), and so is the verdict ([`region_verdicts`]).
+//! figures and a growing age. Merging is pure ([`lag::merge_with_outages`], [`merge_status`]), and so is the verdict ([`region_verdicts`]).
 
 mod buckets;
 mod lag;
@@ -16,15 +16,11 @@ mod verdict;
 mod watermarks;
 pub(crate) mod zones;
 
-pub use buckets::bucket_health;
-pub use lag::{HEARD_SECONDS_MAX, LagAnswer, merge_lag};
+pub use lag::HEARD_SECONDS_MAX;
 pub use status::{Member, RegionProbe, merge_status};
 pub use summary::{VolumeSummary, VolumeVerdict};
-#[doc(hidden)]
-pub use verdict::has_only_time;
-pub use verdict::{is_broken, overall, region_verdicts, why_not_serving};
-#[doc(hidden)]
-pub use zones::{leaderless_zones, sessions::KnownSessions};
+pub use verdict::{has_only_time, is_broken, overall, region_verdicts, why_not_serving};
+pub use zones::leaderless_zones;
 
 use farshore_macros::boxed;
 use farshore_types::Locked;
@@ -38,6 +34,7 @@ use farshore_wire::view::{LagView, NodeView, ReplicationView, SessionView, Statu
 use farshore_wire::wall_us;
 use futures::FutureExt;
 use futures::future::{join, join_all};
+use lag::LagAnswer;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -243,7 +240,6 @@ impl Observer {
     }
 
     /// As [`Observer::ask_in`], for a call that nodes of an earlier release may not know.
-    #[doc(hidden)]
     #[boxed]
     pub async fn ask_extended_in(
         &self,

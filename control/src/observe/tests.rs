@@ -50,6 +50,10 @@ fn view(observer: &str, stale: bool, age: f64) -> LagView {
     }
 }
 
+fn merge_lag(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) -> LagView {
+    lag::merge_with_outages(topology, volume, answers, &BTreeMap::new(), now_us)
+}
+
 fn answer(region: &str, stale: bool, line_age: f64, seconds: u64) -> LagAnswer {
     LagAnswer { region: region.into(), view: view(region, stale, line_age), age: Duration::from_secs(seconds) }
 }

@@ -4,7 +4,7 @@
 //! mark. So a restore that has failed or was killed by then is taken back from what the volume holds, and needs nothing from memory.
 
 use super::renames::{Mover, Protections, entries, set_flags};
-use farshore_client::copies::OWNER_BITS;
+use farshore_client::internal::copies::OWNER_BITS;
 use farshore_client::{FsError, Volume};
 use farshore_types::trash::name_in_trash;
 use farshore_types::{Ino, InodeFlags, NewNode, NodeKind, XattrMode};

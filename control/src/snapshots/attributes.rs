@@ -1,8 +1,9 @@
 //! Gives directories the attributes of others during a restore in place, without opening one to more users than the other admits (law 36).
 
 use super::aside::MARK;
-use farshore_client::copies::{Attributes, OWNER_BITS};
-use farshore_client::{FsError, SetAttr, Volume};
+use farshore_client::internal::SetAttr;
+use farshore_client::internal::copies::{Attributes, OWNER_BITS};
+use farshore_client::{FsError, Volume};
 use farshore_types::xattr::ACCESS_ACL;
 use farshore_types::{Attr, ErrorKind, Ino, TimeChange, Xattr};
 use std::sync::Arc;

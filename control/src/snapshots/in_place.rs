@@ -16,7 +16,7 @@ use super::renames::{AT_ONCE, Mover, Protections, clear_flags, entries, protecti
 use super::unfinished::Unfinished;
 use crate::anchors::Anchor;
 use crate::{Deployment, Error, volume_error};
-use farshore_client::paths::Walk;
+use farshore_client::internal::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_types::name::{is_at_or_below, quoted};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode};

@@ -1,7 +1,8 @@
 //! Moves the entries of one directory into another, also those that are immutable or append-only.
 
 use super::aside::Aside;
-use farshore_client::{FsError, Session, Volume};
+use farshore_client::internal::Session;
+use farshore_client::{FsError, Volume};
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, RenameMode};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};

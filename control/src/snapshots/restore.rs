@@ -11,7 +11,7 @@ use crate::anchors::Anchor;
 use crate::clones::{Cloned, explained, try_clone};
 use crate::drafts::draft_name;
 use crate::{Deployment, Error, volume_error};
-use farshore_client::paths::Walk;
+use farshore_client::internal::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_types::name::printable;
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};

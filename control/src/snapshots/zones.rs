@@ -6,7 +6,7 @@ use crate::zones::moves::Moving;
 use crate::zones::{MoveState, StayedDirectory};
 use crate::{Deployment, Error, volume_error};
 use farshore_client::Volume;
-use farshore_client::paths::Walk;
+use farshore_client::internal::paths::Walk;
 use farshore_types::Ino;
 use farshore_types::name::{is_at_or_below, printable, quoted};
 use farshore_types::zone::ZoneId;

@@ -4,6 +4,7 @@ mod blocks;
 mod destroy;
 mod single;
 
+pub use crate::observe::{VolumeSummary, VolumeVerdict};
 pub use blocks::BlockOptions;
 pub use destroy::{DestroyOptions, Destroyed};
 pub use single::Storage;
@@ -155,12 +156,14 @@ impl Deployment {
     }
 
     /// The directory in which the console keeps a volume's history and events; `None` means the first volume.
+    #[doc(hidden)]
     pub fn console_directory(&self, volume: Option<&str>) -> Result<PathBuf, Error> {
         let name = &self.volume(volume)?.name;
         Ok(if *name == self.volume(None)?.name { self.dir.console() } else { self.dir.console().join("volumes").join(name) })
     }
 
     /// One deployment for each volume that has been created, as by [`Deployment::for_volume`]. With a region, only those that use it.
+    #[doc(hidden)]
     pub fn created_volumes(&self, region: Option<&str>) -> Result<Vec<Deployment>, Error> {
         let record = Record::load(&self.dir)?.filter(|_| self.topology.volumes().len() > 1);
         let is_created = |volume: &str, primary: &str| {

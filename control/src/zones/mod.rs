@@ -9,10 +9,8 @@ mod cuts;
 pub(crate) mod groups;
 mod list;
 pub(crate) mod moves;
-#[doc(hidden)]
-pub mod paths;
-#[doc(hidden)]
-pub mod trees;
+pub(crate) mod paths;
+pub(crate) mod trees;
 
 pub use add::ZonesChange;
 pub use balance::{BalancePlan, PlannedZoneMove};

@@ -7,8 +7,8 @@
 use crate::job::{Job, MODE_KEPT, acl};
 use crate::store::TOP;
 use crate::{Attributes, Entry, Error, ErrorKind, Event, Kind, Limit, Replace};
-use farshore_client::SetAttr;
-use farshore_client::copies::SHARED_BITS;
+use farshore_client::internal::SetAttr;
+use farshore_client::internal::copies::SHARED_BITS;
 use farshore_types::name::quoted;
 
 const STICKY: u16 = 0o1000;

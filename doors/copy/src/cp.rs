@@ -11,7 +11,7 @@ use crate::{
     Attributes, Content, Entry, Error, ErrorKind, Event, Inherit, Kind, Listing, Markers, Missing, Monitor, Options, OwnNames,
     Replace, Scan, Segments, Store, run,
 };
-use farshore_client::SetAttr;
+use farshore_client::internal::SetAttr;
 use farshore_server::names::FILE_MODE;
 use farshore_types::name::quoted;
 use futures::{StreamExt, TryStreamExt, stream};

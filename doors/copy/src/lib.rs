@@ -38,7 +38,7 @@ pub use content::{Content, PART_BYTES, Part};
 pub use directory::Directory;
 pub use entry::{Entry, Kind, Permissions};
 pub use error::{Error, ErrorKind};
-pub use farshore_client::copies::Attributes;
+pub use farshore_client::internal::copies::Attributes;
 pub use limit::{Limit, umask};
 pub use monitor::{Counts, Event, Monitor};
 pub use options::{Options, Replace};

@@ -3,7 +3,7 @@
 use crate::access::SEARCH_BITS;
 use crate::job::acl;
 use crate::{Entry, Error, Store};
-use farshore_client::copies::{OWNER_BITS, SHARED_BITS};
+use farshore_client::internal::copies::{OWNER_BITS, SHARED_BITS};
 use farshore_types::SET_GID;
 use rustix::fs::Mode;
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ impl Limit {
 
     /// The same for a copy that this process makes in a directory with this mode and group.
     pub(crate) fn in_directory(self, mode: u16, gid: u32) -> u16 {
-        self.with_group(if mode & SET_GID == 0 { farshore_client::process_owner().1 } else { gid })
+        self.with_group(if mode & SET_GID == 0 { farshore_client::internal::process_owner().1 } else { gid })
     }
 
     /// What both allow.

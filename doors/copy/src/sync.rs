@@ -7,7 +7,7 @@ use crate::store::TOP;
 use crate::{
     Attributes, Content, Error, ErrorKind, Inherit, Limit, Markers, Missing, Monitor, Options, OwnNames, Scan, Store, run,
 };
-use farshore_control::drafts::draft_name;
+use farshore_control::internal::drafts::draft_name;
 use std::sync::Arc;
 
 /// Makes `destination` like `source`. An entry that fails is reported to `monitor` and counted, and the others go on. An error ends the

@@ -5,7 +5,7 @@
 
 use crate::entry::{PATH_BYTES_MAX, is_own};
 use crate::{Entry, Error, ErrorKind, Kind, Listing, OwnNames, Scan, Store, links};
-use farshore_control::drafts::is_abandoned;
+use farshore_control::internal::drafts::is_abandoned;
 use farshore_types::Timestamp;
 use farshore_types::name::quoted;
 use futures::{StreamExt, stream};

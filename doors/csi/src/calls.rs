@@ -2,7 +2,8 @@
 
 use crate::proto::r#use::Mode;
 use crate::proto::{Capabilities, Capability, Use, capability};
-use farshore_control::{Error, ErrorKind, periodic};
+use farshore_control::internal::periodic;
+use farshore_control::{Error, ErrorKind};
 use farshore_types::Locked;
 use std::collections::HashSet;
 use std::convert::Infallible;

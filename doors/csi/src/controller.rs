@@ -5,7 +5,7 @@ use crate::claims;
 use crate::issuer::Issuer;
 use crate::proto::{self, *};
 use farshore_client::FileSystem;
-use farshore_client::paths::{self, Removal};
+use farshore_client::internal::paths::{self, Removal};
 use farshore_control::Deployment;
 use farshore_control::quotas::QuotaSubject;
 use farshore_control::snapshots::{SnapshotInfo, SnapshotRestore};

@@ -168,7 +168,7 @@ impl MountOptions {
     /// Returns when each mount of this process has been unstaged or taken over.
     pub(crate) async fn outlast_mounts(&self) {
         for round in 0_u64.. {
-            let (taking, mounts) = (TAKING.lock().await, farshore_client::fuse::our_mounts());
+            let (taking, mounts) = (TAKING.lock().await, farshore_client::internal::fuse::our_mounts());
             let points = mounts.iter().filter_map(|mount| mount.point.to_str());
             match points.filter(|point| is_own(&self.file(point, "token"))).count() {
                 0 => return,
@@ -183,7 +183,7 @@ impl MountOptions {
     /// Tries until no mount of another mounter is left. A mount refuses while it cannot commit.
     pub(crate) async fn take_over(self: &Arc<Self>, busy: &Busy) {
         loop {
-            let mounts = farshore_client::fuse::our_mounts();
+            let mounts = farshore_client::internal::fuse::our_mounts();
             let points: Vec<&str> = mounts.iter().filter_map(|mount| mount.point.to_str()).collect();
             let (mut tokens, mut is_done) = (token_files(&self.directory).unwrap_or_default(), true);
             tokens.retain(|token| !is_own(token));

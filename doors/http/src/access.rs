@@ -1,8 +1,9 @@
 //! Who may use a file or a directory: its owner, its group, its permission bits and its ACL. What replaces it gets the same (law 36).
 
 use crate::actor::OWNER_BITS;
-use farshore_client::copies::Attributes;
-use farshore_client::{FsError, SetAttr, Volume};
+use farshore_client::internal::SetAttr;
+use farshore_client::internal::copies::Attributes;
+use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::xattr::{ACCESS_ACL, CAPABILITY};
 use farshore_types::{Attr, Ino, NodeKind};

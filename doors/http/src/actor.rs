@@ -3,8 +3,10 @@
 //! The checks follow the rules of Linux. Like those of a mount they run in the client, on attributes that may be a second old.
 
 use crate::names::{self, DIRECTORY_MODE};
-use farshore_client::fs::{Caller, Cause, Use};
-use farshore_client::{FsError, FsErrorKind, Volume, process_owner};
+use farshore_client::fs::{Caller, Cause};
+use farshore_client::internal::Use;
+use farshore_client::internal::process_owner;
+use farshore_client::{FsError, FsErrorKind, Volume};
 use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, SET_GID};
 use farshore_wire::token::GatewayUser;

@@ -4,8 +4,9 @@
 //! because clients of HTTP expect to find at one server what they have just written at another.
 
 use crate::actor::{Actor, OWNER_BITS};
-use farshore_client::paths::{Links, Walk};
-use farshore_client::{FsError, SetAttr, Volume, process_owner};
+use farshore_client::internal::paths::{Links, Walk};
+use farshore_client::internal::{SetAttr, process_owner};
+use farshore_client::{FsError, Volume};
 use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NodeKind, Timestamp};
 use std::time::{Duration, SystemTime};
 

@@ -2,7 +2,8 @@
 
 use crate::names;
 use bytes::Bytes;
-use farshore_client::{FileHandle, FsError, FsErrorKind, OpenFlags, Volume};
+use farshore_client::internal::{FileHandle, OpenFlags};
+use farshore_client::{FsError, FsErrorKind, Volume};
 use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use futures::Stream;

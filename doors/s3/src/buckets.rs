@@ -3,7 +3,7 @@
 use crate::error::OrS3;
 use crate::place::Bucket;
 use farshore_client::Volume;
-use farshore_client::fs::Use;
+use farshore_client::internal::Use;
 use farshore_server::{Actor, names};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use futures::{StreamExt, TryStreamExt};

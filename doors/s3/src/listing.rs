@@ -6,7 +6,7 @@ use crate::place::{Bucket, is_implicit};
 use crate::walk::{Found, Tree, Walk};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use farshore_client::fs::Use;
+use farshore_client::internal::Use;
 use farshore_client::{FsError, Volume};
 use farshore_server::names;
 use farshore_types::NodeKind;

@@ -6,7 +6,7 @@ use crate::content::{Claims, receive};
 use crate::description::{Description, Digests, TAGS, checked_tags, json};
 use crate::error::OrS3;
 use crate::place::Bucket;
-use farshore_client::fs::Use;
+use farshore_client::internal::Use;
 use farshore_types::{ErrorKind, XattrMode};
 use s3s::dto::*;
 use s3s::{S3Request, S3Result, s3_error};

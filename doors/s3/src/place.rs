@@ -9,8 +9,8 @@ use crate::deletion::Required;
 use crate::description::{Description, Digests};
 use crate::error::{OrS3, of_volume};
 use crate::zones::EarlyDirectory;
-use farshore_client::fs::Use;
-use farshore_client::paths::IMPLICIT;
+use farshore_client::internal::Use;
+use farshore_client::internal::paths::IMPLICIT;
 use farshore_client::{FsError, Volume};
 use farshore_server::names::{self, OWN_PREFIX};
 use farshore_server::{Access, Actor, Draft, Expected, Reader};
@@ -69,7 +69,7 @@ fn access_of(attr: &Attr, xattrs: &[Xattr]) -> Vec<u8> {
 
 /// Whether a directory goes with its last object. Release e34e12a9 leaves the attribute empty, which stands for the usual access.
 fn may_go(attr: &Attr, xattrs: &[Xattr]) -> bool {
-    let (uid, gid) = farshore_client::process_owner();
+    let (uid, gid) = farshore_client::internal::process_owner();
     let usual = || access_of(&Attr { mode: names::DIRECTORY_MODE, uid, gid, ..attr.clone() }, &[]);
     let implicit = xattrs.iter().find(|xattr| xattr.name == IMPLICIT.as_bytes());
     implicit.is_some_and(|it| access_of(attr, xattrs) == if it.value.is_empty() { usual() } else { it.value.clone() })

@@ -95,7 +95,7 @@ fn zone_in_id(id: &str) -> Option<u16> {
 async fn ensure_home(volume: &Volume, zone: Option<u16>) -> Result<Ino, FsError> {
     let top = names::own_directory(volume, TOP).await?;
     let Some(number) = zone else { return Ok(top) };
-    let (path, (uid, gid)) = (home_path(zone), farshore_client::process_owner());
+    let (path, (uid, gid)) = (home_path(zone), farshore_client::internal::process_owner());
     if names::entry(volume, top, &path[1]).await?.is_none() {
         match volume.make_directory_in(number, top, &path[1], UPLOAD_MODE, uid, gid).await {
             Err(error) if !error.is(ErrorKind::Exists) => return Err(error),

@@ -7,7 +7,7 @@ use crate::refusal::Refusal;
 use crate::visit::Visit;
 use bytes::{Buf, Bytes};
 use dav_server::fs::{DavFile, DavMetaData, FsError as DavError, FsFuture, FsResult, OpenOptions};
-use farshore_client::fs::Use;
+use farshore_client::internal::Use;
 use farshore_client::{FsError, Volume};
 use farshore_server::{Access, Draft, Expected, Reader, names};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};

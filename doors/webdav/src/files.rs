@@ -9,7 +9,7 @@ use dav_server::fs::{
     DavDirEntry, DavFile, DavFileSystem, DavMetaData, DavProp, FsError as DavError, FsFuture, FsResult, FsStream, OpenOptions,
     ReadDirMeta,
 };
-use farshore_client::fs::Use;
+use farshore_client::internal::Use;
 use farshore_client::{FsErrorKind, StatFs, Volume};
 use farshore_server::names::{self, system_time};
 use farshore_server::{Access, Expected};

@@ -5,7 +5,7 @@
 
 use crate::visit::Visit;
 use farshore_client::FsError;
-use farshore_client::fs::Use;
+use farshore_client::internal::Use;
 use farshore_server::names;
 use farshore_types::{Attr, Ino, NodeKind};
 

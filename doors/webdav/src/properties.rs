@@ -3,8 +3,9 @@
 use crate::refusal::Refusal;
 use crate::visit::Visit;
 use dav_server::fs::DavProp;
-use farshore_client::fs::Use;
-use farshore_client::{FsError, SetAttr, Volume};
+use farshore_client::internal::SetAttr;
+use farshore_client::internal::Use;
+use farshore_client::{FsError, Volume};
 use farshore_types::xattr::MAX_XATTR_NAME;
 use farshore_types::{Attr, ErrorKind, TimeChange, Timestamp, Xattr, XattrMode};
 use http::StatusCode;

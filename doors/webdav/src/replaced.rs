@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 use crate::visit::Visit;
 use dav_server::fs::FsResult;
 use farshore_client::Volume;
-use farshore_client::fs::Use;
+use farshore_client::internal::Use;
 use farshore_server::{Access, Expected, Reader, names};
 use farshore_types::{Attr, NodeKind};
 use futures::{StreamExt, TryStreamExt};

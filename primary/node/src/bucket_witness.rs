@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use farshore_control::Deployment;
-use farshore_control::deployment::bootstrap;
+use farshore_control::internal::deployment::bootstrap;
 use farshore_mirror::witness::Witness;
 use farshore_objects::{Bucket, BucketError, Tag};
 use farshore_types::topology::BucketSpec;

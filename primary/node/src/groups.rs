@@ -7,7 +7,7 @@
 use crate::declared::Declared;
 use crate::group::Running;
 use crate::{RunConfig, RunError, layout};
-use farshore_control::enrollment::HostService;
+use farshore_control::internal::enrollment::HostService;
 use farshore_primary::boot::{self, Footprint};
 use farshore_primary::grpc::{GroupControl, HostOutcome, Routes, SharedCalls};
 use farshore_primary::{local, telemetry};

@@ -3,7 +3,7 @@
 
 use crate::declared;
 use farshore_control::Deployment;
-use farshore_control::observe::member_addresses;
+use farshore_control::internal::observe::member_addresses;
 use farshore_primary::grpc::GrpcTransport;
 use farshore_primary::raft::PeerTransport;
 use farshore_primary::zones::ZoneLinks;

@@ -1,4 +1,4 @@
-//! The client library against a real deployment. The examples of its manual run here, from the files that the manual includes.
+//! The Rust libraries against a real deployment. The examples of their manuals run here, from the files that the manuals include.
 
 #[expect(dead_code, reason = "its `main` only parses arguments")]
 #[path = "../../../../client/examples/callers.rs"]
@@ -9,6 +9,9 @@ mod files;
 #[expect(dead_code, reason = "its `main` only parses arguments")]
 #[path = "../../../../client/examples/mirror.rs"]
 mod mirror;
+#[expect(dead_code, reason = "its `main` only parses arguments")]
+#[path = "../../../../control/examples/snapshot.rs"]
+mod snapshot;
 #[expect(dead_code, reason = "its `main` only parses arguments")]
 #[path = "../../../../client/examples/streams.rs"]
 mod streams;
@@ -94,6 +97,14 @@ fn errors_name_the_fix_and_no_secret(world: &World, runtime: &Runtime, all: Path
     let dead = format!("farshore://{}/demo", world.address("euw-a").unwrap());
     world.kill_node("euw-a");
     assert!(matches!(refused(usual().connect_timeout(Duration::from_secs(1)), &dead, &all), AccessError::Unreachable { .. }));
+}
+
+#[test]
+fn the_operators_example_takes_a_snapshot() {
+    let (world, runtime) = (World::start(SINGLE), runtime());
+    assert_eq!(runtime.block_on(snapshot::run(&world.dir(), "demo", "first")).unwrap(), ["first is ready in /.snapshots/first"]);
+    let refused = runtime.block_on(snapshot::run(&world.dir(), "other", "second")).unwrap_err();
+    assert_eq!(refused.downcast_ref::<farshore_control::Error>().unwrap().kind, farshore_control::ErrorKind::Invalid);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The effects of a mount's options: a subdirectory, limits, the times of caches, access times, root squash and the log.
 
 use crate::mount_host::on_a_host;
-use farshore_client::MountStats;
-use farshore_client::fuse::MountControl;
+use farshore_client::internal::MountStats;
+use farshore_client::internal::fuse::MountControl;
 use farshore_live::load::write_durably;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, World, WorldOptions, process, wait_for};

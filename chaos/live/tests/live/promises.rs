@@ -1,7 +1,7 @@
 //! Mounts that answer reads from memory, under promises (law 29). A mount never waits long for a promise, so a busy machine adds queries. The
 //! counts of warm reads are therefore those of the first undisturbed pass.
 
-use farshore_client::fuse::MountControl;
+use farshore_client::internal::fuse::MountControl;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, World, WorldOptions, fuse, wait_for};
 use std::fs::{self, File};

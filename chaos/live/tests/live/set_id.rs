@@ -1,7 +1,7 @@
 //! The mount clears set-id bits in the kernel's place, and so is not asked for a file's capabilities before each write.
 
 use crate::xattrs::run;
-use farshore_client::fuse::MountControl;
+use farshore_client::internal::fuse::MountControl;
 use farshore_live::{MountSpec, World, WorldOptions, fuse};
 use std::fs::{self, File};
 use std::io::Write;

@@ -1,6 +1,6 @@
 //! Extended attributes, ACLs, capabilities, flags and birth times, through real mounts and the usual tools.
 
-use farshore_client::fuse::MountControl;
+use farshore_client::internal::fuse::MountControl;
 use farshore_live::{Mount, MountSpec, World, WorldOptions, fuse, wait_for};
 use std::fs;
 use std::io::Write;

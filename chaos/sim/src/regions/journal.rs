@@ -10,7 +10,7 @@ use super::writer::Uploads;
 use crate::model::BLOCK_SIZE;
 use crate::plant::{self, Fault};
 use crate::trace::now_us;
-use farshore_client::writeback::{Plan, Record, Step, WriteBackOptions, WriteBackState};
+use farshore_client::internal::writeback::{Plan, Record, Step, WriteBackOptions, WriteBackState};
 use farshore_history::mounts::Closed;
 use farshore_types::{
     Change, ErrorKind, Ino, JournalAction, Locked, LogTime, NewSlice, NodeKind, Op, Query, QueryReply, Reply, Slice, SliceId,

@@ -28,7 +28,7 @@ use crate::oracle::Oracle;
 use crate::trace::{Trace, now_us};
 use crate::world::{LAST_LINES, found, look, simulate};
 use crate::{nodes, worker};
-use farshore_client::streams::Consistency;
+use farshore_client::internal::streams::Consistency;
 use farshore_history::mounts::Checked;
 use farshore_types::ClusterId;
 use openraft::AsyncRuntime;

@@ -6,7 +6,7 @@ use crate::common::Common;
 use crate::nodes;
 use crate::trace::now_us;
 use crate::upstream::{Connection, connect};
-use farshore_client::streams::{Source, TICK};
+use farshore_client::internal::streams::{Source, TICK};
 use farshore_types::{AnyOp, Locked, Op, Query};
 use farshore_wire::v1::{Refused, ServerFrame, server_frame::Frame as Out};
 use openraft::AsyncRuntime;

@@ -11,7 +11,7 @@ use super::writer::{BUSY_FILES, FILES, NAME, directory_name};
 use crate::model::BLOCK_SIZE;
 use crate::nodes::{self, SESSION_LEASE};
 use crate::trace::now_us;
-use farshore_client::streams::{Consistency, Source};
+use farshore_client::internal::streams::{Consistency, Source};
 use farshore_history::mounts::{Guarantee, Read};
 use farshore_types::{BlockKey, ErrorKind, Ino, Query, QueryReply, blocks_of};
 use openraft::AsyncRuntime;

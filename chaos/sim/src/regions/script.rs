@@ -6,7 +6,7 @@
 use super::scenes::Scene;
 use crate::dice::Dice;
 use crate::nodes::{AP, EU, US};
-use farshore_client::streams::Consistency;
+use farshore_client::internal::streams::Consistency;
 use farshore_types::ClusterId;
 
 /// What a mount's programs do.

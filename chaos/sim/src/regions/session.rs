@@ -11,8 +11,10 @@ use crate::identity::frame;
 use crate::nodes::US;
 use crate::plant::{self, Fault};
 use crate::trace::now_us;
-use farshore_client::promises::{Holder, Ticket};
-use farshore_client::streams::{QueryClass, Question, ReadingHello, Route, Source, Streams, WritingHello, WritingWelcome};
+use farshore_client::internal::promises::{Holder, Ticket};
+use farshore_client::internal::streams::{
+    QueryClass, Question, ReadingHello, Route, Source, Streams, WritingHello, WritingWelcome,
+};
 use farshore_history::mounts::Closed;
 use farshore_types::{
     AnyOp, BucketId, Capabilities, ClusterId, EpochId, ErrorKind, Incarnation, Ino, LogIndex, MACHINE_VERSION, Outcome, Query,

@@ -6,7 +6,7 @@ use super::{FULL_SYNC_EVERY_US, reader, scenes, wait_until};
 use crate::nodes::{self, Loss};
 use crate::trace::now_us;
 use crate::world::look;
-use farshore_client::streams::Source;
+use farshore_client::internal::streams::Source;
 use farshore_types::{ClusterId, Freeze, Rank};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::handover::{At, Failover, HandoverCall};

@@ -7,7 +7,7 @@ use crate::plant::{self, Fault};
 use crate::regions::CLUSTERS;
 use crate::trace::now_us;
 use crate::upstream::{Connection, connect};
-use farshore_client::histories::Histories;
+use farshore_client::internal::histories::Histories;
 use farshore_types::zone::{Meeting, MeetingKind, NEEDS_MEETING, ZoneId};
 use farshore_types::{
     AnyOp, ClusterId, EpochId, ErrorKind, Ino, Locked, Op, Query, QueryReply, Rank, Reply, Sequence, SessionId,

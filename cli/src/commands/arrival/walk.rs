@@ -2,9 +2,10 @@
 
 use crate::error::{CliError, EXIT_DONE, EXIT_UNKNOWN};
 use crate::output::note;
-use farshore_control::observe::Observer;
-use farshore_control::zones::trees::Subtree;
-use farshore_control::{Deployment, Error, silence};
+use farshore_control::internal::Subtree;
+use farshore_control::internal::observe::Observer;
+use farshore_control::internal::silence;
+use farshore_control::{Deployment, Error};
 use farshore_types::name::text;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::{ZoneId, split_top};

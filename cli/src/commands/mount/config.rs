@@ -3,9 +3,10 @@
 use super::args::{Args, ENV_ACCESS, ENV_ACCESS2, ENV_SECRET, ENV_SECRET2, When};
 use crate::commands::staged;
 use crate::error::CliError;
-use farshore_client::{Consistency, Durable, HARD};
+use farshore_client::internal::Durable;
+use farshore_client::{Consistency, HARD};
 use farshore_control::Deployment;
-use farshore_control::connect::{self, ClientOptions, GivenBucket};
+use farshore_control::internal::connect::{self, ClientOptions, GivenBucket};
 use farshore_objects::Credentials;
 use farshore_types::Access;
 use std::time::Duration;
@@ -15,7 +16,11 @@ const BUCKET_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Most bytes of `--subdir` that operators are shown.
 const SUBDIR_SHOWN_MAX: usize = 64;
 
-pub(super) async fn config(world: &Deployment, name: &str, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
+pub(super) async fn config(
+    world: &Deployment,
+    name: &str,
+    args: &Args,
+) -> Result<farshore_client::internal::ClientConfig, CliError> {
     let world = &world.clone().with_encryption_key(args.key.file());
     let volume = world.volume(Some(name))?;
     let token = world.token_file()?.unwrap_or_default();

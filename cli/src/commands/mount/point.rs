@@ -3,7 +3,7 @@
 use crate::error::CliError;
 use crate::output::note;
 use crate::world::mounts;
-use farshore_client::fuse;
+use farshore_client::internal::fuse;
 use farshore_control::Deployment;
 use farshore_types::name::quoted;
 use std::os::unix::ffi::OsStrExt;

@@ -4,7 +4,8 @@ use super::point::lives;
 use crate::error::CliError;
 use crate::mounting::socket::{self, Description};
 use farshore_client::Volume;
-use farshore_client::fuse::{self, MountFlags, MountLine, MountOptions, MountSettings, Mounted};
+use farshore_client::fuse::{MountFlags, MountOptions, MountSettings, Mounted, take_over};
+use farshore_client::internal::fuse::{self, MountLine};
 use farshore_control::Deployment;
 use farshore_types::name::quoted;
 use std::os::unix::ffi::OsStrExt;
@@ -46,7 +47,7 @@ impl Running {
         settings: MountSettings,
     ) -> Result<Mounted, String> {
         let stream = socket::begin_takeover(&self.mount).await.map_err(|why| not_taken_over(&self.mount, &why))?;
-        let taken = fuse::take_over(volume, &self.mount.point, options, flags, settings, stream).await;
+        let taken = take_over(volume, &self.mount.point, options, flags, settings, stream).await;
         taken.map_err(|error| not_taken_over(&self.mount, &error.to_string()))
     }
 }

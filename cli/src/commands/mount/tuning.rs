@@ -4,8 +4,9 @@
 use crate::cache::MetadataCacheArgs;
 use crate::error::CliError;
 use crate::moment;
+use farshore_client::Volume;
 use farshore_client::fuse::{AtimeMode, MountFlags, MountSettings};
-use farshore_client::{ClientConfig, TransferLimits, Volume};
+use farshore_client::internal::{ClientConfig, TransferLimits};
 use farshore_types::topology::units;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::ops::RangeInclusive;
@@ -83,11 +84,11 @@ impl TuningArgs {
     }
 
     pub fn limits(&self) -> TransferLimits {
-        let mut limits = TransferLimits::default();
-        limits.uploads = self.max_uploads;
-        limits.upload_rate = self.upload_limit.and_then(NonZeroU64::new);
-        limits.download_rate = self.download_limit.and_then(NonZeroU64::new);
-        limits
+        TransferLimits {
+            uploads: self.max_uploads,
+            upload_rate: self.upload_limit.and_then(NonZeroU64::new),
+            download_rate: self.download_limit.and_then(NonZeroU64::new),
+        }
     }
 
     /// The settings for a mount of the whole volume. `-o relatime` is only a wish, as on any file system that cannot be written.

@@ -2,7 +2,8 @@
 
 use crate::error::CliError;
 use crate::moment;
-use farshore_client::{Volume, WriteBackOptions};
+use farshore_client::Volume;
+use farshore_client::internal::WriteBackOptions;
 use farshore_types::topology::units;
 use std::ops::RangeInclusive;
 use std::time::Duration;

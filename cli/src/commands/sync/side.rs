@@ -9,7 +9,7 @@ use crate::files::{self, Remote};
 use crate::mounting::path::mounts_with;
 use crate::mounting::socket;
 use farshore_client::Volume;
-use farshore_client::fuse::MountLine;
+use farshore_client::internal::fuse::MountLine;
 use farshore_objects::{BucketUrl, Credentials, as_url};
 use farshore_treesync::{Bucket, Directory, Store, VolumeDirectory};
 use farshore_types::Scheme;

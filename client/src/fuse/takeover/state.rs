@@ -4,13 +4,13 @@
 //! version of the kernel's pages. So it invalidates those of open files when it connects, and the others at their next open.
 
 use super::waiters::Waiter;
-use crate::FileHandle;
 use crate::fuse::access::AccessState;
 use crate::fuse::caller::{Thread, Writers};
 use crate::fuse::cursor::{Cursor, Positions};
 use crate::fuse::dir::OpenDirectory;
 use crate::fuse::file::OpenFile;
 use crate::fuse::shared::Shared;
+use crate::volume::FileHandle;
 use crate::volume::{Adoption, VolumeState};
 use farshore_types::{Attr, Ino, Locked, LogIndex};
 use serde::{Deserialize, Serialize};

@@ -82,6 +82,7 @@ impl LockCall {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Takes a lock, and waits for it however long others hold it. The lock lasts until [`Volume::unlock`], or until the handle through
     /// which its owner last took a lock is released. A caller that drops the future leaves the queue, but may have got the lock just then.

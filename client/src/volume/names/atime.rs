@@ -4,6 +4,7 @@ use crate::error::FsError;
 use crate::volume::Volume;
 use farshore_types::{Ino, LogTime, Op, Reply};
 
+#[doc(hidden)]
 impl Volume {
     /// Whether this client can record access times. It must be able to write, and the volume must have version 2.
     pub fn records_atime(&self) -> bool {

@@ -32,6 +32,7 @@ struct Cloning<'a> {
     context: &'a str,
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Copies a file or a tree as metadata, and gives the complete copy the name `name` in `parent`. `report` hears of each step. The copy
     /// has what was committed: this client's buffered writes to open files are not in it.

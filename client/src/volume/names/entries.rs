@@ -53,6 +53,7 @@ impl fmt::Display for Named<'_> {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     #[boxed]
     pub async fn lookup(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
@@ -315,7 +316,6 @@ impl Volume {
     }
 
     /// As [`Volume::readdir`], but waits for no subdirectory's zone. One in another zone comes with only its number and its kind.
-    #[doc(hidden)]
     #[boxed]
     pub async fn readdir_names(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
         self.readdir_for(Remover::OWN.thread, ino, after, limit, false).await

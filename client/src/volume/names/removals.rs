@@ -135,13 +135,13 @@ fn beginning(listings: &[Listing], is_own: impl Fn(u32) -> bool) -> Option<Listi
     current(&own).or(own.last().copied()).or(current(&others))
 }
 
+#[doc(hidden)]
 impl Volume {
     pub(super) fn has_trash(&self) -> bool {
         self.uploads.stores().record().is_some_and(|record| record.trash_days > 0)
     }
 
     /// Says that no listing of a directory so far has begun its removal. The next one does, and without one the directory gets no mark.
-    #[doc(hidden)]
     pub fn forget_listings(&self, directory: Ino) {
         self.removals.take(directory);
     }

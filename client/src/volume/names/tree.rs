@@ -8,9 +8,9 @@ use futures::stream::{self, BoxStream, StreamExt};
 /// A path, and what is there. An error says that the path could not be read, and the walk goes on after it.
 type Visit = (Vec<u8>, Result<Attr, FsError>);
 
+#[doc(hidden)]
 impl Volume {
     /// The inode `top`, which is at `path`, and all that is below it. A file comes once for each of its names.
-    #[doc(hidden)]
     pub fn tree(&self, top: Ino, path: Vec<u8>) -> BoxStream<'_, Visit> {
         let levels = vec![stream::once(async move { (path, self.getattr(top).await) }).boxed()];
         let next = move |mut levels: Vec<_>| async move { Some((self.next_below(&mut levels).await?, levels)) };

@@ -10,6 +10,7 @@ use farshore_macros::boxed;
 use farshore_types::{Attr, ErrorKind, Ino, Op, Reply};
 use std::sync::atomic::Ordering;
 
+#[doc(hidden)]
 impl Volume {
     /// Creates a file without a name, and opens it. It inherits from the directory `parent` what a named file would. It is freed after
     /// its last close or with this client's session, unless [`Volume::link`] has given it a name. Fails with `Unsupported` on a volume of

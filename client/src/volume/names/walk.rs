@@ -101,9 +101,9 @@ impl Trail {
 
 pub(crate) type MaySearch<'a> = &'a (dyn Fn(&Permissions) -> bool + Sync);
 
+#[doc(hidden)]
 impl Volume {
     /// Walks along `path` from the directory `top`.
-    #[doc(hidden)]
     #[boxed]
     pub async fn walk(&self, top: Ino, path: &[u8], how: Walk) -> Trail {
         self.walk_for(top, path, how, None).await

@@ -66,6 +66,7 @@ impl Deref for Permissions {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Whether the volume's version has extended attributes, ACLs, the flags of chattr(1) and birth times.
     pub fn has_xattrs(&self) -> bool {

@@ -38,6 +38,7 @@ impl Deref for ReadData<'_> {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// As [`Volume::read`], but returns `None` if that would have to wait, or fail.
     pub fn read_now<'a>(&self, handle: &FileHandle, offset: u64, len: u32, buffer: &'a mut ReadBuffer) -> Option<ReadData<'a>> {

@@ -24,6 +24,7 @@ const PARALLEL_MAX: usize = 8;
 /// Most bytes that one read returns. The caller reads again for more.
 pub const READ_MAX: u32 = 16 << 20;
 
+#[doc(hidden)]
 impl Volume {
     /// At most `len` bytes from `offset`; fewer only at the end of the file, or beyond [`READ_MAX`]. They may be part of a larger block,
     /// which stays in memory until they are dropped.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use farshore_macros::boxed;
 use std::sync::Arc;
 
+#[doc(hidden)]
 impl Volume {
     /// As [`Volume::write`] through a handle that was opened for appending. No other client's append overwrites the data. Up to 1 MiB
     /// stays in one piece.

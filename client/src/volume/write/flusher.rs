@@ -110,10 +110,10 @@ pub(in crate::volume) async fn end_use(open: &OpenInodes, session: &Session, ino
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Lets the close of a small file wait up to a second for further ones, as suits a bulk copy. Returns whether the volume packs files, and
     /// does nothing otherwise.
-    #[doc(hidden)]
     pub fn favour_large_packs(&self) -> bool {
         let packs = self.session.packs();
         if packs {

@@ -7,6 +7,7 @@ use crate::volume::names::entries::unexpected;
 use farshore_macros::boxed;
 use farshore_types::{Attr, Op, Query, QueryReply, SeekResult, SeekTarget};
 
+#[doc(hidden)]
 impl Volume {
     /// Makes `length` bytes from `offset` on a hole, after earlier writes were committed. With `extend`, a file that ends before them
     /// grows to their end. Fails with `Unsupported` on a volume of version 1.

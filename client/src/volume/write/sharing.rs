@@ -18,6 +18,7 @@ const RANGES_MAX: usize = 255;
 /// How often a call reads the source's extents again because they have changed.
 const ATTEMPTS_MAX: u32 = 3;
 
+#[doc(hidden)]
 impl Volume {
     /// Makes `length` bytes of `target` from `to` on show the bytes of `source` from `from` on, and returns how many it did. They are fewer at
     /// the end of the source, beyond 1 GiB, and if an error follows them. The change is committed when the call returns.

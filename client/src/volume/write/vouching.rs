@@ -75,6 +75,7 @@ impl Unsynced {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Fails if bytes that were written since the last fsync are committed, and no bucket has them.
     pub(in crate::volume) async fn vouch_for_writes(&self, handle: &FileHandle) -> Result<(), FsError> {
@@ -125,7 +126,6 @@ impl Volume {
     }
 
     /// Whether the cluster says that some files may have blocks that no bucket has.
-    #[doc(hidden)]
     pub fn may_have_lost_blocks(&self) -> bool {
         self.session.may_lack_blocks()
     }
@@ -141,7 +141,6 @@ impl Volume {
 
     /// Fails if a failover may have undone a part of a new file, or has lost its blocks. A program that gives such a file its final name
     /// asks before and after that, since either may have waited for the failover. The file was begun after so many `failovers`.
-    #[doc(hidden)]
     #[boxed]
     pub async fn vouch_for_draft(&self, handle: &FileHandle, failovers: u32) -> Result<(), FsError> {
         if self.session.failovers() == failovers {
@@ -155,7 +154,6 @@ impl Volume {
 
     /// Whether a failover may have undone, or lost the blocks of, something that this client has written since it connected. The volume had
     /// so many `failovers` then.
-    #[doc(hidden)]
     pub fn may_have_lost_writes(&self, failovers: u32) -> bool {
         self.session.failovers() != failovers && (self.session.has_left_history() || self.session.may_lack_blocks())
     }

@@ -37,6 +37,7 @@ pub(super) fn may_remove_junction(op: &Op) -> bool {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// The number of the volume's zones, as far as this client has heard.
     pub fn zone_count(&self) -> u16 {

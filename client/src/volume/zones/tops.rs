@@ -101,6 +101,7 @@ impl Steps {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Makes a directory in a zone. All that is created below it lies there too. `mode` is as in [`Volume::make`].
     #[boxed]

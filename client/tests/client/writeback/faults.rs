@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::server::start_epoch;
-use farshore_client::export_staged;
+use farshore_client::internal::export_staged;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

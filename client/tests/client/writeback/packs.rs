@@ -1,7 +1,7 @@
 //! Small files that share objects: how they are written, changed, read and repacked.
 
 use super::*;
-use farshore_client::FileHandle;
+use farshore_client::internal::FileHandle;
 use farshore_types::zone::ZoneId;
 
 const LENGTH: usize = 4000;
@@ -43,7 +43,7 @@ async fn a_packed_file_is_read_by_parts_and_changed_like_any_other() {
     assert_eq!(volume.counters().bucket_puts(), 2, "no upload was repeated");
     let other = world.client("us-east").await;
     assert_files(&other, 1..2).await;
-    assert_eq!(farshore_client::MountStats::of(&other).bucket_read_bytes / (32 << 10), 1, "one part of 32 KiB");
+    assert_eq!(farshore_client::internal::MountStats::of(&other).bucket_read_bytes / (32 << 10), 1, "one part of 32 KiB");
     other.truncate(files[2], 5).await.unwrap();
     other.truncate(files[2], 2 * LENGTH as u64).await.unwrap();
     overwrite(&other, files[2], 1, b"x").await.unwrap();
@@ -133,7 +133,8 @@ async fn concurrent_closes_share_a_pack_and_a_refused_file_fails_alone() {
 #[tokio::test]
 async fn law_10_a_packed_commit_whose_outcome_is_unknown_does_not_undo_a_later_change() {
     let world = packing_world(4 << 20).await;
-    let config = farshore_client::ClientConfig { call_timeout: std::time::Duration::from_secs(3), ..world.config("us-east") };
+    let config =
+        farshore_client::internal::ClientConfig { call_timeout: std::time::Duration::from_secs(3), ..world.config("us-east") };
     let volume = Volume::connect(config).await.unwrap();
     let files = written_files(&volume, 5).await;
     let state = &world.cluster.state;

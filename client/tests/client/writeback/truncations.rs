@@ -37,7 +37,8 @@ async fn law_38_a_truncation_is_adopted_exported_or_listed_and_never_applied_ove
         replace(&volume, file, b"a longer one").await;
         replace(&volume, file, b"last").await;
         let left = crash(&world, volume);
-        let [exported] = farshore_client::export_staged(&left, &world.path("out"), None).unwrap().files.try_into().unwrap();
+        let [exported] =
+            farshore_client::internal::export_staged(&left, &world.path("out"), None).unwrap().files.try_into().unwrap();
         assert_eq!(std::fs::read(exported.file).unwrap(), b"last");
         let other = world.client("us-east").await;
         if has_conflict {

@@ -1,9 +1,9 @@
 //! The actions on what a volume holds: its tokens, quotas, snapshots and trash. Each has a plan, which makes its checks and changes nothing.
 
-use farshore_control::credentials::Source;
+use farshore_control::internal::credentials::Source;
+use farshore_control::internal::text::bytes;
 use farshore_control::quotas::{QuotaSubject, QuotaView, parse_capacity};
 use farshore_control::snapshots::SnapshotRestore;
-use farshore_control::text::bytes;
 use farshore_control::token::{TokenInfo, TokenOptions};
 use farshore_control::trash::{TrashFilter, TrashRestored};
 use farshore_control::{Deployment, Error};

@@ -3,8 +3,8 @@
 use super::jobs::Output;
 use super::{Action, Handover, NewTarget, USER};
 use farshore_control::doctor::Preflight;
-use farshore_control::exit::{EXIT_DONE, exit_code};
 use farshore_control::handover::{At, FailbackOptions, FailoverOptions, ManifestOptions, SwitchoverOptions};
+use farshore_control::internal::exit::{EXIT_DONE, exit_code};
 use farshore_control::progress::Event;
 use farshore_control::regions::{BucketOptions, RegionEdit, RegionRequest};
 use farshore_control::replication::{Steering, Terms};

@@ -38,7 +38,7 @@ fn has_one_volume(part: &Topology) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_control::deployment::DEFAULT_TOPOLOGY;
+    use farshore_control::internal::deployment::DEFAULT_TOPOLOGY;
 
     #[test]
     fn a_second_volume_counts_although_the_observer_has_only_the_first() {

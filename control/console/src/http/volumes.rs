@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use farshore_control::Error;
-use farshore_control::deployment::record::Record;
+use farshore_control::internal::deployment::record::Record;
 use farshore_types::Locked;
 use futures::future::{join_all, select_all};
 use std::sync::{Arc, Mutex};

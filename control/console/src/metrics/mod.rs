@@ -7,7 +7,7 @@ mod quotas;
 
 use crate::observe::Observer;
 use crate::poller::Snapshot;
-use farshore_control::observe::has_only_time;
+use farshore_control::internal::observe::has_only_time;
 use farshore_types::Role;
 use farshore_types::topology::Topology;
 use farshore_wire::parts::Part;

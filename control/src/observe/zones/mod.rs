@@ -123,7 +123,6 @@ impl Observer {
     }
 
     /// As [`Observer::ask`], for all zones together.
-    #[doc(hidden)]
     #[boxed]
     pub async fn ask_zones(&self, cluster: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
         let (first, further) = join(self.ask(cluster, call), self.further_zones(cluster)).await;
@@ -131,7 +130,6 @@ impl Observer {
     }
 
     /// As [`Observer::ask_keeper`], for a read-only call to all zones together.
-    #[doc(hidden)]
     pub async fn ask_keepers(
         &self,
         region: &RegionSpec,
@@ -206,7 +204,6 @@ impl Observer {
 
     /// Whether a region that has only a bucket has the data that each zone had at the first call, which fills `goals`. No index of the
     /// volume says that while blocks are owed.
-    #[doc(hidden)]
     #[boxed]
     pub async fn has_copied(&self, region: &RegionSpec, goals: &mut Vec<u64>) -> Result<bool, AdminError> {
         let (primary, mut lines) = (self.primary().await?, vec![]);

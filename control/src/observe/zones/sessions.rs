@@ -10,7 +10,6 @@ use farshore_wire::view::SessionView;
 use futures::future::{join, join_all};
 
 /// The sessions that the answering zones of one cluster have.
-#[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct KnownSessions {
@@ -22,7 +21,6 @@ pub struct KnownSessions {
 
 impl Observer {
     /// As [`Observer::sessions`], but a silent further zone does not hide the answers of the others.
-    #[doc(hidden)]
     pub async fn known_sessions(&self) -> Vec<(&RegionSpec, KnownSessions)> {
         let answers = join_all(self.topology.clusters().map(|cluster| self.known_sessions_of(cluster))).await;
         let known = answers.into_iter().map(|it| it.unwrap_or_else(|error| KnownSessions { sessions: None, error: Some(error) }));

@@ -18,7 +18,6 @@ const COUNTED_MAX: usize = 32;
 
 impl Observer {
     /// The first names of a directory, with the sizes of their trees.
-    #[doc(hidden)]
     #[boxed]
     pub async fn tree(&self, cluster: &RegionSpec, path: &[u8]) -> Result<TreeView, Error> {
         let (zones, count) = (ClusterZones(self, cluster), self.zones(cluster).await?.len());

@@ -10,7 +10,7 @@ use crate::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use farshore_control::drafts::draft_name;
+use farshore_control::internal::drafts::draft_name;
 use farshore_objects::{BucketError, BucketUrl, Credentials, ObjectMeta, PinnedError, PlainBucket, Verifier};
 use farshore_types::name::quoted;
 use farshore_types::{NewNode, TimeChange, Timestamp};

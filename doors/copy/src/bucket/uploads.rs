@@ -6,7 +6,7 @@
 
 use super::{Bucket, modified, refused};
 use crate::{Content, Error, ErrorKind};
-use farshore_control::drafts::{DRAFT, draft_name, is_abandoned};
+use farshore_control::internal::drafts::{DRAFT, draft_name, is_abandoned};
 use farshore_objects::{BucketError, Multipart, Tag};
 use farshore_types::{Locked, Timestamp};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};

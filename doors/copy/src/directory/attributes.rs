@@ -6,8 +6,8 @@
 
 use crate::Attributes;
 use crate::entry::is_portable;
-use farshore_client::SetAttr;
-use farshore_client::copies::Step;
+use farshore_client::internal::SetAttr;
+use farshore_client::internal::copies::Step;
 use farshore_types::name::quoted;
 use farshore_types::xattr::MAX_XATTR_VALUE;
 use farshore_types::{TimeChange, Xattr};

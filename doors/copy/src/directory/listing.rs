@@ -7,7 +7,7 @@ use super::top::{Top, entry_of};
 use crate::entry::is_own;
 use crate::walk::{Child, Identity, PAGE, Tree};
 use crate::{Directory, Entry, Error, Kind, Store};
-use farshore_control::drafts::is_abandoned;
+use farshore_control::internal::drafts::is_abandoned;
 use rustix::fs::{self, AtFlags, Dir, Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::BinaryHeap;

@@ -16,8 +16,8 @@ use crate::{
 };
 use async_trait::async_trait;
 use draft::Draft;
-use farshore_client::copies::OWNER_BITS;
-use farshore_control::drafts::Drafts;
+use farshore_client::internal::copies::OWNER_BITS;
+use farshore_control::internal::drafts::Drafts;
 use farshore_types::{Ino, NewNode, Xattr};
 use futures::TryStreamExt;
 use reading::OpenFile;
@@ -67,7 +67,7 @@ impl Directory {
 
     /// What is at a path, as an [`Item`](crate::cp::Item) has it. A symbolic link at the path's end is followed only with `follows`.
     pub fn find(path: &Path, follows: bool) -> Result<(Directory, Entry), Error> {
-        let unread = |error| Error::of(ErrorKind::Entry, farshore_control::io_error("read", path, &error));
+        let unread = |error| Error::of(ErrorKind::Entry, farshore_control::internal::io_error("read", path, &error));
         let found = if follows { path.metadata() } else { path.symlink_metadata() }.map_err(unread)?;
         if found.file_type().is_fifo() && path.is_symlink() {
             let message = format!("{} leads to a pipe; pass its content as stdin, and write - in its place", path.display());

@@ -4,8 +4,8 @@ use super::attributes;
 use crate::entry::split;
 use crate::store::TOP;
 use crate::{Entry, Error, ErrorKind, Kind, Limit, Missing, Permissions};
-use farshore_client::copies::OWNER_BITS;
-use farshore_control::drafts::Drafts;
+use farshore_client::internal::copies::OWNER_BITS;
+use farshore_control::internal::drafts::Drafts;
 use farshore_types::name::quoted;
 use farshore_types::{NodeKind, Timestamp};
 use rustix::fs::{self, Mode, OFlags};
@@ -159,7 +159,7 @@ impl Top {
             Some(Errno::NOSPC | Errno::DQUOT | Errno::ROFS) => ErrorKind::General,
             _ => ErrorKind::Entry,
         };
-        Error::of(kind, farshore_control::io_failed(&format!("{verb} {}", self.shown(key)), error))
+        Error::of(kind, farshore_control::internal::io_failed(&format!("{verb} {}", self.shown(key)), error))
     }
 }
 

@@ -8,7 +8,7 @@ mod file;
 use crate::merge::{Pair, merge};
 use crate::{Bucket, Entry, Error, ErrorKind, Kind, Limit, Markers, Missing, OwnNames, Scan, Store, VolumeDirectory};
 use farshore_client::Volume;
-use farshore_client::imported::is_same_bucket;
+use farshore_client::internal::imported::is_same_bucket;
 use farshore_objects::{BucketUrl, Credentials};
 use file::Importer;
 use futures::{StreamExt, TryStreamExt, future, stream};

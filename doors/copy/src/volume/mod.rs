@@ -15,11 +15,12 @@ use crate::{
     Store, walk,
 };
 use async_trait::async_trait;
-use farshore_client::copies::OWNER_BITS;
-use farshore_client::paths::{Links, Walk};
+use farshore_client::internal::copies::OWNER_BITS;
+use farshore_client::internal::paths::{Links, Walk};
 use farshore_client::{FsError, Volume};
-use farshore_control::drafts::{DRAFT, Drafts, is_abandoned};
-use farshore_control::{Deployment, volume_error, with_quota};
+use farshore_control::Deployment;
+use farshore_control::internal::drafts::{DRAFT, Drafts, is_abandoned};
+use farshore_control::internal::{volume_error, with_quota};
 use farshore_server::names;
 use farshore_types::name::quoted;
 use farshore_types::{Attr, ErrorKind as Refusal, Ino, InodeFlags, Locked, NewNode, NodeKind, Query, QueryReply, Xattr};
@@ -221,7 +222,7 @@ impl VolumeDirectory {
 
 /// The walk that makes missing directories with this mode.
 fn making(mode: u16) -> Walk {
-    Walk { makes: Some((mode | OWNER_BITS, farshore_client::process_owner())), is_current: true, ..Walk::default() }
+    Walk { makes: Some((mode | OWNER_BITS, farshore_client::internal::process_owner())), is_current: true, ..Walk::default() }
 }
 
 /// The mode of a new directory in `parent`.

@@ -5,8 +5,8 @@ use crate::limit::umask;
 use crate::store::TOP;
 use crate::{Attributes, Content, Error, Inherit, Limit};
 use farshore_client::FsError;
-use farshore_client::copies::OWNER_BITS;
-use farshore_control::drafts::{Drafts, draft_name};
+use farshore_client::internal::copies::OWNER_BITS;
+use farshore_control::internal::drafts::{Drafts, draft_name};
 use farshore_server::{Draft, Expected, names};
 use farshore_types::{ErrorKind as Refusal, Ino, InodeFlags, NewNode, NodeKind, RenameMode};
 use futures::TryStreamExt;
@@ -34,7 +34,7 @@ impl VolumeDirectory {
         let written = async {
             let mut draft = match &aside {
                 Some(aside) => {
-                    let (uid, gid) = farshore_client::process_owner();
+                    let (uid, gid) = farshore_client::internal::process_owner();
                     let owner = if let Inherit::Owner(uid, old) = inherit { (uid, old.unwrap_or(gid)) } else { (uid, gid) };
                     let mode = attributes.closed_mode().unwrap_or(names::FILE_MODE);
                     // A file that keeps the ACL which it inherits also keeps the mode that this gives it.
@@ -96,7 +96,7 @@ impl VolumeDirectory {
     pub(super) async fn make_directory(&self, key: &[u8], attributes: &Attributes, limit: Limit) -> Result<(), FsError> {
         let mut made = Err(FsError::refused(Refusal::Exists, "make the top"));
         if key != TOP {
-            let ((parent, name), (uid, gid)) = (self.parent(key, true).await?, farshore_client::process_owner());
+            let ((parent, name), (uid, gid)) = (self.parent(key, true).await?, farshore_client::internal::process_owner());
             let mode = match attributes.closed_mode() {
                 Some(mode) => mode,
                 None => directory_mode(&self.volume.getattr(parent).await?, limit),
@@ -117,7 +117,8 @@ impl VolumeDirectory {
     /// Makes a symbolic link, a FIFO, a socket or a device. It gets its name at once if that is free.
     pub(super) async fn make_node(&self, key: &[u8], node: NewNode, attributes: &Attributes) -> Result<(), FsError> {
         let (volume, (parent, name)) = (&self.volume, self.parent(key, true).await?);
-        let (uid, gid) = attributes.change.uid.zip(attributes.change.gid).unwrap_or_else(farshore_client::process_owner);
+        let (uid, gid) =
+            attributes.change.uid.zip(attributes.change.gid).unwrap_or_else(farshore_client::internal::process_owner);
         let mode = attributes.closed_mode().unwrap_or(LINK_MODE);
         let made = match volume.make(parent, name, node.clone(), mode, uid, gid).await {
             Err(error) if error.is(Refusal::Exists) => {

@@ -1,7 +1,7 @@
 //! The time that an object records of its source, and objects whose times are outdated.
 
 use crate::support::{Served, Tree, keys, next_second, run, url};
-use farshore_control::drafts::draft_name;
+use farshore_control::internal::drafts::draft_name;
 use farshore_objects::conformance::canned::{answer, serve};
 use farshore_treesync::{Bucket, Options, PART_BYTES, Replace};
 use farshore_types::Timestamp;

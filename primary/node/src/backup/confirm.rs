@@ -9,9 +9,9 @@ use super::zones::root;
 use bytes::Bytes;
 use farshore_backup::{Span, Spans, joined};
 use farshore_control::Deployment;
-use farshore_control::connect;
-use farshore_control::deployment::bootstrap::{identity_of, read_identity};
-use farshore_control::deployment::steps::is_at;
+use farshore_control::internal::connect;
+use farshore_control::internal::deployment::bootstrap::{identity_of, read_identity};
+use farshore_control::internal::deployment::steps::is_at;
 use farshore_objects::{Bucket, BucketError};
 use farshore_primary::Node;
 use farshore_types::topology::RegionSpec;
@@ -236,7 +236,7 @@ impl Confirmer<'_> {
     }
 
     async fn has(&self, block: BlockKey) -> Result<bool, BucketError> {
-        match farshore_control::is_stored_whole(self.bucket, &self.object(block), block).await {
+        match farshore_control::internal::is_stored_whole(self.bucket, &self.object(block), block).await {
             Err(BucketError::NotFound { .. }) => Ok(false),
             found => found,
         }

@@ -3,7 +3,7 @@
 use super::upload::Failure;
 use farshore_backup::{ZoneMark, zone_root};
 use farshore_control::Deployment;
-use farshore_control::deployment::running::call_primary;
+use farshore_control::internal::deployment::running::call_primary;
 use farshore_meta::Header;
 use farshore_objects::Bucket;
 use farshore_primary::Node;

@@ -1,6 +1,6 @@
 //! A program that links only this library runs a node of a topology.
 
-use farshore_control::deployment::tls;
+use farshore_control::internal::deployment::tls;
 use farshore_node::{Deployment, Directory, ErrorKind, configure};
 use farshore_types::topology::Topology;
 use farshore_wire::admin::{AdminAnswer, AdminCall};

@@ -1,6 +1,6 @@
 //! Several volumes behind one listener: each has its own group, which starts, fails and is removed alone.
 
-use farshore_control::deployment::tls;
+use farshore_control::internal::deployment::tls;
 use farshore_node::{Deployment, Directory, configure_volumes, run_volumes};
 use farshore_types::topology::Topology;
 use farshore_types::{Grant, Token, TokenId, Uuid};

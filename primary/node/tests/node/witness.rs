@@ -2,8 +2,8 @@
 
 use crate::bucket_witness::BucketWitness;
 use farshore_control::Deployment;
-use farshore_control::deployment::DEFAULT_TOPOLOGY;
-use farshore_control::deployment::Directory;
+use farshore_control::Directory;
+use farshore_control::internal::deployment::DEFAULT_TOPOLOGY;
 use farshore_node::witness::Witness;
 use farshore_types::topology::Topology;
 

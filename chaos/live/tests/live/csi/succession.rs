@@ -135,7 +135,7 @@ async fn what_a_killed_mount_has_staged_goes_into_its_own_claim_and_into_no_othe
         )
     };
     let writers = pods.each_ref().map(write);
-    let staged = || farshore_client::list_staged(&cache).unwrap().len();
+    let staged = || farshore_client::internal::list_staged(&cache).unwrap().len();
     wait_for("the data to be staged", 2 * SOON, || (staged() == 2).then_some(()));
     mount_processes(&kubelet.0).into_iter().for_each(|pid| _ = process::signal(pid, libc::SIGKILL));
     drop(writers);

@@ -8,7 +8,8 @@ mod waits;
 
 use super::*;
 use crate::locks::{fails, run as sh};
-use farshore_client::{ConnectOptions, Invalidation};
+use farshore_client::ConnectOptions;
+use farshore_client::internal::Invalidation;
 use farshore_live::{LineSpec, Shell, fuse};
 use farshore_wire::parts::Part;
 use std::time::Duration;
@@ -127,7 +128,7 @@ fn a_client_hears_only_of_the_changes_of_others(world: &World, near: &mut Site<'
     assert_eq!(volume.metadata_cache(), 1000);
     runtime.block_on(fs.write("/own", "first")).unwrap();
     let [own, marker] = ["own", "by-cp"].map(|name| runtime.block_on(volume.lookup(Ino::ROOT, name.as_bytes())).unwrap().ino);
-    let is_in_region = || volume.reading().unwrap().source == farshore_client::streams::Source::Region;
+    let is_in_region = || volume.reading().unwrap().source == farshore_client::internal::streams::Source::Region;
     // A change of the source drops all caches instead, and the round is repeated then.
     let heard = wait_for("a round without a reset", SOON, || {
         let invalidations = is_in_region().then(|| volume.subscribe())?;

@@ -11,7 +11,7 @@ mod snapshots;
 mod trash;
 mod views;
 
-use farshore_client::{MountStats, Timed};
+use farshore_client::internal::{MountStats, Timed};
 use farshore_console::events::Event;
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};

@@ -135,7 +135,7 @@ fn law_10_neither_eviction_nor_a_full_disk_nor_a_power_cut_drops_what_is_kept_ba
     world.resume(&bucket);
     sh(&mut shell, "wait $! && sync out");
     wait_for("the journal to give its room back", SOON, || {
-        farshore_client::list_journals(&cache).unwrap().iter().all(|journal| journal.bytes == 0).then_some(())
+        farshore_client::internal::list_journals(&cache).unwrap().iter().all(|journal| journal.bytes == 0).then_some(())
     });
 
     sh(&mut shell, "mkdir last && sync last");

@@ -1,7 +1,7 @@
 //! `wait`, `info` and `lag` tell any token whether its data has arrived.
 
 use super::SINGLE;
-use farshore_client::connecting::{TokenAccess, VolumeUrl};
+use farshore_client::internal::connecting::{TokenAccess, VolumeUrl};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, fuse, process, topology};
 use farshore_types::Presence;

@@ -1,9 +1,9 @@
-//! Runs the client's real [`Holder`](farshore_client::promises::Holder), as `client/src/session/promised.rs` does.
+//! Runs the client's real [`Holder`](farshore_client::internal::promises::Holder), as `client/src/session/promised.rs` does.
 
 use super::{Answer, Asked, Session};
 use crate::trace::now_us;
-use farshore_client::promises::{self, Due, Look, Ticket};
-use farshore_client::streams::{QueryClass, Source};
+use farshore_client::internal::promises::{self, Due, Look, Ticket};
+use farshore_client::internal::streams::{QueryClass, Source};
 use farshore_types::{Ino, LogIndex, Query};
 use farshore_wire::v1::{self, client_frame::Frame as In};
 use tokio::sync::oneshot;

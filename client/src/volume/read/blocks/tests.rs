@@ -13,7 +13,7 @@ use std::time::Duration;
 struct Nobody;
 
 impl Observer for Nobody {
-    fn invalidated(&self, _: Vec<crate::Invalidation>) {}
+    fn invalidated(&self, _: Vec<crate::invalidation::Invalidation>) {}
     fn reset(&self) {}
     fn session_lost(&self) {}
 }

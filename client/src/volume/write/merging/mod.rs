@@ -114,6 +114,7 @@ impl Uploader {
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// Salvages now what mounts would salvage in the background. Returns the number of bytes that it has saved.
     #[boxed]

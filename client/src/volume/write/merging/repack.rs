@@ -17,9 +17,9 @@ use std::sync::Arc;
 /// Most packs that [`Volume::repack`] works on at a time.
 const PARALLEL_MAX: usize = 8;
 
+#[doc(hidden)]
 impl Volume {
     /// Repacks these packs of a zone now. Returns for each whether it was replaced, which it is not if its files have changed meanwhile.
-    #[doc(hidden)]
     #[boxed]
     pub async fn repack(&self, zone: ZoneId, packs: Vec<SparsePack>) -> Result<Vec<Result<bool, FsError>>, FsError> {
         let uploads = Uploader::default().get(self).await?;

@@ -90,6 +90,7 @@ fn conflict_name(name: &str, staging: Uuid, ino: Ino) -> String {
 /// Added to the name of a conflict copy until it is complete.
 const PART: &str = ".part";
 
+#[doc(hidden)]
 impl Volume {
     /// Uploads what clients that have ended have staged below `directory`, which was their cache directory.
     #[boxed]

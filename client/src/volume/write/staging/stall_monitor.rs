@@ -1,6 +1,6 @@
 //! Protects written data whose upload or commit has stalled.
 //!
-//! Data has stalled if it has waited for its commit for [`ClientConfig::stalled_after`](crate::ClientConfig::stalled_after), and
+//! Data has stalled if it has waited for its commit for [`ClientConfig::stalled_after`](crate::config::ClientConfig::stalled_after), and
 //! in that time nothing was uploaded or committed, or one failed upload has not got through. A slow bucket does not stall: it
 //! accepts part of a block now and then. Programs that write go on waiting. Meanwhile the monitor stages the data
 //! ([`crate::volume::write::staging`]), updates the log and the metrics, and reports the uncommitted data to the cluster. The log also says when

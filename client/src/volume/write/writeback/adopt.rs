@@ -273,6 +273,7 @@ pub(in crate::volume) async fn adopt_later(journals: Arc<Journals>, roots: Vec<P
     }
 }
 
+#[doc(hidden)]
 impl Volume {
     /// What this client has acknowledged to programs and not committed yet, with the journals that it has adopted.
     pub fn kept_back(&self) -> KeptBack {

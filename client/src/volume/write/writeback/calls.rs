@@ -30,6 +30,7 @@ pub(in crate::volume) enum Way {
 /// A range of a file, and the place of its bytes in the journal.
 type Piece = (Range<u64>, Stored);
 
+#[doc(hidden)]
 impl Volume {
     /// Turns write-back on: from now on changes are acknowledged when a journal in the staging directory has them. `fsync` still waits for
     /// the bucket and the commit. Must be called before a file is opened.

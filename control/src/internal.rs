@@ -1,0 +1,70 @@
+//! What only Farshore's own crates use. It may change in any release, and so may the hidden items of the public modules.
+
+pub use crate::buckets::is_stored_whole;
+pub use crate::error::{io_error, io_failed};
+pub use crate::volume_error::{volume_error, with_quota};
+pub use crate::zones::trees::Subtree;
+
+pub mod clones {
+    pub use crate::clones::{Cloned, clone_tree};
+}
+
+pub mod connect {
+    pub use crate::connect::{
+        ClientOptions, GivenBucket, beside, config, connect, for_metadata, hostname, primary, weakest_consistency, without_key,
+    };
+}
+
+pub mod credentials {
+    pub use crate::credentials::Source;
+}
+
+pub mod deployment {
+    pub use crate::deployment::{
+        DEFAULT_TOPOLOGY, SCHEME, bootstrap, dir, hosts, record, rewritten, running, secrets, steps, tls,
+    };
+}
+
+pub mod drafts {
+    pub use crate::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
+}
+
+pub mod enrollment {
+    pub use crate::enrollment::{Host, HostService, Invitation, KEYS_SUFFIX, NewBucket, key_copies};
+}
+
+pub mod exit {
+    pub use crate::exit::{EXIT_DONE, EXIT_FAILED, EXIT_USAGE, exit_code};
+}
+
+pub mod journals {
+    pub use crate::journals::{ROWS_MAX, RUNBOOK, table};
+}
+
+pub mod observe {
+    pub use crate::observe::{
+        CALL_DEADLINE, HEARD_SECONDS_MAX, Observer, RegionProbe, RegionReplication, ReplicationStatus, VolumeSummary,
+        all_addresses, has_only_time, is_broken, leaderless_zones, member_addresses, merge_status, overall, primary,
+        region_verdicts, unknown, why_not_serving,
+    };
+}
+
+pub mod periodic {
+    pub use crate::periodic::repeat;
+}
+
+pub mod silence {
+    pub use crate::silence::{Silence, cause, checked_volumes, note_refused_token};
+}
+
+pub mod text {
+    pub use crate::text::*;
+}
+
+pub mod wait {
+    pub use crate::wait::Wait;
+}
+
+pub mod workers {
+    pub use crate::workers::{DECLARED, nobody_copies};
+}
