@@ -1,11 +1,13 @@
-//! Writes small files that survive a crash: identities, records, keys, markers. Also says how full a disk is, and reads the files that
-//! people write.
+//! Writes small files that survive a crash: identities, records, keys, markers. Also says how full a disk is, reads the files that
+//! people write, and sorts more values than memory holds.
 //!
 //! Both the control plane and the crates that move data write such files. `types` is the only other crate that both may use, and
 //! it does no I/O.
 
 mod rewrite;
+pub mod sort;
 pub mod text;
+pub mod values;
 
 pub use rewrite::rewrite_durably;
 

@@ -256,7 +256,7 @@ async fn write_juicefs(part: &Deployment, export: File, path: &Path, storage: St
     let (work, region) = (work.map_err(|error| io_error("write", path, &error))?, part.region(&storage.region)?);
     let (directory, file, context) = (work.path().to_owned(), path.to_owned(), part.context.clone());
     let (written, bytes) = blocking(move || {
-        let mut rows = Rows::new(&directory)?;
+        let mut rows = Rows::new(&directory);
         let head = read_export(BufReader::with_capacity(BUFFER_BYTES, export), &mut rows)?;
         let (entries, elsewhere) = juicefs::Entries::of(rows.finish()?, &storage, &directory, &context)?;
         let inodes = entries.inodes;

@@ -110,7 +110,7 @@ pub(crate) fn unpacked(path: &Path, context: &Context) -> Result<(Kind, impl Buf
 
 /// Reads a whole dump, and sorts its rows in the directory `work`.
 pub(crate) fn read(path: &Path, work: &Path, context: &Context) -> Result<(Head, Tree)> {
-    let ((kind, mut input), mut rows) = (unpacked(path, context)?, Rows::new(work)?);
+    let ((kind, mut input), mut rows) = (unpacked(path, context)?, Rows::new(work));
     let head = match kind {
         Kind::Farshore => Head::Farshore(Box::new(read_export(&mut input, &mut rows)?)),
         Kind::Json => Head::JuiceFs(juicefs::read_json(&mut input, &mut rows)?),

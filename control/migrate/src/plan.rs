@@ -4,7 +4,7 @@ use crate::error::{Result, malformed, of_work};
 use crate::input::{self, Head};
 use crate::node::Node;
 use crate::renumber::Renumbering;
-use crate::sort::Sorter;
+use crate::sort::{Sorter, sorter_in};
 use crate::spool::{Reader, Writer};
 use farshore_control::{Context, Error};
 use farshore_meta::{MAX_QUOTAS, MAX_REFERENCES};
@@ -91,9 +91,8 @@ impl Plan {
         }
         let records = quotas.len() as u64;
         let mut plan = Plan { id, head, quotas, records, bytes: 0, next_ino, next_slice, unsupported: Default::default() };
-        let (mut directories, mut names) = (Sorter::new(work).map_err(of_work)?, Sorter::new(work).map_err(of_work)?);
-        let (mut slices, mut files) =
-            (Sorter::new(work).map_err(of_work)?, Writer::create(&work.join(NODES[1])).map_err(of_work)?);
+        let (mut directories, mut names) = (sorter_in(work), sorter_in(work));
+        let (mut slices, mut files) = (sorter_in(work), Writer::create(&work.join(NODES[1])).map_err(of_work)?);
         tree.visit(context, |tree, (mut node, unsupported)| {
             plan.add(&mut node, unsupported)?;
             let ino = node.inode.ino;

@@ -2,6 +2,7 @@
 //!
 //! A file begins with [`MAGIC`]. Each page has its length and its CRC-32C (4 bytes each, big-endian), and then values in postcard.
 
+use farshore_disk::values::{append, decode_all};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::VecDeque;
@@ -16,45 +17,6 @@ const MAGIC: &[u8; 8] = b"FARWORK1";
 /// A page ends with the value that brings it to so many bytes.
 const PAGE_BYTES: usize = 64 << 10;
 const HEAD_BYTES: usize = 8;
-
-/// Takes postcard's output. Most of it comes as numbers of a few bytes, for which a call of `memcpy` is slower than a loop.
-struct Appender<'a>(&'a mut Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Appender<'_> {
-    type Output = ();
-
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        if bytes.len() <= size_of::<u64>() {
-            bytes.iter().for_each(|byte| self.0.push(*byte));
-        } else {
-            self.0.extend_from_slice(bytes);
-        }
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
-}
-
-pub(crate) fn append(value: &impl Serialize, to: &mut Vec<u8>) {
-    postcard::serialize_with_flavor(value, Appender(to)).expect("postcard fails only for lengths that are not known beforehand");
-}
-
-/// Appends the values that follow each other in `bytes`.
-pub(crate) fn decode_all<T: DeserializeOwned>(mut bytes: &[u8], to: &mut impl Extend<T>) -> io::Result<()> {
-    while !bytes.is_empty() {
-        let (value, rest) = postcard::take_from_bytes(bytes).map_err(io::Error::other)?;
-        to.extend([value]);
-        bytes = rest;
-    }
-    Ok(())
-}
 
 /// The values of the page at `offset`, and the offset of the next page. `None` at the end of the file.
 pub(crate) fn read_page<T: DeserializeOwned>(file: &File, offset: u64) -> io::Result<Option<(VecDeque<T>, u64)>> {

@@ -5,7 +5,7 @@
 use crate::error::{Result, malformed, of_work};
 use crate::juicefs::{self, TRASH};
 use crate::node::{Name, Node};
-use crate::sort::{Sorted, Sorter};
+use crate::sort::{Sorted, Sorter, sorter_in};
 use farshore_control::progress::Unit;
 use farshore_control::{Context, Error};
 use farshore_types::load::Record;
@@ -53,9 +53,9 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
-    pub fn new(work: &Path) -> Result<Rows> {
+    pub fn new(work: &Path) -> Rows {
         let (edges, places, acls, quotas) = Default::default();
-        Ok(Rows { sorter: Sorter::new(work).map_err(of_work)?, edges, places, acls, quotas })
+        Rows { sorter: sorter_in(work), edges, places, acls, quotas }
     }
 
     pub fn push(&mut self, ino: Ino, row: &Row) -> Result<()> {

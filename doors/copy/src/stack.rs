@@ -19,7 +19,7 @@ impl Default for Stack {
     }
 }
 
-fn failed(error: io::Error) -> Error {
+pub(crate) fn failed(error: io::Error) -> Error {
     let directory = std::env::temp_dir();
     let message = format!("cannot keep a list of keys in {}: {error}; set $TMPDIR to a directory with room", directory.display());
     Error::new(ErrorKind::General, message)

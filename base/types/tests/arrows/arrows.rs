@@ -74,7 +74,10 @@ const TABLE: &[(&str, &[&str])] = &[
             "farshore-types",
         ],
     ),
-    ("farshore-treesync", &["farshore-control", "farshore-server", "farshore-client", "farshore-objects", "farshore-types"]),
+    (
+        "farshore-treesync",
+        &["farshore-control", "farshore-server", "farshore-client", "farshore-objects", "farshore-disk", "farshore-types"],
+    ),
     ("farshore-console", &["farshore-control", "farshore-wire", "farshore-disk", "farshore-types"]),
     (
         "farshore-migrate",

@@ -7,10 +7,11 @@ use super::{Storage, TRASH};
 use crate::error::{Result, of_work};
 use crate::node::{Name, Node};
 use crate::plan::SliceRow;
-use crate::sort::{Sorted, Sorter};
+use crate::sort::{Sorted, Sorter, sorter_in};
 use crate::tree::Tree;
+use farshore_control::internal::io_failed;
 use farshore_control::progress::Unit;
-use farshore_control::{Context, Error, io_failed};
+use farshore_control::{Context, Error};
 use farshore_meta::ExportHead;
 use farshore_types::name::quoted;
 use farshore_types::quota::{Limits, QuotaTarget, space_of};
@@ -108,7 +109,7 @@ fn trash_directory(number: u64, depth: u32, name: String, time: LogTime) -> Entr
 impl Entries {
     /// Also returns the slices that were written to another bucket than the one that JuiceFS reads.
     pub fn of(mut tree: Tree, storage: &Storage, work: &Path, context: &Context) -> Result<(Entries, Sorter<SliceRow>)> {
-        let (mut sorter, mut elsewhere) = (Sorter::new(work).map_err(of_work)?, Sorter::new(work).map_err(of_work)?);
+        let (mut sorter, mut elsewhere) = (sorter_in(work), sorter_in(work));
         let (mut inodes, mut space, mut next, mut hours) = (0, 0_u64, (0, 1), BTreeMap::new());
         tree.visit(context, |tree, (node, _)| {
             let (ino, is_directory) = (node.inode.ino, node.is_directory());

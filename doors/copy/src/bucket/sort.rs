@@ -1,67 +1,37 @@
-//! Sorts a listing of any length in bounded memory: sorted runs go to temporary files, and are then merged.
+//! Sorts a listing of any length, with a temporary file if it is long.
 
-use crate::stack::Stack;
-use crate::{Entry, Error, Listing};
-use futures::{StreamExt, TryStreamExt, stream};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry::Vacant;
+use crate::stack::failed;
+use crate::{Error, Listing};
+use farshore_disk::sort::Sorter;
+use futures::stream::{self, TryChunksError};
+use futures::{StreamExt, TryStreamExt};
+use tempfile::SpooledTempFile;
+use tokio::task::spawn_blocking;
 
-/// Entries of one run, which are in memory together.
-const RUN_ENTRIES: usize = if cfg!(test) { 3 } else { 100_000 };
-/// A last run of up to so many bytes needs no file.
-const LAST_RUN_BYTES: usize = 16 << 20;
+/// The memory after which the sorter writes a run.
+const RUN_BYTES: usize = if cfg!(test) { 200 } else { 16 << 20 };
+/// Runs of up to so many bytes together need no file.
+const SPOOLED_BYTES: usize = 16 << 20;
+/// Entries that go to the sorter's thread at once.
+const BATCH_ENTRIES: usize = 1000;
 
-/// Of entries with the same key, one stays.
-pub(super) async fn sorted(mut listing: Listing) -> Result<Listing, Error> {
-    let (mut merge, mut run, mut has_ended) = (Merge::default(), Vec::new(), false);
-    while !has_ended {
-        let entry = listing.try_next().await?;
-        has_ended = entry.is_none();
-        run.extend(entry);
-        if has_ended || run.len() == RUN_ENTRIES {
-            let (mut run, stack) = (std::mem::take(&mut run), Stack::with_memory(if has_ended { LAST_RUN_BYTES } else { 0 }));
-            let store = move || {
-                run.sort_unstable_by(|one: &Entry, other| other.key.cmp(&one.key));
-                run.iter().try_for_each(|entry| stack.push(entry)).map(|()| stack)
-            };
-            merge.advance(tokio::task::spawn_blocking(store).await??)?;
-        }
+/// Of entries with the same key, the last one stays.
+pub(super) async fn sorted(listing: Listing) -> Result<Listing, Error> {
+    let (mut sorter, mut batches) =
+        (Sorter::new(SpooledTempFile::new(SPOOLED_BYTES), RUN_BYTES), listing.try_chunks(BATCH_ENTRIES));
+    while let Some(batch) = batches.try_next().await.map_err(|TryChunksError(_, error)| error)? {
+        let push = move || batch.iter().try_for_each(|entry| sorter.push(entry.key.clone(), entry)).map(|()| sorter);
+        sorter = spawn_blocking(push).await?.map_err(failed)?;
     }
-    Ok(stream::iter(merge).boxed())
-}
-
-/// The runs that have entries left, by the first of those.
-#[derive(Default)]
-struct Merge(BTreeMap<Vec<u8>, (Entry, Stack)>);
-
-impl Merge {
-    fn advance(&mut self, run: Stack) -> Result<(), Error> {
-        while let Some(entry) = run.pop()? {
-            if let Vacant(place) = self.0.entry(entry.key.clone()) {
-                place.insert((entry, run));
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Iterator for Merge {
-    type Item = Result<Entry, Error>;
-
-    fn next(&mut self) -> Option<Result<Entry, Error>> {
-        // The entry stays in the map while its run advances, so that a second one with its key is dropped.
-        let (key, (entry, run)) = self.0.pop_first()?;
-        self.0.insert(key.clone(), (entry, Stack::default()));
-        let advanced = self.advance(run);
-        Some(advanced.map(|()| self.0.remove(&key).expect("it was just put back").0))
-    }
+    let mut sorted = spawn_blocking(|| sorter.finish()).await?.map_err(failed)?;
+    let next = move || sorted.next_group().map(|group| group?.1.pop()).map_err(failed).transpose();
+    Ok(stream::iter(std::iter::from_fn(next)).boxed())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Kind;
+    use crate::{Entry, Kind};
 
     #[tokio::test]
     async fn runs_are_merged_and_a_key_comes_once() {
