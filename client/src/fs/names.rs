@@ -66,7 +66,7 @@ impl FileSystem {
         removed.await
     }
 
-    /// Removes an empty directory. [`paths::remove`](crate::paths::remove) removes a whole tree, without checking permissions.
+    /// Removes an empty directory.
     pub async fn remove_dir(&self, path: impl AsRef<Path>) -> Result<()> {
         let removed = self.on_path("remove_dir", path.as_ref(), |fs, path| async move {
             let (Entry { directory, name }, _) = fs.removable(&path).await?;

@@ -312,8 +312,8 @@ impl Mounted {
         self.forwarding.abort();
     }
 
-    /// After [`Mounted::unmount`]: why written data has not reached the volume, if some has not. [`Volume::shutdown`] answers for
-    /// the data that has.
+    /// After [`Mounted::unmount`]: why written data has not reached the volume, if some has not. For the data that has, see
+    /// [`FileSystem::shutdown`](crate::FileSystem::shutdown).
     pub fn loss(&self) -> Option<EndError> {
         self.shared.ending.loss()
     }

@@ -239,7 +239,7 @@ impl Observer {
         Ok(answer)
     }
 
-    /// As [`Observer::ask_in`], for a call that nodes of an earlier release may not know.
+    /// As [`Observer::ask`] in any zone, for a call that nodes of an earlier release may not know.
     #[boxed]
     pub async fn ask_extended_in(
         &self,
