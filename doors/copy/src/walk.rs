@@ -1,15 +1,12 @@
 //! Lists a file system in the order of its keys, with one page of each open directory in memory.
-//!
-//! A directory gives its names in byte order. As a key, a directory's name ends in a slash, so `a` comes after `a-b`. The walk therefore
-//! holds a directory back until a name comes that sorts after it.
 
 use crate::entry::{PATH_BYTES_MAX, is_own};
 use crate::{Entry, Error, ErrorKind, Kind, Listing, OwnNames, Scan, Store, links};
 use farshore_control::internal::drafts::is_abandoned;
+use farshore_server::KeyOrder;
 use farshore_types::Timestamp;
 use farshore_types::name::quoted;
 use futures::{StreamExt, stream};
-use std::collections::VecDeque;
 
 /// Entries of a directory that are fetched at once.
 pub(crate) const PAGE: usize = 1000;
@@ -55,23 +52,13 @@ struct Level<T: Tree> {
     /// If a link has led to it: its [target](Entry::target), and the latest ctime of the links on the way.
     target: Option<Vec<u8>>,
     linked: Timestamp,
-    listed: VecDeque<Child>,
-    held: Vec<Child>,
+    order: KeyOrder<Child>,
     has_ended: bool,
 }
 
 impl<T: Tree> Level<T> {
     fn new(cursor: T::Cursor, identity: Identity, key: Vec<u8>) -> Level<T> {
-        Level {
-            cursor,
-            identity,
-            key,
-            target: None,
-            linked: Timestamp::default(),
-            listed: VecDeque::new(),
-            held: Vec::new(),
-            has_ended: false,
-        }
+        Level { cursor, identity, key, target: None, linked: Timestamp::default(), order: KeyOrder::default(), has_ended: false }
     }
 }
 
@@ -104,21 +91,18 @@ impl<T: Tree> Walk<T> {
             self.levels.push(Level { target: child.entry.target, linked, ..level });
         }
         while let Some(level) = self.levels.last_mut() {
-            if level.listed.is_empty() && !level.has_ended {
-                self.fetch().await?;
-                continue;
-            }
-            let is_due =
-                |held: &mut Child| level.listed.front().is_none_or(|next| [&held.entry.key[..], b"/"].concat() < next.entry.key);
-            if let Some(child) = level.held.pop_if(is_due) {
-                let entry = Entry { key: [&level.key[..], &child.entry.key, b"/"].concat(), ..child.entry.clone() };
-                self.next = self.scan.selection.reaches_into(&entry.key).then(|| (child, entry.key.clone()));
-                return Ok(Some(entry));
-            }
-            match level.listed.pop_front() {
-                Some(child) if child.entry.kind == Kind::Directory => level.held.push(child),
-                Some(Child { entry, .. }) => return Ok(Some(Entry { key: [&level.key[..], &entry.key].concat(), ..entry })),
-                None => drop(self.levels.pop()),
+            match level.order.pop() {
+                Some((key, child)) => {
+                    let key = [&level.key[..], &key].concat();
+                    if child.entry.kind != Kind::Directory || !self.scan.selection.reaches_into(&key) {
+                        return Ok(Some(Entry { key, ..child.entry }));
+                    }
+                    let entry = Entry { key: key.clone(), ..child.entry.clone() };
+                    self.next = Some((child, key));
+                    return Ok(Some(entry));
+                }
+                None if level.has_ended => drop(self.levels.pop()),
+                None => self.fetch().await?,
             }
         }
         Ok(None)
@@ -148,14 +132,17 @@ impl<T: Tree> Walk<T> {
     async fn fetch(&mut self) -> Result<(), Error> {
         let mut level = self.levels.pop().expect("the caller has found a level");
         let page = self.tree.page(&mut level.cursor, self.scan.follows_links).await?;
-        level.has_ended = page.is_none();
+        if page.is_none() {
+            level.has_ended = true;
+            level.order.finish();
+        }
         for mut child in page.into_iter().flatten() {
             if child.is_followed && self.levels.iter().chain([&level]).any(|above| above.identity == child.entry.identity) {
                 child.entry.kind = Kind::BrokenLink;
             }
             if !is_own(&child.entry.key) || self.scan.own_names == OwnNames::Show {
                 self.trace(&level, &mut child).await?;
-                level.listed.push_back(child);
+                level.order.push(child.entry.key.clone(), child.entry.kind == Kind::Directory, child);
             } else if self.scan.own_names == OwnNames::Sweep && is_abandoned(&child.entry.key, child.changed) {
                 self.tree.sweep(&level.cursor, &child.entry.key).await;
             }

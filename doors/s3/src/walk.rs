@@ -1,13 +1,9 @@
 //! Walks a tree in the order of its keys, from any key on. The work depends on what is returned, and not on what is skipped.
-//!
-//! A directory lists its names in byte order. As a key, a directory's name ends in a slash, so `a` comes after `a-b` and `a.b`. The walk
-//! therefore holds a directory back until a name comes that sorts after it. Each directory that is held back is a prefix of the next one.
 
 use farshore_client::{FsError, Volume};
-use farshore_server::names;
+use farshore_server::{KeyOrder, names};
 use farshore_types::{Attr, DirEntry, Ino, MAX_NAME, NodeKind};
 use futures::future::try_join_all;
-use std::collections::VecDeque;
 
 /// The first page of a directory, and the largest. Each page is twice the one before, unless the caller wants fewer keys.
 const PAGE_FIRST: u32 = 128;
@@ -49,16 +45,11 @@ pub(crate) struct Found {
 struct Level {
     ino: Ino,
     key: String,
-    listed: VecDeque<DirEntry>,
-    held: Vec<DirEntry>,
+    order: KeyOrder<Attr>,
     /// The name after which the next page begins, while there is one.
     next_page: Option<Option<Vec<u8>>>,
     page: u32,
     spare: u32,
-}
-
-fn key_of(entry: &DirEntry) -> Vec<u8> {
-    [&entry.name[..], if entry.attr.kind == NodeKind::Directory { b"/" } else { b"" }].concat()
 }
 
 impl Level {
@@ -71,46 +62,37 @@ impl Level {
         let found: Vec<_> = before
             .map(async |name| Ok::<_, FsError>(tree.find(ino, name).await?.map(|attr| DirEntry { name: name.to_vec(), attr })))
             .collect();
-        let (held, files): (Vec<_>, Vec<_>) =
-            try_join_all(found).await?.into_iter().flatten().partition(|it| it.attr.kind == NodeKind::Directory);
-        let listed = files.into_iter().filter(|file| file.name == from).collect();
+        let mut order = KeyOrder::default();
+        for DirEntry { name, attr } in try_join_all(found).await?.into_iter().flatten() {
+            if attr.kind == NodeKind::Directory || name == from {
+                order.push(name, attr.kind == NodeKind::Directory, attr);
+            }
+        }
         let after = from[..from.len().min(name.len() + 1).min(MAX_NAME)].to_vec();
-        Ok(Level {
-            ino,
-            key,
-            listed,
-            held,
-            next_page: Some((!after.is_empty()).then_some(after)),
-            page: PAGE_FIRST,
-            spare: PAGE_SPARE,
-        })
+        Ok(Level { ino, key, order, next_page: Some((!after.is_empty()).then_some(after)), page: PAGE_FIRST, spare: PAGE_SPARE })
     }
 
-    async fn next(&mut self, tree: &impl Tree, wanted: usize) -> Result<Option<DirEntry>, FsError> {
+    async fn next(&mut self, tree: &impl Tree, wanted: usize) -> Result<Option<Found>, FsError> {
         loop {
-            if self.listed.is_empty()
-                && let Some(after) = self.next_page.take()
-            {
-                let limit = self.page.min(wanted.min(PAGE_MAX as usize) as u32 + self.spare);
-                if limit < self.page {
-                    // If this page is not enough, many names here are no keys.
-                    self.spare = 2 * limit;
+            if let Some((key, attr)) = self.order.pop() {
+                return Ok(Some(Found { key: self.key.clone() + &String::from_utf8_lossy(&key), attr }));
+            }
+            let Some(after) = self.next_page.take() else { return Ok(None) };
+            let limit = self.page.min(wanted.min(PAGE_MAX as usize) as u32 + self.spare);
+            if limit < self.page {
+                // If this page is not enough, many names here are no keys.
+                self.spare = 2 * limit;
+            }
+            let (entries, more) = tree.page(self.ino, after, limit).await?;
+            (self.next_page, self.page) = (more.then(|| entries.last().map(|it| it.name.clone())), (2 * self.page).min(PAGE_MAX));
+            for DirEntry { name, attr } in entries {
+                let is_object = matches!(attr.kind, NodeKind::File | NodeKind::Directory) && str::from_utf8(&name).is_ok();
+                if is_object && names::is_public(self.ino, &name) {
+                    self.order.push(name, attr.kind == NodeKind::Directory, attr);
                 }
-                let (entries, more) = tree.page(self.ino, after, limit).await?;
-                (self.next_page, self.page) =
-                    (more.then(|| entries.last().map(|it| it.name.clone())), (2 * self.page).min(PAGE_MAX));
-                let is_object = |it: &DirEntry| {
-                    matches!(it.attr.kind, NodeKind::File | NodeKind::Directory) && str::from_utf8(&it.name).is_ok()
-                };
-                self.listed.extend(entries.into_iter().filter(|it| is_object(it) && names::is_public(self.ino, &it.name)));
-                continue;
             }
-            if let Some(due) = self.held.pop_if(|held| self.listed.front().is_none_or(|next| key_of(held) < next.name)) {
-                return Ok(Some(due));
-            }
-            match self.listed.pop_front() {
-                Some(entry) if entry.attr.kind == NodeKind::Directory => self.held.push(entry),
-                entry => return Ok(entry),
+            if !more {
+                self.order.finish();
             }
         }
     }
@@ -132,12 +114,7 @@ impl<'a, T: Tree> Walk<'a, T> {
     pub async fn next(&mut self, wanted: usize) -> Result<Option<Found>, FsError> {
         while let Some(level) = self.levels.last_mut() {
             match level.next(self.tree, wanted).await? {
-                Some(entry) => {
-                    return Ok(Some(Found {
-                        key: level.key.clone() + &String::from_utf8_lossy(&key_of(&entry)),
-                        attr: entry.attr,
-                    }));
-                }
+                Some(found) => return Ok(Some(found)),
                 None => drop(self.levels.pop()),
             }
         }
