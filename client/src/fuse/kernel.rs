@@ -18,7 +18,6 @@ use std::process::Command;
 pub(super) const DEVICE: &str = "/dev/fuse";
 /// The helper program with which ordinary users mount.
 pub(super) const HELPER: &str = "fusermount3";
-const MOUNTINFO: &str = "/proc/self/mountinfo";
 /// Shown after `fuse.` as the type of the mount.
 pub(super) const SUBTYPE: &str = "farshore";
 
@@ -55,6 +54,11 @@ pub struct MountLine {
 }
 
 impl MountLine {
+    /// All mounts in the mount namespace of this process, of any file system.
+    pub fn all() -> io::Result<Vec<MountLine>> {
+        Ok(parse_mountinfo(&std::fs::read("/proc/self/mountinfo")?))
+    }
+
     pub(super) fn is_ours(&self) -> bool {
         self.kind.strip_prefix("fuse.") == Some(SUBTYPE)
     }
@@ -86,7 +90,7 @@ pub fn mount_point(dir: &Path) -> io::Result<PathBuf> {
 
 /// The uppermost mount on a directory, if there is one.
 pub(super) fn mounted_on(point: &Path) -> io::Result<Option<MountLine>> {
-    Ok(parse_mountinfo(&std::fs::read(MOUNTINFO)?).into_iter().rfind(|line| line.point == point))
+    Ok(MountLine::all()?.into_iter().rfind(|line| line.point == point))
 }
 
 /// Whether Farshore is mounted on a directory. Reads the kernel's mount table, since the file system itself may not answer.
@@ -101,8 +105,7 @@ pub fn mount_on(dir: &Path) -> Option<MountLine> {
 
 /// All mounts of Farshore in the mount namespace of this process.
 pub fn our_mounts() -> Vec<MountLine> {
-    let lines = std::fs::read(MOUNTINFO).map(|text| parse_mountinfo(&text)).unwrap_or_default();
-    lines.into_iter().filter(MountLine::is_ours).collect()
+    MountLine::all().unwrap_or_default().into_iter().filter(MountLine::is_ours).collect()
 }
 
 /// The mounts of the volume that this source names, each with its device as stat(2) names it.

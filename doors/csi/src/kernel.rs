@@ -1,10 +1,10 @@
 //! Asks for and changes the mounts of this machine. A call waits as long as the mount's process does, so each has a thread.
 
 use crate::calls::internal;
+use farshore_client::internal::fuse::MountLine;
 use rustix::fs::StatVfs;
 use rustix::mount::{self, MountFlags, UnmountFlags};
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tonic::Status;
@@ -23,10 +23,8 @@ pub(crate) async fn at<T: Send + 'static>(
 /// It does not touch the path itself, so it also answers for a mount whose process is dead.
 pub(crate) fn is_mounted(path: &Path) -> io::Result<bool> {
     let (Some(Ok(parent)), Some(name)) = (path.parent().map(Path::canonicalize), path.file_name()) else { return Ok(false) };
-    let escape = |byte: &u8| if b" \t\n\\".contains(byte) { format!("\\{byte:03o}").into_bytes() } else { vec![*byte] };
-    let wanted: Vec<u8> = parent.join(name).as_os_str().as_bytes().iter().flat_map(escape).collect();
-    let table = std::fs::read("/proc/self/mountinfo")?;
-    Ok(table.split(|byte| *byte == b'\n').any(|line| line.split(|byte| *byte == b' ').nth(4) == Some(&wanted)))
+    let point = parent.join(name);
+    Ok(MountLine::all()?.iter().any(|line| line.point == point))
 }
 
 pub(crate) fn space(path: &Path) -> io::Result<StatVfs> {
