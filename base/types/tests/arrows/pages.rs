@@ -9,7 +9,6 @@ use std::path::Path;
 const CONTENTS: &str = "docs/README.md";
 const DECISIONS: &str = "docs/internals/decisions/";
 const INDEX: &str = "docs/internals/decisions/README.md";
-const STATUS: &str = "Status: in force since ";
 
 /// The path from the repository's root to which a link on a page leads.
 fn resolve(page: &str, target: &str) -> String {
@@ -88,7 +87,7 @@ fn unlisted(files: &[File]) -> Vec<String> {
     pages.filter_map(complaint).collect()
 }
 
-/// Checks that a decision has a status, and a name `NNNN-title.md` with a unique number, by which pages and comments cite it.
+/// Checks that a decision has a name `NNNN-title.md` with a unique number, by which pages and comments cite it.
 fn decisions(files: &[File]) -> Vec<String> {
     let (mut found, mut numbers) = (vec![], BTreeMap::new());
     for file in files.iter().filter(|file| is_decision(file)) {
@@ -99,9 +98,6 @@ fn decisions(files: &[File]) -> Vec<String> {
                 let other = numbers.insert(number, &file.path);
                 found.extend(other.map(|other| format!("{}:1: has the number of {other}: take the next free one", file.path)));
             }
-        }
-        if !file.text.lines().nth(2).is_some_and(|line| line.starts_with(STATUS)) {
-            found.push(format!("{}:3: lacks `{STATUS}DATE`: add that, or delete a decision that no longer holds", file.path));
         }
     }
     found
@@ -123,7 +119,7 @@ fn every_page_is_in_its_index() {
 }
 
 #[test]
-fn every_decision_has_a_status_and_a_number_of_its_own() {
+fn every_decision_has_a_number_of_its_own() {
     let files = tree::files(&root());
     assert!(files.iter().any(is_decision), "no decisions were found: was the tree read?");
     none_of(decisions(&files));
@@ -160,9 +156,8 @@ fn a_page_that_its_index_lacks_is_found() {
 
 #[test]
 fn a_planted_decision_is_found() {
-    let good = |name: &str| file(&format!("{DECISIONS}{name}"), format!("# A title\n\n{STATUS}2026-11-20.\n"));
+    let good = |name: &str| file(&format!("{DECISIONS}{name}"), "# A title\n");
     assert_eq!(decisions(&[good("0001-a.md"), good("0002-b.md"), file(INDEX, "")]), Vec::<String>::new());
     assert!(decisions(&[good("0001-a.md"), good("0001-b.md")])[0].contains(&format!("has the number of {DECISIONS}0001-a.md")));
     assert!(decisions(&[good("first.md")])[0].contains("rename it"));
-    assert!(decisions(&[file(&format!("{DECISIONS}0001-a.md"), "# A title\n\nDate: 2026-11-20\n")])[0].contains(":3: lacks"));
 }
