@@ -65,5 +65,5 @@ pub use context::Context;
 pub use deployment::{Deployment, Directory, Location};
 pub use error::{Error, ErrorKind};
 
-use error::{io_error, io_failed};
+use error::io_error;
 use volume_error::volume_error;

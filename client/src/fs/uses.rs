@@ -13,6 +13,7 @@ pub enum Use<'a> {
     List,
     /// Shows the content, or the extended attributes in `user.`.
     Read,
+    /// Changes the content.
     Write,
     /// Changes an extended attribute in `user.`.
     Describe,
