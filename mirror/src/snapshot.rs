@@ -2,7 +2,7 @@
 //! needs. The snapshot's rows travel through the mirror's own Raft log, so that every node has all of them before they take
 //! effect (law 19).
 //!
-//! With several zones, each takes its snapshot alone, and keeps the way back to its former state (law 42).
+//! Each zone takes its snapshot alone, and keeps the way back to its former state (laws 20, 42).
 //!
 //! On a slow link the transfer takes hours. Rows that have arrived survive a broken stream and a change of leader: the next attempt asks
 //! only for the remaining rows.

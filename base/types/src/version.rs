@@ -45,7 +45,9 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              A former owner's late chmod cannot reopen a directory. A lost block does not slow the fsync of other files. \
              A conditional DELETE at a gateway notices a write that a mount makes at the same moment. \
              A read-only token can take shared locks, and a lock on a mount of a mirror waits for those of writers. \
-             A mirror with several zones can be promoted while it catches up from snapshots. \
+             A mirror keeps its recovery point while it catches up from snapshots. \
+             A scrub goes on where it was after a restart or an election, and archived blocks are told from missing ones. \
+             An order to undo a failover fails if it comes too late. \
              A mirror's recovery point keeps moving while a file is overwritten faster than it is copied.",
         ),
         _ => None,

@@ -67,7 +67,8 @@ pub fn stage(kv: &mut dyn KvWrite, snapshot: [u8; 16], rows: &[(Vec<u8>, Vec<u8>
     Ok(())
 }
 
-/// Makes the staged rows the shared state, and leaves the before-images to the caller. Changes nothing and returns `None` if they are not the announced snapshot.
+/// Makes the staged rows the shared state, and leaves the before-images to the caller. Changes nothing and returns `None` if they are not
+/// the announced snapshot.
 pub fn commit(kv: &mut dyn KvWrite, snapshot: [u8; 16]) -> Result<Option<Announced>, StorageError> {
     let Some(announced) = announced(kv)?.filter(|announced| announced.snapshot == snapshot) else { return Ok(None) };
     let digest = farshore_meta::digest_of(&Staged(kv))?;
@@ -98,12 +99,11 @@ pub fn commit(kv: &mut dyn KvWrite, snapshot: [u8; 16]) -> Result<Option<Announc
 /// Keeps the way back from a snapshot that has just become the state, and returns whether it does. `old` is the replaced state, if the
 /// snapshot continues it.
 ///
-/// Each zone takes its snapshot alone. Until all have reached a later cut, the last one that they had in common must stay within reach
-/// (law 42).
+/// The old state is the recovery point until the snapshot's blocks are copied (law 20). Each zone takes its snapshot alone, so the last
+/// cut that all had in common must also stay within reach until all have reached a later one (law 42).
 pub fn keep_way_back(kv: &mut dyn KvWrite, old: Option<&dyn KvRead>) -> Result<bool, StorageError> {
     let header = farshore_meta::header(kv)?;
-    let is_needed =
-        header.zones.is_some() && header.version >= farshore_meta::SKIPS_SINCE && !has_zone_fault(ZoneFault::SnapshotFinal);
+    let is_needed = header.version >= farshore_meta::SKIPS_SINCE && !has_zone_fault(ZoneFault::SnapshotFinal);
     // A further zone is empty at the cuts before its birth, but an empty zone 0 is no state of the volume.
     let is_state = |index| index < header.index && (index > LogIndex(0) || !header.zone().is_first());
     match old {

@@ -22,7 +22,10 @@ fn has_logged(world: &World, node: &str, text: &str) -> bool {
 
 /// The primary's zone 1 runs on the node `use-s`. The mirror has a file in each zone.
 fn start() -> World {
-    let world = start_from(2, || topology::made(SMALL) + &set(PRIMARY, "use-s", 1) + SHORT);
+    with_files(start_from(2, || topology::made(SMALL) + &set(PRIMARY, "use-s", 1) + SHORT))
+}
+
+fn with_files(world: World) -> World {
     world.worker(MIRROR);
     KEPT.iter().for_each(|path| put(&world, path, "old"));
     world.operate(PRIMARY, "wait demo --region eu-west --data --timeout 60s").done();
@@ -97,4 +100,19 @@ fn law_42_a_mirror_that_restarts_long_after_the_primary_has_lost_a_set_is_promot
     world.kill_node("euw-a");
     take_snapshot(&world);
     assert_promoted(&world, "metadata");
+}
+
+#[test]
+fn law_20_a_mirror_with_one_zone_keeps_its_recovery_point_until_it_has_the_blocks_of_a_snapshot() {
+    let world = World::start_from(|| topology::made(SMALL) + SHORT);
+    world.scratch("z1");
+    world.operate(PRIMARY, "cp -r z1 demo:/z1").done();
+    let world = with_files(world);
+    world.stop_workers();
+    world.kill_node("euw-a");
+    put(&world, "kept", "new");
+    outrun_mirror(&world, "", "use-a");
+    take_snapshot(&world);
+    world.kill_region(PRIMARY);
+    assert_promoted(&world, "data");
 }
