@@ -31,6 +31,7 @@ pub use machine::state::{State, Stopped};
 pub use machine::store::SharedStore;
 pub use machine::{clock, keyring, local, revocations};
 pub use node::{Node, NodeConfig, NodeParts};
+pub use replicate::backup::BackupScrub;
 pub use replicate::observe::{MirrorStatus, Observations, SILENT_US, UpstreamStatus};
 pub use replicate::snapshot_feed::Rows;
 pub use replicate::{handover, sources};

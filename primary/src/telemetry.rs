@@ -64,6 +64,11 @@ pub fn describe_metrics() {
         Unit::Seconds,
         "Up to when a bucket's backup has all changes."
     );
+    describe_gauge!(
+        "farshore_backup_verified_timestamp_seconds",
+        Unit::Seconds,
+        "When a scrub last read all of a bucket's backup."
+    );
     describe_counter!("farshore_audit_lost_records_total", Unit::Count, "Records that the disk of the audit log did not take.");
     describe_gauge!("farshore_node_sessions", Unit::Count, "Clients that are connected to this node.");
     describe_gauge!(
@@ -96,6 +101,11 @@ pub fn certificate_expires(node: &str, at: u64) {
 /// Records that the backup in a region's bucket has every change up to a time, in microseconds since 1970.
 pub fn backed_up_in(volume: &str, region: &str, until_us: u64) {
     gauge!("farshore_backup_last_success_timestamp_seconds", &of_region(volume, region)).set(until_us as f64 / 1e6);
+}
+
+/// Records when a scrub has last read all of the backup in a region's bucket, in microseconds since 1970.
+pub fn backup_verified_in(volume: &str, region: &str, at_us: u64) {
+    gauge!("farshore_backup_verified_timestamp_seconds", &of_region(volume, region)).set(at_us as f64 / 1e6);
 }
 
 /// Counts that this node began to lead.

@@ -1,27 +1,31 @@
 //! The catalogue of a volume's backup in one bucket, built from the names of its objects alone.
 
+mod damage;
 mod zones;
 
+pub use damage::Item;
 pub use zones::{ZoneMark, further_zones, zone_root};
 
 use crate::listing::Listing;
 use crate::misdated::are_right;
 use crate::spans::{Span, Spans};
+use damage::DAMAGED;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::is_far_ahead;
 use farshore_types::zone::MAX_ZONES;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 const COMPLETE: &str = "complete";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Checkpoint {
     pub failovers: u32,
     pub index: u64,
     pub time_us: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Segment {
     pub failovers: u32,
     pub first: u64,
@@ -32,7 +36,10 @@ pub struct Segment {
 impl Checkpoint {
     /// The object name of a part. With `None`, the name of the marker that says that all parts are uploaded.
     pub fn name(&self, volume: &str, part: Option<u32>) -> String {
-        let part = part.map_or(COMPLETE.to_owned(), |part| format!("{part:06}"));
+        self.name_of(volume, &part.map_or(COMPLETE.to_owned(), |part| format!("{part:06}")))
+    }
+
+    fn name_of(&self, volume: &str, part: &str) -> String {
         format!("{volume}/backup/{:010}/state/{:020}-{:020}/{part}", self.failovers, self.index, self.time_us)
     }
 }
@@ -60,6 +67,7 @@ pub struct Catalogue {
     segments: BTreeSet<Segment>,
     /// The checkpoints and segments whose times a wrong clock has made. No moment is restored from them, except the last of all.
     misdated: (BTreeSet<Checkpoint>, BTreeSet<Segment>),
+    damaged: BTreeSet<Item>,
     spans: Spans,
     marks: BTreeSet<ZoneMark>,
     /// In zone 0, after [`Catalogue::with_zones`]: the catalogues of the other zones, from zone 1 on.
@@ -122,10 +130,11 @@ impl Catalogue {
         let words: Vec<&str> = name.split(['/', '-']).collect();
         let (failovers, number) = (words.first()?.parse().ok()?, |at: usize| words.get(at)?.parse::<u64>().ok());
         let checkpoint = || Some(Checkpoint { failovers, index: number(2)?, time_us: number(3)? });
+        let segment = || Some(Segment { failovers, first: number(2)?, last: number(3)?, time_us: number(4)? });
         match words[1..] {
-            ["log", _, _, _] => {
-                self.segments.insert(Segment { failovers, first: number(2)?, last: number(3)?, time_us: number(4)? })
-            }
+            ["log", _, _, _] => self.segments.insert(segment()?),
+            ["log", _, _, _, DAMAGED] => self.damaged.insert(Item::Segment(segment()?)),
+            ["state", _, _, DAMAGED] => self.damaged.insert(Item::Checkpoint(checkpoint()?)),
             ["state", _, _, COMPLETE] => self.checkpoints.insert(checkpoint()?),
             ["state", _, _, part] => self.parts.insert((checkpoint()?, part.parse().ok()?)),
             ["cut", _, _] => self.marks.insert(ZoneMark::Cut { failovers, index: number(2)?, cut: number(3)? }),
@@ -254,11 +263,15 @@ impl Catalogue {
             |checkpoint: &Checkpoint| *checkpoint < oldest || (checkpoint < newest && !self.checkpoints.contains(checkpoint));
         let marks = self.checkpoints.range(..oldest).map(|checkpoint| checkpoint.name(volume, None));
         let parts = self.parts.iter().filter(|(of, _)| is_surplus(of)).map(|(of, part)| of.name(volume, Some(*part)));
-        let segments =
-            self.segments.iter().filter(|segment| (segment.failovers, segment.last) <= (oldest.failovers, oldest.index));
+        let segments = self
+            .segments
+            .iter()
+            .filter(|segment| Item::Segment(**segment).ends_before(oldest))
+            .map(|segment| segment.name(volume));
+        let of_damage = self.damaged.iter().filter(|item| item.ends_before(oldest)).map(|item| item.damage_mark(volume));
         let lowest = self.checkpoints.range(oldest..).map(|checkpoint| checkpoint.index).min()?;
         let of_zones = self.marks.iter().filter(|mark| mark.ends_before(oldest)).map(|mark| mark.name(volume));
-        Some((lowest, marks.chain(parts).chain(segments.map(|segment| segment.name(volume))).chain(of_zones).collect()))
+        Some((lowest, marks.chain(parts).chain(segments).chain(of_zones).chain(of_damage).collect()))
     }
 }
 

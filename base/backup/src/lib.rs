@@ -6,6 +6,8 @@
 //! VOLUME/backup/confirmed/FAILOVERS-FIRST-LAST       the bucket has every block of the states from FIRST to LAST
 //! VOLUME/backup/FAILOVERS/count/INDEX-COUNT          from INDEX on, the volume has COUNT zones
 //! VOLUME/backup/FAILOVERS/cut/INDEX-CUT              with several zones: the state at INDEX is this zone at the cut CUT
+//! VOLUME/backup/FAILOVERS/state/INDEX-TIME/damaged   a scrub has found this checkpoint damaged; `-damaged` after its name marks a segment
+//! VOLUME/backup/scrub.1                              how far the scrub has come
 //! VOLUME/zones/ZONE/backup/...                       the same for each further zone, with its own indices
 //! ```
 //!
@@ -17,12 +19,14 @@ mod keyring;
 mod listing;
 mod misdated;
 mod schedule;
+mod scrub;
 mod segment;
 mod spans;
 
-pub use catalogue::{Catalogue, Checkpoint, Segment, Window, ZoneMark, further_zones, zone_root};
+pub use catalogue::{Catalogue, Checkpoint, Item, Segment, Window, ZoneMark, further_zones, zone_root};
 pub use keyring::{StoredKeyring, keyring_object};
 pub use listing::Listing;
 pub use schedule::is_checkpoint_due;
+pub use scrub::{ScrubPosition, ScrubRecord, scrub_object};
 pub use segment::Entries;
 pub use spans::{Span, Spans, joined};

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The scrub of one region's bucket. The counts are those of the running pass, or else of the last one.
+/// The scrub of one region's bucket, or of the backup there, whose objects all count as blocks. The counts are those of the running pass,
+/// or else of the last one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ScrubView {
     pub running: bool,
@@ -15,6 +16,9 @@ pub struct ScrubView {
     pub bytes: u64,
     /// How many of them were missing, or had other bytes than the metadata says.
     pub damaged: u64,
+    /// In a backup: how many of those no other bucket had. A ledger lists its damaged blocks instead.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub unrepaired: u64,
     /// Blocks that the bucket would not give, although it answered. Nothing is known about them.
     pub unreadable: u64,
     /// Blocks that the bucket is not supposed to have, because they are owed or written off.
@@ -27,6 +31,10 @@ pub struct ScrubView {
     pub interval_seconds: Option<u64>,
     /// Why the running pass stands still, or else why the last unreadable block was not read.
     pub problem: Option<String>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// An operator's wish that a pass ends soon. It lasts for some seconds, so it ends with the command that repeats it.

@@ -32,7 +32,7 @@ pub struct Args {
 }
 
 pub const HELP: &str = "\
-Each region's workers read its bucket, and the volume serves meanwhile. The exit code is 0 when every block was read, and is intact or \
+Each region's workers read its bucket, the primary reads the backups, and the volume serves meanwhile. The exit code is 0 when every block was read, and is intact or \
 was repaired. It is 1 when a block is still damaged or could not be read, or when a bucket or cluster does not answer. A scrub that was \
 broken off goes on at the rate of the background.";
 
@@ -59,13 +59,14 @@ pub async fn run(args: Args) -> Done {
                     return Err(CliError { mend: "`farshore scrub --resume` goes on with it".to_owned(), ..interrupted });
                 }
             },
-            Err(error) => Scrubbed { volume: volume.to_owned(), regions: vec![], errors: vec![error] },
+            Err(error) => Scrubbed { volume: volume.to_owned(), errors: vec![error], ..Scrubbed::default() },
         };
         if !scrubbed.is_whole() {
             code = EXIT_FAILED;
         }
         if !args.json {
             scrubbed.regions.iter().for_each(|report| print(&summary(volume, report)));
+            scrubbed.backups.iter().for_each(|report| print(&backup_summary(volume, report)));
         }
         for error in scrubbed.errors.drain(..).map(CliError::from) {
             CliError { what: format!("volume {volume}: {}", error.what), ..error }.print();
@@ -78,11 +79,24 @@ pub async fn run(args: Args) -> Done {
     Ok(code)
 }
 
+fn headline(what: &str, noun: &str, report: &ScrubReport) -> String {
+    let (read, repaired) = (counted(report.blocks, noun), report.damaged.saturating_sub(report.unrepaired));
+    let found = format!("{} of them damaged, {repaired} repaired", report.damaged);
+    format!("{what} in {}: {read} read ({}), {found}\n", report.region, bytes(report.bytes))
+}
+
+fn backup_summary(volume: &str, report: &ScrubReport) -> String {
+    let mut text = headline(&format!("the backup of {volume}"), "object", report);
+    if let Some(why) = &report.problem {
+        let are = counted_with(report.unrepaired + report.unreadable, "object", ["is", "are"]);
+        text += &format!("  {are} still damaged or unread ({}); see runbooks/heal.md\n", printable(why));
+    }
+    text
+}
+
 fn summary(volume: &str, report: &ScrubReport) -> String {
     let are = |count| counted_with(count, "block", ["is", "are"]);
-    let (read, repaired) = (counted(report.blocks, "block"), report.damaged.saturating_sub(report.unrepaired));
-    let found = format!("{} of them damaged, {repaired} repaired", report.damaged);
-    let mut text = format!("{volume} in {}: {read} read ({}), {found}\n", report.region, bytes(report.bytes));
+    let mut text = headline(volume, "block", report);
     if report.skipped > 0 {
         text += &format!("  {} not copied to this bucket yet, or written off\n", are(report.skipped));
     }

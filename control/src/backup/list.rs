@@ -69,7 +69,7 @@ async fn open_backup<'a>(deployment: &Deployment, volume: &str, region: &'a Regi
     first.map_err(|error| bucket_error(region, &error))?;
     let read =
         async { Catalogue::read_at(&*bucket, volume, Some(farshore_wire::wall_us())).await?.with_zones(&*bucket, volume).await };
-    let catalogue = read.await.map_err(|error| bucket_error(region, &error))?;
+    let catalogue = read.await.map_err(|error| bucket_error(region, &error))?.without_damaged();
     Ok(RegionBackup { region, bucket, catalogue })
 }
 

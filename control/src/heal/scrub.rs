@@ -34,12 +34,14 @@ pub struct ScrubOptions {
 }
 
 /// What a scrub has found in one volume.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct Scrubbed {
     pub volume: String,
     /// The regions whose pass has ended.
     pub regions: Vec<ScrubReport>,
-    /// Why those of other regions have not.
+    /// The same for the backups. Their objects count as blocks.
+    pub backups: Vec<ScrubReport>,
+    /// Why other passes have not ended.
     #[serde(skip)]
     pub errors: Vec<Error>,
 }
@@ -53,7 +55,7 @@ pub struct ScrubReport {
     pub damaged: u64,
     pub unreadable: u64,
     pub skipped: u64,
-    /// Why the last unreadable block was not read.
+    /// Why the last unreadable block was not read. In a backup, it may also be about an unrepaired object.
     pub problem: Option<String>,
     /// The blocks that are still damaged after the repairs, whoever has found them.
     pub unrepaired: u64,
@@ -64,7 +66,8 @@ pub struct ScrubReport {
 impl Scrubbed {
     /// Whether every block was read, and none is damaged any more.
     pub fn is_whole(&self) -> bool {
-        self.errors.is_empty() && self.regions.iter().all(|report| report.unreadable == 0 && report.unrepaired == 0)
+        self.errors.is_empty()
+            && self.regions.iter().chain(&self.backups).all(|report| report.unreadable == 0 && report.unrepaired == 0)
     }
 }
 
@@ -72,15 +75,19 @@ impl Heal {
     /// Scrubs the buckets at once. If the future is dropped, the passes go on at the rate of the background.
     #[boxed]
     pub async fn scrub(&mut self, options: &ScrubOptions) -> Scrubbed {
-        let mut passes = vec![];
+        let (mut passes, backup) = (vec![], self.deployment.topology.backup());
         for region in self.deployment.topology.regions() {
             if options.region.as_ref().is_none_or(|name| *name == region.name) {
-                passes.push(Pass { heal: &*self, region, options }.within_timeout());
+                let pass = |is_backup| Pass { heal: &*self, region, is_backup, options };
+                passes.push(pass(false));
+                passes.extend(backup.as_ref().is_some_and(|(spec, _)| spec.to.contains(&region.name)).then(|| pass(true)));
             }
         }
-        let mut scrubbed = Scrubbed { volume: self.observer.volume().to_owned(), regions: vec![], errors: vec![] };
-        for report in join_all(passes).await {
+        let mut scrubbed = Scrubbed { volume: self.observer.volume().to_owned(), ..Scrubbed::default() };
+        let running = Vec::from_iter(passes.iter().map(Pass::within_timeout));
+        for (pass, report) in passes.iter().zip(join_all(running).await) {
             match report {
+                Ok(report) if pass.is_backup => scrubbed.backups.push(report),
                 Ok(report) => scrubbed.regions.push(report),
                 Err(error) => scrubbed.errors.push(error),
             }
@@ -90,33 +97,50 @@ impl Heal {
     }
 }
 
-/// A pass over one region's bucket, in all zones.
+/// A pass over the live blocks or the backup in one region's bucket, in all zones.
 struct Pass<'a> {
     heal: &'a Heal,
     region: &'a RegionSpec,
+    is_backup: bool,
     options: &'a ScrubOptions,
 }
 
 impl Pass<'_> {
-    async fn within_timeout(self) -> Result<ScrubReport, Error> {
+    fn title(&self) -> String {
+        if self.is_backup { format!("the backup in {}", self.region.name) } else { self.region.name.clone() }
+    }
+
+    /// The region whose cluster runs the pass, and the call for it.
+    async fn runner(&self, hurry: Option<Hurry>) -> Result<(&RegionSpec, ExtendedCall), AdminError> {
+        if self.is_backup {
+            return Ok((
+                self.heal.observer.primary().await?,
+                ExtendedCall::ScrubBackup { region: self.region.name.clone(), hurry },
+            ));
+        }
+        let (keeper, region) = self.heal.observer.keeper(self.region).await?;
+        Ok((keeper, ExtendedCall::Scrub { region, hurry }))
+    }
+
+    async fn within_timeout(&self) -> Result<ScrubReport, Error> {
         let context = &self.heal.deployment.context;
-        let wait = context.wait(format!("the scrub of {}", self.region.name), context.limit(Duration::MAX)).quiet();
+        let wait = context.wait(format!("the scrub of {}", self.title()), context.limit(Duration::MAX)).quiet();
         wait.set_reason("`farshore scrub --resume` goes on with it");
         wait.attempt(self.run()).await?
     }
 
     async fn run(&self) -> Result<ScrubReport, Error> {
         check_bucket(&self.heal.deployment, self.heal.observer.volume(), self.region).await?;
-        let ScrubView { blocks, bytes, damaged, unreadable, skipped, problem, .. } = self.read().await?;
-        let (unrepaired, unrepaired_blocks) = self.repaired().await?;
+        let ScrubView { blocks, bytes, damaged, unrepaired, unreadable, skipped, problem, .. } = self.read().await?;
+        let (unrepaired, unrepaired_blocks) = if self.is_backup { (unrepaired, vec![]) } else { self.repaired().await? };
         let region = self.region.name.clone();
         Ok(ScrubReport { region, blocks, bytes, damaged, unreadable, skipped, problem, unrepaired, unrepaired_blocks })
     }
 
     /// Keeps the pass of each zone in a hurry until all have ended.
     async fn read(&self) -> Result<ScrubView, Error> {
-        let (observer, name) = (&self.heal.observer, &self.region.name);
-        let further = self.patiently(|| async { observer.further_zones(observer.keeper(self.region).await?.0).await }).await?;
+        let (observer, name) = (&self.heal.observer, self.title());
+        let further = self.patiently(|| async { observer.further_zones(self.runner(None).await?.0).await }).await?;
         let mut wishes = vec![];
         for zone in [ZoneId::FIRST].into_iter().chain(further) {
             let before = self.patiently(|| self.ask(zone, None)).await?;
@@ -184,19 +208,18 @@ impl Pass<'_> {
     }
 
     async fn ask(&self, zone: ZoneId, hurry: Option<Hurry>) -> Result<ScrubView, AdminError> {
-        let (keeper, region) = self.heal.observer.keeper(self.region).await?;
-        match self.heal.observer.ask_extended_in(zone, keeper, &ExtendedCall::Scrub { region, hurry }).await {
+        let (runner, call) = self.runner(hurry).await?;
+        match self.heal.observer.ask_extended_in(zone, runner, &call).await {
             Ok(ExtendedAnswer::Scrub(view)) => Ok(view),
-            Ok(other) => Err(unexpected(&keeper.name, &other)),
+            Ok(other) => Err(unexpected(&runner.name, &other)),
             Err(error) => Err(named(zone, error)),
         }
     }
 
     /// Asks again while nobody answers, usually for [`SILENT_MAX`].
     async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(&self, ask: impl Fn() -> F) -> Result<T, Error> {
-        let name = &self.region.name;
-        let wait =
-            self.heal.deployment.context.wait_for_answer(format!("the cluster that keeps the ledger of {name}"), SILENT_MAX);
+        let name = self.title();
+        let wait = self.heal.deployment.context.wait_for_answer(format!("the cluster that scrubs {name}"), SILENT_MAX);
         wait.retry(ask).await.map_err(|error| {
             let fix =
                 if error.is_unknown_call() { "upgrade its nodes first" } else { "see `farshore status`, and repeat the command" };

@@ -8,6 +8,7 @@ use farshore_types::{Control, Grant, Setting, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::UNKNOWN_CALL;
 use farshore_wire::handover::LackingCursor;
+use farshore_wire::scrub::Hurry;
 
 impl Admin {
     /// Answers a call with the rights of its caller. The error is the answer for a call that has not succeeded.
@@ -55,6 +56,7 @@ impl Admin {
             ExtendedCall::Scrub { region, hurry } => {
                 Ok(ExtendedAnswer::Scrub(self.dispatch.scrub_view(&self.kept(region)?, hurry)?))
             }
+            ExtendedCall::ScrubBackup { region, hurry } => self.scrub_backup(&region, hurry),
             ExtendedCall::Walk { path, after } => self.walk(&path, after, grant.root),
             ExtendedCall::Loans { from } => self.loans(from),
             ExtendedCall::UnknownLoans { borrower, loans } => self.unknown_loans(borrower, loans),
@@ -97,5 +99,14 @@ impl Admin {
         }
         accepted(self.shared_log.propose(SharedBody::Control(Control::Set(Setting::Packing(packing)))).await?)?;
         Ok(ExtendedAnswer::Packing { packing })
+    }
+
+    /// The writer of a backup scrubs it, and does so only while it can write to the bucket.
+    fn scrub_backup(&self, region: &str, hurry: Option<Hurry>) -> Result<ExtendedAnswer, Failure> {
+        let view = self.observations.backup_scrubs().get_mut(region).map(|scrub| scrub.describe(hurry, self.host.boot_us()));
+        view.map(ExtendedAnswer::Scrub).ok_or_else(|| {
+            let trouble = self.observations.backup_troubles().get(region).cloned();
+            Failure::NotYet(trouble.unwrap_or_else(|| format!("this node writes no backup to the bucket of {region}")))
+        })
     }
 }

@@ -3,10 +3,44 @@
 
 use crate::machine::state::Stopped;
 use crate::node::Node;
-use farshore_types::{BlockKey, LogIndex, RegionRecord};
+use farshore_syncer::scrub::HURRY_US;
+use farshore_types::{BlockKey, LocalTime, LogIndex, RegionRecord};
+use farshore_wire::scrub::{Hurry, ScrubView};
 use farshore_wire::view::RegionFigures;
 
+/// What the scrub of one bucket's backup shares with operators' calls.
+#[derive(Default)]
+pub struct BackupScrub {
+    pub view: ScrubView,
+    /// An operator's wish, and until when it lasts.
+    hurry: Option<(Hurry, LocalTime)>,
+}
+
+impl BackupScrub {
+    /// Passes a wish on, and describes the scrub. A wished pass counts as running before the writer has begun it.
+    pub(crate) fn describe(&mut self, hurry: Option<Hurry>, now: LocalTime) -> ScrubView {
+        self.hurry = hurry.map(|hurry| (hurry, now + HURRY_US)).or(self.hurry);
+        match hurry.filter(|hurry| hurry.pass > self.view.pass) {
+            Some(Hurry { pass, .. }) => {
+                ScrubView { running: true, pass, problem: self.view.problem.clone(), ..ScrubView::default() }
+            }
+            None => self.view.clone(),
+        }
+    }
+}
+
 impl Node {
+    /// An operator's present wish for the scrub of the backup in a region's bucket.
+    pub fn backup_hurry(&self, region: &str) -> Option<Hurry> {
+        let (hurry, until) = self.observations.backup_scrubs().get(region)?.hurry?;
+        (self.host.boot_us() < until).then_some(hurry)
+    }
+
+    /// The time for which this cluster has kept its ledger.
+    pub fn ledger_age_us(&self) -> Result<u64, Stopped> {
+        Ok(self.state.read(farshore_syncer::control_time)?.0)
+    }
+
     /// The figures of any region. `None` for a mirror that has not reported in the present epoch, since its indexes may be those of
     /// another history.
     pub fn figures_of(&self, region: &RegionRecord) -> Result<Option<RegionFigures>, Stopped> {

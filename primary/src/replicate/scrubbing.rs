@@ -79,6 +79,7 @@ impl Dispatch {
                 blocks: scrub.read.blocks,
                 bytes: scrub.read.bytes.0,
                 damaged: scrub.damaged,
+                unrepaired: 0,
                 unreadable: scrub.unreadable.blocks,
                 skipped: scrub.skipped.blocks,
                 verified_us: scrub.verified_us,

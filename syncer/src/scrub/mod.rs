@@ -11,7 +11,7 @@ mod scrubber;
 mod window;
 
 pub use readers::Reader;
-pub use scrubber::{Answer, Obstacle, Scrubber};
+pub use scrubber::{Answer, HURRY_US, Obstacle, Scrubber};
 
 use crate::home::home;
 use crate::ledger::counters::Tally;

@@ -17,10 +17,8 @@ use farshore_types::topology::ScrubSpec;
 use farshore_types::{LocalTime, Presence, SessionId, TaskId};
 
 const SECOND_US: LocalTime = 1_000_000;
-/// The first pass begins after this time, unless the interval is shorter.
-const FIRST_AFTER_US: LocalTime = 86_400 * SECOND_US;
 /// How long an operator's wish lasts.
-const HURRY_US: LocalTime = 10 * SECOND_US;
+pub const HURRY_US: LocalTime = 10 * SECOND_US;
 /// How long a region may be without a worker before one in another region reads its bucket: in the background, and in a hurry.
 const FAR_AFTER_US: LocalTime = 600 * SECOND_US;
 const HURRIED_FAR_AFTER_US: LocalTime = 5 * SECOND_US;
@@ -28,8 +26,6 @@ const HURRIED_FAR_AFTER_US: LocalTime = 5 * SECOND_US;
 const READS_MAX: usize = 4;
 const HURRIED_READS_EACH: usize = 16;
 const HURRIED_READS_MAX: usize = 128;
-/// A shorter block counts as so many bytes, which bounds the rate of requests too.
-const COST_MIN: u32 = 64 << 10;
 /// A block is unreadable after so many refusals, which are this far apart.
 const REFUSALS_MAX: u32 = 3;
 const REFUSED_PAUSE_US: LocalTime = SECOND_US;
@@ -141,11 +137,8 @@ impl Scrubber {
 
     /// Whether a pass begins by itself now. One would skip most blocks of a bucket that is being filled.
     fn is_due(&self, kv: &dyn KvRead, spec: ScrubSpec, (now, wall_us): (LocalTime, u64)) -> Result<bool, StorageError> {
-        let every_us = spec.every.as_micros() as u64;
-        let is_time = match self.scrub.pass {
-            0 => control_time(kv)?.0.max(now.saturating_sub(self.opened_us)) >= every_us.min(FIRST_AFTER_US),
-            _ => wall_us.abs_diff(self.scrub.began_us) >= every_us,
-        };
+        let age_us = control_time(kv)?.0.max(now.saturating_sub(self.opened_us));
+        let is_time = spec.is_time((self.scrub.pass > 0).then_some(self.scrub.began_us), age_us, wall_us);
         Ok(is_time && !history(kv)?.pending && counters(kv)?.owed.get(&Class::History).is_none_or(|owed| owed.blocks == 0))
     }
 
@@ -209,7 +202,7 @@ impl Scrubber {
             } else if let Some(worker) = self.readers.next() {
                 let (task, kind) = (random(), TaskKind::Scrub { block: read.block });
                 read.step = Step::Leased { task, worker, deadline };
-                self.rate_limiter.spend(read.expected.0.max(COST_MIN));
+                self.rate_limiter.spend(read.expected.0.max(ScrubSpec::COST_MIN));
                 leases.push((worker, Lease { task, kind, bucket: home.bucket(), deadline_us: deadline }));
             }
         }

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 const SCRUB: Keys = Keys { known: &["enabled", "every", "bandwidth"] };
 const EVERY_MIN: Duration = Duration::from_secs(1);
+/// The first pass begins after this time, unless the interval is shorter.
+const FIRST_AFTER: Duration = Duration::from_secs(86_400);
 
 /// How each region's bucket is read in the background.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +18,19 @@ pub struct ScrubSpec {
     pub every: Duration,
     /// The limit for one bucket, in all zones together.
     pub bytes_per_second: u64,
+}
+
+impl ScrubSpec {
+    /// A shorter object counts as so many bytes, which bounds the rate of requests too.
+    pub const COST_MIN: u32 = 64 << 10;
+
+    /// Whether it is time for the next pass. The last one began at `began_us`, and the bucket has been in use for `age_us`.
+    pub fn is_time(&self, began_us: Option<u64>, age_us: u64, wall_us: u64) -> bool {
+        match began_us {
+            None => Duration::from_micros(age_us) >= self.every.min(FIRST_AFTER),
+            Some(began_us) => Duration::from_micros(wall_us.abs_diff(began_us)) >= self.every,
+        }
+    }
 }
 
 /// A pass over 24 TiB ends before the next one is due.

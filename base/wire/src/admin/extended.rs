@@ -88,6 +88,8 @@ pub enum ExtendedCall {
     Watermarks,
     /// Describes the scrub of a region's bucket in the called zone.
     Scrub { region: Option<String>, hurry: Option<Hurry> },
+    /// The same for the backup in a region's bucket, which the primary scrubs.
+    ScrubBackup { region: String, hurry: Option<Hurry> },
 }
 
 /// Most owed blocks in one answer, and most of their files.

@@ -1,6 +1,8 @@
 //! The scrub (laws 15, 16).
 
+use crate::backups::{self, backup_to, is_listed, objects, wait_busy};
 use crate::handovers::wait_until;
+use crate::keeping::{Beside, windows};
 use farshore_live::topology::{self, DATA};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, wait_for};
@@ -144,4 +146,68 @@ fn a_scrub_covers_all_zones_with_their_packs_and_needs_no_key() {
     assert_eq!(each(&scrubbed, "damaged"), json!({ PRIMARY: 0, MIRROR: spoiled.len() }));
     assert_eq!(each(&scrubbed, "blocks"), json!({ PRIMARY: spoiled.len(), MIRROR: spoiled.len() }));
     assert!(spoiled.iter().all(Spoiled::is_repaired));
+}
+
+/// The files of the objects in the mirror's bucket whose paths contain this text.
+fn stored(world: &World, part: &str) -> Vec<PathBuf> {
+    objects(world, part).into_iter().filter(|path| path.ends_with('=')).map(PathBuf::from).collect()
+}
+
+fn of_backup(scrubbed: &Value) -> [&Value; 3] {
+    ["damaged", "unrepaired", "unreadable"].map(|key| &scrubbed["volumes"][0]["backups"][0][key])
+}
+
+#[test]
+fn law_16_a_scrub_repairs_a_checkpoint_and_the_blocks_that_only_a_backup_needs() {
+    let world = World::start_with(ONE, &backup_to(&format!("{PRIMARY}\", \"{MIRROR}")));
+    world.worker(MIRROR);
+    wait_busy(&world, "the first moment", || !windows(&world).is_empty());
+    write(&world, "removed", 2);
+    world.wait_recoverable();
+    world.operate(PRIMARY, "rm demo:/removed").done();
+    let held = || world.replication_of(MIRROR)["ledger"]["deletion_held_bytes"].as_u64();
+    wait_busy(&world, "the blocks to be dropped", || held() >= Some(2 << 16));
+    let (_, after_us) = backups::write(&world, "later");
+    let in_both = || {
+        let twin = |path: &PathBuf| world.bucket_dir(PRIMARY).join(path.strip_prefix(world.bucket_dir(MIRROR)).unwrap());
+        let is_complete = |path: &PathBuf| path.with_file_name("complete=").exists();
+        stored(&world, "/000000=").into_iter().find(|part| is_complete(part) && twin(part).exists())
+    };
+    let is_confirmed = || windows(&world).iter().any(|(_, until_us)| *until_us >= after_us);
+    wait_busy(&world, "both buckets to have the backup", || is_confirmed() && in_both().is_some());
+    let removed = Vec::from_iter(world.blocks(MIRROR).into_iter().filter(|(name, _)| name.ends_with("_65536")));
+    let spoiled = [Spoiled::flip(&in_both().unwrap()), Spoiled::flip(&removed[0].1)];
+    fs::remove_file(&removed[1].1).unwrap();
+
+    let scrubbed = world.operate(PRIMARY, &format!("scrub --target {MIRROR} --json")).done().json();
+    assert_eq!(of_backup(&scrubbed), [&json!(3), &json!(0), &json!(0)], "{scrubbed}");
+    assert!(spoiled.iter().all(Spoiled::is_repaired) && removed[1].1.exists());
+}
+
+#[test]
+fn a_backup_that_has_rotted_lists_no_moment_that_needs_the_damage_and_begins_anew() {
+    let world = World::start_with(ONE, &backup_to(MIRROR));
+    world.worker(MIRROR);
+    wait_busy(&world, "the first moment", || !windows(&world).is_empty());
+    let (_, at_us) = backups::write(&world, "file");
+    wait_busy(&world, "the moment to be listed", || is_listed(&world, at_us));
+    world.kill_node("use-a");
+    let all = [stored(&world, "/000000="), stored(&world, "/log/")].concat();
+    all.iter().for_each(|path| drop(Spoiled::flip(path)));
+    world.up();
+
+    let scrubbed = world.operate(PRIMARY, "scrub");
+    assert!(scrubbed.status.code() == Some(1) && scrubbed.text().contains("still damaged or unread"), "{}", scrubbed.stderr);
+    wait_until("`status` to say so", || world.operate(PRIMARY, "status").text(), |text| text.contains("a scrub of the backup"));
+    assert!(!is_listed(&world, at_us));
+    wait_for("a new checkpoint to be listed", 2 * SOON, || windows(&world).pop());
+    let restored = Beside(&world, world.scratch("").join("last"));
+    world.operate(PRIMARY, "restore demo --as last").done();
+    assert_eq!(restored.run("cat last:/file").stdout, b"file");
+    drop(restored);
+
+    // Nothing was deleted, so the moments come back with the bytes.
+    all.iter().for_each(|path| drop(Spoiled::flip(path)));
+    assert_eq!(of_backup(&world.operate(PRIMARY, "scrub --json").done().json()), [&json!(0); 3]);
+    assert!(is_listed(&world, at_us));
 }

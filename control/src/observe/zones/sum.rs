@@ -244,6 +244,7 @@ pub(crate) fn scrub_sum(mut all: ScrubView, own: ScrubView) -> ScrubView {
     all.blocks += own.blocks;
     all.bytes += own.bytes;
     all.damaged += own.damaged;
+    all.unrepaired += own.unrepaired;
     all.unreadable += own.unreadable;
     all.skipped += own.skipped;
     all

@@ -43,7 +43,7 @@ pub struct Confirmer<'a> {
 }
 
 /// Another bucket of the volume, for one round.
-struct Source {
+pub struct Source {
     bucket: Option<Arc<dyn Bucket>>,
     /// Why it is not asked any more.
     failure: OnceLock<String>,
@@ -75,11 +75,11 @@ impl Confirmer<'_> {
         self.node.config.volume_name()
     }
 
-    fn object(&self, block: BlockKey) -> String {
+    pub fn object(&self, block: BlockKey) -> String {
         format!("{}/{}", self.volume(), block.object_name())
     }
 
-    fn record(&self) -> Result<VolumeRecord, Failure> {
+    pub fn record(&self) -> Result<VolumeRecord, Failure> {
         Ok(self.node.state.read(farshore_meta::volume)?.ok_or("the volume has no record")?)
     }
 
@@ -153,14 +153,20 @@ impl Confirmer<'_> {
         }
     }
 
-    /// Extends the spans up to the watermark, and tries the gaps between them if asked to. Returns the last confirmed index.
-    async fn confirm(&self, round: &mut Round, searched: &mut Searched, with_gaps: bool) -> Result<Option<u64>, Failure> {
-        // The figures do not show that a bucket was emptied (law 12).
+    /// Fails unless the bucket is still the region's (law 12).
+    pub async fn check_identity(&self) -> Result<(), Failure> {
         let record = self.record()?;
         let present = record.region(&self.region.name).map(|region| identity_of(&record, &region.name));
         if read_identity(self.bucket, self.region, self.volume()).await? != present {
             return Err("the bucket has lost its identity; see runbooks/bucket-replaced.md".into());
         }
+        Ok(())
+    }
+
+    /// Extends the spans up to the watermark, and tries the gaps between them if asked to. Returns the last confirmed index.
+    async fn confirm(&self, round: &mut Round, searched: &mut Searched, with_gaps: bool) -> Result<Option<u64>, Failure> {
+        // The figures do not show that a bucket was emptied.
+        self.check_identity().await?;
         let before = Spans::of(self.bucket, &root(self.node)).await?;
         let mut spans = joined(before.stored.iter().copied(), 0);
         let own: Vec<Span> = spans.iter().copied().filter(|span| span.failovers == self.failovers).collect();
@@ -261,7 +267,7 @@ impl Confirmer<'_> {
     }
 
     /// The volume's other buckets, with the former ones.
-    async fn sources(&self) -> Result<Vec<Source>, Failure> {
+    pub async fn sources(&self) -> Result<Vec<Source>, Failure> {
         let config = self.deployment.volume(None).and_then(|volume| connect::beside(self.deployment, volume, &self.region.name));
         let keys = config.map_err(|error| error.what)?.keys;
         let mut addresses = vec![];
@@ -291,7 +297,7 @@ impl Confirmer<'_> {
 }
 
 impl Source {
-    async fn read(&self, name: &str) -> Option<Bytes> {
+    pub async fn read(&self, name: &str) -> Option<Bytes> {
         let bucket = self.bucket.as_ref().filter(|_| self.failure.get().is_none())?;
         match bucket.get(name).await {
             Ok((data, _)) => Some(data),

@@ -2,5 +2,7 @@
 
 mod confirm;
 mod older_copy;
+mod scrub;
 pub mod upload;
+mod verify;
 mod zones;

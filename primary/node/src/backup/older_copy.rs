@@ -5,7 +5,7 @@ use super::upload::Failure;
 use bytes::Bytes;
 use farshore_backup::{Catalogue, Entries};
 use farshore_changelog::extend;
-use farshore_objects::Bucket;
+use farshore_objects::{Bucket, BucketError};
 use farshore_primary::Node;
 use farshore_primary::handover::history::{Evidence, Mark};
 use farshore_types::Rank;
@@ -14,8 +14,11 @@ use farshore_types::Rank;
 pub async fn check(node: &Node, bucket: &dyn Bucket, catalogue: &Catalogue, failovers: u32) -> Result<(), Failure> {
     let mut checkpoints = catalogue.checkpoints.iter().rev().filter(|checkpoint| checkpoint.failovers == failovers);
     if let Some(segment) = checkpoints.find_map(|checkpoint| catalogue.after(*checkpoint).pop()) {
-        let (bytes, _) = bucket.get(&segment.name(&super::zones::root(node))).await?;
-        // A damaged segment proves nothing.
+        // A damaged segment proves nothing, and must not hold up the backup.
+        let bytes = match bucket.get(&segment.name(&super::zones::root(node))).await {
+            Err(BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => Bytes::new(),
+            read => read?.0,
+        };
         let mark = match farshore_codec::backup_label(&bytes) {
             Some(label) => farshore_wire::decode(label).ok().map(|(rank, index, chain)| Mark { rank, index, chain }),
             None => Entries::decode(bytes).and_then(|entries| last_entry(&entries, failovers)),

@@ -2,6 +2,7 @@
 //! buckets' listings and in the state machine, so the next leader continues where the last one stopped.
 
 use super::confirm::Confirmer;
+use super::scrub::Scrubber;
 use super::zones::{Marker, applied_topology, root};
 use bytes::Bytes;
 use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, Spans, StoredKeyring, is_checkpoint_due, keyring_object};
@@ -14,10 +15,10 @@ use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_types::topology::{BackupSpec, Topology};
 use farshore_types::{BucketIdentity, Control, Keyring, Locked, LogIndex, Role, SharedBody, SharedEntry, is_far_ahead};
 use farshore_wire::{boot_us, wall_us};
-use futures::future::{join_all, try_join3};
+use futures::future::{join_all, try_join4};
 use std::convert::Infallible;
 use std::io::Read;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -60,7 +61,10 @@ pub async fn run(deployment: Deployment, node: Arc<Node>) {
         };
         tokio::select! {
             _ = join_all((0..spec.to.len()).map(|target| backup.keep_up(target))) => {}
-            () = is_over => node.observations.backup_troubles().clear(),
+            () = is_over => {
+                node.observations.backup_troubles().clear();
+                node.observations.backup_scrubs().clear();
+            }
         }
     }
 }
@@ -122,10 +126,10 @@ fn cut_at_jump(entries: &mut Entries) -> Result<(u64, bool), Failure> {
     Ok((time_us, false))
 }
 
-struct Backup<'a> {
+pub(super) struct Backup<'a> {
     deployment: &'a Deployment,
     node: &'a Arc<Node>,
-    root: String,
+    pub root: String,
     spec: &'a BackupSpec,
     failovers: u32,
     /// The index of each bucket's oldest checkpoint, once it is known.
@@ -135,12 +139,15 @@ struct Backup<'a> {
     taken: tokio::sync::Mutex<Option<(Checkpoint, SnapshotBody)>>,
 }
 
-/// The log indexes that the tasks for one bucket share.
+/// What the tasks for one bucket share.
+#[derive(Default)]
 pub(super) struct Marks {
     /// The index after which the log goes on.
     pub uploaded: AtomicU64,
-    /// After a gap in the log, the index that the next checkpoint must reach. Otherwise 0.
-    needed: AtomicU64,
+    /// After a gap or damage, the index that the next checkpoint must reach. Otherwise 0.
+    pub needed: AtomicU64,
+    /// Whether the stored keyring is to be read again, because it may have rotted.
+    pub checks_keyring: AtomicBool,
     /// An index that the bucket has, and the time up to which it includes all changes.
     pub backed_up: Mutex<Option<(u64, u64)>>,
 }
@@ -169,6 +176,7 @@ impl Backup<'_> {
         let region = &self.spec.to[target];
         loop {
             let Err(error) = self.work(target).await;
+            self.node.observations.backup_scrubs().remove(region);
             let problem =
                 format!("the backup to the bucket of {region} fails, and keeps the blocks that its moments need: {error}");
             if self.node.observations.backup_troubles().insert(region.clone(), problem.clone()).is_none() {
@@ -196,8 +204,8 @@ impl Backup<'_> {
         // A backup that was switched off for a while has lost blocks, and is not continued.
         let end = catalogue.end(self.failovers).filter(|end| (kept_from.0..=now.0).contains(end));
         let newest = catalogue.checkpoints.last().copied().filter(|_| end.is_some());
-        let needed = if end.is_some() { 0 } else { now.0 };
-        let marks = &Marks { uploaded: end.unwrap_or(now.0).into(), needed: needed.into(), backed_up: Mutex::default() };
+        let needed = if end.is_some_and(|end| catalogue.ends_intact(self.failovers, end)) { 0 } else { now.0 };
+        let marks = &Marks { uploaded: end.unwrap_or(now.0).into(), needed: needed.into(), ..Marks::default() };
         let Backup { deployment, node, failovers, .. } = *self;
         let oldest = catalogue.checkpoints.iter().find(|checkpoint| checkpoint.failovers == failovers);
         let (oldest, every) = (oldest.map_or(now.0, |oldest| oldest.index), self.spec.every);
@@ -207,7 +215,10 @@ impl Backup<'_> {
         let mut marker = Marker::new(node, &*bucket, failovers);
         marker.mark_zones().await?;
         let log = self.upload_log(&*bucket, &region.name, marks, keyring, marker);
-        Ok(try_join3(log, self.upload_checkpoints(&*bucket, target, newest, marks), confirmer.run(marks)).await?.0)
+        let checkpoints = self.upload_checkpoints(&*bucket, target, newest, marks);
+        let spec = deployment.volume(None).map_err(|error| error.what)?.scrub;
+        let scrubber = Scrubber { backup: self, confirmer: &confirmer, marks, spec };
+        Ok(try_join4(log, checkpoints, confirmer.run(marks), scrubber.run()).await?.0)
     }
 
     async fn upload_log(
@@ -220,6 +231,7 @@ impl Backup<'_> {
     ) -> Result<Infallible, Failure> {
         let mut cursor = LogIndex(marks.uploaded.load(Relaxed));
         loop {
+            keyring.take_if(|_| marks.checks_keyring.swap(false, Relaxed));
             self.put_keyring(bucket, &mut keyring).await?;
             let (began_us, header) = (wall_us(), self.node.state.header()?);
             while cursor < header.index {
@@ -319,7 +331,7 @@ impl Backup<'_> {
         loop {
             let (least, applied) = (marks.needed.load(Relaxed), self.node.state.header()?.index.0);
             if is_checkpoint_due(newest, least, applied, every_us, wall_us()) {
-                let least = least.max(newest.map_or(0, |newest| newest.index + 1));
+                let least = newest.map_or(least, |newest| least.max(newest.index + u64::from(least == 0)));
                 if let Some(uploaded) = self.upload_checkpoint(bucket, least, marks).await? {
                     let _ = marks.needed.fetch_update(Relaxed, Relaxed, |needed| (needed <= uploaded.index).then_some(0));
                     newest = Some(uploaded);
@@ -331,6 +343,12 @@ impl Backup<'_> {
             }
             sleep(POLL_EVERY).await;
         }
+    }
+
+    /// Has a checkpoint uploaded that reaches an index. It gets a new name, since the last one may be the damaged one.
+    pub async fn renew_checkpoint(&self, marks: &Marks, index: u64) {
+        *self.taken.lock().await = None;
+        marks.needed.fetch_max(index, Relaxed);
     }
 
     /// Reuses a recent checkpoint, or takes a new one. Its index is at least `least`, unless the stored state is still behind that.

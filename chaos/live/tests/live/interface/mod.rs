@@ -86,7 +86,10 @@ fn observations(script: &mut Script) {
     });
     script.run_until("heal", "", |healed| fill::<Vec<FullSyncView>>(healed.get_mut("regions")?));
     script.run_until("scrub", "", |scrubbed| {
-        fill::<Vec<farshore_control::heal::ScrubReport>>(scrubbed.pointer_mut("/volumes/0/regions")?)
+        let volume = scrubbed.pointer_mut("/volumes/0")?;
+        fill::<Vec<farshore_control::heal::ScrubReport>>(volume.get_mut("regions")?)?;
+        volume["backups"] = volume["regions"].clone();
+        Some(())
     });
     script.run_until("fsck", "", |checked| {
         fill::<farshore_types::Recount>(checked.get_mut("metadata")?)?;
