@@ -66,7 +66,7 @@ pub enum MetadataChoice {
     /// The cluster of this region, read-only, also while it is the primary.
     Mirror { region: String },
     /// The cluster of this region, for a client that writes. Its changes go to the primary, and return when the region has them. It reads at
-    /// the primary while the region is late, and on a volume of version 1.
+    /// the primary while the region is late.
     Region { region: String, consistency: Consistency },
 }
 

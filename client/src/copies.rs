@@ -74,7 +74,7 @@ impl Attributes {
         steps.chain(acl.into_iter().map(Step::Set)).filter(|step| *step != Step::Change(SetAttr::default())).collect()
     }
 
-    /// Gives them to an inode of a volume. A volume of version 1 has no extended attributes, and takes the others alone.
+    /// Gives them to an inode of a volume.
     #[boxed]
     pub async fn give_to(&self, volume: &Volume, attr: &Attr) -> Result<(), FsError> {
         self.offer_to(volume, attr).await?
@@ -88,7 +88,6 @@ impl Attributes {
             match step {
                 Step::Change(change) => volume.setattr(ino, change).await.map(drop)?,
                 Step::Remove(name) => volume.remove_xattr(ino, &name).await.map(drop)?,
-                Step::Set(_) if !volume.has_xattrs() => {}
                 Step::Set(new) => match volume.set_xattr(ino, &new.name, &new.value, XattrMode::Set).await {
                     Err(error) if error.is_general() => return Err(error),
                     set => outcome = outcome.and(set.map(drop)),

@@ -81,7 +81,7 @@ impl Deployment {
     pub async fn apply(&self, options: &ApplyOptions) -> Result<Applied, Error> {
         let mut deployment = self.clone();
         if hosts::adopt(&mut deployment).await? {
-            return Change::plan(deployment, options.clone(), None).await?.make().await;
+            return Change::plan(deployment, options.clone()).await?.make().await;
         }
         options.preflight.run(&deployment, &deployment.regions(None)?, &[]).await?;
         hosts::bootstrap(&deployment).await?;
@@ -100,12 +100,11 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// Finds the steps, and checks all that they depend on. Changes nothing. A command that adds zones passes the plan to which the
-    /// operator has `agreed`.
+    /// Finds the steps, and checks all that they depend on. Changes nothing.
     #[boxed]
-    pub async fn plan(deployment: Deployment, options: ApplyOptions, agreed: Option<&ZonesChange>) -> Result<Change, Error> {
+    pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
-        let difference = Difference { agreed: agreed.cloned(), ..Difference::of(deployment, &options.lost).await? };
+        let difference = Difference::of(deployment, &options.lost).await?;
         difference.check(&options).await?;
         Ok(Change { difference, subject: None, options, lock })
     }

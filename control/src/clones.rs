@@ -63,7 +63,6 @@ pub(crate) fn explained(volume: &Volume, from: &str, to: &str, error: &FsError) 
     }
     let known = [
         (ErrorKind::Exists, "the destination exists", "name a path that does not exist yet"),
-        (ErrorKind::Unsupported, "clones need a volume of version 2", "raise it with `farshore upgrade`"),
         (ErrorKind::TooManyLinks, "a file's data is shared 4,096 times already", "remove some of its clones, or copy it"),
         (
             ErrorKind::Changed,

@@ -262,13 +262,9 @@ impl fmt::Display for Plan {
             (false, _) => "`farshore apply` carries this out, without remounting anybody",
         };
         f.write_str(&numbered(&self.steps, self.rates.bytes_per_second))?;
-        let packing = self.packing.iter().map(|change| (change.to_string(), change.check_nobody_is_shut_out()));
-        let zones = self.zones.iter().map(|change| (change.to_string(), change.check_nobody_is_shut_out()));
-        for (number, (change, checked)) in (self.steps.len() + 1..).zip(packing.chain(zones)) {
+        let changes = self.packing.iter().map(ToString::to_string).chain(self.zones.iter().map(ToString::to_string));
+        for (number, change) in (self.steps.len() + 1..).zip(changes) {
             writeln!(f, "{number}. {change}")?;
-            if let Err(refusal) = checked {
-                writeln!(f, "   {}; {}", refusal.what, refusal.fix)?;
-            }
         }
         writeln!(f, "{next}")?;
         if self.primary != self.initial_primary {

@@ -269,7 +269,7 @@ impl RegionRequest {
         let options = ApplyOptions { lost: vec![], destroyed, wait: self.wait, preflight: self.preflight };
         let mut declared = before.clone();
         declared.topology = topology;
-        let mut change = Change::plan(declared, options, None).await?;
+        let mut change = Change::plan(declared, options).await?;
         change.subject = Some(volume.name.clone());
         let heir = if let RegionEdit::RemoveTarget { hand_to } = &self.edit { hand_to.as_deref() } else { None };
         let is_asked_for = |step: &Step| match step {
@@ -277,7 +277,7 @@ impl RegionRequest {
             Step::RestartNodes { settings } => has_same_backup && settings == &["backup"],
             step => step.region().is_some_and(|region| region == self.region || Some(region) == heir),
         };
-        if let Some(other) = change.difference.other_change(is_asked_for) {
+        if let Some(other) = change.difference.other_change(is_asked_for, None) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
         }

@@ -295,9 +295,8 @@ async fn records(zones: &[Deployment], index: LogIndex) -> Result<Vec<TreeSnapsh
 
 /// For each snapshot that lacks changes, which ones.
 async fn lacks(deployment: &Deployment) -> Result<BTreeMap<LogIndex, Vec<String>>, Error> {
-    let Some(ExtendedAnswer::Withheld { snapshots }) = call_primary_extended(deployment, &ExtendedCall::Withheld).await? else {
-        return Ok(BTreeMap::new());
-    };
+    let answer = call_primary_extended(deployment, &ExtendedCall::Withheld).await?;
+    let ExtendedAnswer::Withheld { snapshots } = answer else { return Err(unexpected("the primary", &answer).into()) };
     Ok(snapshots.into_iter().map(|(index, clients)| (index, clients.iter().map(journals::withheld).collect())).collect())
 }
 

@@ -13,8 +13,7 @@ use crate::members::RecoverOptions;
 use crate::plan::PlanOptions;
 use crate::regions::RegionRequest;
 use crate::token::TokenOptions;
-use crate::upgrade::{Requirement, Upgrade};
-use farshore_types::Features;
+use crate::upgrade::Upgrade;
 
 fn is_send(_: impl Send) {}
 
@@ -34,9 +33,8 @@ fn every_operation_can_be_spawned() {
     let _ = |it: &Deployment, plan: &crate::zones::ZonesChange| {
         is_send((it.list_zones(None), it.plan_zones(None, None), it.add_zones(plan)));
     };
-    let _ = |it: &Deployment, upgrade: &mut Upgrade, requirement: &mut Requirement, feature: Features| {
-        is_send((it.plan_upgrade(None), it.upgrade(upgrade)));
-        is_send((it.plan_requirement(None, feature, true), it.set_requirement(requirement)));
+    let _ = |it: &Deployment, upgrade: &mut Upgrade| {
+        is_send((it.plan_upgrade(None), it.upgrade(upgrade, false)));
     };
     let _ = |it: &Deployment, failover: &FailoverOptions, manifest: &ManifestOptions| {
         is_send((it.switchover(&SwitchoverOptions::new("a")), it.failback(&FailbackOptions::new("a"))));

@@ -157,9 +157,8 @@ impl Deployment {
             let mut open = Vec::from_iter(zones.iter().map(|zone| (TrashCursor::default(), zone)));
             while let Some((from, zone)) = open.pop() {
                 let answer = call_primary_extended(zone, &ExtendedCall::TrashEvict { from, crossings }).await?;
-                let Some(ExtendedAnswer::Evicted { count, bytes, left, next }) = answer else {
-                    let what = "the primary's release lets only operators empty the trash";
-                    return Err(Error::refused(what, "ask an operator to run `farshore trash empty`"));
+                let ExtendedAnswer::Evicted { count, bytes, left, next } = answer else {
+                    return Err(unexpected("the primary", &answer).into());
                 };
                 total = (total.0 + count, total.1.saturating_add(bytes));
                 open.extend(next.map(|next| (next, zone)));

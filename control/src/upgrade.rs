@@ -1,21 +1,25 @@
-//! Raises the version of a running volume, and requires features of its clients.
-//!
-//! Each of the two has a plan, which the operator confirms, and its execution. The primary's leader decides whether a step is safe; the
-//! plan tells the operator beforehand.
+//! Raises the version of a running volume, by a plan that the operator confirms. The primary's leader decides whether its nodes and mirrors
+//! are ready. This module waits for the clients of all regions, because the raise ends the connections of older ones (law 4).
 
 use crate::observe::{Observer, why_not_serving};
 use crate::{Deployment, Error, silence};
 use farshore_macros::boxed;
-use farshore_types::{Control, Features, MACHINE_VERSION, Setting, changes_of};
+use farshore_types::name::printable;
+use farshore_types::{MACHINE_VERSION, PREVIOUS_VERSION, changes_of};
 use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::roles::NodeRole;
 use farshore_wire::view::{NodeView, SessionView, StatusView, VolumeView};
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long the primary may take to hear that all nodes are upgraded, or to elect a leader.
 const PATIENCE: Duration = Duration::from_secs(20);
 const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How long the raise waits for older clients to be replaced, and how often it lists the sessions meanwhile.
+const CLIENTS_MAX: Duration = Duration::from_secs(600);
+const CLIENTS_EVERY: Duration = Duration::from_secs(2);
 
 /// The plan to raise a volume's version, and afterwards its outcome.
 #[derive(Debug, Serialize)]
@@ -29,7 +33,7 @@ pub struct Upgrade {
     pub changes: Vec<&'static str>,
     /// The nodes that do not know the new version, or do not answer.
     pub old_nodes: Vec<String>,
-    /// The clients that keep working, without what is new.
+    /// The clients that must be replaced first.
     pub old_clients: Vec<SessionView>,
     #[serde(skip)]
     obstacle: Option<Error>,
@@ -46,7 +50,7 @@ impl Upgrade {
         }
         let changes: String = self.changes.iter().map(|change| format!("  {change}\n")).collect();
         format!(
-            "{volume} is at version {from}, and would be raised to version {to}:\n{changes}This cannot be undone. Afterwards no node can run a \
+            "{volume} is at version {from}, and would be raised to version {to}:\n{changes}This cannot be undone. Afterwards no node or client can run a \
              program that knows only version {from}, and such a program cannot restore the backups that are made from then on.\n"
         )
     }
@@ -55,21 +59,6 @@ impl Upgrade {
     pub fn check(&self) -> Result<(), Error> {
         self.obstacle.clone().map_or(Ok(()), Err)
     }
-}
-
-/// The plan to require a feature of all clients or to stop requiring it, and afterwards its outcome.
-#[derive(Debug, Serialize)]
-pub struct Requirement {
-    pub volume: String,
-    pub feature: String,
-    /// Whether the volume requires the feature now.
-    pub required: bool,
-    /// The sessions that are not known to have the feature. They lose what they have not committed.
-    pub shut_out: Vec<SessionView>,
-    #[serde(skip)]
-    wanted: bool,
-    #[serde(skip)]
-    observer: Observer,
 }
 
 /// A running volume, as its clusters report it.
@@ -103,48 +92,43 @@ impl Deployment {
             raised: false,
             changes: (from + 1..=to).filter_map(changes_of).collect(),
             old_nodes: old.iter().map(|node| node.name.clone()).collect(),
-            old_clients: status.old_clients.clone(),
+            old_clients: old_sessions(&observer, to).await.unwrap_or_else(|_| status.old_clients.clone()),
             obstacle: check_nodes(&old, to).err().or(outage),
             observer,
         })
     }
 
-    /// Raises the version as planned, and records that in `plan`. This cannot be undone.
+    /// Raises the version as planned, and records that in `plan`. This cannot be undone. It first waits until the older clients are
+    /// replaced. With `force` it does not, and they lose what they have not committed.
     #[boxed]
-    pub async fn upgrade(&self, plan: &mut Upgrade) -> Result<(), Error> {
+    pub async fn upgrade(&self, plan: &mut Upgrade, force: bool) -> Result<(), Error> {
         plan.check()?;
-        if plan.from < plan.to {
-            self.ask_after_confirmation(&plan.observer, &AdminCall::Upgrade { to: plan.to }).await?;
-            plan.raised = true;
+        if plan.from == plan.to {
+            return Ok(());
         }
+        // The time that the operator took to confirm does not count against the timeout.
+        self.context.next_step();
+        let (observer, call) = (&plan.observer, AdminCall::Upgrade { to: plan.to });
+        if !force {
+            self.await_new_clients(observer, plan.to).await?;
+        }
+        let ask = || async { observer.ask_keeper(observer.primary().await?, |_| call.clone()).await };
+        self.context.wait_for_answer("the primary", PATIENCE).retry(ask).await?;
+        plan.raised = true;
         Ok(())
     }
 
-    /// Finds out whom it would shut out if `feature` became `required`, or stopped being so. Changes nothing.
-    #[boxed]
-    pub async fn plan_requirement(&self, volume: Option<&str>, feature: Features, required: bool) -> Result<Requirement, Error> {
-        let Survey { observer, volume, outage, .. } = self.survey_volume(volume).await?;
-        outage.map_or(Ok(()), Err)?;
-        let (name, since) = (feature.to_string(), Control::Set(Setting::RequiredFeatures(feature)).since());
-        if required && volume.machine < since {
-            let what =
-                format!("features can be required from version {since} on, and {} is at version {}", volume.name, volume.machine);
-            return Err(Error::refused(what, "run `farshore upgrade` first"));
+    async fn await_new_clients(&self, observer: &Observer, to: u32) -> Result<(), Error> {
+        let wait = self.context.wait("the older clients to be replaced", self.context.limit(CLIENTS_MAX));
+        let fix = "replace them, as `farshore mount --takeover` does, and repeat the command; `farshore upgrade --force` shuts them out";
+        loop {
+            let why = match old_sessions(observer, to).await {
+                Ok(old) if old.is_empty() => return Ok(()),
+                Ok(old) => clients(&old),
+                Err(error) => error.to_string(),
+            };
+            wait.pause(why, CLIENTS_EVERY).await.map_err(|expired| Error::timed_out(expired.to_string(), fix))?;
         }
-        let shut_out = if required { self.sessions_lacking(&observer, &name).await? } else { vec![] };
-        let is_required = volume.required_features.contains(&name);
-        Ok(Requirement { volume: volume.name, feature: name, required: is_required, shut_out, wanted: required, observer })
-    }
-
-    /// Requires the feature or stops requiring it, as planned, and records that in `plan`.
-    #[boxed]
-    pub async fn set_requirement(&self, plan: &mut Requirement) -> Result<(), Error> {
-        if plan.required != plan.wanted {
-            let call = AdminCall::RequireFeature { feature: plan.feature.clone(), required: plan.wanted };
-            self.ask_after_confirmation(&plan.observer, &call).await?;
-            plan.required = plan.wanted;
-        }
-        Ok(())
     }
 
     /// Asks all clusters. While the volume does not serve it asks again, for as long as an election may take.
@@ -165,56 +149,24 @@ impl Deployment {
             return Ok(Survey { observer, status, volume, outage });
         }
     }
-
-    /// Calls the primary. The time that the operator took to confirm does not count against the timeout.
-    async fn ask_after_confirmation(&self, observer: &Observer, call: &AdminCall) -> Result<(), Error> {
-        self.context.next_step();
-        let ask = || async { observer.ask_keeper(observer.primary().await?, |_| call.clone()).await };
-        self.context.wait_for_answer("the primary", PATIENCE).retry(ask).await?;
-        Ok(())
-    }
-
-    /// The sessions of all clusters whose clients are not known to have the feature, also those that are away.
-    async fn sessions_lacking(&self, observer: &Observer, feature: &String) -> Result<Vec<SessionView>, Error> {
-        let (mut lacking, mut is_complete) = (vec![], true);
-        for (region, sessions) in observer.sessions().await {
-            match sessions {
-                Ok(sessions) => lacking.extend(sessions.into_iter().filter(|session| !session.features.contains(feature))),
-                Err(error) => {
-                    self.context.note(&format!("the sessions of {} are missing: {error}", region.name));
-                    is_complete = false;
-                }
-            }
-        }
-        if !is_complete {
-            let fix = "repeat the command when all clusters answer; see `farshore status`";
-            return Err(Error::unavailable("the clients that would be shut out cannot all be listed", fix));
-        }
-        Ok(lacking)
-    }
 }
 
-/// Refuses a change that shuts out clients, for a caller that cannot ask the operator. `ability` completes "cannot".
-pub(crate) fn check_nobody_is_shut_out(
-    volume: &str,
-    feature: Features,
-    ability: &str,
-    shut_out: &[SessionView],
-) -> Result<(), Error> {
-    if shut_out.is_empty() {
-        return Ok(());
+/// The sessions of all clusters whose clients the raise would shut out, also those that are away. Older ones are refused already.
+async fn old_sessions(observer: &Observer, to: u32) -> Result<Vec<SessionView>, AdminError> {
+    let mut all = vec![];
+    for (_, sessions) in observer.sessions().await {
+        all.extend(sessions?);
     }
+    all.retain(|session| session.machine.is_some_and(|known| (PREVIOUS_VERSION..to).contains(&known)));
+    Ok(all)
+}
+
+/// Names each client once, although it has several sessions.
+fn clients(sessions: &[SessionView]) -> String {
     let name = |SessionView { host, mount, kind, .. }: &SessionView| {
         if mount.is_empty() { format!("a {kind} on {host}") } else { format!("{host}:{mount}") }
     };
-    // A client has several sessions.
-    let mut clients: Vec<String> = shut_out.iter().map(name).collect();
-    clients.sort();
-    clients.dedup();
-    Err(Error::refused(
-        format!("these clients of {volume} cannot {ability}: {}", clients.join(", ")),
-        format!("upgrade them first, or shut them out with `farshore upgrade {volume} --require {feature}`"),
-    ))
+    printable(&Vec::from_iter(BTreeSet::from_iter(sessions.iter().map(name))).join(", ")).to_string()
 }
 
 fn check_nodes(old: &[&NodeView], to: u32) -> Result<(), Error> {

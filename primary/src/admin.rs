@@ -51,8 +51,8 @@ use crate::serve::ingress::ClientRegistry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::load::LoadStep;
 use farshore_types::{
-    BucketIdentity, ClusterId, Compression, Control, Grant, Locked, NodeId, Query, QueryReply, SharedBody, SliceId, StagedData,
-    rfc3339,
+    BucketIdentity, ClusterId, Compression, Control, Grant, Locked, NodeId, PREVIOUS_VERSION, Query, QueryReply, SharedBody,
+    SliceId, StagedData, rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, CallView, ClusterStatus, Health, MemberView, NewMember};
 use farshore_wire::audit::AuditEvent;
@@ -102,6 +102,9 @@ impl From<ProposeError> for Failure {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::NotLeader { leader } => Failure::NotLeader(leader),
+            ProposeError::Unsupported(..=PREVIOUS_VERSION) => {
+                Failure::NotYet("the leader has not raised the volume's version yet".into())
+            }
             error @ ProposeError::Unsupported(_) => Failure::Message(error.to_string()),
             ProposeError::Unknown(why) => Failure::Unknown(format!("the outcome is unknown, the call can be repeated: {why}")),
         }
@@ -170,7 +173,6 @@ impl Admin {
                 | AdminCall::LoadAdd { .. }
                 | AdminCall::TopologyApplied { .. }
                 | AdminCall::Upgrade { .. }
-                | AdminCall::RequireFeature { .. }
         );
         let event = crate::serve::audit::of_call_in(&self.state, &call);
         match self.execute(call).await {
@@ -315,7 +317,6 @@ impl Admin {
                 accepted(self.shared_log.propose(SharedBody::Control(Control::Topology(text))).await?)
             }
             AdminCall::Upgrade { to } => self.upgrade(to).await,
-            AdminCall::RequireFeature { feature, required } => self.require_feature(&feature, required).await,
             #[cfg(feature = "planted-faults")]
             AdminCall::Rewind { to } => self.rewind(farshore_types::LogIndex(to)).await,
         }
@@ -426,7 +427,6 @@ impl Admin {
             used_bytes,
             used_inodes,
             machine: header.version,
-            required_features: farshore_meta::settings(kv)?.required_features.names(),
             compression: (volume.compression != Compression::None).then(|| volume.compression.name().to_owned()),
             encrypted: volume.encrypted,
         }))

@@ -8,7 +8,7 @@ use crate::packed::Unpack;
 use crate::row::decode;
 use crate::txn::SharedRead;
 pub use farshore_types::CROWDED;
-use farshore_types::{BucketId, CrowdedChunk, Features, Ino, LogIndex};
+use farshore_types::{BucketId, CrowdedChunk, Ino, LogIndex};
 use serde::{Deserialize, Serialize};
 
 /// Marks a crowded chunk. The mark exists exactly while the chunk has at least [`CROWDED`] rows of extents. From version 2
@@ -38,8 +38,8 @@ pub fn crowded_chunks(kv: &dyn KvRead, after: Option<(Ino, u32)>, limit: usize) 
     chunks.filter(is_after).take(limit).collect()
 }
 
-/// Whether a client with these features can merge the extents of a file now. Nobody can while a job removes some of them.
-pub fn can_merge(kv: &dyn KvRead, ino: Ino, features: Features) -> Result<bool, StorageError> {
+/// Whether a client can merge the extents of a file now. Nobody can while a job removes some of them.
+pub fn can_merge(kv: &dyn KvRead, ino: Ino) -> Result<bool, StorageError> {
     let inode: Option<Inode> = kv.row(&key::inode(ino))?;
-    Ok(inode.is_some_and(|inode| inode.cuts.is_empty() && features.contains(inode.flags.needed_features())))
+    Ok(inode.is_some_and(|inode| inode.cuts.is_empty()))
 }

@@ -1,6 +1,6 @@
 //! File attributes as every part of the system sees them.
 
-use crate::{Features, Ino, LogIndex};
+use crate::{Ino, LogIndex};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -143,11 +143,6 @@ impl InodeFlags {
 
     pub fn set(&mut self, flag: InodeFlags, on: bool) {
         self.0 = if on { self.0 | flag.0 } else { self.0 & !flag.0 };
-    }
-
-    /// The features that a client needs to open the inode.
-    pub fn needed_features(self) -> Features {
-        if self.0 & InodeFlags::PARTIAL_SLICES.0 != 0 { Features::SHARED_SLICES } else { Features::NONE }
     }
 }
 

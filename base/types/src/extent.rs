@@ -1,6 +1,6 @@
 //! Extents: which bytes of a chunk come from which slice, and how many small ones are merged into one.
 
-use crate::{BucketId, Features, Ino, LogIndex, Slice, SliceId};
+use crate::{BucketId, Ino, LogIndex, Slice, SliceId};
 use serde::{Deserialize, Serialize};
 
 /// Orders the extents of a chunk. Where they overlap, the one with the higher order is visible.
@@ -64,12 +64,6 @@ impl ExtentView {
     /// Whether it shows only a part of its slice.
     pub fn is_partial(&self) -> bool {
         self.offset > 0 || self.length() < u64::from(self.slice.size)
-    }
-
-    /// The features that a client needs to read it.
-    pub fn needed_features(&self) -> Features {
-        let partial = if self.is_partial() { Features::SHARED_SLICES } else { Features::NONE };
-        if self.stored_lengths.is_empty() { partial } else { partial.with(Features::COMPRESSION) }
     }
 }
 

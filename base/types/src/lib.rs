@@ -11,7 +11,6 @@ mod bucket_layout;
 mod bucket_options;
 mod bucket_url;
 mod clone;
-mod downgrade;
 mod encoding;
 mod entry;
 mod epoch;
@@ -70,7 +69,7 @@ pub use epoch::{Chain, Epoch, EpochId, Freeze, Lineage, Rank};
 pub use error::ErrorKind;
 pub use extended_op::{AnyOp, ExtendedChange, ExtendedOp, KEPT_TRUNCATIONS_SINCE, LEASES_AHEAD_SINCE};
 pub use extent::{CROWDED, ChunkRange, CrowdedChunk, ExtentOrder, ExtentView, Merge, SharedRange};
-pub use feature::{Capabilities, Features, UnsupportedFeature};
+pub use feature::{Capabilities, Features};
 pub use file_lock::{
     FileLock, LOCK_TO_END, LockAction, LockFamily, LockMode, LockTable, MAX_FILE_LOCKS, MAX_LOCK_WAITERS, SessionLock,
 };
@@ -93,7 +92,9 @@ pub use sources::{CopiedPiece, EndangeredCursor, EndangeredSlice, Provenance, Sa
 pub use staged::{MAX_STAGED_TEXT, StagedData};
 pub use time::{CLOCK_JUMP_US, is_far_ahead, rfc3339};
 pub use token::{Access, Grant, Token, TokenId};
-pub use version::{FIRST_VERSION, MACHINE_VERSION, READERS_LOCK_SINCE, SET_TIME_SINCE, WHOLE_SEARCH_SINCE, changes_of};
+pub use version::{
+    FIRST_VERSION, MACHINE_VERSION, PREVIOUS_VERSION, READERS_LOCK_SINCE, SET_TIME_SINCE, WHOLE_SEARCH_SINCE, changes_of,
+};
 pub use visible::{Span, is_wasteful, visible_spans};
 pub use volume::{BucketIdentity, Compression, FormerBucket, RegionChange, RegionRecord, RegionState, VolumeRecord};
 pub use xattr::{Xattr, XattrMode};

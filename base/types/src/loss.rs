@@ -158,22 +158,4 @@ impl LossRecord {
             LossRecord::Change(_) | LossRecord::Branch(_) | LossRecord::Xattrs(_) => 2,
         }
     }
-
-    /// The record for a program that decodes this version; `None` if it has no such records. An operation is never left out, but gets the
-    /// nearest verb that the program knows (law 22).
-    pub fn downgrade(mut self, version: u32) -> Option<LossRecord> {
-        if let (LossRecord::Operation(op), ..=crate::FIRST_VERSION) = (&mut self, version) {
-            match op.verb {
-                Verb::SetXattr | Verb::RemoveXattr | Verb::SetFlags => (op.verb, op.to) = (Verb::SetAttr, None),
-                Verb::Whiteout => op.verb = Verb::Rename,
-                Verb::Clone => op.verb = Verb::Create,
-                _ => {}
-            }
-        }
-        if let (LossRecord::Chunk(chunk), ..=crate::FIRST_VERSION) = (&mut self, version) {
-            // Such a program reads no parts of slices.
-            chunk.extents.dedup_by_key(|extent| extent.order);
-        }
-        (self.since() <= version.max(crate::FIRST_VERSION)).then_some(self)
-    }
 }

@@ -1,19 +1,21 @@
 //! Versions of a volume, and which version introduced each entry, query and error (law 4, decision 0097).
 //!
-//! A new volume begins at the newest version. An older one is raised by an entry, which `farshore upgrade` asks for once every node of every
-//! cluster on the roster knows the new version. A node stops at an entry that it cannot decode. So nobody sends an operation or a query,
-//! and no leader proposes an entry, before the volume has reached its version. Apply refuses it before that, and a client gets its
-//! answers in a form that it can decode ([`crate::Capabilities`]).
+//! A new volume begins at the newest version. One of an earlier release is raised by an entry. The primary's leader proposes that by itself up
+//! to [`PREVIOUS_VERSION`], and `farshore upgrade` asks for the rest once every node and client knows it. A node stops at an entry that it cannot
+//! decode. So nobody sends an operation or a query, and no leader proposes an entry, before the volume has reached its version. Apply refuses
+//! it before that.
 //!
 //! Each enum that nodes exchange or store has a function `since`. Those of `LocalOp`, `Proposal` and the fields of rows lie beside them,
 //! in the crates `syncer`, `primary` and `meta`. The first addition after a release raises [`MACHINE_VERSION`], and gets a line in
 //! [`changes_of`].
 
 use crate::xattr::XATTRS_SINCE;
-use crate::{Control, ErrorKind, JobId, Op, Query, QueryReply, SessionField, Setting};
+use crate::{Control, ErrorKind, JobId, Op, Query, SessionField, Setting};
 
 /// The version of the empty history, and the oldest one that a node reads.
 pub const FIRST_VERSION: u32 = 1;
+/// The version of the previous release. No client and no volume is served below it.
+pub const PREVIOUS_VERSION: u32 = 3;
 /// The highest version that this build knows.
 pub const MACHINE_VERSION: u32 = 4;
 /// The version from which on the volume's time follows a clock that is set back (law 6).
@@ -23,23 +25,9 @@ pub const WHOLE_SEARCH_SINCE: u32 = 4;
 /// The version from which a read-only token may take shared locks.
 pub const READERS_LOCK_SINCE: u32 = 4;
 
-/// What a version brings, as a sentence for operators; `None` for a version that no volume is raised to.
+/// What a version brings, as a sentence for operators; `None` for a version that no operator raises a volume to.
 pub fn changes_of(version: u32) -> Option<&'static str> {
     match version {
-        2 => Some(
-            "Large files are removed and truncated in the background, files can share slices, and features can be required. \
-             Files have extended attributes, ACLs, birth times, and the flags of chattr. \
-             Removed files can be kept in a trash, and blocks can be compressed. \
-             Merges and appends lose no copied data at a failover, and space that is cut off or overwritten comes back. \
-             Mounts can keep changes back with --writeback, and those that write in a mirror's region read metadata there.",
-        ),
-        3 => Some(
-            "The volume's time becomes right again after a clock that was ahead. A failover keeps the newest keys that its region has got. \
-             A snapshot can be restored however often its files were copied, and names the clients whose changes it lacks. \
-             A wrong clock deletes no snapshot of a schedule. \
-             The trash remembers hard links, and a token for a directory can empty its part. A quota limits write-back only where it applies. \
-             Write-back removes and overwrites files in batches, and small files can share objects. A volume can have several zones.",
-        ),
         4 => Some(
             "A token for a directory can change a file however many hard links it has, and however deep it lies. \
              A former owner's late chmod cannot reopen a directory. A lost block does not slow the fsync of other files. \
@@ -188,16 +176,6 @@ impl Query {
             | Query::NextMerge => 1,
             Query::Sources { .. } | Query::Endangered { .. } => 2,
             Query::Xattrs { .. } => XATTRS_SINCE,
-        }
-    }
-}
-
-impl QueryReply {
-    /// The lowest version that a client must know for this answer, beyond what its query shows.
-    pub fn since(&self) -> u32 {
-        match self {
-            QueryReply::TestLock { .. } => 4,
-            _ => FIRST_VERSION,
         }
     }
 }

@@ -12,7 +12,7 @@ pub use status::{CallView, ClusterStatus, Health};
 use crate::base64::Base64;
 use crate::cache_group::{CacheAnswer, CacheCall};
 use crate::doctor::Finding;
-use crate::handover::{HandoverCall, LackingBlock, LackingCursor, Preview, Standing};
+use crate::handover::{HandoverCall, Preview, Standing};
 use crate::inventory::{FilePage, TreeView, WalkCursor};
 use crate::view::{FullSyncView, OwedBlock, ReplicationView, SessionView};
 use farshore_types::load::{LoadPlan, LoadState};
@@ -264,11 +264,6 @@ pub enum AdminCall {
     Upgrade {
         to: u32,
     },
-    /// Requires a feature of all clients, or stops requiring it, at the primary; repeating it is no error.
-    RequireFeature {
-        feature: String,
-        required: bool,
-    },
     /// Lists the volumes for which a node runs a Raft group. Any node answers this call and the next two, but not to a token.
     Groups,
     /// Makes a node read its topology file again, and start the group of the volume that the call's header names; repeating it is no error.
@@ -403,10 +398,6 @@ pub enum AdminAnswer {
     },
     LastSequences {
         sessions: Vec<(SessionId, Sequence)>,
-    },
-    Lacking {
-        blocks: Vec<LackingBlock>,
-        next: Option<LackingCursor>,
     },
     Tokens {
         tokens: Vec<Token>,

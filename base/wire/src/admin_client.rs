@@ -25,7 +25,7 @@ pub const NO_SUCH_PATH: &str = "the volume has no";
 /// How a node's refusal of a caller who is no operator begins. It is the same in all releases.
 pub const FOR_OPERATORS: &str = "this is for operators";
 
-/// The gRPC header by which a caller says that it knows zones.
+/// The gRPC header by which a caller says that it knows zones. A node refuses a call without it.
 #[doc(hidden)]
 pub const KNOWS_ZONES: &str = "farshore-zones";
 

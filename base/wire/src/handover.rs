@@ -62,15 +62,14 @@ pub enum HandoverCall {
     /// the two clusters finish by themselves: the next epoch is the target's, or the old primary's if the attempt was void.
     Freeze { epoch: EpochId, freeze: Freeze, dry_run: bool },
     /// Answers `NotYet` until the cluster has started its epoch. The leader refuses if it has a [`Standing::objection`], or if it runs on an
-    /// older copy of its disks. Nodes of release 5e5fe75 check neither. Commands of that release send this call also with `--force`, which a
-    /// node cannot see, so it refuses them too.
+    /// older copy of its disks.
     Promote(Failover),
     /// Counts the operations that a failover to this cluster would lose `--at data`, and not `--at metadata`. Answers `Preview`.
     Preview,
     /// Lets a fenced cluster rewind and follow. Answers `NotYet` until it has recorded its tail.
     Rejoin,
-    /// A page of this cluster's records of losses. An empty `from` asks for the first page. Answers `Losses`, without the records
-    /// that are newer than `machine`, the version that the caller knows, and gives new operations the nearest old verb.
+    /// A page of this cluster's records of losses. An empty `from` asks for the first page. Answers `Losses`. `machine` is the
+    /// version that the caller knows, without which a node of the previous release leaves records out.
     Losses {
         from: Vec<u8>,
         #[serde(default)]
@@ -82,16 +81,13 @@ pub enum HandoverCall {
     Writers,
     /// Lets the primary of `epoch` dismiss all losses before it.
     Dismiss { epoch: EpochId },
-    /// A page of the live blocks that this cluster's bucket may lack. Answers `Lacking`, or `NotYet` while the history is being listed.
-    Lacking { from: Option<LackingCursor> },
     /// Asks for a lease for the primary of an epoch with this failover count. `Done` grants the lease.
     Lease { failovers: u32 },
     /// Asks for a promise. Answers `Standing`, whose `promised` is the bid if it was given.
     Vote(Ballot),
     /// Asks the primary of `epoch` for its chain at an index, on behalf of the cluster `asker`. Answers `Chain`.
     Chain { epoch: EpochId, index: LogIndex, asker: ClusterId },
-    /// Like [`HandoverCall::Promote`], but accepts the losses for which that call is refused. Nodes of release 5e5fe75 do not know this
-    /// call, and treat `Promote` in this way.
+    /// Like [`HandoverCall::Promote`], but accepts the losses for which that call is refused.
     ForcePromote(Failover),
     /// Counts the operations that this zone would lose if the volume went back to a cut. Answers `Preview`.
     PreviewAt(Cut),
@@ -270,7 +266,7 @@ pub struct Preview {
     pub changes: Vec<LostChange>,
 }
 
-/// Where a page of [`HandoverCall::Lacking`] begins.
+/// Where a page of [`crate::admin::ExtendedCall::LackingPage`] begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LackingCursor {
     /// Inclusive.
@@ -288,7 +284,7 @@ pub struct LackingBlock {
     /// The entry that added it.
     pub added: LogIndex,
     pub ino: Ino,
-    /// `None` if the file lies too deep for a path. Release 5e5fe75 also lists removed files, without one.
+    /// `None` if the file lies too deep for a path.
     pub path: Option<Vec<u8>>,
     /// The bytes of the file that come from it; at least one range.
     pub ranges: Vec<ByteRange>,

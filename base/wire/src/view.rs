@@ -260,9 +260,6 @@ pub struct VolumeView {
     /// The volume's state machine version, which every node of every cluster supports; 0 from a node that does not report it.
     #[serde(default)]
     pub machine: u32,
-    /// The features without which no client is served.
-    #[serde(default)]
-    pub required_features: Vec<String>,
     /// How new blocks are compressed; absent if they are not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compression: Option<String>,
@@ -295,9 +292,6 @@ pub struct SessionView {
     /// The highest version of the volume whose answers the client can decode; `null` if that is not known.
     #[serde(default)]
     pub machine: Option<u32>,
-    /// The features that the client is known to have.
-    #[serde(default)]
-    pub features: Vec<String>,
     /// The locks that the session holds or waits for. Only the list of sessions has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<LockView>,

@@ -1,7 +1,9 @@
 //! A client that controls each frame of the protocol, so that it can resend a request whether or not it got the answer.
 
 use crate::{World, wait_for};
-use farshore_types::{DirEntry, ErrorKind, Ino, NewNode, NodeKind, Op, Outcome, Query, QueryReply, Reply, SessionInfo};
+use farshore_types::{
+    DirEntry, ErrorKind, Ino, MACHINE_VERSION, NewNode, NodeKind, Op, Outcome, Query, QueryReply, Reply, SessionInfo,
+};
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::session_client::SessionClient;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
@@ -77,9 +79,20 @@ impl<'w> Caller<'w> {
         kind: Kind,
         session: [u8; 16],
     ) -> Result<Caller<'w>, Why> {
+        Caller::open_of_version(world, identity, address, (kind, MACHINE_VERSION), session)
+    }
+
+    /// The same for a client that knows no later version than this one.
+    pub fn open_of_version(
+        world: &'w World,
+        identity: &Identity,
+        address: &str,
+        client: (Kind, u32),
+        session: [u8; 16],
+    ) -> Result<Caller<'w>, Why> {
         let mut caller = Caller::new(world, session);
         let answer =
-            wait_for("the node to answer", SOON, || caller.runtime.block_on(greet(identity, address, kind, session, false)));
+            wait_for("the node to answer", SOON, || caller.runtime.block_on(greet(identity, address, client, session, false)));
         caller.stream = Some(answer.map_err(|refused| refused.kind())?);
         Ok(caller)
     }
@@ -273,7 +286,8 @@ impl Crowd {
             for numbers in Vec::from_iter(1..=readers).chunks(ON_ONE_CONNECTION) {
                 let client = farshore_wire::dial::session(&identity, address, PATIENCE).await.expect("the node listens");
                 for number in numbers {
-                    let answer = greet_on(client.clone(), &identity, Kind::Reader, number.to_le_bytes(), false).await;
+                    let answer =
+                        greet_on(client.clone(), &identity, (Kind::Reader, MACHINE_VERSION), number.to_le_bytes(), false).await;
                     streams.push(answer.expect("the node answers").expect("the node takes a reader"));
                 }
             }
@@ -284,7 +298,7 @@ impl Crowd {
 
 /// Opens a stream; `None` if the node does not accept the session now.
 async fn dial(identity: &Identity, address: &str, session: [u8; 16], resumes: bool) -> Option<Stream> {
-    let answer = greet(identity, address, Kind::Writer, session, resumes).await?;
+    let answer = greet(identity, address, (Kind::Writer, MACHINE_VERSION), session, resumes).await?;
     answer
         .inspect_err(|why| assert!(!matches!(why.kind(), Why::SessionLost | Why::Stale), "the session is gone: {}", why.text))
         .ok()
@@ -294,18 +308,18 @@ async fn dial(identity: &Identity, address: &str, session: [u8; 16], resumes: bo
 async fn greet(
     identity: &Identity,
     address: &str,
-    kind: Kind,
+    (kind, machine): (Kind, u32),
     session: [u8; 16],
     resumes: bool,
 ) -> Option<Result<Stream, v1::Refused>> {
     let client = farshore_wire::dial::session(identity, address, PATIENCE).await.ok()?;
-    greet_on(client, identity, kind, session, resumes).await
+    greet_on(client, identity, (kind, machine), session, resumes).await
 }
 
 async fn greet_on(
     mut client: SessionClient<Channel>,
     identity: &Identity,
-    kind: Kind,
+    (kind, machine): (Kind, u32),
     session: [u8; 16],
     resumes: bool,
 ) -> Option<Result<Stream, v1::Refused>> {
@@ -317,6 +331,7 @@ async fn greet_on(
         kind: kind.into(),
         info: encode(&info),
         resumes,
+        machine,
         ..Default::default()
     };
     out.try_send(v1::ClientFrame { frame: Some(Send::Hello(hello)) }).expect("the queue is new and empty");

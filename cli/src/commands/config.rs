@@ -2,9 +2,7 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{Table, bytes, note, print, print_json};
-use crate::{prompt, render};
-use farshore_control::Deployment;
+use crate::output::{Table, bytes, print, print_json};
 use farshore_types::{RegionState, VolumeRecord};
 use serde::Serialize;
 
@@ -21,8 +19,8 @@ pub struct Args {
     /// Whether new small files share objects: on or off
     #[arg(long, value_name = "STATE", value_parser = is_on)]
     pub packing: Option<bool>,
-    /// Do not ask before shutting out the clients that cannot read packs
-    #[arg(long)]
+    /// The command asks nothing
+    #[arg(long, hide = true)]
     pub yes: bool,
     #[command(flatten)]
     pub world: DeploymentArgs,
@@ -43,8 +41,10 @@ struct Settings {
 
 pub async fn run(args: Args) -> Done {
     let deployment = args.world.location().running()?.for_volume(args.volume.as_deref())?;
-    if let Some(packing) = args.packing {
-        set_packing(&deployment, packing, args.yes).await?;
+    if let Some(packing) = args.packing
+        && let Some(change) = deployment.plan_packing(None, packing).await?
+    {
+        deployment.set_packing(&change).await?;
     }
     if let Some(days) = args.trash_days {
         deployment.set_trash_days(args.volume.as_deref(), days).await?;
@@ -60,17 +60,6 @@ pub async fn run(args: Args) -> Done {
         print(&text(&volume, packing));
     }
     Ok(EXIT_DONE)
-}
-
-async fn set_packing(deployment: &Deployment, packing: bool, is_confirmed: bool) -> Result<(), CliError> {
-    let Some(change) = deployment.plan_packing(None, packing).await? else { return Ok(()) };
-    if !change.shut_out.is_empty() {
-        note(render::old_clients("These clients cannot read packs:", &change.shut_out).trim_end());
-        if !is_confirmed {
-            prompt::confirm("Shut them out? They lose what they have not committed.", "nothing was changed")?;
-        }
-    }
-    Ok(deployment.set_packing(&change).await?)
 }
 
 fn is_on(state: &str) -> Result<bool, &'static str> {

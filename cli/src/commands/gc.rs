@@ -36,14 +36,14 @@ struct Report<'a> {
 
 pub async fn run(args: Args) -> Done {
     let deployment = args.world.location_for(args.json).running()?;
-    let (collected, packs, unadopted) = tokio::select! {
-        collected = deployment.gc_with_unadopted(args.volume.as_deref(), args.delete) => collected?,
+    let (collected, packs) = tokio::select! {
+        collected = deployment.gc_with_packs(args.volume.as_deref(), args.delete) => collected?,
         interrupted = shutdown::interrupted() => return Err(interrupted),
     };
     if args.json {
         print_json(&Report { collected: &collected, packs });
     } else {
-        print(&summary(&collected, packs, &unadopted));
+        print(&summary(&collected, packs));
     }
     let is_done = collected.errors.is_empty();
     collected.errors.into_iter().for_each(|error| CliError::from(error).print());
@@ -63,8 +63,7 @@ fn holder(hold: &Hold) -> (String, &'static str) {
     }
 }
 
-/// In the regions `unadopted`, the clusters count the objects of JuiceFS together with the volume's own.
-fn summary(collected: &Collected, packs: PackTotals, unadopted: &[String]) -> String {
+fn summary(collected: &Collected, packs: PackTotals) -> String {
     let HeldBytes { files, snapshots, trash, unlinked, removing, leaked } = collected.held;
     let mut rows: Vec<(&str, u64, String, &str)> = vec![
         ("all regions", snapshots, "snapshots".to_owned(), "`farshore snapshot delete`"),
@@ -76,11 +75,7 @@ fn summary(collected: &Collected, packs: PackTotals, unadopted: &[String]) -> St
     ];
     let mut notes = String::new();
     for of in &collected.regions {
-        let (name, freed_by) = match unadopted.contains(&of.region) {
-            true => ("JuiceFS, or nothing", "`farshore adopt` for the objects of JuiceFS, any worker for the others"),
-            false => ("nothing", "any worker, or `farshore gc --delete`"),
-        };
-        rows.push((of.region.as_str(), of.garbage.free.bytes, name.to_owned(), freed_by));
+        rows.push((of.region.as_str(), of.garbage.free.bytes, "nothing".to_owned(), "any worker, or `farshore gc --delete`"));
         for hold in &of.garbage.holds {
             let (name, freed_by) = holder(hold);
             rows.push((of.region.as_str(), hold.amount.bytes, name, freed_by));
@@ -122,16 +117,11 @@ mod tests {
         let garbage = Garbage { dropped: amount, free: Amount::default(), holds };
         let regions = vec![RegionGarbage { region: "us".to_owned(), garbage, deleted: amount, unknown_objects: Some(1) }];
         let held = HeldBytes { trash: 5, ..HeldBytes::default() };
-        let mut collected = Collected { volume: "v".to_owned(), delete: true, held, faults: 0, regions, errors: vec![] };
-        let text = summary(&collected, PackTotals::default(), &[]);
+        let collected = Collected { volume: "v".to_owned(), delete: true, held, faults: 0, regions, errors: vec![] };
+        let text = summary(&collected, PackTotals::default());
         for part in ["the trash", "region eu", "us: deleted 2 objects", "1 object that"] {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert!(!text.contains("snapshots") && !text.contains("fsck"), "{text}");
-
-        collected.regions[0].garbage.free = amount;
-        let [own, loaded] = ["eu", "us"].map(|unadopted| summary(&collected, PackTotals::default(), &[unadopted.to_owned()]));
-        assert!(own.contains("gc --delete") && !own.contains("adopt"), "{own}");
-        assert!(loaded.contains("farshore adopt") && !loaded.contains("gc --delete"), "{loaded}");
     }
 }

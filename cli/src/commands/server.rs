@@ -131,10 +131,7 @@ impl ServerArgs {
             connected = args.connect(verb, None) => connected?,
             () = &mut ended => return Ok(EXIT_DONE),
         };
-        let usable = match volume.has_xattrs() {
-            true => check(&volume),
-            false => Err(CliError::failed("the volume is of version 1", "run `farshore upgrade` first")),
-        };
+        let usable = check(&volume);
         let (name, of_tokens) = (volume.record().name.clone(), args.clone());
         let connect: Connect = Arc::new(move |token| {
             let args = of_tokens.clone();

@@ -5,8 +5,7 @@ use crate::deployment_args::{DeploymentArgs, VolumeArgs};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::files::{self, Drafts, Remote};
 use crate::mounting::path::{LastLink, resolve_as};
-use crate::output::{note, print, print_json, print_outcome};
-use crate::{prompt, render};
+use crate::output::{print, print_json, print_outcome};
 use farshore_client::fs::Caller;
 use farshore_client::internal::paths::{self, PathError};
 use farshore_client::{FsError, Volume};
@@ -89,8 +88,8 @@ pub struct AddArgs {
     /// The number of zones afterwards [default: one more]
     #[arg(long, value_name = "COUNT")]
     to: Option<u16>,
-    /// Do not ask before shutting out the clients that cannot use several zones
-    #[arg(long)]
+    /// The command asks nothing
+    #[arg(long, hide = true)]
     yes: bool,
     #[command(flatten)]
     of: VolumeArgs,
@@ -137,17 +136,11 @@ async fn list(VolumeArgs { volume, json, world }: VolumeArgs) -> Done {
     Ok(if has_leaders { EXIT_DONE } else { EXIT_FAILED })
 }
 
-async fn add(AddArgs { to, yes, of }: AddArgs) -> Done {
+async fn add(AddArgs { to, of, .. }: AddArgs) -> Done {
     let deployment = of.world.location_for(of.json).declared()?;
     let volume = &deployment.volume(of.volume.as_deref())?.name;
     let plan = deployment.plan_zones(Some(volume), to).await?;
     if let Some(plan) = &plan {
-        if !plan.shut_out.is_empty() {
-            note(render::old_clients("These clients cannot use several zones:", &plan.shut_out).trim_end());
-            if !yes {
-                prompt::confirm("Shut them out? They lose what they have not committed.", "nothing was changed")?;
-            }
-        }
         deployment.add_zones(plan).await?;
     }
     let (zones, added) = plan.map_or((to.unwrap_or(1), 0), |plan| (plan.to, plan.to - plan.from));

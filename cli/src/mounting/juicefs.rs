@@ -23,7 +23,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ("check-storage", "a mount always checks its first bucket; leave it out, and run `farshore doctor` for a full check"),
     (
         "enable-xattr enable-cap enable-selinux enable-ioctl enable-acl",
-        "extended attributes, ACLs and file flags need no option on a volume of version 2; leave it out",
+        "extended attributes, ACLs and file flags need no option; leave it out",
     ),
     ("all-squash", "only root can be mapped to another user; write --root-squash UID:GID, or use a token with --subdir"),
     ("umask", "each program's own umask applies; set it there, or give the directory a default ACL"),

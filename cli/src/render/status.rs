@@ -98,7 +98,7 @@ fn cache_group(group: &CacheGroupView) -> String {
     format!("\ncache group {name} in {region}: {members}, {readers}; the bucket was spared {spared}\n{}", table.render())
 }
 
-/// What an upgrade has left to do: nodes that know a later version than the volume's, and old clients. Also the required features.
+/// What an upgrade has left to do: nodes that know a later version than the volume's, and old clients.
 fn versions(view: &StatusView) -> String {
     let Some(volume) = view.volumes.first().filter(|volume| volume.machine > 0) else { return String::new() };
     let (at, highest) = (volume.machine, view.nodes.iter().filter_map(|node| node.machine).max().unwrap_or(0));
@@ -112,11 +112,7 @@ fn versions(view: &StatusView) -> String {
             old.join(", ")
         ),
     };
-    let required = match volume.required_features.as_slice() {
-        [] => String::new(),
-        features => format!("features that every client needs: {}\n", features.join(", ")),
-    };
-    let text = upgrade + &required + &old_clients("old clients:", &view.old_clients);
+    let text = upgrade + &old_clients("old clients:", &view.old_clients);
     if text.is_empty() { text } else { text + "\n" }
 }
 

@@ -222,10 +222,8 @@ and 7 more sessions
         |lines: &str| expected.replace("BUCKET", &format!("upgrade under way: the volume is at version 8; {lines}\n\nBUCKET"));
     assert_eq!(status(&view), with("`farshore upgrade` raises it to 9"));
     view.nodes[1].machine = Some(8);
-    view.volumes[0].required_features = vec!["shared-slices".into()];
     view.old_clients = vec![SessionView { pid: 77, version: "0.1.0".into(), machine: Some(1), ..view.sessions[0].clone() }];
     let lines = "these nodes do not know 9 yet: use-b
-features that every client needs: shared-slices
 old clients:
 HOST  PID  KIND    REGION  MOUNT  PROGRAM  KNOWS VERSION
 h     77   writer  -       -      0.1.0    1";

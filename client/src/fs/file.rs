@@ -91,7 +91,7 @@ impl File {
     }
 
     /// Makes `len` bytes from `offset` on a hole, which reads as zeros and takes no space. The file keeps its length, and must be open for
-    /// writing. Earlier writes are committed first. Fails with `EOPNOTSUPP` on a volume of version 1.
+    /// writing. Earlier writes are committed first.
     #[boxed]
     pub async fn punch_hole(&self, offset: u64, len: u64) -> Result<()> {
         let file = self.clone();

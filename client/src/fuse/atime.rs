@@ -47,7 +47,7 @@ fn is_due(mode: AtimeMode, attr: &Attr, now: Timestamp) -> bool {
 impl Shared {
     /// Notes that an inode is read. With its present attributes, an access that changes nothing costs no query later.
     pub(super) fn accessed(&self, ino: Ino, attr: Option<&Attr>) {
-        if self.settings.atime == AtimeMode::Noatime || !self.volume.records_atime() {
+        if self.settings.atime == AtimeMode::Noatime || self.volume.is_read_only() {
             return;
         }
         let now = self.volume.session().now();

@@ -47,9 +47,6 @@ impl Shared {
         (data, room): (&[u8], u32),
         reply: ReplyIoctl,
     ) {
-        if !self.volume.has_xattrs() {
-            return reply.fail(Errno::ENOTTY);
-        }
         let bits = if matches!(command, GETFLAGS | SETFLAGS) { OF_FLAGS } else { OF_FSXATTR };
         let sets = matches!(command, SETFLAGS | FSSETXATTR);
         let wanted = match sets.then(|| from_argument(data, bits)) {

@@ -336,10 +336,6 @@ impl Shared {
         let ids = owner.map(|owner| self.owner(request, owner)).unwrap_or_default();
         let Some(mode) = rename_mode(flags, ids) else { return reply.fail(Errno::EINVAL) };
         let op = Op::Rename { parent, name, new_parent, new_name, mode };
-        // A file system that lacks a flag answers EINVAL, and an overlay relies on that.
-        if op.since() > farshore_types::FIRST_VERSION && !self.volume.session().knows(op.since()) {
-            return reply.fail(Errno::EINVAL);
-        }
         self.change_names(request, op, reply);
     }
 

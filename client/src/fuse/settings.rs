@@ -31,7 +31,7 @@ pub struct MountSettings {
     /// How long a file may be opened again for reading without a query to the leader. Any time above zero gives up close-to-open
     /// consistency.
     pub open_cache: Duration,
-    /// It has no effect for a client that cannot write, or on a volume of version 1.
+    /// It has no effect for a client that cannot write.
     pub atime: AtimeMode,
     /// The user and the group as which the user 0 acts.
     pub root_squash: Option<(u32, u32)>,

@@ -104,19 +104,19 @@ impl Shared {
         if let Err(errno) = namespace(name) {
             return reply.fail(errno);
         }
-        let (flag, has_xattrs) = (InodeFlags::of_xattr(name), self.volume.has_xattrs());
-        // The kernel would take an error about an ACL for that of the call whose permissions it checks.
-        if !has_xattrs && flag == InodeFlags::OTHER_XATTRS {
-            return reply.error(Errno::ENOTSUP);
-        }
-        if !has_xattrs || self.lacks_xattr(ino, name) {
+        if self.lacks_xattr(ino, name) {
             return send(reply, room, None);
         }
         let (shared, name) = (self.clone(), name.to_vec());
         let permit = self.permit(request, || Need::ReadXattr(ino, name.clone()));
         let work = async move {
             permit.check().await?;
-            let value = shared.xattrs(ino, flag).await?.iter().find(|xattr| xattr.name == name).map(|xattr| xattr.value.clone());
+            let value = shared
+                .xattrs(ino, InodeFlags::of_xattr(&name))
+                .await?
+                .iter()
+                .find(|xattr| xattr.name == name)
+                .map(|xattr| xattr.value.clone());
             if let (Some(acl), ACCESS_ACL) = (&value, name.as_slice()) {
                 shared.kernel.access.learn_acl(ino, acl, &shared.kernel.changes);
             }
@@ -126,9 +126,6 @@ impl Shared {
     }
 
     pub(super) fn listxattr(self: &Arc<Self>, request: &Request, ino: Ino, room: u32, reply: ReplyXattr) {
-        if !self.volume.has_xattrs() {
-            return reply.error(Errno::ENOTSUP);
-        }
         let (shared, is_root) = (self.clone(), self.ids(request).0 == ROOT_UID);
         let work = async move {
             let all = shared.xattrs(ino, InodeFlags::XATTRS).await?;
@@ -147,9 +144,6 @@ impl Shared {
         mode: XattrMode,
         reply: ReplyEmpty,
     ) {
-        if !self.volume.has_xattrs() {
-            return reply.fail(Errno::ENOTSUP);
-        }
         let (shared, ids, visitor) = (self.clone(), self.ids(request), self.visitor(request));
         let permit = self.permit(request, || match (name.as_slice(), &value) {
             // The kernel removes capabilities in the name of whoever writes.

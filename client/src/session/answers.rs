@@ -33,9 +33,7 @@ impl Driver {
                     return None;
                 }
                 self.shared.common.learn_machine(nodes.machine);
-                self.begin_promises(nodes.machine);
                 self.shared.common.packing.store(nodes.packing, Ordering::Release);
-                self.tell_streams(|streams| streams.upgraded(nodes.machine));
                 self.config.stores.on_volume_record(self.rank, &nodes.volume, &mut self.config.reports);
                 self.announce_zones(nodes.zones)
             }

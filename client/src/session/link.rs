@@ -4,7 +4,8 @@ use crate::backoff;
 use crate::error::ConnectError;
 use bytes::Bytes;
 use farshore_types::{
-    BlockKey, Capabilities, ClusterId, EpochId, ErrorKind, Grant, Query, QueryReply, Rank, SessionId, SessionInfo, VolumeRecord,
+    BlockKey, Capabilities, ClusterId, EpochId, ErrorKind, Grant, PREVIOUS_VERSION, Query, QueryReply, Rank, SessionId,
+    SessionInfo, VolumeRecord,
 };
 use farshore_wire::health::REPORT_EVERY;
 use farshore_wire::tls::Identity;
@@ -129,6 +130,11 @@ pub(crate) async fn open(
     if !farshore_wire::PROTOCOLS.contains(&welcome.protocol) {
         let text = format!("the node speaks protocol {}, this client {}", welcome.protocol, farshore_wire::PROTOCOL);
         return Err(LinkError::Unreachable(text));
+    }
+    // A leader of the previous release still serves older versions. A mirror's version follows that of its primary.
+    if welcome.machine < PREVIOUS_VERSION && !welcome.mirror {
+        let text = format!("the volume is at version {}: restart its nodes with this program, which raises it", welcome.machine);
+        return Err(LinkError::Refused(v1::Refused { kind: v1::refused::Kind::Unsupported.into(), text, ..Default::default() }));
     }
     let grant = grant(&welcome).map_err(|error| unreachable(&error))?;
     Ok(Link { out, inbound, welcome, grant, now_us })

@@ -56,8 +56,8 @@ use farshore_macros::{SendSync, boxed};
 use farshore_types::pack::SparsePack;
 use farshore_types::zone::ZoneId;
 use farshore_types::{
-    Access, AnyOp, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Grant, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply,
-    Reply, VolumeRecord,
+    Access, AnyOp, BlockKey, BucketId, ErrorKind, Grant, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply, Reply,
+    VolumeRecord,
 };
 use farshore_wire::boot_us;
 use farshore_wire::v1;
@@ -131,8 +131,7 @@ pub(crate) struct OpWaiter {
 /// What a query asks for besides its answer.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct QueryOptions {
-    /// A mirror answers such a lookup only when it has caught up, also if the name exists (law 34). A mirror of the release e34e12a9 cannot
-    /// do that, and the query is then refused as unsupported.
+    /// A mirror answers such a lookup only when it has caught up, also if the name exists (law 34).
     pub barrier: bool,
     pub ticket: Option<promises::Ticket>,
     /// The answer may lack what other clients keep back.
@@ -307,7 +306,7 @@ impl Session {
 
     /// Whether the volume has reached the version `since` of the state machine, which introduced an operation or a query.
     pub(crate) fn knows(&self, since: u32) -> bool {
-        self.common.machine.load(Ordering::Acquire) >= since
+        self.common.version() >= since
     }
 
     pub(crate) fn may_lack_blocks(&self) -> bool {
@@ -329,7 +328,7 @@ impl Session {
 
     /// Refuses a request that needs a version which the volume has not reached. An older node could not decode the request (law 4).
     fn check_version(&self, since: u32) -> Result<(), OpError> {
-        if since <= FIRST_VERSION || self.knows(since) { Ok(()) } else { Err(OpError::Refused(ErrorKind::Unsupported)) }
+        if self.knows(since) { Ok(()) } else { Err(OpError::Refused(ErrorKind::Unsupported)) }
     }
 
     /// Number of the current session, counted from 1.

@@ -4,7 +4,6 @@ use super::driver::{Driver, OUTBOX_MAX};
 use super::link::frame;
 use super::promises::{Answer, Due, Holder, Look, Ticket};
 use super::{Observer, OpError, QueryAnswer, QueryOptions, Session, Shared};
-use farshore_types::promise::CLIENT_PROMISES_SINCE;
 use farshore_types::{ErrorKind, Grant, Ino, Locked, LogIndex, Query, QueryReply};
 use farshore_wire::v1::{self, client_frame::Frame as Send};
 use farshore_wire::{boot_us, decode};
@@ -118,9 +117,9 @@ impl Shared {
 }
 
 impl Driver {
-    /// Begins to use promises, if the leader gives them and the volume has their version.
-    pub(super) fn begin_promises(&self, version: u32) {
-        if self.gets_promises && version >= CLIENT_PROMISES_SINCE {
+    /// Begins to use promises, if the leader gives them.
+    pub(super) fn begin_promises(&self) {
+        if self.gets_promises {
             self.shared.promises.with(|holder, _| holder.connected());
         }
     }

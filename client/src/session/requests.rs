@@ -4,7 +4,7 @@ use super::driver::{BATCH_MAX, Driver, QueryWaiter, RESEND_FIRST, RESEND_MAX};
 use super::link::frame;
 use super::{OpError, OpRequest, QueryRequest};
 use crate::backoff;
-use farshore_types::{AnyOp, ErrorKind, FIRST_VERSION, Op, Query};
+use farshore_types::{AnyOp, ErrorKind, Op, Query};
 use farshore_wire::encode;
 use farshore_wire::v1::{self, client_frame::Frame as Send};
 use std::sync::atomic::Ordering;
@@ -78,7 +78,7 @@ impl Driver {
     /// Fails an operation that is newer than the volume, whose version a failover may have taken back (law 4). This history cannot have
     /// applied it, and a node would end the connection each time. Sequences have no gaps, so an operation without effect takes its place.
     fn refuse_if_too_new(&mut self, sequence: u64) {
-        let version = self.shared.common.machine.load(Ordering::Acquire).max(FIRST_VERSION);
+        let version = self.shared.common.version();
         if let Some((op, waiter)) = self.window.get_mut(sequence)
             && op.since() > version
         {

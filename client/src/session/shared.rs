@@ -11,7 +11,7 @@ use super::zones::{Lead, Places, Usage, count_of};
 use super::{SessionConfig, link};
 use farshore_types::pack::SparsePack;
 use farshore_types::zone::ZoneId;
-use farshore_types::{BucketId, Grant, Ino, Locked};
+use farshore_types::{BucketId, Grant, Ino, Locked, PREVIOUS_VERSION};
 use farshore_wire::v1;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
@@ -92,6 +92,11 @@ impl Common {
 
     pub fn bucket(&self) -> Option<BucketId> {
         *self.bucket.locked()
+    }
+
+    /// The version whose operations and queries the nodes understand.
+    pub fn version(&self) -> u32 {
+        self.machine.load(Ordering::Acquire).max(PREVIOUS_VERSION)
     }
 
     pub fn learn_machine(&self, machine: u32) {

@@ -213,13 +213,7 @@ fn own_region(config: &ClientConfig, record: &VolumeRecord, welcome: &Welcome) -
             "the consistency `region` has no effect on a volume with several zones: all metadata is read at the primary"
         );
     }
-    Some(RegionConfig {
-        name: region.clone(),
-        cluster: record.region(region)?.cluster?,
-        nodes,
-        consistency: *consistency,
-        version: welcome.machine,
-    })
+    Some(RegionConfig { name: region.clone(), cluster: record.region(region)?.cluster?, nodes, consistency: *consistency })
 }
 
 /// How a client with this configuration writes, with a buffer of `buffer_size` bytes.

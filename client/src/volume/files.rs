@@ -15,7 +15,7 @@ use crate::config::Durable;
 use crate::error::{FsError, FsErrorKind};
 use bytes::Bytes;
 use farshore_macros::boxed;
-use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, MAX_FILE_SIZE, NewNode, NodeKind, Op, Query, SeekTarget, Timestamp};
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, MAX_FILE_SIZE, NewNode, NodeKind, Op, Query, Timestamp};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -415,8 +415,7 @@ impl Volume {
             // Buffered bytes count as new data, since only the cluster knows which of them lie over older ones.
             let allocated = attr.allocated() + buffered;
             attr.size = attr.size.max(end);
-            let counts_holes = self.session.knows(Query::Seek { ino: attr.ino, offset: 0, target: SeekTarget::Hole }.since());
-            attr.holes = if counts_holes { attr.size.saturating_sub(allocated) } else { 0 };
+            attr.holes = attr.size.saturating_sub(allocated);
             attr.ctime = Timestamp::from_log_time(modified).not_before(attr.ctime);
             attr.mtime = attr.ctime;
         }

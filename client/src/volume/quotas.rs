@@ -6,7 +6,7 @@
 use super::Volume;
 use crate::error::FsError;
 use farshore_macros::boxed;
-use farshore_types::quota::{QUOTAS_SINCE, SPACE_UNIT, UsageView};
+use farshore_types::quota::{SPACE_UNIT, UsageView};
 use farshore_types::{ErrorKind, Ino, Locked, Query, QueryReply};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -39,9 +39,6 @@ impl Volume {
     /// The totals of a directory, and the limits that apply to an inode. Data that is not committed yet is not included.
     #[boxed]
     pub async fn usage(&self, ino: Ino) -> Result<UsageView, FsError> {
-        if !self.session.knows(QUOTAS_SINCE) {
-            return Ok(UsageView::default());
-        }
         match self.ask(Query::Usage { ino }, || format!("usage of {ino}")).await? {
             QueryReply::Usage(view) => {
                 self.quotas.0.locked().has_quotas = view.has_quotas;
@@ -63,7 +60,7 @@ impl Volume {
             drop(known);
             return fits || self.has_reserved(ino, end);
         }
-        if known.quiet_until.is_none_or(|until| until <= now) && self.session.knows(QUOTAS_SINCE) {
+        if known.quiet_until.is_none_or(|until| until <= now) {
             known.quiet_until = Some(now + QUIET_FOR);
             let (session, shared) = (self.session.clone(), self.quotas.0.clone());
             tokio::spawn(async move {

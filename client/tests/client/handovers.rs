@@ -5,9 +5,7 @@ use crate::world::*;
 use bytes::Bytes;
 use farshore_client::Volume;
 use farshore_client::internal::{ClusterEndpoints, MetadataChoice, export_staged, list_staged};
-use farshore_types::{
-    ClusterId, Compression, Control, ErrorKind, Freeze, Ino, NewNode, Query, SharedBody, VolumeRecord, XattrMode,
-};
+use farshore_types::{ClusterId, Control, ErrorKind, Freeze, Ino, NewNode, Query, SharedBody};
 use std::sync::atomic::Ordering;
 
 fn endpoints(region: &str, cluster: &Cluster) -> ClusterEndpoints {
@@ -135,37 +133,22 @@ async fn law_9_what_a_stale_session_has_written_is_kept_and_reaches_no_file() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn law_4_when_a_failover_takes_the_version_back_newer_operations_fail_and_appends_are_kept() {
+async fn law_4_when_a_failover_takes_the_version_back_a_newer_operation_fails_and_the_session_goes_on() {
     let world = World::start().await;
-    let (appender, other) = (world.client("us-east").await, world.client("us-east").await);
-    write_all(&appender, "log", b"").await;
-    let ino = appender.lookup(Ino::ROOT, b"log").await.unwrap().ino;
-    let (handle, _) = appender.open(ino, APPEND).await.unwrap();
-    appender.write(&handle, 0, Bytes::from_static(b"buffered")).await.unwrap();
-    // Each client learns of it only after it has sent an operation of version 2.
-    world.cluster.state.faults.names_no_version.store(true, Ordering::Relaxed);
-    appender.release(handle).await.unwrap();
-    assert!(other.set_xattr(ino, b"user.a", b"1", XattrMode::Set).await.unwrap_err().is(ErrorKind::Unsupported));
-    write_all(&other, "next", b"data").await;
-    assert_eq!(read_all(&other, "log").await, b"buffered");
-    assert_eq!([&appender, &other].map(|volume| volume.session().generation()), [1, 1]);
+    let volume = world.client("us-east").await;
+    write_all(&volume, "file", b"").await;
+    let seen = volume.lookup(Ino::ROOT, b"file").await.unwrap();
+    // The client learns of it only after it has sent an operation of version 4.
+    world.cluster.state.faults.versions_back.store(1, Ordering::Relaxed);
+    assert!(volume.unlink_unchanged(Ino::ROOT, b"file", &seen).await.unwrap_err().is(ErrorKind::Unsupported));
+    volume.unlink_unchanged(Ino::ROOT, b"file", &seen).await.unwrap();
+    assert_eq!(volume.session().generation(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn law_4_when_a_failover_takes_the_version_back_compressed_data_is_uploaded_again() {
-    let world = World::of(VolumeRecord { compression: Compression::Lz4, ..record() }).await;
-    let (volume, faults, data) = (world.client("us-east").await, &world.cluster.state.faults, [7; 1000]);
-    write_all(&volume, "before", &data).await;
-    let [block] = world.blocks("us-east").await.try_into().unwrap();
-    assert!(world.bucket("us-east").await.head(&block).await.unwrap().size < 1000, "the volume compresses");
-
-    let handle = create(&volume, "during").await;
-    volume.write(&handle, 0, Bytes::copy_from_slice(&data)).await.unwrap();
-    // The client learns of it by its next connection, when it has sent the commit already.
-    faults.names_no_version.store(true, Ordering::Relaxed);
-    faults.drop_after_apply.store(1, Ordering::Relaxed);
-    volume.release(handle).await.unwrap();
-    write_all(&volume, "after", &data).await;
-    let other = world.client("us-east").await;
-    assert_eq!([read_all(&other, "during").await, read_all(&other, "after").await], [data; 2]);
+async fn law_4_a_primary_that_serves_a_version_before_the_previous_one_is_refused_by_name() {
+    let world = World::start().await;
+    world.cluster.state.faults.versions_back.store(2, Ordering::Relaxed);
+    let error = Volume::connect(world.config("us-east")).await.err().unwrap().to_string();
+    assert!(error.contains("restart its nodes with this program"), "{error}");
 }

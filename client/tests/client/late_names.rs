@@ -7,7 +7,6 @@ use farshore_client::internal::{ClusterEndpoints, MetadataChoice};
 use farshore_client::{Consistency, Volume};
 use farshore_types::{ErrorKind, Ino, Query};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 async fn far_client(world: &World) -> Arc<Volume> {
     let mut config = world.config("eu-west");
@@ -37,22 +36,18 @@ async fn the_primary_decides_whether_a_new_name_exists() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn law_34_a_current_lookup_is_one_query_behind_a_barrier_and_two_at_an_older_mirror() {
+async fn law_34_a_current_lookup_is_one_query_behind_a_barrier() {
     let world = World::start().await;
     let (near, state) = (as_root(&world).await, &world.cluster.state);
     near.write("f", "old").await.unwrap();
     let lookup = Query::Lookup { parent: Ino::ROOT, name: "f".into() };
     let found = state.query(lookup.clone()).unwrap();
     near.remove_file("f").await.unwrap();
-    for (is_older, expected) in [(true, &[false, true][..]), (false, &[true][..])] {
-        state.faults.knows_no_barrier.store(is_older, Ordering::Relaxed);
-        state.faults.old_answers.lock().unwrap().extend((!is_older).then(|| (lookup.clone(), found.clone())));
-        let far = far_client(&world).await;
-        far.getattr(Ino::ROOT).await.unwrap();
-        state.asked.lock().unwrap().clear();
-        assert!(far.lookup_current(Ino::ROOT, b"f").await.unwrap_err().is(ErrorKind::NotFound));
-        let asked = state.asked.lock().unwrap();
-        let lookups = asked.iter().filter(|query| matches!(query, Query::Lookup { .. }));
-        assert_eq!(Vec::from_iter(lookups.map(|query| *query == lookup)), expected, "{asked:?}");
-    }
+    state.faults.old_answers.lock().unwrap().push((lookup.clone(), found));
+    let far = far_client(&world).await;
+    far.getattr(Ino::ROOT).await.unwrap();
+    state.asked.lock().unwrap().clear();
+    assert!(far.lookup_current(Ino::ROOT, b"f").await.unwrap_err().is(ErrorKind::NotFound));
+    let asked = state.asked.lock().unwrap();
+    assert_eq!(Vec::from_iter(asked.iter().filter(|query| matches!(query, Query::Lookup { .. }))), [&lookup]);
 }

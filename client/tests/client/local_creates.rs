@@ -351,15 +351,8 @@ async fn a_node_that_holds_nothing_open_is_asked_to() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_held_where_the_mount_does_not_say_so_or_the_cluster_does_not_know_how() {
+async fn nothing_is_held_where_the_mount_does_not_say_so() {
     let world = World::start().await;
-    world.cluster.state.faults.names_no_version.store(true, Relaxed);
-    let early = holder(&world).await;
-    let dir = directory(&early, Ino::ROOT, "early").await;
-    early.statfs().await.unwrap();
-    early.create(dir, b"a", 0o600, (0, 0), READ_WRITE).await.unwrap();
-    assert!(at_cluster(&world, dir, "a").is_some());
-    world.cluster.state.faults.names_no_version.store(false, Relaxed);
     let (one, two) = (world.client("us-east").await, world.client("us-east").await);
     let dir = directory(&one, Ino::ROOT, "dir").await;
     one.statfs().await.unwrap();

@@ -49,19 +49,6 @@ async fn law_33_a_release_commits_and_the_next_holder_revalidates() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_stay_in_a_client_whose_volume_is_too_old() {
-    let world = World::start().await;
-    let holder = both_ways(&as_root(&world).await, "f").await;
-    holder.lock().await.unwrap();
-    world.cluster.state.faults.names_no_version.store(true, Ordering::Relaxed);
-    let fs = as_root(&world).await;
-    let (one, two) = (fs.open("f").await.unwrap(), fs.open("f").await.unwrap());
-    assert_eq!((one.try_lock().await.unwrap(), two.try_lock().await.unwrap()), (true, false));
-    let (taken, released) = tokio::join!(two.lock(), one.unlock());
-    taken.and(released).unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_33_a_client_that_only_reads_waits_for_a_writer_and_then_keeps_its_version() {
     let world = World::start().await;
     let writer = both_ways(&as_root(&world).await, "f").await;

@@ -47,9 +47,8 @@ pub struct Faults {
     pub loses_hellos: AtomicBool,
     /// Open a writer's session at once, and welcome it a moment later.
     pub welcomes_late: AtomicBool,
-    /// Send welcomes without a version of the state machine, and end a stream that brings an operation of a later version than the first.
-    /// Refuse to commit compressed slices, as that version does.
-    pub names_no_version: AtomicBool,
+    /// Name a version that is so much lower in welcomes, and end a stream that brings an operation of a later one.
+    pub versions_back: AtomicU32,
     /// Do not process the requests of this session.
     pub deaf_to: Mutex<Option<SessionId>>,
     /// Apply this session's commits, but delay the answers.
@@ -68,7 +67,6 @@ pub struct Faults {
     pub clock_stands: AtomicBool,
     /// Answer these queries of a reading stream from an earlier state, as a late mirror does.
     pub old_answers: Mutex<Vec<(Query, QueryReply)>>,
-    pub knows_no_barrier: AtomicBool,
     pub loses_queries: AtomicBool,
     pub named_members: Mutex<Vec<String>>,
 }

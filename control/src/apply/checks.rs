@@ -17,11 +17,6 @@ impl Difference {
         let parts = self.volumes.iter().map(part).collect::<Result<Vec<_>, _>>()?;
         let volumes = Vec::from_iter(parts.iter().zip(&self.volumes));
         check_destroyed(&self.deployment.topology, &volumes, options)?;
-        self.packing.iter().try_for_each(|change| change.check_nobody_is_shut_out())?;
-        // A node of an earlier release refuses a topology with a second volume, so it must not be able to come back.
-        if let ([only], false) = (self.volumes.as_slice(), self.is_alone) {
-            check_version(only, "before the deployment gets a second volume").await?;
-        }
         for (at, (part, running)) in volumes.into_iter().enumerate() {
             self.check_zones(part, running).await?;
             let steps = Vec::from_iter(self.steps_of(at).cloned());
@@ -29,7 +24,7 @@ impl Difference {
                 if steps.is_empty() {
                     continue;
                 }
-                check_joins(running, &steps).await?;
+                check_joins(running, &steps)?;
             }
             running.check_not_frozen().await?;
             check_relied_buckets(part, running, &steps).await?;
@@ -54,11 +49,9 @@ impl Difference {
     }
 
     async fn check_zones(&self, part: &Deployment, running: &Running) -> Result<(), Error> {
-        let Some(mut change) = self.zones.iter().find(|change| change.volume == running.volume.name).cloned() else {
+        let Some(change) = self.zones.iter().find(|change| change.volume == running.volume.name) else {
             return Ok(());
         };
-        change.shut_out.retain(|session| self.agreed.iter().flat_map(|it| &it.shut_out).all(|agreed| agreed.id != session.id));
-        change.check_nobody_is_shut_out()?;
         running.check_not_frozen().await?;
         change.check_nodes(part, running).await
     }
@@ -73,20 +66,8 @@ impl Difference {
     }
 }
 
-/// Refuses a volume of version 1, which cannot share nodes with others.
-async fn check_version(running: &Running, occasion: &str) -> Result<(), Error> {
-    if running.status().await?.volume.is_some_and(|view| view.machine < 2) {
-        let name = &running.volume.name;
-        return Err(Error::refused(
-            format!("{name} must be at version 2 {occasion}"),
-            format!("run `farshore upgrade {name}` first"),
-        ));
-    }
-    Ok(())
-}
-
 /// Refuses a cluster that cannot join one of several volumes.
-async fn check_joins(running: &Running, steps: &[Step]) -> Result<(), Error> {
+fn check_joins(running: &Running, steps: &[Step]) -> Result<(), Error> {
     let volume = &running.volume;
     for step in steps {
         let (Step::AddMirror { region } | Step::AddCluster { region }) = step else { continue };
@@ -95,7 +76,6 @@ async fn check_joins(running: &Running, steps: &[Step]) -> Result<(), Error> {
                 format!("{region} has left {}, and cannot mirror it again while its nodes serve other volumes", volume.name);
             return Err(Error::refused(what, "declare another region, with nodes and a bucket of its own"));
         }
-        check_version(running, "to gain a mirror beside other volumes").await?;
     }
     Ok(())
 }

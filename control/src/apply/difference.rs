@@ -24,8 +24,6 @@ pub(crate) struct Difference {
     pub packing: Vec<PackingChange>,
     /// They come last, so that only the declared nodes get the new groups.
     pub zones: Vec<ZonesChange>,
-    /// The change of zones that the command has asked for, with the clients that it may shut out.
-    pub agreed: Option<ZonesChange>,
     /// Whether the deployment has one volume, before the change and after it.
     pub is_alone: bool,
 }
@@ -102,7 +100,7 @@ impl Difference {
         shared.extend((restarts_console && !is_console).then_some(Step::RestartConsole));
         owned_steps.extend(shared.into_iter().map(|step| (None, step)));
         let packing = packing_changes(&deployment, &running).await?;
-        Ok(Difference { deployment, running, volumes, owned_steps, packing, zones, agreed: None, is_alone })
+        Ok(Difference { deployment, running, volumes, owned_steps, packing, zones, is_alone })
     }
 
     /// All steps, in the order in which they are taken.
@@ -110,11 +108,10 @@ impl Difference {
         self.owned_steps.iter().map(|(_, step)| step.clone()).collect()
     }
 
-    /// Describes the first change that a command has not asked for.
-    pub fn other_change(&self, is_asked_for: impl Fn(&Step) -> bool) -> Option<String> {
+    /// Describes the first change that a command has not asked for. It has asked for more zones of the volume `zones_of`.
+    pub fn other_change(&self, is_asked_for: impl Fn(&Step) -> bool, zones_of: Option<&str>) -> Option<String> {
         let step = self.steps().into_iter().find(|step| !is_asked_for(step));
-        let is_other =
-            |change: &&ZonesChange| !change.is_repetition() && self.agreed.as_ref().is_none_or(|it| it.volume != change.volume);
+        let is_other = |change: &&ZonesChange| !change.is_repetition() && zones_of != Some(&change.volume);
         let other = step.map(|step| step.to_string()).or_else(|| self.packing.first().map(PackingChange::to_string));
         other.or_else(|| self.zones.iter().find(is_other).map(ZonesChange::to_string))
     }

@@ -41,7 +41,6 @@ pub async fn set_packing(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(),
     }
     let switch = async {
         let Some(change) = target.plan_packing(None, true).await? else { return Ok(()) };
-        change.check_nobody_is_shut_out()?;
         target.set_packing(&change).await
     };
     if let Err(error) = switch.await {

@@ -65,17 +65,13 @@ impl Deployment {
     /// Finds what could be freed, and what holds it. With `delete` it also frees what nothing holds, and waits for that.
     #[boxed]
     pub async fn gc(&self, volume: Option<&str>, delete: bool) -> Result<Collected, Error> {
-        Ok(self.gc_with_unadopted(volume, delete).await?.0)
+        Ok(self.gc_with_packs(volume, delete).await?.0)
     }
 
-    /// Also returns the packs' totals, and the regions whose figures may count objects of JuiceFS, which only `adopt` frees.
+    /// Also returns the packs' totals.
     #[doc(hidden)]
     #[boxed]
-    pub async fn gc_with_unadopted(
-        &self,
-        volume: Option<&str>,
-        delete: bool,
-    ) -> Result<(Collected, PackTotals, Vec<String>), Error> {
+    pub async fn gc_with_packs(&self, volume: Option<&str>, delete: bool) -> Result<(Collected, PackTotals), Error> {
         let observer = self.observer(volume)?;
         let zones = self.for_volume(volume)?.zones().await?;
         let (first, repaired) = recount_all(&zones, delete.then_some(Repairs::Leaks)).await?;
@@ -102,11 +98,10 @@ impl Deployment {
             Queue { deployment: self, volume: observer.volume(), zones: &zones, region, is_loaded, silent_max }
                 .collect(listing, delete)
         });
-        let (mut regions, mut unadopted) = (vec![], vec![]);
+        let mut regions = vec![];
         for outcome in join_all(queues).await {
             match outcome {
-                Ok(Outcome { garbage, stuck, is_unadopted }) => {
-                    unadopted.extend(is_unadopted.then(|| garbage.region.clone()));
+                Ok(Outcome { garbage, stuck }) => {
                     regions.push(garbage);
                     errors.extend(stuck);
                 }
@@ -117,7 +112,7 @@ impl Deployment {
             workers.stop_workers(WORKERS_STOP_MAX).await;
         }
         let volume = observer.volume().to_owned();
-        Ok((Collected { volume, delete, held: counted.held, faults: counted.fault_count(), regions, errors }, packs, unadopted))
+        Ok((Collected { volume, delete, held: counted.held, faults: counted.fault_count(), regions, errors }, packs))
     }
 }
 
@@ -148,7 +143,6 @@ struct Outcome {
     garbage: RegionGarbage,
     /// Is set if free blocks were to be deleted and are still there.
     stuck: Option<Error>,
-    is_unadopted: bool,
 }
 
 impl Queue<'_> {
@@ -172,16 +166,16 @@ impl Queue<'_> {
         }
         // A dry run counts the objects of dropped blocks among the unknown ones.
         let unknown_objects = listing.map(|listing| listing.unknown.saturating_sub(if delete { 0 } else { before.blocks }));
-        let (garbage, is_unadopted) = match foreign {
-            Some(ids) => self.read_own(&first.through, ids).await?.map_or((garbage, true), |own| (own, false)),
-            None => (garbage, false),
+        let garbage = match foreign {
+            Some(ids) => self.read_own(&first.through, ids).await?,
+            None => garbage,
         };
         let region = self.region.name.clone();
         let stuck = (waits && garbage.free.blocks > 0).then(|| {
             let fix = "`farshore replication status` shows whether the region is paused or its bucket refuses deletions";
             Error::failed(format!("the objects that nothing holds in {region} are not being deleted"), fix)
         });
-        Ok(Outcome { garbage: RegionGarbage { region, garbage, deleted, unknown_objects }, stuck, is_unadopted })
+        Ok(Outcome { garbage: RegionGarbage { region, garbage, deleted, unknown_objects }, stuck })
     }
 
     /// The region's bucket, if blocks of JuiceFS stay in it. Tells the operator so.
@@ -238,8 +232,8 @@ impl Queue<'_> {
         Ok(all)
     }
 
-    /// The same without the slices of JuiceFS. `None` if the nodes are of a release that cannot leave them out.
-    async fn read_own(&self, through: &[LogIndex], foreign: Range<u64>) -> Result<Option<Garbage>, Error> {
+    /// The same without the slices of JuiceFS.
+    async fn read_own(&self, through: &[LogIndex], foreign: Range<u64>) -> Result<Garbage, Error> {
         let (mut all, mut at, mut after) = (Garbage::default(), 0, None);
         while let Some(zone) = self.zones.get(at) {
             let region = self.region.nodes.is_empty().then(|| self.region.name.clone());
@@ -248,14 +242,13 @@ impl Queue<'_> {
             let page = match wait.retry(|| zone.ask_keeper_extended(self.region, &call)).await {
                 Ok(ExtendedAnswer::OwnGarbage(page)) => page,
                 Ok(other) => return Err(unexpected(&self.region.name, &other).into()),
-                Err(error) if error.is_unknown_call() => return Ok(None),
                 Err(error) => return Err(error.into()),
             };
             all.absorb(page.garbage);
             after = page.next;
             at += usize::from(after.is_none());
         }
-        Ok(Some(all))
+        Ok(all)
     }
 
     fn keeper(&self) -> String {

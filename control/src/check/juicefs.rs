@@ -20,12 +20,11 @@ use std::sync::Arc;
 /// Most objects of one page of a listing.
 const PAGE: usize = 1000;
 
-/// Whether the volume was loaded from a dump. Nodes that do not know the call cannot have loaded one.
+/// Whether the volume was loaded from a dump.
 pub(super) async fn was_loaded(deployment: &Deployment, observer: &Observer) -> Result<bool, Error> {
     match ask_primary(&deployment.context, observer, &AdminCall::LoadState).await {
         Ok(AdminAnswer::Load { state }) => Ok(state.is_some()),
         Ok(other) => Err(unexpected("the primary", &other).into()),
-        Err(error) if error.is_unknown_call() => Ok(false),
         Err(error) => Err(error.into()),
     }
 }

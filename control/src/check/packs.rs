@@ -11,6 +11,7 @@ use farshore_macros::boxed;
 use farshore_types::pack::{PackPage, PackTotals, SparsePack};
 use farshore_types::{SliceId, counted};
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin_client::unexpected;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -189,8 +190,8 @@ async fn survey(part: &Deployment) -> Result<Survey, Error> {
 }
 
 async fn page(part: &Deployment, after: Option<SliceId>) -> Result<PackPage, Error> {
-    Ok(match call_primary_extended(part, &ExtendedCall::Packs { after }).await? {
-        Some(ExtendedAnswer::Packs(page)) => page,
-        _ => PackPage::default(),
-    })
+    match call_primary_extended(part, &ExtendedCall::Packs { after }).await? {
+        ExtendedAnswer::Packs(page) => Ok(page),
+        other => Err(unexpected("the primary", &other).into()),
+    }
 }

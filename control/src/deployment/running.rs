@@ -137,16 +137,12 @@ pub async fn call_primary(deployment: &Deployment, call: &AdminCall) -> Result<A
         .await?)
 }
 
-/// As [`call_primary`]. `None` if the primary is of a release that does not know the call.
+/// As [`call_primary`].
 #[boxed]
-pub(crate) async fn call_primary_extended(deployment: &Deployment, call: &ExtendedCall) -> Result<Option<ExtendedAnswer>, Error> {
+pub(crate) async fn call_primary_extended(deployment: &Deployment, call: &ExtendedCall) -> Result<ExtendedAnswer, Error> {
     let client = deployment.admin(CALL_DEADLINE)?;
-    let ask = || async {
-        match client.call_leader_extended(&member_addresses(primary(&client, &deployment.topology).await?), call).await {
-            Err(error) if error.is_unknown_call() => Ok(None),
-            answer => answer.map(Some),
-        }
-    };
+    let ask =
+        || async { client.call_leader_extended(&member_addresses(primary(&client, &deployment.topology).await?), call).await };
     Ok(wait_for_primary(&deployment.context, deployment.zone()).retry(ask).await?)
 }
 

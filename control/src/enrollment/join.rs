@@ -189,7 +189,7 @@ impl Invitation {
         let keys = bucket.and_then(|it| it.keys.as_ref()).filter(|_| before.region(&self.region).is_none());
         let file = before.base_dir().join(format!("{}{}", self.region, declaration::KEYS_SUFFIX));
         keys.map(|keys| tls::write(&file, keys).and_then(|()| key_copies::remember(&deployment.dir, &file))).transpose()?;
-        let change = Change::plan(deployment, ApplyOptions::default(), None).await.map_err(|error| match keys {
+        let change = Change::plan(deployment, ApplyOptions::default()).await.map_err(|error| match keys {
             Some(_) if std::fs::remove_file(&file).is_ok() => Error {
                 fix: format!(
                     "{}\nthe invitation has brought the bucket and its credentials: for others, make a new one",

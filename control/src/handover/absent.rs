@@ -1,7 +1,7 @@
 //! Lists the files whose blocks a region's bucket lacks. Such a block is absent if no bucket that answers has it (law 22).
 
 use super::bounded;
-use super::clusters::{Clusters, NEEDED, step};
+use super::clusters::{Clusters, NEEDED};
 use crate::Deployment;
 use crate::buckets::Buckets;
 use crate::text::{bytes, known};
@@ -9,9 +9,9 @@ use farshore_macros::boxed;
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{BlockKey, Epoch, LogIndex, VolumeRecord, counted, name};
-use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
-use farshore_wire::handover::{HandoverCall, LackingBlock, LackingCursor};
+use farshore_wire::handover::{LackingBlock, LackingCursor};
 use futures::stream::{self, StreamExt};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,13 +147,6 @@ async fn lacking_page(
             Ok((blocks, next))
         }
         Ok(other) => Err(unexpected(&region.name, &other)),
-        // The nodes are of a release without packs, so one answer takes all files of a block.
-        Err(error) if error.is_unknown_call() => {
-            match clusters.ask_with_retry(region, &step(HandoverCall::Lacking { from }), NEEDED).await? {
-                AdminAnswer::Lacking { blocks, next } => Ok((blocks, next)),
-                other => Err(unexpected(&region.name, &other)),
-            }
-        }
         Err(error) => Err(error),
     }
 }

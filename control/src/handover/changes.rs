@@ -56,7 +56,7 @@ pub fn table(heading: &str, changes: &[Change], all: &str) -> String {
     }
     let row = |change: &Change| vec![change.time.clone(), change.action.clone(), printable(&change.detail)];
     let repeated = [
-        ("token revoke", "from version 2 on, a volume repeats revocations by itself; `farshore token list` shows the result\n"),
+        ("token revoke", "the volume repeats revocations by itself; `farshore token list` shows the result\n"),
         (
             KEY_ROTATE,
             "from version 3 on, the new primary keeps the rotations that it had got; `farshore key list` shows the result\n",

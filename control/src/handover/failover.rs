@@ -180,16 +180,8 @@ async fn promote(clusters: &Clusters, target: &RegionSpec, order: Order, force: 
         let what = format!("it is not known whether {} is the primary: {why}", target.name);
         Error::unavailable(what, "see `farshore status`, and repeat the command")
     };
-    let ask = || async {
-        if force {
-            match clusters.ask(target, &step(HandoverCall::ForcePromote(order))).await {
-                // A node that lacks this call does not compare itself with other clusters either.
-                Err(error) if error.is_unknown_call() => {}
-                answer => return answer,
-            }
-        }
-        clusters.ask(target, &step(HandoverCall::Promote(order))).await
-    };
+    let call = step(if force { HandoverCall::ForcePromote(order) } else { HandoverCall::Promote(order) });
+    let ask = || clusters.ask(target, &call);
     let wait = clusters.deployment.context.wait_for_answer(format!("the cluster of {}", target.name), PROMOTION_MAX);
     let answer = wait.retry(ask).await;
     answer.map_err(|error| if error.is_transient() { unknown(&error.to_string()) } else { error.into() })?;

@@ -2,7 +2,6 @@
 
 use super::clusters::Clusters;
 use super::copier::Copier;
-use crate::deployment::running::call_primary_extended;
 use crate::observe::Observer;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -31,7 +30,11 @@ impl Deployment {
         let observer = clusters.deployment.observer(None)?.for_any_token();
         // A primary that does not answer is the wait's business.
         if clusters.deployment.is_operator(None).await.is_ok_and(|is_operator| !is_operator)
-            && call_primary_extended(&clusters.deployment, &ExtendedCall::Watermarks).await?.is_none()
+            && let Ok(primary) = observer.primary().await
+            && observer
+                .ask_extended_in(ZoneId::FIRST, primary, &ExtendedCall::Watermarks)
+                .await
+                .is_err_and(|error| error.is_unknown_call())
         {
             let what = format!("the nodes of {} tell only operators whether the mirrors have its changes", clusters.volume);
             return Err(Error::failed(what, "upgrade the nodes, or use an operator's token"));

@@ -9,6 +9,7 @@ use farshore_macros::boxed;
 use farshore_types::trash::{RemovedLink, TrashCursor, TrashEntry, TrashPage};
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin_client::unexpected;
 
 pub(crate) struct TrashReader {
     has_zones: bool,
@@ -28,14 +29,16 @@ impl TrashReader {
         Ok(page)
     }
 
-    /// A page of the removed links, and where the next one begins. An earlier release has none.
+    /// A page of the removed links, and where the next one begins.
     pub async fn links(
         &mut self,
         zone: &Deployment,
         from: TrashCursor,
     ) -> Result<(Vec<RemovedLink>, Option<TrashCursor>), Error> {
         let answer = call_primary_extended(zone, &ExtendedCall::RemovedLinks { from }).await?;
-        let Some(ExtendedAnswer::RemovedLinks { mut links, next }) = answer else { return Ok((vec![], None)) };
+        let ExtendedAnswer::RemovedLinks { mut links, next } = answer else {
+            return Err(unexpected("the primary", &answer).into());
+        };
         for link in &mut links {
             self.complete(zone.zone(), &mut link.entry).await?;
         }

@@ -15,7 +15,7 @@ pub(super) async fn await_room(zones: &[Deployment]) -> Result<(), Error> {
     let why = "the cluster frees the files when it knows that nobody holds them open";
     for zone in zones {
         let (mut from, mut last, mut advanced) = (Ino(0), None, Instant::now());
-        while let Some(ExtendedAnswer::Unpurged { next: Some(next), through }) =
+        while let ExtendedAnswer::Unpurged { next: Some(next), through } =
             call_primary_extended(zone, &ExtendedCall::Unpurged { from, through: last }).await?
         {
             if next != from {

@@ -131,9 +131,9 @@ impl Deployment {
             return Box::pin(declared.create_volume(&new.name, new.preflight)).await;
         }
         let options = ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() };
-        let change = Change::plan(declared.clone(), options, None).await?;
+        let change = Change::plan(declared.clone(), options).await?;
         let is_asked_for = |step: &Step| *step == Step::RestartConsole || *step == Step::AddVolume { volume: new.name.clone() };
-        if let Some(other) = change.difference.other_change(is_asked_for) {
+        if let Some(other) = change.difference.other_change(is_asked_for, None) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
         }

@@ -8,12 +8,10 @@ use crate::observe::member_addresses;
 use crate::plan::Step;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
+use farshore_types::counted;
 use farshore_types::topology::{RegionSpec, Topology};
-use farshore_types::zone::{ZONES_SINCE, ZoneId};
-use farshore_types::{Features, counted};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall};
-use farshore_wire::admin_client::unexpected;
-use farshore_wire::view::SessionView;
+use farshore_types::zone::ZoneId;
+use farshore_wire::admin::ExtendedCall;
 use serde::Serialize;
 use std::fmt;
 
@@ -24,8 +22,6 @@ pub struct ZonesChange {
     pub volume: String,
     pub from: u16,
     pub to: u16,
-    /// The sessions that are not known to work with several zones. They lose what they have not committed.
-    pub shut_out: Vec<SessionView>,
     /// The number of zones in the topology that was applied last. It is above `from` if a failover has taken zones away.
     #[serde(skip)]
     applied: u16,
@@ -53,16 +49,11 @@ impl ZonesChange {
         if from == to {
             return Ok(None);
         }
-        let view = running.status().await?.volume.filter(|view| view.machine >= ZONES_SINCE);
-        let is_required = view.ok_or_else(|| needs_upgrade(&volume))?.required_features.contains(&Features::ZONES.to_string());
-        let mut change = ZonesChange { volume, from, to, shut_out: vec![], applied };
+        let change = ZonesChange { volume, from, to, applied };
         // A refusal after the groups are formed would leave the change unfinished.
         if !change.is_repetition() {
             let nodes = member_addresses(running.primary_region());
             patiently(&part.context, || running.client.call_leader_extended(&nodes, &ExtendedCall::ZonesCheck)).await?;
-        }
-        if !is_required {
-            change.list_clients(part, running).await?;
         }
         Ok(Some(change))
     }
@@ -70,29 +61,6 @@ impl ZonesChange {
     /// Whether it only brings back what a failover has taken away. That needs no answer from the lost region.
     pub(crate) fn is_repetition(&self) -> bool {
         self.applied == self.to
-    }
-
-    async fn list_clients(&mut self, part: &Deployment, running: &Running) -> Result<(), Error> {
-        for region in running.topology.clusters() {
-            if part.topology.clusters().all(|stays| stays.name != region.name) || !running.record.is_founded(&region.name) {
-                continue;
-            }
-            match running.client.call_leader(&member_addresses(region), &AdminCall::Sessions).await {
-                Ok((_, AdminAnswer::Sessions { sessions })) => self.shut_out.extend(sessions),
-                Ok((address, other)) => return Err(unexpected(&address, &other).into()),
-                Err(_) if self.is_repetition() => {}
-                Err(error) => {
-                    let what = format!("a new zone needs all clusters, and {} does not answer: {error}", region.name);
-                    return Err(Error::unavailable(what, "bring it back or remove it first; see `farshore status`"));
-                }
-            }
-        }
-        self.shut_out.retain(|session| !session.features.contains(&Features::ZONES.to_string()));
-        Ok(())
-    }
-
-    pub(crate) fn check_nobody_is_shut_out(&self) -> Result<(), Error> {
-        crate::upgrade::check_nobody_is_shut_out(&self.volume, Features::ZONES, "use several zones", &self.shut_out)
     }
 
     /// Refuses while a node is silent. Groups that are half formed would keep other changes waiting.
@@ -137,13 +105,7 @@ impl Running {
 
 /// Lets the primary add zones whose groups are formed, until the volume has so many.
 pub(crate) async fn add(part: &Deployment, count: u16) -> Result<(), Error> {
-    let volume = &part.volume(None)?.name;
-    call_primary_extended(part, &ExtendedCall::ZonesAdd { count }).await?.map(drop).ok_or_else(|| needs_upgrade(volume))
-}
-
-fn needs_upgrade(volume: &str) -> Error {
-    let what = format!("{volume} must be at version {ZONES_SINCE} for several zones");
-    Error::refused(what, format!("run `farshore upgrade {volume}` first"))
+    call_primary_extended(part, &ExtendedCall::ZonesAdd { count }).await.map(drop)
 }
 
 /// Refuses to take away one of the first `count` zones, and to give it another set of nodes.
@@ -171,8 +133,8 @@ fn check_kept(before: &Topology, declared: &Topology, volume: &str, count: u16) 
 }
 
 impl Deployment {
-    /// Checks that a volume can get `to` zones in all, or else one more than it has, and finds out whom that would shut out. Returns `None`
-    /// if it has so many. Changes nothing.
+    /// Checks that a volume can get `to` zones in all, or else one more than it has. Returns `None` if it has so many.
+    /// Changes nothing.
     #[boxed]
     pub async fn plan_zones(&self, volume: Option<&str>, to: Option<u16>) -> Result<Option<ZonesChange>, Error> {
         let (before, volume) = (self.adopted().await?, &self.volume(volume)?.name);
@@ -189,18 +151,16 @@ impl Deployment {
     }
 
     /// Writes the planned number to the file from which [`crate::Location::declared`] has read the topology, and carries that out as by
-    /// [`Deployment::apply`]. It shuts out the clients that the plan lists, and no others.
+    /// [`Deployment::apply`].
     #[boxed]
     pub async fn add_zones(&self, plan: &ZonesChange) -> Result<Applied, Error> {
-        // The time that the operator took to confirm does not count against the timeout.
-        self.context.next_step();
         let declared = self.adopted().await?.with_zones(&plan.volume, plan.to)?;
         let (text, options) = (
             declared.topology.text.clone(),
             ApplyOptions { preflight: crate::doctor::Preflight::Skip, ..ApplyOptions::default() },
         );
-        let change = Change::plan(declared, options, Some(plan)).await?;
-        if let Some(other) = change.difference.other_change(|step| *step == Step::RestartConsole) {
+        let change = Change::plan(declared, options).await?;
+        if let Some(other) = change.difference.other_change(|step| *step == Step::RestartConsole, Some(&plan.volume)) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
         }

@@ -19,7 +19,7 @@ impl Deployment {
     pub async fn closed_cut(&self) -> Result<(Cut, u16), Error> {
         let (wait, mut needed) = (self.context.wait_for_answer("all zones to close a cut", CLOSED_WITHIN), None);
         loop {
-            let Some(ExtendedAnswer::Zone(view)) = call_primary_extended(self, &ExtendedCall::Zone).await? else {
+            let ExtendedAnswer::Zone(view) = call_primary_extended(self, &ExtendedCall::Zone).await? else {
                 return Err(wrong_answer(ZoneId::FIRST));
             };
             // A failover may take the index back.

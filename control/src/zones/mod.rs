@@ -145,12 +145,11 @@ impl Deployment {
     }
 }
 
-/// The client's zone, as its leader in a region sees it. A node of an earlier release has one zone.
+/// The client's zone, as its leader in a region sees it.
 async fn view_in(client: &AdminClient, region: &RegionSpec) -> Result<ZoneView, AdminError> {
     match client.call_leader_extended(&member_addresses(region), &ExtendedCall::Zone).await {
         Ok(ExtendedAnswer::Zone(view)) => Ok(*view),
         Ok(other) => Err(unexpected(&region.name, &other)),
-        Err(error) if error.is_unknown_call() => Ok(ZoneView { count: 1, ..ZoneView::default() }),
         Err(error) => Err(error),
     }
 }

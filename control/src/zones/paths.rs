@@ -70,8 +70,7 @@ impl AskZone for Primary<'_> {
             if self.0.len() == 1 && matches!(call, ExtendedCall::Paths { .. } | ExtendedCall::PathsBeforeRemoval { .. }) {
                 return Ok(ExtendedAnswer::Paths { paths: vec![] });
             }
-            let answer = call_primary_extended(numbered(self.0, zone)?, &call).await?;
-            answer.ok_or_else(|| Error::failed(format!("the leader of zone {zone} does not know zones"), "upgrade its node"))
+            call_primary_extended(numbered(self.0, zone)?, &call).await
         })
     }
 }

@@ -49,7 +49,7 @@ impl Draft {
         Ok(Draft { opened: Opened { volume: volume.clone(), handle }, created, aside: None, failovers, actor })
     }
 
-    /// A draft with a temporary name, which a volume of version 1 can have too. It is published in place of [`Expected::Anything`].
+    /// A draft with a temporary name. It is published in place of [`Expected::Anything`].
     #[boxed]
     pub async fn create_named(
         volume: &Arc<Volume>,

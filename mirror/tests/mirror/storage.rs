@@ -33,6 +33,7 @@ async fn law_5_a_handshake_that_cannot_read_the_state_stops_the_node_and_hides_t
         header: Some(farshore_wire::header(VOLUME, 0)),
         session: vec![7; 16].into(),
         info: farshore_wire::encode(&info),
+        machine: farshore_types::MACHINE_VERSION,
         ..Default::default()
     };
     let (frames, input) = mpsc::channel(1);

@@ -1,7 +1,7 @@
 //! Answers the calls about compression and about the keyring of an encrypted volume.
 
 use super::{Admin, Failure, accepted};
-use farshore_types::{CODECS_SINCE, Compression, Control, Keyring, MAX_KEYS, Setting, SharedBody};
+use farshore_types::{Compression, Control, Keyring, MAX_KEYS, Setting, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 
 impl Admin {
@@ -9,17 +9,7 @@ impl Admin {
         if self.volume()?.compression == compression {
             return Ok(AdminAnswer::Done);
         }
-        self.check_codecs()?;
         accepted(self.shared_log.propose(SharedBody::Control(Control::Compression(compression))).await?)
-    }
-
-    pub(super) fn check_codecs(&self) -> Result<(), Failure> {
-        match self.state.header()?.version {
-            CODECS_SINCE.. => Ok(()),
-            version => Err(Failure::Message(format!(
-                "compression and encryption need version {CODECS_SINCE}, and the volume has {version}; run `farshore upgrade` first"
-            ))),
-        }
     }
 
     pub(super) fn keyring(&self) -> Result<Option<Keyring>, Failure> {

@@ -2,7 +2,6 @@
 
 use super::{Admin, Failure, accepted};
 use crate::replicate::handover::lacking;
-use farshore_types::pack::PACKS_SINCE;
 use farshore_types::zone::{MoveChange, MoveEnd};
 use farshore_types::{Control, Grant, Setting, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
@@ -34,7 +33,7 @@ impl Admin {
             ExtendedCall::Withheld => Ok(ExtendedAnswer::Withheld { snapshots: self.state.read(farshore_meta::withheld)? }),
             ExtendedCall::Lacking { blocks, found, after } => Ok(lacking::again(self, &blocks, &found, after).await?),
             ExtendedCall::LackingPage { from } => {
-                let lacking::Page { blocks, undescribed, next } = self.lacking(from, lacking::OWNERS_PAGE)?;
+                let lacking::Page { blocks, undescribed, next } = self.lacking(from)?;
                 Ok(ExtendedAnswer::LackingPage { blocks, undescribed, next })
             }
             ExtendedCall::Packing { set } => self.packing(set).await,
@@ -79,11 +78,11 @@ impl Admin {
         }
     }
 
-    pub(super) fn lacking(&self, from: Option<LackingCursor>, owners_max: usize) -> Result<lacking::Page, Failure> {
+    fn lacking(&self, from: Option<LackingCursor>) -> Result<lacking::Page, Failure> {
         if self.state.read(farshore_syncer::history)?.pending {
             return Err(Failure::NotYet(format!("{} is still listing the blocks that it may lack", self.config.region)));
         }
-        Ok(self.state.read(|kv| lacking::page(kv, from, owners_max))?)
+        Ok(self.state.read(|kv| lacking::page(kv, from))?)
     }
 
     async fn packing(&self, set: Option<bool>) -> Result<ExtendedAnswer, Failure> {
@@ -91,12 +90,6 @@ impl Admin {
         let Some(packing) = set.filter(|packing| *packing != present) else {
             return Ok(ExtendedAnswer::Packing { packing: present });
         };
-        let version = self.state.header()?.version;
-        if version < PACKS_SINCE {
-            let message =
-                format!("packing needs version {PACKS_SINCE}, and the volume has {version}; run `farshore upgrade` first");
-            return Err(Failure::Message(message));
-        }
         accepted(self.shared_log.propose(SharedBody::Control(Control::Set(Setting::Packing(packing)))).await?)?;
         Ok(ExtendedAnswer::Packing { packing })
     }

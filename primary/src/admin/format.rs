@@ -22,9 +22,6 @@ impl Admin {
         }
         self.begin_at_newest_version().await?;
         self.check_trash_days(volume.trash_days)?;
-        if volume.encrypted || volume.compression != farshore_types::Compression::None {
-            self.check_codecs()?;
-        }
         if let Some(keyring) = keyring {
             accepted(self.shared_log.propose(SharedBody::Control(Control::Set(Setting::Keyring(keyring)))).await?)?;
         }

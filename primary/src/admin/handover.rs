@@ -5,12 +5,11 @@ use super::{Admin, Failure, accepted};
 use crate::consensus::proposal::Proposal;
 use crate::replicate::handover::losses::{self, Recorder};
 use crate::replicate::handover::steps::{self, Promotion};
-use crate::replicate::handover::{self, FailoverRequest, LEASE_US, history, lacking, notices};
+use crate::replicate::handover::{self, FailoverRequest, LEASE_US, history, notices};
 use crate::replicate::observe::SILENT_US;
 use farshore_types::loss::LossRecord;
 use farshore_types::{
-    ClusterId, Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SET_TIME_SINCE, SharedBody, SharedEntry, VolumeRecord,
-    is_far_ahead, rfc3339,
+    ClusterId, Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord,
 };
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::handover::{At, Failover, HandoverCall, KEEPS_ALL, LeaderStanding, Preview, Standing};
@@ -44,9 +43,8 @@ impl Admin {
                 ))
             }
             HandoverCall::Rejoin => self.rejoin().await,
-            HandoverCall::Losses { from, machine } => {
+            HandoverCall::Losses { from, .. } => {
                 let (records, next) = self.state.read(|kv| losses::page(kv, &from))?;
-                let records = records.into_iter().filter_map(|record| record.downgrade(machine)).collect();
                 Ok(AdminAnswer::Losses { records, next })
             }
             HandoverCall::LastSequences => {
@@ -54,10 +52,6 @@ impl Admin {
             }
             HandoverCall::Writers => Ok(AdminAnswer::Status(self.writers()?)),
             HandoverCall::Dismiss { epoch } => self.propose_in(epoch, Control::DismissLosses).await,
-            HandoverCall::Lacking { from } => {
-                let lacking::Page { blocks, next, .. } = self.lacking(from, usize::MAX)?;
-                Ok(AdminAnswer::Lacking { blocks, next })
-            }
             HandoverCall::Lease { failovers } => {
                 let here = self.standing()?;
                 if !here.promised.allows(failovers) || here.newest.rank().failovers > failovers {
@@ -138,13 +132,8 @@ impl Admin {
         let jump = self.observations.clock().watch.told(self.host.boot_us());
         let mut notices = Vec::from_iter(jump.map(|jump| format!("the clock of {} {jump}", self.config.name)));
         let Some(volume) = volume.filter(|_| self.consensus.is_leader()) else { return Ok(notices) };
-        let (here, header) = (self.standing()?, self.state.header()?);
+        let here = self.standing()?;
         notices.extend(notices::of(&here, volume, &self.observations.handover(), self.host.boot_us()));
-        if here.role == Role::Primary && header.version < SET_TIME_SINCE && is_far_ahead(header.time.0, self.host.wall_us()) {
-            let (name, time) = (&volume.name, rfc3339(header.time.0));
-            notices
-                .push(format!("a clock was ahead, and the time of {name} stands at {time}; `farshore upgrade` lets it go back"));
-        }
         let (own, history::Ownership { copy, trouble, .. }) = (&self.config.region, self.ledgers.ownership().clone());
         notices.extend(
             copy.map(|copy| format!("{own} deletes nothing while a copy of its cluster runs, led by {copy}; stop the clone")),

@@ -5,7 +5,7 @@ use crate::raft::types::Response;
 use crate::zones::errand::Errand;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_meta::{MAX_QUOTAS, QuotaRecord};
-use farshore_types::quota::{QUOTAS_SINCE, QuotaChange, QuotaTarget};
+use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::{Control, ErrorKind, Ino, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 use farshore_wire::quota::{QuotaList, QuotaView};
@@ -26,11 +26,6 @@ impl Admin {
     }
 
     pub(super) async fn change_quota(&self, change: QuotaChange) -> Result<AdminAnswer, Failure> {
-        let version = self.state.header()?.version;
-        if version < QUOTAS_SINCE {
-            let what = format!("quotas need version {QUOTAS_SINCE}, and the volume is at version {version}");
-            return Err(Failure::Message(format!("{what}; raise it with `farshore upgrade`")));
-        }
         self.check_first_zone()?;
         let response = self.shared_log.propose(SharedBody::Control(Control::Quota(change))).await?;
         let has_failed = |kind| matches!(&response, Response::Shared { outcomes, .. } if outcomes[..] == [Err(kind)]);

@@ -4,7 +4,7 @@ use super::{Admin, Failure, accepted};
 use crate::machine::local;
 use crate::serve::ingress::{Client, refused};
 use farshore_meta::SessionRecord;
-use farshore_types::{Capabilities, Control, Role, SessionId, SessionInfo, SharedBody, VolumeRecord};
+use farshore_types::{Control, MACHINE_VERSION, Role, SessionId, SessionInfo, SharedBody, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::usage::{Activity, SessionCount};
 use farshore_wire::v1::{self, hello::Kind, refused::Kind as Why, server_frame::Frame};
@@ -24,10 +24,9 @@ fn word(kind: Kind) -> &'static str {
     }
 }
 
-fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String, can: Option<Capabilities>) -> SessionView {
+fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String, machine: Option<u32>) -> SessionView {
     let [host, mount, options] =
         [info.host, info.mount, info.options].map(|text| text[..text.floor_char_boundary(TEXT_BYTES)].to_owned());
-    let (machine, features) = (can.map(|can| can.version), can.map(|can| can.features.names()).unwrap_or_default());
     SessionView {
         id: id.to_string(),
         host,
@@ -36,7 +35,6 @@ fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String, can: 
         options,
         kind: word(kind).to_owned(),
         machine,
-        features,
         ..SessionView::default()
     }
 }
@@ -44,7 +42,7 @@ fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String, can: 
 /// A writer as the shared state knows it.
 pub(super) fn recorded(volume: &VolumeRecord, SessionRecord { id, info, capabilities, .. }: SessionRecord) -> SessionView {
     let region = info.bucket.and_then(|bucket| volume.region_by_id(bucket.region)).map(|region| region.name.clone());
-    described(id, Kind::Writer, info, region.unwrap_or_default(), capabilities)
+    described(id, Kind::Writer, info, region.unwrap_or_default(), capabilities.map(|client| client.version))
 }
 
 impl Admin {
@@ -60,7 +58,7 @@ impl Admin {
             pid,
             seen_seconds_ago: Some(self.seconds_since(client.heard_us)),
             activity: Some(Activity { fetched_bytes_per_second: reports.fetch_rate_of(id), ..client.activity }),
-            ..described(id, client.kind, client.info.clone(), client.region.clone(), Some(client.capabilities))
+            ..described(id, client.kind, client.info.clone(), client.region.clone(), Some(client.machine))
         }
     }
 
@@ -69,7 +67,7 @@ impl Admin {
         let mut counts: BTreeMap<_, u64> = BTreeMap::new();
         self.registry.each(|id, client| {
             *counts.entry((word(client.kind), client.program.0.clone())).or_default() += 1;
-            if client.capabilities.is_old() && status.old_clients.len() < SESSIONS_SHOWN {
+            if client.machine < MACHINE_VERSION && status.old_clients.len() < SESSIONS_SHOWN {
                 status.old_clients.push(self.connected(id, client));
             }
             if status.sessions.len() < SESSIONS_SHOWN {

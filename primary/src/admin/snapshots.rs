@@ -2,7 +2,7 @@
 
 use super::{Admin, Failure, accepted};
 use crate::consensus::raft::types::Response;
-use farshore_types::snapshot::{MAX_SCHEDULES, MAX_SNAPSHOTS, SNAPSHOTS_SINCE, SnapshotChange};
+use farshore_types::snapshot::{MAX_SCHEDULES, MAX_SNAPSHOTS, SnapshotChange};
 use farshore_types::{Control, ErrorKind, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 
@@ -12,9 +12,6 @@ impl Admin {
     }
 
     pub(super) async fn change_snapshots(&self, change: SnapshotChange) -> Result<AdminAnswer, Failure> {
-        if self.state.header()?.version < SNAPSHOTS_SINCE {
-            return Err(Failure::Message("snapshots need a volume of version 2; raise it with `farshore upgrade`".to_owned()));
-        }
         self.check_first_zone()?;
         if matches!(change, SnapshotChange::Create { .. }) {
             self.check_all_zones_answer()?;

@@ -4,7 +4,7 @@ use super::{Admin, Failure, accepted};
 use crate::serve::orphans::{AwaitedMirrors, Verdict};
 use crate::zones::errand::Errand;
 use farshore_meta::TrashWithin;
-use farshore_types::trash::{EVICTIONS_SINCE, MAX_TRASH_DAYS, TRASH_SINCE, TrashCursor};
+use farshore_types::trash::{MAX_TRASH_DAYS, TrashCursor};
 use farshore_types::{Control, Ino, LogIndex, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
 
@@ -25,10 +25,6 @@ impl Admin {
     }
 
     pub(super) async fn empty_trash(&self) -> Result<AdminAnswer, Failure> {
-        // An older volume has nothing in a trash.
-        if self.state.header()?.version < TRASH_SINCE {
-            return Ok(AdminAnswer::Done);
-        }
         accepted(self.shared_log.propose(SharedBody::Control(Control::EmptyTrash)).await?)
     }
 
@@ -39,10 +35,6 @@ impl Admin {
 
     /// Evicts what a page of the trash has from below `root`.
     pub(super) async fn evict_trash(&self, from: TrashCursor, crossings: u32, root: Ino) -> Result<ExtendedAnswer, Failure> {
-        if self.state.header()?.version < EVICTIONS_SINCE {
-            let what = format!("a token for a directory can empty its trash from version {EVICTIONS_SINCE} of the volume on");
-            return Err(Failure::Message(format!("{what}; an operator raises it with `farshore upgrade`")));
-        }
         let TrashWithin { mut entries, mut bytes, undecided, next } =
             self.state.read(|kv| farshore_meta::trash_within(kv, from, root))?;
         let mut left = None;
@@ -85,15 +77,9 @@ impl Admin {
         Ok(ExtendedAnswer::Unpurged { next, through })
     }
 
-    /// Refuses a value that the volume cannot honour at its present version.
     pub(super) fn check_trash_days(&self, days: u32) -> Result<(), Failure> {
-        let version = self.state.header()?.version;
         if days > MAX_TRASH_DAYS {
             return Err(Failure::Message(format!("trash_days: at most {MAX_TRASH_DAYS}, not {days}")));
-        }
-        if days > 0 && version < TRASH_SINCE {
-            let what = format!("trash_days: a trash needs version {TRASH_SINCE}, and the volume is at version {version}");
-            return Err(Failure::Message(format!("{what}; use 0 until `farshore upgrade` has raised it")));
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
-//! Answers the calls that raise a volume's version, and that require features of its clients (law 4).
+//! Answers the calls that raise a volume's version (law 4).
 
 use super::{Admin, Failure, accepted};
 use crate::replicate::dispatch;
 use crate::replicate::observe::{MirrorStatus, SILENT_US};
-use farshore_types::{Control, Features, LocalTime, MACHINE_VERSION, Role, Setting, SharedBody};
+use farshore_types::{Control, LocalTime, MACHINE_VERSION, PREVIOUS_VERSION, Role, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 
 impl Admin {
@@ -11,7 +11,7 @@ impl Admin {
     /// this node's program.
     pub(super) async fn begin_at_newest_version(&self) -> Result<(), Failure> {
         let known = self.peers.ask_versions().await.into_iter().filter_map(|(_, version)| version);
-        let version = known.fold(self.config.machine.min(MACHINE_VERSION), u32::min);
+        let version = known.fold(self.config.machine.min(MACHINE_VERSION), u32::min).max(PREVIOUS_VERSION);
         if version > self.state.header()?.version {
             accepted(self.shared_log.propose(SharedBody::Control(Control::Version(version))).await?)?;
         }
@@ -39,26 +39,6 @@ impl Admin {
         }
         tracing::info!(version = to, "every node knows this version: the volume is raised to it");
         accepted(self.shared_log.propose(SharedBody::Control(Control::Version(to))).await?)
-    }
-
-    pub(super) async fn require_feature(&self, name: &str, required: bool) -> Result<AdminAnswer, Failure> {
-        self.check_primary()?;
-        let feature = name.parse::<Features>().map_err(|error| Failure::Message(error.to_string()))?;
-        let farshore_types::Settings { required_features: before, packing, .. } = self.state.read(farshore_meta::settings)?;
-        let after = if required { before.with(feature) } else { before.without(feature) };
-        if after == before {
-            return Ok(AdminAnswer::Done);
-        }
-        if !required && feature == Features::COMPRESSION {
-            return Err(Failure::Message(
-                "compression stays required: older workers would take its blocks for damaged".to_owned(),
-            ));
-        }
-        if packing && !after.contains(Features::SHARED_SLICES) {
-            let why = "shared-slices stays required while the volume packs small files; switch packing off first";
-            return Err(Failure::Message(why.to_owned()));
-        }
-        accepted(self.shared_log.propose(SharedBody::Control(Control::Set(Setting::RequiredFeatures(after)))).await?)
     }
 
     fn check_primary(&self) -> Result<(), Failure> {
@@ -89,8 +69,8 @@ fn obstacle(who: &str, known: Option<u32>, to: u32) -> Option<String> {
 mod tests {
     use super::*;
     use crate::fake;
-    use farshore_types::{ClusterId, Grant, LogIndex};
-    use farshore_wire::admin::{AdminCall, ExtendedCall};
+    use farshore_types::{ClusterId, LogIndex};
+    use farshore_wire::admin::AdminCall;
 
     fn mirror(machine: u32, heard_us: LocalTime, connected: bool) -> MirrorStatus {
         let (applied, floor, (lineage, figures)) = (LogIndex(0), LogIndex(0), Default::default());
@@ -103,16 +83,6 @@ mod tests {
         assert_eq!(announced(Some(&mirror(2, now - SILENT_US, true)), now), Some(2));
         for unsure in [mirror(2, now - SILENT_US - 1, true), mirror(2, now, false), mirror(0, now, true)] {
             assert_eq!(announced(Some(&unsure), now), None, "{unsure:?}");
-        }
-    }
-
-    #[tokio::test]
-    async fn clients_that_cannot_read_packs_stay_out_while_the_volume_packs() {
-        let (node, _) = fake::node(0);
-        assert_eq!(node.admin(AdminCall::Format { volume: fake::volume() }).await, AdminAnswer::Done);
-        for packing in [true, false] {
-            node.admin.answer_extended(ExtendedCall::Packing { set: Some(packing) }, Grant::ALL).await.unwrap();
-            assert_eq!(node.admin.require_feature("shared-slices", false).await.is_err(), packing);
         }
     }
 

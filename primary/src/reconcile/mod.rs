@@ -22,7 +22,8 @@ use crate::telemetry;
 use disk::{Disk, LogTask};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    ClusterId, Control, ControlTime, Features, Ino, LocalTime, LogTime, RegionId, RegionRecord, Role, SessionId, SharedBody,
+    ClusterId, Control, ControlTime, Ino, LocalTime, LogTime, PREVIOUS_VERSION, RegionId, RegionRecord, Role, SessionId,
+    SharedBody,
 };
 use farshore_wire::encode;
 use farshore_wire::parts::Part;
@@ -49,8 +50,8 @@ struct LeaderState {
     regions: BTreeMap<RegionId, plan::PlanState>,
     /// The last `Nodes` message that the clients were sent.
     announced: Option<v1::Nodes>,
-    /// The required features that the connected clients were last checked for.
-    required: Features,
+    /// The version that the connected clients were last checked for.
+    version: u32,
     /// How many jumps of this node's clock the log shows, or need not show.
     jumps: u64,
 }
@@ -141,7 +142,7 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     if memory.lead.is_none() {
         *node.observations.leads_since() = Some((tenure, now));
     }
-    let begins = || LeaderState { tenure, plan, regions: BTreeMap::new(), announced: None, required: Features::NONE, jumps };
+    let begins = || LeaderState { tenure, plan, regions: BTreeMap::new(), announced: None, version: 0, jumps };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
 }
 
@@ -157,9 +158,9 @@ fn read_clock(node: &Node) -> Result<(LogTime, u64), ProposeError> {
 async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Result<(), ProposeError> {
     finish_change(node, lead, now).await;
     announce_to_clients(node, lead)?;
-    let required = node.state.read(farshore_meta::settings)?.required_features;
-    if std::mem::replace(&mut lead.required, required) != required {
-        shut_out(node, required);
+    let version = node.state.header()?.version;
+    if std::mem::replace(&mut lead.version, version) != version {
+        shut_out(node)?;
     }
     if matches!(lead.tenure.role, Role::Retired | Role::Fenced) {
         node.registry.refuse_all(&not_leader(None));
@@ -188,6 +189,10 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
             // Clients cannot reach a node whose gate is closed, so their leases start again.
             lead.plan.reopen(node.host.boot_us());
             return Ok(());
+        }
+        // Every program that can run beside this one knows that version, so a lost node or mirror holds nothing up (law 4).
+        if version < PREVIOUS_VERSION {
+            return propose_control(node, Control::Version(PREVIOUS_VERSION)).await;
         }
         lead.plan.orphan_hint |= node.registry.take_orphan_hint();
         lead.plan.recalled.extend(node.registry.take_recalled());

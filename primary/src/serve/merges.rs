@@ -4,8 +4,7 @@
 use crate::node::Node;
 use farshore_meta::crowded_chunks;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::pack::PACKS_SINCE;
-use farshore_types::{Access, BucketId, Capabilities, CrowdedChunk, Features, Grant, Ino, SessionId};
+use farshore_types::{Access, BucketId, CrowdedChunk, Grant, Ino, SessionId};
 use farshore_wire::encode;
 use farshore_wire::v1::{self, server_frame::Frame};
 use std::collections::BTreeMap;
@@ -32,14 +31,14 @@ impl MergeLeases {
         self.0.lock().expect("no one panics while holding the leases")
     }
 
-    /// Leases the next crowded chunk to a client that writes to `bucket`, below `root`, and has the `features` to read it. Ends the
+    /// Leases the next crowded chunk to a client that writes to `bucket`, below `root`. Ends the
     /// client's previous lease, and the leases of dead clients.
     /// A chunk is merged where it was written, since its blocks are there, unless the primary has moved since.
     fn next(
         &self,
         kv: &dyn KvRead,
         session: SessionId,
-        (bucket, root, features): (BucketId, Ino, Features),
+        (bucket, root): (BucketId, Ino),
         lives: impl Fn(SessionId) -> bool,
     ) -> Result<Option<CrowdedChunk>, StorageError> {
         let mut inner = self.inner();
@@ -56,7 +55,7 @@ impl MergeLeases {
         };
         let mut found = None;
         for chunk in page.iter().filter(is_free) {
-            if farshore_meta::is_within(kv, chunk.ino, root)? && farshore_meta::can_merge(kv, chunk.ino, features)? {
+            if farshore_meta::is_within(kv, chunk.ino, root)? && farshore_meta::can_merge(kv, chunk.ino)? {
                 found = Some(*chunk);
                 break;
             }
@@ -69,21 +68,19 @@ impl MergeLeases {
 
 impl Node {
     /// Leases a chunk to a session until it asks again, or is silent for longer than a session lease. A reader gets none. Without
-    /// a chunk, a client that can repack may be sent a pack.
+    /// a chunk, the client may be sent a pack.
     pub(crate) fn next_merge(
         &self,
         kv: &dyn KvRead,
         session: SessionId,
         grant: &Grant,
-        Capabilities { version, features }: Capabilities,
     ) -> Result<Option<CrowdedChunk>, StorageError> {
         let may_merge = grant.background_jobs && grant.access == Access::ReadWrite;
         let Some(bucket) = self.registry.bucket_of(session).filter(|_| may_merge) else { return Ok(None) };
         let (now, lease) = (self.host.boot_us(), self.config.session_lease.as_micros() as u64);
         let lives = |session| self.registry.last_heard(session).is_some_and(|heard| now.saturating_sub(heard) <= lease);
-        let chunk = self.merges.next(kv, session, (bucket, grant.root, features), lives)?;
+        let chunk = self.merges.next(kv, session, (bucket, grant.root), lives)?;
         if chunk.is_none()
-            && version >= PACKS_SINCE
             && !grant.is_confined()
             && let Some(pack) = self.repacks.next(kv, now)?
         {
@@ -163,7 +160,7 @@ mod tests {
         let next = |session, region, alive: &[SessionId]| {
             let kv = store.read().expect("memory is readable");
             let chunk = leases
-                .next(&*kv, session, (bucket(region), Ino::ROOT, Features::NONE), |session| alive.contains(&session))
+                .next(&*kv, session, (bucket(region), Ino::ROOT), |session| alive.contains(&session))
                 .expect("memory does not fail");
             chunk.map(|chunk| chunk.ino.0)
         };

@@ -250,7 +250,7 @@ fn a_clone_that_is_killed_midway_leaves_no_row_and_its_job_ends() {
 }
 
 #[test]
-fn a_merged_extent_is_one_reference_that_old_clients_can_read() {
+fn a_merged_extent_is_one_reference_to_a_whole_slice() {
     let mut h = History::newest();
     let (file, id) = (h.make(Ino::ROOT, "file", NewNode::File), h.alloc(ALICE, 41));
     h.op(commit(file, (0..40).map(|n| slice(SliceId(id.0 + n), 0, 2 * n as u32, 1)).collect())).unwrap();
@@ -259,7 +259,7 @@ fn a_merged_extent_is_one_reference_that_old_clients_can_read() {
     h.op(Op::Merge(merge)).unwrap();
     let copy = clone_as(&mut h, file, "copy", root()).unwrap();
     assert_eq!((h.slices(copy, 0), h.slices(copy, 0)[0].ranges.len()), (h.slices(file, 0), 40));
-    assert!(h.attr(copy).flags.needed_features().is_empty() && h.crowded().is_empty());
+    assert!(!h.attr(copy).flags.has_any(InodeFlags::PARTIAL_SLICES) && h.crowded().is_empty());
     assert_eq!(slice_owners(&*h.store.read().unwrap(), merged).unwrap(), [(file, 0), (copy, 0)]);
 
     // Law 32: a client that reaches only the copy may read the merged slice from its sources.

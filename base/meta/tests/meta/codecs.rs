@@ -23,7 +23,7 @@ fn stored_lengths(h: &mut History<Memory>, checksums: &[u32]) -> Result<Vec<u32>
 }
 
 #[test]
-fn a_slice_has_a_stored_length_for_each_block_or_for_none_and_older_clients_are_shut_out() {
+fn a_slice_has_a_stored_length_for_each_block_or_for_none_and_the_volume_records_that() {
     assert_eq!(stored_lengths(&mut History::in_memory(), &[7, 60]), Err(ErrorKind::InvalidArgument), "version 1 has none");
     let mut h = History::newest();
     h.control(Control::Compression(Compression::Zstd)).unwrap();

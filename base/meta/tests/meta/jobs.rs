@@ -104,7 +104,7 @@ fn a_truncated_file_shows_none_of_its_old_bytes_while_the_job_runs_and_keeps_its
         [ChunkRange { position: 100, length: CHUNK - 100 }],
         "a hole hides the rest of chunk 0"
     );
-    assert!(can_merge(&*h.store.read().unwrap(), ino, Features::SUPPORTED).unwrap(), "the inode has no cut left");
+    assert!(can_merge(&*h.store.read().unwrap(), ino).unwrap(), "the inode has no cut left");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_merge_that_was_planned_before_a_truncation_brings_nothing_back() {
     let id = h.alloc(ALICE, 1);
     let planned = Op::Merge(merge(&h.crowded()[0], &h.slices(ino, 2), 0, id));
     truncate(&mut h, ino, 0);
-    assert!(h.crowded().len() == 1 && !can_merge(&*h.store.read().unwrap(), ino, Features::SUPPORTED).unwrap());
+    assert!(h.crowded().len() == 1 && !can_merge(&*h.store.read().unwrap(), ino).unwrap());
     assert_eq!(h.op(planned.clone()), Err(ErrorKind::Changed));
     while h.run_jobs().is_some() {}
     assert_eq!(h.op(planned), Err(ErrorKind::Changed));

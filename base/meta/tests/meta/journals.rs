@@ -167,7 +167,7 @@ fn an_adopted_journal_recalls_the_lease_of_its_adopter() {
 
 #[test]
 fn a_lease_stops_every_change_by_a_client_that_knows_journals() {
-    for (capabilities, waits) in [(Capabilities::CURRENT, true), (Capabilities::OLDEST, false)] {
+    for (capabilities, waits) in [(Capabilities::CURRENT, true), (Capabilities { version: 1, features: Features::NONE }, false)] {
         let (mut h, ino) = with_journal();
         h.op(step(1, new_file(Ino::ROOT, "a", ino))).unwrap();
         let (session, fields) = (SessionId([3; 16]), vec![SessionField::Capabilities(capabilities)]);

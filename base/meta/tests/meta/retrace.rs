@@ -66,7 +66,7 @@ fn law_22_a_change_of_attributes_and_a_link_are_operations_without_content() {
 }
 
 #[test]
-fn law_22_a_program_of_version_1_gets_every_operation_with_a_verb_that_it_knows() {
+fn law_22_attributes_flags_and_whiteouts_have_verbs_of_their_own() {
     let mut h = History::in_memory();
     h.control(Control::Version(MACHINE_VERSION)).unwrap();
     let file = h.make(Ino::ROOT, "f", NewNode::File);
@@ -77,15 +77,12 @@ fn law_22_a_program_of_version_1_gets_every_operation_with_a_verb_that_it_knows(
     let (mut retrace, kv) = (ReverseReplay::new(&h.header()), h.store.read().unwrap());
     let entries = h.log[after.0 as usize..].iter().rev();
     let records: Vec<_> = entries.flat_map(|entry| retrace.pass(&*kv, entry).unwrap().unwrap()).collect();
-    let seen_by = |version| {
-        let line = |record| match record {
-            LossRecord::Operation(op) => format!("{:?} {} {}", op.verb, text(&op.path), text(&op.to)),
-            _ => "other".to_owned(),
-        };
-        records.iter().rev().filter_map(|record| record.clone().downgrade(version)).map(line).collect::<Vec<_>>()
+    let line = |record: &LossRecord| match record {
+        LossRecord::Operation(op) => format!("{:?} {} {}", op.verb, text(&op.path), text(&op.to)),
+        _ => "other".to_owned(),
     };
-    assert_eq!(seen_by(MACHINE_VERSION), ["SetXattr /f user.a", "Whiteout /f /g", "SetFlags /g =i", "other"]);
-    assert_eq!(seen_by(FIRST_VERSION), ["SetAttr /f ", "Rename /f /g", "SetAttr /g "]);
+    let lines = Vec::from_iter(records.iter().rev().map(line));
+    assert_eq!(lines, ["SetXattr /f user.a", "Whiteout /f /g", "SetFlags /g =i", "other"]);
 }
 
 #[test]

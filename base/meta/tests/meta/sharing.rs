@@ -3,7 +3,7 @@
 use crate::rewind::check_rewind;
 use crate::support::*;
 use farshore_meta::kv::{Memory, Store};
-use farshore_meta::{MAX_REFERENCES, can_merge, slice_owners};
+use farshore_meta::{MAX_REFERENCES, slice_owners};
 use farshore_types::*;
 
 /// A file with one slice of 100 bytes, and an empty file.
@@ -34,22 +34,17 @@ fn law_13_a_shared_slice_is_added_once_and_dropped_with_its_last_extent() {
 }
 
 #[test]
-fn only_a_part_of_a_slice_keeps_old_clients_from_a_file_and_only_until_it_is_emptied() {
+fn only_a_part_of_a_slice_marks_a_file_and_only_until_it_is_emptied() {
     let (mut h, source, copy, id) = two_files();
-    let is_for_all = |h: &History<Memory>| {
-        let (open, old) = (Query::Open { ino: copy }, Capabilities::OLDEST);
-        let can_open = old.downgrade_answer(&open, h.query(open.clone())).is_ok();
-        assert_eq!(can_merge(&*h.store.read().unwrap(), copy, old.features).unwrap(), can_open);
-        can_open
-    };
+    let is_whole = |h: &History<Memory>| !h.attr(copy).flags.has_any(InodeFlags::PARTIAL_SLICES);
     h.op(share(source, copy, vec![shared(0, 100, id, 0)])).unwrap();
-    assert!(is_for_all(&h));
+    assert!(is_whole(&h));
     h.op(share(source, copy, vec![shared(200, 30, id, 20)])).unwrap();
-    assert!(!is_for_all(&h) && h.attr(source).flags.is_empty());
+    assert!(!is_whole(&h) && h.attr(source).flags.is_empty());
     let (view, original) = (h.slices(copy, 0).remove(1), h.slices(source, 0).remove(0));
     assert_eq!((view.offset, view.length(), view.slice, view.origin), (20, 30, original.slice, original.origin));
     h.op(Op::Truncate { ino: copy, size: 0 }).unwrap();
-    assert!(is_for_all(&h));
+    assert!(is_whole(&h));
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub enum ExtendedCall {
     /// Describes some blocks of a page of lacking ones again, for a page of their files and chunks. The caller has `found` these blocks of
     /// their sources in a bucket.
     Lacking { blocks: Vec<BlockKey>, found: Vec<BlockKey>, after: Option<(BlockKey, (Ino, u32))> },
-    /// As [`crate::handover::HandoverCall::Lacking`], but only names the blocks that have more files than one answer takes.
+    /// A page of the live blocks that this cluster's bucket may lack. It only names the blocks that have more files than one answer takes.
     LackingPage { from: Option<LackingCursor> },
     /// Says whether clients write small files into packs, after it has changed that to `set`.
     Packing { set: Option<bool> },

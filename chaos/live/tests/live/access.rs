@@ -215,7 +215,8 @@ fn a_revoked_token_cannot_fill_a_node(world: &World, address: &str) {
         let mut call = serde_json::to_vec(&AdminCall::Health).unwrap();
         call.resize(bytes, b' ');
         let header = Some(v1::Header { token: identity.token(), ..farshore_wire::header("demo", 0) });
-        let request = dial::request(identity, v1::AdminRequest { header, call: call.into() });
+        let mut request = dial::request(identity, v1::AdminRequest { header, call: call.into() });
+        request.metadata_mut().insert(farshore_wire::admin_client::KNOWS_ZONES, "1".parse().unwrap());
         let asked = async { Dialer::of_operator(identity.clone(), SOON).admin(address).unwrap().call(request).await };
         tokio::runtime::Runtime::new().unwrap().block_on(asked).is_ok()
     };

@@ -8,7 +8,7 @@ use crate::handovers::wait_follows;
 use crate::keeping::{Beside, now};
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Caller, Mount, MountSpec, World, blocks, fuse, process, tree, wait_for};
+use farshore_live::{Mount, MountSpec, World, blocks, fuse, process, tree, wait_for};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
@@ -83,16 +83,11 @@ fn dead_bytes(world: &World) -> u64 {
 }
 
 #[test]
-fn the_setting_lists_the_clients_that_cannot_read_packs_before_it_is_switched_on() {
-    let world = World::start_with(LARGE_BLOCKS, "# here\n[clients]\nsession_lease = \"10m\"\n");
+fn the_setting_is_changed_by_the_topology_or_else_by_the_command() {
+    let world = World::start_with(LARGE_BLOCKS, "# here\n");
     let mut outputs = Outputs::default();
-    let _old = Caller::open(&world, PRIMARY, [1; 16]);
-    assert_refused(&world, "config --packing on", "cannot read packs");
     world.edit_topology(|text| text.replace("# here\n", PACKING));
     assert!(world.operate(PRIMARY, "plan").done().text().contains("1. switch packing on"));
-    assert_eq!(run(&world, "plan")["packing"][0]["shut_out"].as_array().map(Vec::len), Some(1));
-    assert_refused(&world, "apply", "cannot read packs");
-    run(&world, "upgrade --require shared-slices --yes");
     assert_refused(&world, "format more --primary us-east", "switch packing on");
     assert_eq!(run(&world, "config")["packing"], false);
 

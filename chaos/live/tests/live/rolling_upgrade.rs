@@ -1,14 +1,14 @@
-//! A deployment that an earlier release has made is upgraded node by node, while the clients of that release go on.
+//! A deployment that the previous release has made is upgraded node by node, while the clients of that release go on.
 
 mod servers;
 mod zones;
 
 use crate::hosts::{HOSTS, buckets, json, readme, wait_back, wait_complete};
 use farshore_live::hosts::Hosts;
-use farshore_live::load::{Load, write_durably};
+use farshore_live::load::Load;
 use farshore_live::world::SOON;
 use farshore_live::{LineSpec, binary, fuse, sample, wait_for};
-use farshore_types::MACHINE_VERSION;
+use farshore_types::{MACHINE_VERSION, PREVIOUS_VERSION};
 use serde_json::Value;
 use servers::Servers;
 use std::collections::BTreeSet;
@@ -26,86 +26,28 @@ const CHUNK: u64 = 64 << 20;
 struct Deployment {
     hosts: Hosts,
     old_program: PathBuf,
-    /// The version of the old program's volumes.
-    old_version: u32,
     old_mount: PathBuf,
     load: Load,
-}
-
-#[test]
-#[ignore = "needs the program of 5e5fe75: run `./verify --all upgrade`"]
-fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clients() {
-    fuse::require_fuse();
-    let deployment = Deployment::found("5e5fe75", 1);
-    let Deployment { hosts, old_program, old_mount, .. } = &deployment;
-    let watchdog = watch(old_mount);
-    sample::write_tree(&old_mount.join("trees/before"));
-    let before = sample::list(&old_mount.join("trees"));
-    write_large(&old_mount.join("large-before"));
-
-    hosts.install("office", binary::farshore());
-    PRIMARY_NODES.iter().for_each(|node| deployment.restart(node, binary::farshore()));
-    // The way back is open. The old program must read all that the new one has stored meanwhile.
-    sample::write_tree(&old_mount.join("trees/meanwhile"));
-    deployment.restart("va1", old_program);
-    deployment.assert_not_raised(&["va1", "eu1", "eu2", "eu3"]);
-    deployment.restart("va1", binary::farshore());
-    deployment.assert_not_raised(&MIRROR_NODES);
-    MIRROR_NODES.iter().for_each(|node| deployment.restart(node, binary::farshore()));
-
-    deployment.raise();
-    deployment.old_clients_go_on();
-    deployment.old_program_refuses_to_be_a_node();
-
-    let Deployment { hosts, old_mount, load, .. } = deployment;
-    let written = load.finish();
-    let trees = sample::list(&old_mount.join("trees"));
-    assert_eq!(before.lines().find(|line| !trees.contains(line)), None, "the first tree has changed");
-    assert_in_both_regions(&hosts, |new_mount| {
-        written.assert_in(new_mount);
-        assert_shortened(&new_mount.join("large-before"));
-        assert!(!new_mount.join("large-after").exists());
-        assert_eq!(sample::differences(&trees, &sample::list(&new_mount.join("trees")), &[]), [""; 0]);
-    });
-    a_required_feature_shuts_old_clients_out(&hosts, &old_mount);
-    assert!(!watchdog.has_fired());
-}
-
-#[test]
-#[ignore = "needs the program of e34e12a9: run `./verify --all upgrade`"]
-fn law_26_a_deployment_of_e34e12a9_is_upgraded_under_load_and_keeps_its_mounts_gateway_and_cache_members() {
-    fuse::require_fuse();
-    let deployment = Deployment::found("e34e12a9", 2);
-    let watchdog = watch(&deployment.old_mount);
-    let (servers, before) = deployment.fill();
-    deployment.new_commands_do_without_the_calls_for_packs();
-    deployment.upgrade(&servers, || ());
-    assert_nothing_is_lost(deployment, servers, &before, Deployment::becomes_zone_0);
-    assert!(!watchdog.has_fired());
 }
 
 #[test]
 #[ignore = "needs the program of 2bf94daa: run `./verify --all upgrade`"]
 fn law_26_a_deployment_of_2bf94daa_is_upgraded_under_load_with_packs_and_while_a_tree_moves_between_zones() {
     fuse::require_fuse();
-    let deployment = Deployment::found("2bf94daa", 3);
+    let deployment = Deployment::found();
     let watchdog = watch(&deployment.old_mount);
     deployment.gets_zones_and_packs();
     let (servers, before) = deployment.fill();
-    deployment.upgrade(&servers, || deployment.begin_moves());
-    assert_nothing_is_lost(deployment, servers, &before, Deployment::the_moves_end);
-    assert!(!watchdog.has_fired());
-}
-
-/// Lets today's clients meet the old ones, takes the old mount over, and compares everything after the step `last`.
-fn assert_nothing_is_lost(deployment: Deployment, servers: Servers, before: &str, last: fn(&Deployment)) {
+    deployment.replace_nodes(&servers);
     let assert_served = servers.meet_new_clients(&deployment.hosts);
     let trees = sample::describe(&deployment.old_mount.join("trees"));
     assert_eq!(before.lines().find(|line| !trees.contains(line)), None, "the first tree has changed");
+    deployment.replace_clients();
+    deployment.begin_moves();
+    deployment.raise();
+    deployment.old_program_is_refused();
+    deployment.the_moves_end();
 
-    deployment.hosts.run("office", &format!("{} --takeover", readme().lines().last().unwrap()));
-    deployment.load.wait_for_more(3, SOON);
-    last(&deployment);
     let Deployment { hosts, load, .. } = deployment;
     let written = load.finish();
     assert_in_both_regions(&hosts, |new_mount| {
@@ -113,9 +55,17 @@ fn assert_nothing_is_lost(deployment: Deployment, servers: Servers, before: &str
         assert_served(new_mount);
         assert_eq!(fs::read_to_string(new_mount.join("placed/file")).unwrap(), "placed\n");
         assert_shortened(&new_mount.join("large-before"));
+        assert!(!new_mount.join("large-after").exists());
         assert_eq!(sample::differences(&trees, &sample::describe(&new_mount.join("trees")), &[]), [""; 0]);
     });
     hosts.run("office", "farshore fsck files");
+    assert!(!watchdog.has_fired());
+}
+
+fn start_workers(hosts: &Hosts) {
+    for (host, region) in [("office", "virginia"), ("branch", "europe")] {
+        hosts.run(host, &format!("farshore worker files --region {region} --token app.token >log 2>&1 & echo $! >pid"));
+    }
 }
 
 /// Waits until both regions have everything, and checks a mount of today's program in each.
@@ -138,23 +88,18 @@ fn assert_in_both_regions(hosts: &Hosts, check: impl Fn(&Path)) {
 
 impl Deployment {
     /// Follows the first steps with the old program. Only workers copy blocks, so that the old ones must.
-    fn found(release: &str, old_version: u32) -> Deployment {
+    fn found() -> Deployment {
         let old_program = std::env::var_os("FARSHORE_BEFORE").and_then(|path| fs::canonicalize(path).ok());
-        let old_program = old_program
-            .unwrap_or_else(|| panic!("$FARSHORE_BEFORE must name the program of {release}: run `./verify --all upgrade`"));
+        let old_program = old_program.expect("$FARSHORE_BEFORE must name the program of 2bf94daa: run `./verify --all upgrade`");
         let specs: Vec<_> = HOSTS.into_iter().filter(|(name, ..)| !["va4", "ap1"].contains(name)).collect();
         let hosts = Hosts::start(&specs, LineSpec::default());
         specs.iter().for_each(|(name, ..)| hosts.install(name, &old_program));
-        // The program of 5e5fe75 does not create a mount's directory.
-        hosts.run("office", "mkdir near");
         let first_steps = readme().replace("packing = true\n", "").replace("--background", "--background --no-bgjob");
         hosts.run("office", &(buckets(&hosts) + &first_steps));
         hosts.run("office", "cp app.token ../branch");
-        for (host, region) in [("office", "virginia"), ("branch", "europe")] {
-            hosts.run(host, &format!("farshore worker files --region {region} --token app.token >log 2>&1 & echo $! >pid"));
-        }
+        start_workers(&hosts);
         let old_mount = hosts.dir("office").join("near");
-        Deployment { load: Load::durable(&old_mount), hosts, old_program, old_version, old_mount }
+        Deployment { load: Load::durable(&old_mount), hosts, old_program, old_mount }
     }
 
     /// Starts the old servers, writes with the old program, and gives the operator today's. Returns the description of `trees` too.
@@ -169,12 +114,11 @@ impl Deployment {
         (servers, before)
     }
 
-    /// Exchanges the nodes' programs, and raises the volume unless the release has the newest version. `disturb` precedes each of these steps.
-    fn upgrade(&self, servers: &Servers, disturb: impl Fn()) {
+    /// Exchanges the nodes' programs while a tree moves, and lets the old clients work with the new nodes.
+    fn replace_nodes(&self, servers: &Servers) {
         let Deployment { hosts, old_program, old_mount, .. } = self;
-        let is_raised = self.old_version < MACHINE_VERSION;
         let restart = |node: &&str, program: &Path| {
-            disturb();
+            self.begin_moves();
             self.restart(node, program);
             servers.go_on(hosts);
         };
@@ -183,24 +127,24 @@ impl Deployment {
         sample::write_tree_of_version_2(&old_mount.join("trees/meanwhile"));
         hosts.run("office", "farshore clone -p files:/trees/before files:/trees/clone; farshore snapshot create files meanwhile");
         restart(&"va1", old_program);
-        if is_raised {
-            self.assert_not_raised(&["va1", "eu1", "eu2", "eu3"]);
-        }
+        self.assert_not_raised(&["va1", "eu1", "eu2", "eu3"]);
         ["va1"].iter().chain(&MIRROR_NODES).for_each(|node| restart(node, binary::farshore()));
-
-        disturb();
-        if is_raised {
-            self.raise();
-        } else {
-            assert_eq!(json(hosts, "office", "upgrade --yes")["raised"], false);
-        }
-        servers.go_on(hosts);
         self.old_clients_go_on();
         servers.go_on(hosts);
-        if is_raised {
-            self.old_program_refuses_to_be_a_node();
-        }
         self.the_old_mount_reads_and_changes_packed_files();
+    }
+
+    /// The raise waits for the old mount and the old workers, and names them.
+    fn replace_clients(&self) {
+        let Deployment { hosts, old_mount, .. } = self;
+        let waited = hosts.try_run("office", "farshore upgrade --yes --timeout 5s");
+        let is_named = |client: &str| waited.stderr.contains(client);
+        assert!(!waited.status.success() && is_named(old_mount.to_str().unwrap()) && is_named("a worker"), "{}", waited.stderr);
+        hosts.run("office", &format!("{} --takeover", readme().lines().last().unwrap()));
+        hosts.install("branch", binary::farshore());
+        ["office", "branch"].iter().for_each(|host| drop(hosts.run(host, "kill $(cat pid)")));
+        start_workers(hosts);
+        self.load.wait_for_more(3, SOON);
     }
 
     fn systemctl(&self, verb: &str, node: &str) {
@@ -233,7 +177,7 @@ impl Deployment {
         assert!(!refused.status.success() && nodes.iter().all(|node| said.contains(node)), "{said}");
         let report = json(&self.hosts, "office", "upgrade --yes");
         assert!(report["raised"] == false && report["old_nodes"].as_array().unwrap().len() == nodes.len(), "{report}");
-        assert_eq!(self.version(), self.old_version);
+        assert_eq!(self.version(), PREVIOUS_VERSION);
     }
 
     /// A new mount keeps reading them, so it has a promise when the old one writes.
@@ -250,18 +194,6 @@ impl Deployment {
         run("farshore umount warm");
     }
 
-    /// All nodes are old. They have no packs, and name all files of a block in one answer.
-    fn new_commands_do_without_the_calls_for_packs(&self) {
-        let run = |line: &str| -> Value {
-            serde_json::from_str(&self.hosts.run("office", &format!("farshore {line} --json"))).unwrap()
-        };
-        let collected = run("gc files");
-        assert!(collected["packs"]["packs"] == 0 && collected["regions"].as_array().unwrap().len() == 2, "{collected}");
-        // A list that could not be read is null.
-        let preview = run("failover files --to europe --dry-run");
-        assert!(preview["metadata"]["absent"].is_array(), "{preview}");
-    }
-
     fn raise(&self) {
         // A silent node might run the old program.
         self.systemctl("stop", "eu3");
@@ -269,20 +201,11 @@ impl Deployment {
         self.systemctl("enable --now", "eu3");
         self.wait_well("eu3");
         self.hosts.run("office", "farshore upgrade --dry-run");
-        assert_eq!(self.version(), self.old_version);
+        assert_eq!(self.version(), PREVIOUS_VERSION);
         let report = json(&self.hosts, "office", "upgrade --yes");
-        assert!(report["from"] == self.old_version && report["to"] == MACHINE_VERSION && report["raised"] == true, "{report}");
+        assert!(report["from"] == PREVIOUS_VERSION && report["to"] == MACHINE_VERSION && report["raised"] == true, "{report}");
         self.wait_well("eu3");
         assert_eq!(self.version(), MACHINE_VERSION);
-        let mount = self.old_mount.to_str().unwrap();
-        wait_for("the status to list the mount and a worker as old", SOON, || {
-            let status = json(&self.hosts, "office", "status");
-            let has =
-                |key: &str, value: &str| status["old_clients"].as_array().unwrap().iter().any(|client| client[key] == value);
-            (has("mount", mount) && has("kind", "worker")).then_some(())
-        });
-        let shown = self.hosts.try_run("office", "farshore status").stdout;
-        assert!(String::from_utf8_lossy(&shown).contains("old clients:"), "{}", String::from_utf8_lossy(&shown));
     }
 
     fn old_clients_go_on(&self) {
@@ -303,11 +226,13 @@ impl Deployment {
         self.wait_well(leader);
         fs::remove_file(old_mount.join("large-after")).unwrap();
         sample::write_tree(&old_mount.join("trees/after"));
-        // A client that has cached nothing reads what was stored in the new version.
+        // A client that has cached nothing reads what the new nodes have stored.
         assert_eq!(hosts.run("branch", "farshore cat files:/trees/after/many/7 --token app.token"), "7\n");
     }
 
-    fn old_program_refuses_to_be_a_node(&self) {
+    fn old_program_is_refused(&self) {
+        let refused = self.hosts.try_run("branch", &format!("{} ls files:/ --token app.token", self.old_program.display()));
+        assert!(!refused.status.success() && refused.stderr.contains("too old"), "{}", refused.stderr);
         for node in ["va2", "eu2"] {
             self.systemctl("stop", node);
             self.load.wait_for_more(3, SOON);
@@ -323,16 +248,6 @@ impl Deployment {
             self.wait_well(node);
         }
     }
-}
-
-fn a_required_feature_shuts_old_clients_out(hosts: &Hosts, old_mount: &Path) {
-    let listed = hosts.run("office", "farshore upgrade --require shared-slices --yes");
-    assert!(listed.contains(old_mount.to_str().unwrap()), "{listed}");
-    let cat = "farshore cat files:/trees/after/many/7 --token app.token";
-    assert!(!hosts.try_run("branch", cat).status.success());
-    assert_eq!(hosts.run("office", cat), "7\n");
-    let write = || write_durably(&old_mount.join("shut-out"), b"late");
-    wait_for("the old mount to be refused", SOON, || write().err());
 }
 
 fn watch(mount: &Path) -> fuse::Watchdog {

@@ -81,7 +81,8 @@ fn assert_same_answers(machines: &Machines, key: &str) {
 
 fn raise_and_restart(machines: &Machines) {
     for volume in VOLUMES {
-        let report = json(machines, "va1", &format!("upgrade {volume} --yes"));
+        // The sessions of the killed clients last for an hour.
+        let report = json(machines, "va1", &format!("upgrade {volume} --yes --force"));
         assert!(report["from"] == VERSION && report["to"] == MACHINE_VERSION, "{report}");
         assert_eq!(report["raised"], MACHINE_VERSION > VERSION);
     }

@@ -1,12 +1,14 @@
 //! Today's program opens all that the release 5e5fe75 has stored (law 26). `chaos/samples/5e5fe75/make` describes the sample.
 
+use crate::handovers::wait_until;
 use crate::keeping::Beside;
-use crate::space::{rename_with_whiteout, unnamed};
-use crate::xattrs::{run, wait_until_shown};
+use crate::xattrs::run;
 use farshore_live::load::write_durably;
 use farshore_live::sample::{self, NEW_AFTER_RESTORE};
 use farshore_live::world::{MIRROR, PRIMARY, SOON, stand};
-use farshore_live::{Mount, MountSpec, World, fuse, wait_for};
+use farshore_live::{Caller, Mount, MountSpec, World, fuse, wait_for};
+use farshore_types::{MACHINE_VERSION, PREVIOUS_VERSION};
+use farshore_wire::v1::{hello::Kind, refused::Kind as Why};
 use std::fs;
 
 const ARCHIVE: &str = "5e5fe75/sample.tar.xz";
@@ -18,9 +20,9 @@ fn mount(world: &World, name: &str, region: &str) -> Mount {
     world.mount(MountSpec { name, region: Some(region), flags, within: None })
 }
 
-/// Compares every file in both regions and in a restored backup, and uploads the staging directory with the number of the volume's version.
+/// Compares every file in both regions and in a restored backup, and uploads the staging directory of this round.
 fn assert_whole(world: &World, round: u32, version: u32) {
-    assert_eq!(world.status()["volumes"][0]["machine"], version);
+    wait_version(world, version);
     world.operate(PRIMARY, &format!("staged upload demo --cache-dir staging-{round} --token app.token")).done();
     let near = mount(world, &format!("near-{round}"), PRIMARY);
     sample::assert_listed(LISTING, &near.join("tree"), &[]);
@@ -51,35 +53,40 @@ fn assert_whole(world: &World, round: u32, version: u32) {
     sample::assert_listed(LISTING, &point, &NEW_AFTER_RESTORE);
 }
 
-fn a_mount_of_version_1_has_nothing_new(mount: &Mount) {
-    let script = "umask 027; echo one > old; echo two >> old; cp -a old copy; truncate -s 1M copy
-        for command in 'setfattr -n user.a' 'getfattr -n user.a' 'setfacl -m u:7:r' 'fallocate -p -l 1'; do
-            refused supported $command old
-        done
-        refused '' chattr +i old; exec 3< old; flock 3; refused '' flock -n old true; cat old; stat -c '%a %b %W' copy";
-    assert_eq!(run(mount.path(), script), ["one", "two", "640 2048 0"]);
-    assert_eq!(unnamed(mount.path(), b"").unwrap_err().raw_os_error(), Some(libc::EOPNOTSUPP));
-    assert_eq!(rename_with_whiteout(&mount.join("old"), &mount.join("moved")).unwrap_err().raw_os_error(), Some(libc::EINVAL));
+fn wait_version(world: &World, version: u32) {
+    wait_until("the version", || world.status()["volumes"][0]["machine"].take(), |found| *found == version);
 }
 
-/// The kernel must not have remembered the refusals.
-fn the_same_mount_has_it_after_the_upgrade(mount: &Mount) {
-    wait_until_shown(mount.path(), "setfattr -n user.a old || true", &[]);
-    run(mount.path(), "getfattr -n user.a old; setfacl -m u:7:r old; fallocate -p -l 1 old; chattr +i copy; chattr -i copy");
-    unnamed(mount.path(), b"new").unwrap();
-    rename_with_whiteout(&mount.join("old"), &mount.join("moved")).unwrap();
+/// The raise waits for the clients of the previous release in both regions, or else ends their connections.
+fn raise_beside_older_clients(world: &World) {
+    let open = |region, client, session| {
+        let address = world.address(&world.wait_leader(region)).unwrap();
+        world.inside(region, || Caller::open_of_version(world, &world.identity(), &address, client, [session; 16]))
+    };
+    assert_eq!(open(PRIMARY, (Kind::Writer, PREVIOUS_VERSION - 1), 1).err(), Some(Why::Denied));
+    let older = [(PRIMARY, Kind::Writer, 2), (MIRROR, Kind::Reader, 3)];
+    let mut callers = older.map(|(region, kind, session)| open(region, (kind, PREVIOUS_VERSION), session).unwrap());
+    let waited = world.operate(PRIMARY, "upgrade --yes --timeout 3s");
+    assert!(!waited.status.success() && waited.stderr.contains("a reader on live, a writer on live"), "{}", waited.stderr);
+    assert!(callers.iter_mut().all(|caller| caller.refusal().is_none()));
+
+    assert_eq!(world.operate(PRIMARY, "upgrade --yes --force --json").done().json()["raised"], true);
+    for caller in &mut callers {
+        assert_eq!(wait_for("the older client to be shut out", SOON, || caller.refusal()), Why::Denied);
+    }
+    assert_eq!(open(MIRROR, (Kind::Reader, PREVIOUS_VERSION), 4).err(), Some(Why::Denied));
 }
 
-/// Mounts of both regions write, and see each other's changes. Waits first until the mirror's mount reads at `source`.
-fn both_regions_write(world: &World, near: &Mount, far: &Mount, source: &str) {
-    wait_for(&format!("the mount to read at the {source}"), SOON, || {
+/// Mounts of both regions write a new file, and see each other's changes.
+fn both_regions_write(world: &World, near: &Mount, far: &Mount, name: &str) {
+    wait_for("the mount to read in its region", SOON, || {
         let said = world.operate(MIRROR, &format!("consistency {}", far.path().display())).done().text();
-        said.contains(&format!("reads at: the {source}")).then_some(())
+        said.contains("reads at: the region").then_some(())
     });
-    run(far.path(), &format!("test ! -e {source}"));
-    run(near.path(), &format!("echo near > {source}"));
-    assert_eq!(run(far.path(), &format!("cat {source}; echo far > {source}")), ["near"]);
-    assert_eq!(run(near.path(), &format!("cat {source}")), ["far"]);
+    run(far.path(), &format!("test ! -e {name}"));
+    run(near.path(), &format!("echo near > {name}; setfattr -n user.a {name}"));
+    assert_eq!(run(far.path(), &format!("cat {name}; echo far > {name}")), ["near"]);
+    assert_eq!(run(near.path(), &format!("cat {name}")), ["far"]);
 }
 
 #[test]
@@ -90,21 +97,44 @@ fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised(
     assert!(
         world.operate(PRIMARY, "audit --since 2026-01-01T00:00:00Z --path /tree/late").done().text().contains("/tree/late/fifo")
     );
-    assert_whole(&world, 1, 1);
+    assert_whole(&world, 1, PREVIOUS_VERSION);
     let across = mount(&world, "across", PRIMARY);
-    a_mount_of_version_1_has_nothing_new(&across);
     let far = world.mount(MountSpec { name: "writer", region: Some(MIRROR), flags: &["--token", "app.token"], within: None });
-    both_regions_write(&world, &across, &far, "primary");
-    wait_for("status to say why", SOON, || world.status()["sessions"].to_string().contains("version is too old").then_some(()));
-    let second = world.operate(PRIMARY, &format!("format more --primary {PRIMARY}"));
-    assert!(second.stderr.contains("before the deployment gets a second volume"), "{}", second.stderr);
-    assert_eq!(world.operate(PRIMARY, "upgrade --yes --json").done().json()["raised"], true);
-    the_same_mount_has_it_after_the_upgrade(&across);
-    both_regions_write(&world, &across, &far, "region");
+    both_regions_write(&world, &across, &far, "before");
+    raise_beside_older_clients(&world);
+    both_regions_write(&world, &across, &far, "after");
     far.unmount();
     across.unmount();
     // The nodes must also start from what both versions have written.
     world.down();
     world.up();
-    assert_whole(&world, 2, farshore_types::MACHINE_VERSION);
+    assert_whole(&world, 2, MACHINE_VERSION);
+}
+
+/// The sample with the nodes and the bucket of one region.
+fn one_region(region: &str) -> World {
+    fuse::require_fuse();
+    let world = World::stopped_sample(ARCHIVE, "5e5fe75/topology.toml");
+    world.operate(region, &format!("up --region {region}")).done();
+    world
+}
+
+#[test]
+fn law_26_a_volume_of_version_1_is_raised_and_served_without_its_mirror() {
+    let world = one_region(PRIMARY);
+    let near = mount(&world, "near", PRIMARY);
+    sample::assert_listed(LISTING, &near.join("tree"), &[]);
+    run(near.path(), "echo new > new; setfattr -n user.a new");
+    wait_version(&world, PREVIOUS_VERSION);
+}
+
+#[test]
+fn law_26_a_mirror_of_version_1_is_read_and_promoted_without_its_primary() {
+    let world = one_region(MIRROR);
+    let reader = mount(&world, "reader", MIRROR);
+    assert_eq!(run(reader.path(), "cat tree/early/many/7"), ["7"]);
+    reader.unmount();
+    world.operate(MIRROR, &format!("failover demo --to {MIRROR} --at data --confirm-dead {PRIMARY}")).done();
+    let far = world.mount(MountSpec { name: "far", region: Some(MIRROR), flags: &["--token", "app.token"], within: None });
+    assert_eq!(run(far.path(), "cat tree/early/many/7; echo new > new; setfattr -n user.a new"), ["7"]);
 }

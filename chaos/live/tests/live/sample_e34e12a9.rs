@@ -5,14 +5,12 @@ use crate::xattrs::run;
 use farshore_live::sample::{self, NEW_AFTER_RESTORE, TIMES};
 use farshore_live::world::{MIRROR, PRIMARY, SOON, stand};
 use farshore_live::{Daemon, Mount, MountSpec, World, fuse, process, wait_for};
-use farshore_types::MACHINE_VERSION;
+use farshore_types::{MACHINE_VERSION, PREVIOUS_VERSION};
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The version that the release has written.
-const VERSION: u32 = 2;
 const VOLUMES: [&str; 3] = ["demo", "vault", "loaded"];
 /// The fields that change when a mount with background jobs merges a file's extents, which can fill small holes.
 const SPACE: [&str; 2] = ["blocks=", "data="];
@@ -64,8 +62,8 @@ fn assert_same_answers(world: &World, part: &str) {
 fn raise_and_restart(world: &World) {
     for volume in VOLUMES {
         let report = world.operate(PRIMARY, &format!("upgrade {volume} --yes --json")).done().json();
-        assert!(report["from"] == VERSION && report["to"] == MACHINE_VERSION, "{report}");
-        assert_eq!(report["raised"], MACHINE_VERSION > VERSION);
+        assert!(report["from"] == PREVIOUS_VERSION && report["to"] == MACHINE_VERSION, "{report}");
+        assert_eq!(report["raised"], true);
     }
     // The nodes must also start from what both programs have written.
     world.down();

@@ -17,8 +17,8 @@ use farshore_client::internal::streams::{
 };
 use farshore_history::mounts::Closed;
 use farshore_types::{
-    AnyOp, BucketId, Capabilities, ClusterId, EpochId, ErrorKind, Incarnation, Ino, LogIndex, MACHINE_VERSION, Outcome, Query,
-    QueryReply, Rank, RegionId, SessionId, SessionInfo,
+    AnyOp, BucketId, Capabilities, ClusterId, EpochId, ErrorKind, Incarnation, Ino, LogIndex, Outcome, Query, QueryReply, Rank,
+    RegionId, SessionId, SessionInfo,
 };
 use farshore_wire::v1::{
     self, ClientFrame, client_frame::Frame as In, hello::Kind, refused::Kind as Why, server_frame::Frame as Out,
@@ -118,7 +118,7 @@ pub struct Session {
 impl Session {
     pub fn new(common: Arc<Common>, name: String, client: Client) -> Self {
         let (id, first) = (SessionId(common.dice.id()), Rank { failovers: 0, epoch: EpochId { number: 1, cluster: US } });
-        let mut streams = Streams::new(id, client.region, client.consistency, (first, MACHINE_VERSION));
+        let mut streams = Streams::new(id, client.region, client.consistency, first);
         let mut holder = Holder::default();
         match plant::planted() {
             Some(Fault::Streams(fault)) => streams.plant(fault),
@@ -188,7 +188,7 @@ impl Session {
 
     /// Whether the mount reads at the primary although its region is a mirror.
     pub fn is_on_detour(&self) -> bool {
-        self.streams.detour().is_some()
+        self.streams.is_detoured()
     }
 
     /// The generation and the count of failovers. Leases are trusted only while both stay the same.
@@ -249,7 +249,7 @@ impl Session {
                 self.reading = Some(line);
             }
             Greeting::Writing(hello, listed) => {
-                if self.streams.writing_welcomed(hello, WritingWelcome { session: self.id, rank, version: welcome.machine }) {
+                if self.streams.writing_welcomed(hello, WritingWelcome { session: self.id, rank }) {
                     (self.writing, self.is_known, self.failovers) = (Some(line), true, rank.failovers);
                     self.attributes.clear();
                     self.holder.connected();
@@ -369,7 +369,6 @@ impl Session {
                 }
             }
             Out::Promised(promised) => self.holder.promised(&promised, self.streams.source() == Source::Primary, now_us()),
-            Out::Nodes(nodes) if source == Source::Primary => self.streams.upgraded(nodes.machine),
             _ => {}
         }
         self.advance();

@@ -185,7 +185,7 @@ async fn find_root(volume: &Arc<Volume>, args: &Args, is_takeover: bool) -> Resu
     let unread = |error| CliError::failed(format!("cannot read the root directory: {error}"), "see `farshore status`");
     volume.getattr(Ino::ROOT).await.map_err(unread)?;
     args.tuning.metadata.apply(volume);
-    let mut settings = args.tuning.settings(volume, args.flags())?;
+    let mut settings = args.tuning.settings(args.flags());
     let mut subdir: Option<Subdir> = None;
     if let Some(path) = &args.subdir {
         settings.root = subdir.insert(Subdir::find(volume, path, settings.root_squash, is_takeover).await?).ino;

@@ -4,7 +4,6 @@
 use crate::cache::MetadataCacheArgs;
 use crate::error::CliError;
 use crate::moment;
-use farshore_client::Volume;
 use farshore_client::fuse::{AtimeMode, MountFlags, MountSettings};
 use farshore_client::internal::{ClientConfig, TransferLimits};
 use farshore_types::topology::units;
@@ -92,11 +91,7 @@ impl TuningArgs {
     }
 
     /// The settings for a mount of the whole volume. `-o relatime` is only a wish, as on any file system that cannot be written.
-    pub fn settings(&self, volume: &Volume, flags: MountFlags) -> Result<MountSettings, CliError> {
-        if self.asks_for_atime() && !volume.records_atime() {
-            let mend = "raise the volume's version with `farshore upgrade`, or leave the option out";
-            return Err(CliError::failed("--atime-mode: a volume of version 1 keeps no access times", mend));
-        }
+    pub fn settings(&self, flags: MountFlags) -> MountSettings {
         let mut settings = MountSettings::default();
         settings.attr_cache = self.attr_cache.unwrap_or(settings.attr_cache);
         settings.entry_cache = self.entry_cache.unwrap_or(settings.entry_cache);
@@ -109,7 +104,7 @@ impl TuningArgs {
             Some(Atime::Relative) => AtimeMode::Relatime,
             Some(Atime::Strict) => AtimeMode::Strictatime,
         };
-        Ok(settings)
+        settings
     }
 
     /// The options that explain to an operator why a mount is slow, or shows old data.

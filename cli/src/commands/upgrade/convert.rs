@@ -226,9 +226,7 @@ fn summary(report: &Report) -> String {
     }
     text += &format!("the files of {RELEASE} are kept in these directories; remove them once you have seen your files again:\n");
     text.extend(originals.iter().map(|original| format!("  {}\n", original.display())));
-    text + &format!(
-        "{dir} is converted to volume version 1: start it with `farshore up`, then `farshore upgrade` raises the version\n"
-    )
+    text + &format!("{dir} is converted: start it with `farshore up`, then `farshore upgrade` raises it to the newest version\n")
 }
 
 #[cfg(test)]

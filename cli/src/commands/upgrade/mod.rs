@@ -1,17 +1,15 @@
-//! `farshore upgrade`: brings what an earlier release has stored to the newest format, and requires features of clients.
+//! `farshore upgrade`: brings what an earlier release has stored to the newest format.
 
 pub mod convert;
-mod features;
 mod raise;
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done};
 use crate::output::note;
-use farshore_types::Features;
 
 pub const HELP: &str = "\
-A running volume is raised to the newest version, once all its nodes run this program. Until then each node can go back to its old program; \
-afterwards none can. Old clients keep working unless --require shuts them out.
+A running volume is raised to the newest version, once all its nodes and clients run this program. Until then each node can go back to its old program; \
+afterwards none can. The command lists the older clients, and waits ten minutes for you to replace them.
 
 A stopped directory of release 7dc3be6 is converted. Its blocks stay where they are, and its other files are kept beside the new ones. If the \
 command is interrupted, repeat it.";
@@ -26,12 +24,9 @@ pub struct Args {
     /// Do not ask before a step that cannot be undone
     #[arg(long)]
     pub yes: bool,
-    /// Serve only clients that have this feature, such as shared-slices. Lists the others first
-    #[arg(long, value_name = "FEATURE")]
-    pub require: Option<Features>,
-    /// Serve clients that lack this feature again
-    #[arg(long, value_name = "FEATURE", conflicts_with = "require")]
-    pub unrequire: Option<Features>,
+    /// Do not wait for older clients. They are shut out, and lose what they have not committed
+    #[arg(long)]
+    pub force: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -40,15 +35,11 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> Done {
-    let (dir, feature) = (args.world.location().directory()?, args.require.or(args.unrequire));
-    if feature.is_none() && convert::is_due(&dir)? {
+    let dir = args.world.location().directory()?;
+    if convert::is_due(&dir)? {
         return convert::run(&args, &dir);
     }
-    let deployment = args.world.location().running()?;
-    match feature {
-        Some(feature) => features::run(&args, &deployment, feature, args.require.is_some()).await,
-        None => raise::run(&args, &deployment).await,
-    }
+    raise::run(&args, &args.world.location().running()?).await
 }
 
 /// Asks at the terminal, unless `--yes` was given. `plan` says what would happen, and is printed already unless the output is JSON.

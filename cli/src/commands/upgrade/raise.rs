@@ -26,7 +26,7 @@ async fn raise(args: &Args, deployment: &Deployment, report: &mut Upgrade, plan:
     report.check()?;
     if report.from < report.to && !args.dry_run {
         confirm(args, plan, "Raise the version?")?;
-        deployment.upgrade(report).await?;
+        deployment.upgrade(report, args.force).await?;
     }
     Ok(())
 }
@@ -35,6 +35,9 @@ fn plan(report: &Upgrade) -> String {
     if report.from == report.to {
         return report.consequences();
     }
-    let old_clients = render::old_clients("These clients are old. They keep working, without what is new:", &report.old_clients);
+    let old_clients = render::old_clients(
+        "These clients are old. The raise ends their connections, so replace them first:",
+        &report.old_clients,
+    );
     format!("{}{old_clients}", report.consequences())
 }

@@ -25,8 +25,6 @@ pub(crate) struct RegionConfig {
     pub cluster: ClusterId,
     pub nodes: Vec<String>,
     pub consistency: Consistency,
-    /// The volume's version when the client starts.
-    pub version: u32,
 }
 
 /// What the caches may conclude from the reading stream, while the client's region is a mirror.
@@ -68,7 +66,7 @@ impl Region {
         let (queries, queries_rx) = mpsc::channel(super::QUEUE_MAX);
         let (fallbacks, fallbacks_rx) = mpsc::channel(super::FALLBACKS_MAX);
         let first_session = new_session_id();
-        let mut streams = Streams::new(first_session, own.cluster, own.consistency, (config.rank, own.version));
+        let mut streams = Streams::new(first_session, own.cluster, own.consistency, config.rank);
         streams.zones_counted(zones);
         let region = Arc::new(Region {
             name: own.name.clone(),

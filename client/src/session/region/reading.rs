@@ -51,7 +51,6 @@ struct Connection<'a> {
     shared: &'a Shared,
     observer: &'a dyn Observer,
     grant: Grant,
-    takes_barriers: bool,
     asked: BTreeMap<u64, (Question, QueryRequest)>,
     last_query: u64,
     /// The highest index that the region was asked to report.
@@ -100,7 +99,7 @@ impl Reader {
             loop {
                 ticks.tick().await;
                 region.update(|streams, now_us| streams.tick(now_us));
-                let in_region = if region.read(|streams| streams.detour().is_none()) { 1.0 } else { 0.0 };
+                let in_region = if region.read(|streams| streams.is_detoured()) { 0.0 } else { 1.0 };
                 metrics::gauge!("farshore_reads_in_region", "region" => region.name.clone()).set(in_region);
             }
         };
@@ -206,12 +205,12 @@ impl Reader {
 
 impl<'a> Connection<'a> {
     fn new(region: &'a Region, shared: &'a Shared, observer: &'a dyn Observer, link: &Link) -> Self {
-        let (grant, takes_barriers) = (link.grant, link.welcome.takes_barriers);
+        let grant = link.grant;
         // A client that has not reached the primary yet knows its rights only from the region.
         *shared.common.grant.locked() = grant;
         shared.common.networks.locked().clone_from(&link.welcome.networks);
         let (asked, outbox) = (BTreeMap::new(), VecDeque::new());
-        Connection { region, shared, observer, grant, takes_barriers, asked, last_query: 0, awaited: None, outbox }
+        Connection { region, shared, observer, grant, asked, last_query: 0, awaited: None, outbox }
     }
 
     fn await_index(&mut self, awaited: Option<LogIndex>) {
@@ -243,10 +242,6 @@ impl<'a> Connection<'a> {
         let mut queries = Vec::new();
         for request in requests.filter(|request| !request.answer.is_closed()) {
             let question = self.region.read(|streams| streams.question(request.class));
-            if request.options.barrier && question.is_fresh && !self.takes_barriers {
-                let _ = request.answer.send(Err(OpError::Refused(ErrorKind::Unsupported)));
-                continue;
-            }
             queries.push(self.request(request.query.clone(), question.is_fresh, request.options));
             self.asked.insert(self.last_query, (question, request));
         }

@@ -4,7 +4,7 @@ use super::{Region, Replied};
 use crate::session::Shared;
 use crate::session::driver::{BATCH_MAX, Driver, End};
 use crate::session::link::{self, Link};
-use crate::session::streams::{Detour, QueryClass, Streams, WritingWelcome};
+use crate::session::streams::{QueryClass, Streams, WritingWelcome};
 use crate::session::zones::count_of;
 use farshore_types::{Grant, Ino, LogIndex, Query};
 use farshore_wire::{encode, v1};
@@ -46,7 +46,7 @@ impl Driver {
     /// Reports the primary's welcome. Returns `false` if the driver must say hello again.
     pub(in crate::session) fn accepts(&mut self, link: &Link) -> bool {
         let (Some(region), Some(hello)) = (self.region(), self.declared) else { return true };
-        let welcome = WritingWelcome { session: self.session, rank: link::rank(&link.welcome), version: link.welcome.machine };
+        let welcome = WritingWelcome { session: self.session, rank: link::rank(&link.welcome) };
         let (is_accepted, has_moved) = region.update(|streams, _| {
             let before = streams.source();
             streams.zones_counted(count_of(&link.welcome.zones));
@@ -106,14 +106,9 @@ impl Driver {
     pub(in crate::session) fn renewal(&mut self) -> v1::Renew {
         let mut renewal = v1::Renew { wants_answer: true, ..self.health_report() };
         if let Some(region) = self.region()
-            && let Some(detour) = region.read(|streams| streams.detour())
+            && region.read(|streams| streams.is_detoured())
         {
-            let why = match detour {
-                Detour::LateRegion => {
-                    format!("the cluster of {} is late, silent, or too far from the primary; see `farshore lag`", region.name)
-                }
-                Detour::OldVersion => "the volume's version is too old; see `farshore upgrade`".to_owned(),
-            };
+            let why = format!("the cluster of {} is late, silent, or too far from the primary; see `farshore lag`", region.name);
             let separator = if renewal.trouble.is_empty() { "" } else { "; " };
             renewal.trouble = format!("{}{separator}reads at the primary, because {why}", renewal.trouble);
         }

@@ -26,14 +26,12 @@ mod source;
 mod tests;
 mod values;
 
-pub use values::{Consistency, Detour, Fault, QueryClass, Question, ReadingHello, Route, Source, WritingHello, WritingWelcome};
+pub use values::{Consistency, Fault, QueryClass, Question, ReadingHello, Route, Source, WritingHello, WritingWelcome};
 
 use farshore_types::{ClusterId, LogIndex, Rank, SessionId};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The version of the volume from which mirrors serve reading streams.
-pub const STREAMS_SINCE: u32 = 2;
 /// Interval between calls of [`Streams::tick`].
 pub const TICK: Duration = Duration::from_millis(100);
 /// The region answers only while its state is proven to be at most this old. With [`Consistency::Region`], its last message may be this old.
@@ -84,9 +82,8 @@ pub struct Streams<T> {
     home: ClusterId,
     consistency: Consistency,
     session: SessionId,
-    /// The primary's cluster and the volume's version, as last heard.
+    /// The primary's cluster, as last heard.
     primary: ClusterId,
-    version: u32,
     /// Mirrors serve no reading streams of a volume with several zones.
     has_zones: bool,
     source: Source,
@@ -120,15 +117,13 @@ pub struct Streams<T> {
 
 /// The session, and what the client has seen.
 impl<T> Streams<T> {
-    /// The streams of a new session in the region of `home`. The client has last heard of the epoch of `rank`, and of the volume's
-    /// `version`.
-    pub fn new(session: SessionId, home: ClusterId, consistency: Consistency, (rank, version): (Rank, u32)) -> Self {
+    /// The streams of a new session in the region of `home`. The client has last heard of the epoch of `rank`.
+    pub fn new(session: SessionId, home: ClusterId, consistency: Consistency, rank: Rank) -> Self {
         let mut streams = Streams {
             home,
             consistency,
             session,
             primary: rank.epoch.cluster,
-            version,
             has_zones: false,
             source: Source::Primary,
             left_us: None,
@@ -177,11 +172,6 @@ impl<T> Streams<T> {
         self.seen
     }
 
-    /// The primary reports that the volume has reached this version.
-    pub fn upgraded(&mut self, version: u32) {
-        self.version = self.version.max(version);
-    }
-
     /// The volume has so many zones. If that changes the source, the caller must begin a new writing connection.
     pub(super) fn zones_counted(&mut self, count: u16) {
         self.has_zones = count > 1;
@@ -212,7 +202,7 @@ impl<T> Streams<T> {
 
     /// Whether the client has a use for a reading stream. A session has one stream to a cluster, since a newer one ends the older.
     fn has_two(&self) -> bool {
-        self.primary != self.home && self.version >= STREAMS_SINCE && !self.has_zones
+        self.primary != self.home && !self.has_zones
     }
 }
 
@@ -239,7 +229,7 @@ impl<T> Streams<T> {
         if is_next_epoch {
             self.changed = self.seen;
         }
-        (self.history, self.primary, self.version) = (Some(rank), rank.epoch.cluster, welcome.version);
+        (self.history, self.primary) = (Some(rank), rank.epoch.cluster);
         (self.is_new, self.is_denied) = (false, false);
         if std::mem::replace(&mut self.session, welcome.session) != welcome.session {
             self.restart_reading();

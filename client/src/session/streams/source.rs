@@ -9,8 +9,8 @@
 //! With [`Consistency::Region`] the client also returns as soon as the region has all that the client has seen and changed.
 
 use super::{
-    Consistency, Detour, Fault, PRIMARY_PATIENCE, QueryClass, REGION_AGE_MAX, REGION_PATIENCE, RETURN_AFTER, Route, Source,
-    Streams, has_passed,
+    Consistency, Fault, PRIMARY_PATIENCE, QueryClass, REGION_AGE_MAX, REGION_PATIENCE, RETURN_AFTER, Route, Source, Streams,
+    has_passed,
 };
 use farshore_types::LogIndex;
 use std::time::Duration;
@@ -20,10 +20,9 @@ impl<T> Streams<T> {
         self.source
     }
 
-    /// Why the client reads at the primary although its region is a mirror.
-    pub fn detour(&self) -> Option<Detour> {
-        let why = if self.has_two() { Detour::LateRegion } else { Detour::OldVersion };
-        (self.source == Source::Primary && self.primary != self.home && !self.has_zones).then_some(why)
+    /// Whether the client reads at the primary, because its region's cluster is late or does not answer.
+    pub fn is_detoured(&self) -> bool {
+        self.source == Source::Primary && self.has_two()
     }
 
     /// Where a query goes now; `None` if it must wait.

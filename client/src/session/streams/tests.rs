@@ -21,7 +21,7 @@ struct Client {
 
 impl Client {
     fn unconnected(consistency: Consistency) -> Client {
-        Client { streams: Streams::new(FIRST, EU, consistency, (rank(0, 1, US), STREAMS_SINCE)), now_us: 0 }
+        Client { streams: Streams::new(FIRST, EU, consistency, rank(0, 1, US)), now_us: 0 }
     }
 
     /// Both streams are connected, and the region is up to date at index 10.
@@ -38,7 +38,7 @@ impl Client {
     fn connect_writing(&mut self, session: SessionId, rank: Rank) -> bool {
         self.streams.writing_lost();
         let hello = self.streams.writing_hello();
-        self.streams.writing_welcomed(hello, WritingWelcome { session, rank, version: STREAMS_SINCE })
+        self.streams.writing_welcomed(hello, WritingWelcome { session, rank })
     }
 
     /// Returns whether the caches are dropped.
@@ -84,7 +84,7 @@ impl Client {
         self.pass(REGION_PATIENCE + TICK, Some((10, LATE)));
         assert!(self.streams.is_writing_outdated() && self.streams.writing_hello().reads_at.is_none());
         assert!(self.connect_writing(FIRST, rank(0, 1, US)));
-        assert_eq!((self.names_at(), self.streams.detour()), (Some(Source::Primary), Some(Detour::LateRegion)));
+        assert_eq!((self.names_at(), self.streams.is_detoured()), (Some(Source::Primary), true));
     }
 }
 
@@ -109,7 +109,7 @@ fn two_streams_become_one_in_the_new_primarys_region_and_two_again_when_it_hands
     let mut client = Client::new(Consistency::CloseToOpen, None);
     assert!(client.connect_writing(FIRST, rank(0, 2, EU)));
     client.pass(2 * RETURN_AFTER, None);
-    assert_eq!((client.streams.reading_hello(), client.streams.detour()), (None, None));
+    assert_eq!((client.streams.reading_hello(), client.streams.is_detoured()), (None, false));
     assert_eq!((client.reply(20, "made"), client.names_at()), (Some("made"), Some(Source::Primary)));
     assert!(!client.streams.is_writing_outdated());
 
@@ -232,7 +232,7 @@ fn law_9_the_primary_checks_all_that_the_region_has_answered() {
     let mut client = Client::new(Consistency::Region, None);
     let hello = client.streams.writing_hello();
     assert!(client.reads_region_at(10), "while the hello is on its way");
-    assert!(!client.streams.writing_welcomed(hello, WritingWelcome { session: FIRST, rank: new, version: STREAMS_SINCE }));
+    assert!(!client.streams.writing_welcomed(hello, WritingWelcome { session: FIRST, rank: new }));
     assert_eq!((client.streams.writing_hello().seen, client.names_at()), (LogIndex(10), None));
 
     let mut client = Client::new(Consistency::Region, None);
@@ -279,14 +279,9 @@ fn a_client_that_has_taken_over_a_session_reads_nothing_older_than_the_other_pro
 }
 
 #[test]
-fn a_denied_client_asks_the_primary_and_an_old_volume_has_one_stream_until_its_upgrade() {
+fn a_denied_client_asks_the_primary() {
     let mut client = Client::new(Consistency::Region, None);
     client.streams.denied();
     client.pass(2 * RETURN_AFTER, Some((10, LEVEL)));
     assert_eq!(client.names_at(), Some(Source::Primary));
-
-    let mut old: Streams<()> = Streams::new(FIRST, EU, Consistency::CloseToOpen, (rank(0, 1, US), 1));
-    assert_eq!((old.reading_hello(), old.writing_hello().reads_at, old.detour()), (None, None, Some(Detour::OldVersion)));
-    old.upgraded(STREAMS_SINCE);
-    assert!(old.reading_hello().is_some());
 }

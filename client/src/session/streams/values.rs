@@ -14,15 +14,6 @@ pub enum Source {
     Region,
 }
 
-/// Why a client in a mirror's region reads at the primary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Detour {
-    /// The region's cluster is late or does not answer.
-    LateRegion,
-    /// The volume's version is below [`STREAMS_SINCE`](super::STREAMS_SINCE).
-    OldVersion,
-}
-
 /// What a query needs of the cluster that answers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueryClass {
@@ -89,8 +80,6 @@ pub struct WritingHello {
 pub struct WritingWelcome {
     pub session: SessionId,
     pub rank: Rank,
-    /// The volume's version.
-    pub version: u32,
 }
 
 /// What the hello of the reading stream says. Another value needs another connection.

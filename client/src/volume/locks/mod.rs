@@ -1,7 +1,6 @@
 //! Advisory locks on open files (law 33, decision 0110).
 //!
-//! The cluster keeps the locks. Taking one revalidates the file's cached state, and releasing one first commits the file's changes. While the
-//! volume is at version 1, every client keeps its locks to itself.
+//! The cluster keeps the locks. Taking one revalidates the file's cached state, and releasing one first commits the file's changes.
 //!
 //! `request` carries out one request, and `held` records the locks that this client holds. `read_only` has the locks of a reader that cannot
 //! take any at the primary, and `wal` keeps SQLite's WAL mode to one client.

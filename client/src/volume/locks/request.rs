@@ -118,7 +118,7 @@ impl LockRequest {
             if lock.mode == LockMode::Exclusive && action != LockAction::Test {
                 return Err(self.refusal("a read-only client takes only shared locks; take such a lock, or mount for writing"));
             }
-            if self.is_local(lock) {
+            if self.is_local() {
                 return self.hold_version(lock, action).await;
             }
             self.session.register().await.map_err(|error| FsError::of_op(error, self.context()))?;
@@ -131,7 +131,7 @@ impl LockRequest {
             // The end of a session raises the generation first, and strands files after that.
             let generation = self.session.generation();
             self.inode.writer.check()?;
-            if self.is_local(lock) {
+            if self.is_local() {
                 return self.apply_here(lock, action);
             }
             self.inode.wait_created().await?;
@@ -151,7 +151,7 @@ impl LockRequest {
             let result = match keeper {
                 Keeper::Session(generation) => self.send(lock, action, generation).await,
                 // A request can wait in the cluster while this client holds nothing.
-                Keeper::Client if action == LockAction::Cancel && !self.is_local(lock) => {
+                Keeper::Client if action == LockAction::Cancel && !self.is_local() => {
                     self.send(lock, action, self.session.generation()).await
                 }
                 Keeper::Client | Keeper::Lost => self.apply_here(lock, action),
@@ -204,13 +204,10 @@ impl LockRequest {
     }
 
     /// Whether the request stays in this client. A file's local locks stay local when the volume's version is raised, until it has none.
-    fn is_local(&self, lock: FileLock) -> bool {
-        let since = match self.session.grant().access {
-            Access::ReadOnly => READERS_LOCK_SINCE,
-            _ => Op::Lock { ino: self.inode.ino, lock, action: LockAction::Test }.since(),
-        };
+    fn is_local(&self) -> bool {
+        let may_lock = self.session.grant().access != Access::ReadOnly || self.session.knows(READERS_LOCK_SINCE);
         let own = self.inode.locks.own();
-        own.keeper == Keeper::Client && (!own.table.is_empty() || self.reads_in_region || !self.session.knows(since))
+        own.keeper == Keeper::Client && (!own.table.is_empty() || self.reads_in_region || !may_lock)
     }
 
     pub(super) fn apply_here(&self, lock: FileLock, action: LockAction) -> LockAnswer {

@@ -6,11 +6,6 @@ use farshore_types::{Ino, LogTime, Op, Reply};
 
 #[doc(hidden)]
 impl Volume {
-    /// Whether this client can record access times. It must be able to write, and the volume must have version 2.
-    pub fn records_atime(&self) -> bool {
-        !self.is_read_only() && self.session.knows(Op::SetAtime { ino: Ino::ROOT }.since())
-    }
-
     /// Records that the inode was read at this time of the cluster's clock.
     pub(crate) async fn set_atime(&self, ino: Ino, at: LogTime) -> Result<(), FsError> {
         self.commit_kept_of(ino).await?;

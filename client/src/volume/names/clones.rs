@@ -38,7 +38,7 @@ impl Volume {
     /// has what was committed: this client's buffered writes to open files are not in it.
     ///
     /// The cluster removes an unfinished copy after an error, at the end of the session, and a minute after this future was dropped. Fails
-    /// with `Unsupported` on a volume of version 1, and with `Unreadable` if a file has lost a block, unless it lies in a snapshot.
+    /// with `Unreadable` if a file has lost a block, unless it lies in a snapshot.
     ///
     /// If a quota refuses the copy, clients with write-back get a few seconds to give back the room that they have reserved. The copy then
     /// begins anew, and so does its progress.
@@ -71,9 +71,6 @@ impl Volume {
         let context = format!("clone {source} as {} in {parent}", quoted(name));
         self.writable(|| context.clone())?;
         let begin = Op::CloneTree(CloneAction::Begin { source, parent, cloner: cloner.clone() });
-        if !self.session.knows(begin.since()) {
-            return Err(FsError::refused(ErrorKind::Unsupported, context));
-        }
 
         // The name is taken only at the end, and nobody should wait so long to hear that it cannot be.
         match self.lookup(parent, name).await {

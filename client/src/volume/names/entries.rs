@@ -6,7 +6,7 @@ use super::removals::Remover;
 use super::sending::outcome;
 use crate::config::Durable;
 use crate::error::FsError;
-use crate::session::{Done, OpError};
+use crate::session::Done;
 use crate::volume::Volume;
 use crate::volume::write::writeback::Way;
 use crate::volume::zones::{is_beside, may_remove_junction};
@@ -116,16 +116,7 @@ impl Volume {
         let context = || format!("look up {} in {parent}", Named(name));
         let lookup = || Query::Lookup { parent, name: name.to_vec() };
         self.creations.wait_for_query(&lookup()).await;
-        match self.session.read(lookup(), true).await {
-            Err(OpError::Refused(ErrorKind::Unsupported)) => {}
-            answer => return Ok(attr_in(answer, context)?.0),
-        }
-        // An older mirror catches up only before it says that a name is missing, and no directory has this one.
-        let missing = Query::Lookup { parent, name: format!(".{:032x}", rand::random::<u128>()).into() };
-        match self.ask_attr_at(missing, context).await {
-            Err(error) if !error.is(ErrorKind::NotFound) => Err(error),
-            _ => Ok(self.ask_attr_at(lookup(), context).await?.0),
-        }
+        Ok(attr_in(self.session.read(lookup(), true).await, context)?.0)
     }
 
     #[boxed]
@@ -196,7 +187,7 @@ impl Volume {
             (name, node, true) => Op::MakeAs { parent, name, node, mode, uid, gid, ino: None, lease },
             (name, node, false) => Op::Make { parent, name, node, mode, uid, gid },
         };
-        let lease = node == NewNode::Directory && self.config.durable == Durable::AtClose && self.session.knows(op(true).since());
+        let lease = node == NewNode::Directory && self.config.durable == Durable::AtClose;
         let op = op(lease);
         self.removals.created_in(parent);
         let _direct = match self.way_of(&op, context).await? {
@@ -219,8 +210,8 @@ impl Volume {
         self.change_names(Op::Unlink { parent, name: name.to_vec() }, Remover::OWN).await.map(drop)
     }
 
-    /// As [`Volume::unlink`], but fails with [`ErrorKind::Changed`] unless the name has the file as it was `seen`. Volumes of the versions
-    /// 2 and 3 compare only the inode's number.
+    /// As [`Volume::unlink`], but fails with [`ErrorKind::Changed`] unless the name has the file as it was `seen`. A volume of
+    /// version 3 compares only the inode's number.
     #[boxed]
     pub async fn unlink_unchanged(&self, parent: Ino, name: &[u8], seen: &Attr) -> Result<(), FsError> {
         let (ino, version) = (seen.ino, seen.version);

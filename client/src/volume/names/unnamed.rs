@@ -13,8 +13,7 @@ use std::sync::atomic::Ordering;
 #[doc(hidden)]
 impl Volume {
     /// Creates a file without a name, and opens it. It inherits from the directory `parent` what a named file would. It is freed after
-    /// its last close or with this client's session, unless [`Volume::link`] has given it a name. Fails with `Unsupported` on a volume of
-    /// version 1.
+    /// its last close or with this client's session, unless [`Volume::link`] has given it a name.
     #[boxed]
     pub async fn create_unnamed(
         &self,

@@ -8,7 +8,7 @@ use super::entries::unexpected;
 use crate::error::FsError;
 use crate::volume::Volume;
 use farshore_macros::boxed;
-use farshore_types::xattr::{ACCESS_ACL, IMPORT_XATTR, MAX_XATTR_VALUE, Namespace, XATTRS_SINCE};
+use farshore_types::xattr::{ACCESS_ACL, IMPORT_XATTR, MAX_XATTR_VALUE, Namespace};
 use farshore_types::{Acl, Attr, ErrorKind, Ino, InodeFlags, LogIndex, Op, Query, QueryReply, Xattr, XattrMode};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -68,11 +68,6 @@ impl Deref for Permissions {
 
 #[doc(hidden)]
 impl Volume {
-    /// Whether the volume's version has extended attributes, ACLs, the flags of chattr(1) and birth times.
-    pub fn has_xattrs(&self) -> bool {
-        self.session.knows(XATTRS_SINCE)
-    }
-
     /// All extended attributes of an inode, in byte order of names. They are at least as new as `attr`.
     #[boxed]
     pub async fn xattrs(&self, attr: &Attr) -> Result<Arc<[Xattr]>, FsError> {
@@ -175,9 +170,6 @@ impl Volume {
         context: impl Fn() -> String,
     ) -> Result<Attr, FsError> {
         self.writable(&context)?;
-        if !self.has_xattrs() {
-            return Err(FsError::refused(ErrorKind::Unsupported, context()));
-        }
         if let Some(inode) = self.open.get(ino) {
             commit(&inode, &self.session).await?;
         }

@@ -16,7 +16,6 @@ use crate::volume::cache_time;
 use crate::volume::observer::CacheObserver;
 use crate::volume::table::OpenInode;
 use farshore_macros::SendSync;
-use farshore_types::xattr::XATTRS_SINCE;
 use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, MAX_NAME, NewNode, NodeKind, Op, Query, Reply, Timestamp};
 use std::collections::BTreeMap;
@@ -206,7 +205,7 @@ impl Creations {
         let group = self.may_create(parent, name, gid).filter(|_| is_in_order && pending.len() < CREATIONS_MAX)?;
         let ino = Ino(numbers.next);
         let at = self.session.now();
-        let btime = self.session.knows(XATTRS_SINCE).then(|| Timestamp::from_log_time(at));
+        let btime = Some(Timestamp::from_log_time(at));
         let attr = Attr { btime, ..new_file(ino, (mode, uid, group), at) };
         if !self.caches.metadata.begin_local_create(parent, name, &attr) {
             return None;

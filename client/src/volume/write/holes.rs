@@ -10,7 +10,7 @@ use farshore_types::{Attr, Op, Query, QueryReply, SeekResult, SeekTarget};
 #[doc(hidden)]
 impl Volume {
     /// Makes `length` bytes from `offset` on a hole, after earlier writes were committed. With `extend`, a file that ends before them
-    /// grows to their end. Fails with `Unsupported` on a volume of version 1.
+    /// grows to their end.
     #[boxed]
     pub async fn punch(&self, handle: &FileHandle, offset: u64, length: u64, extend: bool) -> Result<(), FsError> {
         let ino = handle.ino();

@@ -8,7 +8,6 @@ use crate::volume::names::attributes::commit_in_background;
 use farshore_macros::boxed;
 use farshore_types::zone::NEEDS_MEETING;
 use farshore_types::{CHUNK_SIZE, ChunkRange, ErrorKind, ExtentView, InodeFlags, Op, SharedRange, SliceId, visible_spans};
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Most bytes that one call shares. The caller calls again for more.
@@ -23,8 +22,8 @@ impl Volume {
     /// Makes `length` bytes of `target` from `to` on show the bytes of `source` from `from` on, and returns how many it did. They are fewer at
     /// the end of the source, beyond 1 GiB, and if an error follows them. The change is committed when the call returns.
     ///
-    /// `None` means that nothing was shared, and that the caller must copy the bytes: the volume has version 1, a slice is shared too often,
-    /// old clients could not open the copy, or the source is imported, cannot be committed, keeps changing, or may have lost blocks.
+    /// `None` means that nothing was shared, and that the caller must copy the bytes: a slice is shared too often, or the source
+    /// is imported, cannot be committed, keeps changing, or may have lost blocks.
     /// Files of different zones share nothing either.
     #[boxed]
     pub async fn share_range(
@@ -40,9 +39,7 @@ impl Volume {
             return Err(FsError::new(FsErrorKind::BadHandle, context()));
         }
         // An error of the source's earlier writes is kept for their writer.
-        if !self.session.knows(share(source, target, Vec::new()).since())
-            || self.zone_of(source.ino()) != self.zone_of(target.ino())
-            || !commit_in_background(source.inode(), &self.session).await
+        if self.zone_of(source.ino()) != self.zone_of(target.ino()) || !commit_in_background(source.inode(), &self.session).await
         {
             return Ok(None);
         }
@@ -91,8 +88,11 @@ impl Volume {
         self.valid(source)?;
         self.valid(target)?;
         let context = || format!("share a range of {} with {}", source.ino(), target.ino());
-        let planned = if may_share { plan(&views, wanted, to) } else { None };
-        let (ranges, bytes) = planned.ok_or_else(|| FsError::refused(ErrorKind::TooManyLinks, context()))?;
+        if !may_share {
+            return Err(FsError::refused(ErrorKind::TooManyLinks, context()));
+        }
+        let ranges = shared_ranges(&views, wanted, to);
+        let bytes = ranges.iter().map(|shared| u64::from(shared.range.length)).sum();
         self.resize(target.inode(), share(source, target, ranges), context).await?;
         Ok(bytes)
     }
@@ -100,35 +100,6 @@ impl Volume {
 
 fn share(source: &FileHandle, target: &FileHandle, ranges: Vec<SharedRange>) -> Op {
     Op::ShareSlices { source: source.ino(), ino: target.ino(), ranges, clear_set_id: !target.flags().keep_set_id }
-}
-
-/// The ranges of one operation, and the number of bytes that they copy. `None` means that the bytes must be copied.
-///
-/// Clients of version 1 cannot open a file that shows a part of a slice, and `cp` must not make one of a file that they can open. It copies
-/// to the same offset and cuts no visible span. Such a copy therefore gets the source's extents whole, one over the other.
-fn plan(views: &[ExtentView], wanted: Range<u32>, to: u64) -> Option<(Vec<SharedRange>, u64)> {
-    let is_inside = |range: ChunkRange| wanted.start <= range.position && range.end() <= wanted.end;
-    let mut spans = visible_spans(views);
-    spans.retain(|span| views[span.extent].slice.id != SliceId::HOLE);
-    spans.retain(|span| span.range.position < wanted.end && wanted.start < span.range.end());
-    let is_plain_copy = to % CHUNK_SIZE == u64::from(wanted.start)
-        && spans.iter().all(|span| is_inside(span.range) && !views[span.extent].is_partial());
-    let mut ranges = shared_ranges(views, wanted.clone(), to);
-    let bytes = ranges.iter().map(|shared| u64::from(shared.range.length)).sum::<u64>();
-    if !is_plain_copy || spans.iter().all(|span| span.range.length == views[span.extent].slice.size) {
-        return Some((ranges, bytes));
-    }
-    let whole = |extent: usize| match views[extent].ranges[..] {
-        [range] if is_inside(range) => {
-            Some(SharedRange { chunk: (to / CHUNK_SIZE) as u32, range, slice: views[extent].slice.id, offset: 0 })
-        }
-        _ => None,
-    };
-    let shown: BTreeSet<usize> = spans.iter().map(|span| span.extent).collect();
-    let mut layers = shown.into_iter().map(whole).collect::<Option<Vec<_>>>()?;
-    ranges.retain(|shared| shared.slice == SliceId::HOLE);
-    layers.append(&mut ranges);
-    (bytes == wanted.len() as u64 && layers.len() <= RANGES_MAX).then_some((layers, bytes))
 }
 
 /// The first [`RANGES_MAX`] ranges that show the bytes `wanted` of a chunk at the offset `to` of a file. They leave no gap: a hole of the
@@ -164,20 +135,6 @@ mod tests {
     fn shared(views: &[ExtentView], wanted: Range<u32>, to: u64) -> Vec<(u32, u32, u32, u64, u32)> {
         let ranges = shared_ranges(views, wanted, to);
         ranges.iter().map(|it| (it.chunk, it.range.position, it.range.length, it.slice.0, it.offset)).collect()
-    }
-
-    #[test]
-    fn a_plain_copy_of_an_overwritten_file_shows_whole_slices_or_is_not_shared() {
-        let planned = |views: &[ExtentView], wanted: Range<u32>, to: u64| {
-            let (ranges, bytes) = plan(views, wanted, to)?;
-            Some((ranges.iter().map(|it| (it.range.position, it.range.length, it.slice.0)).collect::<Vec<_>>(), bytes))
-        };
-        let views = [extent(1, 0, 100), extent(2, 20, 10), extent(0, 40, 10), extent(3, 150, 10)];
-        let layers = vec![(0, 100, 1), (20, 10, 2), (150, 10, 3), (40, 10, 0), (100, 50, 0)];
-        assert_eq!(planned(&views, 0..160, 0), Some((layers, 160)));
-        assert_eq!(planned(&views, 0..40, 0), None, "the first slice goes on behind the hole");
-        assert_eq!(planned(&views, 0..10, 0), Some((vec![(0, 10, 1)], 10)), "a part was asked for");
-        assert_eq!(planned(&views, 0..30, 1), Some((vec![(1, 20, 1), (21, 10, 2)], 30)));
     }
 
     #[test]

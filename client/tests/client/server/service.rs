@@ -73,12 +73,8 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
             }
         } else {
             let info = decode::<SessionInfo>(&hello.info).unwrap();
-            let open = if state.faults.names_no_version.load(Ordering::Relaxed) {
-                Control::OpenSession { session, info }
-            } else {
-                let fields = vec![SessionField::Capabilities(Capabilities::CURRENT)];
-                Control::OpenSessionWith { session, info, token: None, fields }
-            };
+            let fields = vec![SessionField::Capabilities(Capabilities::CURRENT)];
+            let open = Control::OpenSessionWith { session, info, token: None, fields };
             state.apply(SharedBody::Control(open)).outcomes[0].clone().unwrap();
         }
         if state.faults.welcomes_late.load(Ordering::Relaxed) {
@@ -95,10 +91,9 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
         lease_ms: Some(state.faults.lease_ms.load(Ordering::Relaxed)).filter(|lease| *lease > 0).unwrap_or(10_000),
         volume: encode(&state.record),
         mirror: state.faults.mirror.load(Ordering::Relaxed),
-        machine: if state.faults.names_no_version.load(Ordering::Relaxed) { 0 } else { MACHINE_VERSION },
+        machine: version(&state),
         packing: state.read(|kv| farshore_meta::settings(kv).unwrap().packing),
         nodes: state.faults.named_members.lock().unwrap().clone(),
-        takes_barriers: !state.faults.knows_no_barrier.load(Ordering::Relaxed),
         ..Default::default()
     };
     out.try_send(state.message(Out::Welcome(welcome))).unwrap();
@@ -159,20 +154,16 @@ fn ordered(count: &AtomicU32) -> bool {
     count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
 }
 
-/// Makes the state machine refuse a slice with stored lengths, with the error that version 1 has for it.
-fn spoil_if_compressed(op: &mut AnyOp, block_size: u32) {
-    let AnyOp::Basic(op) = op else { return };
-    let Op::CommitSlices { slices, .. } = op else { return };
-    let has_lengths = |slice: &&mut NewSlice| !split_checksums(&slice.checksums, slice.size, block_size).1.is_empty();
-    slices.iter_mut().filter(has_lengths).for_each(|slice| slice.checksums.clear());
+fn version(state: &State) -> u32 {
+    MACHINE_VERSION - state.faults.versions_back.load(Ordering::Relaxed)
 }
 
 async fn requested(state: &State, session: SessionId, requests: v1::Requests, out: &Sender) -> bool {
     while *state.faults.deaf_to.lock().unwrap() == Some(session) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let is_new = |request: &v1::Request| request.decode_op().unwrap().since() > FIRST_VERSION;
-    if state.faults.names_no_version.load(Ordering::Relaxed) && requests.requests.iter().any(is_new) {
+    let is_new = |request: &v1::Request| request.decode_op().unwrap().since() > version(state);
+    if requests.requests.iter().any(is_new) {
         let _ = out.send(refused(v1::refused::Kind::Unsupported, String::new())).await;
         return false;
     }
@@ -182,12 +173,9 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
     if ordered(&state.faults.busy) {
         replies = requests.requests.iter().map(|r| reply(r.sequence, 0, &Err(ErrorKind::Busy))).collect();
     } else {
-        let mut ops: Vec<AnyOp> = requests.requests.iter().map(|request| request.decode_op().unwrap()).collect();
+        let ops: Vec<AnyOp> = requests.requests.iter().map(|request| request.decode_op().unwrap()).collect();
         let is_report = matches!(ops[..], [AnyOp::Basic(Op::Journal { action: JournalAction::Report { .. }, .. })]);
         state.faults.reports.fetch_add(is_report.into(), Ordering::Relaxed);
-        if state.faults.names_no_version.load(Ordering::Relaxed) {
-            ops.iter_mut().for_each(|op| spoil_if_compressed(op, state.record.block_size));
-        }
         let batch = requests.requests.iter().zip(&ops).map(|(request, op)| SessionRequest {
             session,
             sequence: Sequence(request.sequence),

@@ -131,12 +131,12 @@ impl Request<'_> {
             return Ok(plan.consequences());
         }
         if !dry_run {
-            deployment.upgrade(&mut plan).await?;
+            deployment.upgrade(&mut plan, false).await?;
             return Ok(format!("{} is at version {} now", plan.volume, plan.to));
         }
         let mut text = plan.consequences();
         for client in &plan.old_clients {
-            text += &format!("The client {}:{} is old. It keeps working, without what is new.\n", client.host, client.mount);
+            text += &format!("The client {}:{} is old. The upgrade waits until it is replaced.\n", client.host, client.mount);
         }
         Ok(text)
     }

@@ -84,7 +84,6 @@ impl Observer {
                 view.count
             }
             Ok(other) => return Err(unexpected(&cluster.name, &other)),
-            Err(error) if error.is_unknown_call() => 1,
             Err(error) => return Err(error),
         };
         if count.max(self.topology.zones(&self.volume)) == 1 {

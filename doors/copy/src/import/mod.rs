@@ -110,14 +110,11 @@ fn outcome(done: Result<Outcome, Error>) -> Result<Outcome, Error> {
 }
 
 fn check_volume(volume: &Volume, options: Options) -> Result<(), Error> {
-    let why = if !volume.has_xattrs() {
-        "the volume has version 1, which has no imports; run `farshore upgrade`"
-    } else if volume.record().encrypted && !options.copy {
-        "the volume is encrypted, and the caches would hold these objects in the clear; add --copy"
-    } else {
-        return Ok(());
-    };
-    Err(Error::new(ErrorKind::General, why))
+    if volume.record().encrypted && !options.copy {
+        let why = "the volume is encrypted, and the caches would hold these objects in the clear; add --copy";
+        return Err(Error::new(ErrorKind::General, why));
+    }
+    Ok(())
 }
 
 /// The prefixes below `url` that have the volume's own blocks. Farshore deletes objects there, so they are not imported.

@@ -1,7 +1,7 @@
 //! A directory of a volume as a store.
 //!
 //! For a sync, a new file has no name until it is complete, so a sync that is killed leaves nothing. For `cp` it has a temporary name, which
-//! also works on a volume of version 1, and takes fewer commits in a new directory.
+//! takes fewer commits in a new directory.
 
 mod listing;
 mod reading;

@@ -5,7 +5,7 @@ use crate::node::{self, SESSION, until};
 use farshore_primary::raft::PeerCall;
 use farshore_primary::raft::types::{LeaderId, Types};
 use farshore_primary::{ConfirmAsk, Node};
-use farshore_types::{ClusterId, LogIndex, Outcome, QueryReply};
+use farshore_types::{ClusterId, LogIndex};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::v1::{self, changelog_frame, server_frame};
 use openraft::TokioRuntime;
@@ -59,39 +59,15 @@ async fn call(node: &Arc<Node>, name: &str) -> AdminAnswer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_serves_a_client_of_version_1() {
+async fn law_4_a_leader_refuses_a_client_of_version_1_by_name() {
     let node = leader().await;
     let (frames, input) = mpsc::channel(16);
     let (output, mut answers) = mpsc::channel(16);
-    for name in ["hello", "requests", "queries", "renew", "capacity", "completions", "prioritise"] {
-        let frame = v1::ClientFrame::decode(&frozen("client.txt", name)[..]).unwrap();
-        frames.send(frame).await.unwrap();
-    }
-    let serving = tokio::spawn({
-        let node = node.clone();
-        async move { node.serve_session(farshore_wire::accept::Caller::LOCAL, input, output).await }
-    });
-    let (mut welcomed, mut made, mut found) = (false, false, false);
-    while !(welcomed && made && found) {
-        match answers.recv().await.and_then(|frame: v1::ServerFrame| frame.frame) {
-            Some(server_frame::Frame::Welcome(welcome)) => welcomed = welcome.protocol == 1,
-            Some(server_frame::Frame::Replies(replies)) => {
-                let outcome: Outcome = farshore_wire::decode(&replies.replies[0].outcome).unwrap();
-                made = outcome.is_ok();
-            }
-            Some(server_frame::Frame::Answers(answers)) => {
-                // It may have been asked before the file was made; being answered is what counts.
-                let _: Result<QueryReply, farshore_types::ErrorKind> = farshore_wire::decode(&answers.answers[0].result).unwrap();
-                found = true;
-            }
-            Some(server_frame::Frame::Refused(refused)) => panic!("{refused:?}"),
-            Some(_) => {}
-            None => panic!("the stream ended"),
-        }
-    }
-    assert!(node.registry.last_heard(SESSION).is_some());
-    frames.send(v1::ClientFrame::decode(&frozen("client.txt", "goodbye")[..]).unwrap()).await.unwrap();
-    serving.await.unwrap();
+    frames.send(v1::ClientFrame::decode(&frozen("client.txt", "hello")[..]).unwrap()).await.unwrap();
+    node.serve_session(farshore_wire::accept::Caller::LOCAL, input, output).await;
+    let Some(server_frame::Frame::Refused(refused)) = answers.recv().await.and_then(|frame| frame.frame) else { panic!() };
+    assert!(refused.kind() == v1::refused::Kind::Denied && refused.text.contains("too old"), "{refused:?}");
+    assert!(node.registry.last_heard(SESSION).is_none());
     node.shutdown().await;
 }
 

@@ -20,17 +20,12 @@ struct Leader {
 }
 
 impl Leader {
-    fn of_version_1(orphans: usize) -> Leader {
+    fn new(orphans: usize) -> Leader {
         let (mut primary, inos) = with_unlinked(orphans);
         let unlinked = primary.header().index;
         primary.control(Control::RosterAdd { cluster: EU });
+        primary.control(Control::Version(2));
         Leader { primary, memory: PlanState::new(LED), reports: BTreeMap::new(), open: vec![], inos, unlinked }
-    }
-
-    fn new(orphans: usize) -> Leader {
-        let mut leader = Leader::of_version_1(orphans);
-        leader.primary.control(Control::Version(2));
-        leader
     }
 
     /// Takes an acknowledgement. `held` is `None` if the mirror does not know what its clients hold open.
@@ -133,14 +128,6 @@ fn an_unnamed_file_that_had_a_name_meanwhile_needs_a_new_report() {
     leader.primary.request(3, Op::Unlink { parent, name });
     assert_eq!(leader.search(PAST_GRACE), [], "a client of the mirror may open it by that name");
     leader.hear(PAST_GRACE, LogIndex(created.0 + 2), Some(&[]));
-    assert_eq!(leader.search(PAST_GRACE), [purge(&inos)]);
-}
-
-#[test]
-fn law_4_a_volume_whose_mirrors_may_be_of_the_first_version_waits_for_no_report() {
-    let mut leader = Leader::of_version_1(1);
-    let (inos, unlinked) = (leader.inos.clone(), leader.unlinked);
-    leader.hear(PAST_GRACE, unlinked, None);
     assert_eq!(leader.search(PAST_GRACE), [purge(&inos)]);
 }
 

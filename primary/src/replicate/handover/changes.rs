@@ -77,8 +77,7 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::AddToken(token) => ("token create", format!("{} ({})", token.id, token.name)),
         Control::RevokeToken { id } => ("token revoke", id.to_string()),
         Control::Version(version) => ("upgrade", format!("to version {version}")),
-        Control::Set(Setting::RequiredFeatures(features)) if features.is_empty() => ("required features", "none".to_owned()),
-        Control::Set(Setting::RequiredFeatures(features)) => ("required features", features.to_string()),
+        Control::Set(Setting::RequiredFeatures(_)) => ("required features", "changed".to_owned()),
         Control::Set(Setting::Packing(packing)) => ("packing", if *packing { "on" } else { "off" }.to_owned()),
         Control::Zone(farshore_types::zone::ZoneChange::Add(zone)) => ("zone add", format!("zone {zone}")),
         Control::TrashDays(days) => ("trash days", days.to_string()),
@@ -156,7 +155,7 @@ mod tests {
         let cases = [
             (Control::Region(add), Some("region add: sa with file:///sa")),
             (Control::Ledger { region: fake::AP, op: pause.encode() }, Some("replication pause: ap, by root")),
-            (Control::Set(Setting::RequiredFeatures(Features::SHARED_SLICES)), Some("required features: shared-slices")),
+            (Control::Set(Setting::RequiredFeatures(Features::SHARED_SLICES)), Some("required features: changed")),
             (Control::KeepBlocks { from: Some(LogIndex(1)) }, Some("backup on: dropped blocks are kept for it")),
             (Control::KeepBlocks { from: Some(LogIndex(2)) }, None),
             (Control::RevokeToken { id: TokenId([1; 8]) }, None),

@@ -82,15 +82,15 @@ pub struct Page {
     pub next: Option<LackingCursor>,
 }
 
-/// A page that describes the blocks which fewer than `owners_max` chunks have.
-pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>, owners_max: usize) -> Result<Page, StorageError> {
+/// A page that describes the blocks which fewer than [`OWNERS_PAGE`] chunks have.
+pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<Page, StorageError> {
     let (mut blocks, mut next) = candidates(kv, from, PAGE)?;
     let (mut owners, mut listed) = (vec![], 0);
     for block in &blocks {
         if listed >= PAGE {
             break;
         }
-        owners.push(farshore_meta::slice_owners_after(kv, block.slice, None, owners_max)?);
+        owners.push(farshore_meta::slice_owners_after(kv, block.slice, None, OWNERS_PAGE)?);
         listed += owners.last().map_or(0, Vec::len);
     }
     if owners.len() < blocks.len() {
@@ -99,9 +99,8 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>, owners_max: usize) -> 
     let mut page = Page { blocks: vec![], undescribed: vec![], next };
     let mut whole = vec![];
     for (block, owners) in blocks.into_iter().zip(owners) {
-        // A caller without a limit is of a release that does not ask again.
-        let is_lent = owners_max < usize::MAX && !farshore_meta::borrowers(kv, block.slice)?.is_empty();
-        if is_lent || owners.len() >= owners_max { &mut page.undescribed } else { &mut whole }.push(block);
+        let is_lent = !farshore_meta::borrowers(kv, block.slice)?.is_empty();
+        if is_lent || owners.len() >= OWNERS_PAGE { &mut page.undescribed } else { &mut whole }.push(block);
     }
     let (owners, _) = Search { with_bytes: true, ..Search::new(whole, usize::MAX) }.run(kv)?;
     Ok(Page { blocks: describe(kv, owners, &mut Evidence::default())?, ..page })
@@ -195,15 +194,15 @@ mod tests {
     async fn law_27_the_files_of_a_block_that_very_many_share_come_in_pages() {
         let (node, _) = fake::node(0);
         let source = fake::write(&node, fake::volume(), RegionId(1), 1).await;
-        let first_page = |owners_max| node.state.read(|kv| page(kv, None, owners_max)).unwrap();
-        let block = first_page(OWNERS_PAGE).blocks[0].block;
+        let first_page = || node.state.read(|kv| page(kv, None)).unwrap();
+        let block = first_page().blocks[0].block;
         for sequence in 4..10 {
             let range =
                 |chunk| SharedRange { chunk, range: ChunkRange { position: 0, length: 1 }, slice: block.slice, offset: 0 };
             let ranges = (200 * sequence..200 * (sequence + 1)).map(range).collect();
             fake::ask(&node, sequence.into(), Op::ShareSlices { source, ino: source, ranges, clear_set_id: false }).await;
         }
-        let Page { mut blocks, undescribed, .. } = first_page(OWNERS_PAGE);
+        let Page { mut blocks, undescribed, .. } = first_page();
         let mut after = None;
         for length in [512, 512, 177] {
             let answer = again(&node.admin, &undescribed, &[], after).await.unwrap();
@@ -212,7 +211,11 @@ mod tests {
             blocks.extend(page);
             after = next;
         }
-        assert!(after.is_none() && blocks == first_page(usize::MAX).blocks);
+        let at_once = node.state.read(|kv| {
+            let (owners, _) = Search { with_bytes: true, ..Search::new([block], usize::MAX) }.run(kv)?;
+            describe(kv, owners, &mut Evidence::default())
+        });
+        assert!(after.is_none() && blocks == at_once.unwrap());
     }
 
     #[test]

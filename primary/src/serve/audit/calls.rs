@@ -157,8 +157,6 @@ fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {
         A::TrashEmpty => ("trash empty", String::new()),
         A::TopologyApplied { .. } => ("apply", String::new()),
         A::Upgrade { to } => ("upgrade", format!("to version {to}")),
-        A::RequireFeature { feature, required: true } => ("feature require", feature.clone()),
-        A::RequireFeature { feature, required: false } => ("feature unrequire", feature.clone()),
         A::Handover { step: H::Freeze { freeze, dry_run: false, .. } } => {
             ("switchover", format!("to {}", names.cluster(freeze.to)))
         }

@@ -1,7 +1,6 @@
 //! gRPC for a node: one listener with four services for all its groups, and the connections to its peers. A group itself uses only channels.
 
 mod host;
-mod old_programs;
 mod query_stream;
 mod routes;
 mod services;

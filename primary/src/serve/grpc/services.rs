@@ -11,7 +11,7 @@ use farshore_macros::boxed;
 use farshore_types::LogTime;
 use farshore_wire::accept::Caller;
 use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::UNKNOWN_CALL;
+use farshore_wire::admin_client::{KNOWS_ZONES, UNKNOWN_CALL};
 use farshore_wire::audit::{Actor, AuditEvent};
 use farshore_wire::check_header;
 use farshore_wire::listen::{Listener, ServeError, Tokens};
@@ -364,7 +364,9 @@ impl changelog_server::Changelog for NodeService {
 #[tonic::async_trait]
 impl admin_server::Admin for NodeService {
     async fn call(&self, request: Request<v1::AdminRequest>) -> Result<Response<v1::AdminReply>, Status> {
-        super::old_programs::check(&self.routes, &request)?;
+        if !request.metadata().contains_key(KNOWS_ZONES) {
+            return Err(Status::failed_precondition("this program is too old for the nodes: use one of their release"));
+        }
         let (caller, request) = (Caller::of(&request)?, request.into_inner());
         let answer = match serde_json::from_slice(&request.call) {
             Ok(call @ (AdminCall::Groups | AdminCall::GroupStart | AdminCall::GroupRemove { .. })) => {

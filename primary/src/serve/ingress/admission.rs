@@ -5,7 +5,7 @@ use crate::machine::role::Tenure;
 use crate::node::Node;
 use crate::replicate::handover::fork;
 use crate::replicate::handover::steps::DRAIN_US;
-use farshore_types::{Rank, Role};
+use farshore_types::{PREVIOUS_VERSION, Rank, Role};
 use farshore_wire::v1::{Refused, hello::Kind, refused::Kind as Why};
 use std::time::Duration;
 
@@ -47,6 +47,10 @@ pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refuse
         }
         _ if !node.config.zone().is_first() && node.state.header()?.zone_count() < 2 => {
             (Why::NotReady, "this zone is not ready yet")
+        }
+        Role::Primary if node.state.header()?.version < PREVIOUS_VERSION => {
+            check_gate(node, tenure)?;
+            (Why::NotReady, "the leader is about to raise the volume's version")
         }
         _ if kind == Kind::Worker => return Ok(tenure),
         _ if node.state.read(farshore_meta::is_loading)? => (Why::Denied, STILL_LOADING),

@@ -304,11 +304,10 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
                 node.registry.record_mkdir(session, directory, parent);
             }
         }
-        let capabilities = node.registry.capabilities(session);
         let replies = waiters.iter().zip(outcomes).map(|(waiter, outcome)| v1::Reply {
             sequence: waiter.sequence.0,
             log_index: index.0,
-            outcome: encode(&capabilities.downgrade_outcome(outcome.clone())),
+            outcome: encode(outcome),
             ..Default::default()
         });
         let mut replies: Vec<v1::Reply> = replies.collect();

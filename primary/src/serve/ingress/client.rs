@@ -4,7 +4,7 @@ use super::registry::FarClient;
 use super::route::Route;
 use crate::host::SharedHost;
 use farshore_meta::Touched;
-use farshore_types::{Capabilities, Ino, LogIndex, SessionInfo};
+use farshore_types::{Ino, LogIndex, SessionInfo};
 use farshore_wire::usage::Activity;
 use farshore_wire::v1::{self, ServerFrame, hello::Kind, server_frame::Frame};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +55,8 @@ pub struct Client {
     pub(super) is_confined: bool,
     /// Tells two connections of one session apart.
     pub(super) connection: u64,
-    pub capabilities: Capabilities,
+    /// The highest version that the client knows.
+    pub machine: u32,
     pub route: Route,
     pub(super) far: FarClient,
 }

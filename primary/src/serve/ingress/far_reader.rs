@@ -152,7 +152,7 @@ fn answer_marked(node: &Arc<Node>, waiting: &mut VecDeque<Waiting>) -> Result<()
 mod tests {
     use super::*;
     use crate::fake;
-    use farshore_types::{Capabilities, Grant, RegionId, SessionInfo};
+    use farshore_types::{Grant, RegionId, SessionInfo};
     use farshore_wire::v1::{self, ServerFrame, hello::Kind, server_frame::Frame};
     use std::sync::atomic::Ordering;
 
@@ -197,7 +197,6 @@ mod tests {
                 caching: Default::default(),
                 connection: self.connection,
                 grant: Grant::ALL,
-                capabilities: Capabilities::CURRENT,
                 tenure: self.node.state.tenure().unwrap(),
                 actor: None,
             };

@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::plant::{self, PromiseFault};
 use crate::serve::promises::KEPT_US;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ClusterId, FIRST_VERSION, Locked, LogTime, Rank, RegionId, RegionRecord, Role, SessionId};
+use farshore_types::{ClusterId, Locked, LogTime, Rank, RegionId, RegionRecord, Role, SessionId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -92,7 +92,7 @@ fn mirrors_with_promises(
     since: LogTime,
 ) -> Result<Vec<(ClusterId, String)>, StorageError> {
     let (Some(volume), header) = (farshore_meta::volume(kv)?, farshore_meta::header(kv)?) else { return Ok(vec![]) };
-    if header.version == FIRST_VERSION || crate::role(kv, own)? != Role::Primary {
+    if crate::role(kv, own)? != Role::Primary {
         return Ok(vec![]);
     }
     let former = header.lineage.head().filter(|_| is_handover).map(|epoch| epoch.parent.cluster);

@@ -9,7 +9,6 @@ mod client;
 mod covers;
 mod cuts;
 mod far_reader;
-mod features;
 mod grace;
 mod history;
 pub(crate) mod places;
@@ -24,17 +23,18 @@ mod rights;
 mod route;
 mod session;
 mod ticker;
+mod versions;
 
 pub(crate) use admission::STILL_LOADING;
 pub use batcher::Queued;
 pub(crate) use batcher::is_put_off;
 pub use client::Client;
-pub(crate) use features::shut_out;
 pub(crate) use grace::end_promises;
 pub use reader::QueuedQuery;
 pub use refuse::{not_leader, refused};
 pub use registry::{ClientRegistry, OpenInodes};
 pub use route::Route;
+pub(crate) use versions::shut_out;
 
 use crate::node::Node;
 use farshore_types::{LocalTime, Rank};

@@ -11,9 +11,7 @@ use crate::plant::{ZoneFault, has_zone_fault};
 use crate::replicate::sources::EndangeredPage;
 use crate::serve::audit::AnsweredRead;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{
-    Access, Capabilities, ErrorKind, Grant, Ino, InodeFlags, Locked, LogIndex, Query, QueryReply, Role, SessionId,
-};
+use farshore_types::{Access, ErrorKind, Grant, Ino, InodeFlags, Locked, LogIndex, Query, QueryReply, Role, SessionId};
 use farshore_wire::audit::Actor;
 use farshore_wire::v1::{self, query_request::Caching};
 use std::collections::BTreeMap;
@@ -43,7 +41,6 @@ pub struct QueuedQuery {
     pub(super) caching: Caching,
     pub(super) connection: u64,
     pub(super) grant: Grant,
-    pub(super) capabilities: Capabilities,
     /// The tenure in which the client was admitted.
     pub(super) tenure: Tenure,
     /// `None` unless the audit log records this query.
@@ -199,7 +196,7 @@ async fn answer_with_borrowers(node: Arc<Node>, (session, connection, id): (Sess
 /// `None` if a task of its own sends the answer.
 fn answer(node: &Arc<Node>, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Option<Result<QueryReply, ErrorKind>>, StorageError> {
     if asked.query == Query::NextMerge {
-        return Ok(Some(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities)?))));
+        return Ok(Some(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant)?))));
     }
     if let Query::Endangered { from } = asked.query
         && asked.grant.background_jobs
@@ -214,7 +211,6 @@ fn answer(node: &Arc<Node>, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Opti
         return Ok(Some(Ok(QueryReply::Endangered { slices, next })));
     }
     let result = farshore_meta::query_within(kv, &asked.query, asked.grant.root)?;
-    let result = asked.capabilities.downgrade_answer(&asked.query, result);
     if let (Query::DoubtfulSlices { .. }, Ok(QueryReply::Slices(extents))) = (&asked.query, &result)
         && node.has_all_blocks(kv, extents)?
     {

@@ -22,7 +22,7 @@ use super::client::{Client, PendingInvalidations};
 use crate::consensus::raft::Observer;
 use crate::host::SharedHost;
 use farshore_meta::{Applied, Event, Touched};
-use farshore_types::{BucketId, Capabilities, FIRST_VERSION, Ino, LogIndex, SessionId, SessionInfo};
+use farshore_types::{BucketId, Ino, LogIndex, SessionId, SessionInfo};
 use farshore_wire::v1::{self, ServerFrame, hello::Kind, server_frame::Frame};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -206,7 +206,7 @@ impl ClientRegistry {
             closed: false,
             is_confined: false,
             connection,
-            capabilities: Capabilities { version: machine.max(FIRST_VERSION), ..Capabilities::OLDEST },
+            machine,
             route: Default::default(),
             far: FarClient::default(),
         };
@@ -294,11 +294,6 @@ impl ClientRegistry {
     /// Records that the session holds the inode open. Returns whether it did not before.
     pub fn open(&self, session: SessionId, ino: Ino) -> bool {
         self.inner().keep(session, ino, |client| &mut client.opens)
-    }
-
-    /// What the session's client can do; the least if it is not connected.
-    pub(super) fn capabilities(&self, session: SessionId) -> Capabilities {
-        self.inner().clients.get(&session).map_or(Capabilities::OLDEST, |client| client.capabilities)
     }
 
     /// The session's present connection.

@@ -4,7 +4,7 @@
 use super::refuse::refused;
 use crate::machine::role::Tenure;
 use crate::node::Node;
-use farshore_types::{ClusterId, FIRST_VERSION, Role, SessionId};
+use farshore_types::{ClusterId, Role, SessionId};
 use farshore_wire::v1::{Hello, Refused, hello::Kind, refused::Kind as Why};
 
 /// What a connection is for. A client that changes its source connects again.
@@ -30,10 +30,8 @@ pub(super) fn of(node: &Node, hello: &Hello, tenure: Tenure) -> Result<Route, Re
     if !hello.reading && hello.reads_at.is_none() {
         return Ok(Route::Direct);
     }
-    // Before version 2, nodes of the other cluster may not know marks.
-    let has_marks = node.state.header()?.version > FIRST_VERSION;
     match (hello.kind(), hello.reading, hello.reads_at.map(u8::try_from)) {
-        (Kind::Writer, false, Some(Ok(cluster))) if has_marks && ClusterId(cluster) != node.config.cluster => {
+        (Kind::Writer, false, Some(Ok(cluster))) if ClusterId(cluster) != node.config.cluster => {
             Ok(Route::Writing(ClusterId(cluster)))
         }
         (Kind::Writer, false, Some(Ok(_))) => Ok(Route::Direct),
@@ -41,9 +39,8 @@ pub(super) fn of(node: &Node, hello: &Hello, tenure: Tenure) -> Result<Route, Re
             Role::Mirror if node.state.header()?.zones.is_some() => {
                 Err(refused(Why::NotReady, "the volume has several zones: read on the writing stream"))
             }
-            Role::Mirror if has_marks => Ok(Route::Reading),
+            Role::Mirror => Ok(Route::Reading),
             Role::Primary => Err(refused(Why::NotMirror, "this cluster is the primary: read on the writing stream")),
-            Role::Mirror => Err(refused(Why::NotReady, "a reading stream needs version 2 of the volume: run `farshore upgrade`")),
             _ => Err(refused(Why::NotReady, "this cluster is not a mirror now")),
         },
         _ => Err(refused(Why::Invalid, "only a reader may set `reading`, and only a writer `reads_at`, which names a cluster")),

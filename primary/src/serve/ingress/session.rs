@@ -8,7 +8,7 @@ mod requests;
 
 use super::refuse::{not_leader, refused};
 use super::route::{self, Route};
-use super::{admission, features, history, rights};
+use super::{admission, history, rights, versions};
 use crate::consensus::raft::ProposeError;
 use crate::consensus::raft::types::Response;
 use crate::machine::role::Tenure;
@@ -16,8 +16,8 @@ use crate::node::Node;
 use crate::replicate::scheduler::WorkerOffer;
 use crate::serve::access::Principal;
 use farshore_types::{
-    Capabilities, Control, Grant, Ino, LogIndex, Rank, RegionId, RegionRecord, RegionState, Role, Sequence, SessionField,
-    SessionId, SessionInfo, SharedBody, TokenId, VolumeRecord,
+    Capabilities, Control, Features, Grant, Ino, LogIndex, Rank, RegionId, RegionRecord, RegionState, Role, Sequence,
+    SessionField, SessionId, SessionInfo, SharedBody, TokenId, VolumeRecord,
 };
 use farshore_wire::accept::Caller;
 use farshore_wire::audit::{Actor, AuditEvent};
@@ -48,7 +48,6 @@ struct Admitted {
     kind: Kind,
     scrubs: v1::hello::Scrubs,
     principal: Principal,
-    capabilities: Capabilities,
     /// `None` without an audit log.
     actor: Option<Arc<Actor>>,
     tenure: Tenure,
@@ -140,8 +139,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     let route = route::of(node, &hello, tenure)?;
     history::check_primary(node, &hello, &principal.grant, tenure).await?;
     check_history(node, &hello, session).await?;
-    let capabilities = features::of(&hello);
-    features::check(node, capabilities)?;
+    versions::check(node, hello.machine)?;
     // A writer's region may have left while the writer was away. The writer learns that from the welcome, and registers a bucket before
     // it takes slice ids in any session but its first (law 12).
     if hello.epoch_number > 0 && !hello.resumes {
@@ -165,14 +163,13 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     let seen = (&opens[..], hello.machine);
     let (connection, wake) = node.registry.connect(session, kind, info, name.clone(), seen, output.clone());
     node.registry.amend(session, |client| {
-        client.capabilities = capabilities;
         client.is_confined = principal.grant.is_confined();
         client.program = (hello.version.chars().take(VERSION_MAX).collect(), hello.pid);
     });
     let header = node.state.header()?;
     // Checks again, because a change before the client's registration did not end its connection.
     if let Err(refusal) =
-        if node.state.tenure()? == tenure { features::check(node, capabilities) } else { Err(admission::changed()) }
+        if node.state.tenure()? == tenure { versions::check(node, hello.machine) } else { Err(admission::changed()) }
     {
         node.registry.disconnect(session, connection);
         return Err(refusal);
@@ -210,7 +207,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         }
     }
     let (region, scrubs) = (*region, hello.scrubs());
-    Ok(Admitted { session, region, kind, scrubs, principal, capabilities, actor: None, tenure, route, connection, wake })
+    Ok(Admitted { session, region, kind, scrubs, principal, actor: None, tenure, route, connection, wake })
 }
 
 /// Refuses a client that names the session of another token, unless it writes and that token has the same rights: then its token file was
@@ -300,13 +297,8 @@ async fn open_writer(
     if hello.resumes || is_ending || !node.config.zone().is_first() {
         return Err(refused(Why::SessionLost, "the session has ended: what was not answered is unknown"));
     }
-    let fields = vec![SessionField::Capabilities(features::of(hello))];
-    let newest = Control::OpenSessionWith { session, info: info.clone(), token, fields };
-    let body = SharedBody::Control(match token {
-        _ if newest.since() <= node.state.header()?.version => newest,
-        Some(token) => Control::OpenSessionBy { session, info: info.clone(), token },
-        None => Control::OpenSession { session, info: info.clone() },
-    });
+    let fields = vec![SessionField::Capabilities(Capabilities { version: hello.machine, features: Features(hello.features) })];
+    let body = SharedBody::Control(Control::OpenSessionWith { session, info: info.clone(), token, fields });
     match node.shared_log.propose(body).await {
         Ok(Response::Shared { outcomes, .. }) => match outcomes.first() {
             Some(Ok(_)) => Ok(Sequence(0)),

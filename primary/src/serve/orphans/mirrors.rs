@@ -3,7 +3,7 @@
 //! A late mirror is waited for as long as it makes progress. One that is silent or stands still is waited for only for a session lease,
 //! because orphans count as used space.
 
-use super::{REPORTS_SINCE, patience_us};
+use super::patience_us;
 use crate::plant::{self, PurgeFault};
 use crate::replicate::observe::MirrorStatus;
 use farshore_meta::Header;
@@ -69,7 +69,7 @@ impl<'a> AwaitedMirrors<'a> {
         session_lease: Duration,
     ) -> Result<Self, StorageError> {
         let mut awaited = vec![];
-        if farshore_meta::header(kv)?.version < REPORTS_SINCE || plant::has_purge_fault(PurgeFault::RegionsIgnored) {
+        if plant::has_purge_fault(PurgeFault::RegionsIgnored) {
             return Ok(AwaitedMirrors(awaited));
         }
         for member in farshore_meta::roster(kv)?.into_iter().filter(|member| member.cluster != own) {

@@ -16,8 +16,6 @@ pub use report::Grace;
 
 use std::time::Duration;
 
-/// The version of the volume from which all mirrors report. Before it the primary waits for none.
-const REPORTS_SINCE: u32 = 2;
 /// A new leader waits this long before it counts an orphan as closed, so that clients can report what they hold open.
 pub const PURGE_GRACE_US: u64 = 10_000_000;
 /// Most orphans that silent sessions may pin: in one search of the primary, and in the report of a mirror.

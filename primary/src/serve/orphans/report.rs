@@ -1,6 +1,6 @@
 //! The mirror's side: finds the orphans that its clients hold open. A report may cover more than these, but never fewer.
 
-use super::{PINNED_MAX, PURGE_GRACE_US, RANGES_MAX, REPORTS_SINCE, patience_us};
+use super::{PINNED_MAX, PURGE_GRACE_US, RANGES_MAX, patience_us};
 use crate::consensus::raft::types::Vote;
 use crate::machine::role::{self, Tenure};
 use crate::node::Node;
@@ -37,7 +37,7 @@ impl Node {
     /// clock.
     pub fn open_orphans(&self, kv: &dyn KvRead, now: LocalTime) -> Result<Option<OpenOrphans>, StorageError> {
         let header = farshore_meta::header(kv)?;
-        let is_wanted = header.version >= REPORTS_SINCE && self.registry.has_heard(header.index);
+        let is_wanted = self.registry.has_heard(header.index);
         // An open is registered before its own read. So the registry has every open that found its inode with a name before `kv`.
         let clients = match farshore_meta::orphans(kv, None, 1)?.pop() {
             Some(first) if is_wanted => self.registry.opens_from(first),

@@ -41,10 +41,10 @@ fn raise_the_version(world: &World) {
     assert_eq!(unplanned.0, 409, "{}", unplanned.1);
     log_in(&mut page, world, &["--operator"]);
     go(&mut page, "page=clusters");
-    page.shows("#upgrade", &["The volume is at version 1.", &format!("Ready: every node knows version {MACHINE_VERSION}.")]);
+    page.shows("#upgrade", &["The volume is at version 3.", &format!("Ready: every node knows version {MACHINE_VERSION}.")]);
     page.evaluate("document.querySelector('#upgrade button').click()");
     page.shows("#dialog", &[&format!("would be raised to version {MACHINE_VERSION}"), "This was a dry run"]);
-    assert_eq!(world.status()["volumes"][0]["machine"], 1);
+    assert_eq!(world.status()["volumes"][0]["machine"], 3);
     page.evaluate("document.getElementById('confirm').click()");
     page.shows("#dialog", &[&format!("is at version {MACHINE_VERSION} now")]);
     assert_eq!(world.status()["volumes"][0]["machine"], MACHINE_VERSION);

@@ -1,10 +1,9 @@
-//! Files that share parts of slices, read by mounts, refused to old clients, restored from a backup, and listed by a failover.
+//! Files that share parts of slices, read by mounts, restored from a backup, and listed by a failover.
 
 use super::*;
 use crate::keeping::{Beside, now, windows};
 use farshore_live::{Caller, Random, fuse};
-use farshore_types::{ChunkRange, ErrorKind, Query, QueryReply, SharedRange};
-use farshore_wire::v1::refused::Kind as Why;
+use farshore_types::{ChunkRange, Query, QueryReply, SharedRange};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -12,8 +11,8 @@ use std::os::unix::fs::MetadataExt;
 /// Where the copy's first part begins in the source, and how long it is. It reaches from the first block into the second.
 const PART: (usize, usize) = (1000, BLOCK);
 
-/// Writes `source`, and makes `copy` of a part of it and then of ten bytes that this part has already. Returns the copy.
-fn write_and_share(mount: &Mount, caller: &mut Caller, [source, copy]: [&str; 2], content: &[u8]) -> Ino {
+/// Writes `source`, and makes `copy` of a part of it and then of ten bytes that this part has already.
+fn write_and_share(mount: &Mount, caller: &mut Caller, [source, copy]: [&str; 2], content: &[u8]) {
     write_durably(&mount.join(source), content).unwrap();
     let QueryReply::Attr(source) = caller.query(&Query::Lookup { parent: Ino::ROOT, name: source.into() }) else { panic!() };
     let QueryReply::Slices(views) = caller.query(&Query::Slices { ino: source.ino, chunk: 0 }) else { panic!() };
@@ -24,32 +23,6 @@ fn write_and_share(mount: &Mount, caller: &mut Caller, [source, copy]: [&str; 2]
     };
     let (ino, ranges) = (caller.create(copy), vec![range(0, PART.1, PART.0), range(PART.1, 10, PART.0 + 5)]);
     caller.call(Op::ShareSlices { source: source.ino, ino, ranges, clear_set_id: false });
-    ino
-}
-
-fn old_clients_get_errors_and_can_be_shut_out(world: &World, old: &mut Caller, copy: Ino) {
-    assert!(matches!(old.query(&Query::GetAttr { ino: copy }), QueryReply::Attr(attr) if attr.flags.is_empty()));
-    for query in [Query::Open { ino: copy }, Query::Slices { ino: copy, chunk: 0 }] {
-        assert_eq!(old.result_of(&query), Some(Err(ErrorKind::Unsupported)), "{query:?}");
-    }
-    let hosts = |sessions: &Value| sessions.as_array().unwrap().iter().map(|it| it["host"].clone()).collect::<Vec<_>>();
-    assert_eq!(hosts(&world.status()["old_clients"]), ["live"]);
-    assert!(refused(world, "upgrade --require teleport", 2).contains("they have: shared-slices"));
-    let unasked = world.operate(PRIMARY, "upgrade --require shared-slices");
-    assert!(
-        unasked.status.code() == Some(2) && unasked.text().contains("live") && unasked.stderr.contains("--yes"),
-        "{unasked:?}"
-    );
-    assert_eq!(old.refusal(), None, "a list shuts nobody out");
-    let done = run(world, PRIMARY, "upgrade --require shared-slices --yes");
-    assert!(done["required"] == true && hosts(&done["shut_out"]) == ["live"], "{done}");
-    assert_eq!(wait_for("the old client to be shut out", SOON, || old.refusal()), Why::Denied);
-    let (address, reader) = (world.address(&world.wait_leader(MIRROR)).unwrap(), farshore_wire::v1::hello::Kind::Reader);
-    let is_admitted = || Caller::open_as(world, &world.identity(), &address, reader, [2; 16]).is_ok();
-    wait_until("the mirror to refuse old clients", is_admitted, |is_admitted| !is_admitted);
-    assert_eq!(run(world, PRIMARY, "upgrade --unrequire shared-slices")["required"], false);
-    wait_until("the mirror to admit them again", is_admitted, |is_admitted| *is_admitted);
-    old.resume(PRIMARY);
 }
 
 #[test]
@@ -59,10 +32,9 @@ fn a_file_of_shared_parts_is_read_in_both_regions_and_restored_and_a_failover_na
     let (near, content) = (mount_near(&world, "near"), Random::new(1).bytes(3 * BLOCK));
     let expected = [&content[PART.0..][..PART.1], &content[PART.0 + 5..][..10]].concat();
     wait_for("the first checkpoint", SOON, || windows(&world).pop());
-    let mut old = Caller::open(&world, PRIMARY, [1; 16]);
-    let copy = write_and_share(&near, &mut old, ["source", "copy"], &content);
-    old.call(Op::Truncate { ino: Ino(near.join("source").metadata().unwrap().ino()), size: 0 });
-    old_clients_get_errors_and_can_be_shut_out(&world, &mut old, copy);
+    let mut caller = Caller::open(&world, PRIMARY, [1; 16]);
+    write_and_share(&near, &mut caller, ["source", "copy"], &content);
+    caller.call(Op::Truncate { ino: Ino(near.join("source").metadata().unwrap().ino()), size: 0 });
     assert!(fs::read(near.join("copy")).unwrap() == expected, "the copy outlives its source");
     world.wait_recoverable();
 
@@ -76,7 +48,7 @@ fn a_file_of_shared_parts_is_read_in_both_regions_and_restored_and_a_failover_na
     assert!(restored.run("cat restored:/copy").stdout == expected);
 
     run(&world, PRIMARY, "replication pause demo");
-    write_and_share(&near, &mut old, ["late", "late-copy"], &content);
+    write_and_share(&near, &mut caller, ["late", "late-copy"], &content);
     wait_follows(&world, MIRROR, PRIMARY);
     near.unmount();
     world.kill_region(PRIMARY);

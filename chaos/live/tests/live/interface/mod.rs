@@ -110,9 +110,6 @@ fn observations(script: &mut Script) {
     script.run_until("backup", "", |regions| regions.get(0).map(drop));
     script.run_until("switchover --dry-run", "--to eu-west", |report| report["mounts"].get(0).map(drop));
     script.run_until("upgrade", "--dry-run", |report| fill::<Vec<SessionView>>(report.get_mut("old_clients")?));
-    script.run_until("upgrade --require", "shared-slices --dry-run", |report| {
-        fill::<Vec<SessionView>>(report.get_mut("shut_out")?)
-    });
     script.run_until("node logs", "use-a", |log| log["lines"].get(0).map(drop));
     script.run_until("doctor", "", |_| Some(()));
     script.run_until("audit", "", |line| {

@@ -234,33 +234,5 @@ class Page(Case):
         self.assertEqual((names, token_files(), sh("pgrep --full '^/usr/bin/farshore mount'", check=False)), ({"operator"}, [], ""))
 
 
-class FromRelease(Case):
-    def test_claims_of_e34e12a9_outlast_the_upgrade_and_one_last_drain(self):
-        images.build(["images.test/farshore:0"], ["/usr/bin/farshore"], {"farshore": os.environ["FARSHORE_BEFORE"]}, "65532:65532")
-        sh(f"mkdir release; git -C '{REPOSITORY}' archive e34e12a9 packaging/helm | tar x -C release")
-        sh(block("example", IMAGE="images.test/farshore:0").replace("packaging/", "release/packaging/"))
-        make_claim("kept")
-        start_pod("writer", "kept", COUNT)
-        inside("writer", "echo before >/claim/file")
-
-        sh(block("upgrade", IMAGE="images.test/farshore:1").split("kubectl rollout")[0])
-        wait_for_rollout("daemonset/farshore-node-virginia", "deployment/farshore-controller")
-        logs = "kubectl logs --namespace farshore --selector app=farshore-mounter-virginia"
-        wait_for("the new mounter to ask for a drain", lambda: "drain this node" in sh(logs, check=False))
-        make_claim("new")
-        start_pod("meanwhile", "new")
-        self.assertEqual(inside("meanwhile", "echo meanwhile >/claim/file; cat /claim/file"), "meanwhile")
-        self.assertEqual(mounters(), [("images.test/farshore:0", True), ("images.test/farshore:1", False)])
-        self.assert_counts_on("writer")
-
-        sh("kubectl delete pods --all")
-        wait_for("the old mounter to end", lambda: mounters() == [("images.test/farshore:1", True)])
-        wait_for("the detachments", lambda: not get("volumeattachments")["items"])
-        for claim, text in [("kept", "before"), ("new", "meanwhile")]:
-            start_pod(claim, claim)
-            self.assertEqual(inside(claim, "cat /claim/file"), text)
-        self.assert_attachments_hold_no_secret()
-
-
 if __name__ == "__main__":
     unittest.main()

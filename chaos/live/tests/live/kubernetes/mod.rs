@@ -21,9 +21,3 @@ fn run(class: &str) {
 fn a_claim_lives_through_all_that_the_page_describes() {
     run("Page");
 }
-
-#[test]
-#[ignore = "needs Kubernetes and its sidecars; `./verify --all kubernetes` runs it"]
-fn claims_of_e34e12a9_outlast_the_upgrade_and_one_last_drain() {
-    run("FromRelease");
-}

@@ -1,4 +1,4 @@
-//! The clients that came after 5e5fe75: a gateway, members of a cache group, and a mount that keeps changes back in the mirror's
+//! Further old clients: a gateway, members of a cache group, and a mount that keeps changes back in the mirror's
 //! region. They all run at `branch`, which keeps the old program.
 
 use super::watch;

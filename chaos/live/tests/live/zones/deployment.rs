@@ -4,7 +4,7 @@ use super::{SMALL, listed, node, pin, set, start, start_from, with_zones, zone_o
 use crate::standby::with_standby;
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Caller, MountSpec, Output, World, WorldOptions, topology, wait_for};
+use farshore_live::{MountSpec, Output, World, WorldOptions, topology, wait_for};
 use serde_json::json;
 use std::fs;
 
@@ -34,15 +34,10 @@ fn a_mounted_volume_gains_zones_and_gets_back_those_that_a_failover_has_undone()
     let (world, mut outputs) = (start(1), Outputs::default());
     let mount = world.mount(MountSpec { name: "near", ..MountSpec::default() });
     assert_refused(&world, "zone pin demo:/a --to 1", "the last zone of demo is 0");
-    let without_features = Caller::open(&world, PRIMARY, [1; 16]);
     world.edit_topology(|text| with_zones(text, 2));
-    let plan = world.cli(&["plan", "--json"]).json();
-    assert_eq!(plan["zones"][0]["shut_out"].as_array().unwrap().len(), 1, "{plan}");
-    for (line, cause) in [("up", "farshore apply"), ("apply", "cannot use several zones"), ("zone add demo", "--yes")] {
-        assert_refused(&world, line, cause);
-    }
+    assert_eq!(world.cli(&["plan", "--json"]).json()["zones"][0]["to"], 2);
+    assert_refused(&world, "up", "farshore apply");
     outputs.record("zone add", &run(&world, "zone add demo --yes --json").json());
-    drop(without_features);
     assert_eq!(run(&world, "zone add demo --to 2 --json").json()["added"], 0);
     assert_refused(&world, "zone add demo --to 1", "a zone cannot be removed");
     assert_refused(&world, "zone add demo --to 0", "demo cannot have 0 zones");

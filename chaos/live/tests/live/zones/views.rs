@@ -14,8 +14,6 @@ use farshore_live::{Mount, World, fuse};
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::AdminClient;
-use farshore_wire::dial::{self, Dialer};
-use farshore_wire::v1::AdminRequest;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 
@@ -26,15 +24,6 @@ pub fn call_zone(world: &World, node: &str, zone: u16, call: &AdminCall) -> Admi
     let (client, address) =
         (AdminClient::new(world.identity(), "demo", SOON).for_zone(ZoneId(zone)), world.address(node).unwrap());
     tokio::runtime::Runtime::new().unwrap().block_on(client.call(&address, call)).unwrap()
-}
-
-/// Makes a call as programs did before zones, and returns the refusal.
-fn refusal_of_an_old_program(world: &World, call: &AdminCall) -> Option<String> {
-    let (identity, address) = (world.identity(), world.address("use-a").unwrap());
-    let message = AdminRequest { header: Some(farshore_wire::header("demo", 0)), call: serde_json::to_vec(call).unwrap().into() };
-    let request = dial::request(&identity, message);
-    let asked = async { Dialer::of_operator(identity, SOON).admin(&address).unwrap().call(request).await };
-    tokio::runtime::Runtime::new().unwrap().block_on(asked).err().map(|status| status.message().to_owned())
 }
 
 fn the_labels_of_zones_and_sets_stay(world: &World) {
@@ -172,15 +161,12 @@ fn is_paused(world: &World, node: &str, zone: u16) -> bool {
 }
 
 #[test]
-fn new_zones_shut_out_old_programs_and_obey_an_earlier_pause_and_limit() {
+fn new_zones_obey_an_earlier_pause_and_limit() {
     fuse::require_fuse();
     let world = start(1);
     run(&world, PRIMARY, "replication pause demo");
     run(&world, PRIMARY, "replication limit demo --bandwidth 1KiB/s");
-    assert_eq!(refusal_of_an_old_program(&world, &AdminCall::Lag), None);
     run(&world, PRIMARY, "zone add demo --to 24");
-    assert!(refusal_of_an_old_program(&world, &AdminCall::Lag).unwrap().contains("several zones"));
-    assert_eq!(refusal_of_an_old_program(&world, &AdminCall::Tokens), None);
 
     pin(&world, "/busy", 4);
     let mount = mount_near(&world, "near");

@@ -65,7 +65,6 @@ impl Group {
             imports: Arc::default(),
         });
         match tokio::time::timeout(JOIN_WITHIN, group.heartbeat(false)).await {
-            Ok(Err(error)) if error.is_unknown_call() => Err(refused("the region's nodes are too old for it".to_owned())),
             Ok(Err(error)) if !error.is_transient() => Err(refused(error.to_string())),
             _ => Ok((group, listener)),
         }

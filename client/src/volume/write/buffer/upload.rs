@@ -26,7 +26,7 @@ use farshore_codec::{CodecError, Encoding};
 use farshore_macros::SendSync;
 use farshore_objects::{BucketError, PutOutcome};
 use farshore_types::zone::ZoneId;
-use farshore_types::{BlockKey, CODECS_SINCE, Compression, Locked, SliceId, join_checksums};
+use farshore_types::{BlockKey, Compression, Locked, SliceId, join_checksums};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -352,10 +352,8 @@ impl Uploads {
 
     /// The bytes to store for a block.
     async fn encode(&self, upload: &SliceUpload, key: BlockKey, data: &Bytes) -> Result<Bytes, UploadError> {
-        // A failover may have taken the volume's version back.
-        let compression = || if self.session.knows(CODECS_SINCE) { self.cache.compression() } else { Compression::None };
         let (how, codec, data) =
-            (*upload.encoding.get_or_init(|| Encoding::new(compression())), self.cache.codec.clone(), data.clone());
+            (*upload.encoding.get_or_init(|| Encoding::new(self.cache.compression())), self.cache.codec.clone(), data.clone());
         if how.compression == Compression::None && !codec.is_encrypted() {
             return Ok(data);
         }
@@ -454,12 +452,7 @@ impl Uploads {
 
     /// Whether the slice's blocks have to be uploaded again, because the session or the first bucket has changed, or they are too new.
     pub(super) fn is_void(&self, upload: &SliceUpload) -> bool {
-        upload.issued.get().is_some_and(|issued| !self.is_current(issued)) || self.is_too_new(upload)
-    }
-
-    /// Whether the slice is compressed, and a failover has since taken the volume back to a version that refuses such slices (law 4).
-    pub(super) fn is_too_new(&self, upload: &SliceUpload) -> bool {
-        upload.encoding.get().is_some_and(|how| how.compression != Compression::None) && !self.session.knows(CODECS_SINCE)
+        upload.issued.get().is_some_and(|issued| !self.is_current(issued))
     }
 
     /// Whether a commit may use the slice id, once there is one.

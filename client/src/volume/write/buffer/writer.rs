@@ -23,7 +23,7 @@ use crate::error::FsError;
 use crate::session::OpError;
 use crate::volume::write::staging::Sent;
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, Op, Reply};
+use farshore_types::{Attr, Ino, Locked, LogIndex, LogTime, Op, Reply};
 use futures::future::{BoxFuture, OptionFuture};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -184,9 +184,7 @@ impl Writer {
             none => *none = Some(permit),
         }
         let full = match at {
-            WriteOffset::End if self.uploads.session.knows(at_end::APPENDS_SINCE) => {
-                buffer.pending.append(offset, part, Arc::default)
-            }
+            WriteOffset::End => buffer.pending.append(offset, part, Arc::default),
             _ => buffer.pending.write(offset, part, Arc::default),
         };
         self.start(buffer, full);
@@ -399,7 +397,6 @@ impl Writer {
         // `join` polls `commit` first, so the session sends the commit before the operation of `behind`.
         let modified = self.lock().modified;
         let appended = op.basic().filter(|op| matches!(op, Op::AppendSlices { .. })).cloned();
-        let has_older_form = !matches!(op.basic(), Some(Op::CommitSlices { .. }));
         let commit = session.call_past_leases(op, false, Some(modified));
         let ((committed, was_repeated), behind) = futures::future::join(commit, OptionFuture::from(behind)).await;
         let (committed, behind) = (committed.map(|done| (done.reply, done.index)), behind.filter(|_| !was_repeated));
@@ -413,8 +410,6 @@ impl Writer {
                 Ok(Attempt::Done)
             }
             Ok((other, _)) => Err(FsError::io(format!("{}: unexpected answer {other:?}", context()))),
-            Err(OpError::Refused(ErrorKind::Unsupported)) if has_older_form => Ok(Attempt::Again),
-            Err(OpError::Refused(_)) if uploads.iter().any(|upload| self.uploads.is_too_new(upload)) => Ok(Attempt::Again),
             Err(error) => self.failed(&serials, error, context(), inode).await,
         };
         Ok((attempt?, behind))

@@ -55,10 +55,6 @@ impl Volume {
     ) -> Result<u64, FsError> {
         let context = || "look for slices to salvage".to_owned();
         let (mut from, mut saved) = (None, 0);
-        // An older volume keeps no sources.
-        if !self.session.knows(Query::Endangered { from }.since()) {
-            return Ok(0);
-        }
         loop {
             let (slices, next) = match self
                 .session

@@ -241,7 +241,7 @@ impl StallMonitor {
     async fn send_report(&self, data: Option<StagedData>) {
         let mut report = self.report.lock().await;
         let op = Op::ReportStaged { staging: self.uploads.staging.id, data: data.clone() };
-        if (!report.is_doubtful && report.data == data) || !self.session.knows(op.since()) {
+        if !report.is_doubtful && report.data == data {
             return;
         }
         report.is_doubtful = true;

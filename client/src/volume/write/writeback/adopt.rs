@@ -16,7 +16,7 @@ use crate::volume::write::staging::{Directory, Segments, journals_root};
 use crate::volume::{Recovered, Volume};
 use farshore_macros::{SendSync, boxed};
 use farshore_types::zone::ZoneId;
-use farshore_types::{Change, Ino, JOURNALS_SINCE, JournalAction, KeptBack, Locked, Op, Reply, Uuid};
+use farshore_types::{Change, Ino, JournalAction, KeptBack, Locked, Op, Reply, Uuid};
 use farshore_wire::boot_us;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -230,9 +230,6 @@ fn unreadable(error: io::Error) -> FsError {
 
 /// Adopts the abandoned journals below these roots, and logs the outcome.
 pub(in crate::volume) async fn adopt_all(journals: &Arc<Journals>, roots: &[PathBuf]) {
-    if !journals.session.knows(JOURNALS_SINCE) {
-        return;
-    }
     for root in roots {
         match journals.adopt_abandoned(root.clone()).await {
             Ok(Recovered { files: 0, .. }) => {}

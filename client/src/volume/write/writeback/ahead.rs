@@ -3,7 +3,7 @@
 //! These are the next files of the same directory. Once a program has removed a subdirectory, they also include the trees that follow it.
 
 use super::journal::Journal;
-use farshore_types::{Attr, DirEntry, Ino, LEASES_AHEAD_SINCE, Locked, NodeKind, Op, Query, QueryReply};
+use farshore_types::{Attr, DirEntry, Ino, Locked, NodeKind, Op, Query, QueryReply};
 use farshore_wire::boot_us;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -25,7 +25,7 @@ pub(super) struct Cursors(Mutex<BTreeMap<Ino, Vec<u8>>>);
 impl Journal {
     /// The inodes to lease together with `ino`, which this operation needs.
     pub async fn guess(&self, op: &Op, ino: Ino) -> Vec<Ino> {
-        if matches!(op, Op::Make { .. }) || !self.journals.session.knows(LEASES_AHEAD_SINCE) {
+        if matches!(op, Op::Make { .. }) {
             return Vec::new();
         }
         let (limit, mut found) = (self.state().missed(boot_us()), Vec::new());

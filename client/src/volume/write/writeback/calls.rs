@@ -12,7 +12,7 @@ use crate::volume::table::OpenInode;
 use crate::volume::write::staging::{Stored, journals_root};
 use bytes::Bytes;
 use farshore_macros::boxed;
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, JOURNALS_SINCE, Locked, NodeKind, Op, Reply};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, Locked, NodeKind, Op, Reply};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -44,9 +44,6 @@ impl Volume {
         }
         if self.config.durable == Durable::AtClose {
             return refused(ErrorKind::InvalidArgument, "replaces `Durable::AtClose`; leave that out");
-        }
-        if !self.session.knows(JOURNALS_SINCE) {
-            return refused(ErrorKind::Unsupported, "needs a volume of version 2; raise it with `farshore upgrade`");
         }
         let root = journals_root(directory, self.record.uuid);
         std::fs::create_dir_all(&root).map_err(|error| FsError::io(format!("make the directory {}: {error}", root.display())))?;

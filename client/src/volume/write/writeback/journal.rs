@@ -10,7 +10,7 @@ use crate::volume::write::staging::{Directory, Segments, Stored};
 use bytes::Bytes;
 use farshore_macros::SendSync;
 use farshore_types::zone::ZoneId;
-use farshore_types::{JournalAction, KEPT_TRUNCATIONS_SINCE, Locked, LogTime, MAX_STAGED_TEXT, Op, Reply, Uuid};
+use farshore_types::{JournalAction, Locked, LogTime, MAX_STAGED_TEXT, Op, Reply, Uuid};
 use farshore_wire::boot_us;
 use std::collections::BTreeMap;
 use std::io;
@@ -132,10 +132,7 @@ impl Journal {
         let (key, top) = (journals.uploads.disk_key()?, journals.session.grant().root);
         let directory = blocking(move || Directory::create(&root, id, key, top)?.in_zone(zone)).await;
         let directory = directory.map_err(|error| FsError::io(format!("make a directory in {shown}: {error}")))?;
-        let (place, mut state) = ((id, directory.path.clone(), zone), WriteBackState::new(options, boot_us()));
-        if journals.session.knows(KEPT_TRUNCATIONS_SINCE) {
-            state.keep_truncations();
-        }
+        let (place, state) = ((id, directory.path.clone(), zone), WriteBackState::new(options, boot_us()));
         let journal = Journal::new(journals, place, Segments::new(directory), (state, BTreeMap::new()));
         // `join` polls the first request first, and the session keeps their order.
         let (opened, _) = futures::future::join(journal.open(false, journal.generation), journal.take_numbers()).await;

@@ -27,12 +27,12 @@ pub(in crate::volume) use calls::Way;
 use super::writeback::rules::{Plan, WriteBackOptions, WriteBackState};
 use crate::error::FsError;
 use crate::invalidation::Invalidation;
-use crate::session::{Session, while_awake};
+use crate::session::while_awake;
 use bytes::Bytes;
 use farshore_macros::SendSync;
 use farshore_types::quota::WHOLE_JOURNAL;
 use farshore_types::zone::ZoneId;
-use farshore_types::{Attr, Ino, KEPT_TRUNCATIONS_SINCE, Locked, LogTime, NodeKind, Op, Outcome, Uuid};
+use farshore_types::{Attr, Ino, Locked, LogTime, NodeKind, Op, Outcome, Uuid};
 use farshore_wire::boot_us;
 use journal::{Attempt, Conflict, Journal};
 use std::collections::HashMap;
@@ -128,7 +128,7 @@ impl WriteBack {
                     journal.wait(self.journals.call_timeout, |state| state.may_plan(op, boot_us())).await?;
                     journal.append(op.clone(), at, blocks.clone()).await
                 }
-                None => Attempt::Planned(first_lease(op, &self.journals.session).map_or(Plan::Direct, Plan::Lease)),
+                None => Attempt::Planned(first_lease(op).map_or(Plan::Direct, Plan::Lease)),
             };
             let goes_on = match (attempt, journal) {
                 (Attempt::Kept(reply), _) => return Ok(Some(Ok(reply))),
@@ -361,10 +361,9 @@ impl WriteBack {
 }
 
 /// The lease with which an operation begins a journal. A lone change of attributes is faster without one.
-fn first_lease(op: &Op, session: &Session) -> Option<Ino> {
+fn first_lease(op: &Op) -> Option<Ino> {
     let begins = match op {
-        Op::CommitSlices { .. } | Op::AppendSlices { .. } => true,
-        Op::Truncate { size: 0, .. } => session.knows(KEPT_TRUNCATIONS_SINCE),
+        Op::CommitSlices { .. } | Op::AppendSlices { .. } | Op::Truncate { size: 0, .. } => true,
         _ => !op.names().is_empty(),
     };
     op.subjects().next().filter(|_| begins)

@@ -32,7 +32,7 @@ impl WriteBack {
         }
         let zone = session.zone_of(op.subjects().next()?.0);
         op.subjects().all(|ino| session.zone_of(ino.0) == zone).then_some(())?;
-        let moves = self.series.locked().add(zone) && first_lease(op, session).is_some();
+        let moves = self.series.locked().add(zone) && first_lease(op).is_some();
         if let Some(journal) = self.current().filter(|journal| journal.zone != zone) {
             moves.then(|| journal.change(WriteBackState::end))?;
             // A journal cannot end while its zone is down. The change is then written through, after the journal's own.

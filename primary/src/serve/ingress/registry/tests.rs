@@ -113,14 +113,6 @@ fn law_29_a_change_between_a_read_and_its_answer_is_invalidated_first() {
 }
 
 #[test]
-fn law_4_what_an_older_client_does_not_understand_is_known() {
-    let registry = ClientRegistry::new(Arc::new(OsHost));
-    let _frames = [connect(&registry, ALICE, 7), connect(&registry, BOB, 0)];
-    assert_eq!([ALICE, BOB].map(|session| registry.capabilities(session).version), [7, farshore_types::FIRST_VERSION]);
-    assert_eq!(registry.capabilities(SessionId([3; 16])), Capabilities::OLDEST, "nobody is there");
-}
-
-#[test]
 fn law_11_what_a_client_holds_open_outlives_its_connection_but_not_its_session_or_the_leadership() {
     let registry = ClientRegistry::new(Arc::new(OsHost));
     let goes = |session| registry.disconnect(session, registry.connection(session).unwrap());

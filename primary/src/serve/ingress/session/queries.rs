@@ -40,7 +40,7 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, queries: v1::Quer
             node.registry.send(client.session, Out::Answers(v1::Answers { answers }));
             continue;
         }
-        let Admitted { session, capabilities, tenure, route, connection, .. } = *client;
+        let Admitted { session, tenure, route, connection, .. } = *client;
         let queue = if route == Route::Reading { &node.ingress.far_queries } else { &node.ingress.queries };
         let (id, fresh, first) = (asked.id, asked.fresh && route == Route::Reading, false);
         let queued = QueuedQuery {
@@ -55,7 +55,6 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, queries: v1::Quer
             caching: if node.gives_promises() && asked.caching() != Caching::Guess { asked.caching() } else { Caching::None },
             connection,
             grant,
-            capabilities,
             tenure,
             actor,
         };

@@ -16,7 +16,8 @@ async fn law_11_only_a_leader_that_hears_a_majority_answers_a_renewal() {
         let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
         let header = Some(farshore_wire::header(&node.config.volume, 0));
         let (session, kind) = (vec![7; 16].into(), Kind::Worker.into());
-        let hello = Hello { header, session, kind, info: encode(&info), ..Hello::default() };
+        let hello =
+            Hello { header, session, kind, info: encode(&info), machine: farshore_types::MACHINE_VERSION, ..Hello::default() };
         let ((frames, input), (output, mut sent)) = (mpsc::channel(4), mpsc::channel(4));
         for frame in [In::Hello(hello), In::Renew(v1::Renew { wants_answer: true, ..Default::default() })] {
             frames.try_send(ClientFrame { frame: Some(frame) }).unwrap();
@@ -44,7 +45,6 @@ async fn law_29_the_first_junction_waits_for_the_promises_of_clients_and_mirrors
             scrubs: Default::default(),
             kind: Kind::Writer,
             principal: Principal { token: None, grant: Grant::ALL },
-            capabilities: Capabilities::CURRENT,
             actor: None,
             tenure: node.state.tenure().unwrap(),
             route: Route::default(),

@@ -10,9 +10,6 @@ use crate::session::OpError;
 use crate::volume::write::staging::UNMATCHED;
 use farshore_types::{Attr, LogIndex, Op, Reply};
 
-/// The version of the volume from which the cluster places appended data.
-pub(super) const APPENDS_SINCE: u32 = 2;
-
 /// A commit of appended data, and the serials of its slices, which are the oldest ones.
 pub(super) type AppendCommit = (Op, Vec<u64>);
 

@@ -1,6 +1,6 @@
 //! Stores the data of one commit in the bucket, as slices of its own or as a part of a pack.
 
-use super::{Committed, Sending, Writer, at_end};
+use super::{Committed, Sending, Writer};
 use crate::error::FsError;
 use crate::volume::write::buffer::packer::Part;
 use crate::volume::write::buffer::upload::SliceUpload;
@@ -67,8 +67,7 @@ impl Writer {
             let Some((id, checksums)) = self.upload(&slice.upload, &slice.blocks).await? else { return Ok(None) };
             slices.push(NewSlice { chunk: slice.chunk, position: slice.position, id, size: slice.size, checksums });
         }
-        // If a failover has taken the volume's version back, appended data goes where it is buffered.
-        let op = if batch.iter().any(|slice| slice.is_appended) && self.uploads.session.knows(at_end::APPENDS_SINCE) {
+        let op = if batch.iter().any(|slice| slice.is_appended) {
             Op::AppendSlices { ino, slices, clear_set_id }
         } else {
             Op::CommitSlices { ino, slices, clear_set_id }

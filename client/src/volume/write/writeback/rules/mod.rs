@@ -93,7 +93,6 @@ pub struct WriteBackState {
     wanted: BTreeSet<Ino>,
     wanted_us: Option<u64>,
     ahead: Ahead,
-    keeps_truncations: bool,
     numbers: VecDeque<Range<u64>>,
     /// What is left of the journal's reservation; `None` if the volume had no quota when it began.
     room: Option<Amount>,
@@ -118,7 +117,6 @@ impl WriteBackState {
             wanted,
             wanted_us,
             ahead: Ahead::default(),
-            keeps_truncations: false,
             numbers,
             room: None,
             owners: BTreeSet::new(),
@@ -132,12 +130,6 @@ impl WriteBackState {
     #[cfg(any(test, feature = "planted-faults"))]
     pub fn plant(&mut self, fault: Fault) {
         self.fault = Some(fault);
-    }
-
-    /// Lets truncations to the length 0 be kept back. The volume must know them, and the driver must send its steps by [`Step::into_op`].
-    #[doc(hidden)]
-    pub fn keep_truncations(&mut self) {
-        self.keeps_truncations = true;
     }
 
     /// A journal that another process has left, with the records that its disk has, in order. It takes no more changes.
@@ -191,7 +183,7 @@ impl WriteBackState {
 
     /// Decides how to carry out an operation that a program makes at this time of the cluster's clock.
     pub fn plan(&self, op: &Op, at: LogTime) -> Plan {
-        if self.is_ending || self.has_no_room() || (matches!(op, Op::Truncate { .. }) && !self.keeps_truncations) {
+        if self.is_ending || self.has_no_room() {
             return Plan::Direct;
         }
         match plan::plan(&self.tree, op, at, self.numbers.front().map(|numbers| Ino(numbers.start))) {

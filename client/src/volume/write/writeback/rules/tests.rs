@@ -272,8 +272,6 @@ fn a_batch_is_due_when_it_is_old_full_or_awaited() {
 fn a_write_that_is_applied_below_a_kept_truncation_stays_hidden() {
     let mut state = journal(WriteBackOptions::default());
     let ino = keep(&mut state, make("a", NewNode::File));
-    assert_eq!(state.plan(&Op::Truncate { ino, size: 0 }, AT), Plan::Direct, "a driver must ask for truncations");
-    state.keep_truncations();
     for op in [Op::Truncate { ino, size: 1 }, Op::CommitSlices { ino, slices: vec![], clear_set_id: false }] {
         assert_eq!(state.plan(&op, AT), Plan::Direct);
     }
