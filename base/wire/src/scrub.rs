@@ -16,8 +16,7 @@ pub struct ScrubView {
     pub bytes: u64,
     /// How many of them were missing, or had other bytes than the metadata says.
     pub damaged: u64,
-    /// In a backup: how many of those no other bucket had. A ledger lists its damaged blocks instead.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    /// The blocks that are still damaged, whoever has found them.
     pub unrepaired: u64,
     /// Blocks that the bucket would not give, although it answered. Nothing is known about them.
     pub unreadable: u64,
@@ -31,10 +30,6 @@ pub struct ScrubView {
     pub interval_seconds: Option<u64>,
     /// Why the running pass stands still, or else why the last unreadable block was not read.
     pub problem: Option<String>,
-}
-
-fn is_zero(count: &u64) -> bool {
-    *count == 0
 }
 
 /// An operator's wish that a pass ends soon. It lasts for some seconds, so it ends with the command that repeats it.

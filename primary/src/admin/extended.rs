@@ -3,7 +3,7 @@
 use super::{Admin, Failure, accepted};
 use crate::replicate::handover::lacking;
 use farshore_types::zone::{MoveChange, MoveEnd};
-use farshore_types::{Control, Grant, Setting, SharedBody};
+use farshore_types::{Control, Grant, Locked, Setting, SharedBody};
 use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
 use farshore_wire::admin_client::UNKNOWN_CALL;
 use farshore_wire::handover::LackingCursor;
@@ -96,7 +96,8 @@ impl Admin {
 
     /// The writer of a backup scrubs it, and does so only while it can write to the bucket.
     fn scrub_backup(&self, region: &str, hurry: Option<Hurry>) -> Result<ExtendedAnswer, Failure> {
-        let view = self.observations.backup_scrubs().get_mut(region).map(|scrub| scrub.describe(hurry, self.host.boot_us()));
+        let view =
+            self.observations.backup_scrubs.locked().get_mut(region).map(|scrub| scrub.describe(hurry, self.host.boot_us()));
         view.map(ExtendedAnswer::Scrub).ok_or_else(|| {
             let trouble = self.observations.backup_troubles().get(region).cloned();
             Failure::NotYet(trouble.unwrap_or_else(|| format!("this node writes no backup to the bucket of {region}")))

@@ -4,7 +4,7 @@
 use crate::machine::state::Stopped;
 use crate::node::Node;
 use farshore_syncer::scrub::HURRY_US;
-use farshore_types::{BlockKey, LocalTime, LogIndex, RegionRecord};
+use farshore_types::{BlockKey, LocalTime, Locked, LogIndex, RegionRecord};
 use farshore_wire::scrub::{Hurry, ScrubView};
 use farshore_wire::view::RegionFigures;
 
@@ -32,7 +32,7 @@ impl BackupScrub {
 impl Node {
     /// An operator's present wish for the scrub of the backup in a region's bucket.
     pub fn backup_hurry(&self, region: &str) -> Option<Hurry> {
-        let (hurry, until) = self.observations.backup_scrubs().get(region)?.hurry?;
+        let (hurry, until) = self.observations.backup_scrubs.locked().get(region)?.hurry?;
         (self.host.boot_us() < until).then_some(hurry)
     }
 

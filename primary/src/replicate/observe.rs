@@ -70,7 +70,8 @@ pub struct Observations {
     handover: Mutex<super::handover::HandoverState>,
     failover_request: Mutex<super::handover::FailoverRequest>,
     backup_troubles: Mutex<BTreeMap<String, String>>,
-    backup_scrubs: Mutex<BTreeMap<String, super::backup::BackupScrub>>,
+    /// By the regions of their buckets.
+    pub backup_scrubs: Mutex<BTreeMap<String, super::backup::BackupScrub>>,
     usage: Mutex<Option<Measured>>,
     leads_since: Mutex<Option<(crate::machine::role::Tenure, LocalTime)>>,
     pub clients: ClientReports,
@@ -120,11 +121,6 @@ impl Observations {
     /// Why backups fail, as sentences for `status`, by the regions of their buckets.
     pub fn backup_troubles(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
         self.backup_troubles.lock().expect("no one panics while holding the observations")
-    }
-
-    /// The scrubs of backups, by the regions of their buckets.
-    pub fn backup_scrubs(&self) -> MutexGuard<'_, BTreeMap<String, super::backup::BackupScrub>> {
-        self.backup_scrubs.lock().expect("no one panics while holding the observations")
     }
 
     pub(crate) fn usage(&self) -> MutexGuard<'_, Option<Measured>> {

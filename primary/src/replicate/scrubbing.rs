@@ -79,7 +79,7 @@ impl Dispatch {
                 blocks: scrub.read.blocks,
                 bytes: scrub.read.bytes.0,
                 damaged: scrub.damaged,
-                unrepaired: 0,
+                unrepaired: farshore_syncer::counters(ledger)?.damaged.blocks,
                 unreadable: scrub.unreadable.blocks,
                 skipped: scrub.skipped.blocks,
                 verified_us: scrub.verified_us,

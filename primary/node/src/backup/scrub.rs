@@ -8,7 +8,7 @@ use farshore_backup::{Catalogue, ScrubPosition, ScrubRecord, Spans, scrub_object
 use farshore_objects::BucketError;
 use farshore_primary::BackupScrub;
 use farshore_types::topology::ScrubSpec;
-use farshore_types::{LogIndex, RegionRecord, counted};
+use farshore_types::{Locked, LogIndex, RegionRecord, counted};
 use farshore_wire::scrub::{Hurry, ScrubView};
 use farshore_wire::wall_us;
 use futures::{StreamExt, stream};
@@ -73,7 +73,7 @@ impl Scrubber<'_> {
 
     /// Works on what this task shares with operators' calls.
     fn shared<T>(&self, work: impl FnOnce(&mut BackupScrub) -> T) -> T {
-        work(self.confirmer.node.observations.backup_scrubs().entry(self.confirmer.region.name.clone()).or_default())
+        work(self.confirmer.node.observations.backup_scrubs.locked().entry(self.confirmer.region.name.clone()).or_default())
     }
 
     fn hurry(&self) -> Option<Hurry> {

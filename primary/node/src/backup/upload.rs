@@ -63,7 +63,7 @@ pub async fn run(deployment: Deployment, node: Arc<Node>) {
             _ = join_all((0..spec.to.len()).map(|target| backup.keep_up(target))) => {}
             () = is_over => {
                 node.observations.backup_troubles().clear();
-                node.observations.backup_scrubs().clear();
+                node.observations.backup_scrubs.locked().clear();
             }
         }
     }
@@ -176,7 +176,7 @@ impl Backup<'_> {
         let region = &self.spec.to[target];
         loop {
             let Err(error) = self.work(target).await;
-            self.node.observations.backup_scrubs().remove(region);
+            self.node.observations.backup_scrubs.locked().remove(region);
             let problem =
                 format!("the backup to the bucket of {region} fails, and keeps the blocks that its moments need: {error}");
             if self.node.observations.backup_troubles().insert(region.clone(), problem.clone()).is_none() {
