@@ -191,7 +191,8 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
             return Ok(());
         }
         // Every program that can run beside this one knows that version, so a lost node or mirror holds nothing up (law 4).
-        if version < PREVIOUS_VERSION {
+        // A further zone gets its version from its founding entries.
+        if version < PREVIOUS_VERSION && node.config.zone().is_first() {
             return propose_control(node, Control::Version(PREVIOUS_VERSION)).await;
         }
         lead.plan.orphan_hint |= node.registry.take_orphan_hint();

@@ -10,6 +10,8 @@ const FROZEN: &str = include_str!("version_3.txt");
 const OLD: [&str; 3] = ["1", "2", "3"];
 /// The name under which the tags of rows are listed.
 const TAGS: &str = "tags";
+/// A reply has the version of its query.
+const REPLIES: &str = "QueryReply";
 const MEND: &str = "give it a version above 3 in a function `since`";
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -81,7 +83,7 @@ fn additions(files: &[File], frozen: &str) -> Vec<String> {
                 .push(format!("no enum {name} begins with the variants of version 3: append to it, and never reorder or remove"));
             continue;
         };
-        let has_version = |member: &str| arms.iter().any(|arm| arm.owner == *name && arm.member == member);
+        let has_version = |member: &str| *name == REPLIES || arms.iter().any(|arm| arm.owner == *name && arm.member == member);
         let new = now.into_iter().filter(|member| !old.contains(member) && !has_version(member));
         found.extend(new.map(|member| format!("{}: adds {member} to {name} without a version: {MEND}", file.path)));
     }

@@ -128,7 +128,7 @@ fn law_26_the_sample_of_7dc3be6_is_whole_after_a_conversion_that_was_interrupted
     // Workers would copy the owed blocks before they are counted.
     world.edit_topology(|text| text.replace("\nbucket = ", "\nworker = false\nbucket = "));
     world.up();
-    assert_eq!(world.status()["volumes"][0]["machine"], 1);
+    wait_for("the leader to raise the version", SOON, || (world.status()["volumes"][0]["machine"] == 3).then_some(()));
     let owed = state["regions"][1]["owed_blocks"].as_u64().filter(|owed| *owed > 0).expect("the mirror's bucket lacks blocks");
     wait_for("the mirror to owe the same blocks", SOON, || {
         (world.lag_of(MIRROR)["blocks_behind"].as_u64()? > owed / 2).then_some(())
@@ -150,7 +150,7 @@ fn law_26_the_sample_of_7dc3be6_is_whole_after_a_conversion_that_was_interrupted
     wait_for("the dropped blocks to be deleted", 4 * SOON, || (is_left(PRIMARY) + is_left(MIRROR) == 0).then_some(()));
 
     world.cli(&["upgrade", "--yes"]).done();
-    assert!(world.status()["volumes"][0]["machine"].as_u64() > Some(1));
+    assert_eq!(world.status()["volumes"][0]["machine"], farshore_types::MACHINE_VERSION);
     world.cli(&["switchover", "demo", "--to", MIRROR]).done();
     let far = mount(&world, "promoted", MIRROR, &[]);
     sample::assert_listed(LISTING, &far.join("tree"), &[]);
