@@ -2,10 +2,11 @@
 
 use farshore_types::Role;
 use farshore_types::topology::Topology;
-use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, Health};
 use farshore_wire::tls::{Holder, Identity};
 use farshore_wire::v1::admin_server::{Admin, AdminServer};
 use farshore_wire::v1::{AdminReply, AdminRequest};
+use farshore_wire::zone::ZoneView;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
@@ -15,7 +16,7 @@ use tonic::{Request, Response, Status};
 /// The calls that nodes got, each with the node's region. Questions about their health are not among them.
 pub type Calls = Arc<Mutex<Vec<(String, AdminCall)>>>;
 
-/// A node that reports its health, and answers every other call with `Done`.
+/// A node that reports its health and its one zone, and answers every other call with `Done`.
 struct Node {
     health: Health,
     calls: Calls,
@@ -25,7 +26,10 @@ struct Node {
 impl Admin for Node {
     async fn call(&self, request: Request<AdminRequest>) -> Result<Response<AdminReply>, Status> {
         let answer = match serde_json::from_slice(&request.get_ref().call) {
-            Err(_) => AdminAnswer::Failed { message: farshore_wire::admin_client::UNKNOWN_CALL.to_owned() },
+            Err(_) => {
+                let answer = ExtendedAnswer::Zone(Box::new(ZoneView { count: 1, ..ZoneView::default() }));
+                return Ok(Response::new(AdminReply { answer: serde_json::to_vec(&answer).unwrap().into() }));
+            }
             Ok(AdminCall::Health) => AdminAnswer::Health(self.health.clone()),
             Ok(call) => {
                 self.calls.lock().unwrap().push((self.health.region.clone(), call));

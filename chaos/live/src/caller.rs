@@ -240,7 +240,7 @@ impl<'w> Caller<'w> {
     }
 
     /// The answer to a query, also if it is an error; `None` as for [`Caller::query_if_answered`].
-    pub fn result_of(&mut self, query: &Query) -> Option<Result<QueryReply, ErrorKind>> {
+    fn result_of(&mut self, query: &Query) -> Option<Result<QueryReply, ErrorKind>> {
         self.queries += 1;
         let id = self.queries;
         self.send(Send::Queries(v1::Queries {

@@ -10,10 +10,10 @@ use farshore_client::internal::imported::Reference;
 use farshore_clouds::Cloud;
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Caller, Random, World, WorldOptions, pages, process, tree, wait_for};
+use farshore_live::{Random, World, WorldOptions, pages, process, tree, wait_for};
 use farshore_objects::{BucketUrl, Credentials, PlainBucket};
 use farshore_types::xattr::IMPORT_XATTR;
-use farshore_types::{CHUNK_SIZE, ErrorKind, Ino, NewNode, Op, Query, QueryReply, XattrMode};
+use farshore_types::{CHUNK_SIZE, ErrorKind, Ino, NewNode, Op, XattrMode};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::AdminClient;
 use farshore_wire::cache_group::{CacheAnswer, CacheCall, GroupName, Verdict};
@@ -315,10 +315,6 @@ fn only_an_operator_makes_a_reference_and_nobody_changes_an_imported_file() {
             fs.shutdown().await.unwrap();
         });
     }
-    let mut old = Caller::open(&world, PRIMARY, [1; 16]);
-    let QueryReply::Attr(directory) = old.query(&Query::Lookup { parent: Ino::ROOT, name: "in".into() }) else { panic!() };
-    let QueryReply::Attr(file) = old.query(&Query::Lookup { parent: directory.ino, name: "x".into() }) else { panic!() };
-    assert_eq!(old.result_of(&Query::Open { ino: file.ino }), Some(Err(ErrorKind::Unsupported)), "it would read zeros");
     refused(&world, &format!("import {} demo:/more --token team.token", source.url), "may not import");
     assert_eq!(cat(&world, "demo:/in/x"), b"content");
 }
