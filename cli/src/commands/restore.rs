@@ -70,9 +70,13 @@ pub async fn list(args: ListArgs) -> Done {
         print_json(&list.windows);
     } else {
         let mut table = Table::new(&["BUCKET", "FROM", "LAST CHANGE", "SIZE OF ALL"]);
-        for window in &list.windows {
+        for (at, window) in list.windows.iter().enumerate() {
             // Rounded up to the second, so that `--at` with a printed time includes the change at that time.
             let [from, until] = [window.from_us, window.until_us].map(|us| rfc3339(us.next_multiple_of(1_000_000)));
+            // A gap may begin within that second.
+            let has_gap = list.windows.get(at + 1).is_some_and(|next| next.region == window.region);
+            let exact = || rfc3339(window.until_us).replace('Z', &format!(".{:06}Z", window.until_us % 1_000_000));
+            let until = if has_gap { exact() } else { until };
             table.row(vec![window.region.clone(), from, until, bytes(window.backup_bytes)]);
         }
         print(&table.render());

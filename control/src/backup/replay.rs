@@ -171,6 +171,10 @@ async fn replay(
     }
     dump.rewind()?;
     farshore_meta::load_into(&store, &mut BufReader::new(dump))?;
+    let found = farshore_meta::header(&*store.read()?)?.index;
+    if found.0 != checkpoint.index {
+        return Err(format!("{} has the state after entry {found}", checkpoint.name(volume, Some(0))).into());
+    }
     let mut is_exact = false;
     for segment in segments {
         let name = segment.name(volume);
