@@ -5,6 +5,8 @@ use crate::Error;
 use crate::observe::zones::named;
 use crate::observe::zones::sum::scrub_sum;
 use crate::progress::Unit;
+use crate::text::bytes;
+use crate::wait::{Expired, Wait};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
@@ -105,6 +107,10 @@ struct Pass<'a> {
     options: &'a ScrubOptions,
 }
 
+fn broken_off(expired: Expired) -> Error {
+    Error::timed_out(expired.to_string(), "`farshore scrub --resume` goes on with it")
+}
+
 impl Pass<'_> {
     fn title(&self) -> String {
         if self.is_backup { format!("the backup in {}", self.region.name) } else { self.region.name.clone() }
@@ -125,20 +131,19 @@ impl Pass<'_> {
     async fn within_timeout(&self) -> Result<ScrubReport, Error> {
         let context = &self.heal.deployment.context;
         let wait = context.wait(format!("the scrub of {}", self.title()), context.limit(Duration::MAX)).quiet();
-        wait.set_reason("`farshore scrub --resume` goes on with it");
-        wait.attempt(self.run()).await?
+        wait.attempt(self.run(&wait)).await.map_err(broken_off)?
     }
 
-    async fn run(&self) -> Result<ScrubReport, Error> {
+    async fn run(&self, wait: &Wait) -> Result<ScrubReport, Error> {
         check_bucket(&self.heal.deployment, self.heal.observer.volume(), self.region).await?;
-        let ScrubView { blocks, bytes, damaged, unrepaired, unreadable, skipped, problem, .. } = self.read().await?;
+        let ScrubView { blocks, bytes, damaged, unrepaired, unreadable, skipped, problem, .. } = self.read(wait).await?;
         let (unrepaired, unrepaired_blocks) = if self.is_backup { (unrepaired, vec![]) } else { self.repaired().await? };
         let region = self.region.name.clone();
         Ok(ScrubReport { region, blocks, bytes, damaged, unreadable, skipped, problem, unrepaired, unrepaired_blocks })
     }
 
     /// Keeps the pass of each zone in a hurry until all have ended.
-    async fn read(&self) -> Result<ScrubView, Error> {
+    async fn read(&self, wait: &Wait) -> Result<ScrubView, Error> {
         let (observer, name) = (&self.heal.observer, self.title());
         let further = self.patiently(|| async { observer.further_zones(self.runner(None).await?.0).await }).await?;
         let mut wishes = vec![];
@@ -159,8 +164,9 @@ impl Pass<'_> {
                 progress.set_total((view.bytes as f64 / part) as u64);
             }
             progress.set_position(view.bytes);
-            progress.set_message(&view.problem.clone().unwrap_or_else(|| format!("read, {} damaged so far", view.damaged)));
-            let done = view.blocks + view.unreadable + view.skipped;
+            let state = view.problem.clone().unwrap_or_else(|| format!("read, {} damaged so far", view.damaged));
+            progress.set_message(&state);
+            let (done, is_hindered) = (view.blocks + view.unreadable + view.skipped, view.problem.is_some());
             match view.problem.filter(|_| done == moved.0) {
                 None => moved = (done, Instant::now()),
                 Some(why) if moved.1.elapsed() >= STUCK_MAX => {
@@ -169,7 +175,8 @@ impl Pass<'_> {
                 }
                 Some(_) => {}
             }
-            sleep(POLL_EVERY).await;
+            let why = if is_hindered { state } else { format!("{} {state}", bytes(view.bytes)) };
+            wait.pause(why, POLL_EVERY).await.map_err(broken_off)?;
         }
     }
 
