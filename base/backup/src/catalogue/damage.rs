@@ -49,6 +49,26 @@ impl Catalogue {
         self.end(failovers) >= Some(index) && !needed.any(|item| self.is_damaged(item))
     }
 
+    /// The gaps in the log after the oldest checkpoint of each history, as segments without a time.
+    pub fn gaps(&self) -> Vec<Segment> {
+        let (mut gaps, mut reached) = (vec![], None);
+        for &Segment { failovers, first, last, .. } in &self.segments {
+            let oldest = self.checkpoints.iter().find(|checkpoint| checkpoint.failovers == failovers);
+            let Some(oldest) = oldest.map(|oldest| (failovers, oldest.index)) else { continue };
+            let (_, end) = reached.unwrap_or(oldest).max(oldest);
+            gaps.extend((end + 1 < first).then(|| Segment { failovers, first: end + 1, last: first - 1, time_us: 0 }));
+            reached = Some((failovers, end.max(last)));
+        }
+        gaps
+    }
+
+    /// The segments that together have all entries of one in another bucket, which may be cut elsewhere.
+    pub fn covering(&self, Segment { failovers, first, last, .. }: Segment) -> Option<Vec<Segment>> {
+        let mut after = self.after(Checkpoint { failovers, index: first.saturating_sub(1), time_us: 0 });
+        after.truncate(after.iter().position(|segment| segment.last >= last)? + 1);
+        Some(after)
+    }
+
     /// The catalogue from which moments are restored.
     pub fn without_damaged(mut self) -> Catalogue {
         self.checkpoints.retain(|checkpoint| !self.damaged.contains(&Item::Checkpoint(*checkpoint)));
@@ -87,6 +107,19 @@ mod tests {
         let marks = ["0/state/10-100/damaged", "0/log/11-20-200-damaged", "0/state/20-200/damaged", "0/log/21-30-300-damaged"];
         assert_eq!(marks.map(|mark| with(mark).ends_intact(0, 40)), [true, true, false, false]);
         assert!(!with(marks[0]).ends_intact(0, 41), "the last segment is gone");
+    }
+
+    #[test]
+    fn a_gap_is_covered_by_segments_that_are_cut_elsewhere() {
+        let gap = Segment { failovers: 0, first: 41, last: 54, time_us: 0 };
+        assert_eq!(
+            (with("0/log/55-60-600").gaps(), with("0/log/35-60-600").gaps(), with("0/log/1-5-50").gaps()),
+            (vec![gap], vec![], vec![])
+        );
+        let covering = |first, last| {
+            Some(Vec::from_iter(with("0/log/55-60-600").covering(Segment { first, last, ..gap })?.iter().map(|it| it.last)))
+        };
+        assert_eq!([covering(15, 25), covering(21, 30), covering(35, 56)], [Some(vec![20, 30]), Some(vec![30]), None]);
     }
 
     #[test]

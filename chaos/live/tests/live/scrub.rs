@@ -9,6 +9,7 @@ use farshore_live::{MountSpec, World, WorldOptions, fuse, wait_for};
 use farshore_wire::admin::ExtendedCall;
 use farshore_wire::scrub::Hurry;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -182,6 +183,16 @@ fn law_16_a_scrub_repairs_a_checkpoint_and_the_blocks_that_only_a_backup_needs()
     let scrubbed = world.operate(PRIMARY, &format!("scrub --target {MIRROR} --json")).done().json();
     assert_eq!(of_backup(&scrubbed), [&json!(3), &json!(0), &json!(0)], "{scrubbed}");
     assert!(spoiled.iter().all(Spoiled::is_repaired) && removed[1].1.exists());
+
+    // The other bucket has the entries of a deleted segment, and of one that another segment has replaced.
+    let all = || Vec::from_iter(BTreeSet::from_iter(stored(&world, "/log/")));
+    let earlier = all().len();
+    wait_busy(&world, "further segments", || all().len() >= earlier + 6);
+    let segments = all().split_off(earlier);
+    fs::remove_file(&segments[0]).unwrap();
+    fs::copy(&segments[2], &segments[3]).unwrap();
+    let scrubbed = world.operate(PRIMARY, &format!("scrub --target {MIRROR} --json")).done().json();
+    assert_eq!(of_backup(&scrubbed), [&json!(2), &json!(0), &json!(0)], "{scrubbed}");
 }
 
 #[test]
@@ -210,4 +221,20 @@ fn a_backup_that_has_rotted_lists_no_moment_that_needs_the_damage_and_begins_ane
     all.iter().for_each(|path| drop(Spoiled::flip(path)));
     assert_eq!(of_backup(&world.operate(PRIMARY, "scrub --json").done().json()), [&json!(0); 3]);
     assert!(is_listed(&world, at_us));
+}
+
+#[test]
+fn a_checkpoint_that_another_one_has_replaced_is_not_restored_and_a_scrub_finds_it() {
+    let world = World::start_with(ONE, &backup_to(MIRROR));
+    world.worker(MIRROR);
+    let parts =
+        || Vec::from_iter(BTreeSet::from_iter(stored(&world, "/complete=").iter().map(|path| path.with_file_name("000000="))));
+    wait_busy(&world, "two checkpoints", || parts().len() >= 2 && !windows(&world).is_empty());
+    world.kill_node("use-a");
+    let parts = parts();
+    fs::copy(&parts[0], parts.last().unwrap()).unwrap();
+    let restored = world.operate(MIRROR, "restore demo --as last");
+    assert!(!restored.status.success() && restored.stderr.contains("has the state after entry"), "{}", restored.stderr);
+    world.up();
+    assert_eq!(of_backup(&world.operate(PRIMARY, "scrub --json").json()), [&json!(1), &json!(1), &json!(0)]);
 }

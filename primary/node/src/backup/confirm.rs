@@ -7,7 +7,7 @@
 use super::upload::{Failure, LOG_EVERY, Marks, POLL_EVERY};
 use super::zones::root;
 use bytes::Bytes;
-use farshore_backup::{Span, Spans, joined};
+use farshore_backup::{Catalogue, Span, Spans, joined};
 use farshore_control::Deployment;
 use farshore_control::internal::connect;
 use farshore_control::internal::deployment::bootstrap::{identity_of, read_identity};
@@ -297,6 +297,11 @@ impl Confirmer<'_> {
 }
 
 impl Source {
+    /// What this bucket's own backup can give.
+    pub async fn catalogue(&self, root: &str) -> Option<Catalogue> {
+        Catalogue::of(self.bucket.as_deref()?, root).await.ok().map(Catalogue::without_damaged)
+    }
+
     pub async fn read(&self, name: &str) -> Option<Bytes> {
         let bucket = self.bucket.as_ref().filter(|_| self.failure.get().is_none())?;
         match bucket.get(name).await {

@@ -20,7 +20,7 @@ pub async fn check(node: &Node, bucket: &dyn Bucket, catalogue: &Catalogue, fail
             read => read?.0,
         };
         let mark = match farshore_codec::backup_label(&bytes) {
-            Some(label) => farshore_wire::decode(label).ok().map(|(rank, index, chain)| Mark { rank, index, chain }),
+            Some(label) => mark_in(label),
             None => Entries::decode(bytes).and_then(|entries| last_entry(&entries, failovers)),
         };
         if let Some(mark) = mark {
@@ -34,6 +34,10 @@ pub async fn check(node: &Node, bucket: &dyn Bucket, catalogue: &Catalogue, fail
 pub fn label(entries: &Entries, failovers: u32) -> Bytes {
     let mark = last_entry(entries, failovers);
     mark.map(|Mark { rank, index, chain }| farshore_wire::encode(&(rank, index, chain))).unwrap_or_default()
+}
+
+pub fn mark_in(label: &[u8]) -> Option<Mark> {
+    farshore_wire::decode(label).ok().map(|(rank, index, chain)| Mark { rank, index, chain })
 }
 
 fn last_entry(entries: &Entries, failovers: u32) -> Option<Mark> {

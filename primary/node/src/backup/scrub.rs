@@ -54,7 +54,6 @@ impl Scrubber<'_> {
                 let (incarnation, verified_us) = (record.incarnation, record.verified_us);
                 let position = Some(ScrubPosition::Metadata(None));
                 *record = ScrubRecord { incarnation, pass, began_us: wall_us(), position, verified_us, ..ScrubRecord::default() };
-                self.marks.checks_keyring.store(true, Relaxed);
             }
             self.show(record);
             if record.position.is_some() {
@@ -114,7 +113,7 @@ impl Scrubber<'_> {
 
     /// Takes a pass to its end. The record stays right if this future is dropped.
     async fn go_on(&self, record: &mut ScrubRecord) -> Result<(), Failure> {
-        let Confirmer { node, bucket, failovers, .. } = *self.confirmer;
+        let Confirmer { node, bucket, .. } = *self.confirmer;
         let verifier = &Verifier::new(self.confirmer, &self.backup.root, self.spec);
         self.store(record).await?;
         let mut stored = Instant::now();
@@ -126,11 +125,7 @@ impl Scrubber<'_> {
             while let Some((item, verdicts)) = verified.next().await {
                 self.advance(record, ScrubPosition::Metadata(Some(item)), verdicts?, &mut stored).await?;
             }
-            let uploaded = self.marks.uploaded.load(Relaxed);
-            let is_continued = self.marks.needed.load(Relaxed) == 0;
-            if is_continued && !Catalogue::of(bucket, &self.backup.root).await?.ends_intact(failovers, uploaded) {
-                self.backup.renew_checkpoint(self.marks, uploaded).await;
-            }
+            self.complete_metadata(verifier).await?.into_iter().for_each(|verdict| count(record, verdict));
             record.position = Some(ScrubPosition::Blocks(LogIndex(0), None));
         }
         // Later drops are left to the next pass, so that this one ends on a busy volume too.
@@ -153,6 +148,23 @@ impl Scrubber<'_> {
         self.store(&ended).await?;
         *record = ended;
         Ok(())
+    }
+
+    /// Writes what no read of the listed objects restores: the keyring, the gaps in the log, and a checkpoint after damage that is left.
+    async fn complete_metadata(&self, verifier: &Verifier<'_>) -> Result<Vec<Verdict>, Failure> {
+        let (Confirmer { bucket, failovers, .. }, root) = (self.confirmer, &self.backup.root);
+        let mut verdicts = Vec::from_iter(self.backup.renew_keyring(*bucket, self.marks).await?.then_some(Verdict::Repaired));
+        // A listing may miss a segment that is written meanwhile.
+        let (uploaded, is_continued) = (self.marks.uploaded.load(Relaxed), self.marks.needed.load(Relaxed) == 0);
+        for gap in Catalogue::of(*bucket, root).await?.gaps() {
+            if (gap.failovers, gap.last) <= (*failovers, uploaded) && verifier.cover(gap).await? {
+                verdicts.push(Verdict::Repaired);
+            }
+        }
+        if is_continued && !Catalogue::of(*bucket, root).await?.ends_intact(*failovers, uploaded) {
+            self.backup.renew_checkpoint(self.marks, uploaded).await;
+        }
+        Ok(verdicts)
     }
 
     async fn advance(

@@ -18,7 +18,7 @@ use farshore_wire::{boot_us, wall_us};
 use futures::future::{join_all, try_join4};
 use std::convert::Infallible;
 use std::io::Read;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -146,8 +146,8 @@ pub(super) struct Marks {
     pub uploaded: AtomicU64,
     /// After a gap or damage, the index that the next checkpoint must reach. Otherwise 0.
     pub needed: AtomicU64,
-    /// Whether the stored keyring is to be read again, because it may have rotted.
-    pub checks_keyring: AtomicBool,
+    /// The keyring that the bucket is known to have.
+    keyring: tokio::sync::Mutex<Option<Keyring>>,
     /// An index that the bucket has, and the time up to which it includes all changes.
     pub backed_up: Mutex<Option<(u64, u64)>>,
 }
@@ -210,11 +210,10 @@ impl Backup<'_> {
         let oldest = catalogue.checkpoints.iter().find(|checkpoint| checkpoint.failovers == failovers);
         let (oldest, every) = (oldest.map_or(now.0, |oldest| oldest.index), self.spec.every);
         let confirmer = Confirmer { deployment, node, region, bucket: &*bucket, every, failovers, oldest };
-        let mut keyring = None;
-        self.put_keyring(&*bucket, &mut keyring).await?;
+        self.renew_keyring(&*bucket, marks).await?;
         let mut marker = Marker::new(node, &*bucket, failovers);
         marker.mark_zones().await?;
-        let log = self.upload_log(&*bucket, &region.name, marks, keyring, marker);
+        let log = self.upload_log(&*bucket, &region.name, marks, marker);
         let checkpoints = self.upload_checkpoints(&*bucket, target, newest, marks);
         let spec = deployment.volume(None).map_err(|error| error.what)?.scrub;
         let scrubber = Scrubber { backup: self, confirmer: &confirmer, marks, spec };
@@ -226,13 +225,11 @@ impl Backup<'_> {
         bucket: &dyn Bucket,
         region: &str,
         marks: &Marks,
-        mut keyring: Option<Keyring>,
         mut marker: Marker<'_>,
     ) -> Result<Infallible, Failure> {
         let mut cursor = LogIndex(marks.uploaded.load(Relaxed));
         loop {
-            keyring.take_if(|_| marks.checks_keyring.swap(false, Relaxed));
-            self.put_keyring(bucket, &mut keyring).await?;
+            self.put_keyring(bucket, &mut *marks.keyring.lock().await).await?;
             let (began_us, header) = (wall_us(), self.node.state.header()?);
             while cursor < header.index {
                 let Some(mut entries) = self.read(cursor, header.index).await else {
@@ -285,8 +282,9 @@ impl Backup<'_> {
         Ok(self.node.state.read(farshore_primary::keyring::newest)?)
     }
 
-    /// Stores the keyring of an encrypted volume unless it is the `stored` one, because a restore may have no cluster to ask.
-    async fn put_keyring(&self, bucket: &dyn Bucket, stored: &mut Option<Keyring>) -> Result<(), Failure> {
+    /// Stores the keyring of an encrypted volume unless it is the `stored` one, because a restore may have no cluster to ask. Returns whether
+    /// the bucket had none that could be read.
+    async fn put_keyring(&self, bucket: &dyn Bucket, stored: &mut Option<Keyring>) -> Result<bool, Failure> {
         if let Some(keyring) =
             self.keyring()?.filter(|keyring| self.node.config.zone().is_first() && stored.as_ref() != Some(keyring))
         {
@@ -299,8 +297,16 @@ impl Backup<'_> {
                 bucket.put_replace(&name, serde_json::to_vec(&next)?.into()).await?;
             }
             *stored = Some(keyring);
+            return Ok(found.is_none());
         }
-        Ok(())
+        Ok(false)
+    }
+
+    /// As [`Backup::put_keyring`], and reads the bucket's keyring in any case.
+    pub async fn renew_keyring(&self, bucket: &dyn Bucket, marks: &Marks) -> Result<bool, Failure> {
+        let mut stored = marks.keyring.lock().await;
+        *stored = None;
+        self.put_keyring(bucket, &mut stored).await
     }
 
     /// As [`Backup::put`], and encrypted if the volume is.

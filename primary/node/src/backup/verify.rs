@@ -2,12 +2,14 @@
 //! bytes with the checksum that was stored with them, so it needs no key.
 
 use super::confirm::{Confirmer, Source};
+use super::older_copy::mark_in;
 use super::upload::{Failure, POLL_EVERY};
 use bytes::Bytes;
-use farshore_backup::{Checkpoint, Entries, Item, Segment, Spans};
+use farshore_backup::{Catalogue, Checkpoint, Entries, Item, Segment, Spans};
 use farshore_objects::BucketError;
 use farshore_types::topology::ScrubSpec;
 use farshore_types::{BlockKey, Locked, LogIndex};
+use futures::future::join_all;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -46,10 +48,19 @@ enum Object {
 impl Object {
     /// Finds damage that a bucket's checksum misses, as when another program has replaced the object.
     fn is_whole(self, data: &Bytes) -> bool {
+        let label = farshore_codec::backup_label(data);
         match self {
             Object::Count(_) => parts(data).is_some(),
+            Object::Part(checkpoint, 0) if label.is_none() => {
+                farshore_meta::read_dump_header(&mut &data[..]).is_ok_and(|header| header.index.0 == checkpoint.index)
+            }
             Object::Part(..) => !data.is_empty(),
-            Object::Segment(_) => farshore_codec::backup_label(data).is_some() || Entries::decode(data.clone()).is_some(),
+            Object::Segment(Segment { first, last, .. }) => match label {
+                Some(label) => mark_in(label).is_none_or(|mark| mark.index.0 == last),
+                None => Entries::decode(data.clone()).is_some_and(|Entries { after: (index, _), canonical }| {
+                    (index.0 + 1, index.0 + canonical.len() as u64) == (first, last)
+                }),
+            },
             Object::Block(block, ..) => farshore_codec::is_whole(&block, data.len() as u64, data),
         }
     }
@@ -67,18 +78,33 @@ pub struct Verifier<'a> {
     next_read: Mutex<Instant>,
     /// Opened for the first repair.
     sources: OnceCell<Vec<Source>>,
+    /// Those of the sources, listed for the first repair of the log.
+    catalogues: OnceCell<Vec<Option<Catalogue>>>,
 }
 
 impl<'a> Verifier<'a> {
     pub fn new(confirmer: &'a Confirmer<'a>, root: &'a str, spec: ScrubSpec) -> Verifier<'a> {
-        Verifier { confirmer, root, spec, next_read: Mutex::new(Instant::now()), sources: OnceCell::new() }
+        Verifier {
+            confirmer,
+            root,
+            spec,
+            next_read: Mutex::new(Instant::now()),
+            sources: OnceCell::new(),
+            catalogues: OnceCell::new(),
+        }
     }
 
     /// Verifies all objects of an item, and sets or removes its mark of damage.
     pub async fn item(&self, item: Item, is_marked: bool) -> Result<Vec<Verdict>, Failure> {
         let mut verdicts = vec![];
         match item {
-            Item::Segment(segment) => verdicts.push(self.verify(Object::Segment(segment)).await?.0),
+            Item::Segment(segment) => match self.verify(Object::Segment(segment)).await?.0 {
+                Verdict::Unrepaired(_) if self.cover(segment).await? => {
+                    self.confirmer.bucket.delete(&segment.name(self.root)).await?;
+                    verdicts.push(Verdict::Repaired);
+                }
+                verdict => verdicts.push(verdict),
+            },
             Item::Checkpoint(checkpoint) => {
                 let (verdict, count) = self.verify(Object::Count(checkpoint)).await?;
                 verdicts.push(verdict);
@@ -94,6 +120,23 @@ impl<'a> Verifier<'a> {
             bucket.delete(&mark).await?;
         }
         Ok(verdicts)
+    }
+
+    /// Copies segments from another bucket that have the entries of this one under other names. Returns whether a bucket had them all.
+    pub async fn cover(&self, wanted: Segment) -> Result<bool, Failure> {
+        let sources = self.sources.get_or_try_init(|| self.confirmer.sources()).await?;
+        let list = || join_all(Vec::from_iter(sources.iter().map(|source| source.catalogue(self.root))));
+        'sources: for (source, catalogue) in sources.iter().zip(self.catalogues.get_or_init(list).await) {
+            let Some(segments) = catalogue.as_ref().and_then(|catalogue| catalogue.covering(wanted)) else { continue };
+            for segment in segments {
+                let name = segment.name(self.root);
+                let data = source.read(&name).await.filter(|data| segment != wanted && Object::Segment(segment).is_whole(data));
+                let Some(data) = data else { continue 'sources };
+                self.confirmer.bucket.put_replace(&name, data).await?;
+            }
+            return Ok(true);
+        }
+        Ok(false)
     }
 
     pub async fn block(&self, block: BlockKey, dropped: LogIndex, spans: &Spans) -> Result<Verdict, Failure> {
