@@ -24,7 +24,7 @@ impl Identity {
         let bucket = BucketId { region: RegionId(bucket.0), incarnation: Incarnation(1) };
         let info = SessionInfo { host: host.to_owned(), mount: "/sim".to_owned(), options: String::new(), bucket: Some(bucket) };
         frame(In::Hello(Hello {
-            machine: farshore_types::MACHINE_VERSION,
+            machine: crate::common::NEWEST_VERSION,
             features: farshore_types::Features::SUPPORTED.0,
             region: None,
             version: String::new(),

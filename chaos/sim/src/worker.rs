@@ -56,7 +56,7 @@ async fn converse(common: &Arc<Common>, Group { cluster: region, zone }: Group, 
         header: Some(header(&zone.group_name(common.volume()), 0)),
         session: common.dice.id().to_vec().into(),
         kind: Kind::Worker.into(),
-        machine: farshore_types::MACHINE_VERSION,
+        machine: crate::common::NEWEST_VERSION,
         features: farshore_types::Features::SUPPORTED.0,
         info: encode(&info),
         ..Hello::default()

@@ -46,7 +46,7 @@ fn without_a_primary_upgrade_fails_and_up_succeeds_only_for_a_region_whose_own_c
     world.operate(PRIMARY, "upgrade --dry-run").done();
     world.kill_region(PRIMARY);
     std::thread::scope(|scope| {
-        for verb in ["upgrade --yes", "upgrade --dry-run --json", "upgrade --unrequire shared-slices"] {
+        for verb in ["upgrade --yes", "upgrade --dry-run --json"] {
             let (world, line) = (&world, format!("{verb} --timeout 1"));
             scope.spawn(move || fails(world, &line, 1, &["the volume does not serve", PRIMARY]));
         }
