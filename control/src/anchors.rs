@@ -1,6 +1,5 @@
 //! An *anchor* is a directory that has a token or a quota. These name it by its inode, so they do not pass to a new directory at its path.
 
-use crate::deployment::running::call_primary;
 use crate::{Deployment, connect};
 use farshore_client::internal::paths::{IMPLICIT, resolve};
 use farshore_client::{FsError, Volume};
@@ -8,8 +7,6 @@ use farshore_macros::boxed;
 use farshore_types::Ino;
 use farshore_types::name::quoted;
 use farshore_types::quota::{Amount, QuotaTarget};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
 use std::time::Duration;
 
 /// A token or a quota does not wait longer for a client to connect, or for a leased directory.
@@ -27,10 +24,7 @@ pub(crate) struct Anchor {
 
 impl Deployment {
     pub(crate) async fn anchors(&self) -> Result<Vec<Anchor>, crate::Error> {
-        let tokens = match call_primary(self, &AdminCall::Tokens).await? {
-            AdminAnswer::Tokens { tokens, .. } => tokens,
-            other => return Err(unexpected("the primary", &other).into()),
-        };
+        let (tokens, _) = crate::token::tokens(self, None).await?;
         let of_tokens = tokens.into_iter().map(|token| Anchor {
             ino: token.grant.root,
             what: format!("the token {}", token.id),

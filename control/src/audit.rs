@@ -8,9 +8,9 @@ use farshore_macros::boxed;
 use farshore_types::name::{is_at_or_below, text};
 use farshore_types::rfc3339;
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminClient, unexpected};
-use farshore_wire::audit::{AuditCursor, AuditRecord};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminClient;
+use farshore_wire::audit::{AuditCursor, AuditPage, AuditRecord};
 use futures::future::join_all;
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -180,10 +180,7 @@ impl Source {
     async fn fill(&mut self, client: &AdminClient, context: &Context, since_us: u64, below: Option<&String>) {
         while self.unread.is_empty() && !self.is_at_end {
             let call = AdminCall::Audit { at: self.at, since_us, below: below.cloned() };
-            let page = client.for_zone(self.zone).call(&self.address, &call).await.and_then(|answer| match answer {
-                AdminAnswer::Audit(page) => Ok(page),
-                other => Err(unexpected(&self.address, &other)),
-            });
+            let page = client.for_zone(self.zone).call(&self.address, &call).await.and_then(AuditPage::try_from);
             if let (false, Err(error)) = (std::mem::replace(&mut self.has_failed, page.is_err()), &page) {
                 let zone = if self.zone.is_first() { String::new() } else { format!("zone {} on ", self.zone) };
                 context.note(&format!("the records of {zone}{} are missing: {error}", self.node));

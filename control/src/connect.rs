@@ -15,7 +15,7 @@ use farshore_macros::boxed;
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::BucketKind;
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
-use farshore_wire::admin_client::AdminClient;
+use farshore_types::zone::ZoneId;
 use farshore_wire::primary::Discovery;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -181,7 +181,7 @@ impl KeySource for DeploymentKeys {
 /// starting. After `patience`, the error says why none does.
 #[boxed]
 pub async fn primary(deployment: &Deployment, volume: &VolumeSpec, patience: Duration) -> Result<String, Error> {
-    Ok(discover(&deployment.for_volume(Some(&volume.name))?, volume, patience, None).await?.primary)
+    Ok(discover(deployment, volume, patience, None).await?.primary)
 }
 
 /// Finds the primary. For a client that only reads in the region `reader`, a mirror's answer is enough.
@@ -191,11 +191,8 @@ async fn discover(
     patience: Duration,
     reader: Option<&str>,
 ) -> Result<Discovery, Error> {
-    let client = AdminClient::new(deployment.identity()?, volume.name.clone(), CALL_DEADLINE);
-    let nodes = crate::observe::all_addresses(&deployment.topology);
-    let found = deployment.context.wait_for_answer("the primary", patience).retry(|| client.discover(&nodes, reader)).await?;
-    deployment.region(&found.primary)?;
-    Ok(found)
+    let caller = deployment.for_volume(Some(&volume.name))?.for_zone(ZoneId::FIRST)?.caller(CALL_DEADLINE)?;
+    Ok(deployment.context.wait_for_answer("the primary", patience).retry(|| caller.discover(reader)).await?)
 }
 
 /// Connects; the error says what to look at.

@@ -2,7 +2,7 @@
 
 use farshore_types::Role;
 use farshore_types::topology::Topology;
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, Health};
+use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
 use farshore_wire::tls::{Holder, Identity};
 use farshore_wire::v1::admin_server::{Admin, AdminServer};
 use farshore_wire::v1::{AdminReply, AdminRequest};
@@ -25,13 +25,10 @@ struct Node {
 #[tonic::async_trait]
 impl Admin for Node {
     async fn call(&self, request: Request<AdminRequest>) -> Result<Response<AdminReply>, Status> {
-        let answer = match serde_json::from_slice(&request.get_ref().call) {
-            Err(_) => {
-                let answer = ExtendedAnswer::Zone(Box::new(ZoneView { count: 1, ..ZoneView::default() }));
-                return Ok(Response::new(AdminReply { answer: serde_json::to_vec(&answer).unwrap().into() }));
-            }
-            Ok(AdminCall::Health) => AdminAnswer::Health(self.health.clone()),
-            Ok(call) => {
+        let answer = match serde_json::from_slice(&request.get_ref().call).unwrap() {
+            AdminCall::Zone => AdminAnswer::Zone(Box::new(ZoneView { count: 1, ..ZoneView::default() })),
+            AdminCall::Health => AdminAnswer::Health(self.health.clone()),
+            call => {
                 self.calls.lock().unwrap().push((self.health.region.clone(), call));
                 AdminAnswer::Done
             }

@@ -19,7 +19,7 @@ use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::view::{FullSyncView, RegionFigures, ReplicationView};
 use futures::future::{join_all, try_join, try_join_all};
 use std::time::Duration;
@@ -70,8 +70,7 @@ impl Deployment {
     #[boxed]
     pub async fn begin_heal(&self, volume: Option<&str>) -> Result<Heal, Error> {
         let observer = self.observer(volume)?;
-        if let Ok(primary) = observer.primary().await
-            && let Ok(AdminAnswer::Health(health)) = observer.ask(primary, &AdminCall::Health).await
+        if let Ok(AdminAnswer::Health(health)) = observer.caller.ask_primary(&AdminCall::Health).await
             && let Some(notice) = halt(&health)
         {
             return Err(Error::refused(notice.clone(), "repeat the command after the failover"));
@@ -204,7 +203,7 @@ async fn sync_zones(
 ) -> Result<FullSyncView, Error> {
     let first = FullSync::new(deployment, observer, region, deployment.zone());
     let further = async {
-        let zones = first.patiently(|| async { observer.further_zones(observer.keeper(region).await?.0).await }).await?;
+        let zones = first.patiently(|| async { observer.further_zones(observer.caller.keeper(region).await?.0).await }).await?;
         let sync = |zone| async move { FullSync::new(deployment, observer, region, zone).within_timeout(dry_run).await };
         try_join_all(zones.into_iter().map(sync)).await
     };
@@ -249,7 +248,9 @@ impl<'a> FullSync<'a> {
                 return Ok(());
             }
             self.observer
-                .ask_keeper_in(self.zone, self.region, |region| AdminCall::FullSyncStart { dry_run, region })
+                .caller
+                .for_zone(self.zone)
+                .ask_keeper(self.region, |region| AdminCall::FullSyncStart { dry_run, region })
                 .await
                 .map(|_| ())
         })
@@ -311,21 +312,21 @@ impl<'a> FullSync<'a> {
     }
 
     async fn view(&self) -> Result<FullSyncView, AdminError> {
-        match self.observer.ask_keeper_in(self.zone, self.region, |region| AdminCall::FullSyncStatus { region }).await? {
-            AdminAnswer::FullSync(view) => Ok(view),
-            other => Err(unexpected(&self.region.name, &other)),
-        }
+        self.observer
+            .caller
+            .for_zone(self.zone)
+            .ask_keeper(self.region, |region| AdminCall::FullSyncStatus { region })
+            .await?
+            .try_into()
     }
 
     async fn replication(&self) -> Result<ReplicationView, AdminError> {
-        match self
-            .observer
-            .ask_keeper_in(self.zone, self.region, |region| AdminCall::ReplicationStatus { limit: 0, region })
+        self.observer
+            .caller
+            .for_zone(self.zone)
+            .ask_keeper(self.region, |region| AdminCall::ReplicationStatus { limit: 0, region })
             .await?
-        {
-            AdminAnswer::Replication(view) => Ok(view),
-            other => Err(unexpected(&self.region.name, &other)),
-        }
+            .try_into()
     }
 
     /// Asks again while nobody answers, usually for [`SILENT_MAX`].

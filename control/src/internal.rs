@@ -1,6 +1,7 @@
 //! What only Farshore's own crates use. It may change in any release, and so may the hidden items of the public modules.
 
 pub use crate::buckets::is_stored_whole;
+pub use crate::caller::Caller;
 pub use crate::error::{io_error, io_failed};
 pub use crate::volume_error::{volume_error, with_quota};
 pub use crate::zones::trees::Subtree;
@@ -44,8 +45,8 @@ pub mod journals {
 pub mod observe {
     pub use crate::observe::{
         CALL_DEADLINE, HEARD_SECONDS_MAX, Observer, RegionProbe, RegionReplication, ReplicationStatus, VolumeSummary,
-        all_addresses, has_only_time, is_broken, leaderless_zones, member_addresses, merge_status, overall, primary,
-        region_verdicts, unknown, why_not_serving,
+        all_addresses, has_only_time, is_broken, leaderless_zones, member_addresses, merge_status, overall, region_verdicts,
+        unknown, why_not_serving,
     };
 }
 

@@ -1,9 +1,8 @@
 //! Finds the RSA key of an encrypted volume on this machine, and rotates it.
 
 use crate::deployment::bootstrap::open_bucket;
-use crate::deployment::running::call_primary;
 use crate::handover::KEY_ROTATE;
-use crate::observe::{CALL_DEADLINE, member_addresses};
+use crate::observe::CALL_DEADLINE;
 use crate::{Deployment, Error};
 use farshore_backup::keyring_object;
 use farshore_codec::{Codec, VolumeKey};
@@ -13,7 +12,6 @@ use farshore_objects::BucketError;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Keyring, VolumeRecord, WrappedKey};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
 use farshore_wire::handover::HandoverCall;
 use futures::future::join_all;
 use serde::Serialize;
@@ -85,12 +83,9 @@ impl Deployment {
 
     /// The keyring of each cluster that answers.
     async fn keyrings(&self) -> Result<Vec<(&RegionSpec, Option<Keyring>)>, Error> {
-        let client = &self.admin(CALL_DEADLINE)?;
+        let caller = &self.caller(CALL_DEADLINE)?;
         let ask = |region| async move {
-            match client.call_leader(&member_addresses(region), &AdminCall::Keyring).await {
-                Ok((_, AdminAnswer::Keyring { keyring })) => (region, keyring),
-                _ => (region, None),
-            }
+            (region, caller.ask(region, &AdminCall::Keyring).await.and_then(TryInto::try_into).unwrap_or_default())
         };
         let asked: Vec<_> = self.topology.clusters().map(ask).collect();
         Ok(join_all(asked).await)
@@ -98,10 +93,7 @@ impl Deployment {
 
     async fn keyring(&self) -> Result<Keyring, Error> {
         let plain = || Error::invalid("the volume is not encrypted", "only a new volume can be; see `farshore format --help`");
-        match call_primary(self, &AdminCall::Keyring).await? {
-            AdminAnswer::Keyring { keyring } => keyring.ok_or_else(plain),
-            other => Err(unexpected("the primary", &other).into()),
-        }
+        Option::<Keyring>::try_from(self.call_primary(&AdminCall::Keyring).await?)?.ok_or_else(plain)
     }
 
     async fn compared(&self, keyring: &Keyring) -> Result<Keys, Error> {
@@ -122,8 +114,7 @@ impl Deployment {
     /// Whether it is known that a failover to a region's recoverable state undoes no rotation (law 37).
     async fn keeps_keyring(&self, region: &RegionSpec) -> Result<bool, Error> {
         let call = AdminCall::Handover { step: HandoverCall::Preview };
-        let Ok((_, AdminAnswer::Preview(lost))) = self.admin(CALL_DEADLINE)?.call_leader(&member_addresses(region), &call).await
-        else {
+        let Ok(AdminAnswer::Preview(lost)) = self.caller(CALL_DEADLINE)?.ask(region, &call).await else {
             return Ok(false);
         };
         Ok(!lost.at_least && lost.changes.iter().all(|change| change.action != KEY_ROTATE))
@@ -167,7 +158,7 @@ impl Deployment {
         keyring.wrapped.retain(|key| keep_old || key.fingerprint == fingerprint);
         // The old keys go only if the new one is proven to work.
         new.unlock(&keyring)?;
-        call_primary(&part, &AdminCall::KeyringSet { keyring: keyring.clone() }).await?;
+        part.call_primary(&AdminCall::KeyringSet { keyring: keyring.clone() }).await?;
         let wait = self.context.wait("the mirrors to have the new key", self.context.limit(MIRRORS_WITHIN));
         loop {
             let keys = part.compared(&keyring).await?;

@@ -16,6 +16,7 @@ pub mod audit;
 pub mod backup;
 mod bucket_name;
 mod buckets;
+mod caller;
 pub mod certificate;
 pub mod check;
 mod clones;

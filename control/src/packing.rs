@@ -2,10 +2,9 @@
 //!
 //! A topology without the key `packing` leaves the setting as it is.
 
-use crate::deployment::running::call_primary_extended;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use serde::Serialize;
 use std::fmt;
 
@@ -28,8 +27,8 @@ impl Deployment {
     /// Whether a volume's clients write small files into packs; `None` means the first volume.
     #[boxed]
     pub async fn packing(&self, volume: Option<&str>) -> Result<bool, Error> {
-        let answer = call_primary_extended(&self.for_volume(volume)?, &ExtendedCall::Packing { set: None }).await?;
-        Ok(answer == ExtendedAnswer::Packing { packing: true })
+        let answer = self.for_volume(volume)?.call_primary(&AdminCall::Packing { set: None }).await?;
+        Ok(answer == AdminAnswer::Packing { packing: true })
     }
 
     /// Checks that the setting can get this value. `None` if it has that value already. Changes nothing.
@@ -52,7 +51,7 @@ impl Deployment {
     /// Changes the setting as planned. Existing files stay as they are.
     #[boxed]
     pub async fn set_packing(&self, change: &PackingChange) -> Result<(), Error> {
-        let (part, call) = (self.for_volume(Some(&change.volume))?, ExtendedCall::Packing { set: Some(change.packing) });
-        call_primary_extended(&part, &call).await.map(drop)
+        let (part, call) = (self.for_volume(Some(&change.volume))?, AdminCall::Packing { set: Some(change.packing) });
+        part.call_primary(&call).await.map(drop)
     }
 }

@@ -3,7 +3,7 @@
 use crate::apply::Difference;
 use crate::deployment::hosts;
 use crate::deployment::record::Record;
-use crate::deployment::running::{Running, call_primary};
+use crate::deployment::running::Running;
 pub use crate::deployment::steps::Step;
 use crate::packing::PackingChange;
 use crate::text::{bytes, seconds};
@@ -181,8 +181,8 @@ fn problems(sessions: &[SessionView]) -> Vec<String> {
 async fn size_of(declared: &Deployment, running: &Running) -> Result<Option<VolumeView>, Error> {
     let Some(mut whole) = running.status().await?.volume else { return Ok(None) };
     let part = declared.for_volume(Some(&running.volume.name))?;
-    for zone in 1..running.zones(&part).await? {
-        let AdminAnswer::Status(status) = call_primary(&part.for_zone(ZoneId(zone))?, &AdminCall::Status).await? else {
+    for zone in 1..running.zones().await? {
+        let AdminAnswer::Status(status) = part.for_zone(ZoneId(zone))?.call_primary(&AdminCall::Status).await? else {
             return Ok(None);
         };
         let Some(view) = status.volume else { return Ok(None) };

@@ -1,6 +1,5 @@
 //! Sets, lists and deletes quotas, and adds up trees (decision 0124).
 
-use crate::deployment::running::call_primary;
 use crate::zones::anchors::{are_announced, exchange_usage, is_announced, quota_directories};
 use crate::zones::paths::{PathNames, Primary};
 use crate::{Deployment, Error, connect};
@@ -11,8 +10,7 @@ use farshore_types::name::{quoted, text};
 use farshore_types::quota::{Amount, QuotaChange, QuotaTarget, SPACE_UNIT};
 use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, Ino, NodeKind, counted};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
 pub use farshore_wire::quota::{NEARLY_FULL, QuotaList, QuotaView};
 use futures::StreamExt;
 use futures::future::try_join_all;
@@ -132,7 +130,7 @@ impl Deployment {
         let whole = self.for_volume(volume)?;
         let ((deployment, target), zones) = (whole.quota_target(subject).await?, whole.zones().await?);
         let set = AdminCall::Quota { change: QuotaChange::Set { target, bytes, inodes } };
-        call_primary(&zones[0], &set).await?;
+        zones[0].call_primary(&set).await?;
         if let ExactSubject::Path(path) = subject {
             whole.keep_anchor(path).await;
         }
@@ -185,7 +183,7 @@ impl Deployment {
         let (deployment, target) = whole.quota_target(subject).await?;
         let (home, quota) = whole.find_quota(&deployment, target).await?.ok_or_else(|| subject.no_quota(target))?;
         let zones = whole.zones().await?;
-        call_primary(&zones[0], &AdminCall::Quota { change: QuotaChange::Delete { target } }).await?;
+        zones[0].call_primary(&AdminCall::Quota { change: QuotaChange::Delete { target } }).await?;
         // Only the quota's own zone lists it, also in a manifest, so that one must have the change.
         is_announced(&zones, home, Ino::ROOT).await?;
         Ok(quota)
@@ -193,10 +191,7 @@ impl Deployment {
 
     /// The quotas of this zone, with their paths within it.
     async fn quota_list(&self) -> Result<QuotaList, Error> {
-        match call_primary(self, &AdminCall::Quotas).await? {
-            AdminAnswer::Quotas(list) => Ok(list),
-            other => Err(unexpected("the primary", &other).into()),
-        }
+        Ok(self.call_primary(&AdminCall::Quotas).await?.try_into()?)
     }
 
     /// A quota with its path in the volume, after the zone that lists it. That is `home`, unless its directory has just moved.
@@ -239,9 +234,8 @@ impl Deployment {
         let Ok(within) = String::from_utf8(within) else {
             return Ok((zone, self.quota_target_by_client(path, Links::OnTheWay).await?));
         };
-        match call_primary(&zone, &AdminCall::QuotaTarget { path: within.clone() }).await {
-            Ok(AdminAnswer::QuotaTarget { target }) => Ok((zone, target)),
-            Ok(other) => Err(unexpected("the primary", &other).into()),
+        match zone.call_primary(&AdminCall::QuotaTarget { path: within.clone() }).await {
+            Ok(answer) => Ok((zone, answer.try_into()?)),
             Err(error) => {
                 // A directory on the way may have left the zone, and may even be back. A client follows it.
                 if error.kind == crate::ErrorKind::Refused
@@ -288,7 +282,7 @@ pub(crate) async fn await_exact(zones: &[Deployment], home: &Deployment, target:
             wait.pause(format!("{} with write-back must commit first", counted(recalled, "client")), POLL_EVERY).await?;
             // A client may have missed the recall. This repeats it, and changes no limit.
             zones[0].find_quota(home, target).await?.ok_or_else(|| no_quota(target))?;
-            call_primary(&zones[0], &AdminCall::Quota { change: QuotaChange::Set { target, bytes: None, inodes: None } }).await?;
+            zones[0].call_primary(&AdminCall::Quota { change: QuotaChange::Set { target, bytes: None, inodes: None } }).await?;
         } else if lists.iter().any(|list| list.is_counting) {
             wait.pause("the cluster is counting usage", POLL_EVERY).await?;
         } else if exchange_usage(zones).await? {

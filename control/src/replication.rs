@@ -1,7 +1,7 @@
 //! Steers the copies of blocks into the regions' buckets: pauses, limits, retries and write-offs.
 
 use crate::observe::Observer;
-use crate::observe::zones::with_path;
+use crate::observe::zones::{named, with_path};
 use crate::text::bytes;
 use crate::zones::paths::ATTEMPTS_MAX;
 use crate::{Context, Deployment, Error};
@@ -105,7 +105,7 @@ impl Steering {
     /// Makes the change in each zone that it concerns, also if one of them fails. Returns the number of blocks, if they count any.
     #[boxed]
     async fn send(&self, context: &Context, observer: &Observer, region: &RegionSpec) -> Result<Option<u64>, AdminError> {
-        let (keeper, name) = observer.keeper(region).await?;
+        let (keeper, name) = observer.caller.keeper(region).await?;
         let all = observer.zones(keeper).await?;
         let zones = match self {
             // The other zones get these from zone 0.
@@ -113,12 +113,9 @@ impl Steering {
             Steering::WriteOff { path, .. } => return self.send_to_file(observer, (keeper, name), (all.len(), path)).await,
             _ => all.clone(),
         };
-        let (mut asked, mut blocks) = (vec![], None);
-        for zone in zones {
-            let call = self.call(name.clone());
-            asked.push(observer.ask_keeper_in(zone, keeper, move |_| call.clone()));
-        }
-        for answer in join_all(asked).await {
+        let (call, mut blocks) = (&self.call(name.clone()), None);
+        let ask = |zone| async move { observer.ask_in(zone, keeper, call).await.map_err(|error| named(zone, error)) };
+        for answer in join_all(zones.into_iter().map(ask)).await {
             if let AdminAnswer::Count { count } = answer? {
                 *blocks.get_or_insert(0) += count;
             }
@@ -149,7 +146,7 @@ impl Steering {
             if let AdminCall::WriteOff { path, .. } = &mut call {
                 path.clone_from(&within);
             }
-            match observer.ask_keeper_in(zone, keeper, move |_| call.clone()).await {
+            match observer.ask_in(zone, keeper, &call).await.map_err(|error| named(zone, error)) {
                 Err(AdminError::Failed { .. }) if zones > 1 && attempts.next().is_some() => {}
                 Err(error) => return Err(with_path(error, &within, file)),
                 Ok(answer) => return Ok(if let AdminAnswer::Count { count } = answer { Some(count) } else { None }),

@@ -13,16 +13,14 @@ mod restore;
 mod unfinished;
 mod zones;
 
-use crate::deployment::running::{call_primary, call_primary_extended};
 use crate::{Deployment, Error, connect, journals};
 use farshore_macros::boxed;
 use farshore_types::snapshot::{
     MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
     SnapshotState, TreeSnapshot, is_valid_name, timed_name,
 };
-use farshore_types::{ErrorKind, LogIndex, LogTime, rfc3339};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_types::{ErrorKind, LogIndex, LogTime, Withheld, rfc3339};
+use farshore_wire::admin::AdminCall;
 use interruption::{Interruption, Stop};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -271,11 +269,8 @@ fn now() -> LogTime {
     LogTime(farshore_wire::wall_us())
 }
 
-async fn catalog(deployment: &Deployment) -> Result<SnapshotCatalog, Error> {
-    match call_primary(deployment, &AdminCall::Snapshots).await? {
-        AdminAnswer::Snapshots { catalog } => Ok(catalog),
-        other => Err(unexpected("the primary", &other).into()),
-    }
+pub(crate) async fn catalog(deployment: &Deployment) -> Result<SnapshotCatalog, Error> {
+    Ok(deployment.call_primary(&AdminCall::Snapshots).await?.try_into()?)
 }
 
 /// The zones of a volume that has this directory. Zone 0 can check a path only up to its first junction.
@@ -295,13 +290,12 @@ async fn records(zones: &[Deployment], index: LogIndex) -> Result<Vec<TreeSnapsh
 
 /// For each snapshot that lacks changes, which ones.
 async fn lacks(deployment: &Deployment) -> Result<BTreeMap<LogIndex, Vec<String>>, Error> {
-    let answer = call_primary_extended(deployment, &ExtendedCall::Withheld).await?;
-    let ExtendedAnswer::Withheld { snapshots } = answer else { return Err(unexpected("the primary", &answer).into()) };
+    let snapshots: Vec<(LogIndex, Vec<Withheld>)> = deployment.call_primary(&AdminCall::Withheld).await?.try_into()?;
     Ok(snapshots.into_iter().map(|(index, clients)| (index, clients.iter().map(journals::withheld).collect())).collect())
 }
 
 async fn change(deployment: &Deployment, change: SnapshotChange) -> Result<(), Error> {
-    call_primary(deployment, &AdminCall::Snapshot { change }).await.map(drop)
+    deployment.call_primary(&AdminCall::Snapshot { change }).await.map(drop)
 }
 
 fn describe(directory: &str, snapshot: TreeSnapshot, lacks: &mut BTreeMap<LogIndex, Vec<String>>) -> SnapshotInfo {

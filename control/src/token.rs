@@ -1,8 +1,7 @@
 //! Tokens, which say who may do what in a volume.
 
-use crate::deployment::running::call_primary;
 use crate::deployment::{secrets, tls};
-use crate::observe::{CALL_DEADLINE, all_addresses, member_addresses};
+use crate::observe::{CALL_DEADLINE, all_addresses};
 use crate::zones::anchors::is_announced;
 use crate::zones::paths::{PathNames, is_unnamed};
 use crate::{Deployment, Error, io_error};
@@ -12,8 +11,7 @@ use farshore_types::name::{names_of, text};
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
 use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
 use farshore_wire::authority::LIFETIME_MAX;
 use farshore_wire::tls::{Holder, Identity, Material};
 use farshore_wire::token::{self, BucketKeys, TokenFile};
@@ -155,7 +153,7 @@ impl Deployment {
         let token = add(part, token).await?;
         if let Err(error) = tls::write(&options.out, &file.text()) {
             // Nobody has the token's secret, so a failed revocation does no harm.
-            let _ = call_primary(part, &AdminCall::TokenRevoke { id }).await;
+            let _ = part.call_primary(&AdminCall::TokenRevoke { id }).await;
             return Err(error);
         }
         Ok(added(part, token).await)
@@ -237,7 +235,7 @@ impl Deployment {
             // The error omits the argument, which may be a secret that was pasted by mistake.
             return Err(Error::refused(format!("{volume} has no token with this id"), "`farshore token list` shows the ids"));
         };
-        call_primary(part, &AdminCall::TokenRevoke { id: token.id }).await?;
+        part.call_primary(&AdminCall::TokenRevoke { id: token.id }).await?;
         let unconfirmed = mirrors_behind(part, token.id, false).await;
         Ok(TokenChange { token: described(part, None, vec![token]).await.remove(0), unconfirmed })
     }
@@ -273,7 +271,7 @@ async fn add(deployment: &Deployment, mut token: Token) -> Result<Token, Error> 
     if zones.len() > 1 {
         token.grant.root = deployment.directory_at(token.subdir.as_bytes()).await?;
     }
-    call_primary(deployment, &AdminCall::TokenAdd { token: token.clone() }).await?;
+    deployment.call_primary(&AdminCall::TokenAdd { token: token.clone() }).await?;
     let announced = async {
         if zones.len() < 2 {
             return Ok(());
@@ -376,16 +374,12 @@ fn bucket_keys(deployment: &Deployment, options: &TokenOptions) -> Result<Vec<Bu
 }
 
 /// The tokens of a cluster, and how old that list may be.
-async fn tokens(deployment: &Deployment, region: Option<&str>) -> Result<(Vec<Token>, Option<f64>), Error> {
-    let client = deployment.admin(CALL_DEADLINE)?;
+pub(crate) async fn tokens(deployment: &Deployment, region: Option<&str>) -> Result<(Vec<Token>, Option<f64>), Error> {
     let answer = match region {
-        Some(name) => client.call_leader(&member_addresses(deployment.region(name)?), &AdminCall::Tokens).await?.1,
-        None => call_primary(deployment, &AdminCall::Tokens).await?,
+        Some(name) => deployment.caller(CALL_DEADLINE)?.ask(deployment.region(name)?, &AdminCall::Tokens).await?,
+        None => deployment.call_primary(&AdminCall::Tokens).await?,
     };
-    match answer {
-        AdminAnswer::Tokens { tokens, age_seconds } => Ok((tokens, age_seconds)),
-        other => Err(unexpected(region.unwrap_or("the primary"), &other).into()),
-    }
+    Ok(answer.try_into()?)
 }
 
 /// Waits briefly until every cluster has the token (`has`) or has dropped it. Returns the regions that have not confirmed that.

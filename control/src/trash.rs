@@ -6,14 +6,13 @@ pub(crate) mod reader;
 mod restore;
 mod room;
 
-use crate::deployment::running::{call_primary, call_primary_extended};
 use crate::zones::paths::reserved_path;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::text;
 use farshore_types::trash::{MAX_TRASH_DAYS, TrashCursor, TrashEntry, TrashPage, hour_name, name_in_trash};
-use farshore_types::{NodeKind, rfc3339};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_types::{NodeKind, VolumeRecord, rfc3339};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use plan::Selection;
 use reader::TrashReader;
@@ -130,7 +129,7 @@ impl Deployment {
     pub async fn empty_trash_at_once(&self, volume: Option<&str>) -> Result<(), Error> {
         let deployment = self.for_volume(volume)?;
         let zones = deployment.zones().await?;
-        call_primary(&deployment, &AdminCall::TrashEmpty).await?;
+        deployment.call_primary(&AdminCall::TrashEmpty).await?;
         // The further zones begin in the same cut as zone 0.
         if zones.len() > 1 {
             deployment.closed_cut().await?;
@@ -156,9 +155,9 @@ impl Deployment {
         while let Some(crossings) = round.take() {
             let mut open = Vec::from_iter(zones.iter().map(|zone| (TrashCursor::default(), zone)));
             while let Some((from, zone)) = open.pop() {
-                let answer = call_primary_extended(zone, &ExtendedCall::TrashEvict { from, crossings }).await?;
-                let ExtendedAnswer::Evicted { count, bytes, left, next } = answer else {
-                    return Err(unexpected("the primary", &answer).into());
+                let answer = zone.call_primary(&AdminCall::TrashEvict { from, crossings }).await?;
+                let AdminAnswer::Evicted { count, bytes, left, next } = answer else {
+                    return Err(unexpected(&answer).into());
                 };
                 total = (total.0 + count, total.1.saturating_add(bytes));
                 open.extend(next.map(|next| (next, zone)));
@@ -179,21 +178,15 @@ impl Deployment {
                 format!("--trash-days: the topology declares trash_days = {declared}, which the next apply would bring back");
             return Err(Error::refused(what, "change it there and run `farshore apply`, or remove the key"));
         }
-        call_primary(&self.for_volume(volume)?, &AdminCall::TrashDays { days }).await.map(drop)
+        self.for_volume(volume)?.call_primary(&AdminCall::TrashDays { days }).await.map(drop)
     }
 
     async fn trash_days(&self) -> Result<u32, Error> {
-        match call_primary(self, &AdminCall::Volume).await? {
-            AdminAnswer::Volume { volume } => Ok(volume.trash_days),
-            other => Err(unexpected("the primary", &other).into()),
-        }
+        Ok(VolumeRecord::try_from(self.call_primary(&AdminCall::Volume).await?)?.trash_days)
     }
 
     async fn trash_page(&self, from: TrashCursor) -> Result<TrashPage, Error> {
-        match call_primary(self, &AdminCall::Trash { from }).await? {
-            AdminAnswer::Trash(page) => Ok(page),
-            other => Err(unexpected("the primary", &other).into()),
-        }
+        Ok(self.call_primary(&AdminCall::Trash { from }).await?.try_into()?)
     }
 }
 

@@ -112,8 +112,7 @@ impl Deployment {
         if !force {
             self.await_new_clients(observer, plan.to).await?;
         }
-        let ask = || async { observer.ask_keeper(observer.primary().await?, |_| call.clone()).await };
-        self.context.wait_for_answer("the primary", PATIENCE).retry(ask).await?;
+        self.context.wait_for_answer("the primary", PATIENCE).retry(|| observer.caller.ask_primary(&call)).await?;
         plan.raised = true;
         Ok(())
     }

@@ -3,12 +3,12 @@
 mod blocks;
 mod cache;
 mod codecs;
-mod extended;
 mod files;
 mod format;
 mod garbage;
 mod handover;
 mod journals;
+mod leader;
 mod load;
 mod locks;
 mod parts;
@@ -31,6 +31,8 @@ mod upgrade;
 mod walk;
 mod zones;
 
+pub(crate) use leader::needs_tasks;
+
 use crate::consensus::heal::Healing;
 use crate::consensus::members::{MemberError, Members};
 use crate::consensus::peers::Peers;
@@ -47,12 +49,12 @@ use crate::replicate::ledgers::Ledgers;
 use crate::replicate::listing::FullSync;
 use crate::replicate::observe::{Figures, Observations};
 use crate::serve::access::Principal;
+use crate::serve::audit;
 use crate::serve::ingress::ClientRegistry;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::load::LoadStep;
 use farshore_types::{
-    BucketIdentity, ClusterId, Compression, Control, Grant, Locked, NodeId, PREVIOUS_VERSION, Query, QueryReply, SharedBody,
-    SliceId, StagedData, rfc3339,
+    BucketIdentity, ClusterId, Compression, Control, Locked, NodeId, PREVIOUS_VERSION, Query, QueryReply, SharedBody, StagedData,
+    rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, CallView, ClusterStatus, Health, MemberView, NewMember};
 use farshore_wire::audit::AuditEvent;
@@ -75,19 +77,15 @@ const CALLS_MAX: usize = 32;
 enum Failure {
     NotLeader(Option<String>),
     NotYet(String),
-    /// The call may have taken effect.
-    Unknown(String),
     Message(String),
 }
 
-impl Failure {
-    /// `is_repeated`: the caller retries the call by itself.
-    fn into_answer(self, is_repeated: bool) -> AdminAnswer {
-        match self {
+impl From<Failure> for AdminAnswer {
+    fn from(failure: Failure) -> AdminAnswer {
+        match failure {
             Failure::NotLeader(leader) => AdminAnswer::NotLeader { leader },
             Failure::NotYet(message) => AdminAnswer::NotYet { message },
-            Failure::Unknown(message) if is_repeated => AdminAnswer::NotYet { message },
-            Failure::Unknown(message) | Failure::Message(message) => AdminAnswer::Failed { message },
+            Failure::Message(message) => AdminAnswer::Failed { message },
         }
     }
 }
@@ -106,7 +104,7 @@ impl From<ProposeError> for Failure {
                 Failure::NotYet("the leader has not raised the volume's version yet".into())
             }
             error @ ProposeError::Unsupported(_) => Failure::Message(error.to_string()),
-            ProposeError::Unknown(why) => Failure::Unknown(format!("the outcome is unknown, the call can be repeated: {why}")),
+            ProposeError::Unknown(why) => Failure::NotYet(format!("the outcome is unknown, the call can be repeated: {why}")),
         }
     }
 }
@@ -141,7 +139,7 @@ pub struct Admin {
     pub(crate) observations: Arc<Observations>,
     pub(crate) host: SharedHost,
     pub(crate) examiner: OnceLock<Examiner>,
-    pub(crate) audit: OnceLock<crate::serve::audit::AuditLog>,
+    pub(crate) audit: OnceLock<audit::AuditLog>,
     pub(crate) log: Arc<dyn crate::consensus::raft::log::RaftLog>,
     /// The last calls that changed something.
     pub(crate) calls: Mutex<VecDeque<CallView>>,
@@ -154,33 +152,16 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Answers one call.
-    pub async fn answer(&self, call: AdminCall) -> AdminAnswer {
-        // The command line retries these calls by itself, also at the next leader.
-        let is_repeated = matches!(
-            call,
-            AdminCall::Handover { .. }
-                | AdminCall::Volume
-                | AdminCall::Snapshot { .. }
-                | AdminCall::Repair { .. }
-                | AdminCall::TokenAdd { .. }
-                | AdminCall::TokenRevoke { .. }
-                | AdminCall::TrashDays { .. }
-                | AdminCall::Compression { .. }
-                | AdminCall::KeyringSet { .. }
-                | AdminCall::Quota { .. }
-                | AdminCall::LoadBegin { .. }
-                | AdminCall::LoadAdd { .. }
-                | AdminCall::TopologyApplied { .. }
-                | AdminCall::Upgrade { .. }
-        );
-        let event = crate::serve::audit::of_call_in(&self.state, &call);
-        match self.execute(call).await {
+    /// Answers one call, which the caller is allowed to make.
+    pub async fn answer(&self, call: AdminCall, caller: Principal) -> AdminAnswer {
+        let event = audit::of_call_in(&self.state, &call);
+        match self.execute(call, caller).await {
             Ok(answer) => {
+                let event = event.and_then(|event| audit::completed(event, &answer));
                 event.filter(|_| answer != AdminAnswer::Count { count: 0 }).into_iter().for_each(|event| self.remember(event));
                 answer
             }
-            Err(failure) => failure.into_answer(is_repeated),
+            Err(failure) => failure.into(),
         }
     }
 
@@ -193,7 +174,7 @@ impl Admin {
         calls.push_back(CallView { time_us: self.host.wall_us(), action, detail });
     }
 
-    async fn execute(&self, call: AdminCall) -> Result<AdminAnswer, Failure> {
+    async fn execute(&self, call: AdminCall, caller: Principal) -> Result<AdminAnswer, Failure> {
         match call {
             AdminCall::Health => Ok(AdminAnswer::Health(self.health().await?)),
             AdminCall::Initialize { members } => {
@@ -214,7 +195,8 @@ impl Admin {
             AdminCall::Handover { step: HandoverCall::Standing { heard } } => self.tell_standing(heard).await,
             AdminCall::Survivor => Ok(AdminAnswer::Survivor(Box::new(self.survivor().await?))),
             AdminCall::Recover { generation } => self.recover(generation).await,
-            call => self.lead(call).await,
+            AdminCall::Cache { step } => self.cache(step, caller).await,
+            call => self.lead(call, caller.grant).await,
         }
     }
 
@@ -226,100 +208,6 @@ impl Admin {
         self.healing.found(new).await?;
         let members = new.iter().map(|member| (member.id, Member::new(&member.name, &member.address)));
         self.consensus.initialize(members.collect()).await
-    }
-
-    /// Carries out the calls that only the leader accepts.
-    async fn lead(&self, call: AdminCall) -> Result<AdminAnswer, Failure> {
-        self.consensus.confirm_lead().await?;
-        match call {
-            AdminCall::Health
-            | AdminCall::Initialize { .. }
-            | AdminCall::Clock
-            | AdminCall::Examine
-            | AdminCall::NodeLog { .. }
-            | AdminCall::Survivor
-            | AdminCall::Recover { .. }
-            | AdminCall::Audit { .. } => Ok(AdminAnswer::Done),
-            AdminCall::Groups | AdminCall::GroupStart | AdminCall::GroupRemove { .. } => {
-                Err(Failure::Message("only a node's listener answers calls about its groups".to_owned()))
-            }
-            AdminCall::Sample => self.sample(),
-            AdminCall::Members => Ok(AdminAnswer::Members(self.members.view()?)),
-            AdminCall::MemberAdd { member, instead_of } => {
-                self.members.add(&member, instead_of).await?;
-                Ok(AdminAnswer::Done)
-            }
-            AdminCall::MemberChange { add, remove } => {
-                self.members.change(add, remove).await?;
-                Ok(AdminAnswer::Done)
-            }
-            AdminCall::Format { volume } => self.format(volume, None).await,
-            AdminCall::FormatEncrypted { volume, keyring } => self.format(volume, Some(keyring)).await,
-            AdminCall::Compression { compression } => self.set_compression(compression).await,
-            AdminCall::Keyring => Ok(AdminAnswer::Keyring { keyring: self.keyring()? }),
-            AdminCall::KeyringSet { keyring } => self.set_keyring(keyring).await,
-            AdminCall::Cache { step } => self.cache(step, Principal { token: None, grant: Grant::ALL }).await,
-            AdminCall::Follow { volume } => self.follow(volume).await,
-            AdminCall::RosterAdd { cluster } => self.roster_add(ClusterId(cluster)).await,
-            AdminCall::Status => Ok(AdminAnswer::Status(self.status().await?)),
-            AdminCall::Lag => Ok(AdminAnswer::Lag(self.lag().await?)),
-            AdminCall::ReplicationStatus { limit, region } => self.replication(region, limit as usize).await,
-            AdminCall::ReplicationPause { seconds, reason, by, region } => self.pause(region, seconds, reason, by).await,
-            AdminCall::ReplicationResume { region } => self.resume(region).await,
-            AdminCall::ReplicationLimit { bytes_per_second, seconds, reason, by, region } => {
-                self.limit(region, bytes_per_second, seconds, (reason, by)).await
-            }
-            AdminCall::ReplicationRetry { reason, region } => self.retry(region, reason),
-            AdminCall::ReplicationFailing { limit, region } => self.failing(region, limit as usize).await,
-            AdminCall::WriteOff { path, undo, reason, by, region } => self.write_off(region, &path, undo, (reason, by)).await,
-            AdminCall::Sessions => self.sessions(),
-            AdminCall::SessionEvict { session } => self.evict(session).await,
-            AdminCall::WorkerDrain { session } => Ok(self.drain(session)),
-            AdminCall::Files { path, after } => Ok(AdminAnswer::Files(self.files(&path, after)?)),
-            AdminCall::Presence { region, index, blocks } => self.presence(&region, index, &blocks, Grant::ALL.root).await,
-            AdminCall::Tree { path } => self.tree(&path).await,
-            AdminCall::Recount { run } => self.recount(run),
-            AdminCall::Repair { run, leaks_only } => self.repair(run, leaks_only).await,
-            AdminCall::LoadState => self.load_state(),
-            AdminCall::LoadBegin { plan } => self.load(LoadStep::Begin(plan)).await,
-            AdminCall::LoadAdd { id, position, records } => self.load(LoadStep::Add { id, position, records: records.0 }).await,
-            AdminCall::Dump { run, offset } => self.dump(run, offset),
-            AdminCall::Garbage { region, through, after } => self.garbage(region, through, after, 0..0).map(AdminAnswer::Garbage),
-            AdminCall::FullSyncStart { dry_run, region } => {
-                self.full_sync.start(&self.kept(region)?, dry_run).await.map_err(Failure::Message)
-            }
-            AdminCall::FullSyncStatus { region } => Ok(AdminAnswer::FullSync(self.full_sync.view(&self.kept(region)?)?)),
-            AdminCall::Locate { slice } => Ok(AdminAnswer::Path { path: self.path_of(SliceId(slice))? }),
-            AdminCall::StepDown => {
-                self.members.transfer_leadership().await.map_err(Failure::Message)?;
-                Ok(AdminAnswer::Done)
-            }
-            AdminCall::Identity { region } => self.identity(&region),
-            AdminCall::Volume => Ok(AdminAnswer::Volume { volume: self.volume()? }),
-            AdminCall::Region { change } => self.change_region(change).await,
-            AdminCall::ReplaceBucket { region, bucket, address } => self.replace_bucket(&region, bucket, address).await,
-            AdminCall::RegionRemove { region } => self.remove_region(&region).await,
-            AdminCall::Retire { cluster } => self.retire(ClusterId(cluster)).await,
-            AdminCall::Handover { step } => self.hand_over(step).await,
-            AdminCall::TokenAdd { token } => self.add_token(token).await,
-            AdminCall::TokenRevoke { id } => self.revoke_token(id).await,
-            AdminCall::Tokens => self.tokens(),
-            AdminCall::Snapshots => self.snapshots(),
-            AdminCall::Snapshot { change } => self.change_snapshots(change).await,
-            AdminCall::Trash { from } => self.trash(from),
-            AdminCall::TrashDays { days } => self.set_trash_days(days).await,
-            AdminCall::TrashEmpty => self.empty_trash().await,
-            AdminCall::Quotas => self.quotas().await,
-            AdminCall::QuotaTarget { path } => self.quota_target(&path),
-            AdminCall::Quota { change } => self.change_quota(change).await,
-            AdminCall::Topology => Ok(AdminAnswer::Topology { text: self.state.read(farshore_meta::applied_topology)? }),
-            AdminCall::TopologyApplied { text } => {
-                accepted(self.shared_log.propose(SharedBody::Control(Control::Topology(text))).await?)
-            }
-            AdminCall::Upgrade { to } => self.upgrade(to).await,
-            #[cfg(feature = "planted-faults")]
-            AdminCall::Rewind { to } => self.rewind(farshore_types::LogIndex(to)).await,
-        }
     }
 
     async fn health(&self) -> Result<Health, Failure> {

@@ -28,7 +28,6 @@ use farshore_macros::SendSync;
 use farshore_types::zone::ZoneId;
 use farshore_types::{Chain, ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame};
 use farshore_wire::view::{LagView, RegionFigures};
 use std::sync::Arc;
@@ -222,12 +221,7 @@ impl Node {
 
     /// Answers an operator's call.
     pub async fn admin(&self, call: AdminCall) -> AdminAnswer {
-        self.admin.answer(call).await
-    }
-
-    /// As [`Node::admin`]. The error is the answer to a call that has not succeeded.
-    pub async fn admin_extended(&self, call: ExtendedCall) -> Result<ExtendedAnswer, AdminAnswer> {
-        self.admin.answer_extended(call, farshore_types::Grant::ALL).await
+        self.admin.answer(call, crate::serve::access::Principal::OPERATOR).await
     }
 
     /// Lets the node answer [`AdminCall::Examine`]. The first examiner stays.

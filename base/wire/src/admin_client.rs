@@ -3,7 +3,7 @@
 //! Every call has a deadline, which this client measures (law 6). After a timeout it is unknown whether the call took effect. The
 //! client does not retry a failed call. It only follows redirects to the leader, at most [`HOPS_MAX`] times.
 
-use crate::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall, Health};
+use crate::admin::{AdminAnswer, AdminCall, Health};
 use crate::dial::{Dialer, Obstacle, innermost};
 use crate::host_call::HostMessage;
 use crate::tls::Identity;
@@ -85,12 +85,12 @@ impl AdminError {
 }
 
 /// Calls nodes on behalf of one volume.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct AdminClient {
     volume: String,
     group: u64,
     deadline: Duration,
-    dialer: Arc<Dialer>,
+    pub(crate) dialer: Arc<Dialer>,
 }
 
 impl AdminClient {
@@ -108,6 +108,11 @@ impl AdminClient {
         AdminClient { group, ..self }
     }
 
+    /// The same client and connections, with another bound for each call.
+    pub fn with_deadline(self, deadline: Duration) -> AdminClient {
+        AdminClient { deadline, ..self }
+    }
+
     /// A client for a zone of the same volume, which uses the same connections.
     #[doc(hidden)]
     pub fn for_zone(&self, zone: ZoneId) -> AdminClient {
@@ -121,13 +126,6 @@ impl AdminClient {
         successful(address, &answer)
     }
 
-    #[doc(hidden)]
-    #[boxed]
-    pub async fn call_extended(&self, address: &str, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
-        let answer = self.exchange(address, body_of(call)).await?;
-        serde_json::from_slice(&answer).or_else(|_| Err(unexpected(address, &successful(address, &answer)?)))
-    }
-
     /// Makes a call about a node's host.
     #[doc(hidden)]
     #[boxed]
@@ -135,7 +133,7 @@ impl AdminClient {
         let answer = self.exchange(address, body_of(&HostMessage { host: request })).await?;
         match serde_json::from_slice(&answer) {
             Ok(HostMessage { host }) => Ok(host),
-            Err(_) => Err(unexpected(address, &successful(address, &answer)?)),
+            Err(_) => Err(unexpected(&successful(address, &answer)?)),
         }
     }
 
@@ -158,10 +156,7 @@ impl AdminClient {
     /// Asks a node for its health.
     #[boxed]
     pub async fn health(&self, address: &str) -> Result<Health, AdminError> {
-        match self.call(address, &AdminCall::Health).await? {
-            AdminAnswer::Health(health) => Ok(health),
-            other => Err(unexpected(address, &other)),
-        }
+        self.call(address, &AdminCall::Health).await?.try_into()
     }
 
     /// Asks all nodes for their health at the same time. Returns one result for each address, in order.
@@ -170,14 +165,14 @@ impl AdminClient {
         futures::future::join_all(addresses.iter().map(|address| self.health(address))).await
     }
 
-    /// Asks all nodes for their health, until one says that it leads and the others have had time to contradict it.
+    /// Asks all nodes for their health, until one says that it leads, and a majority has confirmed that or has had time to contradict it.
     async fn search_leader(&self, addresses: &[String]) -> Vec<Result<Health, AdminError>> {
         let unheard = |address: &String| AdminError::Unreachable {
             address: address.clone(),
             obstacle: Obstacle::Other,
             detail: "no answer yet".to_owned(),
         };
-        let mut health: Vec<_> = addresses.iter().map(|address| Err(unheard(address))).collect();
+        let mut answers: Vec<_> = addresses.iter().map(|address| (address.clone(), Err(unheard(address)))).collect();
         let ask = |(at, address)| async move { (at, self.health(address).await) };
         let mut asked: FuturesUnordered<_> = addresses.iter().map(String::as_str).enumerate().map(ask).collect();
         // Each health call has its own deadline.
@@ -186,31 +181,21 @@ impl AdminClient {
             if answer.as_ref().is_ok_and(|node| node.is_leader) {
                 patience = CONTRADICTION;
             }
-            health[at] = answer;
+            answers[at].1 = answer;
+            if crate::primary::has_quorum(&answers, &addresses[at]) {
+                break;
+            }
         }
-        health
+        answers.into_iter().map(|(_, health)| health).collect()
     }
 
     /// Calls the leader of the cluster whose nodes are `addresses`. Returns the leader's address with the answer.
     #[boxed]
     pub async fn call_leader(&self, addresses: &[String], call: &AdminCall) -> Result<(String, AdminAnswer), AdminError> {
-        self.at_leader(addresses, |address| async move { self.call(&address, call).await }).await
-    }
-
-    /// As [`AdminClient::call_leader`].
-    #[boxed]
-    pub async fn call_leader_extended(&self, addresses: &[String], call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
-        Ok(self.at_leader(addresses, |address| async move { self.call_extended(&address, call).await }).await?.1)
-    }
-
-    async fn at_leader<T, F>(&self, addresses: &[String], call: impl Fn(String) -> F) -> Result<(String, T), AdminError>
-    where
-        F: Future<Output = Result<T, AdminError>>,
-    {
         let health = self.search_leader(addresses).await;
         let mut address = leader_among(addresses, &health).ok_or_else(|| no_leader(addresses, &health))?;
         for _ in 0..HOPS_MAX {
-            match call(address.clone()).await {
+            match self.call(&address, call).await {
                 Ok(answer) => return Ok((address, answer)),
                 Err(AdminError::NotLeader { leader: Some(leader), .. }) if leader != address => address = leader,
                 Err(error) => return Err(error),
@@ -248,10 +233,10 @@ fn text_of(status: &tonic::Status) -> String {
 }
 
 /// The error for an answer that does not belong to the call.
-pub fn unexpected(address: &str, answer: &impl std::fmt::Debug) -> AdminError {
+pub fn unexpected(answer: &AdminAnswer) -> AdminError {
     let kind = format!("{answer:?}");
     let kind = kind.split(['(', ' ', '{']).next().unwrap_or_default();
-    AdminError::Malformed { address: address.to_owned(), detail: format!("unexpected answer {kind}") }
+    AdminError::Malformed { address: "a node".to_owned(), detail: format!("unexpected answer {kind}") }
 }
 
 /// Address of the node that says it leads, or else of the node that most others name as leader.

@@ -20,10 +20,11 @@ use hyper_util::rt::TokioIo;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::codegen::Service;
@@ -159,7 +160,11 @@ struct Connector {
     address: String,
     identity: Identity,
     of: Use,
+    progress: LastProgress,
 }
+
+/// When a peer has last accepted a connection, or has finished a handshake.
+type LastProgress = Arc<Mutex<Option<Instant>>>;
 
 impl Connector {
     async fn connect(self) -> io::Result<TokioIo<TlsStream<Watched>>> {
@@ -169,10 +174,12 @@ impl Connector {
             Use::Far { patience } => (tokio::time::timeout(patience, connecting).await??, FAR_CHECK_EVERY),
             Use::Node | Use::Operator { .. } => (connecting.await?, RARE_CHECK_EVERY),
         };
+        *self.progress.locked() = Some(Instant::now());
         stream.set_nodelay(true)?;
         let loaded = self.identity.loaded();
         let negotiated =
             TlsConnector::from(loaded.client.clone()).connect(loaded.node_name.clone(), Watched::new(stream, check_every)).await;
+        *self.progress.locked() = Some(Instant::now());
         negotiated.map(TokioIo::new).map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(why)) => io::Error::other(Untrusted(why.clone())),
             _ => error,
@@ -199,7 +206,7 @@ impl Service<Uri> for Connector {
 #[inline(never)]
 pub fn far<'a>(identity: &'a Identity, address: &'a str, patience: Duration) -> BoxFuture<'a, Result<Channel, DialError>> {
     let of = Use::Far { patience };
-    let connector = Connector { address: address.to_owned(), identity: identity.clone(), of };
+    let connector = Connector { address: address.to_owned(), identity: identity.clone(), of, progress: LastProgress::default() };
     Box::pin(async move {
         let connected = of.endpoint(address)?.connect_with_connector(connector).await;
         connected.map_err(|error| DialError::Connect(innermost(&error)))
@@ -232,21 +239,32 @@ pub struct Dialer {
     of: Use,
     identity: Identity,
     channels: Mutex<BTreeMap<String, Channel>>,
+    progress: LastProgress,
 }
 
 impl Dialer {
     /// For calls of a node to others in its cluster.
     pub fn of_node(identity: Identity) -> Dialer {
-        Dialer { of: Use::Node, identity, channels: Mutex::default() }
+        Dialer { of: Use::Node, identity, channels: Mutex::default(), progress: LastProgress::default() }
     }
 
     /// For calls of the command line or the console. `deadline` bounds connecting; the caller bounds the call itself.
     pub fn of_operator(identity: Identity, deadline: Duration) -> Dialer {
-        Dialer { of: Use::Operator { deadline }, identity, channels: Mutex::default() }
+        Dialer { of: Use::Operator { deadline }, identity, channels: Mutex::default(), progress: LastProgress::default() }
     }
 
     pub fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    /// Returns when no new connection has made progress for so long. Each step takes one round trip, so a distant node delays this, and one
+    /// that is stopped or switched off does not.
+    pub(crate) async fn stalled_for(&self, pause: Duration) {
+        let mut since = Some(Instant::now());
+        while let Some(last) = since {
+            tokio::time::sleep_until(last + pause).await;
+            since = self.progress.locked().filter(|newer| *newer > last);
+        }
     }
 
     /// For Raft's messages.
@@ -273,7 +291,12 @@ impl Dialer {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let connector = Connector { address: address.to_owned(), identity: self.identity.clone(), of: self.of };
+        let connector = Connector {
+            address: address.to_owned(),
+            identity: self.identity.clone(),
+            of: self.of,
+            progress: self.progress.clone(),
+        };
         let channel = self.of.endpoint(address)?.connect_with_connector_lazy(connector);
         if channels.len() >= CHANNELS_MAX {
             channels.clear();

@@ -266,7 +266,7 @@ pub struct Preview {
     pub changes: Vec<LostChange>,
 }
 
-/// Where a page of [`crate::admin::ExtendedCall::LackingPage`] begins.
+/// Where a page of [`crate::admin::AdminCall::LackingPage`] begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LackingCursor {
     /// Inclusive.

@@ -9,10 +9,12 @@ use farshore_macros::boxed;
 use farshore_types::{ClusterId, EpochId, Rank};
 use futures::stream::{FuturesUnordered, Stream, StreamExt};
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 /// How long other regions may take to contradict a leader that is the primary after a failover. The lost region may hang for good.
 const GRACE: Duration = Duration::from_millis(500);
+/// Once a node has named the primary, the others count as silent if none has made a step towards its answer for so long.
+const SILENCE: Duration = Duration::from_secs(1);
 
 /// Ranks an answer that names the primary of an epoch; the greatest wins. The epoch's [`Rank`] counts first, and within one epoch
 /// the primary's own answer. `cluster` is the primary's, if the caller knows it.
@@ -43,6 +45,8 @@ pub struct Discovery {
     pub rank: Rank,
     /// Addresses of the nodes that answered. Any other node is dead, hangs, or was slower than the others.
     pub responsive: Vec<String>,
+    /// The address of the primary's leader, if it is among them.
+    pub leader: Option<String>,
 }
 
 /// A node's address, and its answer.
@@ -50,7 +54,7 @@ type Answer = (String, Result<Health, AdminError>);
 
 /// Whether a quorum of the cluster that includes `address` has answered: the leader, and a majority of voters that follow this leader.
 /// A majority alone is not enough, because followers apply a new epoch later than their leader.
-fn has_quorum(answers: &[Answer], address: &str) -> bool {
+pub(crate) fn has_quorum(answers: &[Answer], address: &str) -> bool {
     let informed =
         || answers.iter().filter_map(|(from, answer)| Some((from, answer.as_ref().ok().filter(|node| node.primary.is_some())?)));
     informed().filter(|(_, node)| node.is_leader).any(|(_, leader)| {
@@ -63,15 +67,23 @@ fn has_quorum(answers: &[Answer], address: &str) -> bool {
 
 /// Waits until each node has answered, or a quorum of its cluster. For a client that only reads in the region `reader`, an answer from that
 /// region is enough if it names another region as primary: a region knows when it is a mirror. After a failover the wait ends with
-/// [`GRACE`].
-async fn gather(addresses: &[String], arriving: impl Stream<Item = Answer>, reader: Option<&str>) -> Vec<Answer> {
-    let mut arriving = std::pin::pin!(arriving);
+/// [`GRACE`]. With any word on the primary, it also ends when the other nodes have `stalled`.
+async fn gather(
+    addresses: &[String],
+    arriving: impl Stream<Item = Answer>,
+    reader: Option<&str>,
+    stalled: impl Future<Output = ()>,
+) -> Vec<Answer> {
+    let (mut arriving, mut stalled) = (std::pin::pin!(arriving), std::pin::pin!(stalled));
     let mut answers: Vec<Answer> = vec![];
     let mut end: Option<Instant> = None;
     loop {
-        let next = match end {
-            Some(end) => timeout_at(end, arriving.next()).await.ok().flatten(),
-            None => arriving.next().await,
+        let is_named = answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|node| node.primary.is_some()));
+        let next = tokio::select! {
+            biased;
+            next = arriving.next() => next,
+            () = async { sleep_until(end.unwrap_or_else(Instant::now)).await }, if end.is_some() => None,
+            () = &mut stalled, if is_named => None,
         };
         let Some((from, answer)) = next else { break };
         if end.is_none() && answer.as_ref().is_ok_and(has_taken_over) {
@@ -89,31 +101,27 @@ async fn gather(addresses: &[String], arriving: impl Stream<Item = Answer>, read
 }
 
 impl AdminClient {
-    /// The region that is primary now. `addresses` are the nodes of all regions. A client that only reads in one region names it
-    /// as `reader`. If that is a mirror, it waits for no other region.
-    #[boxed]
-    pub async fn primary(&self, addresses: &[String], reader: Option<&str>) -> Result<String, AdminError> {
-        Ok(self.discover(addresses, reader).await?.primary)
-    }
-
     async fn answer_of(&self, address: &str) -> Answer {
         (address.to_owned(), self.health(address).await)
     }
 
-    /// As [`AdminClient::primary`], and also says which nodes answered.
+    /// Finds the region that is primary now. `addresses` are the nodes of all regions. A client that only reads in one region names it
+    /// as `reader`. If that is a mirror, it waits for no other region.
     #[boxed]
     pub async fn discover(&self, addresses: &[String], reader: Option<&str>) -> Result<Discovery, AdminError> {
         let asked: FuturesUnordered<_> = addresses.iter().map(|address| self.answer_of(address)).collect();
-        let answers = gather(addresses, asked, reader).await;
-        let responsive = answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(from, _)| from.clone()).collect();
-        let health: Vec<_> = answers.into_iter().map(|(_, answer)| answer).collect();
-        if let Some(region) = among(health.iter().flatten()) {
-            let nodes = || health.iter().flatten();
+        let answers = gather(addresses, asked, reader, self.dialer.stalled_for(SILENCE)).await;
+        let heard = || answers.iter().filter_map(|(from, answer)| Some((from, answer.as_ref().ok()?)));
+        let nodes = || heard().map(|(_, node)| node);
+        if let Some(region) = among(nodes()) {
             let cluster = nodes().find(|node| node.region == region).map(|node| ClusterId(node.cluster));
             let naming = nodes().filter(|node| node.primary.as_deref() == Some(region));
             let rank = naming.map(|node| weight(node.failovers, node.epoch, cluster, false).0).max().unwrap_or_default();
-            return Ok(Discovery { primary: region.to_owned(), rank, responsive });
+            let leader = heard().find(|(from, node)| node.is_leader && node.region == region && has_quorum(&answers, from));
+            let (responsive, leader) = (heard().map(|(from, _)| from.clone()).collect(), leader.map(|(from, _)| from.clone()));
+            return Ok(Discovery { primary: region.to_owned(), rank, responsive, leader });
         }
+        let health: Vec<_> = answers.into_iter().map(|(_, answer)| answer).collect();
         // A node of another volume or protocol gives the same answer to every retry.
         if let Some(error) = health.iter().filter_map(|health| health.as_ref().err()).find(|error| !error.is_transient()) {
             return Err(error.clone());
@@ -130,6 +138,7 @@ mod tests {
     use super::*;
     use crate::admin::MemberView;
     use futures::FutureExt;
+    use std::future::pending;
 
     fn node(region: &str, epoch: u64, primary: Option<&str>) -> Health {
         Health { region: region.to_owned(), epoch, primary: primary.map(str::to_owned), ..Health::default() }
@@ -159,7 +168,19 @@ mod tests {
     /// Whether the search ends with these answers, while the other nodes hang.
     fn ends(answers: Vec<Answer>, reader: Option<&str>) -> bool {
         let addresses = ["us-east-1", "us-east-2", "us-east-3", "eu-west-1", "eu-west-2", "eu-west-3"].map(str::to_owned);
-        gather(&addresses, futures::stream::iter(answers).chain(futures::stream::pending()), reader).now_or_never().is_some()
+        gather(&addresses, then_hanging(answers), reader, pending()).now_or_never().is_some()
+    }
+
+    fn then_hanging(answers: Vec<Answer>) -> impl Stream<Item = Answer> {
+        futures::stream::iter(answers).chain(futures::stream::pending())
+    }
+
+    #[test]
+    fn nodes_that_have_stalled_are_awaited_only_while_nobody_has_named_the_primary() {
+        let addresses = ["us-east-1", "eu-west-1"].map(str::to_owned);
+        let ends = |first: Answer| gather(&addresses, then_hanging(vec![first]), None, async {}).now_or_never().is_some();
+        assert!(ends(answer("us-east", 1, 1)));
+        assert!(!ends((addresses[0].clone(), Ok(node("us-east", 0, None)))));
     }
 
     #[test]
@@ -208,7 +229,7 @@ mod tests {
         let promoted = Health { failovers: 1, is_leader: true, ..node("eu-west", 2, Some("eu-west")) };
         let addresses = ["eu-west-1", "ap-south-1", "us-east-1"].map(str::to_owned);
         let answers = [(addresses[0].clone(), Ok(promoted)), answer("ap-south", 1, 1)];
-        let gathered = gather(&addresses, futures::stream::iter(answers).chain(futures::stream::pending()), None);
+        let gathered = gather(&addresses, then_hanging(answers.into()), None, pending());
         assert_eq!(tokio::time::timeout(Duration::from_secs(60), gathered).await.unwrap().len(), 2);
     }
 }

@@ -3,7 +3,7 @@
 use crate::world::{Preloaded, SOON};
 use crate::{Output, World, process, wait_for};
 use farshore_types::topology::{RegionSpec, Topology, bucket_process};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::handover::{At, Failover, HandoverCall, Standing};
 use farshore_wire::parts::Part;
@@ -154,19 +154,11 @@ impl World {
 
     /// Makes one call to the leader of a region's cluster, from inside that region.
     pub fn call(&self, region: &str, call: AdminCall) -> Result<AdminAnswer, AdminError> {
-        self.ask(region, async |client, nodes| Ok(client.call_leader(nodes, &call).await?.1))
-    }
-
-    pub fn call_extended(&self, region: &str, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
-        self.ask(region, async |client, nodes| client.call_leader_extended(nodes, call).await)
-    }
-
-    fn ask<T: Send>(&self, region: &str, call: impl AsyncFnOnce(&AdminClient, &[String]) -> T + Send) -> T {
         let nodes: Vec<String> = self.declared(region).nodes.iter().map(|node| node.address()).collect();
         let ask = || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
             let client = AdminClient::new(self.identity(), "demo", ANSWER_WITHIN);
-            runtime.block_on(call(&client, &nodes))
+            Ok(runtime.block_on(client.call_leader(&nodes, &call))?.1)
         };
         self.inside(region, ask)
     }

@@ -361,7 +361,7 @@ impl Waiter<'_> {
             return Ok(index);
         };
         let walk = loop {
-            match Walk::at(self.world, self.observer, source, path).await {
+            match Walk::at(self.world, source, path).await {
                 Err(error) if error.kind == ErrorKind::Unavailable => {
                     self.poll_lag(first.failovers).await?;
                     self.pause(error.what).await;

@@ -9,8 +9,8 @@ use crate::{render, terminal};
 use farshore_control::internal::observe::{Observer, RegionReplication};
 use farshore_control::replication::{self, Steering};
 use farshore_types::topology::{RegionSpec, nearest};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
+use farshore_wire::view::OwedBlock;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -223,15 +223,14 @@ async fn status(args: &Args, observer: &Observer, limit: u32) -> Done {
 async fn failing(args: &Args, observer: &Observer, limit: u32) -> Done {
     let (mut all, mut exit) = (BTreeMap::new(), EXIT_DONE);
     for region in args.targets(observer) {
-        match observer.ask_keepers(region, |region| AdminCall::ReplicationFailing { limit, region }).await {
-            Ok(AdminAnswer::Blocks { blocks, more }) if args.json => {
-                drop(all.insert(&region.name, json!({ "blocks": blocks, "more": more })))
-            }
-            Ok(AdminAnswer::Blocks { blocks, more: false }) if blocks.is_empty() => {
-                print(&format!("{}  no block fails\n", region.name))
-            }
-            Ok(AdminAnswer::Blocks { blocks, more }) => print(&render::blocks("FAILING", &region.name, &blocks, more)),
-            Ok(other) => return Err(unexpected(&region.name, &other).into()),
+        match observer
+            .ask_keepers(region, |region| AdminCall::ReplicationFailing { limit, region })
+            .await
+            .and_then(<(Vec<OwedBlock>, bool)>::try_from)
+        {
+            Ok((blocks, more)) if args.json => drop(all.insert(&region.name, json!({ "blocks": blocks, "more": more }))),
+            Ok((blocks, false)) if blocks.is_empty() => print(&format!("{}  no block fails\n", region.name)),
+            Ok((blocks, more)) => print(&render::blocks("FAILING", &region.name, &blocks, more)),
             Err(error) => {
                 note(&format!("{} is not heard: {error}", region.name));
                 exit = EXIT_FAILED;

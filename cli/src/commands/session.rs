@@ -144,7 +144,7 @@ async fn evict(args: OneArgs) -> Done {
     let (all, is_complete) = all(&observer).await;
     for (cluster, found) in named(&all, &args.name, "farshore session list")? {
         let session = id(found)?;
-        observer.ask_keeper(cluster, |_| AdminCall::SessionEvict { session }).await?;
+        observer.ask(cluster, &AdminCall::SessionEvict { session }).await?;
         print(&format!("{}  evicted: {} of {} in {}\n", short_id(found), found.kind, found.host, cluster.name));
     }
     if !is_complete {

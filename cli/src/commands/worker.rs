@@ -84,7 +84,7 @@ async fn drain(args: session::OneArgs) -> Done {
     let name = session::name(&session::named(&all, &args.name, "farshore worker list")?[0].1);
     for (cluster, worker) in all.iter().filter(|(_, it)| session::name(it) == name) {
         let session = session::id(worker)?;
-        observer.ask_keeper(cluster, |_| AdminCall::WorkerDrain { session }).await?;
+        observer.ask(cluster, &AdminCall::WorkerDrain { session }).await?;
         print(&format!("{name}  takes no more copies from {}\n", cluster.name));
     }
     Ok(if is_complete { EXIT_DONE } else { EXIT_FAILED })

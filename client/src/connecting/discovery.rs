@@ -4,8 +4,8 @@ use crate::config::{ClusterEndpoints, MetadataChoice};
 use crate::session::streams::Consistency;
 use farshore_macros::boxed;
 use farshore_types::VolumeRecord;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::primary::Discovery;
 use futures::stream::{FuturesUnordered, StreamExt};
 
@@ -26,10 +26,8 @@ pub async fn any_volume(client: &AdminClient, nodes: &[String]) -> Result<(Strin
 }
 
 async fn volume_through(client: &AdminClient, node: &str) -> Result<(String, VolumeRecord), AdminError> {
-    match client.call_leader(&[node.to_owned()], &AdminCall::Volume).await? {
-        (address, AdminAnswer::Volume { volume }) => Ok((address, volume)),
-        (address, other) => Err(unexpected(&address, &other)),
-    }
+    let (address, answer) = client.call_leader(&[node.to_owned()], &AdminCall::Volume).await?;
+    Ok((address, answer.try_into()?))
 }
 
 /// The volume's record, as [`any_volume`] finds it. A record lists the nodes with which each cluster began, so those of the cluster that
@@ -97,7 +95,7 @@ mod tests {
             |region: &str| ClusterEndpoints { region: region.into(), nodes: vec![format!("{region}1"), format!("{region}2")] };
         let mut clusters = ["a", "b"].map(cluster);
         let responsive = vec!["a1".into(), "b2".into()];
-        responsive_first(&mut clusters, &Discovery { primary: "b".into(), rank: Default::default(), responsive });
+        responsive_first(&mut clusters, &Discovery { primary: "b".into(), rank: Default::default(), responsive, leader: None });
         assert_eq!(clusters.map(|cluster| cluster.nodes).concat(), ["b2", "b1", "a1", "a2"]);
     }
 }

@@ -7,7 +7,7 @@ use crate::error::{Result, blocking, of_bucket, of_export};
 use crate::input::read_export;
 use crate::juicefs::{self, Storage};
 use crate::plan::{SLICES, write_slices};
-use crate::primary::{Primary, out_of_place};
+use crate::primary::Primary;
 use crate::tree::Rows;
 use farshore_control::internal::deployment::bootstrap::open_bucket;
 use farshore_control::internal::io_error;
@@ -18,7 +18,7 @@ use farshore_objects::foreign::Link;
 use farshore_types::load::Record;
 use farshore_types::zone::Cut;
 use farshore_types::{Uuid, counted, rfc3339};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::base64::Base64;
 use serde::Serialize;
 use std::fmt;
@@ -118,7 +118,7 @@ pub async fn dump(deployment: &Deployment, options: &DumpOptions) -> Result<Dump
 async fn note_lacking_blocks(zones: &[Primary]) {
     let (mut lacking, mut region) = (0, String::new());
     for zone in zones {
-        let Some(AdminAnswer::Lag(view)) = zone.call_last_leader(&AdminCall::Lag).await else { continue };
+        let Some(AdminAnswer::Lag(view)) = zone.call_last_region(&AdminCall::Lag).await else { continue };
         let own = view.regions.iter().filter(|line| line.region == view.primary);
         lacking += own.flat_map(|line| [line.blocks_behind, line.damaged_blocks]).flatten().sum::<u64>();
         region = view.primary;
@@ -187,16 +187,8 @@ async fn fetch_rest(primary: &mut Primary, (run, cut): (Uuid, Option<Cut>), mut 
     let mut offset = file.metadata().map_err(failed)?.len() - RUN_BYTES;
     let (task, began_at) = (context.task("fetching the dump", Unit::Bytes, None), offset);
     loop {
-        let page = match cut {
-            None => match primary.call(&AdminCall::Dump { run, offset }).await? {
-                AdminAnswer::Dump { bytes, length } => (bytes, length),
-                other => return Err(out_of_place(&other)),
-            },
-            Some(cut) => match primary.call_extended(&ExtendedCall::DumpAt { run, cut, offset }).await? {
-                ExtendedAnswer::DumpAt { bytes, length } => (bytes, length),
-                other => return Err(out_of_place(&other)),
-            },
-        };
+        let call = cut.map_or(AdminCall::Dump { run, offset }, |cut| AdminCall::DumpAt { run, cut, offset });
+        let page: (Option<Base64>, Option<u64>) = primary.call(&call).await?.try_into()?;
         let (Some(Base64(bytes)), length) = page else { return Ok(false) };
         if offset == began_at && offset > 0 && !bytes.is_empty() {
             context.note("this continues a dump that was broken off");

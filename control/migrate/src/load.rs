@@ -6,7 +6,7 @@ use crate::error::{Result, blocking, of_bucket, of_work};
 use crate::input::{Head, fingerprint};
 use crate::juicefs::Setting;
 use crate::plan::{Plan, SLICES, SliceRow};
-use crate::primary::{Primary, out_of_place};
+use crate::primary::Primary;
 use crate::renumber::Renumbering;
 use crate::send::send;
 use crate::spool::Reader;
@@ -23,7 +23,7 @@ use farshore_objects::foreign::{JuiceShards, JuiceVolume, Link};
 use farshore_types::load::{LoadPlan, LoadState};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{BucketId, Uuid, blocks_of, counted};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::{AdminCall, ClusterStatus};
 use serde::Serialize;
 use std::fmt;
 use std::fs::{self, File};
@@ -94,10 +94,8 @@ pub async fn load(deployment: &Deployment, options: &LoadOptions) -> Result<Load
 }
 
 async fn usage(primary: &mut Primary) -> Result<(u64, u64)> {
-    match primary.call(&AdminCall::Status).await? {
-        AdminAnswer::Status(status) => Ok(status.volume.map_or((0, 0), |volume| (volume.used_inodes, volume.used_bytes))),
-        other => Err(out_of_place(&other)),
-    }
+    let status: ClusterStatus = primary.call(&AdminCall::Status).await?.try_into()?;
+    Ok(status.volume.map_or((0, 0), |volume| (volume.used_inodes, volume.used_bytes)))
 }
 
 /// The volume's primary and its load, if it was created. Refuses one that has other content.

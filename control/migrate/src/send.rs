@@ -156,7 +156,7 @@ impl Window {
             while self.calls.len() < STEPS_AT_ONCE
                 && let Some(call) = self.next_call().await
             {
-                answers.push_back(async move { primary.call_last_leader(&call).await });
+                answers.push_back(async move { primary.call_last_region(&call).await });
             }
             let Some(Some(AdminAnswer::Load { state })) = answers.next().await else { return };
             let Some(position) = self.position_in(state).filter(|position| self.confirm(*position)) else { return };
@@ -171,7 +171,7 @@ impl Window {
             if self.calls.is_empty() {
                 return Ok(self.end);
             }
-            primary.forget_leader();
+            primary.forget_region();
             while let Some((call, _)) = self.calls.front() {
                 let undone = || Error::unavailable("a failover has undone the beginning of the load", "repeat the command");
                 let position = self.position_in(primary.load(call).await?).ok_or_else(undone)?;

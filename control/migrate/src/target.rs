@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::input::Head;
 use crate::load::LoadOptions;
-use crate::primary::{Primary, out_of_place};
+use crate::primary::Primary;
 use farshore_codec::Codec;
 use farshore_control::internal::deployment::rewritten;
 use farshore_control::keys::{KEY_VARIABLE, KeyFile};
@@ -11,7 +11,7 @@ use farshore_control::volumes::{BlockOptions, NewVolume};
 use farshore_control::{Deployment, Error};
 use farshore_types::topology::Topology;
 use farshore_types::{Compression, Keyring};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin::AdminCall;
 use std::path::PathBuf;
 use toml_edit::value;
 
@@ -136,10 +136,7 @@ fn declared(deployment: &Deployment, options: &LoadOptions, settings: &Settings,
 
 /// The keyring of a volume that exists, if an earlier run has made it for this kind of dump.
 async fn fitting(primary: &mut Primary, head: &Head, wanted: &Keyring) -> Result<Keyring> {
-    let present = match primary.call(&AdminCall::Keyring).await? {
-        AdminAnswer::Keyring { keyring } => keyring,
-        other => return Err(out_of_place(&other)),
-    };
+    let present: Option<Keyring> = primary.call(&AdminCall::Keyring).await?.try_into()?;
     let fits = |present: &Keyring| match head {
         Head::JuiceFs(_) => !present.foreign_key.is_empty(),
         Head::Farshore(_) => (present.backup_key, &present.foreign_key) == (wanted.backup_key, &wanted.foreign_key),

@@ -192,7 +192,7 @@ impl Executor<'_> {
             let call = AdminCall::Retire { cluster: cluster.0 };
             let wait =
                 self.deployment.context.wait(format!("the cluster of {name}"), self.deployment.context.limit(RETIRE_WITHIN));
-            wait.retry(|| self.running.client.call_leader(&nodes, &call)).await.map_err(|error| {
+            wait.retry(|| self.running.caller.client().call_leader(&nodes, &call)).await.map_err(|error| {
                 let what = format!("{name} has not confirmed its removal, so deletions still wait for it: {error}");
                 let fix = format!(
                     "repeat this when it answers; if its nodes will never run again: `farshore apply --destroyed {name}`"

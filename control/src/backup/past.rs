@@ -6,7 +6,7 @@
 
 use super::copy::{AT_ONCE, ENTRIES_AT_ONCE, TreeCopy};
 use super::state::State;
-use crate::deployment::running::call_primary;
+use crate::snapshots::catalog;
 use crate::trash::TrashFilter;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::internal::paths::Walk;
@@ -17,8 +17,6 @@ use farshore_types::snapshot::{SnapshotState, TreeSnapshot, is_valid_name};
 use farshore_types::trash::TrashCursor;
 use farshore_types::zone::ZoneId;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -76,7 +74,7 @@ impl Past {
     /// Refuses a volume with a past of its own, which [`Past::restore`] would remove or take for restored.
     pub async fn check_room(target: &Deployment, root: &str) -> Result<(), Error> {
         let removed = target.trash(&TrashFilter::default(), 0).await?.count;
-        if removed == 0 && snapshots_of(target).await?.is_empty() {
+        if removed == 0 && catalog(target).await?.snapshots.is_empty() {
             return Ok(());
         }
         let fix = "run `farshore trash empty` and `farshore snapshot delete`, or restore with --files-only";
@@ -188,13 +186,6 @@ async fn make_way(volume: &Volume, path: &[u8]) -> Result<Ino, FsError> {
     volume.walk(Ino::ROOT, path, Walk { makes: Some((CLOSED, (0, 0))), ..Walk::default() }).await.directory()
 }
 
-async fn snapshots_of(target: &Deployment) -> Result<Vec<TreeSnapshot>, Error> {
-    match call_primary(target, &AdminCall::Snapshots).await? {
-        AdminAnswer::Snapshots { catalog } => Ok(catalog.snapshots),
-        other => Err(unexpected("the primary", &other).into()),
-    }
-}
-
 /// Takes a snapshot of the backup in the new volume, unless an earlier run has.
 async fn take_again(tree: &TreeCopy<'_>, target: &Deployment, snapshot: &TreeSnapshot) -> Result<(), Error> {
     let (name, path) = (snapshot.name.as_str(), format!("/.snapshots/{}", snapshot.name).into_bytes());
@@ -202,12 +193,13 @@ async fn take_again(tree: &TreeCopy<'_>, target: &Deployment, snapshot: &TreeSna
         tree.context.note(&format!("the snapshot {name} is left out, because its name is too long; restore it with --path"));
         return Ok(());
     }
-    if !snapshots_of(target).await?.iter().any(|known| known.name == name) {
+    if !catalog(target).await?.snapshots.iter().any(|known| known.name == name) {
         tree.run(&path, tree.store.attr(snapshot.top, &path)?).await?;
         target.create_snapshot(None, Some(name), &snapshot.path).await?;
         clear(tree.to, target).await?;
     }
-    let taken = snapshots_of(target).await?.into_iter().find(|known| known.name == name && known.state == SnapshotState::Ready);
+    let taken =
+        catalog(target).await?.snapshots.into_iter().find(|known| known.name == name && known.state == SnapshotState::Ready);
     let Some(taken) = taken else { return Ok(()) };
     remember_files(tree, &path, snapshot.top, taken.top).await
 }

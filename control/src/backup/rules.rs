@@ -3,7 +3,6 @@
 //! Quotas come after the files, because a limit may be below the usage. Schedules come last, because each takes a snapshot at once.
 
 use super::copy::TreeCopy;
-use crate::deployment::running::call_primary;
 use crate::{Deployment, Error, volume_error};
 use farshore_client::internal::paths::Walk;
 use farshore_macros::boxed;
@@ -52,7 +51,7 @@ pub async fn set_packing(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(),
 /// Deletes the quotas that an earlier run has set, since they could refuse the files that it has left unfinished.
 pub async fn lift_quotas(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
     for (quota, _) in quotas(tree).await?.found {
-        call_primary(target, &AdminCall::Quota { change: QuotaChange::Delete { target: quota } }).await?;
+        target.call_primary(&AdminCall::Quota { change: QuotaChange::Delete { target: quota } }).await?;
     }
     Ok(())
 }
@@ -65,7 +64,7 @@ pub async fn set_quotas(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), 
     }
     let Some(&(last, _)) = found.last() else { return Ok(()) };
     for (quota, Limits { bytes, inodes }) in found {
-        call_primary(target, &AdminCall::Quota { change: QuotaChange::Set { target: quota, bytes, inodes } }).await?;
+        target.call_primary(&AdminCall::Quota { change: QuotaChange::Set { target: quota, bytes, inodes } }).await?;
     }
     // A restore fills only zone 0, so the other quotas need nothing more than the last one.
     crate::quotas::await_exact(&target.zones().await?, target, last).await

@@ -4,13 +4,13 @@
 //! its last change. All zones close a cut between two readings, and no cut divides a transfer (law 44). What has not changed from the first
 //! reading to the third must therefore have had its counterpart throughout the second.
 
-use crate::zones::paths::{AskZone, Primary, wrong_answer};
+use crate::zones::paths::{AskZone, Primary};
 use crate::zones::trees;
 use crate::{Deployment, Error};
 use farshore_types::name::text;
 use farshore_types::zone::{ZoneId, top_name};
 use farshore_types::{FaultKind, Ino, LogIndex, MetadataFault};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::AdminCall;
 use farshore_wire::zone::{Loan, PartPage};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,22 +112,19 @@ fn lone_halves(pages: &[(ZoneId, PartPage)]) -> BTreeSet<Mismatch> {
 async fn unknown_loans(cluster: &dyn AskZone, borrower: ZoneId) -> Result<Vec<Loan>, Error> {
     let (mut unknown, mut next) = (vec![], Some(0));
     while let Some(from) = next.filter(|_| unknown.len() < UNKNOWN_MAX) {
-        let (loans, rest) = ask_loans(cluster, borrower, ExtendedCall::Loans { from }).await?;
+        let (loans, rest) = ask_loans(cluster, borrower, AdminCall::Loans { from }).await?;
         let mut by_lender = BTreeMap::<ZoneId, Vec<Loan>>::new();
         loans.into_iter().for_each(|loan| by_lender.entry(loan.lender).or_default().push(loan));
         for (lender, loans) in by_lender {
-            unknown.extend(ask_loans(cluster, lender, ExtendedCall::UnknownLoans { borrower, loans }).await?.0);
+            unknown.extend(ask_loans(cluster, lender, AdminCall::UnknownLoans { borrower, loans }).await?.0);
         }
         next = rest;
     }
     Ok(unknown)
 }
 
-async fn ask_loans(cluster: &dyn AskZone, zone: ZoneId, call: ExtendedCall) -> Result<(Vec<Loan>, Option<u64>), Error> {
-    match cluster.ask_zone(zone, call).await? {
-        ExtendedAnswer::Loans { loans, next } => Ok((loans, next)),
-        _ => Err(wrong_answer(zone)),
-    }
+async fn ask_loans(cluster: &dyn AskZone, zone: ZoneId, call: AdminCall) -> Result<(Vec<Loan>, Option<u64>), Error> {
+    Ok(cluster.ask_zone(zone, call).await?.try_into()?)
 }
 
 #[cfg(test)]

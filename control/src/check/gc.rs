@@ -11,9 +11,8 @@ use farshore_macros::boxed;
 use farshore_types::pack::PackTotals;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{HeldBytes, LogIndex, counted};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::unexpected;
-use farshore_wire::garbage::{Garbage, GarbageCursor, GarbagePage, Holder};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::garbage::{Garbage, GarbagePage, Holder};
 use farshore_wire::view::{Amount, FullSyncView};
 use futures::future::{join_all, try_join_all};
 use serde::Serialize;
@@ -223,9 +222,10 @@ impl Queue<'_> {
     }
 
     async fn read_zone(&self, zone: &Observer, through: Option<LogIndex>) -> Result<GarbagePage, Error> {
-        let mut all = self.page(zone, through, None).await?;
+        let mut all = self.page(zone, move |region| AdminCall::Garbage { region, through, after: None }).await?;
         while all.next.is_some() {
-            let page = self.page(zone, Some(all.through), all.next).await?;
+            let (through, after) = (Some(all.through), all.next);
+            let page = self.page(zone, move |region| AdminCall::Garbage { region, through, after }).await?;
             all.garbage.absorb(page.garbage);
             all.next = page.next;
         }
@@ -236,14 +236,9 @@ impl Queue<'_> {
     async fn read_own(&self, through: &[LogIndex], foreign: Range<u64>) -> Result<Garbage, Error> {
         let (mut all, mut at, mut after) = (Garbage::default(), 0, None);
         while let Some(zone) = self.zones.get(at) {
-            let region = self.region.nodes.is_empty().then(|| self.region.name.clone());
-            let call = ExtendedCall::OwnGarbage { region, through: Some(through[at]), after, foreign: foreign.clone() };
-            let wait = self.deployment.context.wait_for_answer(self.keeper(), self.silent_max);
-            let page = match wait.retry(|| zone.ask_keeper_extended(self.region, &call)).await {
-                Ok(ExtendedAnswer::OwnGarbage(page)) => page,
-                Ok(other) => return Err(unexpected(&self.region.name, &other).into()),
-                Err(error) => return Err(error.into()),
-            };
+            let (through, foreign) = (Some(through[at]), &foreign);
+            let page =
+                self.page(zone, move |region| AdminCall::OwnGarbage { region, through, after, foreign: foreign.clone() }).await?;
             all.absorb(page.garbage);
             after = page.next;
             at += usize::from(after.is_none());
@@ -251,17 +246,10 @@ impl Queue<'_> {
         Ok(all)
     }
 
-    fn keeper(&self) -> String {
-        format!("the cluster that keeps the ledger of {}", self.region.name)
-    }
-
-    async fn page(&self, zone: &Observer, through: Option<LogIndex>, after: Option<GarbageCursor>) -> Result<GarbagePage, Error> {
-        let wait = self.deployment.context.wait_for_answer(self.keeper(), self.silent_max);
-        let ask = || zone.ask_keeper(self.region, move |region| AdminCall::Garbage { region, through, after });
-        match wait.retry(ask).await? {
-            AdminAnswer::Garbage(page) => Ok(page),
-            other => Err(unexpected(&self.region.name, &other).into()),
-        }
+    async fn page(&self, zone: &Observer, call: impl Fn(Option<String>) -> AdminCall + Copy) -> Result<GarbagePage, Error> {
+        let keeper = format!("the cluster that keeps the ledger of {}", self.region.name);
+        let wait = self.deployment.context.wait_for_answer(keeper, self.silent_max);
+        Ok(wait.retry(|| zone.caller.ask_keeper(self.region, call)).await?.try_into()?)
     }
 }
 

@@ -3,16 +3,15 @@
 //! The dropped blocks of JuiceFS pass through the deletion queue like all others, but their objects stay. The cluster does not know
 //! that, so it is told which ids to leave out. A listing of the volume's own objects shows what is gone, also with nodes that cannot do so.
 
-use super::ask_primary;
 use crate::deployment::bootstrap::{bucket_error, open_bucket};
 use crate::observe::Observer;
 use crate::{Deployment, Error};
 use farshore_objects::Bucket;
 use farshore_objects::foreign::Link;
 use farshore_types::BlockKey;
+use farshore_types::load::LoadState;
 use farshore_types::topology::RegionSpec;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
 use farshore_wire::view::Amount;
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,11 +21,8 @@ const PAGE: usize = 1000;
 
 /// Whether the volume was loaded from a dump.
 pub(super) async fn was_loaded(deployment: &Deployment, observer: &Observer) -> Result<bool, Error> {
-    match ask_primary(&deployment.context, observer, &AdminCall::LoadState).await {
-        Ok(AdminAnswer::Load { state }) => Ok(state.is_some()),
-        Ok(other) => Err(unexpected("the primary", &other).into()),
-        Err(error) => Err(error.into()),
-    }
+    let state: Option<LoadState> = observer.caller.call_primary(&deployment.context, &AdminCall::LoadState).await?.try_into()?;
+    Ok(state.is_some())
 }
 
 /// A bucket in which a volume reads blocks that still belong to JuiceFS.

@@ -11,7 +11,6 @@ mod zones;
 pub use gc::{Collected, RegionGarbage};
 
 use crate::buckets::Buckets;
-use crate::deployment::running::wait_for_primary;
 use crate::heal::Healed;
 use crate::observe::Observer;
 use crate::progress::Unit;
@@ -19,7 +18,7 @@ use crate::{Context, Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::{FaultKind, Recount, Uuid};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::admin_client::unexpected;
 use farshore_wire::view::FullSyncView;
 use serde::Serialize;
 use std::time::Duration;
@@ -105,7 +104,7 @@ impl Deployment {
             healed.errors.push(Error::refused(what, "run `farshore replication resume`, then repeat the command"));
         }
         // A full sync lists only a region's present bucket, and the former one may have the only copies (law 37).
-        if let AdminAnswer::Volume { volume } = ask_primary(&self.context, observer, &AdminCall::Volume).await?
+        if let AdminAnswer::Volume { volume } = observer.caller.call_primary(&self.context, &AdminCall::Volume).await?
             && volume.present().any(|region| !region.former.is_empty())
             && !Buckets::new(self, &volume).all_answer().await
         {
@@ -124,12 +123,6 @@ fn not_compared() -> Error {
     )
 }
 
-/// Asks the primary's leader, again and again while nobody answers.
-async fn ask_primary(context: &Context, observer: &Observer, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-    let wait = wait_for_primary(context, observer.zone);
-    wait.retry(|| async move { observer.ask(observer.primary().await?, call).await }).await
-}
-
 /// Has the primary's leader recount the metadata. Returns the name of the recount too, which a repair needs.
 async fn recount(context: &Context, observer: &Observer) -> Result<(Uuid, Recount), Error> {
     let run = Uuid(rand::random());
@@ -137,13 +130,13 @@ async fn recount(context: &Context, observer: &Observer) -> Result<(Uuid, Recoun
     let wait = context.wait("the recount", context.limit(Duration::MAX)).quiet();
     progress.set_message("rows read");
     loop {
-        match ask_primary(context, observer, &call).await? {
+        match observer.caller.call_primary(context, &call).await? {
             AdminAnswer::Recount { recount: Some(recount), .. } => return Ok((run, *recount)),
             AdminAnswer::Recount { rows, recount: None } => {
                 progress.set_position(rows);
                 wait.pause(format!("{rows} rows are read"), POLL_EVERY).await?;
             }
-            other => return Err(unexpected("the primary", &other).into()),
+            other => return Err(unexpected(&other).into()),
         }
     }
 }
@@ -169,7 +162,7 @@ async fn repair(
         if !faults.iter().any(|fault| fault.repairable && (!leaks_only || fault.kind == FaultKind::Leak)) {
             break;
         }
-        let answer = ask_primary(context, observer, &AdminCall::Repair { run, leaks_only }).await?;
+        let answer = observer.caller.call_primary(context, &AdminCall::Repair { run, leaks_only }).await?;
         let why = "a move between zones, or another repair, has outdated the recount";
         if !matches!(answer, AdminAnswer::Count { count: 0 }) || wait.pause(why, VOID_PAUSE).await.is_err() {
             made += 1;

@@ -2,7 +2,6 @@
 //! release has no packs.
 
 use crate::connect::{self, ClientOptions};
-use crate::deployment::running::call_primary_extended;
 use crate::progress::Unit;
 use crate::{Deployment, Error};
 use farshore_client::internal::ClientConfig;
@@ -10,8 +9,7 @@ use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
 use farshore_types::pack::{PackPage, PackTotals, SparsePack};
 use farshore_types::{SliceId, counted};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -190,8 +188,5 @@ async fn survey(part: &Deployment) -> Result<Survey, Error> {
 }
 
 async fn page(part: &Deployment, after: Option<SliceId>) -> Result<PackPage, Error> {
-    match call_primary_extended(part, &ExtendedCall::Packs { after }).await? {
-        ExtendedAnswer::Packs(page) => Ok(page),
-        other => Err(unexpected("the primary", &other).into()),
-    }
+    Ok(part.call_primary(&AdminCall::Packs { after }).await?.try_into()?)
 }

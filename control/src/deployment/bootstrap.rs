@@ -17,8 +17,9 @@ use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
 use farshore_types::zone::ZoneId;
 use farshore_types::{BucketIdentity, BucketKind, ClusterId, Role, Uuid, VolumeRecord};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall, Health, NewMember};
-use farshore_wire::admin_client::{AdminClient, AdminError};
+use farshore_wire::admin::{AdminCall, Health, NewMember};
+use farshore_wire::admin_client::AdminError;
+use farshore_wire::view::LagView;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,8 +139,8 @@ fn founder<'a>(declared: &Topology, group: &str, addresses: &'a [String]) -> &'a
 /// Creates the cluster from the region's nodes, and waits for a leader. Refuses to create a cluster a second time: if all its
 /// nodes are new, the old ones have the metadata.
 pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: bool) -> Result<(), Error> {
-    let client = &deployment.admin(CALL_DEADLINE)?;
-    let (addresses, members) = (observe::addresses(region), member_addresses(region));
+    let caller = &deployment.caller(CALL_DEADLINE)?;
+    let (client, addresses, members) = (caller.client(), observe::addresses(region), member_addresses(region));
     // It parses the whole topology, so it is called only for a cluster that is still to be made.
     let find_founder = || -> Result<String, Error> {
         let declared = Record::load(&deployment.dir)?.map(|record| record.declared(&deployment.dir)).transpose()?;
@@ -150,7 +151,7 @@ pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: b
         let health = client.health_of_all(&addresses).await;
         let standby = client.health_of_all(if founded { &members[addresses.len()..] } else { &[] }).await;
         if health.iter().chain(&standby).flatten().any(|health| health.initialized) {
-            return leader_health(client, &members).await.map(|_| Ok(()));
+            return caller.leader_health(region).await.map(|_| Ok(()));
         }
         // All nodes must answer, because the cluster needs the id that each has drawn.
         let health = health.into_iter().collect::<Result<Vec<Health>, _>>()?;
@@ -172,7 +173,7 @@ pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: b
         let members = health.into_iter().zip(&addresses);
         let members = members.map(|(health, address)| NewMember { id: health.node, name: health.name, address: address.clone() });
         client.call(&first, &AdminCall::Initialize { members: members.collect() }).await?;
-        leader_health(client, &addresses).await.map(|_| Ok(()))
+        caller.leader_health(region).await.map(|_| Ok(()))
     })
     .await?
 }
@@ -306,11 +307,10 @@ pub fn check_owner(
 /// Writes the first entry of the volume. Leaves a cluster alone that already has one (law 23).
 #[boxed]
 pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &VolumeRecord) -> Result<(), Error> {
-    let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
+    let (caller, topology) = (&deployment.caller(CALL_DEADLINE)?, &deployment.topology);
     let primary = topology.region(&volume.initial_primary).expect("the topology was checked");
-    let addresses = member_addresses(primary);
     let what = format!("volume {} to be formatted", volume.name);
-    if retry(deployment, &what, || leader_health(client, &addresses)).await?.formatted {
+    if retry(deployment, &what, || caller.leader_health(primary)).await?.formatted {
         return Ok(());
     }
     let call = match (record.encrypted, deployment.keyring.clone()) {
@@ -321,73 +321,62 @@ pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &Volum
         (false, _) => AdminCall::Format { volume: record.clone() },
     };
     retry(deployment, &what, || async {
-        if leader_health(client, &addresses).await?.formatted {
+        if caller.leader_health(primary).await?.formatted {
             return Ok(());
         }
-        client.call_leader(&addresses, &call).await.map(|_| ())
+        caller.ask(primary, &call).await.map(drop)
     })
     .await
 }
 
 /// A new volume has no clients that this could shut out.
 async fn begin_packing(deployment: &Deployment, volume: &VolumeSpec) -> Result<(), Error> {
-    let (client, addresses) = (deployment.admin(CALL_DEADLINE)?, member_addresses(deployment.region(&volume.initial_primary)?));
-    let (what, call) = (format!("volume {} to pack small files", volume.name), ExtendedCall::Packing { set: Some(true) });
-    retry(deployment, &what, || client.call_leader_extended(&addresses, &call)).await.map(drop)
+    let (caller, primary) = (deployment.caller(CALL_DEADLINE)?, deployment.region(&volume.initial_primary)?);
+    let (what, call) = (format!("volume {} to pack small files", volume.name), AdminCall::Packing { set: Some(true) });
+    retry(deployment, &what, || caller.ask(primary, &call)).await.map(drop)
 }
 
 /// Makes the mirror follow the volume, and adds it to the present primary's roster, so that deletions wait for it (law 14).
 #[boxed]
 pub async fn follow(deployment: &Deployment, region: &str, record: &VolumeRecord) -> Result<(), Error> {
-    let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
+    let (caller, topology) = (&deployment.caller(CALL_DEADLINE)?, &deployment.topology);
     let mirror = topology.region(region).expect("the topology was checked");
-    let (cluster, mirrors) = (mirror.cluster.expect("a mirror has nodes").0, member_addresses(mirror));
+    let call = AdminCall::RosterAdd { cluster: mirror.cluster.expect("a mirror has nodes").0 };
     retry(deployment, &format!("{region} to follow volume {}", record.name), || async {
-        let health = leader_health(client, &mirrors).await?;
+        let health = caller.leader_health(mirror).await?;
         if health.role == Role::Mirror || health.formatted {
             return Ok(());
         }
-        client.call_leader(&mirrors, &AdminCall::Follow { volume: record.clone() }).await.map(|_| ())
+        caller.ask(mirror, &AdminCall::Follow { volume: record.clone() }).await.map(drop)
     })
     .await?;
-    let nodes = observe::all_addresses(topology);
-    retry(deployment, &format!("the primary to add {region} to the roster"), || async {
-        // Another cluster than the initial primary may keep the roster now.
-        let primary = observe::primary(client, topology, &nodes).await?;
-        client.call_leader(&member_addresses(primary), &AdminCall::RosterAdd { cluster }).await.map(|_| ())
-    })
-    .await
+    // Another cluster than the initial primary may keep the roster now.
+    retry(deployment, &format!("the primary to add {region} to the roster"), || caller.ask_primary(&call)).await.map(drop)
 }
 
 #[boxed]
 pub async fn ready(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
-    let client = &deployment.admin(CALL_DEADLINE)?;
-    let addresses = member_addresses(region);
+    let caller = &deployment.caller(CALL_DEADLINE)?;
     retry(deployment, &format!("{} to serve", deployment.place(region)), || async {
-        let health = leader_health(client, &addresses).await?;
+        let health = caller.leader_health(region).await?;
         check_not_halted(&health)?;
         if health.ready {
             return Ok(());
         }
         let detail = format!("its leader {} is not ready yet", health.name);
-        Err(AdminError::NoLeader { asked: addresses.join(", "), detail })
+        Err(AdminError::NoLeader { asked: caller.addresses(region).join(", "), detail })
     })
     .await
 }
 
 /// Waits until a cluster that takes itself for the primary serves, or has learned that it was replaced (law 19).
 async fn serving(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
-    let client = &deployment.admin(CALL_DEADLINE)?;
-    let addresses = member_addresses(region);
+    let caller = &deployment.caller(CALL_DEADLINE)?;
     retry(deployment, &format!("{} to serve", region.name), || async {
-        check_not_halted(&leader_health(client, &addresses).await?)?;
-        match client.call_leader(&addresses, &AdminCall::Lag).await? {
-            (address, AdminAnswer::Lag(view)) => match view.regions.into_iter().find_map(|line| line.closed) {
-                Some(message) => Err(AdminError::NotYet { address, message }),
-                None => Ok(()),
-            },
-            (address, other) => Err(farshore_wire::admin_client::unexpected(&address, &other)),
-        }
+        check_not_halted(&caller.leader_health(region).await?)?;
+        let view: LagView = caller.ask(region, &AdminCall::Lag).await?.try_into()?;
+        let closed = view.regions.into_iter().find_map(|line| line.closed);
+        closed.map_or(Ok(()), |message| Err(AdminError::NotYet { address: String::new(), message }))
     })
     .await
 }
@@ -395,14 +384,6 @@ async fn serving(deployment: &Deployment, region: &RegionSpec) -> Result<(), Err
 fn check_not_halted(leader: &Health) -> Result<(), AdminError> {
     observe::halt(leader)
         .map_or(Ok(()), |notice| Err(AdminError::Failed { address: leader.name.clone(), message: notice.clone() }))
-}
-
-async fn leader_health(client: &AdminClient, addresses: &[String]) -> Result<Health, AdminError> {
-    match client.call_leader(addresses, &AdminCall::Health).await? {
-        (_, AdminAnswer::Health(health)) if health.is_leader => Ok(health),
-        (address, AdminAnswer::Health(health)) => Err(AdminError::NotLeader { address, leader: health.leader_address }),
-        (address, other) => Err(farshore_wire::admin_client::unexpected(&address, &other)),
-    }
 }
 
 #[cfg(test)]

@@ -92,7 +92,7 @@ pub async fn remove_region(
     within: Duration,
 ) -> Result<(), Error> {
     let (call, context) = (AdminCall::RegionRemove { region: name.to_owned() }, &deployment.context);
-    let ask = || async { running.ask(&call).await.inspect_err(|error| task.set_message(&error.to_string())) };
+    let ask = || async { running.caller.ask_primary(&call).await.inspect_err(|error| task.set_message(&error.to_string())) };
     let wait = context.wait("the primary to let it go", context.limit(within)).quiet();
     let unfinished = |error| Error::failed(format!("{name} is not removed yet: {error}"), "repeat the command to go on");
     let clusters = Clusters::of(deployment, Some(&running.volume.name))?;

@@ -2,7 +2,7 @@
 //! until no volume reads from it any more (law 37).
 
 use super::record::Record;
-use super::running::{CALL_DEADLINE, ask_primary};
+use crate::observe::CALL_DEADLINE;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -39,7 +39,7 @@ impl Deployment {
     async fn may_read_former_bucket(&self, name: &str) -> Result<bool, Error> {
         let address = self.region(name)?.bucket.url.to_string();
         for part in self.created_volumes(Some(name))? {
-            let answer = ask_primary(&part.admin(CALL_DEADLINE)?, &part.topology, &AdminCall::Volume).await;
+            let answer = part.caller(CALL_DEADLINE)?.ask_primary(&AdminCall::Volume).await;
             let Ok(AdminAnswer::Volume { volume }) = answer else { return Ok(true) };
             if volume.region(name).is_some_and(|region| !region.former.is_empty() || region.address != address) {
                 return Ok(true);

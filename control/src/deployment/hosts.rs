@@ -4,7 +4,6 @@
 //! and each command that changes the deployment first derives this host's `world.json` from it.
 
 use super::record::{Change, Record};
-use super::running::{self, call_primary};
 use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
 use crate::enrollment::{Host, declaration};
@@ -12,10 +11,11 @@ use crate::error::Error;
 use farshore_client::internal::connecting::any_volume;
 use farshore_macros::boxed;
 use farshore_types::Uuid;
+use farshore_types::VolumeRecord;
 use farshore_types::topology::{NodeInRegion, Topology};
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminError;
 use std::time::Duration;
 
 /// How long one node may take to answer.
@@ -65,21 +65,20 @@ pub(crate) async fn refresh(deployment: &mut Deployment, skipped: Option<&str>) 
     {
         return Ok(false);
     }
-    let (_, volume) = running::patiently(&deployment.context, || running::volume(&client, &first.topology)).await?;
+    let volume: VolumeRecord = first.call_primary(&AdminCall::Volume).await?.try_into()?;
     let is_ours = known.as_ref().and_then(|record| record.ids(&volume.name)).is_some_and(|(uuid, _)| uuid == volume.uuid);
     if was_founded && !is_ours {
         let what =
             format!("{} belongs to another volume than {} ({})", deployment.dir.root().display(), volume.name, volume.uuid);
         return Err(Error::invalid(what, "name another directory with --dir"));
     }
-    let text = match call_primary(&first, &AdminCall::Topology).await? {
-        AdminAnswer::Topology { text: Some(text) } => text,
-        AdminAnswer::Topology { text: None } if is_ours => return Ok(false),
-        AdminAnswer::Topology { text: None } => {
+    let text = match Option::<String>::try_from(first.call_primary(&AdminCall::Topology).await?)? {
+        Some(text) => text,
+        None if is_ours => return Ok(false),
+        None => {
             let fix = "run the command on the machine where `farshore up` or the first `farshore apply` was run";
             return Err(Error::failed(format!("no topology was applied to {} yet", volume.name), fix));
         }
-        other => return Err(unexpected("the primary", &other).into()),
     };
     let applied = Topology::parse(&text, "the applied topology")?;
     let mut record = Record::of_volume(&applied, &volume, known.clone());
@@ -89,8 +88,7 @@ pub(crate) async fn refresh(deployment: &mut Deployment, skipped: Option<&str>) 
     let is_wanted = |name: &String| record.ids(name).is_none();
     for name in applied.volumes().iter().map(|other| other.name.clone()).filter(is_wanted).collect::<Vec<_>>() {
         let part = Deployment { topology: applied.only(&name).expect("the volume is declared"), ..first.clone() };
-        let client = part.admin(CALL_DEADLINE)?;
-        record.take_volume(&running::patiently(&part.context, || running::volume(&client, &part.topology)).await?.1);
+        record.take_volume(&part.call_primary(&AdminCall::Volume).await?.try_into()?);
     }
     // The node of this host refreshes the record too, and must not undo what a command has recorded meanwhile.
     if Record::load(&deployment.dir)? == known && known.as_ref() != Some(&record) {
@@ -123,7 +121,7 @@ pub async fn publish(deployment: &Deployment) -> Result<(), Error> {
     declaration::declare(deployment).await?;
     let call = AdminCall::TopologyApplied { text: deployment.topology.text.clone() };
     for part in deployment.created_volumes(None)? {
-        call_primary(&part, &call).await?;
+        part.call_primary(&call).await?;
     }
     Ok(())
 }

@@ -60,6 +60,7 @@ pub struct Deployment {
     pub(crate) keyring: Option<farshore_types::Keyring>,
     /// The zone whose group gets the operator's calls.
     pub(crate) zone: ZoneId,
+    pub(crate) searches: crate::caller::Searches,
 }
 
 impl Deployment {
@@ -75,6 +76,7 @@ impl Deployment {
             encryption_key: None,
             keyring: None,
             zone: ZoneId::FIRST,
+            searches: Arc::default(),
         }
     }
 
@@ -135,7 +137,7 @@ impl Deployment {
         self.token.as_deref().map(TokenFile::read).transpose().map_err(tls::unusable_token)
     }
 
-    /// A client for operators' calls, each of which may take as long as `deadline`.
+    /// A client for calls to single nodes, each of which may take as long as `deadline`.
     #[doc(hidden)]
     pub fn admin(&self, deadline: Duration) -> Result<AdminClient, Error> {
         Ok(AdminClient::new(self.identity()?, self.group_name()?, deadline))
@@ -179,7 +181,7 @@ impl Deployment {
     #[doc(hidden)]
     pub fn observer(&self, volume: Option<&str>) -> Result<Observer, Error> {
         let part = self.for_volume(volume)?;
-        Ok(Observer::new(self.identity()?, part.topology.clone(), part.group_name()?).knowing(&part))
+        Ok(Observer::of(part.caller(crate::observe::CALL_DEADLINE)?).knowing(&part))
     }
 
     /// Refuses a region that is not declared.

@@ -1,6 +1,5 @@
 //! Reaches a volume without a topology file: by a token file, and perhaps `farshore://HOST:PORT,HOST:PORT/VOLUME`.
 
-use crate::deployment::running::ask_for;
 use crate::deployment::{Deployment, Directory, Location};
 use crate::error::Error;
 use crate::observe::CALL_DEADLINE;
@@ -42,7 +41,8 @@ impl Location {
             Some((path, access)) => (path, access?),
         };
         let client = AdminClient::new(access.identity.clone(), url.volume.as_str(), CALL_DEADLINE);
-        let record = ask_for(&self.context, patience, || volume_record(&client, &access.nodes)).await?;
+        let record =
+            self.context.wait_for_answer("a cluster to answer", patience).retry(|| volume_record(&client, &access.nodes)).await?;
         let topology =
             Topology::of_volume(&access.deployment, &record, path).map_err(|error| Error::failed(error.to_string(), ""))?;
         // A deployment that happens to be in the current directory is not this client's.

@@ -3,22 +3,15 @@
 use super::record::Record;
 use super::steps::{Present, Step, steps};
 use super::{Directory, bootstrap};
+use crate::caller::Caller;
 use crate::deployment::Deployment;
-use crate::observe::{self, member_addresses};
-use crate::wait::Wait;
+use crate::observe::CALL_DEADLINE;
 use crate::{Context, Error};
 use farshore_macros::boxed;
-use farshore_types::topology::{RegionSpec, Topology};
-use farshore_types::zone::ZoneId;
+use farshore_types::topology::Topology;
 use farshore_types::{Role, VolumeRecord};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
-use std::time::Duration;
-
-/// How long one node may take; a change waits for a majority's disks.
-pub(crate) const CALL_DEADLINE: Duration = Duration::from_secs(5);
-/// How long the volume may be without a primary that answers; an election takes much less.
-const SILENT_MAX: Duration = Duration::from_secs(60);
+use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus};
+use farshore_wire::admin_client::AdminError;
 
 pub struct Running {
     pub record: Record,
@@ -26,7 +19,7 @@ pub struct Running {
     pub volume: VolumeRecord,
     /// The region that is primary now.
     pub primary: String,
-    pub client: AdminClient,
+    pub caller: Caller,
     context: Context,
     /// See [`Present::retired`].
     retired: Vec<String>,
@@ -45,24 +38,24 @@ impl Running {
         record.check_name(dir, &declared.topology)?;
         let topology = record.running(dir)?;
         let topology = topology.only(&declared.volume(None)?.name).unwrap_or(topology);
-        let client = declared.admin(CALL_DEADLINE)?;
-        let (primary, volume) = patiently(&declared.context, || volume(&client, &topology)).await?;
+        let caller = Deployment { topology: topology.clone(), ..declared.clone() }.caller(CALL_DEADLINE)?;
+        let (primary, volume) = volume(&caller, &declared.context).await?;
         let mut retired = vec![];
         // Only an interrupted change leaves a retired cluster in the volume's record.
         for region in
             topology.clusters().filter(|region| record.is_changing() && declared.topology.region(&region.name).is_some())
         {
-            if let Ok((_, AdminAnswer::Lag(lag))) = client.call_leader(&member_addresses(region), &AdminCall::Lag).await {
+            if let Ok(AdminAnswer::Lag(lag)) = caller.ask(region, &AdminCall::Lag).await {
                 let lines = lag.regions.into_iter().filter(|line| line.role == Role::Retired);
                 retired.extend(lines.map(|line| line.region));
             }
         }
-        Ok(Running { record, topology, volume, primary, client, context: declared.context.clone(), retired })
+        Ok(Running { record, topology, volume, primary, caller, context: declared.context.clone(), retired })
     }
 
     /// Reads the volume's record again.
     pub async fn refresh(&mut self) -> Result<(), Error> {
-        (self.primary, self.volume) = patiently(&self.context, || volume(&self.client, &self.topology)).await?;
+        (self.primary, self.volume) = volume(&self.caller, &self.context).await?;
         Ok(())
     }
 
@@ -87,16 +80,10 @@ impl Running {
         Ok(found.map_err(|error| bootstrap::bucket_error(region, &error))? == Some(bootstrap::identity_of(&self.volume, name)))
     }
 
-    /// Makes a call to the primary once.
-    #[boxed]
-    pub async fn ask(&self, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        ask_primary(&self.client, &self.topology, call).await
-    }
-
     /// Sends an idempotent call to the primary, and retries until it is answered.
     #[boxed]
     pub async fn call(&self, call: &AdminCall) -> Result<AdminAnswer, Error> {
-        patiently(&self.context, || self.ask(call)).await
+        self.caller.call_primary(&self.context, call).await
     }
 
     /// Refuses while a switchover is not decided (law 21).
@@ -111,12 +98,8 @@ impl Running {
     }
 
     /// Asks the primary's leader for the status of the volume and its clients.
-    #[boxed]
     pub async fn status(&self) -> Result<ClusterStatus, Error> {
-        match self.call(&AdminCall::Status).await? {
-            AdminAnswer::Status(status) => Ok(status),
-            other => Err(unexpected(&self.primary, &other).into()),
-        }
+        Ok(self.call(&AdminCall::Status).await?.try_into()?)
     }
 }
 
@@ -125,75 +108,14 @@ pub(crate) fn recorded(deployment: &Deployment) -> Result<Record, Error> {
     Record::load(&deployment.dir)?.ok_or_else(|| crate::volumes::no_deployment(deployment))
 }
 
-pub(crate) async fn ask_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-    client.call_leader(&member_addresses(primary(client, topology).await?), call).await.map(|(_, answer)| answer)
-}
-
-/// Sends an idempotent call to the present primary, and retries until it is answered.
-pub async fn call_primary(deployment: &Deployment, call: &AdminCall) -> Result<AdminAnswer, Error> {
-    let client = deployment.admin(CALL_DEADLINE)?;
-    Ok(wait_for_primary(&deployment.context, deployment.zone())
-        .retry(|| ask_primary(&client, &deployment.topology, call))
-        .await?)
-}
-
-/// As [`call_primary`].
-#[boxed]
-pub(crate) async fn call_primary_extended(deployment: &Deployment, call: &ExtendedCall) -> Result<ExtendedAnswer, Error> {
-    let client = deployment.admin(CALL_DEADLINE)?;
-    let ask =
-        || async { client.call_leader_extended(&member_addresses(primary(&client, &deployment.topology).await?), call).await };
-    Ok(wait_for_primary(&deployment.context, deployment.zone()).retry(ask).await?)
-}
-
-impl Deployment {
-    /// Whether the caller has an operator's rights at a volume, and not only those of a client's token.
-    #[boxed]
-    pub async fn is_operator(&self, volume: Option<&str>) -> Result<bool, Error> {
-        let (deployment, client) = self.for_volume(volume).and_then(|it| it.admin(CALL_DEADLINE).map(|client| (it, client)))?;
-        let ask = || async {
-            match ask_primary(&client, &deployment.topology, &AdminCall::Lag).await {
-                Err(error) if error.is_for_operators() => Ok(false),
-                answer => answer.map(|_| true),
-            }
-        };
-        patiently(&self.context, ask).await
-    }
-}
-
-pub(crate) async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t RegionSpec, AdminError> {
-    let nodes = observe::all_addresses(topology);
-    observe::primary(client, topology, &nodes).await
-}
-
 /// The primary's region, and the volume's record there.
 #[boxed]
-pub async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String, VolumeRecord), AdminError> {
-    let primary = primary(client, topology).await?;
-    match client.call_leader(&member_addresses(primary), &AdminCall::Volume).await? {
-        (_, AdminAnswer::Volume { volume }) => Ok((primary.name.clone(), volume)),
-        (address, other) => Err(unexpected(&address, &other)),
-    }
-}
-
-/// Asks again while the deployment has no primary that answers, usually for `SILENT_MAX`.
-pub async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(context: &Context, ask: impl Fn() -> F) -> Result<T, Error> {
-    Ok(wait_for_primary(context, ZoneId::FIRST).retry(ask).await?)
-}
-
-/// Begins a wait for the leader of one of the primary's zones.
-pub(crate) fn wait_for_primary(context: &Context, zone: ZoneId) -> Wait {
-    let what = if zone.is_first() { "the primary".to_owned() } else { format!("zone {zone} of the primary") };
-    context.wait_for_answer(what, SILENT_MAX)
-}
-
-/// Asks again while the same call may still succeed, for `patience` or until the timeout.
-pub async fn ask_for<T, F: Future<Output = Result<T, AdminError>>>(
-    context: &Context,
-    patience: Duration,
-    ask: impl Fn() -> F,
-) -> Result<T, Error> {
-    Ok(context.wait_for_answer("a cluster to answer", patience).retry(ask).await?)
+async fn volume(caller: &Caller, context: &Context) -> Result<(String, VolumeRecord), Error> {
+    let ask = || async {
+        let primary = caller.primary().await?;
+        Ok((primary.name.clone(), caller.ask(primary, &AdminCall::Volume).await?.try_into()?))
+    };
+    Ok(caller.wait_for_primary(context).retry(ask).await?)
 }
 
 /// Repeats a step while it may still succeed, usually for a minute. `what` completes "waiting for".

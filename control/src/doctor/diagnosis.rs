@@ -6,8 +6,8 @@ use crate::deployment::record::Record;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, Topology, VolumeSpec};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminClient, unexpected};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminClient;
 use farshore_wire::doctor::{Finding, Severity};
 use futures::future::join_all;
 use serde::Serialize;
@@ -189,10 +189,9 @@ async fn buckets(deployment: &Deployment, record: Option<&Record>, volumes: &[&V
 async fn ask(client: &AdminClient, member: NodeInRegion<'_>) -> Vec<SourcedFinding> {
     let (name, address) = (&member.node.name, member.node.address());
     let mut report = Report::about(format!("node {name}"));
-    match client.call(&address, &AdminCall::Examine).await {
-        Ok(AdminAnswer::Examined { findings }) => report.findings = findings,
-        other => {
-            let error = other.map_or_else(|error| error, |answer| unexpected(&address, &answer));
+    match client.call(&address, &AdminCall::Examine).await.and_then(TryInto::try_into) {
+        Ok(findings) => report.findings = findings,
+        Err(error) => {
             report.add("checks", Severity::Unknown, error, "run `farshore doctor` on its machine");
         }
     }

@@ -85,7 +85,7 @@ pub async fn node(client: &AdminClient, node: &NodeSpec) -> Vec<Finding> {
             check_clock(&mut report, (asked, now()), Duration::from_micros(wall_us));
         }
         other => {
-            let error = other.map_or_else(|error| error, |answer| unexpected(&address, &answer));
+            let error = other.map_or_else(|error| error, |answer| unexpected(&answer));
             let fix = if error.is_transient() {
                 "start the node (`farshore up`), or open its port for this machine"
             } else {

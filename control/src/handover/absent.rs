@@ -9,7 +9,7 @@ use farshore_macros::boxed;
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{BlockKey, Epoch, LogIndex, VolumeRecord, counted, name};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::handover::{LackingBlock, LackingCursor};
 use futures::stream::{self, StreamExt};
@@ -61,7 +61,7 @@ impl Deployment {
     pub(crate) async fn note_absent(&self, record: &VolumeRecord, path: &str) {
         let Ok(clusters) = Clusters::of(self, None) else { return };
         let Ok(observer) = self.observer(None) else { return };
-        let Ok(primary) = observer.primary().await else { return };
+        let Ok(primary) = observer.caller.primary().await else { return };
         let mut files = list(&clusters, primary, None, Some(&Buckets::new(self, record))).await.unwrap_or_default();
         files.retain(|file| file.path.as_ref().is_some_and(|file| name::is_at_or_below(file.as_bytes(), path.as_bytes())));
         if let Some(first) = files.first().and_then(|file| file.path.as_deref()) {
@@ -139,16 +139,12 @@ async fn lacking_page(
     region: &RegionSpec,
     from: Option<LackingCursor>,
 ) -> Result<(Vec<LackingBlock>, Option<LackingCursor>), AdminError> {
-    match clusters.ask_extended_with_retry(region, &ExtendedCall::LackingPage { from }, NEEDED).await {
-        Ok(ExtendedAnswer::LackingPage { mut blocks, undescribed, next }) => {
-            if !undescribed.is_empty() {
-                blocks.extend(described(clusters, region, &undescribed, vec![]).await?.0);
-            }
-            Ok((blocks, next))
-        }
-        Ok(other) => Err(unexpected(&region.name, &other)),
-        Err(error) => Err(error),
+    let answer = clusters.ask_with_retry(region, &AdminCall::LackingPage { from }, NEEDED).await?;
+    let AdminAnswer::LackingPage { mut blocks, undescribed, next } = answer else { return Err(unexpected(&answer)) };
+    if !undescribed.is_empty() {
+        blocks.extend(described(clusters, region, &undescribed, vec![]).await?.0);
     }
+    Ok((blocks, next))
 }
 
 /// What files lack of these blocks, if some blocks of their sources were `found`. Also returns the blocks that are worth a look.
@@ -160,9 +156,9 @@ async fn described(
 ) -> Result<(Vec<LackingBlock>, BTreeSet<BlockKey>), AdminError> {
     let (mut lacking, mut sources, mut after) = (vec![], BTreeSet::new(), None);
     loop {
-        let call = ExtendedCall::Lacking { blocks: blocks.to_vec(), found: found.clone(), after };
-        let answer = clusters.ask_extended_with_retry(region, &call, NEEDED).await?;
-        let ExtendedAnswer::Lacking { blocks, unproven, next } = answer else { return Err(unexpected(&region.name, &answer)) };
+        let call = AdminCall::Lacking { blocks: blocks.to_vec(), found: found.clone(), after };
+        let answer = clusters.ask_with_retry(region, &call, NEEDED).await?;
+        let AdminAnswer::Lacking { blocks, unproven, next } = answer else { return Err(unexpected(&answer)) };
         lacking.extend(blocks);
         sources.extend(unproven);
         if next.is_none() {

@@ -2,16 +2,17 @@
 
 use super::survey::{RegionStatus, Survey};
 use super::{bounded, remark};
+use crate::caller::Caller;
 use crate::error::IS_IT_UP;
-use crate::observe::{Observer, member_addresses};
+use crate::observe::{self, Observer, member_addresses};
 use crate::progress::{Task, Unit};
 use crate::replication::check_unpaused;
 use crate::{Deployment, Error};
+use farshore_types::Lineage;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
-use farshore_types::{Lineage, Locked};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::dial::Obstacle;
 use farshore_wire::handover::{HandoverCall, Standing};
 use farshore_wire::view::{RegionFigures, SessionView};
@@ -19,8 +20,8 @@ use futures::future::{join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -36,11 +37,9 @@ pub const ASK_EVERY: Duration = Duration::from_millis(50);
 pub struct Clusters {
     pub deployment: Deployment,
     pub volume: String,
-    client: AdminClient,
+    pub(super) caller: Caller,
     /// Makes the calls that go to all zones.
     pub(super) observer: Arc<Observer>,
-    /// The address at which each region's leader has answered last.
-    leaders: Mutex<BTreeMap<String, String>>,
     has_named_pause: Arc<AtomicBool>,
 }
 
@@ -65,9 +64,9 @@ impl Clusters {
             return Err(Error::invalid("the deployment has several volumes", "name one; a failover also takes --all"));
         }
         let deployment = deployment.for_volume(volume)?.for_zone(ZoneId::FIRST)?;
-        let (volume, client) = (deployment.volume(None)?.name.clone(), deployment.admin(CALL_DEADLINE)?);
-        let observer = Arc::new(deployment.observer(None)?);
-        Ok(Clusters { deployment, volume, client, observer, leaders: Mutex::default(), has_named_pause: Arc::default() })
+        let (volume, caller) = (deployment.volume(None)?.name.clone(), deployment.caller(CALL_DEADLINE)?);
+        let observer = Arc::new(Observer::of(caller.clone().with_deadline(observe::CALL_DEADLINE)).knowing(&deployment));
+        Ok(Clusters { deployment, volume, caller, observer, has_named_pause: Arc::default() })
     }
 
     /// The groups of another zone in the same clusters.
@@ -77,16 +76,10 @@ impl Clusters {
         Clusters {
             deployment,
             volume: self.volume.clone(),
-            client: self.client.for_zone(zone),
+            caller: self.caller.for_zone(zone),
             observer: self.observer.clone(),
-            leaders: Mutex::default(),
             has_named_pause: self.has_named_pause.clone(),
         }
-    }
-
-    /// The nodes of a region that run this zone.
-    fn nodes<'a>(&'a self, region: &'a RegionSpec) -> &'a RegionSpec {
-        self.observer.nodes_of(self.deployment.zone(), region)
     }
 
     pub fn remark(&self, line: &str) {
@@ -139,11 +132,11 @@ impl Clusters {
     /// Polls all nodes of a region for their standing, until the leader answers. Changes nothing, except that the nodes learn the lineage
     /// in `announce` if one is given.
     pub async fn poll_region(&self, region: &RegionSpec, announce: Option<&Lineage>, patience: Duration) -> RegionStatus {
-        let region = self.nodes(region);
+        let region = self.caller.nodes(region);
         let call = &step(HandoverCall::Standing { heard: announce.cloned() });
         let ask = |address: String, pause: Duration| async move {
             sleep(pause).await;
-            let answer = self.client.call(&address, call).await;
+            let answer = self.caller.client().call(&address, call).await.and_then(Standing::try_from);
             (address, answer)
         };
         let mut asked: FuturesUnordered<_> =
@@ -161,16 +154,14 @@ impl Clusters {
             };
             status.rejects = rejecting.len() == region.nodes.len();
             match answer {
-                Ok(AdminAnswer::Standing(standing)) => {
+                Ok(standing) => {
                     if standing.leader.is_some() {
-                        self.leaders.locked().insert(region.name.clone(), address.clone());
-                        self.observer.note_leader(self.deployment.zone(), region, address.clone());
+                        self.caller.note_leader(region, Some(address.clone()));
                     }
-                    let both = status.standing.take().into_iter().chain([*standing]);
+                    let both = status.standing.take().into_iter().chain([standing]);
                     status.standing = both.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied));
                     answering.insert(address.clone());
                 }
-                Ok(other) => status.last_error = unexpected(&address, &other).to_string(),
                 Err(error) => {
                     status.last_error = error.to_string();
                     if matches!(error, AdminError::Unreachable { obstacle: Obstacle::Refused, .. }) {
@@ -225,38 +216,7 @@ impl Clusters {
             return Err(Error::unavailable(format!("no cluster of {} answers", self.volume), IS_IT_UP));
         };
         let best = self.region(&best.region)?;
-        match self.ask_with_retry(best, &AdminCall::Volume, NEEDED).await? {
-            AdminAnswer::Volume { volume } => Ok(Survey::new(volume, regions)),
-            other => Err(unexpected(&best.name, &other).into()),
-        }
-    }
-
-    /// Makes one call to a region's leader.
-    pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let known = || self.leaders.locked().get(&region.name).cloned();
-        let address = match known() {
-            Some(address) => address,
-            None => {
-                let detail = self.poll_region(region, None, USUAL).await.silence();
-                known().ok_or_else(|| AdminError::NoLeader { asked: member_addresses(self.nodes(region)).join(", "), detail })?
-            }
-        };
-        let answer = Box::pin(self.client.call(&address, call)).await;
-        if matches!(answer, Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. })) {
-            self.leaders.locked().remove(&region.name);
-        }
-        answer
-    }
-
-    /// As [`Clusters::ask_with_retry`], for a call that nodes of an earlier release may not know.
-    pub(crate) async fn ask_extended_with_retry(
-        &self,
-        region: &RegionSpec,
-        call: &ExtendedCall,
-        within: Duration,
-    ) -> Result<ExtendedAnswer, AdminError> {
-        let nodes = member_addresses(self.nodes(region));
-        self.wait_for_cluster(region, within).retry(|| Box::pin(self.client.call_leader_extended(&nodes, call))).await
+        Ok(Survey::new(self.ask_with_retry(best, &AdminCall::Volume, NEEDED).await?.try_into()?, regions))
     }
 
     pub(super) fn wait_for_cluster(&self, region: &RegionSpec, within: Duration) -> crate::wait::Wait {
@@ -271,7 +231,7 @@ impl Clusters {
         call: &AdminCall,
         within: Duration,
     ) -> Result<AdminAnswer, AdminError> {
-        self.wait_for_cluster(region, within).retry(|| self.ask(region, call)).await
+        self.wait_for_cluster(region, within).retry(|| self.caller.ask(region, call)).await
     }
 
     /// Collects the mounts from all leaders that answer. A mount that copies blocks is connected to every cluster. Any other writer is
@@ -280,7 +240,7 @@ impl Clusters {
         let mut mounts = BTreeMap::new();
         for (call, in_contact) in [(step(HandoverCall::Writers), false), (AdminCall::Status, true)] {
             let regions = self.deployment.topology.clusters().filter(|region| survey.leader(&region.name).is_some());
-            for answer in join_all(regions.map(|region| self.ask(region, &call))).await {
+            for answer in join_all(regions.map(|region| self.caller.ask(region, &call))).await {
                 let Ok(AdminAnswer::Status(status)) = answer else { continue };
                 for SessionView { host, mount, region, .. } in status.sessions.into_iter().filter(|it| !it.mount.is_empty()) {
                     mounts.insert((host.clone(), mount.clone()), Mount { host, mount, region, in_contact });

@@ -181,7 +181,7 @@ async fn promote(clusters: &Clusters, target: &RegionSpec, order: Order, force: 
         Error::unavailable(what, "see `farshore status`, and repeat the command")
     };
     let call = step(if force { HandoverCall::ForcePromote(order) } else { HandoverCall::Promote(order) });
-    let ask = || clusters.ask(target, &call);
+    let ask = || clusters.caller.ask(target, &call);
     let wait = clusters.deployment.context.wait_for_answer(format!("the cluster of {}", target.name), PROMOTION_MAX);
     let answer = wait.retry(ask).await;
     answer.map_err(|error| if error.is_transient() { unknown(&error.to_string()) } else { error.into() })?;

@@ -9,8 +9,7 @@ use farshore_macros::boxed;
 use farshore_objects::BucketError;
 use farshore_types::BlockKey;
 use farshore_types::topology::RegionSpec;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
 use farshore_wire::view::{FullSyncView, ReplicationView};
 use futures::{StreamExt, TryStreamExt};
 use std::time::Duration;
@@ -28,10 +27,7 @@ pub struct Inspection<'a> {
 }
 
 async fn view(clusters: &Clusters, region: &RegionSpec) -> Result<ReplicationView, Error> {
-    match clusters.ask_with_retry(region, &AdminCall::ReplicationStatus { limit: 0, region: None }, NEEDED).await? {
-        AdminAnswer::Replication(view) => Ok(view),
-        other => Err(unexpected(&region.name, &other).into()),
-    }
+    Ok(clusters.ask_with_retry(region, &AdminCall::ReplicationStatus { limit: 0, region: None }, NEEDED).await?.try_into()?)
 }
 
 /// Asks the region's bucket for some blocks that it should have. Returns a sentence if it lacks any. If the bucket cannot be asked from
@@ -45,10 +41,7 @@ pub async fn sample(clusters: &Clusters, region: &RegionSpec) -> Option<String> 
 }
 
 async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usize, usize), Error> {
-    let blocks = match clusters.ask_zones(region, &AdminCall::Sample).await? {
-        AdminAnswer::Sample { blocks } => blocks,
-        other => return Err(unexpected(&region.name, &other).into()),
-    };
+    let blocks: Vec<BlockKey> = clusters.ask_zones(region, &AdminCall::Sample).await?.try_into()?;
     let bucket = &open_bucket(&clusters.deployment.dir, &clusters.deployment.topology, region).await?;
     let is_missing = |block: BlockKey| async move {
         match crate::buckets::is_stored_whole(&**bucket, &format!("{}/{}", clusters.volume, block.object_name()), block).await {

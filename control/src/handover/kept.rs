@@ -4,7 +4,6 @@
 //! programs had completed when the wait began is committed. Later changes do not count, so writers cannot hold a switchover off.
 
 use super::clusters::{Clusters, NEEDED};
-use crate::deployment::running::call_primary;
 use crate::journals::{ROWS_MAX, RUNBOOK, summary, table};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -91,7 +90,7 @@ impl Deployment {
     #[boxed]
     pub async fn wait_for_journals(&self, volume: Option<&str>, capture: &str) -> Result<(), Error> {
         let clusters = Clusters::of(&self.for_volume(volume)?, None)?;
-        let AdminAnswer::Lag(view) = call_primary(&clusters.deployment, &AdminCall::Lag).await? else { return Ok(()) };
+        let AdminAnswer::Lag(view) = clusters.deployment.call_primary(&AdminCall::Lag).await? else { return Ok(()) };
         let primary = clusters.region(&view.primary)?;
         if view.journals.is_empty() && clusters.further_zones(primary).await?.is_empty() {
             return Ok(());
@@ -112,9 +111,10 @@ impl Deployment {
     #[boxed]
     pub async fn note_lost_journals(&self, volume: Option<&str>, capture: &str) {
         let Ok(observer) = self.observer(volume) else { return };
-        let asked =
-            tokio::time::timeout(ASKED_WITHIN, async { observer.ask_zones(observer.primary().await?, &AdminCall::Lag).await })
-                .await;
+        let asked = tokio::time::timeout(ASKED_WITHIN, async {
+            observer.ask_zones(observer.caller.primary().await?, &AdminCall::Lag).await
+        })
+        .await;
         let Ok(Ok(AdminAnswer::Lag(view))) = asked else { return };
         let lost: Vec<&JournalView> = view.journals.iter().filter(|journal| journal.state.is_lost()).collect();
         if !lost.is_empty() {

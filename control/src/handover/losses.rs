@@ -9,13 +9,14 @@ use crate::Error;
 use crate::buckets::Buckets;
 use crate::text::{bytes, known};
 use farshore_macros::boxed;
+use farshore_types::loss::LossRecord;
 use farshore_types::loss::{LostOperation, Verb};
 use farshore_types::name::quoted;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
-use farshore_types::{ClusterId, Ino, Lineage, MACHINE_VERSION, Role, rfc3339};
-use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_types::{ClusterId, Ino, Lineage, MACHINE_VERSION, Role, Sequence, SessionId, rfc3339};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::handover::{HandoverCall, Standing};
 use farshore_wire::manifest::{Manifest, Part};
 use futures::future::join_all;
@@ -230,15 +231,13 @@ async fn all_paths(zone: &Clusters, region: &RegionSpec, inos: &[Ino]) -> Result
     for some in inos.chunks(ASKED_MAX) {
         let mut page = Some(0);
         while let Some(skipped) = page {
-            match zone.ask_extended_with_retry(region, &ExtendedCall::AllPaths { inos: some.to_vec(), skipped }, NEEDED).await {
-                Ok(ExtendedAnswer::AllPaths { paths, next }) => {
-                    all.extend(paths);
-                    page = next;
-                }
-                Ok(other) => return Err(unexpected(&region.name, &other)),
-                Err(error) if error.is_unknown_call() => return Ok(all),
-                Err(error) => return Err(error),
-            }
+            let (paths, next): (Vec<(Ino, Vec<u8>)>, _) =
+                match zone.ask_with_retry(region, &AdminCall::AllPaths { inos: some.to_vec(), skipped }, NEEDED).await {
+                    Err(error) if error.is_unknown_call() => return Ok(all),
+                    answer => answer?.try_into()?,
+                };
+            all.extend(paths);
+            page = next;
         }
     }
     Ok(all)
@@ -251,22 +250,18 @@ pub(super) async fn merge(
     standing: &Standing,
     parts: &[Part],
 ) -> Result<Manifest, AdminError> {
-    match clusters.ask_with_retry(primary, &step(HandoverCall::LastSequences), NEEDED).await? {
-        AdminAnswer::LastSequences { sessions } => Ok(Manifest::merge_in(clusters.deployment.zone(), standing, &sessions, parts)),
-        other => Err(unexpected(&primary.name, &other)),
-    }
+    let sessions: Vec<(SessionId, Sequence)> =
+        clusters.ask_with_retry(primary, &step(HandoverCall::LastSequences), NEEDED).await?.try_into()?;
+    Ok(Manifest::merge_in(clusters.deployment.zone(), standing, &sessions, parts))
 }
 
 pub(super) async fn part(clusters: &Clusters, region: &RegionSpec, standing: Standing) -> Result<Part, AdminError> {
     let (mut part, mut page) = (Part { standing, records: vec![] }, Some(vec![]));
     while let Some(from) = page {
-        match clusters.ask_with_retry(region, &step(HandoverCall::Losses { from, machine: MACHINE_VERSION }), NEEDED).await? {
-            AdminAnswer::Losses { records, next } => {
-                part.records.extend(records);
-                page = next;
-            }
-            other => return Err(unexpected(&region.name, &other)),
-        }
+        let call = step(HandoverCall::Losses { from, machine: MACHINE_VERSION });
+        let (records, next): (Vec<LossRecord>, _) = clusters.ask_with_retry(region, &call, NEEDED).await?.try_into()?;
+        part.records.extend(records);
+        page = next;
     }
     Ok(part)
 }

@@ -13,9 +13,7 @@ use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::LogIndex;
 use farshore_types::topology::RegionSpec;
-use farshore_wire::admin::AdminAnswer;
-use farshore_wire::admin_client::unexpected;
-use farshore_wire::handover::{At, HandoverCall, Standing};
+use farshore_wire::handover::{At, HandoverCall, Preview, Standing};
 use farshore_wire::journal::JournalView;
 use serde::Serialize;
 use std::fmt;
@@ -124,15 +122,14 @@ async fn count(
     report: &mut FailoverPreview,
 ) -> Result<(), Error> {
     if target.recoverable.is_some() {
-        match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await {
-            Ok(AdminAnswer::Preview(mut lost)) => {
+        match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await.and_then(Preview::try_from) {
+            Ok(mut lost) => {
                 let mut names = clusters.observer.path_names(to);
                 changes::translate(&mut names, &mut Renames::default(), clusters.deployment.zone(), &mut lost.changes).await;
                 (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
                 report.data.lost_at_least = lost.at_least;
                 report.data.changes_undone = Some(lost.changes.iter().map(Change::from).collect());
             }
-            Ok(other) => return Err(unexpected(&to.name, &other).into()),
             Err(error) => clusters.remark(&format!("it is not known what --at data loses: {error}")),
         }
     }

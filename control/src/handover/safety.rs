@@ -7,8 +7,7 @@ use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_types::topology::RegionSpec;
-use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::view::{LagView, RegionLag};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,11 +29,7 @@ impl Deployment {
         let observer = clusters.deployment.observer(None)?.for_any_token();
         // A primary that does not answer is the wait's business.
         if clusters.deployment.is_operator(None).await.is_ok_and(|is_operator| !is_operator)
-            && let Ok(primary) = observer.primary().await
-            && observer
-                .ask_extended_in(ZoneId::FIRST, primary, &ExtendedCall::Watermarks)
-                .await
-                .is_err_and(|error| error.is_unknown_call())
+            && observer.caller.ask_primary(&AdminCall::Watermarks).await.is_err_and(|error| error.is_unknown_call())
         {
             let what = format!("the nodes of {} tell only operators whether the mirrors have its changes", clusters.volume);
             return Err(Error::failed(what, "upgrade the nodes, or use an operator's token"));
@@ -99,8 +94,8 @@ async fn wait(clusters: &Clusters, observer: &Observer, copier: &mut Copier, bef
 }
 
 async fn wants_worker(observer: &Observer, region: &RegionSpec) -> bool {
-    let answer = observer.ask_extended_in(ZoneId::FIRST, region, &ExtendedCall::Watermarks).await;
-    matches!(answer, Ok(ExtendedAnswer::Watermarks { wants_worker: true, .. }))
+    let answer = observer.ask(region, &AdminCall::Watermarks).await;
+    matches!(answer, Ok(AdminAnswer::Watermarks { wants_worker: true, .. }))
 }
 
 fn committed(view: &LagView) -> Option<u64> {

@@ -10,10 +10,10 @@ use crate::wait::{Expired, Wait};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::scrub::{Hurry, ScrubView};
-use farshore_wire::view::{OwedBlock, RegionFigures};
+use farshore_wire::view::{OwedBlock, RegionFigures, ReplicationView};
 use futures::future::{join_all, try_join_all};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -117,15 +117,15 @@ impl Pass<'_> {
     }
 
     /// The region whose cluster runs the pass, and the call for it.
-    async fn runner(&self, hurry: Option<Hurry>) -> Result<(&RegionSpec, ExtendedCall), AdminError> {
+    async fn runner(&self, hurry: Option<Hurry>) -> Result<(&RegionSpec, AdminCall), AdminError> {
         if self.is_backup {
             return Ok((
-                self.heal.observer.primary().await?,
-                ExtendedCall::ScrubBackup { region: self.region.name.clone(), hurry },
+                self.heal.observer.caller.primary().await?,
+                AdminCall::ScrubBackup { region: self.region.name.clone(), hurry },
             ));
         }
-        let (keeper, region) = self.heal.observer.keeper(self.region).await?;
-        Ok((keeper, ExtendedCall::Scrub { region, hurry }))
+        let (keeper, region) = self.heal.observer.caller.keeper(self.region).await?;
+        Ok((keeper, AdminCall::Scrub { region, hurry }))
     }
 
     async fn within_timeout(&self) -> Result<ScrubReport, Error> {
@@ -202,25 +202,18 @@ impl Pass<'_> {
     async fn damage(&self) -> Result<(RegionFigures, Vec<OwedBlock>), Error> {
         let ask = |call: fn(Option<String>) -> AdminCall| self.heal.observer.ask_keepers(self.region, call);
         self.patiently(|| async {
-            let failing = ask(|region| AdminCall::ReplicationFailing { limit: NAMED_MAX, region }).await?;
-            match (ask(|region| AdminCall::ReplicationStatus { limit: 0, region }).await?, failing) {
-                (AdminAnswer::Replication(view), AdminAnswer::Blocks { mut blocks, .. }) => {
-                    blocks.retain(|block| block.class == "repair" && view.figures.blocks_damaged > 0);
-                    Ok((view.figures, blocks))
-                }
-                other => Err(unexpected(&self.region.name, &other)),
-            }
+            let (mut blocks, _): (Vec<OwedBlock>, bool) =
+                ask(|region| AdminCall::ReplicationFailing { limit: NAMED_MAX, region }).await?.try_into()?;
+            let view: ReplicationView = ask(|region| AdminCall::ReplicationStatus { limit: 0, region }).await?.try_into()?;
+            blocks.retain(|block| block.class == "repair" && view.figures.blocks_damaged > 0);
+            Ok((view.figures, blocks))
         })
         .await
     }
 
     async fn ask(&self, zone: ZoneId, hurry: Option<Hurry>) -> Result<ScrubView, AdminError> {
         let (runner, call) = self.runner(hurry).await?;
-        match self.heal.observer.ask_extended_in(zone, runner, &call).await {
-            Ok(ExtendedAnswer::Scrub(view)) => Ok(view),
-            Ok(other) => Err(unexpected(&runner.name, &other)),
-            Err(error) => Err(named(zone, error)),
-        }
+        self.heal.observer.ask_in(zone, runner, &call).await.map_err(|error| named(zone, error))?.try_into()
     }
 
     /// Asks again while nobody answers, usually for [`SILENT_MAX`].

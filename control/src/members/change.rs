@@ -3,16 +3,16 @@
 use super::plan::{self, MemberChange, Step};
 use super::{lost_join, majority, standby};
 use crate::apply::groups::call_each;
+use crate::caller::Caller;
 use crate::deployment::hosts;
-use crate::observe::member_addresses;
 use crate::progress::{Task, Unit};
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_types::topology::{NodeInRegion, RegionSpec, StandbyKind, nearest};
-use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView, NewMember};
-use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::admin::{AdminCall, MembersView, NewMember};
+use farshore_wire::admin_client::{AdminClient, AdminError};
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -89,7 +89,8 @@ async fn add_to_volume(deployment: &Deployment, name: &str) -> Result<MembersCha
     let new_node = declared(deployment, name)?;
     let is_standby = is_hot_standby(new_node)?;
     let cluster = Cluster::of(deployment, new_node.region)?;
-    let change = MemberChange { add: Some(arrival(deployment, new_node, &cluster.client).await?), remove: None, is_standby };
+    let change =
+        MemberChange { add: Some(arrival(deployment, new_node, cluster.caller.client()).await?), remove: None, is_standby };
     cluster.execute(&change, None).await
 }
 
@@ -167,7 +168,7 @@ async fn replace(deployment: &Deployment, old: &str, new: &str) -> Result<Member
     if !members.members.iter().any(|member| member.name == old || member.name == new) {
         return Err(unknown_member(old, &members));
     }
-    arrival(&part, new_node, &cluster.client).await?;
+    arrival(&part, new_node, cluster.caller.client()).await?;
     let changed = standby::declare_as_voter(deployment, new_node, old)?;
     replace_as_declared(&changed, old, new).await
 }
@@ -196,7 +197,7 @@ async fn replace_in_volume(deployment: &Deployment, old: &str, new: &str, is_las
     let new_node = declared(deployment, new)?;
     let is_standby = is_hot_standby(new_node)?;
     let cluster = Cluster::of(deployment, new_node.region)?;
-    let arrives = arrival(deployment, new_node, &cluster.client).await?;
+    let arrives = arrival(deployment, new_node, cluster.caller.client()).await?;
     let members = cluster.members().await?;
     let goes = members.members.iter().find(|member| member.name == old && member.id != arrives.id).map(|member| member.id);
     if goes.is_none() && !members.members.iter().any(|member| member.id == arrives.id) {
@@ -267,12 +268,12 @@ fn unknown_member(name: &str, members: &MembersView) -> Error {
 struct Cluster<'w> {
     deployment: &'w Deployment,
     region: &'w RegionSpec,
-    client: AdminClient,
+    caller: Caller,
 }
 
 impl<'w> Cluster<'w> {
     fn of(deployment: &'w Deployment, region: &'w RegionSpec) -> Result<Cluster<'w>, Error> {
-        Ok(Cluster { deployment, region, client: deployment.admin(CALL_DEADLINE)? })
+        Ok(Cluster { deployment, region, caller: deployment.caller(CALL_DEADLINE)? })
     }
 
     /// Finds the cluster with a member of this name, even if the topology no longer declares the node. If there is none,
@@ -306,10 +307,7 @@ impl<'w> Cluster<'w> {
     }
 
     async fn ask_members(&self) -> Result<MembersView, AdminError> {
-        match self.client.call_leader(&member_addresses(self.region), &AdminCall::Members).await? {
-            (_, AdminAnswer::Members(view)) => Ok(view),
-            (address, other) => Err(unexpected(&address, &other)),
-        }
+        self.caller.ask(self.region, &AdminCall::Members).await?.try_into()
     }
 
     /// Takes steps until the change is complete. `old` is the name of the node that leaves.
@@ -365,7 +363,7 @@ impl<'w> Cluster<'w> {
                 AdminCall::MemberChange { add, remove: change.remove }
             }
         };
-        self.client.call_leader(&member_addresses(self.region), &call).await?;
+        self.caller.ask(self.region, &call).await?;
         task.set_message("a step is done");
         Ok(None)
     }

@@ -6,7 +6,7 @@
 use super::MembersChanged;
 use super::change::{add, members_of, remove_if_member};
 use crate::deployment::hosts;
-use crate::deployment::running::{call_primary, recorded};
+use crate::deployment::running::recorded;
 use crate::enrollment::seat;
 use crate::{Deployment, Error};
 use farshore_types::topology::{NodeInRegion, Topology};
@@ -19,7 +19,7 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 /// `None` unless the node is silent, and its join is the only change that is not applied.
 pub(super) async fn end(deployment: &Deployment, lost: NodeInRegion<'_>) -> Result<Option<MembersChanged>, Error> {
     let (name, region) = (&lost.node.name, &lost.region.name);
-    let answer = call_primary(&deployment.for_volume(None)?, &AdminCall::Topology).await?;
+    let answer = deployment.for_volume(None)?.call_primary(&AdminCall::Topology).await?;
     let AdminAnswer::Topology { text: Some(text) } = answer else { return Ok(None) };
     let mut before = deployment.clone();
     before.topology = Topology::parse(&text, &deployment.topology.origin)?;

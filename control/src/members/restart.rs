@@ -2,12 +2,11 @@
 //! node stops, so that no call fails.
 
 use crate::deployment::hosts;
-use crate::observe::member_addresses;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, StandbyKind};
-use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView};
+use farshore_wire::admin::{AdminCall, MembersView};
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -117,16 +116,13 @@ fn missing(view: &MembersView, node: &str, when: Phase) -> Vec<String> {
 /// Waits until the voters of the node's cluster answer and have caught up. Otherwise stopping one node could cost the cluster its
 /// quorum.
 async fn await_voters(deployment: &Deployment, member: NodeInRegion<'_>, when: Phase) -> Result<(), Error> {
-    let client = deployment.admin(CALL_DEADLINE)?;
-    let addresses = member_addresses(member.region);
+    let caller = deployment.caller(CALL_DEADLINE)?;
     let phase = if when == Phase::Before { "before" } else { "after" };
     let what = format!("the nodes of {} {phase} the restart of {}", member.region.name, member.node.name);
     let wait = deployment.context.wait(what, deployment.context.patience(CAUGHT_UP_WITHIN));
     loop {
-        let answer = wait.attempt(client.call_leader(&addresses, &AdminCall::Members)).await?;
-        let missing = match answer {
-            Ok((_, AdminAnswer::Members(view))) => missing(&view, &member.node.name, when),
-            Ok((address, other)) => return Err(farshore_wire::admin_client::unexpected(&address, &other).into()),
+        let missing = match wait.attempt(caller.ask(member.region, &AdminCall::Members)).await? {
+            Ok(answer) => missing(&answer.try_into()?, &member.node.name, when),
             Err(error) if error.is_transient() => vec![error.to_string()],
             Err(error) => return Err(error.into()),
         };

@@ -22,12 +22,13 @@ pub use summary::{VolumeSummary, VolumeVerdict};
 pub use verdict::{has_only_time, is_broken, overall, region_verdicts, why_not_serving};
 pub use zones::leaderless_zones;
 
+use crate::caller::Caller;
 use farshore_macros::boxed;
 use farshore_types::Locked;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall, Health};
-use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::health::Outage;
 use farshore_wire::tls::Identity;
 use farshore_wire::view::{LagView, NodeView, ReplicationView, SessionView, StatusView};
@@ -98,43 +99,24 @@ impl LastLagView {
 /// Asks the clusters of one topology about one volume.
 #[derive(Debug)]
 pub struct Observer {
-    topology: Topology,
-    volume: String,
-    /// The zone that gets single calls. The views of the observer of zone 0 cover all zones.
-    pub(crate) zone: ZoneId,
+    /// Its zone gets single calls. The views of the observer of zone 0 cover all zones.
+    pub caller: Caller,
     /// For a caller who need not be an operator: whether a cluster has refused it the whole lag, so that it asks for the watermarks.
     is_client: Option<AtomicBool>,
     /// By region: when its cluster has last said that it has one zone.
     single_at: Mutex<BTreeMap<String, Instant>>,
-    /// By region: the addresses that its zone 0 has last named for each further zone.
-    zone_addresses: Mutex<BTreeMap<String, Vec<Vec<String>>>>,
-    client: AdminClient,
     last_views: Mutex<BTreeMap<String, LastLagView>>,
     /// By region: why the last question about the lag has failed, if it has.
     outages: Mutex<BTreeMap<String, Outage>>,
-    /// By region and zone: the address at which its leader has last answered a question.
-    leaders: Mutex<BTreeMap<(String, ZoneId), String>>,
-    /// By region and zone: the members that its cluster has last reported. The topology may be outdated, since nodes come and go.
-    reported_members: Mutex<BTreeMap<(String, ZoneId), Vec<Member>>>,
 }
 
 impl Observer {
     pub fn new(identity: Identity, topology: Topology, volume: impl Into<String>) -> Observer {
-        let group = volume.into();
-        let (client, (volume, zone)) = (AdminClient::new(identity, group.clone(), CALL_DEADLINE), ZoneId::of_group(&group));
-        Observer {
-            topology,
-            volume: volume.to_owned(),
-            zone,
-            is_client: None,
-            single_at: Mutex::default(),
-            zone_addresses: Mutex::default(),
-            client,
-            last_views: Mutex::default(),
-            outages: Mutex::default(),
-            leaders: Mutex::default(),
-            reported_members: Mutex::default(),
-        }
+        Observer::of(Caller::new(identity, topology, &volume.into(), CALL_DEADLINE))
+    }
+
+    pub(crate) fn of(caller: Caller) -> Observer {
+        Observer { caller, is_client: None, single_at: Mutex::default(), last_views: Mutex::default(), outages: Mutex::default() }
     }
 
     /// An observer of a changed topology, which begins with the answers that this one has.
@@ -143,22 +125,22 @@ impl Observer {
         last_views.retain(|name, _| topology.clusters().any(|region| region.name == *name));
         Observer {
             last_views: last_views.into(),
-            ..Observer::new(self.client.identity().clone(), topology, self.zone.group_name(&self.volume))
+            ..Observer::new(self.caller.client().identity().clone(), topology, self.caller.zone().group_name(self.volume()))
         }
     }
 
     pub fn topology(&self) -> &Topology {
-        &self.topology
+        self.caller.topology()
     }
 
     pub fn volume(&self) -> &str {
-        &self.volume
+        self.caller.volume()
     }
 
     /// Asks all clusters for the lag. A cluster that does not answer keeps its last figures.
     #[boxed]
     pub async fn poll_lag(&self) -> LagView {
-        let asked = self.topology.clusters().map(|region| async move { (region, self.ask_lag(region).await) });
+        let asked = self.topology().clusters().map(|region| async move { (region, self.ask_lag(region).await) });
         // All answers get the same time, so that a slow cluster does not make the others' answers old.
         let (answers, now) = (join_all(asked).await, Instant::now());
         for (region, answer) in answers {
@@ -176,18 +158,15 @@ impl Observer {
 
     /// The lag in the observer's own zone, and the further zones.
     async fn ask_own_lag(&self, region: &RegionSpec) -> Result<(LagView, Vec<ZoneId>), Outage> {
-        let addresses = self.addresses(region);
+        let addresses = self.caller.addresses(region);
         let asked = async {
             let (answer, further) = join(self.ask(region, &AdminCall::Lag), self.further_zones(region)).await;
-            match answer? {
-                AdminAnswer::Lag(view) => Ok((view, further?)),
-                other => Err(unexpected(&region.name, &other)),
-            }
+            Ok::<(LagView, _), AdminError>((answer?.try_into()?, further?))
         };
         let asked = asked.shared();
         let examined = async {
             let _ = tokio::time::timeout(EXAMINE_AFTER, asked.clone()).await;
-            self.client.health_of_all(&addresses).await
+            self.caller.client().health_of_all(&addresses).await
         };
         let health = tokio::select! {
             biased;
@@ -219,53 +198,9 @@ impl Observer {
         is_primary
     }
 
-    /// Sends a read-only call to the leader of a region's cluster. Searches for the leader only if the last known one does not answer.
-    #[boxed]
+    /// As [`Caller::ask`].
     pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        self.ask_in(self.zone, region, call).await
-    }
-
-    async fn ask_leader(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let (client, group) = (self.client.for_zone(zone), (region.name.clone(), zone));
-        let known = self.leaders.locked().get(&group).cloned();
-        if let Some(address) = known {
-            match client.call(&address, call).await {
-                Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. }) => self.leaders.locked().remove(&group),
-                answer => return answer,
-            };
-        }
-        let (address, answer) = client.call_leader(&self.addresses_in(zone, region), call).await?;
-        self.note_leader(zone, region, address);
-        Ok(answer)
-    }
-
-    /// As [`Observer::ask`] in any zone, for a call that nodes of an earlier release may not know.
-    #[boxed]
-    pub async fn ask_extended_in(
-        &self,
-        zone: ZoneId,
-        region: &RegionSpec,
-        call: &ExtendedCall,
-    ) -> Result<ExtendedAnswer, AdminError> {
-        let (client, group) = (self.client.for_zone(zone), (region.name.clone(), zone));
-        let known = self.leaders.locked().get(&group).cloned();
-        if let Some(address) = known {
-            match client.call_extended(&address, call).await {
-                Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. }) => self.leaders.locked().remove(&group),
-                answer => return answer,
-            };
-        }
-        client.call_leader_extended(&self.addresses_in(zone, region), call).await
-    }
-
-    pub(crate) fn note_leader(&self, zone: ZoneId, region: &RegionSpec, address: String) {
-        self.leaders.locked().insert((region.name.clone(), zone), address);
-    }
-
-    /// The region that is primary now, according to all clusters.
-    pub async fn primary(&self) -> Result<&RegionSpec, AdminError> {
-        let nodes: Vec<String> = self.topology.clusters().flat_map(|region| self.addresses(region)).collect();
-        primary(&self.client, &self.topology, &nodes).await
+        self.ask_in(self.caller.zone(), region, call).await
     }
 
     /// Merges the last answers, with their ages as of now.
@@ -276,28 +211,28 @@ impl Observer {
             .iter()
             .map(|(region, last)| LagAnswer { region: region.clone(), view: last.view.clone(), age: last.age(now) })
             .collect();
-        lag::merge_with_outages(&self.topology, &self.volume, &answers, &self.outages.locked(), wall_us())
+        lag::merge_with_outages(self.topology(), self.volume(), &answers, &self.outages.locked(), wall_us())
     }
 
     /// Seconds since each region's cluster answered last; `None`: never.
     pub fn heard_seconds(&self) -> Vec<(String, Option<f64>)> {
         let last_views = self.last_views.locked();
         let age = |region: &RegionSpec| last_views.get(&region.name).map(|last| last.at.elapsed().as_secs_f64());
-        self.topology.clusters().map(|region| (region.name.clone(), age(region))).collect()
+        self.topology().clusters().map(|region| (region.name.clone(), age(region))).collect()
     }
 
     /// Asks every node and cluster now, also for the lag. `pid_of` returns a bucket server's process id by the process's name.
     pub async fn status(&self, pid_of: impl Fn(&str) -> Option<u32>) -> StatusView {
-        let probes = self.topology.clusters().map(|region| self.probe(region));
+        let probes = self.topology().clusters().map(|region| self.probe(region));
         let (probes, lag) = join(join_all(probes), self.poll_lag()).await;
-        merge_status(&self.topology, &probes, &lag, pid_of, wall_us())
+        merge_status(self.topology(), &probes, &lag, pid_of, wall_us())
     }
 
     /// Asks about the ledger of each region. Each answer lists at most `limit` owed blocks.
     #[boxed]
     pub async fn replication(&self, limit: u32) -> ReplicationStatus {
-        let primary = self.primary().shared();
-        let asked = self.topology.regions().iter().map(|region| {
+        let primary = self.caller.primary().shared();
+        let asked = self.topology().regions().iter().map(|region| {
             let primary = primary.clone();
             async move {
                 match if region.nodes.is_empty() { primary.await } else { Ok(region) } {
@@ -306,80 +241,32 @@ impl Observer {
                 }
             }
         });
-        ReplicationStatus { volume: self.volume.clone(), regions: join_all(asked).await }
+        ReplicationStatus { volume: self.volume().to_owned(), regions: join_all(asked).await }
     }
 
     /// Asks the cluster of `keeper` about one region's ledger.
     #[boxed]
     pub async fn replication_of(&self, region: &RegionSpec, keeper: &RegionSpec, limit: u32) -> RegionReplication {
         let name = region.nodes.is_empty().then(|| region.name.clone());
-        match self.ask_zones(keeper, &AdminCall::ReplicationStatus { limit, region: name.clone() }).await {
-            Ok(AdminAnswer::Replication(mut view)) => match self.list_owed(&mut view, (keeper, name), limit as usize).await {
-                Ok(()) => RegionReplication::Known(Box::new(view)),
-                Err(error) => unknown(&region.name, &error),
-            },
-            Ok(other) => unknown(&region.name, &unexpected(&region.name, &other)),
-            Err(error) => unknown(&region.name, &error),
-        }
+        let asked = async {
+            let mut view =
+                self.ask_zones(keeper, &AdminCall::ReplicationStatus { limit, region: name.clone() }).await?.try_into()?;
+            self.list_owed(&mut view, (keeper, name), limit as usize).await.map(|()| view)
+        };
+        asked.await.map_or_else(|error| unknown(&region.name, &error), |view| RegionReplication::Known(Box::new(view)))
     }
 
     /// The sessions of each cluster, or the error of the call.
     pub async fn sessions(&self) -> Vec<(&RegionSpec, Result<Vec<SessionView>, AdminError>)> {
-        let ask = |region| async move {
-            let sessions = self.ask_zones(region, &AdminCall::Sessions).await.and_then(|answer| match answer {
-                AdminAnswer::Sessions { sessions } => Ok(sessions),
-                other => Err(unexpected(&region.name, &other)),
-            });
-            (region, sessions)
-        };
-        join_all(self.topology.clusters().map(ask)).await
-    }
-
-    /// Calls the leader that keeps a region's ledger: that of the region's own cluster, or the primary's if the region has only a
-    /// bucket. `call` gets the region that the call must name: `None` for a cluster's own.
-    pub async fn ask_keeper(
-        &self,
-        region: &RegionSpec,
-        call: impl Fn(Option<String>) -> AdminCall,
-    ) -> Result<AdminAnswer, AdminError> {
-        self.ask_keeper_in(self.zone, region, call).await
-    }
-
-    /// As [`Observer::ask_keeper`], in any zone.
-    pub(crate) async fn ask_keeper_in(
-        &self,
-        zone: ZoneId,
-        region: &RegionSpec,
-        call: impl Fn(Option<String>) -> AdminCall,
-    ) -> Result<AdminAnswer, AdminError> {
-        let (keeper, name) = self.keeper(region).await?;
-        let (client, call) = (self.client.for_zone(zone), call(name));
-        client
-            .call_leader(&self.addresses_in(zone, keeper), &call)
-            .await
-            .map(|(_, answer)| answer)
-            .map_err(|error| zones::named(zone, error))
-    }
-
-    /// The cluster that keeps a region's ledger, and the region as a call to that cluster names it.
-    pub(crate) async fn keeper<'a>(&'a self, region: &'a RegionSpec) -> Result<(&'a RegionSpec, Option<String>), AdminError> {
-        Ok(if region.nodes.is_empty() { (self.primary().await?, Some(region.name.clone())) } else { (region, None) })
-    }
-
-    /// As [`Observer::ask_keeper`], for a call that nodes of an earlier release may not know.
-    pub(crate) async fn ask_keeper_extended(
-        &self,
-        region: &RegionSpec,
-        call: &ExtendedCall,
-    ) -> Result<ExtendedAnswer, AdminError> {
-        let (keeper, _) = self.keeper(region).await?;
-        self.client.call_leader_extended(&self.addresses(keeper), call).await
+        let ask =
+            |region| async move { (region, self.ask_zones(region, &AdminCall::Sessions).await.and_then(TryInto::try_into)) };
+        join_all(self.topology().clusters().map(ask)).await
     }
 
     /// A node's health, and how far its clock is at least from this machine's.
     async fn health(&self, zone: ZoneId, address: &str) -> Result<(Health, Option<f64>), AdminError> {
         let before = wall_us();
-        let health = self.client.for_zone(zone).health(address).await?;
+        let health = self.caller.for_zone(zone).client().health(address).await?;
         let nearest = health.wall_us.clamp(before, wall_us().max(before));
         let offset = (health.wall_us > 0).then(|| (health.wall_us as f64 - nearest as f64) / 1e6);
         Ok((health, offset))
@@ -387,14 +274,15 @@ impl Observer {
 
     #[boxed]
     pub async fn probe(&self, region: &RegionSpec) -> RegionProbe {
-        let (mut probe, further) = join(self.probe_in(self.zone, region), self.further_zones(region)).await;
+        let (mut probe, further) = join(self.probe_in(self.caller.zone(), region), self.further_zones(region)).await;
         self.probe_zones(region, &mut probe, further.ok()).await;
         probe
     }
 
     #[boxed]
     async fn probe_in(&self, zone: ZoneId, region: &RegionSpec) -> RegionProbe {
-        let (addresses, group) = (self.addresses_in(zone, region), (region.name.clone(), zone));
+        let caller = self.caller.for_zone(zone);
+        let addresses = caller.addresses(region);
         // Asks concurrently, because a node that hangs costs a whole timeout.
         let health = join_all(addresses.iter().map(|address| async move { (address.clone(), self.health(zone, address).await) }));
         let (mut answers, status) = join(health, self.ask_in(zone, region, &AdminCall::Status)).await;
@@ -405,10 +293,7 @@ impl Observer {
         for Member { address, .. } in members.iter().flatten().filter(|member| !addresses.contains(&member.address)) {
             answers.push((address.clone(), self.health(zone, address).await));
         }
-        if let Some(members) = members {
-            self.reported_members.locked().insert(group.clone(), members);
-        }
-        let members = self.reported_members.locked().get(&group).cloned();
+        let members = caller.note_members(region, members);
         let mut probe = RegionProbe { region: region.name.clone(), status, members, ..RegionProbe::default() };
         for (address, answer) in answers {
             match answer {
@@ -420,24 +305,6 @@ impl Observer {
             }
         }
         probe
-    }
-
-    /// Addresses of a region's nodes: first those that its cluster has last reported, then those in the topology.
-    fn addresses(&self, region: &RegionSpec) -> Vec<String> {
-        self.addresses_in(self.zone, region)
-    }
-
-    fn addresses_in(&self, zone: ZoneId, region: &RegionSpec) -> Vec<String> {
-        let reported = self.reported_members.locked().get(&(region.name.clone(), zone)).cloned().unwrap_or_default();
-        let named =
-            usize::from(zone.0).checked_sub(1).and_then(|at| self.zone_addresses.locked().get(&region.name)?.get(at).cloned());
-        let mut all = Vec::from_iter(reported.into_iter().map(|member| member.address));
-        for address in named.into_iter().flatten().chain(member_addresses(self.nodes_of(zone, region))) {
-            if !all.contains(&address) {
-                all.push(address);
-            }
-        }
-        all
     }
 }
 
@@ -459,16 +326,6 @@ pub fn all_addresses(topology: &Topology) -> Vec<String> {
 /// The notice of a primary that has halted. It serves nobody until an operator decides, so nothing waits for it.
 pub(crate) fn halt(health: &Health) -> Option<&String> {
     health.notices.iter().find(|notice| notice.ends_with("runbooks/older-copy.md"))
-}
-
-/// The region that is primary now, according to `nodes`, which are those of all clusters.
-#[boxed]
-pub async fn primary<'t>(client: &AdminClient, topology: &'t Topology, nodes: &[String]) -> Result<&'t RegionSpec, AdminError> {
-    let name = client.primary(nodes, None).await?;
-    topology.region(&name).ok_or_else(|| AdminError::Failed {
-        address: nodes.join(", "),
-        message: format!("the primary is {name}, which the topology does not declare"),
-    })
 }
 
 pub fn unknown(region: &str, error: &dyn std::fmt::Display) -> RegionReplication {

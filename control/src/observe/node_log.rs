@@ -3,10 +3,8 @@
 use super::Observer;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::Locked;
 use farshore_types::topology::StandbyKind;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
 use farshore_wire::node_log::NodeLog;
 
 impl Deployment {
@@ -25,10 +23,9 @@ impl Observer {
     #[boxed]
     pub async fn node_log(&self, name: &str, lines: u32) -> Result<NodeLog, Error> {
         let address = self.address_of(name)?;
-        let zone = self.topology.zones_on(name, &self.volume).first().copied().unwrap_or(self.zone);
-        match self.client.for_zone(zone).call(&address, &AdminCall::NodeLog { lines }).await {
-            Ok(AdminAnswer::NodeLog(log)) => Ok(log),
-            Ok(other) => Err(unexpected(&address, &other).into()),
+        let zone = self.topology().zones_on(name, self.volume()).first().copied().unwrap_or(self.caller.zone());
+        match self.caller.for_zone(zone).client().call(&address, &AdminCall::NodeLog { lines }).await {
+            Ok(answer) => Ok(answer.try_into()?),
             Err(error) if error.is_transient() => {
                 let fix = format!("read it on the node's machine: `journalctl -u farshore-node@{name}`, or logs/{name}.log");
                 Err(Error::unavailable(format!("{name} does not answer, so its log cannot be read: {error}"), fix))
@@ -38,8 +35,7 @@ impl Observer {
     }
 
     fn address_of(&self, name: &str) -> Result<String, Error> {
-        let reported = self.reported_members.locked().values().flatten().find(|member| member.name == name).cloned();
-        match (reported, self.topology.node(name)) {
+        match (self.caller.reported_member(name), self.topology().node(name)) {
             (Some(member), _) => Ok(member.address),
             (None, Some(declared)) if declared.region.standby_kind(name) == Some(StandbyKind::Cold) => {
                 let what = format!("{name} is a cold standby node, which does not run and has no log");

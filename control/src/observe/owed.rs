@@ -4,9 +4,9 @@ use super::Observer;
 use super::zones::named;
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall, OWED_MAX, OwedCursor};
-use farshore_wire::admin_client::{AdminError, unexpected};
-use farshore_wire::view::ReplicationView;
+use farshore_wire::admin::{AdminCall, OWED_MAX, OwedCursor};
+use farshore_wire::admin_client::AdminError;
+use farshore_wire::view::{OwedBlock, ReplicationView};
 
 impl Observer {
     /// Lists the view's owed blocks again page by page, if a node has cut them off below `limit` lines. `region` is as a call names it.
@@ -24,16 +24,12 @@ impl Observer {
         for &zone in &zones {
             let mut page = Some(OwedCursor::default());
             while let Some(from) = page.filter(|_| lines.len() <= limit) {
-                let mut blocks =
-                    match self.ask_extended_in(zone, keeper, &ExtendedCall::Owed { region: region.clone(), from }).await {
-                        Ok(ExtendedAnswer::Owed { blocks, next }) => {
-                            page = next;
-                            blocks
-                        }
-                        Ok(other) => return Err(unexpected(&keeper.name, &other)),
+                let (mut blocks, next): (Vec<OwedBlock>, _) =
+                    match self.ask_in(zone, keeper, &AdminCall::Owed { region: region.clone(), from }).await {
                         Err(error) if error.is_unknown_call() => return Ok(()),
-                        Err(error) => return Err(named(zone, error)),
+                        answer => answer.map_err(|error| named(zone, error))?.try_into()?,
                     };
+                page = next;
                 if zones.len() > 1 {
                     let paths = Vec::from_iter(blocks.iter_mut().flat_map(|block| &mut block.path));
                     names.learn_tops(zone, paths.iter().map(|path| path.as_bytes()).collect()).await;

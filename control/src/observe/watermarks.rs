@@ -4,7 +4,7 @@ use super::Observer;
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -19,20 +19,20 @@ impl Observer {
         self.is_client.as_ref().is_some_and(|is_client| is_client.load(Ordering::Relaxed))
     }
 
-    /// As [`Observer::ask`], in any zone.
+    /// As [`Observer::ask`], in any zone. A token that is no operator's gets the watermarks for the lag.
     #[boxed]
-    pub(crate) async fn ask_in(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+    pub async fn ask_in(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
         if *call != AdminCall::Lag || !self.sees_only_watermarks() {
-            match (self.ask_leader(zone, region, call).await, &self.is_client) {
+            match (self.caller.for_zone(zone).ask(region, call).await, &self.is_client) {
                 (Err(error), Some(is_client)) if *call == AdminCall::Lag && error.is_for_operators() => {
                     is_client.store(true, Ordering::Relaxed);
                 }
                 (answer, _) => return answer,
             }
         }
-        match self.ask_extended_in(zone, region, &ExtendedCall::Watermarks).await? {
-            ExtendedAnswer::Watermarks { view, .. } => Ok(AdminAnswer::Lag(*view)),
-            other => Err(unexpected(&region.name, &other)),
+        match self.caller.for_zone(zone).ask(region, &AdminCall::Watermarks).await? {
+            AdminAnswer::Watermarks { view, .. } => Ok(AdminAnswer::Lag(*view)),
+            other => Err(unexpected(&other)),
         }
     }
 }

@@ -2,14 +2,12 @@
 //!
 //! The directory that an entry was removed from may lie in another zone, and may be in the trash there.
 
-use crate::deployment::running::call_primary_extended;
 use crate::zones::paths::{BeforeRemoval, Cluster, PathNames, is_unnamed};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::trash::{RemovedLink, TrashCursor, TrashEntry, TrashPage};
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
 
 pub(crate) struct TrashReader {
     has_zones: bool,
@@ -35,10 +33,7 @@ impl TrashReader {
         zone: &Deployment,
         from: TrashCursor,
     ) -> Result<(Vec<RemovedLink>, Option<TrashCursor>), Error> {
-        let answer = call_primary_extended(zone, &ExtendedCall::RemovedLinks { from }).await?;
-        let ExtendedAnswer::RemovedLinks { mut links, next } = answer else {
-            return Err(unexpected("the primary", &answer).into());
-        };
+        let (mut links, next): (Vec<RemovedLink>, _) = zone.call_primary(&AdminCall::RemovedLinks { from }).await?.try_into()?;
         for link in &mut links {
             self.complete(zone.zone(), &mut link.entry).await?;
         }

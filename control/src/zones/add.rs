@@ -1,17 +1,17 @@
 //! Gives a volume more zones. Every cluster forms their groups before the primary adds them, so that each mirror can follow at once.
 
-use super::{groups, view_in};
+use super::groups;
 use crate::apply::{Applied, ApplyOptions, Change};
-use crate::deployment::running::{Running, call_primary_extended, patiently, primary, recorded};
+use crate::deployment::running::{Running, recorded};
 use crate::deployment::{hosts, rewritten};
-use crate::observe::member_addresses;
 use crate::plan::Step;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
-use farshore_types::topology::{RegionSpec, Topology};
+use farshore_types::topology::Topology;
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::ExtendedCall;
+use farshore_wire::admin::AdminCall;
+use farshore_wire::zone::ZoneView;
 use serde::Serialize;
 use std::fmt;
 
@@ -38,7 +38,7 @@ impl ZonesChange {
     #[boxed]
     pub(crate) async fn plan(part: &Deployment, running: &Running) -> Result<Option<ZonesChange>, Error> {
         let volume = running.volume.name.clone();
-        let (from, applied, to) = (running.zones(part).await?, running.topology.zones(&volume), part.topology.zones(&volume));
+        let (from, applied, to) = (running.zones().await?, running.topology.zones(&volume), part.topology.zones(&volume));
         check_kept(&running.topology, &part.topology, &volume, applied)?;
         // An interrupted `apply` may have added more.
         check_kept(&running.record.declared(&part.dir)?, &part.topology, &volume, if from > applied { from } else { 1 })?;
@@ -52,8 +52,7 @@ impl ZonesChange {
         let change = ZonesChange { volume, from, to, applied };
         // A refusal after the groups are formed would leave the change unfinished.
         if !change.is_repetition() {
-            let nodes = member_addresses(running.primary_region());
-            patiently(&part.context, || running.client.call_leader_extended(&nodes, &ExtendedCall::ZonesCheck)).await?;
+            running.call(&AdminCall::ZonesCheck).await?;
         }
         Ok(Some(change))
     }
@@ -86,26 +85,22 @@ impl ZonesChange {
             part.add_standby_nodes(&[region]).await?;
         }
         add(&part, self.to).await?;
-        let client = part.admin(crate::observe::CALL_DEADLINE)?;
-        let primary = patiently(&part.context, || primary(&client, &part.topology)).await?;
+        let caller = part.caller(crate::observe::CALL_DEADLINE)?;
+        let primary = caller.wait_for_primary(&part.context).retry(|| caller.primary()).await?;
         groups::await_ready(&part, &primary.name, self.to).await
     }
 }
 
 impl Running {
-    fn primary_region(&self) -> &RegionSpec {
-        self.topology.region(&self.primary).expect("the primary was found in this topology")
-    }
-
     /// The number of zones that the primary has.
-    pub(crate) async fn zones(&self, part: &Deployment) -> Result<u16, Error> {
-        Ok(patiently(&part.context, || view_in(&self.client, self.primary_region())).await?.count)
+    pub(crate) async fn zones(&self) -> Result<u16, Error> {
+        Ok(ZoneView::try_from(self.call(&AdminCall::Zone).await?)?.count)
     }
 }
 
 /// Lets the primary add zones whose groups are formed, until the volume has so many.
 pub(crate) async fn add(part: &Deployment, count: u16) -> Result<(), Error> {
-    call_primary_extended(part, &ExtendedCall::ZonesAdd { count }).await.map(drop)
+    part.call_primary(&AdminCall::ZonesAdd { count }).await.map(drop)
 }
 
 /// Refuses to take away one of the first `count` zones, and to give it another set of nodes.
@@ -141,7 +136,7 @@ impl Deployment {
         let part = before.for_volume(Some(volume))?;
         let running = Running::load(&part).await?;
         // A repeated command finishes what the file declares already.
-        let to = to.unwrap_or(before.topology.zones(volume).max(running.zones(&part).await? + 1));
+        let to = to.unwrap_or(before.topology.zones(volume).max(running.zones().await? + 1));
         // The file does not have this number, so the error must not point there.
         let declared = before.with_zones(volume, to).map_err(|error| match error.what.contains(".zones`") {
             true => Error { what: format!("{volume} cannot have {}", counted(u64::from(to), "zone")), ..error },

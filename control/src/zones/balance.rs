@@ -1,13 +1,13 @@
 //! Asks the balancer for a plan, and switches it on and off.
 
 use super::moves::{POLL, Queue, WITHIN, ZoneMove, path_of};
-use super::paths::{AskZone, PathNames, Primary, wrong_answer};
+use super::paths::{PathNames, Primary};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_types::name::printable;
-use farshore_types::zone::{Measure, PlannedMove, ZoneId};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_types::zone::{Measure, PlannedMove};
+use farshore_wire::admin::AdminCall;
 use serde::Serialize;
 use std::fmt;
 
@@ -38,27 +38,26 @@ impl Deployment {
     /// Makes the balancer's next plan at once, and begins its moves unless this is a `dry_run`.
     #[boxed]
     pub async fn balance_zones(&self, volume: Option<&str>, dry_run: bool) -> Result<BalancePlan, Error> {
-        let (zones, call) = (self.zones_for_moves(volume).await?, ExtendedCall::Balance { run: rand::random(), dry_run });
+        let (zones, call) = (self.zones_for_moves(volume).await?, AdminCall::Balance { run: rand::random(), dry_run });
         let wait = self.context.wait("the balancer's plan", self.context.limit(WITHIN));
         let planned = loop {
-            match Primary(&zones).ask_zone(ZoneId::FIRST, call.clone()).await? {
-                ExtendedAnswer::Plan { moves: Some(moves) } => break moves,
-                ExtendedAnswer::Plan { moves: None } => wait.pause("it samples a heavy zone", POLL).await?,
-                _ => return Err(wrong_answer(ZoneId::FIRST)),
+            match Option::<Vec<PlannedMove>>::try_from(zones[0].call_primary(&call).await?)? {
+                Some(moves) => break moves,
+                None => wait.pause("it samples a heavy zone", POLL).await?,
             }
         };
         let (mut names, mut plan) = (PathNames::new(&zones[0]), Vec::new());
         for PlannedMove { directory, from, to, measure, amount } in planned {
             plan.push(PlannedZoneMove { path: path_of(directory, &mut names).await, from: from.0, to: to.0, measure, amount });
         }
-        let queue = Queue::ask(&Primary(&zones), ExtendedCall::Moves).await?;
+        let queue = Queue::ask(&Primary(&zones), AdminCall::Moves).await?;
         Ok(BalancePlan { dry_run, balancing: queue.is_balancing, plan, moves: queue.unfinished(&mut names).await })
     }
 
     /// Says whether the balancer acts by itself. If not, its moves end where they are.
     #[boxed]
     pub async fn set_balancing(&self, volume: Option<&str>, on: bool) -> Result<(), Error> {
-        Queue::ask(&Primary(&self.zones_for_moves(volume).await?), ExtendedCall::Balancing { on }).await.map(drop)
+        Queue::ask(&Primary(&self.zones_for_moves(volume).await?), AdminCall::Balancing { on }).await.map(drop)
     }
 }
 

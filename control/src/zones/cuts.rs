@@ -1,11 +1,10 @@
 //! Waits until all zones have closed the cut with the changes so far (law 42).
 
-use super::paths::wrong_answer;
-use crate::deployment::running::call_primary_extended;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::zone::{Cut, ZoneId};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_types::zone::Cut;
+use farshore_wire::admin::AdminCall;
+use farshore_wire::zone::ZoneView;
 use std::time::Duration;
 
 /// It takes one cut, unless a zone elects a leader.
@@ -19,9 +18,7 @@ impl Deployment {
     pub async fn closed_cut(&self) -> Result<(Cut, u16), Error> {
         let (wait, mut needed) = (self.context.wait_for_answer("all zones to close a cut", CLOSED_WITHIN), None);
         loop {
-            let ExtendedAnswer::Zone(view) = call_primary_extended(self, &ExtendedCall::Zone).await? else {
-                return Err(wrong_answer(ZoneId::FIRST));
-            };
+            let view: ZoneView = self.call_primary(&AdminCall::Zone).await?.try_into()?;
             // A failover may take the index back.
             let needed = *needed.insert(view.applied.min(needed.unwrap_or(view.applied)));
             if let Some(cut) = view.closed.filter(|cut| cut.index >= needed) {

@@ -3,7 +3,6 @@
 //! A group is *formed* once it has its members. Every running cluster has formed the zones of the topology that was applied last. A group
 //! is never formed twice, and it stays when a failover takes its zone from the volume.
 
-use super::view_in;
 use crate::apply::groups::call_each;
 use crate::deployment::bootstrap;
 use crate::deployment::record::Record;
@@ -87,9 +86,9 @@ pub(crate) async fn await_ready(part: &Deployment, region: &str, at_least: u16) 
 }
 
 async fn await_count(group: &Deployment, region: &str, at_least: u16) -> Result<u16, Error> {
-    let (client, set) = (group.admin(CALL_DEADLINE)?, group.region(region)?);
+    let (caller, set) = (group.caller(CALL_DEADLINE)?, group.region(region)?);
     retry(group, &format!("{} to serve", group.place(set)), || async {
-        let count = view_in(&client, set).await?.count;
+        let count = caller.zone_view(set).await?.count;
         let message = format!("it knows of {count} of {at_least} zones");
         if count >= at_least { Ok(count) } else { Err(AdminError::NotYet { address: region.to_owned(), message }) }
     })

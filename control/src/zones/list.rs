@@ -1,16 +1,15 @@
 //! Lists a volume's zones, with their nodes and the directories that were placed in them.
 
 use super::moves::{Queue, ZoneMove};
-use super::paths::{Cluster, PathNames, is_unnamed, paths_in, wrong_answer};
+use super::paths::{Cluster, PathNames, is_unnamed, paths_in};
 use super::trees;
-use crate::deployment::running::{patiently, primary};
-use crate::observe::{CALL_DEADLINE, member_addresses};
+use crate::observe::CALL_DEADLINE;
 use crate::text::{Table, bytes, known};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::{printable, text};
 use farshore_types::zone::{ZoneId, top_name};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall};
+use farshore_wire::admin::{AdminCall, ClusterStatus};
 use farshore_wire::view::VolumeView;
 use farshore_wire::zone::PartPage;
 use futures::future::try_join_all;
@@ -73,8 +72,8 @@ impl Deployment {
     #[boxed]
     pub async fn list_zones(&self, volume: Option<&str>) -> Result<Zones, Error> {
         let part = self.for_volume(volume)?;
-        let client = part.admin(CALL_DEADLINE)?;
-        let primary = patiently(&part.context, || primary(&client, &part.topology)).await?.name.clone();
+        let caller = part.caller(CALL_DEADLINE)?;
+        let primary = caller.wait_for_primary(&part.context).retry(|| caller.primary()).await?.name.clone();
         let (cluster, mut names) = (Cluster::new(&part, Some(&primary)), PathNames::new(&part).in_region(&primary));
         let groups = cluster.zones().await?;
         let mut zones = try_join_all(Vec::from_iter(groups.iter().map(|group| line_of(group, &primary)))).await?;
@@ -83,7 +82,7 @@ impl Deployment {
         }
         let (mut moves, mut balancing) = (Vec::new(), None);
         if groups.len() > 1 && zones[0].used_inodes.is_some() {
-            let queue = Queue::ask(&cluster, ExtendedCall::Moves).await?;
+            let queue = Queue::ask(&cluster, AdminCall::Moves).await?;
             zones.iter_mut().zip(&queue.weights).for_each(|(line, weight)| line.requests_per_second = weight.map(|it| it.load));
             (moves, balancing) = (queue.unfinished(&mut names).await, Some(queue.is_balancing));
         }
@@ -104,14 +103,15 @@ async fn line_of(group: &Deployment, primary: &str) -> Result<ZoneLine, Error> {
 
 async fn ask(group: &Deployment, region: &str) -> Result<(ZoneCluster, Option<VolumeView>), Error> {
     let (set, region) = (group.region(region)?, region.to_owned());
-    match group.admin(CALL_DEADLINE)?.call_leader(&member_addresses(set), &AdminCall::Status).await {
-        Ok((address, AdminAnswer::Status(status))) => {
+    let caller = group.caller(CALL_DEADLINE)?;
+    match caller.ask(set, &AdminCall::Status).await.and_then(ClusterStatus::try_from) {
+        Ok(status) => {
+            let address = caller.leader_in(set).unwrap_or_default();
             let leader = status.nodes.iter().find(|node| node.address == address).map_or(address, |node| node.name.clone());
             let mut nodes = Vec::from_iter(status.nodes.into_iter().map(|node| node.name));
             nodes.sort();
             Ok((ZoneCluster { region, nodes, leader: Some(leader) }, status.volume))
         }
-        Ok(_) => Err(wrong_answer(group.zone)),
         Err(error) if !error.is_transient() => Err(error.into()),
         Err(_) => Ok((ZoneCluster { region, nodes: set.members().map(|node| node.name.clone()).collect(), leader: None }, None)),
     }

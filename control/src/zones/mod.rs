@@ -17,15 +17,13 @@ pub use balance::{BalancePlan, PlannedZoneMove};
 pub use list::{ZoneCluster, ZoneLine, Zones};
 pub use moves::{MoveState, StayedDirectory, ZoneMove};
 
+use crate::caller::Caller;
 use crate::deployment::record::Record;
-use crate::deployment::running::primary;
-use crate::observe::{self, CALL_DEADLINE, member_addresses};
+use crate::observe::{self, CALL_DEADLINE};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::zone::ZoneView;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -91,14 +89,14 @@ impl Deployment {
 
     /// Returns the number of zones to a caller without a topology file, and records their nodes.
     async fn learn_zones(&mut self) -> Result<u16, Error> {
-        let (client, wait) = (self.admin(CALL_DEADLINE)?, self.context.wait_for_answer("a cluster to answer", SILENT_MAX));
+        let (caller, wait) = (self.caller(CALL_DEADLINE)?, self.context.wait_for_answer("a cluster to answer", SILENT_MAX));
         // Most volumes have one zone, and the primary's word is enough for that.
-        if let Ok(primary) = primary(&client, &self.topology).await
-            && view_in(&client, primary).await.is_ok_and(|view| view.count == 1)
+        if let Ok(primary) = caller.primary().await
+            && caller.zone_view(primary).await.is_ok_and(|view| view.count == 1)
         {
             return Ok(1);
         }
-        let (count, views) = wait.retry(|| self.ask_count(&client, None)).await?;
+        let (count, views) = wait.retry(|| self.ask_count(&caller, None)).await?;
         for (region, view) in views {
             self.topology.learn_zones(&region, &view.nodes);
         }
@@ -111,18 +109,14 @@ impl Deployment {
             Some(recorded) => recorded,
             None => self.topology.zones(&self.volume(None)?.name),
         };
-        Ok(self.ask_count(&self.admin(CALL_DEADLINE)?, Some(declared)).await.map_or(declared, |(count, _)| count))
+        Ok(self.ask_count(&self.caller(CALL_DEADLINE)?, Some(declared)).await.map_or(declared, |(count, _)| count))
     }
 
     /// Returns the number, and the answers by region. A mirror may know of fewer zones than the primary, and a former primary of more.
-    async fn ask_count(
-        &self,
-        client: &AdminClient,
-        declared: Option<u16>,
-    ) -> Result<(u16, BTreeMap<String, ZoneView>), AdminError> {
+    async fn ask_count(&self, caller: &Caller, declared: Option<u16>) -> Result<(u16, BTreeMap<String, ZoneView>), AdminError> {
         let (nodes, mut views, mut asked) = (observe::all_addresses(&self.topology), BTreeMap::new(), FuturesUnordered::new());
-        for region in self.topology.clusters() {
-            asked.push(async move { (region.name.clone(), view_in(client, region).await) });
+        for region in caller.responsive_clusters() {
+            asked.push(async move { (region.name.clone(), caller.zone_view(region).await) });
         }
         // Without a file, each answer is needed for the addresses in it.
         let (mut patience, for_others) =
@@ -139,17 +133,8 @@ impl Deployment {
             }
         }
         let most = views.values().map(|view| view.count).max().ok_or(failure)?;
-        let primary = if views.values().all(|view| view.count == most) { None } else { client.primary(&nodes, None).await.ok() };
-        let count = primary.and_then(|primary| views.get(&primary)).map_or(most, |view| view.count);
+        let primary = if views.values().all(|view| view.count == most) { None } else { caller.primary().await.ok() };
+        let count = primary.and_then(|primary| views.get(&primary.name)).map_or(most, |view| view.count);
         Ok((count.max(1), views))
-    }
-}
-
-/// The client's zone, as its leader in a region sees it.
-async fn view_in(client: &AdminClient, region: &RegionSpec) -> Result<ZoneView, AdminError> {
-    match client.call_leader_extended(&member_addresses(region), &ExtendedCall::Zone).await {
-        Ok(ExtendedAnswer::Zone(view)) => Ok(*view),
-        Ok(other) => Err(unexpected(&region.name, &other)),
-        Err(error) => Err(error),
     }
 }

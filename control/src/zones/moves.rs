@@ -1,13 +1,14 @@
 //! Moves a tree to a zone. Zone 0's leader does the work, so a move goes on without its caller.
 
-use super::paths::{AskZone, PathNames, Primary, wrong_answer};
+use super::paths::{AskZone, PathNames, Primary};
 use crate::progress::Unit;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::{printable, text};
 use farshore_types::zone::{Move, MoveEnd, Weight, ZoneId};
 use farshore_types::{Ino, counted};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -94,7 +95,7 @@ impl Deployment {
         let wait = self.context.wait("the move, which goes on without this command", self.context.limit(WITHIN));
         let (task, mut number) = (self.context.task(format!("inodes moved to zone {to}"), Unit::Steps, None), None);
         loop {
-            let call = if number.is_some() { ExtendedCall::Moves } else { ExtendedCall::Move { directory, to, pins } };
+            let call = if number.is_some() { AdminCall::Moves } else { AdminCall::Move { directory, to, pins } };
             let queue = Queue::ask(&Primary(zones), call).await?;
             let mine = queue.moves.iter().filter(is_mine).rfind(|known| number.is_none_or(|number| known.number == number));
             // A failover may have lost the request, which is then made again.
@@ -116,9 +117,9 @@ impl Deployment {
     pub async fn cancel_move(&self, volume: Option<&str>, path: &[u8]) -> Result<ZoneMove, Error> {
         let (zones, mut last) = (self.zones_for_moves(volume).await?, None);
         let directory = zones[0].directory_at(path).await?;
-        let mut queue = Queue::ask(&Primary(&zones), ExtendedCall::Moves).await?;
+        let mut queue = Queue::ask(&Primary(&zones), AdminCall::Moves).await?;
         while let Some(number) = queue.moves.iter().find(|it| it.directory == directory && it.end.is_none()).map(|it| it.number) {
-            (queue, last) = (Queue::ask(&Primary(&zones), ExtendedCall::MoveCancel { number }).await?, Some(number));
+            (queue, last) = (Queue::ask(&Primary(&zones), AdminCall::MoveCancel { number }).await?, Some(number));
         }
         match queue.moves.iter().find(|known| Some(known.number) == last) {
             Some(ended) => Ok(queue.describe(ended, &mut PathNames::new(&zones[0])).await),
@@ -133,10 +134,10 @@ impl Deployment {
 }
 
 impl Queue {
-    pub(super) async fn ask(cluster: &dyn AskZone, call: ExtendedCall) -> Result<Queue, Error> {
+    pub(super) async fn ask(cluster: &dyn AskZone, call: AdminCall) -> Result<Queue, Error> {
         match cluster.ask_zone(ZoneId::FIRST, call).await? {
-            ExtendedAnswer::Moves { moves, delay, is_balancing, weights } => Ok(Queue { moves, delay, is_balancing, weights }),
-            _ => Err(wrong_answer(ZoneId::FIRST)),
+            AdminAnswer::Moves { moves, delay, is_balancing, weights } => Ok(Queue { moves, delay, is_balancing, weights }),
+            other => Err(unexpected(&other).into()),
         }
     }
 

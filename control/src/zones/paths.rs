@@ -3,15 +3,14 @@
 //! A zone knows a part only from its top down, and begins its paths with the top's hidden name, as in `/@0-274877906946/src`. The zone of
 //! the junction knows the rest. A volume with one zone has no such paths, so nothing is translated there.
 
-use crate::deployment::running::{call_primary_extended, primary};
-use crate::observe::{CALL_DEADLINE, member_addresses};
+use crate::observe::CALL_DEADLINE;
 use crate::{Deployment, Error, ErrorKind};
 use farshore_macros::boxed;
 use farshore_types::Ino;
 use farshore_types::name::{names_of, text};
 use farshore_types::trash::TRASH_NAMES;
 use farshore_types::zone::{Climb, ZoneId, parse_top_name, shown_name, split_first, split_top, top_name};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use tokio::sync::OnceCell;
@@ -25,7 +24,7 @@ pub(crate) const ATTEMPTS_MAX: usize = 4;
 
 /// Calls the leader of any zone in one cluster.
 pub trait AskZone: Send + Sync {
-    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>>;
+    fn ask_zone(&self, zone: ZoneId, call: AdminCall) -> BoxFuture<'_, Result<AdminAnswer, Error>>;
 }
 
 /// A cluster of a deployment. Each call makes one attempt, because a view must not wait for a cluster that is lost.
@@ -47,15 +46,14 @@ impl Cluster {
 }
 
 impl AskZone for Cluster {
-    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
+    fn ask_zone(&self, zone: ZoneId, call: AdminCall) -> BoxFuture<'_, Result<AdminAnswer, Error>> {
         Box::pin(async move {
             let asked = numbered(self.zones().await?, zone)?;
-            let client = asked.admin(CALL_DEADLINE)?;
-            let region = match &self.region {
-                Some(name) => asked.region(name)?,
-                None => primary(&client, &asked.topology).await?,
-            };
-            Ok(client.call_leader_extended(&member_addresses(region), &call).await?)
+            let caller = asked.caller(CALL_DEADLINE)?;
+            match &self.region {
+                Some(name) => Ok(caller.ask(asked.region(name)?, &call).await?),
+                None => Ok(caller.ask_primary(&call).await?),
+            }
         })
     }
 }
@@ -64,13 +62,13 @@ impl AskZone for Cluster {
 pub(crate) struct Primary<'z>(pub &'z [Deployment]);
 
 impl AskZone for Primary<'_> {
-    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
+    fn ask_zone(&self, zone: ZoneId, call: AdminCall) -> BoxFuture<'_, Result<AdminAnswer, Error>> {
         Box::pin(async move {
             // With one zone, any directory of the root may have a name like that of a top.
-            if self.0.len() == 1 && matches!(call, ExtendedCall::Paths { .. } | ExtendedCall::PathsBeforeRemoval { .. }) {
-                return Ok(ExtendedAnswer::Paths { paths: vec![] });
+            if self.0.len() == 1 && matches!(call, AdminCall::Paths { .. } | AdminCall::PathsBeforeRemoval { .. }) {
+                return Ok(AdminAnswer::Paths { paths: vec![] });
             }
-            call_primary_extended(numbered(self.0, zone)?, &call).await
+            numbered(self.0, zone)?.call_primary(&call).await
         })
     }
 }
@@ -79,9 +77,9 @@ impl AskZone for Primary<'_> {
 pub(crate) struct BeforeRemoval<C>(pub C);
 
 impl<C: AskZone> AskZone for BeforeRemoval<C> {
-    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
+    fn ask_zone(&self, zone: ZoneId, call: AdminCall) -> BoxFuture<'_, Result<AdminAnswer, Error>> {
         match call {
-            ExtendedCall::Paths { inos } => self.0.ask_zone(zone, ExtendedCall::PathsBeforeRemoval { inos }),
+            AdminCall::Paths { inos } => self.0.ask_zone(zone, AdminCall::PathsBeforeRemoval { inos }),
             call => self.0.ask_zone(zone, call),
         }
     }
@@ -113,8 +111,8 @@ pub(crate) async fn locate_with(cluster: &dyn AskZone, count: usize, path: &[u8]
     // Each junction uses up a name of the path.
     let calls = if count > 1 && names_of(path).next().is_some() { ATTEMPTS_MAX * (names_of(path).count() + 1) } else { 0 };
     for _ in 0..calls {
-        match cluster.ask_zone(zone, ExtendedCall::Resolve { path: within.clone() }).await {
-            Ok(ExtendedAnswer::Resolved { ino, zone: Some(next), rest }) => {
+        match cluster.ask_zone(zone, AdminCall::Resolve { path: within.clone() }).await {
+            Ok(AdminAnswer::Resolved { ino, zone: Some(next), rest }) => {
                 (zone, within) = (next, joined(&top_name(zone, ino), &rest));
             }
             Err(error) if error.kind != ErrorKind::Refused => return Err(error),
@@ -129,16 +127,10 @@ pub(crate) async fn locate_with(cluster: &dyn AskZone, count: usize, path: &[u8]
 pub(crate) async fn paths_in(cluster: &dyn AskZone, zone: ZoneId, inos: &[Ino]) -> Result<BTreeMap<Ino, Vec<u8>>, Error> {
     let mut named = BTreeMap::new();
     for some in inos.chunks(ASKED_MAX) {
-        match cluster.ask_zone(zone, ExtendedCall::Paths { inos: some.to_vec() }).await? {
-            ExtendedAnswer::Paths { paths } => named.extend(paths),
-            _ => return Err(wrong_answer(zone)),
-        }
+        let paths: Vec<(Ino, Vec<u8>)> = cluster.ask_zone(zone, AdminCall::Paths { inos: some.to_vec() }).await?.try_into()?;
+        named.extend(paths);
     }
     Ok(named)
-}
-
-pub(crate) fn wrong_answer(zone: ZoneId) -> Error {
-    Error::failed(format!("the leader of zone {zone} has given the answer to another call"), "`farshore status` shows all nodes")
 }
 
 fn numbered(zones: &[Deployment], zone: ZoneId) -> Result<&Deployment, Error> {

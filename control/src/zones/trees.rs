@@ -1,12 +1,12 @@
 //! Finds the zones over which a tree of the volume extends, for the operations that walk it.
 
-use super::paths::{AskZone, Cluster, is_trash_name, joined, locate_with, paths_in, reserved_path, wrong_answer};
+use super::paths::{AskZone, Cluster, is_trash_name, joined, locate_with, paths_in, reserved_path};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::{is_at_or_below, names_of, text};
 use farshore_types::trash::SNAPSHOTS_NAMES;
 use farshore_types::zone::{ZoneId, split_top, top_name};
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::AdminCall;
 use farshore_wire::zone::{JunctionView, PartPage};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -119,9 +119,7 @@ impl Junctions {
 pub(crate) async fn parts(cluster: &dyn AskZone, zone: ZoneId) -> Result<PartPage, Error> {
     let (mut all, mut next) = (PartPage::default(), Some(None));
     while let Some(after) = next {
-        let ExtendedAnswer::Parts(page) = cluster.ask_zone(zone, ExtendedCall::Parts { after }).await? else {
-            return Err(wrong_answer(zone));
-        };
+        let page: PartPage = cluster.ask_zone(zone, AdminCall::Parts { after }).await?.try_into()?;
         all.junctions.extend(page.junctions);
         all.tops.extend(page.tops);
         all.spreading.extend(page.spreading);

@@ -9,9 +9,8 @@ use farshore_control::internal::deployment::bootstrap;
 use farshore_mirror::witness::Witness;
 use farshore_objects::{Bucket, BucketError, Tag};
 use farshore_types::topology::BucketSpec;
-use farshore_types::{BucketKind, Locked};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_types::{BucketKind, Locked, VolumeRecord};
+use farshore_wire::admin::AdminCall;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -49,10 +48,9 @@ impl BucketWitness {
 
     async fn ask_name(&self) -> Result<String, String> {
         let client = self.deployment.admin(CALL_DEADLINE).map_err(|error| error.what)?;
-        match client.call(&self.node, &AdminCall::Volume).await.map_err(|error| error.to_string())? {
-            AdminAnswer::Volume { volume } => Ok(format!("{}/farshore_witness_{}", volume.name, volume.uuid)),
-            other => Err(unexpected(&self.node, &other).to_string()),
-        }
+        let answer = client.call(&self.node, &AdminCall::Volume).await;
+        let volume = answer.and_then(VolumeRecord::try_from).map_err(|error| error.to_string())?;
+        Ok(format!("{}/farshore_witness_{}", volume.name, volume.uuid))
     }
 
     fn last_read(&self) -> MutexGuard<'_, Option<(Bytes, Tag)>> {

@@ -48,7 +48,7 @@ impl Admin {
     ) -> Result<BlockStates, ProposeError> {
         self.ask_own_ledger(region, request, blocks).await.map_err(|failure| match failure {
             Failure::NotLeader(leader) => ProposeError::NotLeader { leader },
-            Failure::NotYet(why) | Failure::Unknown(why) | Failure::Message(why) => ProposeError::Unknown(why),
+            Failure::NotYet(why) | Failure::Message(why) => ProposeError::Unknown(why),
         })
     }
 

@@ -9,11 +9,6 @@ use farshore_wire::admin::AdminAnswer;
 use farshore_wire::cache_group::{CacheAnswer, CacheCall, Verdict};
 
 impl Admin {
-    /// Answers a call in the name of `caller`.
-    pub(crate) async fn answer_cache(&self, call: CacheCall, caller: Principal) -> AdminAnswer {
-        self.cache(call, caller).await.unwrap_or_else(|failure| failure.into_answer(true))
-    }
-
     pub(super) async fn cache(&self, call: CacheCall, caller: Principal) -> Result<AdminAnswer, Failure> {
         // A heartbeat changes only this node's memory, so it is not worth a round of the cluster.
         if !self.consensus.is_leader() || matches!(call, CacheCall::Check { .. }) {

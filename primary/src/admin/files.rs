@@ -9,7 +9,7 @@ use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::quoted;
 use farshore_types::zone::{parse_top_name, split_first};
 use farshore_types::{Attr, BlockKey, ErrorKind, Ino, LogIndex, NodeKind, Presence, Query, QueryReply, Role, SliceId};
-use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
+use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::NO_SUCH_PATH;
 use farshore_wire::inventory::{FileBlocks, FilePage, PAGE_BLOCKS, TreeEntry, TreeView, WalkCursor};
 use farshore_wire::zone::Crossing;
@@ -117,32 +117,23 @@ impl Admin {
     }
 
     /// It finds the path and reads the page in one state, so no transfer comes between them (law 44). `root` is the directory of the caller's token.
-    pub(super) fn walk(&self, path: &[u8], after: Option<WalkCursor>, root: Ino) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn walk(&self, path: &[u8], after: Option<WalkCursor>, root: Ino) -> Result<AdminAnswer, Failure> {
         self.check_history()?;
         let (block_size, mut crossings) = (self.volume()?.block_size, vec![]);
         let walked = self.state.read(|kv| {
             if let (Some(zone), None) = (farshore_meta::elsewhere(kv, root)?, named_top(kv, path)?) {
                 let crossings = vec![Crossing { names: vec![], zone, within: path.to_vec(), after }];
-                return Ok(Some(ExtendedAnswer::Walked { page: None, crossings }));
+                return Ok(Some(AdminAnswer::Walked { page: None, crossings }));
             }
             let Some((top, rest)) = reach_within(kv, path, root)? else { return Ok(None) };
             if let Some(mut crossing) = walk::crossing(kv, top.ino, vec![], after.clone())? {
                 crossing.within.extend(rest);
-                return Ok(Some(ExtendedAnswer::Walked { page: None, crossings: vec![crossing] }));
+                return Ok(Some(AdminAnswer::Walked { page: None, crossings: vec![crossing] }));
             }
             let page = Some(file_page(kv, (path, &top), after, block_size, &mut crossings)?);
-            Ok(Some(ExtendedAnswer::Walked { page, crossings }))
+            Ok(Some(AdminAnswer::Walked { page, crossings }))
         });
         walked?.ok_or_else(|| missing(path))
-    }
-
-    /// Answers a caller whose token is for the directory `root`.
-    pub(crate) async fn answer_presence(&self, (region, index): (&str, LogIndex), blocks: &[BlockKey], root: Ino) -> AdminAnswer {
-        let answer = async {
-            self.consensus.confirm_lead().await?;
-            self.presence(region, index, blocks, root).await
-        };
-        answer.await.unwrap_or_else(|failure| failure.into_answer(false))
     }
 
     /// A mirror also answers for regions that have only a bucket, as of its last entry. A block that no file below `root` has gets the

@@ -11,7 +11,7 @@ use farshore_meta::{DumpError, Earlier};
 use farshore_types::load::LoadStep;
 use farshore_types::zone::Cut;
 use farshore_types::{Control, ErrorKind, Locked, SharedBody, Uuid};
-use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
+use farshore_wire::admin::AdminAnswer;
 use farshore_wire::base64::Base64;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -80,8 +80,8 @@ impl Admin {
         self.dump_page(run, None, offset).map(|Page { bytes, length }| AdminAnswer::Dump { bytes, length })
     }
 
-    pub(super) fn dump_at(&self, run: Uuid, cut: Cut, offset: u64) -> Result<ExtendedAnswer, Failure> {
-        self.dump_page(run, Some(cut), offset).map(|Page { bytes, length }| ExtendedAnswer::DumpAt { bytes, length })
+    pub(super) fn dump_at(&self, run: Uuid, cut: Cut, offset: u64) -> Result<AdminAnswer, Failure> {
+        self.dump_page(run, Some(cut), offset).map(|Page { bytes, length }| AdminAnswer::DumpAt { bytes, length })
     }
 
     /// Returns the bytes of the dump `run` from `offset` on, as far as they are written. Offset 0 begins it. The call for its end deletes it.

@@ -6,7 +6,7 @@ use farshore_meta::{BorrowedPage, PartRole};
 use farshore_types::snapshot::SnapshotState;
 use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, Query, QueryReply};
-use farshore_wire::admin::ExtendedAnswer;
+use farshore_wire::admin::AdminAnswer;
 use farshore_wire::zone::{JunctionView, Loan, PartPage, TopView};
 use std::collections::BTreeSet;
 
@@ -16,15 +16,15 @@ const PAGE_PARTS: usize = 1024;
 const PATHS_MAX: usize = 16 * PAGE_PARTS;
 
 impl Admin {
-    pub(super) fn parts(&self, after: Option<Ino>) -> Result<ExtendedAnswer, Failure> {
-        Ok(ExtendedAnswer::Parts(self.state.read(|kv| page(kv, after))?))
+    pub(super) fn parts(&self, after: Option<Ino>) -> Result<AdminAnswer, Failure> {
+        Ok(AdminAnswer::Parts(self.state.read(|kv| page(kv, after))?))
     }
 
     pub(super) fn paths(
         &self,
         inos: Vec<Ino>,
         find: impl Fn(&dyn KvRead, Ino) -> Result<Option<Vec<u8>>, StorageError>,
-    ) -> Result<ExtendedAnswer, Failure> {
+    ) -> Result<AdminAnswer, Failure> {
         if inos.len() > PATHS_MAX {
             return Err(Failure::Message(format!("ask for at most {PATHS_MAX} paths at once")));
         }
@@ -35,24 +35,24 @@ impl Admin {
             }
             Ok(paths)
         })?;
-        Ok(ExtendedAnswer::Paths { paths })
+        Ok(AdminAnswer::Paths { paths })
     }
 
-    pub(super) fn all_paths(&self, inos: &[Ino], skipped: usize) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn all_paths(&self, inos: &[Ino], skipped: usize) -> Result<AdminAnswer, Failure> {
         if inos.len() > PATHS_MAX {
             return Err(Failure::Message(format!("ask for at most {PATHS_MAX} paths at once")));
         }
         let farshore_meta::PathPage { paths, next } = self.state.read(|kv| farshore_meta::all_paths(kv, inos, skipped))?;
-        Ok(ExtendedAnswer::AllPaths { paths, next })
+        Ok(AdminAnswer::AllPaths { paths, next })
     }
 
-    pub(super) fn loans(&self, from: u64) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn loans(&self, from: u64) -> Result<AdminAnswer, Failure> {
         let BorrowedPage { slices, next } = self.state.read(|kv| farshore_meta::borrowed_slices(kv, from))?;
         let loans = slices.into_iter().map(|(slice, lender, arrived, ino)| Loan { lender, slice, arrived, ino });
-        Ok(ExtendedAnswer::Loans { loans: loans.collect(), next })
+        Ok(AdminAnswer::Loans { loans: loans.collect(), next })
     }
 
-    pub(super) fn unknown_loans(&self, borrower: ZoneId, asked: Vec<Loan>) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn unknown_loans(&self, borrower: ZoneId, asked: Vec<Loan>) -> Result<AdminAnswer, Failure> {
         Ok(self.state.read(|kv| {
             let mut loans = vec![];
             for loan in asked {
@@ -61,22 +61,18 @@ impl Admin {
                     borrowers => loans.extend((!borrowers?.contains(&borrower)).then_some(loan)),
                 }
             }
-            Ok(ExtendedAnswer::Loans { loans, next: None })
+            Ok(AdminAnswer::Loans { loans, next: None })
         })?)
     }
 
-    pub(super) fn resolve(&self, path: Vec<u8>) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn resolve(&self, path: Vec<u8>) -> Result<AdminAnswer, Failure> {
         let (found, rest) = self.reach(&path)?;
-        Ok(ExtendedAnswer::Resolved {
-            ino: found.ino,
-            zone: self.state.read(|kv| farshore_meta::forward_of(kv, found.ino))?,
-            rest,
-        })
+        Ok(AdminAnswer::Resolved { ino: found.ino, zone: self.state.read(|kv| farshore_meta::forward_of(kv, found.ino))?, rest })
     }
 
-    pub(super) async fn announced(&self, directory: Ino) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn announced(&self, directory: Ino) -> Result<AdminAnswer, Failure> {
         self.shared_log.link.catch_up(&self.shared_log).await?;
-        Ok(ExtendedAnswer::Whether { is_done: !self.state.read(farshore_meta::unannounced)?.contains_key(&directory) })
+        Ok(AdminAnswer::Whether { is_done: !self.state.read(farshore_meta::unannounced)?.contains_key(&directory) })
     }
 }
 

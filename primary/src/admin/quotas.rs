@@ -7,7 +7,7 @@ use farshore_meta::kv::{KvRead, StorageError};
 use farshore_meta::{MAX_QUOTAS, QuotaRecord};
 use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::{Control, ErrorKind, Ino, SharedBody};
-use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
+use farshore_wire::admin::AdminAnswer;
 use farshore_wire::quota::{QuotaList, QuotaView};
 
 /// Most quotas in the view of the lag, which the console asks for often.
@@ -38,9 +38,9 @@ impl Admin {
         }
     }
 
-    pub(super) async fn tally(&self) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn tally(&self) -> Result<AdminAnswer, Failure> {
         let is_done = self.state.header()?.zones.is_none() || Errand::new(self.shared_log.clone())?.tally().await.is_ok();
-        Ok(ExtendedAnswer::Whether { is_done })
+        Ok(AdminAnswer::Whether { is_done })
     }
 }
 

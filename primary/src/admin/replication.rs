@@ -8,8 +8,8 @@ use crate::replicate::scheduler::{Scheduler, WorkerTally};
 use crate::replicate::{dispatch, ledgers};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, Limit, OwedRow};
-use farshore_types::{BlockKey, ClusterId, Ino, LogIndex, RegionId, RegionRecord, SliceId};
-use farshore_wire::admin::{AdminAnswer, ExtendedAnswer, OWED_MAX, OwedCursor};
+use farshore_types::{BlockKey, ClusterId, Ino, LogIndex, RegionId, RegionRecord};
+use farshore_wire::admin::{AdminAnswer, OWED_MAX, OwedCursor};
 use farshore_wire::health::LimitView;
 use farshore_wire::view::{Amount, LedgerView, OwedBlock, ReplicationView, WorkerView};
 use std::collections::BTreeMap;
@@ -85,7 +85,7 @@ impl Admin {
     }
 
     /// Lists a page of all owed blocks. Their files are found in the order of the blocks' names, so it takes the blocks in batches.
-    pub(super) async fn owed_page(&self, region: Option<String>, from: OwedCursor) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn owed_page(&self, region: Option<String>, from: OwedCursor) -> Result<AdminAnswer, Failure> {
         let region = self.kept(region)?.id;
         let of_ledger = |ledger: &dyn KvRead| farshore_syncer::owed_from(ledger, from.first, OWED_MAX + 1);
         let mut rows = self.state.read(|kv| ledgers::read(kv, region, of_ledger))?.unwrap_or_default();
@@ -98,7 +98,7 @@ impl Admin {
             Some(_) => Some(OwedCursor { end, after, ..from }),
             None => end.map(|(added, block)| OwedCursor { first: (added, Some(block)), end: None, after: None }),
         };
-        Ok(ExtendedAnswer::Owed { blocks, next })
+        Ok(AdminAnswer::Owed { blocks, next })
     }
 
     /// The first `limit` lines of [`Admin::with_files`], and whether there are more.
@@ -185,13 +185,6 @@ impl Admin {
             parts: self.dispatch.parts(region),
             ..view
         }))
-    }
-
-    pub(super) fn path_of(&self, slice: SliceId) -> Result<Option<String>, Failure> {
-        Ok(self.state.read(|kv| match farshore_meta::slice_record(kv, slice)? {
-            Some(record) => Ok(farshore_meta::path_of(kv, record.ino)?.map(|path| farshore_types::name::text(&path))),
-            None => Ok(None),
-        })?)
     }
 }
 

@@ -17,24 +17,24 @@ fn is_refused(answer: &AdminAnswer, why: &str) -> bool {
 async fn calls_can_be_repeated_and_are_refused_with_a_reason() {
     let (node, consensus) = fake::node(0);
     for _ in 0..2 {
-        assert_eq!(node.admin.answer(AdminCall::Format { volume: volume() }).await, AdminAnswer::Done);
+        assert_eq!(node.admin(AdminCall::Format { volume: volume() }).await, AdminAnswer::Done);
     }
     let other = VolumeRecord { uuid: Uuid([1; 16]), ..volume() };
-    assert!(is_refused(&node.admin.answer(AdminCall::Format { volume: other }).await, "exists already"));
-    assert!(is_refused(&node.admin.answer(AdminCall::Rewind { to: 0 }).await, "only a mirror"));
+    assert!(is_refused(&node.admin(AdminCall::Format { volume: other }).await, "exists already"));
+    assert!(is_refused(&node.admin(AdminCall::Rewind { to: 0 }).await, "only a mirror"));
     let pause_in = |seconds, region| {
         let (reason, by) = ("test".into(), "me".into());
         AdminCall::ReplicationPause { seconds: Some(seconds), reason, by, region }
     };
     let pause = |seconds| pause_in(seconds, None);
-    assert!(is_refused(&node.admin.answer(pause_in(60, Some("eu".into()))).await, "ask the cluster there"));
+    assert!(is_refused(&node.admin(pause_in(60, Some("eu".into()))).await, "ask the cluster there"));
     assert_eq!(node.state.read(farshore_syncer::pause).unwrap(), None);
-    assert_eq!(node.admin.answer(pause_in(60, Some("us".into()))).await, AdminAnswer::Done);
-    assert!(is_refused(&node.admin.answer(pause(PAUSE_MAX_SECONDS + 1)).await, "a pause lasts"));
-    assert_eq!(node.admin.answer(pause(60)).await, AdminAnswer::Done);
+    assert_eq!(node.admin(pause_in(60, Some("us".into()))).await, AdminAnswer::Done);
+    assert!(is_refused(&node.admin(pause(PAUSE_MAX_SECONDS + 1)).await, "a pause lasts"));
+    assert_eq!(node.admin(pause(60)).await, AdminAnswer::Done);
     assert!(node.state.read(farshore_syncer::pause).unwrap().is_some());
     consensus.leads.store(false, std::sync::atomic::Ordering::Relaxed);
-    assert_eq!(node.admin.answer(pause(60)).await, AdminAnswer::NotLeader { leader: None });
+    assert_eq!(node.admin(pause(60)).await, AdminAnswer::NotLeader { leader: None });
 }
 
 /// The state of a node's cluster, as the node's outputs report it.

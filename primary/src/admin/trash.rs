@@ -6,7 +6,7 @@ use crate::zones::errand::Errand;
 use farshore_meta::TrashWithin;
 use farshore_types::trash::{MAX_TRASH_DAYS, TrashCursor};
 use farshore_types::{Control, Ino, LogIndex, SharedBody};
-use farshore_wire::admin::{AdminAnswer, ExtendedAnswer};
+use farshore_wire::admin::AdminAnswer;
 
 /// Most orphans that one call looks at.
 const ORPHANS_PAGE: usize = 1024;
@@ -28,13 +28,13 @@ impl Admin {
         accepted(self.shared_log.propose(SharedBody::Control(Control::EmptyTrash)).await?)
     }
 
-    pub(super) fn removed_links(&self, from: TrashCursor) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn removed_links(&self, from: TrashCursor) -> Result<AdminAnswer, Failure> {
         let (links, next) = self.state.read(|kv| farshore_meta::removed_links(kv, from))?;
-        Ok(ExtendedAnswer::RemovedLinks { links, next })
+        Ok(AdminAnswer::RemovedLinks { links, next })
     }
 
     /// Evicts what a page of the trash has from below `root`.
-    pub(super) async fn evict_trash(&self, from: TrashCursor, crossings: u32, root: Ino) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn evict_trash(&self, from: TrashCursor, crossings: u32, root: Ino) -> Result<AdminAnswer, Failure> {
         let TrashWithin { mut entries, mut bytes, undecided, next } =
             self.state.read(|kv| farshore_meta::trash_within(kv, from, root))?;
         let mut left = None;
@@ -54,10 +54,10 @@ impl Admin {
         if count > 0 {
             accepted(self.shared_log.propose(SharedBody::Control(Control::EvictTrash(entries))).await?)?;
         }
-        Ok(ExtendedAnswer::Evicted { count, bytes, left, next })
+        Ok(AdminAnswer::Evicted { count, bytes, left, next })
     }
 
-    pub(super) fn unpurged(&self, from: Ino, through: Option<LogIndex>) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn unpurged(&self, from: Ino, through: Option<LogIndex>) -> Result<AdminAnswer, Failure> {
         let (through, reports) = (through.unwrap_or(self.state.header()?.index), self.observations.mirror_opens().clone());
         let next = self.state.read(|kv| {
             if !farshore_meta::quotas_count_orphans(kv)? {
@@ -74,7 +74,7 @@ impl Admin {
             }
             Ok(page.get(ORPHANS_PAGE - 1).copied())
         })?;
-        Ok(ExtendedAnswer::Unpurged { next, through })
+        Ok(AdminAnswer::Unpurged { next, through })
     }
 
     pub(super) fn check_trash_days(&self, days: u32) -> Result<(), Failure> {

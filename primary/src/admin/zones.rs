@@ -5,11 +5,11 @@ use crate::raft::types::Response;
 use crate::zones::errand::Errand;
 use farshore_types::zone::{MAX_MOVES, MAX_ZONES, MoveChange, ZoneChange, ZoneId};
 use farshore_types::{Control, ErrorKind, Ino, Role, SharedBody};
-use farshore_wire::admin::ExtendedAnswer;
+use farshore_wire::admin::AdminAnswer;
 use farshore_wire::zone::ZoneView;
 
 impl Admin {
-    pub(super) fn zone_view(&self) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn zone_view(&self) -> Result<AdminAnswer, Failure> {
         let (zone, zones) = (self.config.zone(), &self.observations.zones);
         let (header, closed) = self.state.read(|kv| {
             let header = farshore_meta::header(kv)?;
@@ -18,7 +18,7 @@ impl Admin {
         let count = if header.zone() == zone { header.zone_count() } else { 0 };
         let nodes = self.shared_log.link.zone_nodes(&header).into_iter().map(|nodes| nodes.addresses).collect();
         let silent = if zone.is_first() { zones.zones_unless(&header, self.host.boot_us(), |_| true) } else { vec![] };
-        Ok(ExtendedAnswer::Zone(Box::new(ZoneView { zone, count, applied: header.index, closed, nodes, silent })))
+        Ok(AdminAnswer::Zone(Box::new(ZoneView { zone, count, applied: header.index, closed, nodes, silent })))
     }
 
     pub(super) fn check_zones_possible(&self) -> Result<(), Failure> {
@@ -26,7 +26,7 @@ impl Admin {
         used.map_or(Ok(()), |why| Err(Failure::Message(format!("the volume can get no further zones: {why}"))))
     }
 
-    pub(super) async fn add_zones(&self, count: u16) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn add_zones(&self, count: u16) -> Result<AdminAnswer, Failure> {
         let header = self.state.header()?;
         let obstacle = match self.state.role()? {
             _ if !self.config.zone().is_first() => Some("only zone 0 adds zones"),
@@ -50,15 +50,15 @@ impl Admin {
         self.zone_view()
     }
 
-    pub(super) fn moves(&self) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn moves(&self) -> Result<AdminAnswer, Failure> {
         let moves = self.state.read(farshore_meta::moves)?;
         let delay =
             moves.iter().find(|known| known.end.is_none()).and_then(|it| self.observations.zones.mover.delay_of(it.number));
         let weights = self.state.read(|kv| self.observations.zones.weights(kv, self.host.boot_us()))?;
-        Ok(ExtendedAnswer::Moves { moves, delay, is_balancing: self.state.read(farshore_meta::is_balancing)?, weights })
+        Ok(AdminAnswer::Moves { moves, delay, is_balancing: self.state.read(farshore_meta::is_balancing)?, weights })
     }
 
-    pub(super) async fn request_move(&self, directory: Ino, to: ZoneId, pins: bool) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn request_move(&self, directory: Ino, to: ZoneId, pins: bool) -> Result<AdminAnswer, Failure> {
         // A move that is refused must leave no pin.
         let mut waiting = self.state.read(farshore_meta::moves)?;
         waiting.retain(|known| known.end.is_none() && known.from.is_none());
@@ -71,10 +71,10 @@ impl Admin {
         self.change_moves(MoveChange::Request { directory, to }).await
     }
 
-    pub(super) fn balance(&self, run: u64, is_dry: bool) -> Result<ExtendedAnswer, Failure> {
+    pub(super) fn balance(&self, run: u64, is_dry: bool) -> Result<AdminAnswer, Failure> {
         self.check_first_zone()?;
         self.check_all_zones_answer()?;
-        Ok(ExtendedAnswer::Plan { moves: self.observations.zones.plan_of_run(run, is_dry) })
+        Ok(AdminAnswer::Plan { moves: self.observations.zones.plan_of_run(run, is_dry) })
     }
 
     pub(super) fn check_all_zones_answer(&self) -> Result<(), Failure> {
@@ -84,7 +84,7 @@ impl Admin {
             .map_or(Ok(()), |zone| Err(Failure::NotYet(format!("zone {zone} has no leader that answers; start its nodes"))))
     }
 
-    pub(super) async fn change_moves(&self, change: MoveChange) -> Result<ExtendedAnswer, Failure> {
+    pub(super) async fn change_moves(&self, change: MoveChange) -> Result<AdminAnswer, Failure> {
         self.check_first_zone()?;
         match self.shared_log.propose(SharedBody::Control(Control::Zone(ZoneChange::Move(change)))).await? {
             Response::Shared { outcomes, .. } if outcomes == [Err(ErrorKind::NoSpace)] => return Err(queue_is_full()),

@@ -4,7 +4,7 @@ use crate::machine::revocations;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{Access, Grant, LogTime, Token, TokenId, rfc3339};
 use farshore_wire::accept::Caller;
-use farshore_wire::admin::{AdminCall, ExtendedCall};
+use farshore_wire::admin::AdminCall;
 use farshore_wire::admin_client::FOR_OPERATORS;
 use farshore_wire::tls::Holder;
 use farshore_wire::token;
@@ -17,6 +17,11 @@ pub struct Principal {
     pub grant: Grant,
 }
 
+impl Principal {
+    /// A node, or the holder of an operator's certificate.
+    pub const OPERATOR: Principal = Principal { token: None, grant: Grant::ALL };
+}
+
 /// The rights of a caller that shows this secret, which may be empty, or why it has none.
 pub fn authenticate(
     kv: &dyn KvRead,
@@ -26,7 +31,7 @@ pub fn authenticate(
 ) -> Result<Result<Principal, String>, StorageError> {
     if secret.is_empty() {
         return Ok(match caller.holder {
-            Holder::Node | Holder::Operator => Ok(Principal { token: None, grant: Grant::ALL }),
+            Holder::Node | Holder::Operator => Ok(Principal::OPERATOR),
             Holder::Client => Err("a client needs a token; `farshore token create` makes one".to_owned()),
         });
     }
@@ -54,40 +59,29 @@ fn valid(id: TokenId, known: Option<Token>, now: LogTime) -> Result<Token, Strin
     }
 }
 
-/// Why a caller may not make an operator's call; `None` if it may.
-pub fn objection(principal: Result<Principal, String>, call: &AdminCall) -> Option<String> {
-    match (principal, call) {
-        // Clients use this call to find the leader, and a node that is behind may not have their token yet.
-        (_, AdminCall::Health) => None,
-        (Err(why), _) => Some(why),
-        // Every client gets this record in its welcome anyway.
-        (Ok(_), AdminCall::Volume) => None,
-        // A token belongs to one volume, and a node's log is about all of them.
-        (Ok(Principal { token: Some(_), .. }), AdminCall::NodeLog { .. }) => {
-            Some("a node's log is not for the token of a volume: use the token file of the deployment's operator".to_owned())
-        }
-        (Ok(principal), _) => (!principal.grant.is_operator).then(for_operators),
-    }
-}
-
 /// The rights with which a caller may make a call, or why it may not.
-pub fn permit(principal: Result<Principal, String>, call: &ExtendedCall) -> Result<Grant, String> {
-    let Principal { grant, .. } = principal?;
-    let is_its_own = matches!(call, ExtendedCall::TrashEvict { .. } | ExtendedCall::Unpurged { .. })
-        && grant.is_confined()
-        && grant.access == Access::ReadWrite;
-    // Every client gets the zones in its welcome anyway, and must be able to learn that its changes are safe (law 37). A walk stays within
-    // the token's directory.
-    if grant.is_operator
-        || is_its_own
-        || matches!(call, ExtendedCall::Zone | ExtendedCall::Watermarks | ExtendedCall::Walk { .. })
-    {
-        Ok(grant)
-    } else {
-        Err(for_operators())
+pub fn permit(principal: Result<Principal, String>, call: &AdminCall) -> Result<Principal, String> {
+    use AdminCall as A;
+    // Clients use this call to find the leader, and a node that is behind may not have their token yet.
+    if *call == A::Health {
+        return Ok(Principal { token: None, grant: Grant { is_operator: false, access: Access::ReadOnly, ..Grant::ALL } });
     }
-}
-
-fn for_operators() -> String {
-    format!("{FOR_OPERATORS}: use an operator's token file, or a token made with --operator")
+    let principal @ Principal { token, grant } = principal?;
+    let is_allowed = match call {
+        // Every client gets these in its welcome anyway.
+        A::Volume | A::Zone => true,
+        // Every client must be able to learn that its changes are safe (law 37). The answers stay within the token's directory.
+        A::Watermarks | A::Walk { .. } | A::Presence { .. } | A::Cache { .. } => true,
+        A::TrashEvict { .. } | A::Unpurged { .. } if grant.is_confined() && grant.access == Access::ReadWrite => true,
+        // A token belongs to one volume, and a node's log is about all of them.
+        A::NodeLog { .. } if token.is_some() => {
+            return Err(
+                "a node's log is not for the token of a volume: use the token file of the deployment's operator".to_owned()
+            );
+        }
+        _ => grant.is_operator,
+    };
+    is_allowed
+        .then_some(principal)
+        .ok_or_else(|| format!("{FOR_OPERATORS}: use an operator's token file, or a token made with --operator"))
 }

@@ -6,7 +6,7 @@ use crate::keeping::{Beside, windows};
 use farshore_live::topology::{self, DATA};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, wait_for};
-use farshore_wire::admin::ExtendedCall;
+use farshore_wire::admin::AdminCall;
 use farshore_wire::scrub::Hurry;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -108,7 +108,7 @@ fn a_pass_goes_on_where_it_was_after_a_restart() {
     write(&world, "file", 300);
     world.worker(PRIMARY);
     let hurry = Some(Hurry { pass: 1, bytes_per_second: Some(128 << 10) });
-    world.call_extended(PRIMARY, &ExtendedCall::Scrub { region: None, hurry }).unwrap();
+    world.call(PRIMARY, AdminCall::Scrub { region: None, hurry }).unwrap();
     let scrub = || world.replication_of(PRIMARY)["scrub"].clone();
     // Two blocks are read in a second, and the position is stored every five seconds.
     let before = wait_until("a part to be read", scrub, |it| it["running"] == true && it["blocks"].as_u64() >= Some(24));

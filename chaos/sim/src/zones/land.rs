@@ -12,7 +12,7 @@ use farshore_types::zone::{MeetingKind, ZoneId};
 use farshore_types::{
     AnyOp, Attr, ErrorKind, FileLock, Ino, LockAction, LockFamily, LogIndex, NewNode, Op, Query, QueryReply, RenameMode, Reply,
 };
-use farshore_wire::admin::ExtendedCall;
+use farshore_wire::admin::AdminCall;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::collections::BTreeMap;
@@ -60,7 +60,7 @@ impl Land {
         }
         drop(SimRuntime::spawn(run.session.close()));
         world
-            .call_extended(primary.into(), ExtendedCall::Move { directory: self.directories[0], to, pins: false })
+            .succeeded(primary.into(), AdminCall::Move { directory: self.directories[0], to, pins: false })
             .await
             .ok_or("liveness: a move is refused")?;
         let is_gathered = async || {
@@ -96,14 +96,11 @@ impl World {
             if dice.chance(500) {
                 return Some(());
             }
-            self.call_extended(primary, ExtendedCall::MoveCancel { number }).await?;
+            self.succeeded(primary, AdminCall::MoveCancel { number }).await?;
         }
-        self.call_extended(
-            primary,
-            ExtendedCall::Move { directory: dice.pick(directories)?, to: dice.pick(&ZONES)?, pins: false },
-        )
-        .await
-        .map(drop)
+        self.succeeded(primary, AdminCall::Move { directory: dice.pick(directories)?, to: dice.pick(&ZONES)?, pins: false })
+            .await
+            .map(drop)
     }
 
     /// A primary that a failover may have replaced promises nothing.

@@ -9,7 +9,7 @@ use crate::nodes::US;
 use farshore_types::quota::{QuotaChange, QuotaTarget, SPACE_UNIT};
 use farshore_types::zone::{Inherited, MeetingKind, PartOp, ZoneId};
 use farshore_types::{ErrorKind, ExtendedOp, Grant, Ino, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Token, TokenId};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::sync::Arc;
@@ -216,8 +216,8 @@ impl World {
         (self.call(self.rank().epoch.cluster.into(), call).await? == AdminAnswer::Done).then_some(())
     }
 
-    async fn confirm(&self, group: Group, call: ExtendedCall) -> Option<()> {
-        matches!(self.call_extended(group, call).await?, ExtendedAnswer::Whether { is_done: true }).then_some(())
+    async fn confirm(&self, group: Group, call: AdminCall) -> Option<()> {
+        matches!(self.succeeded(group, call).await?, AdminAnswer::Whether { is_done: true }).then_some(())
     }
 
     /// Makes the calls of `farshore quota set`, unless the newest history has exact quotas or is about to.
@@ -235,13 +235,13 @@ impl World {
         }
         let groups = ZONES.map(|zone| Group { cluster: rank.epoch.cluster, zone });
         for group in groups {
-            self.confirm(group, ExtendedCall::Announced { directory }).await?;
+            self.confirm(group, AdminCall::Announced { directory }).await?;
         }
         for group in groups {
             matches!(self.call(group, AdminCall::Quotas).await?, AdminAnswer::Quotas(list) if !list.is_counting).then_some(())?;
         }
         for group in groups.repeat(2) {
-            self.confirm(group, ExtendedCall::Tally).await?;
+            self.confirm(group, AdminCall::Tally).await?;
         }
         let index = Some(self.truth().winner(ZoneId::FIRST)).filter(|end| end.facts().rank == rank)?.index;
         self.say(format!("the quotas are exact at {}/{index}", rank.epoch));

@@ -2,7 +2,7 @@
 
 use super::programs::{Program, Run};
 use super::script::Step;
-use super::world::{CALL_PATIENCE, World, ZONES};
+use super::world::{World, ZONES};
 use super::{checks, until, within};
 use crate::net::Group;
 use crate::nodes::{self, Loss};
@@ -12,12 +12,10 @@ use crate::resting;
 use crate::world::look;
 use farshore_types::zone::ZoneId;
 use farshore_types::{ClusterId, Freeze, Grant, Locked, Rank, Role, Token, TokenId};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::handover::{At, Failover, HandoverCall};
 use farshore_wire::recovery::GENERATION_EPOCHS;
 use farshore_wire::token;
-use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use std::sync::Arc;
 
 /// The most calls for a handover that may be refused.
@@ -161,10 +159,9 @@ impl World {
     }
 
     async fn add_zones(&self, count: u16) -> Result<(), String> {
-        let life = self.leader(self.primary()).ok_or("zone 0 has no leader")?;
-        match SimRuntime::timeout(CALL_PATIENCE, life.node.admin_extended(ExtendedCall::ZonesAdd { count })).await {
-            Ok(answer) => answer.map(drop).map_err(|answer| format!("{answer:?}")),
-            Err(_) => Err("zone 0 does not answer".to_owned()),
+        match self.call(self.primary(), AdminCall::ZonesAdd { count }).await {
+            Some(AdminAnswer::Zone(_)) => Ok(()),
+            other => Err(format!("zone 0 answers {other:?}")),
         }
     }
 

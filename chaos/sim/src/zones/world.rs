@@ -9,7 +9,7 @@ use crate::net::{Group, Life};
 use crate::regions::CLUSTERS;
 use farshore_types::zone::ZoneId;
 use farshore_types::{AnyOp, ClusterId, Ino, Locked, LogIndex, Rank, Sequence, SessionId};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::handover::{At, HandoverCall, Standing};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
@@ -184,10 +184,12 @@ impl World {
         SimRuntime::timeout(CALL_PATIENCE, life.node.admin(call)).await.ok().filter(|_| !life.is_dead())
     }
 
-    /// The same for an extended call; `None` also if it fails.
-    pub async fn call_extended(&self, group: Group, call: ExtendedCall) -> Option<ExtendedAnswer> {
-        let life = self.leader(group)?;
-        SimRuntime::timeout(CALL_PATIENCE, life.node.admin_extended(call)).await.ok()?.ok().filter(|_| !life.is_dead())
+    /// The same, and `None` also if the call fails.
+    pub async fn succeeded(&self, group: Group, call: AdminCall) -> Option<AdminAnswer> {
+        let has_failed = |it: &AdminAnswer| {
+            matches!(it, AdminAnswer::NotLeader { .. } | AdminAnswer::NotYet { .. } | AdminAnswer::Failed { .. })
+        };
+        self.call(group, call).await.filter(|answer| !has_failed(answer))
     }
 
     pub async fn hand_over(&self, group: Group, step: HandoverCall) -> Option<AdminAnswer> {

@@ -10,7 +10,7 @@ use farshore_types::name::text;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::{ZoneId, split_top};
 use farshore_types::{BlockKey, LogIndex, Presence};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::inventory::{FileBlocks, FilePage, WalkCursor};
 use farshore_wire::zone::Crossing;
@@ -48,8 +48,6 @@ pub struct Walk<'a> {
     source: &'a RegionSpec,
     /// Where it begins. There is at least one.
     pub subtrees: Vec<Subtree>,
-    /// Whether it may use the call of operators, which nodes of every release know.
-    is_operator: bool,
     /// Regions that have failed to answer. [`Walk::presences`] does not ask them again.
     silent: RefCell<BTreeSet<String>>,
     /// See [`farshore_wire::view::LagView::is_encoded`].
@@ -57,18 +55,11 @@ pub struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// Reads the deployment's only volume from the cluster of `source`. `asked` is an observer that a cluster has answered.
-    pub async fn at(world: &Deployment, asked: &Observer, source: &'a RegionSpec, path: &[u8]) -> Result<Walk<'a>, Error> {
+    /// Reads the deployment's only volume from the cluster of `source`.
+    pub async fn at(world: &Deployment, source: &'a RegionSpec, path: &[u8]) -> Result<Walk<'a>, Error> {
         let (zones, subtrees) = world.first_subtrees(&source.name, path).await?;
         let observers = zones.iter().map(|zone| zone.observer(None)).collect::<Result<_, _>>()?;
-        Ok(Walk {
-            observers,
-            source,
-            subtrees,
-            is_operator: !asked.sees_only_watermarks(),
-            silent: RefCell::default(),
-            is_encoded: false,
-        })
+        Ok(Walk { observers, source, subtrees, silent: RefCell::default(), is_encoded: false })
     }
 
     pub fn zones(&self) -> impl ExactSizeIterator<Item = ZoneId> + use<> {
@@ -83,19 +74,13 @@ impl<'a> Walk<'a> {
         if view.stale {
             note(&format!("the primary is not heard: these are the files that {} knows", source.name));
         }
-        Ok(Walk { silent: silent.into(), is_encoded: view.is_encoded, ..Walk::at(world, observer, source, path).await? })
+        Ok(Walk { silent: silent.into(), is_encoded: view.is_encoded, ..Walk::at(world, source, path).await? })
     }
 
-    /// A zone may run on other nodes of the region than zone 0.
     async fn ask(&self, zone: ZoneId, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let observer = &self.observers[usize::from(zone.0)];
-        observer.ask(observer.topology().region(&region.name).unwrap_or(region), call).await
-    }
-
-    async fn ask_source(&self, zone: ZoneId, call: &ExtendedCall) -> Result<ExtendedAnswer, AdminError> {
         let added = || AdminError::Failed { address: String::new(), message: format!("zone {zone} is new; repeat the command") };
         let observer = self.observers.get(usize::from(zone.0)).ok_or_else(added)?;
-        observer.ask_extended_in(zone, observer.topology().region(&self.source.name).unwrap_or(self.source), call).await
+        observer.ask(region, call).await
     }
 
     /// Each page names the junctions that it has met, so the walk misses no file while directories change their zones (law 44).
@@ -126,29 +111,24 @@ impl<'a> Walk<'a> {
 
     /// Reads a page of a tree, and corrects the tree's place if it has moved.
     async fn read(&self, tree: &mut Subtree, after: Option<WalkCursor>) -> Result<(FilePage, Vec<Crossing>), AdminError> {
-        // Nodes of an earlier release know only this call.
-        if self.observers.len() == 1 && self.is_operator {
-            return match self.ask(tree.zone, self.source, &AdminCall::Files { path: tree.within.clone(), after }).await? {
-                AdminAnswer::Files(page) => Ok((page, vec![])),
-                other => Err(unexpected(&self.source.name, &other)),
-            };
-        }
         let mut searches = 0..SEARCHES_MAX;
         loop {
             let is_in_part = split_top(tree.zone, &tree.within).is_some();
-            (tree.zone, tree.within) =
-                match self.ask_source(tree.zone, &ExtendedCall::Walk { path: tree.within.clone(), after: after.clone() }).await {
-                    Ok(ExtendedAnswer::Walked { page: Some(page), crossings }) => return Ok((page, crossings)),
-                    Ok(ExtendedAnswer::Walked { crossings, .. }) if !crossings.is_empty() => {
-                        (crossings[0].zone, crossings[0].within.clone())
-                    }
-                    Ok(other) => return Err(unexpected(&self.source.name, &other)),
-                    Err(error) if error.is_missing_path() && is_in_part && searches.next().is_some() => {
-                        tokio::time::sleep(SEARCH_AGAIN).await;
-                        (ZoneId::FIRST, tree.path.clone())
-                    }
-                    Err(error) => return Err(error),
-                };
+            (tree.zone, tree.within) = match self
+                .ask(tree.zone, self.source, &AdminCall::Walk { path: tree.within.clone(), after: after.clone() })
+                .await
+            {
+                Ok(AdminAnswer::Walked { page: Some(page), crossings }) => return Ok((page, crossings)),
+                Ok(AdminAnswer::Walked { crossings, .. }) if !crossings.is_empty() => {
+                    (crossings[0].zone, crossings[0].within.clone())
+                }
+                Ok(other) => return Err(unexpected(&other)),
+                Err(error) if error.is_missing_path() && is_in_part && searches.next().is_some() => {
+                    tokio::time::sleep(SEARCH_AGAIN).await;
+                    (ZoneId::FIRST, tree.path.clone())
+                }
+                Err(error) => return Err(error),
+            };
         }
     }
 
@@ -158,7 +138,7 @@ impl<'a> Walk<'a> {
         let (count, call) = (blocks.len(), AdminCall::Presence { region: region.name.clone(), index: page.index, blocks });
         match self.ask(page.zone, if region.nodes.is_empty() { self.source } else { region }, &call).await? {
             AdminAnswer::Presence { blocks } if blocks.len() == count => Ok(blocks),
-            other => Err(unexpected(&region.name, &other)),
+            other => Err(unexpected(&other)),
         }
     }
 

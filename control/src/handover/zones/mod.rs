@@ -41,10 +41,10 @@ impl Clusters {
         Ok(zones.into_iter().map(|zone| self.in_zone(zone)).collect())
     }
 
-    /// As [`Clusters::ask`]. Zone 0 answers for all zones together.
+    /// Makes one call to a region's leader. Zone 0 answers for all zones together.
     #[boxed]
     pub(super) async fn ask_zones(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let own = self.ask(region, call).await?;
+        let own = self.caller.ask(region, call).await?;
         let further = if self.deployment.zone().is_first() { self.observer.further_zones(region).await? } else { vec![] };
         self.observer.add_zones(region, call, own, &further).await
     }
@@ -106,7 +106,7 @@ impl Clusters {
         let obstacle =
             join_all(self.observer.further_zones(primary).await?.into_iter().map(check)).await.into_iter().flatten().next();
         // Only a refusal by zone 0 is final. Another zone may not have started this epoch yet.
-        self.ask(primary, &call(dry_run || obstacle.is_some())).await?;
+        self.caller.ask(primary, &call(dry_run || obstacle.is_some())).await?;
         obstacle.map_or(Ok(()), |why| Err(not_yet(why.to_string())))
     }
 }

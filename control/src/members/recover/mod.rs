@@ -10,7 +10,6 @@ pub use plan::Ahead;
 pub use undone::Undone;
 
 use crate::deployment::hosts;
-use crate::deployment::running::ask_for;
 use crate::observe::member_addresses;
 use crate::progress::Unit;
 use crate::supervisor::Process;
@@ -19,8 +18,8 @@ use claims::Claims;
 use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, RegionSpec};
 use farshore_types::{LogIndex, rfc3339};
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminClient, unexpected};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminClient;
 use farshore_wire::handover::{HandoverCall, Standing};
 use farshore_wire::recovery::{Survivor, first_epoch};
 use futures::future::{join_all, try_join_all};
@@ -149,7 +148,11 @@ async fn groups_to_recover(deployment: &Deployment, node: NodeInRegion<'_>) -> R
         }
         if !zone.is_first() {
             // A node that has just started opens its further zones in the background.
-            ask_for(&deployment.context, OPENS_WITHIN, || nodes.quick.health(&address)).await?;
+            deployment
+                .context
+                .wait_for_answer("a cluster to answer", OPENS_WITHIN)
+                .retry(|| nodes.quick.health(&address))
+                .await?;
         }
         match nodes.survivor(&address).await {
             Ok(survivor) => groups.push((nodes, survivor)),
@@ -234,8 +237,7 @@ impl Nodes {
         let fix = "name a node that has its directory, and start it on its host; `farshore status` shows the nodes";
         self.quick.health(address).await.map_err(|error| Error::failed(error.to_string(), fix))?;
         match self.patient.call(address, &AdminCall::Survivor).await {
-            Ok(AdminAnswer::Survivor(survivor)) => Ok(*survivor),
-            Ok(other) => Err(unexpected(address, &other).into()),
+            Ok(answer) => Ok(answer.try_into()?),
             Err(error) => Err(Error::failed(error.to_string(), "the node must have its directory, and run this version")),
         }
     }
@@ -244,10 +246,7 @@ impl Nodes {
     async fn standing(&self, region: &RegionSpec) -> Option<Standing> {
         let (call, addresses) = (AdminCall::Handover { step: HandoverCall::Standing { heard: None } }, member_addresses(region));
         let answers = join_all(addresses.iter().map(|address| self.quick.call(address, &call))).await;
-        let standings = answers.into_iter().filter_map(|answer| match answer {
-            Ok(AdminAnswer::Standing(standing)) => Some(*standing),
-            _ => None,
-        });
+        let standings = answers.into_iter().flatten().flat_map(Standing::try_from);
         standings.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied))
     }
 

@@ -17,8 +17,8 @@ use farshore_types::Locked;
 use farshore_types::name::text;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::health::{Outage, OutageKind};
 use farshore_wire::view::{LagView, ReplicationView};
 use futures::future::{BoxFuture, join, join_all};
@@ -35,8 +35,8 @@ const EXPLAINED_MAX: usize = 3;
 pub(crate) struct ClusterZones<'a>(&'a Observer, &'a RegionSpec);
 
 impl AskZone for ClusterZones<'_> {
-    fn ask_zone(&self, zone: ZoneId, call: ExtendedCall) -> BoxFuture<'_, Result<ExtendedAnswer, Error>> {
-        Box::pin(async move { Ok(self.0.ask_extended_in(zone, self.1, &call).await.map_err(|error| named(zone, error))?) })
+    fn ask_zone(&self, zone: ZoneId, call: AdminCall) -> BoxFuture<'_, Result<AdminAnswer, Error>> {
+        Box::pin(async move { Ok(self.0.ask_in(zone, self.1, &call).await.map_err(|error| named(zone, error))?) })
     }
 }
 
@@ -75,18 +75,13 @@ impl Observer {
     /// The zones that a cluster has besides zone 0. The observer of a further zone covers no others.
     #[boxed]
     pub(crate) async fn further_zones(&self, cluster: &RegionSpec) -> Result<Vec<ZoneId>, AdminError> {
-        if !self.zone.is_first() || self.single_at.locked().get(&cluster.name).is_some_and(|at| at.elapsed() < SINGLE_FOR) {
+        if !self.caller.zone().is_first()
+            || self.single_at.locked().get(&cluster.name).is_some_and(|at| at.elapsed() < SINGLE_FOR)
+        {
             return Ok(vec![]);
         }
-        let count = match self.ask_extended_in(ZoneId::FIRST, cluster, &ExtendedCall::Zone).await {
-            Ok(ExtendedAnswer::Zone(view)) => {
-                self.zone_addresses.locked().insert(cluster.name.clone(), view.nodes);
-                view.count
-            }
-            Ok(other) => return Err(unexpected(&cluster.name, &other)),
-            Err(error) => return Err(error),
-        };
-        if count.max(self.topology.zones(&self.volume)) == 1 {
+        let count = self.caller.zone_view(cluster).await?.count;
+        if count.max(self.topology().zones(self.volume())) == 1 {
             self.single_at.locked().insert(cluster.name.clone(), Instant::now());
         }
         Ok((1..count).map(ZoneId).collect())
@@ -94,20 +89,15 @@ impl Observer {
 
     /// Saves a short command the question for the zones, if this machine's record shows that the volume has one.
     pub(crate) fn knowing(self, part: &Deployment) -> Observer {
-        if self.topology.zones(&self.volume) == 1 && part.recorded_zones() == Some(1) {
-            self.single_at.locked().extend(self.topology.clusters().map(|cluster| (cluster.name.clone(), Instant::now())));
+        if self.topology().zones(self.volume()) == 1 && part.recorded_zones() == Some(1) {
+            self.single_at.locked().extend(self.topology().clusters().map(|cluster| (cluster.name.clone(), Instant::now())));
         }
         self
     }
 
     /// The observer's own zone, and the further ones.
     pub(crate) async fn zones(&self, cluster: &RegionSpec) -> Result<Vec<ZoneId>, AdminError> {
-        Ok([vec![self.zone], self.further_zones(cluster).await?].concat())
-    }
-
-    /// The nodes of a region that run a zone.
-    pub(crate) fn nodes_of<'a>(&'a self, zone: ZoneId, cluster: &'a RegionSpec) -> &'a RegionSpec {
-        self.topology.set_of_zone(cluster, zone).1
+        Ok([vec![self.caller.zone()], self.further_zones(cluster).await?].concat())
     }
 
     /// The zone in which a path ends in a cluster with so many zones, and the path within it.
@@ -128,13 +118,13 @@ impl Observer {
         self.add_zones(cluster, call, first?, &further?).await
     }
 
-    /// As [`Observer::ask_keeper`], for a read-only call to all zones together.
+    /// As [`crate::caller::Caller::ask_keeper`], for a read-only call to all zones together.
     pub async fn ask_keepers(
         &self,
         region: &RegionSpec,
         call: impl Fn(Option<String>) -> AdminCall,
     ) -> Result<AdminAnswer, AdminError> {
-        let (keeper, name) = self.keeper(region).await?;
+        let (keeper, name) = self.caller.keeper(region).await?;
         self.ask_zones(keeper, &call(name)).await
     }
 
@@ -156,7 +146,7 @@ impl Observer {
         for (&zone, answer) in further.iter().zip(answers) {
             let mut answer = answer.map_err(|error| named(zone, error))?;
             translate(&mut names, zone, &mut answer).await;
-            sum::add(&mut all, zone, answer).map_err(|other| unexpected(&cluster.name, &other))?;
+            sum::add(&mut all, zone, answer)?;
         }
         sum::finish(&mut all, call, &cluster.name, farshore_wire::wall_us());
         Ok(all)
@@ -165,15 +155,16 @@ impl Observer {
     /// Completes the answer of zone 0 about the lag, or explains which zones do not answer.
     #[boxed]
     pub(super) async fn add_lag(&self, cluster: &RegionSpec, first: LagView, further: &[ZoneId]) -> Result<LagView, Outage> {
-        let error = match self.add_zones(cluster, &AdminCall::Lag, AdminAnswer::Lag(first), further).await {
-            Ok(AdminAnswer::Lag(view)) => return Ok(view),
-            Ok(other) => unexpected(&cluster.name, &other),
+        let added = self.add_zones(cluster, &AdminCall::Lag, AdminAnswer::Lag(first), further).await;
+        let error = match added.and_then(TryInto::try_into) {
+            Ok(view) => return Ok(view),
             Err(error) => error,
         };
         let error = &error;
         let explain = |zone: ZoneId| async move {
-            let (nodes, addresses) = (self.nodes_of(zone, cluster), &self.addresses_in(zone, cluster));
-            let health = self.client.for_zone(zone).health_of_all(addresses).await;
+            let caller = self.caller.for_zone(zone);
+            let (nodes, addresses) = (caller.nodes(cluster), &caller.addresses(cluster));
+            let health = caller.client().health_of_all(addresses).await;
             let has_leader = health.iter().flatten().any(|node| node.is_leader && node.ready);
             (!has_leader).then(|| format!("{IN_ZONE}{zone}: {}", outage::explain(nodes, addresses, &health, error).cause))
         };
@@ -192,12 +183,12 @@ impl Observer {
     #[boxed]
     pub(super) async fn probe_zones(&self, cluster: &RegionSpec, probe: &mut RegionProbe, further: Option<Vec<ZoneId>>) {
         // While zone 0 is silent, the nodes of further sets may still answer.
-        let declared = (1..self.topology.zones(&self.volume)).map(ZoneId);
+        let declared = (1..self.topology().zones(self.volume())).map(ZoneId);
         let further =
-            further.unwrap_or_else(|| declared.filter(|zone| self.topology.set_of_zone(cluster, *zone).0.is_some()).collect());
+            further.unwrap_or_else(|| declared.filter(|zone| self.topology().set_of_zone(cluster, *zone).0.is_some()).collect());
         let probes = join_all(further.iter().map(|zone| self.probe_in(*zone, cluster))).await;
         for (zone, own) in further.into_iter().zip(probes) {
-            sum::add_probe(probe, zone, self.nodes_of(zone, cluster), own);
+            sum::add_probe(probe, zone, self.caller.for_zone(zone).nodes(cluster), own);
         }
     }
 
@@ -205,12 +196,11 @@ impl Observer {
     /// volume says that while blocks are owed.
     #[boxed]
     pub async fn has_copied(&self, region: &RegionSpec, goals: &mut Vec<u64>) -> Result<bool, AdminError> {
-        let (primary, mut lines) = (self.primary().await?, vec![]);
+        let (primary, mut lines) = (self.caller.primary().await?, vec![]);
         for zone in self.zones(primary).await? {
-            match self.ask_in(zone, primary, &AdminCall::Lag).await.map_err(|error| named(zone, error))? {
-                AdminAnswer::Lag(view) => lines.push(view.regions.into_iter().find(|line| line.region == region.name)),
-                other => return Err(unexpected(&primary.name, &other)),
-            }
+            let view: LagView =
+                self.ask_in(zone, primary, &AdminCall::Lag).await.map_err(|error| named(zone, error))?.try_into()?;
+            lines.push(view.regions.into_iter().find(|line| line.region == region.name));
         }
         let marks = lines.into_iter().map(|line| line.and_then(|line| line.committed.zip(line.recoverable)));
         let Some(marks) = marks.collect::<Option<Vec<_>>>() else { return Ok(false) };

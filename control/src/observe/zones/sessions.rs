@@ -4,8 +4,8 @@ use super::{named, sum, translate};
 use crate::observe::Observer;
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::view::SessionView;
 use futures::future::{join, join_all};
 
@@ -22,9 +22,9 @@ pub struct KnownSessions {
 impl Observer {
     /// As [`Observer::sessions`], but a silent further zone does not hide the answers of the others.
     pub async fn known_sessions(&self) -> Vec<(&RegionSpec, KnownSessions)> {
-        let answers = join_all(self.topology.clusters().map(|cluster| self.known_sessions_of(cluster))).await;
+        let answers = join_all(self.topology().clusters().map(|cluster| self.known_sessions_of(cluster))).await;
         let known = answers.into_iter().map(|it| it.unwrap_or_else(|error| KnownSessions { sessions: None, error: Some(error) }));
-        self.topology.clusters().zip(known).collect()
+        self.topology().clusters().zip(known).collect()
     }
 
     #[boxed]
@@ -45,15 +45,12 @@ impl Observer {
         }
         // Zone 0 can have a placed directory too. With one zone, any name of the root may look like that of a top.
         if !heard.is_empty() || error.is_some() {
-            translate(&mut names, self.zone, &mut all).await;
+            translate(&mut names, self.caller.zone(), &mut all).await;
         }
         for (zone, mut answer) in heard {
             translate(&mut names, zone, &mut answer).await;
-            sum::add(&mut all, zone, answer).map_err(|other| unexpected(&cluster.name, &other))?;
+            sum::add(&mut all, zone, answer)?;
         }
-        match all {
-            AdminAnswer::Sessions { sessions } => Ok(KnownSessions { sessions: Some(sessions), error }),
-            other => Err(unexpected(&cluster.name, &other)),
-        }
+        Ok(KnownSessions { sessions: Some(all.try_into()?), error })
     }
 }

@@ -9,6 +9,7 @@ use farshore_types::Role;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::journal::{JOURNALS_SHOWN, JournalView};
 use farshore_wire::parts::Parts;
 use farshore_wire::roles::RegionRole;
@@ -18,8 +19,7 @@ use farshore_wire::view::{
 };
 use std::collections::BTreeMap;
 
-/// Returns the answer if it cannot be added.
-pub(super) fn add(all: &mut AdminAnswer, zone: ZoneId, answer: AdminAnswer) -> Result<(), Box<AdminAnswer>> {
+pub(super) fn add(all: &mut AdminAnswer, zone: ZoneId, answer: AdminAnswer) -> Result<(), AdminError> {
     match (all, answer) {
         (AdminAnswer::Lag(all), AdminAnswer::Lag(view)) => add_lag(all, zone, view),
         (AdminAnswer::Replication(all), AdminAnswer::Replication(view)) => add_replication(all, view),
@@ -29,7 +29,7 @@ pub(super) fn add(all: &mut AdminAnswer, zone: ZoneId, answer: AdminAnswer) -> R
             all.extend(blocks);
             *has_more |= more;
         }
-        (_, other) => return Err(other.into()),
+        (_, other) => return Err(unexpected(&other)),
     }
     Ok(())
 }

@@ -8,8 +8,8 @@ use crate::zones::trees::{Subtree, subtrees_with};
 use farshore_macros::boxed;
 use farshore_types::name::names_of;
 use farshore_types::topology::RegionSpec;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminError;
 use farshore_wire::inventory::TreeView;
 use futures::future::join_all;
 
@@ -55,10 +55,7 @@ impl Observer {
     }
 
     async fn listing(&self, cluster: &RegionSpec, tree: &Subtree) -> Result<TreeView, AdminError> {
-        match self.ask_in(tree.zone, cluster, &AdminCall::Tree { path: tree.within.clone() }).await {
-            Ok(AdminAnswer::Tree(view)) => Ok(view),
-            Ok(other) => Err(unexpected(&cluster.name, &other)),
-            Err(error) => Err(named(tree.zone, with_path(error, &tree.within, &tree.path))),
-        }
+        let answer = self.ask_in(tree.zone, cluster, &AdminCall::Tree { path: tree.within.clone() }).await;
+        answer.map_err(|error| named(tree.zone, with_path(error, &tree.within, &tree.path)))?.try_into()
     }
 }

@@ -262,7 +262,6 @@ pub fn admin() -> Vec<(&'static str, String)> {
         ("replication_resume", AdminCall::ReplicationResume { region: None }),
         ("full_sync_start", AdminCall::FullSyncStart { dry_run: true, region: None }),
         ("full_sync_status", AdminCall::FullSyncStatus { region: None }),
-        ("locate", AdminCall::Locate { slice: 3 }),
         ("step_down", AdminCall::StepDown),
         ("identity", AdminCall::Identity { region: "us".into() }),
         ("volume", AdminCall::Volume),

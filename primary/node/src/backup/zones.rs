@@ -3,13 +3,11 @@
 use super::upload::Failure;
 use farshore_backup::{ZoneMark, zone_root};
 use farshore_control::Deployment;
-use farshore_control::internal::deployment::running::call_primary;
 use farshore_meta::Header;
 use farshore_objects::Bucket;
 use farshore_primary::Node;
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::unexpected;
+use farshore_wire::admin::AdminCall;
 
 /// The content of a mark's object (law 26).
 const FORMAT: &str = "format-1";
@@ -25,10 +23,7 @@ pub async fn applied_topology(deployment: &Deployment, node: &Node) -> Result<Op
         return Ok(node.state.read(farshore_meta::applied_topology)?);
     }
     let first = deployment.for_zone(ZoneId::FIRST).map_err(|error| error.what)?;
-    match call_primary(&first, &AdminCall::Topology).await.map_err(|error| error.what)? {
-        AdminAnswer::Topology { text } => Ok(text),
-        other => Err(unexpected("zone 0", &other).into()),
-    }
+    Ok(first.call_primary(&AdminCall::Topology).await.map_err(|error| error.what)?.try_into()?)
 }
 
 /// Writes each mark of one history into one bucket once.

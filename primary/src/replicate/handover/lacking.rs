@@ -12,7 +12,7 @@ use farshore_types::{
     BlockKey, ExtentView, Ino, LogIndex, Presence, Query, QueryReply, Reason, SliceId, Span, blocks_of, file_offset,
     visible_spans,
 };
-use farshore_wire::admin::ExtendedAnswer;
+use farshore_wire::admin::AdminAnswer;
 use farshore_wire::handover::{LackingBlock, LackingCursor};
 use std::ops::Range;
 
@@ -112,12 +112,12 @@ pub(crate) async fn again(
     blocks: &[BlockKey],
     found: &[BlockKey],
     after: Option<Use>,
-) -> Result<ExtendedAnswer, ProposeError> {
+) -> Result<AdminAnswer, ProposeError> {
     let search = Search { after, with_bytes: true, ..Search::new(blocks.iter().copied(), OWNERS_PAGE) };
     let owners = admin.shared_log.find_owners(&search).await?;
     let (next, mut evidence) = (search.next(&owners), Evidence { found: found.iter().copied().collect(), ..Evidence::default() });
     let blocks = admin.state.read(|kv| describe(kv, owners, &mut evidence))?;
-    Ok(ExtendedAnswer::Lacking { blocks, unproven: evidence.unproven.into_iter().take(UNPROVEN_MAX).collect(), next })
+    Ok(AdminAnswer::Lacking { blocks, unproven: evidence.unproven.into_iter().take(UNPROVEN_MAX).collect(), next })
 }
 
 fn describe(kv: &dyn KvRead, owners: Owners, evidence: &mut Evidence) -> Result<Vec<LackingBlock>, StorageError> {
@@ -206,7 +206,7 @@ mod tests {
         let mut after = None;
         for length in [512, 512, 177] {
             let answer = again(&node.admin, &undescribed, &[], after).await.unwrap();
-            let ExtendedAnswer::Lacking { blocks: page, next, .. } = answer else { panic!("{answer:?}") };
+            let AdminAnswer::Lacking { blocks: page, next, .. } = answer else { panic!("{answer:?}") };
             assert_eq!(page.len(), length);
             blocks.extend(page);
             after = next;

@@ -7,7 +7,7 @@ use farshore_types::name::text;
 use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::snapshot::SnapshotChange;
 use farshore_types::{ClusterId, RegionChange, RegionId, VolumeRecord, counted};
-use farshore_wire::admin::{AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::audit::AuditEvent;
 use farshore_wire::handover::HandoverCall;
 use farshore_wire::size::bytes;
@@ -16,7 +16,7 @@ use farshore_wire::size::bytes;
 #[derive(Default)]
 struct Names {
     volume: Option<VolumeRecord>,
-    /// The path of a quota's directory.
+    /// The path of the directory that gets a quota, or moves.
     directory: Option<String>,
     /// The name and the directory of a snapshot that is deleted.
     snapshot: Option<String>,
@@ -67,6 +67,7 @@ pub fn of_call_in(state: &State, call: &AdminCall) -> Option<AuditEvent> {
                     QuotaChange::Set { target: QuotaTarget::Directory(ino), .. }
                     | QuotaChange::Delete { target: QuotaTarget::Directory(ino) },
             } => path_of(kv, *ino)?,
+            AdminCall::Move { directory, .. } => path_of(kv, *directory)?.or_else(|| Some(format!("inode {directory}").into())),
             _ => None,
         };
         let snapshot = match call {
@@ -85,27 +86,14 @@ pub fn of_call_in(state: &State, call: &AdminCall) -> Option<AuditEvent> {
     describe(call, names.unwrap_or_default())
 }
 
-/// For an extended call that has succeeded; `None` if it has changed nothing, and is no dump.
-pub fn of_extended_call(state: &State, call: &ExtendedCall, answer: &ExtendedAnswer) -> Option<AuditEvent> {
-    let mut path = None;
-    let (action, detail) = match (call, answer) {
-        (_, ExtendedAnswer::Evicted { count: count @ 1.., .. }) => ("trash empty", counted(*count, "entry")),
-        (ExtendedCall::Packing { set: Some(on) }, _) => ("config", format!("packing {}", if *on { "on" } else { "off" })),
-        (ExtendedCall::Move { directory, to, .. }, _) => {
-            let found = state.read(|kv| path_of(kv, *directory)).ok().flatten();
-            path = Some(found.map_or_else(|| format!("inode {directory}"), |path| text(&path[..path.len().min(PATH_BYTES_MAX)])));
-            ("zone move", format!("to zone {to}"))
-        }
-        (ExtendedCall::MoveCancel { number }, _) => ("zone move", format!("cancel move {number}")),
-        (ExtendedCall::Balancing { on }, _) => ("zone balance", if *on { "on" } else { "off" }.to_owned()),
-        (ExtendedCall::Balance { dry_run: false, .. }, ExtendedAnswer::Plan { moves: Some(moves) }) => {
-            ("zone balance", counted(moves.len(), "move"))
-        }
-        (ExtendedCall::ZonesAdd { count }, _) => ("zone add", counted(u64::from(*count), "zone")),
-        (ExtendedCall::DumpAt { offset: 0, .. }, _) => ("dump", String::new()),
-        _ => return None,
-    };
-    Some(AuditEvent { action: action.to_owned(), path, detail, ..AuditEvent::default() })
+/// Completes the event of a call that has succeeded. `None` if it was one of several that a command makes, and has changed nothing.
+pub fn completed(event: AuditEvent, answer: &AdminAnswer) -> Option<AuditEvent> {
+    match answer {
+        AdminAnswer::Evicted { count: 0, .. } | AdminAnswer::Plan { moves: None } => None,
+        AdminAnswer::Evicted { count, .. } => Some(AuditEvent { detail: counted(*count, "entry"), ..event }),
+        AdminAnswer::Plan { moves: Some(moves) } => Some(AuditEvent { detail: counted(moves.len(), "move"), ..event }),
+        _ => Some(event),
+    }
 }
 
 fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {
@@ -117,7 +105,7 @@ fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {
         A::Recover { generation } => ("node recover", format!("generation {generation}")),
         A::Format { .. } | A::FormatEncrypted { .. } => ("format", String::new()),
         A::LoadBegin { plan } => ("load", format!("{} records", plan.records)),
-        A::Dump { offset: 0, .. } => ("dump", String::new()),
+        A::Dump { offset: 0, .. } | A::DumpAt { offset: 0, .. } => ("dump", String::new()),
         A::Follow { .. } => ("follow", String::new()),
         A::RosterAdd { cluster } => ("mirror add", names.cluster(ClusterId(*cluster))),
         A::Retire { cluster } => ("mirror remove", names.cluster(ClusterId(*cluster))),
@@ -154,7 +142,13 @@ fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {
         A::Compression { compression } => ("compression", compression.name().to_owned()),
         A::KeyringSet { keyring } => ("key rotate", keyring.described()),
         A::Quota { change } => names.quota(change),
-        A::TrashEmpty => ("trash empty", String::new()),
+        A::TrashEmpty | A::TrashEvict { .. } => ("trash empty", String::new()),
+        A::Packing { set: Some(on) } => ("config", format!("packing {}", if *on { "on" } else { "off" })),
+        A::Move { to, .. } => ("zone move", format!("to zone {to}")),
+        A::MoveCancel { number } => ("zone move", format!("cancel move {number}")),
+        A::Balancing { on } => ("zone balance", if *on { "on" } else { "off" }.to_owned()),
+        A::Balance { dry_run: false, .. } => ("zone balance", String::new()),
+        A::ZonesAdd { count } => ("zone add", counted(u64::from(*count), "zone")),
         A::TopologyApplied { .. } => ("apply", String::new()),
         A::Upgrade { to } => ("upgrade", format!("to version {to}")),
         A::Handover { step: H::Freeze { freeze, dry_run: false, .. } } => {
@@ -184,7 +178,6 @@ fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {
         | A::Recount { .. }
         | A::Garbage { .. }
         | A::FullSyncStatus { .. }
-        | A::Locate { .. }
         | A::Identity { .. }
         | A::Volume
         | A::Clock
@@ -201,6 +194,34 @@ fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {
         | A::LoadState
         | A::LoadAdd { .. }
         | A::Dump { .. }
+        | A::RemovedLinks { .. }
+        | A::Unpurged { .. }
+        | A::Withheld
+        | A::Lacking { .. }
+        | A::LackingPage { .. }
+        | A::Packing { .. }
+        | A::Packs { .. }
+        | A::OwnGarbage { .. }
+        | A::Zone
+        | A::ZonesCheck
+        | A::Parts { .. }
+        | A::Paths { .. }
+        | A::Resolve { .. }
+        | A::PathsBeforeRemoval { .. }
+        | A::Walk { .. }
+        | A::Loans { .. }
+        | A::UnknownLoans { .. }
+        | A::DumpAt { .. }
+        | A::Announced { .. }
+        | A::Tally
+        | A::Moves
+        | A::Balance { .. }
+        | A::QuotaDirectories
+        | A::Owed { .. }
+        | A::AllPaths { .. }
+        | A::Watermarks
+        | A::Scrub { .. }
+        | A::ScrubBackup { .. }
         | A::Audit { .. } => return None,
     };
     Some(AuditEvent { action: action.to_owned(), path: names.directory, detail: super::short(&detail), ..AuditEvent::default() })

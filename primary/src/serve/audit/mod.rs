@@ -21,7 +21,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-pub(crate) use calls::{of_call, of_call_in, of_extended_call};
+pub(crate) use calls::{completed, of_call, of_call_in};
 pub(crate) use reads::AnsweredRead;
 
 /// Most characters recorded of each text that a caller supplies.

@@ -10,7 +10,7 @@ use crate::serve::ingress::refused;
 use farshore_macros::boxed;
 use farshore_types::LogTime;
 use farshore_wire::accept::Caller;
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{KNOWS_ZONES, UNKNOWN_CALL};
 use farshore_wire::audit::{Actor, AuditEvent};
 use farshore_wire::check_header;
@@ -378,14 +378,7 @@ impl admin_server::Admin for NodeService {
                 let task = tokio::spawn(super::host::answer((self.routes.clone(), self.control.clone()), caller, call));
                 task.await.map_err(|error| Status::internal(error.to_string()))?
             }
-            Err(error) => {
-                let unknown = |_| Status::invalid_argument(format!("{UNKNOWN_CALL}: {error}"));
-                let call = serde_json::from_slice(&request.call).map_err(unknown)?;
-                match self.answer_extended(caller, request.header, call).await? {
-                    Ok(answer) => serde_json::to_vec(&answer),
-                    Err(failure) => serde_json::to_vec(&failure),
-                }
-            }
+            Err(error) => return Err(Status::invalid_argument(format!("{UNKNOWN_CALL}: {error}"))),
         };
         let answer = answer.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(v1::AdminReply { answer: answer.into() }))
@@ -406,54 +399,22 @@ impl NodeService {
         Ok((group, principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?))
     }
 
-    async fn answer_extended(
-        &self,
-        caller: Caller,
-        header: Option<v1::Header>,
-        call: ExtendedCall,
-    ) -> Result<Result<ExtendedAnswer, AdminAnswer>, Status> {
-        let (Group { node, host, .. }, principal) = self.authenticate(caller, header.as_ref())?;
-        let grant = access::permit(principal, &call).map_err(Status::permission_denied)?;
-        // Observers make these calls all the time.
-        if !matches!(call, ExtendedCall::Zone | ExtendedCall::Watermarks) {
-            host.wake();
-        }
-        // In a task of its own, so that a caller who hangs up does not prevent the record.
-        let task = tokio::spawn(async move {
-            let answer = node.admin.answer_extended(call.clone(), grant).await;
-            let event = answer.as_ref().ok().and_then(|answer| audit::of_extended_call(&node.state, &call, answer));
-            if let (Some(log), Some(event)) = (node.audit_log(), event) {
-                let actor = audit::actor(caller, &header.unwrap_or_default().token, None);
-                log.record(node.host.wall_us(), [(&actor, event)]);
-            }
-            answer
-        });
-        task.await.map_err(|error| Status::internal(error.to_string()))
-    }
-
     async fn answer_in_group(&self, caller: Caller, header: Option<v1::Header>, call: AdminCall) -> Result<AdminAnswer, Status> {
         let (Group { node, host, settings }, principal) = self.authenticate(caller, header.as_ref())?;
         let secret = header.unwrap_or_default().token;
-        if let AdminCall::Cache { step } = call {
-            return Ok(node.admin.answer_cache(step, principal.map_err(Status::permission_denied)?).await);
-        }
-        if let AdminCall::Presence { region, index, blocks } = &call {
-            let root = principal.map_err(Status::permission_denied)?.grant.root;
-            return Ok(node.admin.answer_presence((region, *index), blocks, root).await);
-        }
-        let denied = access::objection(principal, &call);
-        if denied.is_none() && (matches!(call, AdminCall::Handover { .. }) || audit::of_call(&call).is_some()) {
+        let permitted = access::permit(principal, &call);
+        if permitted.is_ok() && (crate::admin::needs_tasks(&call) || audit::of_call(&call).is_some()) {
             host.wake();
         }
-        let describe = |_| if denied.is_some() { audit::of_call(&call) } else { audit::of_call_in(&node.state, &call) };
-        let answer = match (node.audit_log().and_then(describe), denied) {
+        let describe = |_| if permitted.is_ok() { audit::of_call_in(&node.state, &call) } else { audit::of_call(&call) };
+        let answer = match (node.audit_log().and_then(describe), permitted) {
             // In a task of its own, so that a caller who hangs up does not prevent the record.
-            (Some(event), denied) => {
-                let task = answer_audited(node.clone(), denied.map_or(Ok(call), Err), audit::actor(caller, &secret, None), event);
+            (Some(event), permitted) => {
+                let task = answer_audited(node.clone(), call, permitted, audit::actor(caller, &secret, None), event);
                 tokio::spawn(task).await.map_err(|error| Status::internal(error.to_string()))?
             }
-            (None, Some(why)) => Err(why),
-            (None, None) => Ok(node.admin(call).await),
+            (None, Err(why)) => Err(why),
+            (None, Ok(principal)) => Ok(node.admin.answer(call, principal).await),
         };
         let mut answer = answer.map_err(Status::permission_denied)?;
         if let AdminAnswer::Health(health) = &mut answer {
@@ -466,22 +427,25 @@ impl NodeService {
 /// Answers a call, or passes on why it is denied, and records that.
 async fn answer_audited(
     node: Arc<Node>,
-    call: Result<AdminCall, String>,
+    call: AdminCall,
+    permitted: Result<Principal, String>,
     actor: Actor,
     event: AuditEvent,
 ) -> Result<AdminAnswer, String> {
-    let answer = match call {
-        Ok(call) => Ok(node.admin(call).await),
+    let answer = match permitted {
+        Ok(principal) => Ok(node.admin.answer(call, principal).await),
         Err(why) => Err(why),
     };
-    let error = match &answer {
+    let event = match &answer {
         // A follower has only redirected the caller, so nothing is recorded.
-        Ok(AdminAnswer::NotLeader { .. }) => return answer,
-        Err(message) | Ok(AdminAnswer::Failed { message } | AdminAnswer::NotYet { message }) => Some(message.clone()),
-        Ok(_) => None,
+        Ok(AdminAnswer::NotLeader { .. }) => None,
+        Err(message) | Ok(AdminAnswer::Failed { message } | AdminAnswer::NotYet { message }) => {
+            Some(AuditEvent { error: Some(message.clone()), ..event })
+        }
+        Ok(answer) => audit::completed(event, answer),
     };
-    if let Some(log) = node.audit_log() {
-        log.record(node.host.wall_us(), [(&actor, AuditEvent { error, ..event })]);
+    if let (Some(log), Some(event)) = (node.audit_log(), event) {
+        log.record(node.host.wall_us(), [(&actor, event)]);
     }
     answer
 }

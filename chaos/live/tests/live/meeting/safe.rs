@@ -8,7 +8,7 @@ use crate::import::Source;
 use crate::keeping::Beside;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, fuse, process, topology};
-use farshore_wire::admin::ExtendedCall;
+use farshore_wire::admin::AdminCall;
 use serde_json::json;
 use std::fs;
 
@@ -120,7 +120,7 @@ fn law_37_a_sync_waits_for_the_mirror_with_the_token_of_a_tenant_and_in_a_mount_
         let paused = sync(to);
         assert!(source.exists() && paused.stderr.contains("copying to eu-west is paused"), "{to}: {}", paused.stderr);
     }
-    let shown = format!("{:?}", world.call_extended(MIRROR, &ExtendedCall::Watermarks).unwrap());
+    let shown = format!("{:?}", world.call(MIRROR, AdminCall::Watermarks).unwrap());
     assert!(shown.contains("PauseView") && !shown.contains("private"), "{shown}");
 
     // At first no worker runs. Only the token for the whole volume may copy the blocks itself.

@@ -5,7 +5,7 @@ use farshore_client::internal::connecting::{TokenAccess, VolumeUrl};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, fuse, process, topology};
 use farshore_types::Presence;
-use farshore_wire::admin::{AdminAnswer, AdminCall, ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::AdminClient;
 use serde_json::Value;
 use std::fs;
@@ -47,8 +47,8 @@ fn law_41_what_wait_has_confirmed_survives_a_failover_at_the_data() {
 
 /// The token of the team names a top in another zone, and a block, as an operator sees them.
 fn assert_others_files_are_hidden(world: &World) {
-    let walk = |path: &[u8]| ExtendedCall::Walk { path: path.to_vec(), after: None };
-    let Ok(ExtendedAnswer::Walked { page: Some(page), crossings }) = world.call_extended(PRIMARY, &walk(b"/")) else { panic!() };
+    let walk = |path: &[u8]| AdminCall::Walk { path: path.to_vec(), after: None };
+    let Ok(AdminAnswer::Walked { page: Some(page), crossings }) = world.call(PRIMARY, walk(b"/")) else { panic!() };
     let top = crossings.iter().find(|it| it.names == [b"z2"]).unwrap();
     let presence = AdminCall::Presence { region: PRIMARY.into(), index: page.index, blocks: page.files[0].blocks.clone() };
     let (nodes, runtime) = ([world.address("use-a").unwrap()], tokio::runtime::Runtime::new().unwrap());
@@ -56,7 +56,7 @@ fn assert_others_files_are_hidden(world: &World) {
         let access = TokenAccess::read(&VolumeUrl::parse("demo").unwrap(), &world.scratch("").join(token)).unwrap();
         runtime.block_on(async {
             let client = AdminClient::new(access.identity, "demo", SOON);
-            let walked = client.for_zone(top.zone).call_leader_extended(&nodes, &walk(&top.within)).await;
+            let walked = client.for_zone(top.zone).call_leader(&nodes, &walk(&top.within)).await;
             assert_eq!(walked.map(drop).map_err(|error| error.is_missing_path()), if sees { Ok(()) } else { Err(true) });
             assert_eq!(client.call_leader(&nodes, &presence).await.unwrap().1, AdminAnswer::Presence { blocks: vec![state] });
         });

@@ -9,7 +9,7 @@ use farshore_live::{
 };
 use farshore_types::Ino;
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{ExtendedAnswer, ExtendedCall};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -239,12 +239,12 @@ fn commands_find_a_quota_whose_directory_keeps_moving() {
         let asking = Vec::from_iter(lines.map(|line| scope.spawn(|| world.operate(MIRROR, line).done().text())));
         for zone in [2, 1].into_iter().cycle().take_while(|_| !asking.iter().all(|it| it.is_finished())) {
             // The command would wait for the other region's nodes at each call.
-            let mut call = ExtendedCall::Move { directory, to: ZoneId(zone), pins: true };
-            while let ExtendedAnswer::Moves { moves, .. } =
-                wait_for("zone 0 to answer", SOON, || world.call_extended(PRIMARY, &call).ok())
+            let mut call = AdminCall::Move { directory, to: ZoneId(zone), pins: true };
+            while let AdminAnswer::Moves { moves, .. } =
+                wait_for("zone 0 to answer", SOON, || world.call(PRIMARY, call.clone()).ok())
                 && moves.iter().any(|it| it.end.is_none())
             {
-                call = ExtendedCall::Moves;
+                call = AdminCall::Moves;
             }
         }
         for said in asking.into_iter().map(|it| it.join().unwrap()) {

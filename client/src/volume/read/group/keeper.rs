@@ -2,8 +2,8 @@
 
 use crate::config::ClientConfig;
 use farshore_types::Locked;
-use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::cache_group::{CacheAnswer, CacheCall};
 use futures::FutureExt;
 use std::sync::Mutex;
@@ -47,8 +47,7 @@ impl Keeper {
                 futures::future::select_ok(searches).await?.0
             }
         };
-        let AdminAnswer::Cache { cache } = answer else { return Err(unexpected(&leader, &answer)) };
         *self.leader.locked() = Some(leader);
-        Ok(cache)
+        answer.try_into()
     }
 }
