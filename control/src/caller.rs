@@ -2,8 +2,10 @@
 //!
 //! Its calls make one attempt. [`Deployment::call_primary`] and [`crate::wait::Wait::retry`] repeat them, which every call allows.
 
-use crate::observe::zones::named;
-use crate::observe::{CALL_DEADLINE, Member, member_addresses};
+mod addresses;
+
+pub use addresses::{Member, addresses, all_addresses, member_addresses};
+
 use crate::{Context, Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::Locked;
@@ -18,6 +20,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+/// How long one node may take to answer. It may be far, on a line that is full of block copies.
+pub const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// How long the volume may be without a primary that answers; an election takes much less.
 const SILENT_MAX: Duration = Duration::from_secs(60);
 /// For so long after a search in all regions, the primary's own word is enough. So a command waits for a silent region once, and not
@@ -279,6 +283,16 @@ impl Caller {
 
     fn with_group<T>(&self, cluster: &RegionSpec, work: impl FnOnce(&mut Group) -> T) -> T {
         work(self.groups.locked().entry((cluster.name.clone(), self.zone)).or_default())
+    }
+}
+
+/// Adds the name of a further zone to its error.
+pub(crate) fn named(zone: ZoneId, error: AdminError) -> AdminError {
+    let (address, message) = (String::new(), format!("zone {zone}: {error}"));
+    match error {
+        _ if zone.is_first() || error.is_missing_path() => error,
+        _ if error.is_transient() => AdminError::NotYet { address, message },
+        _ => AdminError::Failed { address, message },
     }
 }
 

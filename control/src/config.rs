@@ -1,8 +1,8 @@
 //! Creates a volume, reads its settings, and sets the bucket to which the clients of a region write.
 
-use crate::deployment::bootstrap;
 use crate::deployment::running::Running;
 use crate::doctor::Preflight;
+use crate::setup::bootstrap;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::{BucketUrl, RegionChange, RegionRecord, RegionState, VolumeRecord};

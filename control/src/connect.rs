@@ -2,10 +2,10 @@
 //! and with which keys.
 
 use crate::bucket_name::url_of;
+use crate::caller::{CALL_DEADLINE, member_addresses};
 use crate::deployment::Deployment;
 use crate::deployment::record::Record;
 use crate::deployment::{Directory, secrets};
-use crate::observe::{CALL_DEADLINE, member_addresses};
 use crate::{Context, Error};
 pub use farshore_client::internal::connecting::hostname;
 use farshore_client::internal::connecting::{self, responsive_first, token_credentials};
@@ -453,7 +453,7 @@ mod tests {
         deployment.topology = closed.unwrap();
         drop(held);
         let error = primary(&deployment, deployment.volume(None).unwrap(), Duration::ZERO).await.unwrap_err();
-        let nodes = crate::observe::all_addresses(&deployment.topology).join(", ");
+        let nodes = crate::caller::all_addresses(&deployment.topology).join(", ");
         assert!(error.kind == crate::ErrorKind::Unavailable && error.what.contains(&nodes), "{error}");
         assert!(error.fix.contains("farshore up"), "{error}");
     }

@@ -1,6 +1,5 @@
 //! The error of every operation: a kind for programs, and a cause with its fix for people (law 30).
 
-use crate::deployment::tls::OPERATOR;
 use farshore_client::AccessError;
 use farshore_types::name::quoted;
 use farshore_types::topology::TopologyError;
@@ -8,6 +7,8 @@ use farshore_wire::admin_client::AdminError;
 use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 
+/// The name of the operator's token file in a deployment's directory.
+pub const OPERATOR: &str = "operator.token";
 /// The advice when no cluster answers.
 pub(crate) const IS_IT_UP: &str = "see `farshore status`; is the deployment up (`farshore up`), and is this its topology?";
 /// The advice when a further zone has no leader in a region.

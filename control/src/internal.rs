@@ -21,9 +21,8 @@ pub mod credentials {
 }
 
 pub mod deployment {
-    pub use crate::deployment::{
-        DEFAULT_TOPOLOGY, SCHEME, bootstrap, dir, hosts, record, rewritten, running, secrets, steps, tls,
-    };
+    pub use crate::deployment::{DEFAULT_TOPOLOGY, SCHEME, dir, record, rewritten, running, secrets, steps, storage, tls};
+    pub use crate::setup::{bootstrap, hosts};
 }
 
 pub mod drafts {
@@ -43,10 +42,10 @@ pub mod journals {
 }
 
 pub mod observe {
+    pub use crate::caller::{CALL_DEADLINE, all_addresses, member_addresses};
     pub use crate::observe::{
-        CALL_DEADLINE, HEARD_SECONDS_MAX, Observer, RegionProbe, RegionReplication, ReplicationStatus, VolumeSummary,
-        all_addresses, has_only_time, is_broken, leaderless_zones, member_addresses, merge_status, overall, region_verdicts,
-        unknown, why_not_serving,
+        HEARD_SECONDS_MAX, Observer, RegionProbe, RegionReplication, ReplicationStatus, VolumeSummary, has_only_time, is_broken,
+        leaderless_zones, merge_status, overall, region_verdicts, unknown, why_not_serving,
     };
 }
 
@@ -67,5 +66,6 @@ pub mod wait {
 }
 
 pub mod workers {
-    pub use crate::workers::{DECLARED, nobody_copies};
+    pub use crate::observe::nobody_copies;
+    pub use crate::workers::DECLARED;
 }

@@ -1,8 +1,8 @@
 //! Finds the RSA key of an encrypted volume on this machine, and rotates it.
 
-use crate::deployment::bootstrap::open_bucket;
+use crate::caller::CALL_DEADLINE;
+use crate::deployment::storage::open_bucket;
 use crate::handover::KEY_ROTATE;
-use crate::observe::CALL_DEADLINE;
 use crate::{Deployment, Error};
 use farshore_backup::keyring_object;
 use farshore_codec::{Codec, VolumeKey};

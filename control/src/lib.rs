@@ -47,6 +47,7 @@ pub mod progress;
 pub mod quotas;
 pub mod regions;
 pub mod replication;
+mod setup;
 mod silence;
 pub mod snapshots;
 #[cfg(test)]

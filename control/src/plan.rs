@@ -1,13 +1,14 @@
 //! Says what must change so that the running deployment is as declared, and what that takes. Changes nothing.
 
 use crate::apply::Difference;
-use crate::deployment::hosts;
+use crate::apply::ZonesChange;
 use crate::deployment::record::Record;
 use crate::deployment::running::Running;
+use crate::deployment::running::has_hosts;
 pub use crate::deployment::steps::Step;
 use crate::packing::PackingChange;
+use crate::setup::hosts;
 use crate::text::{bytes, seconds};
-use crate::zones::ZonesChange;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
@@ -211,7 +212,7 @@ async fn with_costs(difference: &Difference, rates: Rates) -> Result<Vec<Planned
 /// Why there is no deployment to compare the topology with; `None` if there is one.
 async fn absence(deployment: &mut Deployment) -> Result<Option<String>, Error> {
     let (is_known, dir) = (Record::load(&deployment.dir)?.is_some(), deployment.dir.root().display().to_string());
-    Ok(if !is_known && !hosts::has_hosts(deployment)? {
+    Ok(if !is_known && !has_hosts(deployment)? {
         Some(format!("no deployment lives in {dir}; `farshore up` makes it, and --dir names another directory"))
     } else if !is_known && deployment.token.is_none() && deployment.identity().is_err() {
         Some(format!("{dir} has no token with which to ask the nodes; name one with --token"))

@@ -2,11 +2,12 @@
 //! that the file remains the source of truth.
 
 use crate::apply::{Applied, ApplyOptions, Change};
+use crate::caller::addresses;
 use crate::deployment::edit::Edit;
 use crate::deployment::running::Running;
 use crate::deployment::steps::Step;
 use crate::doctor::Preflight;
-use crate::observe::{addresses, why_not_serving};
+use crate::observe::why_not_serving;
 use crate::plan::Preview;
 use crate::{Deployment, Error, silence};
 use farshore_macros::boxed;

@@ -1,7 +1,8 @@
 //! Steers the copies of blocks into the regions' buckets: pauses, limits, retries and write-offs.
 
+use crate::caller::named;
 use crate::observe::Observer;
-use crate::observe::zones::{named, with_path};
+use crate::observe::zones::with_path;
 use crate::text::bytes;
 use crate::zones::paths::ATTEMPTS_MAX;
 use crate::{Context, Deployment, Error};

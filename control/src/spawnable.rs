@@ -30,7 +30,7 @@ fn every_operation_can_be_spawned() {
         is_send((it.keys(None), it.rotate_key(None, &crate::keys::KeyFile::new("k"), false)));
         is_send(it.recover(&RecoverOptions::default()));
     };
-    let _ = |it: &Deployment, plan: &crate::zones::ZonesChange| {
+    let _ = |it: &Deployment, plan: &crate::apply::ZonesChange| {
         is_send((it.list_zones(None), it.plan_zones(None, None), it.add_zones(plan)));
     };
     let _ = |it: &Deployment, upgrade: &mut Upgrade| {

@@ -1,7 +1,7 @@
 //! Tokens, which say who may do what in a volume.
 
+use crate::caller::{CALL_DEADLINE, all_addresses};
 use crate::deployment::{secrets, tls};
-use crate::observe::{CALL_DEADLINE, all_addresses};
 use crate::zones::anchors::is_announced;
 use crate::zones::paths::{PathNames, is_unnamed};
 use crate::{Deployment, Error, io_error};

@@ -1,14 +1,13 @@
 //! The workers that a topology declares, so that blocks are copied also while nothing is mounted.
 
-use crate::deployment::hosts;
+use crate::deployment::running::has_hosts;
 use crate::doctor::Report;
 use crate::observe::RegionReplication;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
 use farshore_wire::doctor::Severity;
-use farshore_wire::parts::{Part, stopped};
-use farshore_wire::view::{LagView, RegionFigures, SessionView};
+use farshore_wire::view::{RegionFigures, SessionView};
 
 /// The word among a session's options that marks a declared worker.
 pub const DECLARED: &str = "declared";
@@ -16,11 +15,6 @@ const FIX: &str = "remove `worker = false` from the regions of the topology, and
 
 pub(crate) fn is_declared(session: &SessionView) -> bool {
     session.kind == "worker" && session.options.split(',').any(|option| option == DECLARED)
-}
-
-/// Whether a region lacks blocks, and no worker has copied anything to it for a while. Nothing then bounds what a failover loses (law 41).
-pub fn nobody_copies(view: &LagView) -> bool {
-    view.regions.iter().any(|line| line.blocks_behind > Some(0) && stopped(&line.stopped).any(|(part, _)| part == Part::Workers))
 }
 
 /// The figures of the regions to which no client copies the deployment's only volume.
@@ -70,14 +64,14 @@ impl Deployment {
 
     /// The regions whose declared workers have ended. On several hosts the units start them again.
     pub(crate) fn missing_workers(&self) -> Vec<String> {
-        let local = self.supervisor.as_ref().filter(|_| hosts::has_hosts(self).is_ok_and(|has_hosts| !has_hosts));
+        let local = self.supervisor.as_ref().filter(|_| has_hosts(self).is_ok_and(|has_hosts| !has_hosts));
         local.map(|supervisor| supervisor.missing_workers(self)).unwrap_or_default()
     }
 
     /// Starts and stops the workers of this machine as the topology declares them. On several hosts, those beside the nodes follow it.
     pub(crate) async fn run_declared_workers(&self) -> Result<(), Error> {
         match &self.supervisor {
-            Some(supervisor) if !hosts::has_hosts(self)? => supervisor.run_workers(self).await,
+            Some(supervisor) if !has_hosts(self)? => supervisor.run_workers(self).await,
             _ => Ok(()),
         }
     }

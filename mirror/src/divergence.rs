@@ -19,7 +19,7 @@ const ANSWER: Duration = Duration::from_secs(60);
 pub async fn are_both_intact(node: &Node, upstream: &dyn Upstream, address: &str, index: LogIndex) -> bool {
     // The time of this step grows with the volume.
     node.observations.heartbeats.rest(Part::Tailer);
-    if node.verify_state().await.is_err() {
+    if node.state.verify_now(&node.host).await.is_err() {
         tracing::error!(%index, "the digest differs from the primary's, and this node is the one that is wrong");
         return false;
     }

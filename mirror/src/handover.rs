@@ -3,7 +3,7 @@
 
 use crate::clusters::{Clusters, hears_primary, running};
 use crate::{comparison, witness};
-use farshore_primary::handover::losses::Recorder;
+use farshore_primary::handover::Recorder;
 use farshore_primary::handover::steps::{self, Promotion, Step, StepInputs};
 use farshore_primary::handover::{FailoverRequest, standing, unfinished_recovery};
 use farshore_primary::raft::types::Response;

@@ -33,24 +33,14 @@ mod zones;
 
 pub(crate) use leader::needs_tasks;
 
-use crate::consensus::heal::Healing;
-use crate::consensus::members::{MemberError, Members};
-use crate::consensus::peers::Peers;
+use crate::consensus::members::MemberError;
 use crate::consensus::raft::types::{Refusal, Response};
-use crate::consensus::raft::{Consensus, Member, ProposeError};
-use crate::consensus::shared_log::SharedLog;
-use crate::host::SharedHost;
+use crate::consensus::raft::{Member, ProposeError};
 use crate::machine::local;
-use crate::machine::state::{State, Stopped};
-use crate::node::NodeConfig;
-use crate::replicate::dispatch::{self, Dispatch};
-use crate::replicate::feed::Feed;
-use crate::replicate::ledgers::Ledgers;
-use crate::replicate::listing::FullSync;
-use crate::replicate::observe::{Figures, Observations};
+use crate::machine::state::Stopped;
+use crate::node::Node;
 use crate::serve::access::Principal;
 use crate::serve::audit;
-use crate::serve::ingress::ClientRegistry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
     BucketIdentity, ClusterId, Compression, Control, Locked, NodeId, PREVIOUS_VERSION, Query, QueryReply, SharedBody, StagedData,
@@ -65,6 +55,7 @@ use farshore_wire::view::{NodeView, StagedView, VolumeView};
 use futures::future::BoxFuture;
 use regions::region_named;
 use std::collections::VecDeque;
+use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock};
 
 /// Runs the checks of `farshore doctor` on this machine, outside the node: a node never talks to buckets.
@@ -121,37 +112,32 @@ impl From<MemberError> for Failure {
     }
 }
 
-/// Answers operators' calls.
-pub struct Admin {
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) consensus: Arc<dyn Consensus>,
-    pub(crate) state: State,
-    pub(crate) registry: Arc<ClientRegistry>,
-    pub(crate) shared_log: Arc<SharedLog>,
-    pub(crate) healing: Arc<Healing>,
-    pub(crate) members: Arc<Members>,
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) figures: Arc<Figures>,
-    pub(crate) feed: Arc<Feed>,
-    pub(crate) ledgers: Arc<Ledgers>,
-    pub(crate) dispatch: Arc<Dispatch>,
-    pub(crate) full_sync: Arc<FullSync>,
-    pub(crate) observations: Arc<Observations>,
-    pub(crate) host: SharedHost,
+/// Answers operators' calls at a node.
+pub(crate) struct Admin<'n>(pub &'n Node);
+
+impl Deref for Admin<'_> {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        self.0
+    }
+}
+
+/// What a node keeps for operators between their calls.
+#[derive(Default)]
+pub(crate) struct Operators {
     pub(crate) examiner: OnceLock<Examiner>,
     pub(crate) audit: OnceLock<audit::AuditLog>,
-    pub(crate) log: Arc<dyn crate::consensus::raft::log::RaftLog>,
     /// The last calls that changed something.
     pub(crate) calls: Mutex<VecDeque<CallView>>,
     /// Held while a call of `farshore node recover` is answered.
     pub(crate) recovering: tokio::sync::Mutex<()>,
     pub(crate) recounts: Arc<Mutex<recount::Recounts>>,
     pub(crate) dumps: Arc<Mutex<load::Dumps>>,
-    pub(crate) checkpoints: Arc<crate::consensus::raft::snapshot::Checkpoints>,
     pub(crate) cache_groups: crate::serve::cache_groups::CacheGroups,
 }
 
-impl Admin {
+impl Admin<'_> {
     /// Answers one call, which the caller is allowed to make.
     pub async fn answer(&self, call: AdminCall, caller: Principal) -> AdminAnswer {
         let event = audit::of_call_in(&self.state, &call);
@@ -167,7 +153,7 @@ impl Admin {
 
     fn remember(&self, AuditEvent { action, path, detail, .. }: AuditEvent) {
         let detail = Vec::from_iter(path.into_iter().chain([detail]).filter(|part| !part.is_empty())).join(": ");
-        let mut calls = self.calls.locked();
+        let mut calls = self.operators.calls.locked();
         if calls.len() == CALLS_MAX {
             calls.pop_front();
         }
@@ -183,12 +169,17 @@ impl Admin {
             }
             AdminCall::Clock => Ok(AdminAnswer::Clock { wall_us: self.host.wall_us() }),
             AdminCall::Examine => {
-                let examiner = self.examiner.get().ok_or_else(|| Failure::Message("this node runs no checks".to_owned()))?;
+                let examiner =
+                    self.operators.examiner.get().ok_or_else(|| Failure::Message("this node runs no checks".to_owned()))?;
                 Ok(AdminAnswer::Examined { findings: examiner().await.map_err(Failure::Message)? })
             }
             AdminCall::NodeLog { lines } => Ok(AdminAnswer::NodeLog(farshore_wire::node_log::last(&self.config.name, lines))),
             AdminCall::Audit { at, since_us, below } => {
-                let log = self.audit.get().ok_or_else(|| Failure::Message("it runs without `audit`; restart it".to_owned()))?;
+                let log = self
+                    .operators
+                    .audit
+                    .get()
+                    .ok_or_else(|| Failure::Message("it runs without `audit`; restart it".to_owned()))?;
                 let page = log.page(at, since_us, below.as_deref());
                 Ok(AdminAnswer::Audit(page.map_err(|error| Failure::Message(format!("cannot read the audit log: {error}")))?))
             }
@@ -260,7 +251,7 @@ impl Admin {
     }
 
     async fn roster_add(&self, cluster: ClusterId) -> Result<AdminAnswer, Failure> {
-        if self.state.read(dispatch::roster)?.contains(&cluster) {
+        if self.state.read(crate::machine::role::roster)?.contains(&cluster) {
             return Ok(AdminAnswer::Done);
         }
         accepted(self.shared_log.propose(SharedBody::Control(Control::RosterAdd { cluster })).await?)
@@ -285,8 +276,8 @@ impl Admin {
                 ..NodeView::default()
             });
         }
-        status.calls = self.calls.locked().iter().cloned().collect();
-        status.cache_groups = self.cache_groups.views(self.host.boot_us());
+        status.calls = self.operators.calls.locked().iter().cloned().collect();
+        status.cache_groups = self.operators.cache_groups.views(self.host.boot_us());
         self.add_clients(&mut status)?;
         Ok(status)
     }
@@ -300,7 +291,8 @@ impl Admin {
             _ => (0, 0),
         };
         let farshore_types::Rank { epoch, failovers } = crate::newest_lineage(kv)?.rank();
-        let mirrors = dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != epoch.cluster).map(name).collect();
+        let mirrors =
+            crate::machine::role::roster(kv)?.into_iter().filter(|cluster| *cluster != epoch.cluster).map(name).collect();
         Ok(Some(VolumeView {
             name: volume.name.clone(),
             uuid: volume.uuid.to_string(),

@@ -1,7 +1,8 @@
 //! Nodes for unit tests of their parts: without openraft, and without tasks that run by themselves.
 
 use crate::apply;
-use crate::consensus::proposal::Proposal;
+use crate::config::NodeConfig;
+use crate::consensus::NodeDeps;
 use crate::consensus::raft::log::RaftLog;
 use crate::consensus::raft::snapshot::{Checkpoints, SnapshotBody};
 use crate::consensus::raft::types::{LeaderId, Response, Vote};
@@ -10,9 +11,10 @@ use crate::consensus::raft::{
 };
 use crate::consensus::voting::VotingState;
 use crate::host::OsHost;
+use crate::machine::proposal::Proposal;
 use crate::machine::state::State;
 use crate::machine::store::SharedStore;
-use crate::node::{Node, NodeConfig, NodeDeps};
+use crate::node::Node;
 use crate::serve::ingress::ClientRegistry;
 use crate::{ApplyContext, MACHINE_VERSION};
 use farshore_meta::kv::{Memory, Store};
@@ -121,9 +123,8 @@ pub fn node_on(cluster: u8, log: Arc<dyn RaftLog>) -> (Node, Arc<FakeConsensus>)
         checkpoints: Arc::new(Checkpoints::in_memory()),
         transport: Arc::new(Silent),
         host,
-        registry,
     };
-    (Node::of(of, VotingState::Member).0, consensus)
+    (Node::of(of, registry, VotingState::Member).0, consensus)
 }
 
 fn config(cluster: ClusterId) -> NodeConfig {

@@ -26,7 +26,7 @@ pub trait Host: Send + Sync + 'static {
     fn pause(&self, time: Duration) -> Task {
         self.sleep(time)
     }
-    /// Whether the node's group [rests](crate::consensus::rest).
+    /// Whether the node's group [rests](crate::rest).
     fn is_resting(&self) -> bool {
         false
     }

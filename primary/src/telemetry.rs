@@ -1,10 +1,8 @@
 //! The metrics that a node shows on `/metrics`, with the names of the operators' page. An unknown figure is an absent series,
 //! never 0 (law 28).
 
-mod unnamed;
 mod volumes;
 
-pub use unnamed::{backed_up, began_to_lead, changelog_sent, committed, flushed};
 pub use volumes::{page_of_volumes, show_volume};
 
 use crate::node::Node;
@@ -81,11 +79,6 @@ pub fn describe_metrics() {
 /// The labels of a series about a volume and a region. In all series the volume is the first label.
 fn of_region(volume: &str, region: &str) -> [(&'static str, String); 2] {
     [("volume", volume.to_owned()), ("region", region.to_owned())]
-}
-
-/// Records how long appended entries took to become durable.
-pub fn flushed_in(volume: &str, after: Duration) {
-    histogram!("farshore_log_fsync_duration_seconds", "volume" => volume.to_owned()).record(after.as_secs_f64());
 }
 
 /// Records how long a batch of requests took to be committed and applied.

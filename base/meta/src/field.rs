@@ -42,7 +42,7 @@ pub(crate) enum Field {
     /// Of the header.
     Zones(Box<farshore_types::zone::ZoneHeader>),
     /// Of an inode.
-    Moved(Box<crate::moves::places::Moved>),
+    Moved(Box<crate::inode::Moved>),
 }
 
 impl Field {

@@ -1,15 +1,17 @@
 //! The row of an inode.
 
 use crate::cut::Cut;
+use crate::fail::Fail;
 use crate::field::Field;
 use crate::kv::{Space, StorageError};
-use crate::moves::places::Moved;
 use crate::packed::{self, BASE, Unpack, put_number, put_time};
 use crate::row::{Extent, KINDS, StoredSlice, Value, kind_number, put_checksums, put_origin, read_checksums, read_origin};
 use crate::slice_index::ExtentKey;
 use crate::txn::SharedRead;
 use crate::unnamed::Unnamed;
-use farshore_types::{Attr, Ino, InodeFlags, LogIndex, LogTime, NodeKind, SessionId, SliceId, Timestamp};
+use farshore_types::zone::ZoneId;
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, LogIndex, LogTime, NodeKind, SessionId, SliceId, Timestamp};
+use serde::{Deserialize, Serialize};
 
 /// Size that `stat` shows for a directory.
 const DIRECTORY_SIZE: u64 = 4096;
@@ -472,4 +474,24 @@ fn read_inline(
     let origin = read_origin(flags & has::INLINE_ORIGIN != 0, from)?;
     let slice = StoredSlice::new(id, time.to_log_time()?, origin, read_checksums(from)?);
     Some(InlineExtent { length, added, slice })
+}
+
+/// The field of an inode that has changed its zone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Moved {
+    /// The entry that has brought it here.
+    pub arrived: LogIndex,
+    /// The version that clients saw then. Theirs is ahead of the row's by as much ever after, so a move changes none and none goes back.
+    pub version: LogIndex,
+    /// The zones that have a forward for it.
+    pub trail: Vec<ZoneId>,
+}
+
+/// Returns a file's length, and takes its inline extent out of the inode. Fails for other kinds of inodes.
+pub(crate) fn take_content(inode: &mut Inode) -> Result<(u64, Option<InlineExtent>), Fail> {
+    match &mut inode.body {
+        Body::File { size, inline } => Ok((*size, inline.take())),
+        Body::Directory { .. } => Err(ErrorKind::IsDirectory.into()),
+        _ => Err(ErrorKind::InvalidArgument.into()),
+    }
 }

@@ -16,6 +16,7 @@ mod digest;
 mod dump;
 mod earlier;
 mod export;
+mod fail;
 mod field;
 mod former_buckets;
 mod header;
@@ -26,6 +27,7 @@ mod journals;
 mod key;
 pub mod kv;
 mod locks;
+mod move_rows;
 mod moves;
 mod packed;
 mod packs;
@@ -69,8 +71,7 @@ pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
     MAX_LISTED_CONFLICTS, MAX_LOCKED_FILES, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED,
     MAX_SESSION_TEXT, MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED,
-    SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, is_loading, last_sequences,
-    load_state,
+    SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, last_sequences,
 };
 pub use change::{Applied, Changes, Event, Passage, QuotaRefusal, Scope, SliceAdded, SliceDropped, Touched};
 pub use clones::{HeldBranch, branch_fate, held_branches, is_clone_holder, is_in_clone};
@@ -111,7 +112,7 @@ pub use region_rows::{RegionView, region_view};
 pub use removed_links::removed_links;
 pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
-pub use settings::settings;
+pub use settings::{is_loading, load_state, settings};
 pub use skips::{SKIPS_SINCE, Skip, keep_skipped, skips};
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_owners_after, slice_record};
 pub use snapshot_parts::{SnapshotProgress, copied_tops, is_in_snapshot, snapshot_progress, unswept_snapshot};

@@ -156,7 +156,7 @@ pub fn pack_page(kv: &dyn KvRead, after: Option<SliceId>) -> Result<PackPage, St
     for row in kv.scan(Space::Shared, &after.map_or(all, |id| key::pack(id).end()), Some(&all.end()))? {
         let (key, value) = row?;
         let (id, row) = (SliceId(key_id(key, 1)?), decode::<PackRow>(key, value)?);
-        if header.owns_slice(id) && !crate::moves::loans::is_lent(&kv, id)? {
+        if header.owns_slice(id) && !crate::slice_index::is_lent(&kv, id)? {
             page.totals.packs += 1;
             page.totals.bytes += u64::from(row.size);
             page.totals.dead_bytes += u64::from(row.dead_bytes());

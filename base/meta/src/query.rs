@@ -1,9 +1,10 @@
 //! Answers queries from one consistent state.
 
 use crate::access::{parent_within, within};
-use crate::apply::{Fail, outcome, take_content};
 use crate::crowded::crowded_chunks;
+use crate::fail::{Fail, outcome};
 use crate::header::volume;
+use crate::inode::take_content;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};

@@ -259,7 +259,7 @@ pub(crate) fn at_location(
             let ((slice, size, added), all) = (detached(shared, id)?, key::references(id));
             let owner = match shared.rows(&all, &all.end())?.next().transpose()? {
                 Some((first, _)) => key::referrer_of(first)?,
-                None if crate::moves::loans::is_lent(shared, id)? => (location.ino, 0),
+                None if is_lent(shared, id)? => (location.ino, 0),
                 None => return Err(lost(&all)),
             };
             Ok((record(slice, size, added, owner), None))
@@ -343,6 +343,10 @@ pub fn live_slices<'a>(
         let (id, location) = slice?;
         Ok((id, at_location(&kv, id, location)?.0))
     }))
+}
+
+pub(crate) fn is_lent(shared: &impl SharedRead, slice: SliceId) -> Result<bool, StorageError> {
+    Ok(shared.bytes(&crate::move_rows::Row::Borrowers.of(slice.0))?.is_some())
 }
 
 #[cfg(test)]

@@ -90,7 +90,7 @@ pub fn expired_trash(kv: &dyn KvRead, now: LogTime) -> Result<Option<LogTime>, S
     let (inode, link) = (queue(&kv, TrashCursor::default(), 1)?.pop(), crate::removed_links::oldest(&kv)?);
     let Some(oldest) = inode.into_iter().chain(link).map(|queued| queued.time).min() else { return Ok(None) };
     let kept_us = volume(kv)?.map_or(0, |volume| u64::from(volume.trash_days)).saturating_mul(24 * HOUR_US);
-    let is_loading = crate::is_loading(kv)?;
+    let is_loading = crate::settings::is_loading(kv)?;
     let through = hour_of(now).0.checked_sub(kept_us).map(|end| LogTime(end + HOUR_AFTER_BINS_US));
     Ok(through.filter(|through| oldest <= *through && !is_loading))
 }

@@ -155,7 +155,7 @@ impl KvWrite for Damaged<Box<dyn KvWrite + '_>> {
 pub fn flip(common: &Common, at: usize) -> Result<(), String> {
     let Some(life) = common.net.life(at).filter(|life| !is_damaged(life)) else { return Ok(()) };
     // Otherwise the pass of the node's start would find the row at once.
-    life.node.verify_if_due();
+    life.node.state.verify_if_due(&life.node.host);
     let drawn = life.store.intact.read().and_then(|kv| Flip::draw(&*kv, &common.dice)).map_err(|error| error.to_string())?;
     drawn.iter().for_each(|flip| common.trace.say(format!("a bit flips in {flip} of {}", common.net.name(at))));
     *life.store.flip.locked() = drawn.map(Arc::new);
@@ -178,7 +178,7 @@ pub async fn watch(common: &Arc<Common>, full_sync_every_us: u64) -> Result<(), 
     for at in 0..common.net.count() {
         let Some((flip, life)) = common.net.life(at).and_then(|life| Some((life.store.flip()?, life))) else { continue };
         if !plant::is(Fault::StateNeverVerified) {
-            life.node.verify_if_due();
+            life.node.state.verify_if_due(&life.node.host);
         }
         let (name, fatal) = (common.net.name(at), life.node.consensus.is_initialized().await.err());
         match life.node.registry.stop_reason().or(fatal) {

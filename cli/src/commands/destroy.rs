@@ -6,7 +6,7 @@ use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{note, print_outcome};
 use crate::world::{host, registry};
 use farshore_control::Deployment;
-use farshore_control::internal::deployment::hosts;
+use farshore_control::internal::deployment::running::has_hosts;
 use farshore_control::internal::enrollment::{Host, key_copies};
 use farshore_control::volumes::DestroyOptions;
 use farshore_types::topology::NodeInRegion;
@@ -58,7 +58,7 @@ fn dissolve(deployment: &Deployment, file: Option<PathBuf>, leaves_objects: bool
     let is_elsewhere = |member: &NodeInRegion<'_>| own.as_ref().is_none_or(|own| own.node != member.node.name);
     let others =
         Vec::from_iter(deployment.topology.members().filter(is_elsewhere).map(|member| member.node.name.as_str())).join(", ");
-    match (hosts::has_hosts(deployment)?, &own) {
+    match (has_hosts(deployment)?, &own) {
         (true, None) => {
             note(&format!("that was the last volume: disable the units of {others}, and remove their directories"));
             return Ok(());

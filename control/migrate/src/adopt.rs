@@ -3,7 +3,7 @@
 use crate::blocks::retried;
 use crate::error::{Result, of_bucket};
 use crate::primary::Primary;
-use farshore_control::internal::deployment::bootstrap::{open_bucket, open_juicefs};
+use farshore_control::internal::deployment::storage::{open_bucket, open_juicefs};
 use farshore_control::{Deployment, Error};
 use farshore_objects::BucketError;
 use farshore_objects::foreign::{JuiceShards, Link};

@@ -9,7 +9,7 @@ use crate::juicefs::{self, Storage};
 use crate::plan::{SLICES, write_slices};
 use crate::primary::Primary;
 use crate::tree::Rows;
-use farshore_control::internal::deployment::bootstrap::open_bucket;
+use farshore_control::internal::deployment::storage::open_bucket;
 use farshore_control::internal::io_error;
 use farshore_control::progress::Unit;
 use farshore_control::{Context, Deployment, Error};

@@ -12,7 +12,7 @@ use crate::send::send;
 use crate::spool::Reader;
 use crate::target::Target;
 use farshore_codec::Codec;
-use farshore_control::internal::deployment::bootstrap::{open_bucket, open_juicefs};
+use farshore_control::internal::deployment::storage::{open_bucket, open_juicefs};
 use farshore_control::internal::io_error;
 use farshore_control::internal::text::bytes;
 use farshore_control::progress::Unit;

@@ -1,9 +1,10 @@
 //! Refuses a change that would fail halfway or lose data, before its first step.
 
 use super::{ApplyOptions, Difference, filled_by};
-use crate::deployment::hosts;
 use crate::deployment::running::Running;
+use crate::deployment::running::has_hosts;
 use crate::deployment::steps::{Step, relied_on};
+use crate::setup::hosts;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::Topology;
@@ -34,7 +35,7 @@ impl Difference {
             let Step::AddVolume { volume } = &step else { continue };
             let part = self.deployment.for_volume(Some(volume))?;
             // A volume that is half made would keep every other change waiting, also the replacement of the node that it waits for.
-            if hosts::has_hosts(&part)? {
+            if has_hosts(&part)? {
                 for member in part.topology.members().filter(|member| self.running.node(&member.node.name).is_some()) {
                     let fix = format!("a new volume needs all its nodes: bring {} back, or replace it", member.node.name);
                     hosts::await_node(&self.deployment.for_volume(Some(&self.first_volume().volume.name))?, member)
@@ -101,7 +102,7 @@ fn needs_supervisor(step: &Step, running: &Topology, declared: &Topology) -> boo
 /// Refuses if a process that would be new on this machine cannot have its address.
 fn check_new_addresses(declared: &Deployment, running: &Topology) -> Result<(), Error> {
     let Some(supervisor) = &declared.supervisor else { return Ok(()) };
-    if hosts::has_hosts(declared)? {
+    if has_hosts(declared)? {
         return Ok(());
     }
     let known = running.listeners();

@@ -4,10 +4,10 @@
 //! on the declared nodes. A deployment's only volume takes all steps itself, in their own order.
 
 use super::recorded;
+use crate::apply::ZonesChange;
 use crate::deployment::running::Running;
 use crate::deployment::steps::Step;
 use crate::packing::PackingChange;
-use crate::zones::ZonesChange;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::Topology;

@@ -3,14 +3,14 @@
 use super::groups::{self, call_each, members_of};
 use super::{ApplyOptions, COPIES_WITHIN};
 use crate::backup::moving::{move_backup, withdraw_moments};
+use crate::caller::addresses;
 use crate::deployment::running::Running;
 use crate::deployment::steps::{Step, is_at};
-use crate::deployment::{bootstrap, filling, hosts};
+use crate::deployment::storage;
 use crate::members::{change, restart};
-use crate::observe::addresses;
 use crate::progress::Task;
+use crate::setup::{bootstrap, filling, hosts};
 use crate::supervisor::Process;
-use crate::zones;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
@@ -142,14 +142,14 @@ impl Executor<'_> {
         if !self.is_alone {
             call_each(&self.deployment, &members_of(&region), &AdminCall::GroupStart).await?;
         } else if !self.running.record.is_marked(&region) {
-            self.mark(&region, &bootstrap::identity_of(&self.running.volume, name)).await?;
+            self.mark(&region, &storage::identity_of(&self.running.volume, name)).await?;
         }
         let Running { record, volume, .. } = &mut *self.running;
         bootstrap::initialize(&self.deployment, &region, self.is_alone && is_founded).await?;
-        zones::groups::form(&self.deployment, name, 1..self.deployment.topology.zones(&volume.name), false).await?;
+        crate::setup::zone_groups::form(&self.deployment, name, 1..self.deployment.topology.zones(&volume.name), false).await?;
         bootstrap::follow(&self.deployment, name, volume).await?;
         bootstrap::ready(&self.deployment, &region).await?;
-        zones::groups::await_ready(&self.deployment, name, 1).await?;
+        crate::setup::zone_groups::await_ready(&self.deployment, name, 1).await?;
         self.deployment.add_standby_nodes(&[&region]).await?;
         record.found(&[&region]);
         record.set_bootstrapped(&volume.name, name);
@@ -211,7 +211,7 @@ impl Executor<'_> {
             self.deployment.stop_process(&Process::Bucket(name.to_owned())).await?;
         }
         self.deployment.start_bucket(&region).await?;
-        let (address, present) = (region.bucket.url.to_string(), bootstrap::identity_of(&self.running.volume, name));
+        let (address, present) = (region.bucket.url.to_string(), storage::identity_of(&self.running.volume, name));
         let is_in_place = self.running.volume.region(name).is_some_and(|record| is_at(record, &region.bucket.url));
         if is_in_place && self.running.has_present_bucket(&self.deployment.dir, &self.deployment.topology, name).await? {
             self.deployment.context.note(&format!(

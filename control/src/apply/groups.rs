@@ -1,8 +1,8 @@
 //! Starts and removes the Raft groups of one volume, on nodes that serve others too.
 
 use super::recorded;
-use crate::deployment::bootstrap;
 use crate::deployment::record::Record;
+use crate::setup::bootstrap;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{RegionSpec, Topology};

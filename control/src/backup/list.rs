@@ -1,6 +1,6 @@
 //! Finds the backups of a volume in the buckets of all regions.
 
-use crate::deployment::bootstrap::{bucket_error, open_bucket};
+use crate::deployment::storage::{bucket_error, open_bucket};
 use crate::{Context, Deployment, Error};
 use farshore_backup::{Catalogue, Window};
 use farshore_macros::boxed;

@@ -1,6 +1,6 @@
 //! What `farshore apply` does with the backup in a bucket: it moves it into the region's next bucket, or withdraws its moments.
 
-use crate::deployment::bootstrap::{bucket_error, open_bucket, read_identity};
+use crate::deployment::storage::{bucket_error, open_bucket, read_identity};
 use crate::progress::Unit;
 use crate::text::bytes;
 use crate::wait::Expired;

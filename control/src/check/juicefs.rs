@@ -3,7 +3,7 @@
 //! The dropped blocks of JuiceFS pass through the deletion queue like all others, but their objects stay. The cluster does not know
 //! that, so it is told which ids to leave out. A listing of the volume's own objects shows what is gone, also with nodes that cannot do so.
 
-use crate::deployment::bootstrap::{bucket_error, open_bucket};
+use crate::deployment::storage::{bucket_error, open_bucket};
 use crate::observe::Observer;
 use crate::{Deployment, Error};
 use farshore_objects::Bucket;

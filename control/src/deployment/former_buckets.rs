@@ -2,7 +2,7 @@
 //! until no volume reads from it any more (law 37).
 
 use super::record::Record;
-use crate::observe::CALL_DEADLINE;
+use crate::caller::CALL_DEADLINE;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;

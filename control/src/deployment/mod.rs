@@ -1,11 +1,8 @@
 //! A deployment: its topology, its directory on this machine, and the identity with which this process talks to its nodes.
 
-pub mod bootstrap;
 pub mod dir;
 pub(crate) mod edit;
-pub(crate) mod filling;
 mod former_buckets;
-pub mod hosts;
 mod location;
 mod node_steps;
 pub mod record;
@@ -13,6 +10,7 @@ mod remote;
 pub mod running;
 pub mod secrets;
 pub mod steps;
+pub mod storage;
 pub mod tls;
 
 pub use dir::Directory;
@@ -20,7 +18,6 @@ pub use edit::rewritten;
 pub use farshore_client::internal::connecting::SCHEME;
 pub use location::Location;
 
-use crate::observe::Observer;
 use crate::supervisor::Supervisor;
 use crate::{Context, Error};
 use farshore_types::topology::{NodeInRegion, RegionSpec, Topology, VolumeSpec, nearest};
@@ -53,7 +50,7 @@ pub struct Deployment {
     /// The file from which [`Location::declared`] has read the topology. A change of the regions is written to it.
     pub(crate) file: Option<PathBuf>,
     /// Read when it is first needed, because `up` may have to make it.
-    identity: Arc<OnceLock<Identity>>,
+    pub(crate) identity: Arc<OnceLock<Identity>>,
     /// The RSA key that the caller has named.
     pub(crate) encryption_key: Option<farshore_codec::KeyFile>,
     /// The keyring of the volume that is being made; `None`: a new one.
@@ -94,23 +91,6 @@ impl Deployment {
     #[doc(hidden)]
     pub fn with_identity(self, identity: Identity) -> Deployment {
         Deployment { identity: Arc::new(identity.into()), ..self }
-    }
-
-    /// The same deployment, ready for a change. With several hosts, this host's record is first brought up to date from the clusters.
-    pub(crate) async fn adopted(&self) -> Result<Deployment, Error> {
-        self.adopted_without(None).await
-    }
-
-    /// The same without asking the volume `skipped`, which may have lost its primary for good.
-    pub(crate) async fn adopted_without(&self, skipped: Option<&str>) -> Result<Deployment, Error> {
-        let mut deployment = self.clone();
-        if hosts::adopt_without(&mut deployment, skipped).await? {
-            return Ok(deployment);
-        }
-        Err(Error::refused(
-            "no node has a volume yet",
-            "start the nodes on their hosts; `farshore apply` then bootstraps the deployment",
-        ))
     }
 
     /// Writes a changed topology to the deployment's file, if it has one, and notes the file's name followed by `change`.
@@ -175,13 +155,6 @@ impl Deployment {
     pub fn for_volume(&self, name: Option<&str>) -> Result<Deployment, Error> {
         let topology = self.topology.only(&self.volume(name)?.name).expect("the volume is declared");
         Ok(Deployment { topology, ..self.clone() })
-    }
-
-    /// An observer that asks the nodes about the volume of this name; `None` means the only one.
-    #[doc(hidden)]
-    pub fn observer(&self, volume: Option<&str>) -> Result<Observer, Error> {
-        let part = self.for_volume(volume)?;
-        Ok(Observer::of(part.caller(crate::observe::CALL_DEADLINE)?).knowing(&part))
     }
 
     /// Refuses a region that is not declared.

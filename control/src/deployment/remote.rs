@@ -1,8 +1,8 @@
 //! Reaches a volume without a topology file: by a token file, and perhaps `farshore://HOST:PORT,HOST:PORT/VOLUME`.
 
+use crate::caller::CALL_DEADLINE;
 use crate::deployment::{Deployment, Directory, Location};
 use crate::error::Error;
-use crate::observe::CALL_DEADLINE;
 use farshore_client::AccessError;
 use farshore_client::internal::connecting::{TokenAccess, VolumeUrl, volume_record};
 use farshore_macros::boxed;

@@ -1,17 +1,17 @@
 //! A running deployment, as `plan` and `apply` see it: the topology that its processes run on, and the volume's record.
 
+use super::Directory;
 use super::record::Record;
 use super::steps::{Present, Step, steps};
-use super::{Directory, bootstrap};
+use crate::caller::CALL_DEADLINE;
 use crate::caller::Caller;
 use crate::deployment::Deployment;
-use crate::observe::CALL_DEADLINE;
+use crate::deployment::storage;
 use crate::{Context, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::Topology;
 use farshore_types::{Role, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus};
-use farshore_wire::admin_client::AdminError;
 
 pub struct Running {
     pub record: Record,
@@ -75,9 +75,8 @@ impl Running {
     /// Whether the bucket that `topology` names for a region of the volume carries the region's present identity.
     pub async fn has_present_bucket(&self, dir: &Directory, topology: &Topology, name: &str) -> Result<bool, Error> {
         let Some(region) = topology.region(name) else { return Ok(false) };
-        let found =
-            bootstrap::read_identity(&*bootstrap::open_bucket(dir, topology, region).await?, region, &self.volume.name).await;
-        Ok(found.map_err(|error| bootstrap::bucket_error(region, &error))? == Some(bootstrap::identity_of(&self.volume, name)))
+        let found = storage::read_identity(&*storage::open_bucket(dir, topology, region).await?, region, &self.volume.name).await;
+        Ok(found.map_err(|error| storage::bucket_error(region, &error))? == Some(storage::identity_of(&self.volume, name)))
     }
 
     /// Sends an idempotent call to the primary, and retries until it is answered.
@@ -105,7 +104,7 @@ impl Running {
 
 /// The record in a deployment's directory, which must have one.
 pub(crate) fn recorded(deployment: &Deployment) -> Result<Record, Error> {
-    Record::load(&deployment.dir)?.ok_or_else(|| crate::volumes::no_deployment(deployment))
+    Record::load(&deployment.dir)?.ok_or_else(|| no_deployment(deployment))
 }
 
 /// The primary's region, and the volume's record there.
@@ -118,15 +117,13 @@ async fn volume(caller: &Caller, context: &Context) -> Result<(String, VolumeRec
     Ok(caller.wait_for_primary(context).retry(ask).await?)
 }
 
-/// Repeats a step while it may still succeed, usually for a minute. `what` completes "waiting for".
-pub(crate) async fn retry<T, F: Future<Output = Result<T, AdminError>>>(
-    deployment: &Deployment,
-    what: &str,
-    step: impl Fn() -> F,
-) -> Result<T, Error> {
-    let fix = "see `farshore status` and the logs in the deployment's directory, then repeat the command";
-    deployment.context.wait_for_answer(what, bootstrap::STEP_MAX).retry(step).await.map_err(|error| match error.is_transient() {
-        true => Error::timed_out(error.to_string(), fix),
-        false => Error::refused(format!("cannot get {what}: {error}"), fix),
-    })
+pub(crate) fn no_deployment(deployment: &Deployment) -> Error {
+    let what = format!("no deployment lives in {}", deployment.dir.root().display());
+    Error::invalid(what, "`farshore up` makes it; name its directory with --dir or $FARSHORE_DIR")
+}
+
+/// Whether the deployment has several hosts. A deployment that `up` has made never counts as such, wherever its nodes listen.
+pub fn has_hosts(deployment: &Deployment) -> Result<bool, Error> {
+    Ok(Record::load(&deployment.dir)?
+        .map_or_else(|| deployment.topology.is_off_loopback() || deployment.dir.is_enrolled(), |record| record.has_hosts()))
 }

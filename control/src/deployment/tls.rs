@@ -19,7 +19,7 @@ use std::time::Duration;
 
 pub const AUTHORITY: &str = "ca.pem";
 pub(crate) const AUTHORITY_KEY: &str = "ca.key";
-pub const OPERATOR: &str = "operator.token";
+pub use crate::error::OPERATOR;
 
 /// Makes the CA and an operator's token file, unless they are there. Returns whether it has made the CA.
 pub fn ensure_authority(dir: &Directory, deployment: &str) -> Result<bool, Error> {

@@ -4,7 +4,8 @@ use super::versions::Holds;
 use super::{Report, leftovers, versions};
 use crate::deployment::Deployment;
 use crate::deployment::record::Record;
-use crate::deployment::{bootstrap, secrets};
+use crate::deployment::secrets;
+use crate::deployment::storage;
 use bytes::Bytes;
 use farshore_objects::{Bucket, BucketError, LifecycleRule, check_conditions, patiently};
 use farshore_types::topology::{BucketSpec, RegionSpec, VolumeSpec};
@@ -31,7 +32,7 @@ const CONTENT: &[u8] = b"farshore doctor wrote this, and removes it again\n";
 /// the identity object of each volume that runs in the region.
 pub async fn examine(deployment: &Deployment, record: Option<&Record>, region: &RegionSpec, is_in_use: bool) -> Vec<Finding> {
     let (mut report, topology) = (Report::about(format!("bucket {}", region.name)), &deployment.topology);
-    let bucket = match bootstrap::open_bucket(&deployment.dir, topology, region).await {
+    let bucket = match storage::open_bucket(&deployment.dir, topology, region).await {
         Ok(bucket) => bucket,
         Err(error) => {
             report.add(KEYS, Severity::Failed, error.what, &format!("see `region.{}.bucket` in the topology", region.name));
@@ -71,7 +72,7 @@ pub async fn examine(deployment: &Deployment, record: Option<&Record>, region: &
 async fn shard(deployment: &Deployment, region: &RegionSpec, url: &BucketUrl, volumes: &[&str]) -> Report {
     let (mut report, mut shard) = (Report::about(format!("bucket {}", region.name)), region.clone());
     shard.bucket.url = url.clone();
-    match bootstrap::open_bucket(&deployment.dir, &deployment.topology, &shard).await {
+    match storage::open_bucket(&deployment.dir, &deployment.topology, &shard).await {
         Ok(bucket) => probe(&bucket, volumes, Holds::Blocks, &mut report).await,
         Err(error) => report.add(KEYS, Severity::Failed, error.what, &error.fix),
     }
@@ -128,7 +129,7 @@ pub async fn examine_witness(deployment: &Deployment, spec: &BucketSpec) -> Vec<
     let has_it = |volume: &&VolumeSpec| volume.witness.as_ref().is_some_and(|witness| witness.bucket == *spec);
     let volumes = Vec::from_iter(deployment.topology.volumes().iter().filter(has_it).map(|volume| volume.name.as_str()));
     let mut report = Report::about("witness".to_owned());
-    match bootstrap::open_witness(&deployment.dir, &deployment.topology, spec).await {
+    match storage::open_witness(&deployment.dir, &deployment.topology, spec).await {
         Ok(bucket) => {
             check_key_file(&mut report, deployment, "the witness", spec);
             probe(&bucket, &volumes, Holds::Witness, &mut report).await;
@@ -185,9 +186,9 @@ impl<'a> BucketCheck<'a> {
         let runs_here = ids.as_ref().is_some_and(|(_, buckets)| buckets.contains_key(name))
             && record.is_some_and(|record| !record.is_new_in(volume, name));
         // S3 reports a missing object only to callers that may list.
-        let found = self.attempt("reach", "read and list objects", bootstrap::read_identity(&**bucket, region, volume)).await?;
+        let found = self.attempt("reach", "read and list objects", storage::read_identity(&**bucket, region, volume)).await?;
         let uuid = ids.map(|(uuid, _)| uuid);
-        match found.map(|found| bootstrap::check_owner(&deployment.topology, region, volume, uuid, &found)) {
+        match found.map(|found| storage::check_owner(&deployment.topology, region, volume, uuid, &found)) {
             Some(Err(refused)) => self.report.add("identity", Severity::Danger, refused.what, &refused.fix),
             None if is_in_use && runs_here => {
                 // Of several shards, the error names the one that lacks it.

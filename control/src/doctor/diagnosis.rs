@@ -1,8 +1,8 @@
 //! Runs all checks: from this machine, and by each running node from its own.
 
 use super::{Report, bucket, machine, volume};
-use crate::deployment::hosts;
 use crate::deployment::record::Record;
+use crate::deployment::running::has_hosts;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, Topology, VolumeSpec};
@@ -136,7 +136,7 @@ fn running(deployment: &Deployment, record: Option<&Record>) -> Result<Option<To
             let whole = record.running(&deployment.dir)?;
             Some(whole.only(&deployment.volume(None)?.name).unwrap_or(whole))
         }
-        _ => hosts::has_hosts(deployment)?.then(|| deployment.topology.clone()),
+        _ => has_hosts(deployment)?.then(|| deployment.topology.clone()),
     })
 }
 

@@ -1,9 +1,10 @@
 //! Checks that the clusters of a running deployment have leaders, and that its primary serves. Nodes that answer prove neither.
 
 use super::Report;
+use crate::caller::{CALL_DEADLINE, addresses};
 use crate::deployment::Deployment;
 use crate::error::Error;
-use crate::observe::{CALL_DEADLINE, Observer, addresses, why_not_serving};
+use crate::observe::{Observer, why_not_serving};
 use crate::workers;
 use farshore_types::topology::Topology;
 use farshore_types::zone::ZoneId;

@@ -6,7 +6,9 @@
 use super::calls::{DEADLINE, HostCall};
 use super::host::Host;
 use super::{key_copies, stored};
-use crate::deployment::{Directory, bootstrap, hosts};
+use crate::deployment::Directory;
+use crate::deployment::running::has_hosts;
+use crate::deployment::storage;
 use crate::{Deployment, Error, io_error};
 use farshore_disk::{rewrite_durably, text};
 use farshore_macros::boxed;
@@ -120,7 +122,7 @@ pub(super) async fn newest(client: &AdminClient, addresses: &[String], known: Op
 
 /// The addresses of the nodes that run by this text, in its order.
 pub(super) fn members(text: &str) -> Vec<String> {
-    Topology::parse(text, "").map(|whole| crate::observe::all_addresses(&whole)).unwrap_or_default()
+    Topology::parse(text, "").map(|whole| crate::caller::all_addresses(&whole)).unwrap_or_default()
 }
 
 /// Gives the deployment the newest topology before it is changed from this host. Refuses while that is not merged with this host's edits.
@@ -155,7 +157,7 @@ pub(crate) async fn declare(deployment: &Deployment) -> Result<(), Error> {
 /// Returns `false`, and has changed nothing, if another host was faster. All ask the hosts in the same order, so the first that answers
 /// decides between them.
 pub(super) async fn try_declare(deployment: &Deployment) -> Result<bool, Error> {
-    if !hosts::has_hosts(deployment)? {
+    if !has_hosts(deployment)? {
         return Ok(true);
     }
     let (host, client) = (Host::load(&deployment.dir)?, deployment.admin(DEADLINE)?);
@@ -200,10 +202,10 @@ async fn check_keys(deployment: &Deployment, before: &Declaration, after: &Decla
     let whole = Topology::parse(&after.text, &deployment.topology.origin)?;
     for (name, _) in after.keys.iter().filter(|(name, keys)| before.keys.get(*name).is_some_and(|old| old != *keys)) {
         for region in whole.regions().iter().filter(|region| region.bucket.credentials == Credentials::File(name.into())) {
-            let listed = bootstrap::open_bucket(&deployment.dir, &whole, region).await?.list("", None, 1).await;
+            let listed = storage::open_bucket(&deployment.dir, &whole, region).await?.list("", None, 1).await;
             let what =
                 |error: Error| Error { what: format!("{name} has changed, and no other host gets it: {}", error.what), ..error };
-            listed.map_err(|error| what(bootstrap::bucket_error(region, &error)))?;
+            listed.map_err(|error| what(storage::bucket_error(region, &error)))?;
         }
         deployment.context.note(&format!("all hosts get the new credentials in {name}; clients need new token files"));
     }

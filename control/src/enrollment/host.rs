@@ -2,7 +2,8 @@
 
 use super::declaration::Declaration;
 use super::stored;
-use crate::deployment::{Directory, hosts, tls};
+use crate::deployment::{Directory, tls};
+use crate::setup::hosts;
 use crate::token::TokenOptions;
 use crate::{Deployment, Error, Location, io_error};
 use farshore_macros::boxed;

@@ -3,8 +3,9 @@
 use super::survey::{RegionStatus, Survey};
 use super::{bounded, remark};
 use crate::caller::Caller;
+use crate::caller::member_addresses;
 use crate::error::IS_IT_UP;
-use crate::observe::{self, Observer, member_addresses};
+use crate::observe::Observer;
 use crate::progress::{Task, Unit};
 use crate::replication::check_unpaused;
 use crate::{Deployment, Error};
@@ -65,7 +66,7 @@ impl Clusters {
         }
         let deployment = deployment.for_volume(volume)?.for_zone(ZoneId::FIRST)?;
         let (volume, caller) = (deployment.volume(None)?.name.clone(), deployment.caller(CALL_DEADLINE)?);
-        let observer = Arc::new(Observer::of(caller.clone().with_deadline(observe::CALL_DEADLINE)).knowing(&deployment));
+        let observer = Arc::new(Observer::of(caller.clone().with_deadline(crate::caller::CALL_DEADLINE)).knowing(&deployment));
         Ok(Clusters { deployment, volume, caller, observer, has_named_pause: Arc::default() })
     }
 

@@ -4,7 +4,7 @@
 use super::clusters::{Clusters, NEEDED, USUAL};
 use super::copier::Copier;
 use crate::Error;
-use crate::deployment::bootstrap::{bucket_error, open_bucket};
+use crate::deployment::storage::{bucket_error, open_bucket};
 use farshore_macros::boxed;
 use farshore_objects::BucketError;
 use farshore_types::BlockKey;

@@ -2,7 +2,7 @@
 
 use super::{HELPER_MAX, Heal, POLL_EVERY, REPAIRS_STILL_MAX, SILENT_MAX, check_bucket};
 use crate::Error;
-use crate::observe::zones::named;
+use crate::caller::named;
 use crate::observe::zones::sum::scrub_sum;
 use crate::progress::Unit;
 use crate::text::bytes;

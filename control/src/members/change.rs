@@ -4,8 +4,9 @@ use super::plan::{self, MemberChange, Step};
 use super::{lost_join, majority, standby};
 use crate::apply::groups::call_each;
 use crate::caller::Caller;
-use crate::deployment::hosts;
+use crate::deployment::running::has_hosts;
 use crate::progress::{Task, Unit};
+use crate::setup::hosts;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -224,7 +225,7 @@ fn declared<'w>(deployment: &'w Deployment, name: &str) -> Result<NodeInRegion<'
 /// Asks the new node for its id. If this machine has the deployment, the node is started first.
 async fn arrival(deployment: &Deployment, new_node: NodeInRegion<'_>, client: &AdminClient) -> Result<NewMember, Error> {
     let (name, address) = (&new_node.node.name, new_node.node.address());
-    if hosts::has_hosts(deployment)? {
+    if has_hosts(deployment)? {
         hosts::await_node(deployment, new_node).await?;
     } else if deployment.dir.exists() {
         deployment.start_node(name).await?;
@@ -371,7 +372,7 @@ impl<'w> Cluster<'w> {
     /// Says whether a removed node's process has ended. A node ends by itself when it learns that it was removed.
     async fn removed_process_state(&self, old: &str) -> String {
         let Deployment { dir, context, supervisor, .. } = self.deployment;
-        let is_here = dir.exists() && !hosts::has_hosts(self.deployment).unwrap_or(true);
+        let is_here = dir.exists() && !has_hosts(self.deployment).unwrap_or(true);
         let Some(supervisor) = supervisor.as_ref().filter(|_| is_here) else {
             return format!("{old} ends by itself when it learns of its removal");
         };

@@ -5,9 +5,9 @@
 
 use super::MembersChanged;
 use super::change::{add, members_of, remove_if_member};
-use crate::deployment::hosts;
 use crate::deployment::running::recorded;
 use crate::enrollment::seat;
+use crate::setup::hosts;
 use crate::{Deployment, Error};
 use farshore_types::topology::{NodeInRegion, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall};

@@ -1,8 +1,8 @@
 //! Notices that a cluster has no majority, so that a change of its members does not wait for a leader that cannot come.
 
 use crate::Deployment;
+use crate::caller::addresses;
 use crate::error::{Error, IS_SET_LOST};
-use crate::observe::addresses;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::Health;
 use farshore_wire::admin_client::AdminClient;

@@ -1,7 +1,8 @@
 //! Restarts nodes of this machine one after another. Each node hands over leadership before it stops, and must catch up before the next
 //! node stops, so that no call fails.
 
-use crate::deployment::hosts;
+use crate::deployment::running::has_hosts;
+use crate::setup::hosts;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -42,7 +43,7 @@ impl Deployment {
     /// Restarts the nodes with these names in this order; `None` means all, and then the declared workers. Each restart is reported as a step that is done.
     #[boxed]
     pub async fn restart_nodes(&self, names: Option<&[String]>) -> Result<Restarts, Error> {
-        if hosts::has_hosts(self)? {
+        if has_hosts(self)? {
             let fix = format!(
                 "run `{}` on one host after another: a node hands over its leadership first",
                 hosts::restart_command(self)
@@ -52,7 +53,7 @@ impl Deployment {
         if !self.dir.exists() {
             let fix =
                 "name the deployment's directory with --dir; elsewhere, `systemctl restart` does it: a node hands over first";
-            return Err(Error { fix: fix.to_owned(), ..crate::volumes::no_deployment(self) });
+            return Err(Error { fix: fix.to_owned(), ..crate::deployment::running::no_deployment(self) });
         }
         let members: Vec<NodeInRegion<'_>> = match names {
             Some(names) => names.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?,

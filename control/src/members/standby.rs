@@ -5,7 +5,7 @@
 
 use super::change;
 use crate::deployment::edit::{find_node, rewritten, take_standby};
-use crate::deployment::hosts;
+use crate::deployment::running::has_hosts;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, RegionSpec, Topology};
@@ -42,7 +42,7 @@ pub(super) fn check_place(standby: NodeInRegion<'_>, old: &str) -> Result<(), Er
 pub(super) fn declare_as_voter(deployment: &Deployment, standby: NodeInRegion<'_>, old: &str) -> Result<Deployment, Error> {
     let mut changed = deployment.clone();
     changed.topology = with_voter(&deployment.topology, standby, old)?;
-    let then = if hosts::has_hosts(deployment)? && !deployment.dir.is_enrolled() { "; copy it to the other hosts" } else { "" };
+    let then = if has_hosts(deployment)? && !deployment.dir.is_enrolled() { "; copy it to the other hosts" } else { "" };
     deployment.write_topology(&changed.topology.text, &format!("declares {} in place of {old} now{then}", standby.node.name))?;
     Ok(changed)
 }

@@ -10,6 +10,15 @@ mod outage;
 mod owed;
 mod status;
 mod summary;
+impl Deployment {
+    /// An observer that asks the nodes about the volume of this name; `None` means the only one.
+    #[doc(hidden)]
+    pub fn observer(&self, volume: Option<&str>) -> Result<Observer, Error> {
+        let part = self.for_volume(volume)?;
+        Ok(Observer::of(part.caller(CALL_DEADLINE)?).knowing(&part))
+    }
+}
+
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -17,12 +26,14 @@ mod watermarks;
 pub(crate) mod zones;
 
 pub use lag::HEARD_SECONDS_MAX;
-pub use status::{Member, RegionProbe, merge_status};
-pub use summary::{VolumeSummary, VolumeVerdict};
+pub use status::{RegionProbe, merge_status};
+pub use summary::{VolumeSummary, VolumeVerdict, nobody_copies};
 pub use verdict::{has_only_time, is_broken, overall, region_verdicts, why_not_serving};
 pub use zones::leaderless_zones;
 
 use crate::caller::Caller;
+use crate::caller::{CALL_DEADLINE, Member};
+use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::Locked;
 use farshore_types::topology::{RegionSpec, Topology};
@@ -41,9 +52,6 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
-
-/// How long one node may take to answer an observer. It may be far, on a line that is full of block copies.
-pub const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// A cluster is asked about every second. After this time the next answer of a second primary is overdue.
 const RIVAL_FOR: Duration = Duration::from_secs(3);
@@ -306,21 +314,6 @@ impl Observer {
         }
         probe
     }
-}
-
-/// Addresses at which others reach a region's voters, in the order of the topology.
-pub fn addresses(region: &RegionSpec) -> Vec<String> {
-    region.nodes.iter().map(|node| node.address()).collect()
-}
-
-/// Addresses at which a region's leader is looked for. A hot standby node leads if its cluster was recovered from it.
-pub fn member_addresses(region: &RegionSpec) -> Vec<String> {
-    region.members().map(|node| node.address()).collect()
-}
-
-/// The [`member_addresses`] of all regions.
-pub fn all_addresses(topology: &Topology) -> Vec<String> {
-    topology.clusters().flat_map(member_addresses).collect()
 }
 
 /// The notice of a primary that has halted. It serves nobody until an operator decides, so nothing waits for it.

@@ -1,7 +1,7 @@
 //! Lists more owed blocks, with their files, than one answer of a node takes.
 
 use super::Observer;
-use super::zones::named;
+use crate::caller::named;
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminCall, OWED_MAX, OwedCursor};

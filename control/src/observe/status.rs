@@ -1,5 +1,6 @@
 //! Merges the answers of nodes and leaders into one status view. Pure.
 
+use crate::caller::Member;
 use farshore_types::topology::{RegionSpec, StandbyKind, Topology, bucket_process};
 use farshore_types::{CLOCK_JUMP_US, counted, rfc3339};
 use farshore_wire::admin::{ClusterStatus, Health};
@@ -8,13 +9,6 @@ use farshore_wire::roles::NodeRole;
 use farshore_wire::usage::OperationStats;
 use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A node that a cluster lists.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    pub name: String,
-    pub address: String,
-}
 
 /// The answers of a region's nodes.
 #[derive(Clone, Debug, Default)]

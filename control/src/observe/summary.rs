@@ -1,10 +1,10 @@
 //! One line about a volume, for the lists of all volumes.
 
 use super::{is_broken, overall, why_not_serving};
-use crate::workers::nobody_copies;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_wire::health::Level;
+use farshore_wire::parts::{Part, stopped};
 use farshore_wire::roles::NodeRole;
 use farshore_wire::view::{LagView, RegionLag, StatusView};
 use futures::{StreamExt, stream};
@@ -114,4 +114,9 @@ impl Deployment {
         all.sort_by_key(|summary| summary.verdict);
         Ok(all)
     }
+}
+
+/// Whether a region lacks blocks, and no worker has copied anything to it for a while. Nothing then bounds what a failover loses (law 41).
+pub fn nobody_copies(view: &LagView) -> bool {
+    view.regions.iter().any(|line| line.blocks_behind > Some(0) && stopped(&line.stopped).any(|(part, _)| part == Part::Workers))
 }

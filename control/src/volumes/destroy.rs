@@ -5,10 +5,12 @@
 
 use super::{edited, no_deployment};
 use crate::apply::groups::{call_each, holders};
+use crate::caller::{CALL_DEADLINE, all_addresses};
 use crate::deployment::record::{Change, Record};
-use crate::deployment::{bootstrap, hosts};
-use crate::observe::{CALL_DEADLINE, all_addresses, halt};
+use crate::deployment::storage;
+use crate::observe::halt;
 use crate::progress::Unit;
+use crate::setup::hosts;
 use crate::supervisor::Process;
 use crate::{Deployment, Error, workers};
 use farshore_macros::boxed;
@@ -194,8 +196,8 @@ impl Deployment {
         for region in regions {
             objects += remove_objects(&whole, region, name, uuid).await?;
             if region.bucket.embedded.is_some() || region.bucket.url.directory().is_some_and(|it| it.starts_with(dir.root())) {
-                let page = bootstrap::open_bucket(dir, &whole.topology, region).await?.list("", None, 1).await;
-                leaves_objects |= !page.map_err(|error| bootstrap::bucket_error(region, &error))?.objects.is_empty();
+                let page = storage::open_bucket(dir, &whole.topology, region).await?.list("", None, 1).await;
+                leaves_objects |= !page.map_err(|error| storage::bucket_error(region, &error))?.objects.is_empty();
             }
         }
         Ok(Destroyed { volume: name.to_owned(), objects, was_last: true, leaves_objects })
@@ -252,9 +254,9 @@ async fn await_declared_workers(part: &Deployment) -> Result<(), Error> {
 
 /// Deletes nothing in a bucket that lacks this volume's identity (law 12). Returns the number of deleted objects.
 async fn remove_objects(part: &Deployment, region: &RegionSpec, name: &str, uuid: Uuid) -> Result<u64, Error> {
-    let bucket = bootstrap::open_bucket(&part.dir, &part.topology, region).await?;
-    let failed = |error: BucketError| bootstrap::bucket_error(region, &error);
-    let identity = bootstrap::read_identity(&*bucket, region, name).await.map_err(failed)?;
+    let bucket = storage::open_bucket(&part.dir, &part.topology, region).await?;
+    let failed = |error: BucketError| storage::bucket_error(region, &error);
+    let identity = storage::read_identity(&*bucket, region, name).await.map_err(failed)?;
     if identity.is_none_or(|identity| identity.volume != uuid) {
         part.context.note(&format!("the bucket of {} has no identity of this volume, so nothing is deleted there", region.name));
         return Ok(0);

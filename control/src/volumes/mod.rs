@@ -10,10 +10,11 @@ pub use destroy::{DestroyOptions, Destroyed};
 pub use single::Storage;
 
 use crate::apply::{ApplyOptions, Change};
-use crate::deployment::bootstrap;
 use crate::deployment::record::Record;
 use crate::deployment::rewritten;
+use crate::deployment::running::no_deployment;
 use crate::deployment::steps::Step;
+use crate::deployment::storage;
 use crate::doctor::Preflight;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -32,11 +33,6 @@ pub struct NewVolume {
     pub mirrors: Vec<String>,
     pub blocks: BlockOptions,
     pub preflight: Preflight,
-}
-
-pub(crate) fn no_deployment(deployment: &Deployment) -> Error {
-    let what = format!("no deployment lives in {}", deployment.dir.root().display());
-    Error::invalid(what, "`farshore up` makes it; name its directory with --dir or $FARSHORE_DIR")
 }
 
 /// The topology with one more volume. If it has the volume already, that must be the one which is asked for.
@@ -147,8 +143,8 @@ impl Deployment {
     /// Refuses a name of JuiceFS before the volume is declared. A bucket that does not answer is asked again when it is marked.
     async fn check_name_in_buckets(&self, volume: &str) -> Result<(), Error> {
         for region in self.topology.regions() {
-            let Ok(shards) = bootstrap::open_juicefs(&self.dir, &self.topology, region).await else { continue };
-            if let Ok(Some(refusal)) = bootstrap::taken_by_juicefs(&shards, region, volume).await {
+            let Ok(shards) = storage::open_juicefs(&self.dir, &self.topology, region).await else { continue };
+            if let Ok(Some(refusal)) = storage::taken_by_juicefs(&shards, region, volume).await {
                 return Err(refusal);
             }
         }

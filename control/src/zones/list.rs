@@ -3,7 +3,7 @@
 use super::moves::{Queue, ZoneMove};
 use super::paths::{Cluster, PathNames, is_unnamed, paths_in};
 use super::trees;
-use crate::observe::CALL_DEADLINE;
+use crate::caller::CALL_DEADLINE;
 use crate::text::{Table, bytes, known};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;

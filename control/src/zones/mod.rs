@@ -2,24 +2,21 @@
 //!
 //! An operation that covers all zones gets one [`Deployment`] for each, and works on it as on a volume with one zone.
 
-pub(crate) mod add;
 pub(crate) mod anchors;
 mod balance;
 mod cuts;
-pub(crate) mod groups;
 mod list;
 pub(crate) mod moves;
 pub(crate) mod paths;
 pub(crate) mod trees;
 
-pub use add::ZonesChange;
 pub use balance::{BalancePlan, PlannedZoneMove};
 pub use list::{ZoneCluster, ZoneLine, Zones};
 pub use moves::{MoveState, StayedDirectory, ZoneMove};
 
+use crate::caller::CALL_DEADLINE;
 use crate::caller::Caller;
 use crate::deployment::record::Record;
-use crate::observe::{self, CALL_DEADLINE};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::zone::ZoneId;
@@ -114,7 +111,8 @@ impl Deployment {
 
     /// Returns the number, and the answers by region. A mirror may know of fewer zones than the primary, and a former primary of more.
     async fn ask_count(&self, caller: &Caller, declared: Option<u16>) -> Result<(u16, BTreeMap<String, ZoneView>), AdminError> {
-        let (nodes, mut views, mut asked) = (observe::all_addresses(&self.topology), BTreeMap::new(), FuturesUnordered::new());
+        let (nodes, mut views, mut asked) =
+            (crate::caller::all_addresses(&self.topology), BTreeMap::new(), FuturesUnordered::new());
         for region in caller.responsive_clusters() {
             asked.push(async move { (region.name.clone(), caller.zone_view(region).await) });
         }

@@ -3,7 +3,7 @@
 //! A zone knows a part only from its top down, and begins its paths with the top's hidden name, as in `/@0-274877906946/src`. The zone of
 //! the junction knows the rest. A volume with one zone has no such paths, so nothing is translated there.
 
-use crate::observe::CALL_DEADLINE;
+use crate::caller::CALL_DEADLINE;
 use crate::{Deployment, Error, ErrorKind};
 use farshore_macros::boxed;
 use farshore_types::Ino;

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use farshore_control::Deployment;
-use farshore_control::internal::deployment::bootstrap;
+use farshore_control::internal::deployment::storage;
 use farshore_mirror::witness::Witness;
 use farshore_objects::{Bucket, BucketError, Tag};
 use farshore_types::topology::BucketSpec;
@@ -40,7 +40,7 @@ impl BucketWitness {
     pub(crate) async fn location(&self) -> Result<(Arc<dyn Bucket>, String), String> {
         let bucket = self
             .bucket
-            .get_or_try_init(|| bootstrap::open_witness(&self.deployment.dir, &self.deployment.topology, &self.spec))
+            .get_or_try_init(|| storage::open_witness(&self.deployment.dir, &self.deployment.topology, &self.spec))
             .await?;
         let name = self.name.get_or_try_init(|| self.ask_name()).await?;
         Ok((bucket.clone(), name.clone()))

@@ -5,6 +5,7 @@ use crate::witness::WitnessConfig;
 use crate::zones::Placement;
 use crate::{BackgroundTask, MirrorConfig, RunConfig, layout};
 use farshore_control::internal::deployment::record::Record;
+use farshore_control::internal::deployment::running::has_hosts;
 use farshore_control::internal::deployment::{hosts, tls};
 use farshore_control::internal::enrollment::HostService;
 use farshore_control::internal::observe::member_addresses;
@@ -51,7 +52,7 @@ pub async fn configure_volumes(deployment: &Deployment, name: &str) -> Result<Vo
     let mut deployment = deployment.clone().with_identity(tls::of_node(&deployment.dir, &deployment.topology)?);
     // A host's first record must number the clusters of all volumes, not only those of the one that starts first.
     let has_several = deployment.topology.volumes().len() > 1 && deployment.volume(None)?.uses(region);
-    if has_several && Record::load(&deployment.dir)?.is_none() && hosts::has_hosts(&deployment)? {
+    if has_several && Record::load(&deployment.dir)?.is_none() && has_hosts(&deployment)? {
         hosts::number_clusters(&mut deployment, region).await?;
     }
     let host = HostService::of(&deployment)?.map(Arc::new);
@@ -150,7 +151,7 @@ async fn configure_group(
 ) -> Result<RunConfig, Error> {
     let (volume, zone) = ZoneId::of_group(group);
     let mut deployment = whole.for_volume(Some(volume))?;
-    if hosts::has_hosts(&deployment)? {
+    if has_hosts(&deployment)? {
         let region = deployment.node(name)?.region.name.clone();
         hosts::number_clusters(&mut deployment, &region).await?;
     }

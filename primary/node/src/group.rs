@@ -121,7 +121,7 @@ impl Running {
         let (node, mut measured, mut saved) = (&self.group.node, None, Instant::now());
         let mut is_verified = false;
         loop {
-            node.verify_if_due();
+            node.state.verify_if_due(&node.host);
             if !is_verified && node.state.is_verified() {
                 is_verified = true;
                 set_unverified(&self.directory, false);

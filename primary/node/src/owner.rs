@@ -10,7 +10,7 @@
 
 use crate::declared::read_again;
 use farshore_control::Deployment;
-use farshore_control::internal::deployment::bootstrap::{open_bucket, read_identity};
+use farshore_control::internal::deployment::storage::{open_bucket, read_identity};
 use farshore_objects::{Bucket, BucketError};
 use farshore_primary::handover::history::{Evidence, Mark, Ownership};
 use farshore_primary::handover::unfinished_recovery;

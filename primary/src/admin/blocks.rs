@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// Most blocks of one request to a ledger. The entries of their write-offs are under way at once.
 const AT_ONCE: usize = 256;
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn ask_ledgers(
         &self,
         region: RegionId,

@@ -8,7 +8,7 @@ use farshore_types::{BlockKey, Ino, LogTime, Role, SliceId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::cache_group::{CacheAnswer, CacheCall, Verdict};
 
-impl Admin {
+impl Admin<'_> {
     pub(super) async fn cache(&self, call: CacheCall, caller: Principal) -> Result<AdminAnswer, Failure> {
         // A heartbeat changes only this node's memory, so it is not worth a round of the cluster.
         if !self.consensus.is_leader() || matches!(call, CacheCall::Check { .. }) {
@@ -27,11 +27,13 @@ impl Admin {
         }
         let now = self.host.boot_us();
         let cache = match call {
-            CacheCall::Heartbeat { group, fingerprint, offer, known } => {
-                self.cache_groups.heartbeat(now, group, (fingerprint, caller), offer, known).map_err(Failure::Message)?
-            }
+            CacheCall::Heartbeat { group, fingerprint, offer, known } => self
+                .operators
+                .cache_groups
+                .heartbeat(now, group, (fingerprint, caller), offer, known)
+                .map_err(Failure::Message)?,
             CacheCall::Check { group, reader, slice, file } => {
-                let verdict = match self.cache_groups.holders(now, &group, reader) {
+                let verdict = match self.operators.cache_groups.holders(now, &group, reader) {
                     Some(holders) => Some(Box::pin(self.verdict(&holders, SliceId(slice), file.map(Ino))).await?),
                     None => None,
                 };

@@ -4,7 +4,7 @@ use super::{Admin, Failure, accepted};
 use farshore_types::{Compression, Control, Keyring, MAX_KEYS, Setting, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 
-impl Admin {
+impl Admin<'_> {
     pub(super) async fn set_compression(&self, compression: Compression) -> Result<AdminAnswer, Failure> {
         if self.volume()?.compression == compression {
             return Ok(AdminAnswer::Done);

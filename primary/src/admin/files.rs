@@ -76,7 +76,7 @@ fn slices_outside(kv: &dyn KvRead, blocks: &[BlockKey], root: Ino) -> Result<BTr
     Ok(outside)
 }
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn inode_at(&self, path: &[u8]) -> Result<Attr, Failure> {
         self.own(self.reach(path)?.0, path)
     }
@@ -103,7 +103,7 @@ impl Admin {
 
     /// Refuses the call if this cluster's state is not a part of the primary's history.
     pub(super) fn check_history(&self) -> Result<(), Failure> {
-        let is_apart = |kv: &dyn KvRead| Ok(local::diverged(kv)?.is_some() || crate::replicate::handover::fork(kv)?.is_some());
+        let is_apart = |kv: &dyn KvRead| Ok(local::diverged(kv)?.is_some() || crate::machine::history::fork(kv)?.is_some());
         if self.state.read(is_apart)? || matches!(self.state.role()?, Role::Fenced | Role::Retired) {
             return Err(Failure::Message(format!("{} does not follow the primary; see `farshore status`", self.config.region)));
         }

@@ -1,12 +1,12 @@
 //! Answers the calls that make a volume known to a cluster.
 
 use super::{Admin, Failure, accepted};
-use crate::consensus::proposal::Proposal;
 use crate::machine::local;
+use crate::machine::proposal::Proposal;
 use farshore_types::{ClusterId, Control, Keyring, LogIndex, Setting, SharedBody, VolumeRecord};
 use farshore_wire::admin::AdminAnswer;
 
-impl Admin {
+impl Admin<'_> {
     /// Creates the volume with its first entries: the start of epoch 1, its version, its keyring, then the volume's record.
     pub(super) async fn format(&self, volume: VolumeRecord, keyring: Option<Keyring>) -> Result<AdminAnswer, Failure> {
         check_volume(&volume, &self.config.volume, self.config.cluster)?;

@@ -3,7 +3,7 @@
 
 use super::{Admin, Failure};
 use crate::replicate::handover::{history, losses};
-use crate::replicate::{dispatch, ledgers};
+use crate::replicate::ledgers;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{BlockKey, LogIndex};
 use farshore_wire::garbage::{Garbage, GarbageCursor, GarbagePage, Hold, Holder};
@@ -16,7 +16,7 @@ const PAGE: usize = 8192;
 /// A holder, its region, and the index after which it keeps dropped blocks.
 type Limit = (Holder, Option<String>, LogIndex);
 
-impl Admin {
+impl Admin<'_> {
     /// Leaves out the slices whose ids are `foreign`.
     pub(super) fn garbage(
         &self,
@@ -49,7 +49,7 @@ fn limits(ledger: &dyn KvRead) -> Result<Vec<Limit>, StorageError> {
     let of_floor = |floor: LogIndex| if floor < dismissal && of_losses < undismissed { floor.min(of_losses) } else { floor };
     let own_floor = if history::halted(ledger)?.is_some() { LogIndex(0) } else { farshore_syncer::floor(ledger, &lineage)? };
     let mut limits = vec![(Holder::Region, own, of_floor(own_floor))];
-    for cluster in dispatch::roster(ledger)?.into_iter().filter(|cluster| Some(*cluster) != home.cluster) {
+    for cluster in crate::machine::role::roster(ledger)?.into_iter().filter(|cluster| Some(*cluster) != home.cluster) {
         let name = volume.as_ref().and_then(|volume| volume.region_of(cluster)).map(|region| region.name.clone());
         limits.push((Holder::Region, name, of_floor(farshore_syncer::binding_floor(ledger, cluster, &lineage)?)));
     }

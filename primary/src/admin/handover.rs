@@ -2,8 +2,9 @@
 
 use super::sessions::recorded;
 use super::{Admin, Failure, accepted};
-use crate::consensus::proposal::Proposal;
-use crate::replicate::handover::losses::{self, Recorder};
+use crate::machine::losses;
+use crate::machine::proposal::Proposal;
+use crate::replicate::handover::Recorder;
 use crate::replicate::handover::steps::{self, Promotion};
 use crate::replicate::handover::{self, FailoverRequest, LEASE_US, history, notices};
 use crate::replicate::observe::SILENT_US;
@@ -22,7 +23,7 @@ const PREVIEW_CHANGES_MAX: usize = 1000;
 /// A node that has not proven its leadership in this time answers as a follower.
 const PROOF: Duration = Duration::from_secs(1);
 
-impl Admin {
+impl Admin<'_> {
     /// The caller has proven that this node leads.
     pub(super) async fn hand_over(&self, call: HandoverCall) -> Result<AdminAnswer, Failure> {
         match call {
@@ -72,7 +73,7 @@ impl Admin {
         let (lineage, chain, floor) = self.state.read(|kv| {
             let lineage = farshore_meta::header(kv)?.lineage;
             let floor = farshore_syncer::known_floor(kv, asker, &lineage)?;
-            Ok((lineage, crate::replicate::feed::chain_at(kv, index)?, floor))
+            Ok((lineage, crate::machine::history::chain_at(kv, index)?, floor))
         })?;
         if lineage.head_id() != epoch {
             return Err(Failure::Message(format!("{} is not in epoch {}", self.config.region, epoch.number)));
@@ -140,7 +141,7 @@ impl Admin {
         );
         notices.extend(trouble.map(|why| format!("{own} deletes nothing until its leader can use the region's bucket: {why}")));
         notices.extend(self.observations.backup_troubles().values().cloned());
-        notices.extend(self.audit.get().and_then(|log| log.notice(&self.config.name)));
+        notices.extend(self.operators.audit.get().and_then(|log| log.notice(&self.config.name)));
         Ok(notices)
     }
 

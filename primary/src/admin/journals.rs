@@ -52,7 +52,7 @@ fn view(record: &JournalRecord, contact: Option<Contact>, wall_us: u64) -> Journ
     }
 }
 
-impl Admin {
+impl Admin<'_> {
     pub(super) async fn lag(&self) -> Result<LagView, Failure> {
         let mut lag = self.figures.lag().await?;
         if let Some(own) = lag.regions.iter_mut().find(|line| line.region == self.config.region) {

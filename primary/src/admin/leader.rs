@@ -33,7 +33,7 @@ pub(crate) fn needs_tasks(call: &AdminCall) -> bool {
         || matches!(call, A::Scrub { .. } | A::ScrubBackup { .. } | A::Packs { .. } | A::OwnGarbage { .. })
 }
 
-impl Admin {
+impl Admin<'_> {
     /// Carries out the calls that only the leader accepts.
     pub(super) async fn lead(&self, call: AdminCall, grant: Grant) -> Result<AdminAnswer, Failure> {
         self.consensus.confirm_lead().await?;

@@ -55,7 +55,7 @@ fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::Message(format!("the leader cannot write the dump beside its checkpoints: {error}"))
 }
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn load_state(&self) -> Result<AdminAnswer, Failure> {
         Ok(AdminAnswer::Load { state: self.state.read(farshore_meta::load_state)? })
     }
@@ -86,7 +86,7 @@ impl Admin {
 
     /// Returns the bytes of the dump `run` from `offset` on, as far as they are written. Offset 0 begins it. The call for its end deletes it.
     fn dump_page(&self, run: Uuid, cut: Option<Cut>, offset: u64) -> Result<Page, Failure> {
-        let known = self.dumps.locked().0.get_mut(&run).map(|(dump, asked)| {
+        let known = self.operators.dumps.locked().0.get_mut(&run).map(|(dump, asked)| {
             *asked = self.host.boot_us();
             dump.clone()
         });
@@ -98,7 +98,7 @@ impl Admin {
         let outcome = dump.outcome.get().cloned();
         let written = dump.file.metadata().map_err(failed)?.len();
         if outcome.as_ref().is_some_and(|outcome| outcome.is_err() || offset >= written) {
-            self.dumps.locked().0.remove(&run);
+            self.operators.dumps.locked().0.remove(&run);
         }
         if outcome == Some(Ok(Export::NoSuchCut)) {
             return Ok(Page::default());
@@ -119,7 +119,7 @@ impl Admin {
         if self.state.read(farshore_meta::is_loading)? {
             return Err(Failure::Message(crate::serve::ingress::STILL_LOADING.to_owned()));
         }
-        let mut dumps = self.dumps.locked();
+        let mut dumps = self.operators.dumps.locked();
         if dumps.0.len() == DUMPS_MAX {
             let written = dumps.0.iter().filter(|(_, (dump, _))| dump.outcome.get().is_some());
             let oldest = written.min_by_key(|(_, (_, asked))| *asked).map(|(run, _)| *run);
@@ -138,7 +138,7 @@ impl Admin {
             }
             written.outcome.get_or_init(|| outcome.map_err(|error| error.to_string()));
         }));
-        self.host.spawn(expire(self.host.clone(), Arc::downgrade(&self.dumps), run));
+        self.host.spawn(expire(self.host.clone(), Arc::downgrade(&self.operators.dumps), run));
         Ok(dump)
     }
 

@@ -15,7 +15,7 @@ const PAGE_PARTS: usize = 1024;
 /// Most inodes whose paths one call asks for.
 const PATHS_MAX: usize = 16 * PAGE_PARTS;
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn parts(&self, after: Option<Ino>) -> Result<AdminAnswer, Failure> {
         Ok(AdminAnswer::Parts(self.state.read(|kv| page(kv, after))?))
     }

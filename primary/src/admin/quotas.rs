@@ -13,7 +13,7 @@ use farshore_wire::quota::{QuotaList, QuotaView};
 /// Most quotas in the view of the lag, which the console asks for often.
 const FULLEST: usize = 50;
 
-impl Admin {
+impl Admin<'_> {
     pub(super) async fn quotas(&self) -> Result<AdminAnswer, Failure> {
         self.shared_log.link.learn_decision(&self.shared_log).await?;
         Ok(AdminAnswer::Quotas(self.state.read(list)?))

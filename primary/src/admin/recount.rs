@@ -35,13 +35,13 @@ impl Recounts {
     }
 }
 
-impl Admin {
+impl Admin<'_> {
     /// Begins the recount `run`, or says how far it is. While another one runs, the caller gets that one's progress, and its own begins later.
     pub(super) fn recount(&self, run: Uuid) -> Result<AdminAnswer, Failure> {
         self.volume()?;
         let rows = Arc::new(AtomicU64::new(0));
         {
-            let mut recounts = self.recounts.locked();
+            let mut recounts = self.operators.recounts.locked();
             if let Some(recount) = recounts.result(run) {
                 return Ok(AdminAnswer::Recount { rows: 0, recount: Some(Box::new(recount.clone())) });
             }
@@ -50,7 +50,7 @@ impl Admin {
             }
             recounts.running = Some(rows.clone());
         }
-        let (state, recounts) = (self.state.clone(), self.recounts.clone());
+        let (state, recounts) = (self.state.clone(), self.operators.recounts.clone());
         self.host.run(Box::new(move || {
             let progress = |read: u64| rows.store(read, Ordering::Relaxed);
             let counted = state.store().read_through().and_then(|kv| farshore_meta::recount(&*kv, &progress));
@@ -68,7 +68,7 @@ impl Admin {
         if role != Role::Primary {
             return Err(Failure::Message(format!("only the primary repairs, and this cluster is {role}; see `farshore status`")));
         }
-        let repair = self.recounts.locked().result(run).and_then(|recount| recount.repair(leaks_only));
+        let repair = self.operators.recounts.locked().result(run).and_then(|recount| recount.repair(leaks_only));
         let Some(repair) = repair else { return Ok(AdminAnswer::Count { count: 0 }) };
         let count = repair.corrections.len() as u64;
         match self.shared_log.propose(SharedBody::Control(Control::Repair(repair))).await? {

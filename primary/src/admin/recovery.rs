@@ -22,7 +22,7 @@ use std::error::Error;
 /// Bytes of the log that one read returns.
 const READ_BYTES: usize = 4 << 20;
 
-impl Admin {
+impl Admin<'_> {
     /// Says what a recovery from this node would keep. Changes nothing.
     pub(super) async fn survivor(&self) -> Result<Survivor, Failure> {
         let mut others = self.consensus.other_members();
@@ -52,7 +52,7 @@ impl Admin {
 
     /// Makes this node a cluster of its own in this generation, which the caller has claimed. Answers `NotYet` until its epoch has begun.
     pub(super) async fn recover(&self, generation: u32) -> Result<AdminAnswer, Failure> {
-        let _one_at_a_time = self.recovering.lock().await;
+        let _one_at_a_time = self.operators.recovering.lock().await;
         if !(1..=GENERATION_MAX).contains(&generation) {
             return Err(self.not_recovered(&format!("a generation is from 1 to {GENERATION_MAX}, not {generation}")));
         }

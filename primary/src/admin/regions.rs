@@ -1,9 +1,8 @@
 //! Answers the calls that change the volume's regions, or ask for them.
 
 use super::{Admin, Failure, accepted};
-use crate::consensus::proposal::Proposal;
 use crate::machine::local;
-use crate::replicate::dispatch;
+use crate::machine::proposal::Proposal;
 use farshore_meta::SessionRecord;
 use farshore_types::{
     ClusterId, Control, Incarnation, LogIndex, RegionChange, RegionRecord, RegionState, SharedBody, Uuid, VolumeRecord,
@@ -21,7 +20,7 @@ pub(super) fn region_named<'a>(volume: &'a VolumeRecord, name: &str) -> Result<&
     })
 }
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn volume(&self) -> Result<VolumeRecord, Failure> {
         self.state.read(local::known_volume)?.ok_or_else(not_formatted)
     }
@@ -114,7 +113,7 @@ impl Admin {
     /// The highest index whose blocks are all in the bucket of each cluster on the roster (law 14), and the regions that are below `index`.
     fn complete_elsewhere(&self, index: LogIndex) -> Result<(LogIndex, String), Failure> {
         let (lowest, below) = self.state.read(|kv| {
-            let (lineage, roster) = (farshore_meta::header(kv)?.lineage, dispatch::roster(kv)?);
+            let (lineage, roster) = (farshore_meta::header(kv)?.lineage, crate::machine::role::roster(kv)?);
             let mut below = vec![];
             for cluster in &roster {
                 let is_own = *cluster == self.config.cluster;

@@ -3,9 +3,9 @@
 use super::regions::not_formatted;
 use super::{Admin, Failure};
 use crate::machine::local;
+use crate::replicate::ledgers;
 use crate::replicate::owners::{Owner, Search, Use};
 use crate::replicate::scheduler::{Scheduler, WorkerTally};
-use crate::replicate::{dispatch, ledgers};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, Limit, OwedRow};
 use farshore_types::{BlockKey, ClusterId, Ino, LogIndex, RegionId, RegionRecord};
@@ -19,7 +19,7 @@ const OLDEST_SEARCHED: usize = 1024;
 /// Most workers in one answer.
 const WORKERS_MAX: usize = 1000;
 
-impl Admin {
+impl Admin<'_> {
     /// The region that a call names, whose ledger this cluster must keep.
     pub(super) fn kept(&self, named: Option<String>) -> Result<RegionRecord, Failure> {
         let (kept, volume) = self.state.read(|kv| Ok((self.ledgers.regions(kv)?, local::known_volume(kv)?)))?;
@@ -222,7 +222,7 @@ fn ledger_view(ledger: &dyn KvRead, now_us: u64) -> Result<LedgerView, StorageEr
 fn slowest_floor(kv: &dyn KvRead, own: ClusterId) -> Result<Option<String>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
     let mut lowest = (farshore_syncer::floor(kv, &lineage)?, None);
-    for cluster in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != own) {
+    for cluster in crate::machine::role::roster(kv)?.into_iter().filter(|cluster| *cluster != own) {
         lowest = lowest.min((farshore_syncer::binding_floor(kv, cluster, &lineage)?, Some(cluster)));
     }
     let volume = local::known_volume(kv)?;

@@ -1,11 +1,11 @@
 //! Rewinds a running mirror on request, so that tests can compare it with its earlier states. The product has no such call.
 
 use super::{Admin, Failure, accepted};
-use crate::consensus::proposal::Proposal;
+use crate::machine::proposal::Proposal;
 use farshore_types::{LogIndex, Role};
 use farshore_wire::admin::AdminAnswer;
 
-impl Admin {
+impl Admin<'_> {
     /// Rewinds a mirror (law 20). Refuses on a primary: mirrors follow its history, which goes back only as a part of a failback.
     pub(super) async fn rewind(&self, to: LogIndex) -> Result<AdminAnswer, Failure> {
         if self.state.role()? != Role::Mirror {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 const POINTS: u64 = 8;
 const RUN: usize = 8;
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn sample(&self) -> Result<AdminAnswer, Failure> {
         let random = u128::from_le_bytes(self.host.random()) as u64;
         Ok(AdminAnswer::Sample { blocks: self.state.read(|kv| draw(kv, random))?.into_iter().collect() })

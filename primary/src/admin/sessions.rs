@@ -45,7 +45,7 @@ pub(super) fn recorded(volume: &VolumeRecord, SessionRecord { id, info, capabili
     described(id, Kind::Writer, info, region.unwrap_or_default(), capabilities.map(|client| client.version))
 }
 
-impl Admin {
+impl Admin<'_> {
     fn seconds_since(&self, heard_us: u64) -> f64 {
         self.host.boot_us().saturating_sub(heard_us) as f64 / 1e6
     }

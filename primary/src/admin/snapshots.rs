@@ -6,7 +6,7 @@ use farshore_types::snapshot::{MAX_SCHEDULES, MAX_SNAPSHOTS, SnapshotChange};
 use farshore_types::{Control, ErrorKind, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn snapshots(&self) -> Result<AdminAnswer, Failure> {
         Ok(AdminAnswer::Snapshots { catalog: self.state.read(farshore_meta::snapshot_catalog)? })
     }

@@ -15,7 +15,7 @@ pub(super) const PAUSE_MAX_SECONDS: u64 = 7 * 86_400;
 /// Default length of a pause or limit, in seconds.
 const PAUSE_SECONDS: u64 = 3600;
 
-impl Admin {
+impl Admin<'_> {
     /// The control time of a region's ledger `seconds` from now. `what` names the pause or limit in the error.
     fn end_of(&self, what: &str, region: RegionId, seconds: Option<u64>) -> Result<ControlTime, Failure> {
         let seconds = seconds.unwrap_or(PAUSE_SECONDS);

@@ -2,8 +2,9 @@
 
 use super::steering::PAUSE_MAX_SECONDS;
 use super::*;
-use crate::consensus::proposal::Proposal;
+use crate::consensus::raft::Consensus;
 use crate::fake::{self, volume};
+use crate::machine::proposal::Proposal;
 use crate::node::Node;
 use farshore_types::{Epoch, EpochId, Freeze, Uuid};
 use farshore_types::{LogIndex, VolumeRecord};

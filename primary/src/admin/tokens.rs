@@ -4,7 +4,7 @@ use super::{Admin, Failure, accepted};
 use farshore_types::{Control, Role, SharedBody, Token, TokenId};
 use farshore_wire::admin::AdminAnswer;
 
-impl Admin {
+impl Admin<'_> {
     /// Adds a token whose root is the directory at its `subdir` now. The caller has found a root that lies in a part.
     pub(super) async fn add_token(&self, mut token: Token) -> Result<AdminAnswer, Failure> {
         if self.token(token.id)?.is_some_and(|known| known.hash == token.hash) {

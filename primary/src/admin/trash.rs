@@ -11,7 +11,7 @@ use farshore_wire::admin::AdminAnswer;
 /// Most orphans that one call looks at.
 const ORPHANS_PAGE: usize = 1024;
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn trash(&self, from: TrashCursor) -> Result<AdminAnswer, Failure> {
         Ok(AdminAnswer::Trash(self.state.read(|kv| farshore_meta::trash_page(kv, from, farshore_meta::TRASH_PAGE))?))
     }

@@ -1,12 +1,11 @@
 //! Answers the calls that raise a volume's version (law 4).
 
 use super::{Admin, Failure, accepted};
-use crate::replicate::dispatch;
 use crate::replicate::observe::{MirrorStatus, SILENT_US};
 use farshore_types::{Control, LocalTime, MACHINE_VERSION, PREVIOUS_VERSION, Role, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 
-impl Admin {
+impl Admin<'_> {
     /// Gives a volume that is about to be formatted the newest version that its nodes know. A node that does not answer is taken to have
     /// this node's program.
     pub(super) async fn begin_at_newest_version(&self) -> Result<(), Failure> {
@@ -27,7 +26,7 @@ impl Admin {
         // The members are asked now, because one may have gone back to its old program since the last round of queries.
         let mut members = self.peers.ask_versions().await;
         members.push((self.config.name.clone(), Some(self.config.machine)));
-        let (now, roster) = (self.host.boot_us(), self.state.read(dispatch::roster)?);
+        let (now, roster) = (self.host.boot_us(), self.state.read(crate::machine::role::roster)?);
         let mirrors = roster.into_iter().filter(|cluster| *cluster != self.config.cluster).map(|cluster| {
             let region = volume.region_of(cluster).map_or_else(|| cluster.to_string(), |region| region.name.clone());
             (format!("the cluster of {region}"), announced(self.observations.mirrors().get(&cluster), now))

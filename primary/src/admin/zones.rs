@@ -8,7 +8,7 @@ use farshore_types::{Control, ErrorKind, Ino, Role, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::zone::ZoneView;
 
-impl Admin {
+impl Admin<'_> {
     pub(super) fn zone_view(&self) -> Result<AdminAnswer, Failure> {
         let (zone, zones) = (self.config.zone(), &self.observations.zones);
         let (header, closed) = self.state.read(|kv| {

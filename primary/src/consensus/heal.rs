@@ -11,10 +11,9 @@ use super::raft::log::{LogFailure, RaftLog};
 use super::raft::types::LogId;
 use super::raft::{Consensus, Observer, PeerCall, PeerError, PeerTransport};
 use super::voting::{LeaderView, PeerVote, VoteInquiry, VoteQuery, VotingState, learn_vote, refill_target, vote_of};
+use crate::consensus::NodeDeps;
 use crate::host::SharedHost;
 use crate::machine::state::State;
-use crate::node::NodeDeps;
-use crate::serve::ingress::ClientRegistry;
 use farshore_types::{Locked, NodeId};
 use farshore_wire::admin::NewMember;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -240,22 +239,22 @@ impl Healing {
     }
 }
 
-/// Starts healing if this node needs it. Reports a failure of the log to `registry`.
-pub fn spawn(healing: &Arc<Healing>, registry: &Arc<ClientRegistry>, host: &SharedHost) {
+/// Starts healing if this node needs it. Reports a failure of the log to `observer`.
+pub fn spawn(healing: &Arc<Healing>, observer: Arc<dyn Observer>, host: &SharedHost) {
     if let Some(trouble) = healing.trouble() {
         tracing::warn!(%trouble, "this node has no vote and must be healed");
-        host.spawn(run(Arc::downgrade(healing), registry.clone(), host.clone()));
+        host.spawn(run(Arc::downgrade(healing), observer, host.clone()));
     }
 }
 
-async fn run(healing: Weak<Healing>, registry: Arc<ClientRegistry>, host: SharedHost) {
+async fn run(healing: Weak<Healing>, observer: Arc<dyn Observer>, host: SharedHost) {
     loop {
         let Some(healing) = healing.upgrade() else { return };
-        if registry.stop_reason().is_some() || healing.voting_state() == VotingState::Member {
+        if observer.has_stopped() || healing.voting_state() == VotingState::Member {
             return;
         }
         if let Err(failure) = healing.step().await {
-            registry.stopped(&failure.to_string());
+            observer.stopped(&failure.to_string());
             return;
         }
         drop(healing);

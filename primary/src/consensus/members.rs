@@ -6,11 +6,10 @@
 
 use super::peers::Peers;
 use super::raft::{Consensus, Member, MembershipStep, ProposeError};
+use crate::consensus::NodeDeps;
 use crate::host::SharedHost;
 use crate::machine::local;
 use crate::machine::state::{State, Stopped};
-use crate::node::NodeDeps;
-use crate::serve::ingress::{ClientRegistry, not_leader};
 use farshore_types::NodeId;
 use farshore_wire::admin::{CAUGHT_UP, MemberView, MembersView, NewMember};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,14 +69,13 @@ pub struct Members {
     consensus: Arc<dyn Consensus>,
     state: State,
     host: SharedHost,
-    registry: Arc<ClientRegistry>,
     peers: Arc<Peers>,
 }
 
 impl Members {
     pub(crate) fn new(deps: &NodeDeps, peers: Arc<Peers>) -> Members {
         let (consensus, state) = (deps.consensus.clone(), deps.state.clone());
-        Members { own: deps.config.id, consensus, state, host: deps.host.clone(), registry: deps.registry.clone(), peers }
+        Members { own: deps.config.id, consensus, state, host: deps.host.clone(), peers }
     }
 
     /// The members as the leader knows them.
@@ -200,8 +198,7 @@ impl Members {
             if !self.consensus.is_leader()
                 && let Some(leader) = leader
             {
-                // Names the new leader to the clients, so that they need not search for it.
-                self.registry.refuse_all(&not_leader(self.consensus.address_of(leader)));
+                self.state.observer.handed_over(self.consensus.address_of(leader));
                 return Ok(());
             }
             self.host.sleep(HAND_OVER_POLL).await;

@@ -4,8 +4,24 @@ pub mod boot;
 pub(crate) mod heal;
 pub mod members;
 pub(crate) mod peers;
-pub(crate) mod proposal;
 pub mod raft;
-pub mod rest;
-pub(crate) mod shared_log;
 pub mod voting;
+
+use crate::config::NodeConfig;
+use crate::host::SharedHost;
+use crate::machine::state::State;
+use raft::log::RaftLog;
+use raft::snapshot::Checkpoints;
+use raft::{Consensus, PeerTransport};
+use std::sync::Arc;
+
+/// The shared dependencies of a node's parts. Each part takes only those that it needs.
+pub(crate) struct NodeDeps {
+    pub config: Arc<NodeConfig>,
+    pub consensus: Arc<dyn Consensus>,
+    pub state: State,
+    pub log: Arc<dyn RaftLog>,
+    pub checkpoints: Arc<Checkpoints>,
+    pub transport: Arc<dyn PeerTransport>,
+    pub host: SharedHost,
+}

@@ -7,10 +7,10 @@
 use super::raft::log::RaftLog;
 use super::raft::{Consensus, PeerCall, PeerError, PeerTransport, generation_of_term, stored};
 use super::voting::vote_of;
+use crate::consensus::NodeDeps;
 use crate::host::SharedHost;
 use crate::machine::local;
 use crate::machine::state::{State, Stopped};
-use crate::node::NodeDeps;
 use farshore_types::{LocalTime, Locked, NodeId, RaftIndex, Rank};
 use farshore_wire::admin::MemberView;
 use farshore_wire::recovery::first_epoch;

@@ -5,10 +5,10 @@ mod handover;
 
 use super::local::{self, Position};
 use super::{keyring, reset, revocations};
-use crate::consensus::proposal::{Proposal, ProposalError};
-use crate::consensus::raft::types::{LocalAnswer, Refusal, Response};
-use crate::replicate::handover::{history, losses};
-use crate::zones::boundaries;
+use crate::machine::boundaries;
+use crate::machine::proposal::{Proposal, ProposalError};
+use crate::machine::response::{LocalAnswer, Refusal, Response};
+use crate::machine::{history, losses};
 use farshore_changelog::{Offer, Verdict, extend, judge};
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
 use farshore_meta::{Applied, Changes, Event, Stamped};

@@ -20,7 +20,7 @@
 //! - `Pr`: a keyring that a failover has undone (see `keyring`)
 //! - `Pz` and `Z...`: a snapshot whose rows are arriving (see `reset`)
 
-use crate::consensus::raft::types::{LogId, StoredMembership};
+use crate::machine::member::{LogId, StoredMembership};
 use farshore_meta::kv::{KvRead, KvWrite, Space, StorageError};
 use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, LogTime, NodeId, RaftIndex, SessionId, VolumeRecord};
 use farshore_wire::handover::Ballot;

@@ -4,7 +4,7 @@
 //! there and their digest is the announced one, one transaction makes them the shared state, on every node at the same Raft entry
 //! (law 19). Local state stays (law 2).
 
-use crate::consensus::proposal::Proposal;
+use crate::machine::proposal::Proposal;
 use crate::plant::{ZoneFault, has_zone_fault};
 use farshore_meta::kv::{KvRead, KvWrite, Order, Row, Rows, Space, StorageError};
 use farshore_types::{Chain, Digest, Lineage, LogIndex};

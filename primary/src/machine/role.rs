@@ -2,7 +2,7 @@
 //! volume uses this.
 
 use super::local;
-use crate::replicate::handover::history;
+use crate::machine::history;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, Lineage, Rank, Role};
 
@@ -44,4 +44,13 @@ pub fn tenure(kv: &dyn KvRead, own: ClusterId) -> Result<Tenure, StorageError> {
 /// cluster may not have applied that epoch's start.
 pub fn newest_lineage(kv: &dyn KvRead) -> Result<Lineage, StorageError> {
     Ok(std::cmp::max_by_key(farshore_meta::header(kv)?.lineage, local::followed(kv)?, Lineage::rank))
+}
+
+/// Returns all clusters on the roster. The primary is always one of them, though no entry adds it: a mirror deletes only blocks
+/// that were dropped at or below the primary's floor (law 14).
+pub fn roster(kv: &dyn KvRead) -> Result<Vec<ClusterId>, StorageError> {
+    let mut roster: Vec<_> = farshore_meta::roster(kv)?.into_iter().map(|member| member.cluster).collect();
+    let writes = farshore_meta::header(kv)?.lineage.head().map(|epoch| epoch.id.cluster);
+    roster.extend(writes.filter(|cluster| !roster.contains(cluster)));
+    Ok(roster)
 }

@@ -1,11 +1,11 @@
 //! The only way in which the parts of a node read its state. A failed read of the state (law 5) or of the log (law 24) stops the node.
 //! Otherwise a part of the node could fail silently, or a client could get a storage error as an answer.
 
+use super::proposal::ProposeError;
 use super::store::SharedStore;
 use super::verify::Schedule;
-use crate::consensus::raft::{Observer, ProposeError};
-use farshore_meta::Header;
 use farshore_meta::kv::{KvRead, StorageError, Store};
+use farshore_meta::{Applied, Header};
 use farshore_types::{ClusterId, FIRST_VERSION, Role};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -16,12 +16,28 @@ use std::sync::Arc;
 #[error("the node is stopping")]
 pub struct Stopped;
 
+/// Receives every applied shared entry, in order, after its transaction has committed.
+pub trait Observer: Send + Sync + 'static {
+    /// Readers are about to see these entries. [`Observer::applied`] follows for each.
+    fn committing(&self, _applied: &[Applied]) {}
+    fn applied(&self, applied: &Applied);
+    /// Local rows changed: figures, leases and floors may have moved.
+    fn local_changed(&self);
+    /// The node cannot go on.
+    fn stopped(&self, why: &str);
+    fn has_stopped(&self) -> bool {
+        false
+    }
+    /// This node has handed its leadership to the node at this address.
+    fn handed_over(&self, _leader: Option<String>) {}
+}
+
 /// A node's state. Clones share it.
 #[derive(Clone)]
 pub struct State {
     store: SharedStore,
     own: ClusterId,
-    observer: Arc<dyn Observer>,
+    pub(crate) observer: Arc<dyn Observer>,
     pub(super) verification: Arc<Schedule>,
 }
 

@@ -2,7 +2,7 @@
 //! node (law 5).
 
 use super::state::{State, Stopped};
-use crate::node::Node;
+use crate::host::SharedHost;
 use farshore_meta::kv::{Store, verify_state};
 use farshore_types::LocalTime;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -49,34 +49,34 @@ impl State {
     }
 }
 
-impl Node {
+impl State {
     /// Starts a pass in the background if one is due.
-    pub fn verify_if_due(&self) {
-        let began = self.host.boot_us();
-        if !self.state.verification.begin(began) {
+    pub fn verify_if_due(&self, host: &SharedHost) {
+        let began = host.boot_us();
+        if !self.verification.begin(began) {
             return;
         }
-        let (state, registry, host) = (self.state.clone(), self.registry.clone(), self.host.clone());
-        self.host.run(Box::new(move || {
+        let (state, clock) = (self.clone(), host.clone());
+        host.run(Box::new(move || {
             let index = || state.header().map_or(0, |header| header.index.0);
             let first = index();
             let verified = state.verify(&mut || {
                 if index().abs_diff(first) < HURRY_AFTER_ENTRIES {
                     std::thread::sleep(PAUSE);
                 }
-                registry.stop_reason().is_none()
+                !state.observer.has_stopped()
             });
-            if verified.is_ok() && registry.stop_reason().is_none() {
-                state.verification.passed(began, host.boot_us());
+            if verified.is_ok() && !state.observer.has_stopped() {
+                state.verification.passed(began, clock.boot_us());
             }
         }));
     }
 
     /// Verifies the state now, without pauses.
-    pub async fn verify_state(&self) -> Result<(), Stopped> {
+    pub async fn verify_now(&self, host: &SharedHost) -> Result<(), Stopped> {
         let (done, verified) = tokio::sync::oneshot::channel();
-        let state = self.state.clone();
-        self.host.run(Box::new(move || {
+        let state = self.clone();
+        host.run(Box::new(move || {
             let result = state.verify(&mut || !done.is_closed());
             // This fails only if the caller no longer waits.
             let _ = done.send(result);

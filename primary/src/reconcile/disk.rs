@@ -3,7 +3,6 @@
 
 use crate::consensus::raft::stored;
 use crate::machine::local;
-use crate::replicate::dispatch;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, LocalTime, LogIndex};
 
@@ -67,7 +66,7 @@ pub fn read_by_mirrors(
     own: ClusterId,
     applied: impl FnMut(ClusterId) -> Option<LogIndex>,
 ) -> Result<Vec<u64>, StorageError> {
-    let mirrors = dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != own);
+    let mirrors = crate::machine::role::roster(kv)?.into_iter().filter(|cluster| *cluster != own);
     mirrors.filter_map(applied).filter_map(|applied| needed_after(kv, applied).transpose()).collect()
 }
 
@@ -108,7 +107,7 @@ fn needed_by_mirrors(kv: &dyn KvRead, own: ClusterId) -> Result<Option<u64>, Sto
     // entry is of another cluster's epoch, whatever this cluster's role is.
     let has_foreign_entries = header.lineage.head_id().cluster != own;
     let mut lowest = has_foreign_entries.then(|| farshore_syncer::floor(kv, &header.lineage)).transpose()?;
-    for mirror in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != own) {
+    for mirror in crate::machine::role::roster(kv)?.into_iter().filter(|cluster| *cluster != own) {
         let floor = farshore_syncer::known_floor(kv, mirror, &header.lineage)?;
         lowest = Some(lowest.map_or(floor, |lowest| lowest.min(floor)));
     }

@@ -2,9 +2,8 @@
 //! does not propose, wait or read a clock, so each reconciler is tested without a cluster. In an idle cluster the only command is the
 //! one that advances control time.
 
-use crate::consensus::proposal::Proposal;
 use crate::machine::local;
-use crate::replicate::dispatch;
+use crate::machine::proposal::Proposal;
 use crate::replicate::ledgers;
 use crate::replicate::observe::MirrorStatus;
 use crate::serve::orphans::{Arrivals, AwaitedMirrors, MirrorOpens, PINNED_MAX, PURGE_GRACE_US, Verdict};
@@ -205,9 +204,8 @@ pub fn commit_floor(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState)
 /// Updates the deletion window, which follows the floors of the roster by a session lease of control time (law 14).
 pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
-    let horizon = farshore_syncer::deletion_horizon(kv, &lineage, &dispatch::roster(kv)?)?;
-    let horizon =
-        horizon.min(crate::replicate::handover::losses::deletion_limit(kv)?).min(crate::replicate::sources::deletion_limit(kv)?);
+    let horizon = farshore_syncer::deletion_horizon(kv, &lineage, &crate::machine::role::roster(kv)?)?;
+    let horizon = horizon.min(crate::machine::losses::deletion_limit(kv)?).min(crate::replicate::sources::deletion_limit(kv)?);
     let horizon = farshore_meta::blocks_kept_from(kv)?.map_or(horizon, |from| from.min(horizon));
     let (now, lease) = (farshore_syncer::control_time(kv)?, ControlTime(observed.session_lease.as_micros() as u64));
     let passed = if plant::is(Plant::LeaseFromDrop) { farshore_meta::header(kv)?.index } else { horizon };
@@ -218,7 +216,7 @@ pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Pl
 /// Forgets before-images and log positions below the lowest floor of the roster (law 20).
 pub fn trim(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
-    let lowest = farshore_syncer::lowest_floor(kv, &lineage, &dispatch::roster(kv)?)?;
+    let lowest = farshore_syncer::lowest_floor(kv, &lineage, &crate::machine::role::roster(kv)?)?;
     // The images of a snapshot may be as large as the state, so they wait for no further entries.
     if let Some(skip) = farshore_meta::skips(kv)?.first().filter(|skip| skip.to <= lowest) {
         return Ok(vec![Command::Propose(Proposal::Trim { below: skip.to })]);
@@ -271,7 +269,7 @@ pub fn run_jobs(kv: &dyn KvRead, _: &Observed<'_>, memory: &mut PlanState) -> Re
 
 /// Forgets the sources of the slices that every region has passed (law 32).
 pub fn forget_sources(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
-    let through = crate::replicate::sources::forgettable(kv, &dispatch::roster(kv)?)?;
+    let through = crate::replicate::sources::forgettable(kv, &crate::machine::role::roster(kv)?)?;
     Ok(through.into_iter().map(|through| Command::Control(Control::ForgetSources { through })).collect())
 }
 
@@ -321,7 +319,7 @@ pub fn forget_former_buckets(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut P
             (None, Some(cluster)) => farshore_syncer::known_floor(kv, cluster, &lineage)?,
             (None, None) => continue,
         };
-        let horizon = own.min(farshore_syncer::lowest_floor(kv, &lineage, &dispatch::roster(kv)?)?);
+        let horizon = own.min(farshore_syncer::lowest_floor(kv, &lineage, &crate::machine::role::roster(kv)?)?);
         if region.former.iter().any(|former| former.since <= horizon) && farshore_syncer::counters(kv)?.damaged.blocks == 0 {
             commands.push(Command::Control(Control::Region(RegionChange::LetGo { region: region.id, horizon })));
         }

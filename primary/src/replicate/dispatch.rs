@@ -6,10 +6,11 @@ mod tests;
 
 use super::ledgers::{self, Ledgers};
 use super::scheduler::{LEASE, Scheduler, WorkerOffer, WorkerTally, task_id};
+use crate::consensus::NodeDeps;
 use crate::consensus::raft::types::LocalAnswer;
 use crate::host::SharedHost;
 use crate::machine::state::{State, Stopped};
-use crate::node::{Node, NodeDeps};
+use crate::node::Node;
 use crate::serve::ingress::ClientRegistry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, DeletionWindow, Lease, LocalOp, TaskKind};
@@ -54,8 +55,8 @@ pub struct Dispatch {
 }
 
 impl Dispatch {
-    pub(crate) fn new(deps: &NodeDeps, ledgers: Arc<Ledgers>) -> Self {
-        let (state, host, registry) = (deps.state.clone(), deps.host.clone(), deps.registry.clone());
+    pub(crate) fn new(deps: &NodeDeps, registry: Arc<ClientRegistry>, ledgers: Arc<Ledgers>) -> Self {
+        let (state, host) = (deps.state.clone(), deps.host.clone());
         Dispatch { memory: Mutex::default(), ledgers, state, host, registry, scrub: OnceLock::new() }
     }
 
@@ -368,13 +369,4 @@ fn sources(kv: &dyn KvRead, volume: &VolumeRecord, block: BlockKey, target: Regi
     let mut regions: Vec<RegionId> = volume.present().map(|region| region.id).filter(|id| *id != target).collect();
     regions.sort_by_key(|id| Some(*id) != origin);
     Ok(regions.into_iter().map(|id| u32::from(id.0)).collect())
-}
-
-/// Returns all clusters on the roster. The primary is always one of them, though no entry adds it: a mirror deletes only blocks
-/// that were dropped at or below the primary's floor (law 14).
-pub fn roster(kv: &dyn KvRead) -> Result<Vec<farshore_types::ClusterId>, StorageError> {
-    let mut roster: Vec<_> = farshore_meta::roster(kv)?.into_iter().map(|member| member.cluster).collect();
-    let writes = farshore_meta::header(kv)?.lineage.head().map(|epoch| epoch.id.cluster);
-    roster.extend(writes.filter(|cluster| !roster.contains(cluster)));
-    Ok(roster)
 }

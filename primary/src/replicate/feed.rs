@@ -6,18 +6,19 @@ mod read;
 #[cfg(test)]
 mod tests;
 
-use super::dispatch;
 use super::observe::{Figures, MirrorStatus, Observations};
 use super::snapshot_feed::MirrorSnapshots;
+use crate::config::NodeConfig;
+use crate::consensus::NodeDeps;
 use crate::consensus::peers::Peers;
-use crate::consensus::proposal::Proposal;
 use crate::consensus::raft::Consensus;
 use crate::consensus::raft::log::RaftLog;
 use crate::consensus::raft::snapshot::Checkpoints;
 use crate::host::SharedHost;
+use crate::machine::history::chain_at;
+use crate::machine::proposal::Proposal;
 use crate::machine::state::{State, Stopped};
 use crate::machine::{local, revocations};
-use crate::node::{NodeConfig, NodeDeps};
 use crate::serve::ingress::ClientRegistry;
 use crate::serve::orphans::{MirrorOpens, RANGES_MAX};
 use crate::serve::promises::FeedId;
@@ -32,7 +33,6 @@ use farshore_wire::v1::{
 };
 use farshore_wire::{check_header, decode, encode};
 use prost::Message;
-pub(crate) use read::chain_at;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -93,13 +93,19 @@ pub struct Feed {
 }
 
 impl Feed {
-    pub(crate) fn new(deps: &NodeDeps, peers: Arc<Peers>, figures: Arc<Figures>, observations: Arc<Observations>) -> Feed {
+    pub(crate) fn new(
+        deps: &NodeDeps,
+        registry: Arc<ClientRegistry>,
+        peers: Arc<Peers>,
+        figures: Arc<Figures>,
+        observations: Arc<Observations>,
+    ) -> Feed {
         Feed {
             config: deps.config.clone(),
             consensus: deps.consensus.clone(),
             state: deps.state.clone(),
             host: deps.host.clone(),
-            registry: deps.registry.clone(),
+            registry,
             log: deps.log.clone(),
             checkpoints: deps.checkpoints.clone(),
             peers,
@@ -282,7 +288,7 @@ impl Feed {
         let header = farshore_meta::header(kv)?;
         let (digest_index, digest) = digest_to_compare(kv, tail.acknowledged, header.index)?;
         let mut floors = vec![(self.config.cluster, farshore_syncer::floor(kv, &header.lineage)?, header.lineage.clone())];
-        for cluster in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != self.config.cluster) {
+        for cluster in crate::machine::role::roster(kv)?.into_iter().filter(|cluster| *cluster != self.config.cluster) {
             floors.push((cluster, farshore_syncer::binding_floor(kv, cluster, &header.lineage)?, header.lineage.clone()));
         }
         Ok(v1::Beat {

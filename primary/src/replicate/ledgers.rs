@@ -5,13 +5,13 @@
 mod tests;
 
 use super::handover::history::Ownership;
-use crate::consensus::proposal::Proposal;
+use crate::consensus::NodeDeps;
 use crate::consensus::raft::types::{LocalAnswer, Response};
 use crate::consensus::raft::{Consensus, ProposeError};
-use crate::consensus::shared_log::SharedLog;
 use crate::machine::local;
+use crate::machine::proposal::Proposal;
 use crate::machine::state::State;
-use crate::node::NodeDeps;
+use crate::replicate::shared_log::SharedLog;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
 use farshore_types::{ClusterId, Control, Locked, RegionId, RegionRecord, RegionState, Role, SharedBody};

@@ -4,10 +4,10 @@
 use super::dispatch::Dispatch;
 use super::ledgers::{self, Ledgers};
 use super::scheduler::{Scheduler, task_id};
+use crate::consensus::NodeDeps;
 use crate::consensus::raft::ProposeError;
 use crate::host::SharedHost;
 use crate::machine::state::{State, Stopped};
-use crate::node::NodeDeps;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
 use farshore_syncer::fullsync::{self, CompareError, Comparer, FINDINGS_MAX, Finding, FindingKind, Report};

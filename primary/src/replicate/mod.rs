@@ -11,5 +11,6 @@ pub(crate) mod observe;
 pub(crate) mod owners;
 pub(crate) mod scheduler;
 pub(crate) mod scrubbing;
+pub(crate) mod shared_log;
 pub(crate) mod snapshot_feed;
 pub mod sources;

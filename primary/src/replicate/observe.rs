@@ -1,8 +1,10 @@
 //! Figures of the regions whose ledgers this cluster has, and what its leader has observed of other clusters, each with the
 //! observer and the time (law 28).
 
-use super::dispatch::{self, Dispatch};
+use super::dispatch::Dispatch;
 use super::ledgers;
+use crate::config::NodeConfig;
+use crate::consensus::NodeDeps;
 use crate::consensus::raft::Consensus;
 use crate::consensus::raft::log::RaftLog;
 use crate::heartbeats::Heartbeats;
@@ -11,7 +13,6 @@ use crate::machine::ages::EntryAges;
 use crate::machine::clock::ClockHistory;
 use crate::machine::local;
 use crate::machine::state::{State, Stopped};
-use crate::node::{NodeConfig, NodeDeps};
 use crate::serve::orphans::{Grace, MirrorOpens};
 use crate::serve::reports::ClientReports;
 use farshore_meta::kv::{KvRead, StorageError};
@@ -301,7 +302,7 @@ impl Figures {
         };
         if own.role.is_primary() {
             view.regions.push(self.primary_region(kv, &own)?);
-            for member in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != self.config.cluster) {
+            for member in crate::machine::role::roster(kv)?.into_iter().filter(|cluster| *cluster != self.config.cluster) {
                 view.regions.push(self.mirror_region(kv, member, &name(member), own.index)?);
             }
         } else {

@@ -3,7 +3,6 @@
 pub(crate) mod access;
 pub mod audit;
 pub(crate) mod cache_groups;
-pub mod grpc;
 pub mod ingress;
 pub(crate) mod merges;
 pub(crate) mod orphans;

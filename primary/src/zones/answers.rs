@@ -60,7 +60,7 @@ impl Node {
             }
             Call::Blocks { region, request, blocks } => {
                 self.shared_log.link.prove_lead().await?;
-                return self.admin.answer_borrower(region, &request, &blocks).await.map(Answer::Blocks);
+                return crate::admin::Admin(self).answer_borrower(region, &request, &blocks).await.map(Answer::Blocks);
             }
             Call::Goal { given_up } => return self.shared_log.link.goal(given_up).await.map(Answer::Goal),
             Call::Join { session, zone } => Control::Zone(ZoneChange::Join { session, zone }),

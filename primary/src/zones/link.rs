@@ -2,13 +2,13 @@
 
 use super::messages::{Answer, Call, Opening};
 use super::{LEASE_US, POLL, steps};
-use crate::consensus::shared_log::SharedLog;
+use crate::consensus::NodeDeps;
 use crate::host::SharedHost;
 use crate::ingress::ClientRegistry;
-use crate::node::NodeDeps;
 use crate::plant::{ZoneFault, has_zone_fault};
 use crate::raft::types::Response;
 use crate::raft::{Consensus, PeerCall, PeerTransport, Pending, ProposeError};
+use crate::replicate::shared_log::SharedLog;
 use crate::{Observations, Peers, State};
 use farshore_meta::Header;
 use farshore_types::zone::{Cut, ZoneChange, ZoneId};
@@ -71,9 +71,13 @@ async fn call_node(transport: &dyn PeerTransport, address: &str, call: &Call) ->
 }
 
 impl Link {
-    pub(crate) fn new(deps: &NodeDeps, peers: Arc<Peers>, observations: Arc<Observations>) -> Link {
-        let (consensus, state, host, registry) =
-            (deps.consensus.clone(), deps.state.clone(), deps.host.clone(), deps.registry.clone());
+    pub(crate) fn new(
+        deps: &NodeDeps,
+        registry: Arc<ClientRegistry>,
+        peers: Arc<Peers>,
+        observations: Arc<Observations>,
+    ) -> Link {
+        let (consensus, state, host) = (deps.consensus.clone(), deps.state.clone(), deps.host.clone());
         let (links, leaders, turn) = Default::default();
         Link { zone: deps.config.zone(), consensus, state, host, registry, peers, observations, links, leaders, turn }
     }

@@ -4,8 +4,8 @@
 use super::link::{Link, unexpected};
 use super::messages::{Answer, Call};
 use crate::ProposeError;
-use crate::consensus::shared_log::SharedLog;
 use crate::replicate::owners::{Owners, Search};
+use crate::replicate::shared_log::SharedLog;
 use farshore_types::zone::ZoneId;
 use farshore_types::{BlockKey, Presence, RegionId};
 use serde::{Deserialize, Serialize};

@@ -13,12 +13,10 @@
 //! | `farshore-meta`: what a transfer takes along | `moves`, in zone 0 |
 //! | `farshore-meta`: the parts of snapshots and clones | `copies` |
 //! | `balance::plan`: which trees leave a heavy zone | `balance`, in zone 0 |
-//! | `boundaries`: a zone's index at a cut | apply |
 
 mod answers;
 mod balance;
 mod board;
-pub(crate) mod boundaries;
 mod copies;
 pub(crate) mod errand;
 mod errands;
@@ -40,7 +38,8 @@ mod steering;
 mod steps;
 pub(crate) mod window;
 
-pub use boundaries::index_at;
+use crate::machine::boundaries;
+pub use crate::machine::boundaries::index_at;
 pub use held::{Held, Release};
 pub use link::{ZoneLinks, ask_open_cut};
 pub use memory::{Following, Whole, ZoneMemory};

@@ -1,8 +1,8 @@
 //! Apply checks each step of a handover again, so one that is proposed late or out of turn changes nothing (laws 14, 19 to 22).
 
 use crate::cluster::{Cluster, EU, FREEZE, US, history, primary, refusal, reset};
-use farshore_primary::handover::losses::{self, Recorder};
 use farshore_primary::handover::steps::{self, DRAIN_US, FITS_US, Start, Step, StepInputs};
+use farshore_primary::handover::{Recorder, losses};
 use farshore_primary::raft::types::Refusal;
 use farshore_primary::{Proposal, handover, keyring, local, newest_lineage, role};
 use farshore_syncer::LocalOp;

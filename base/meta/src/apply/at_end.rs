@@ -4,10 +4,11 @@
 //! It is then stored apart, and two references show its parts ([`super::share`]). So a client never uploads its data again because
 //! another one was faster.
 
-use super::content::{Precondition, take_content};
+use super::content::Precondition;
 use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::inode::Body;
+use crate::inode::take_content;
 use crate::row::{Extent, Reference, Window};
 use crate::slice_index;
 use farshore_types::{

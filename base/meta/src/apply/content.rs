@@ -8,11 +8,12 @@
 use super::tree::MODE_BITS;
 use super::{Apply, Fail};
 use crate::change::{SliceAdded, SliceDropped, Touched};
+use crate::inode::take_content;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{Space, StorageError};
-use crate::moves::loans::is_lent;
 use crate::row::{Extent, SessionRow, StoredSlice, Window, decode, encode, extent_key};
+use crate::slice_index::is_lent;
 use crate::slice_index::{self, ExtentKey, Sharing, SliceIndexRow, SliceLocation, SliceRecord};
 use crate::txn::SharedRead;
 use farshore_types::{
@@ -371,15 +372,6 @@ fn changed_time(change: Option<TimeChange>, old: Timestamp, now: Timestamp) -> R
         Some(TimeChange::Now) => Ok(now),
         Some(TimeChange::At(time)) if time.nanos < NANOS => Ok(time),
         Some(TimeChange::At(_)) => Err(ErrorKind::InvalidArgument.into()),
-    }
-}
-
-/// Returns a file's length, and takes its inline extent out of the inode. Fails for other kinds of inodes.
-pub(crate) fn take_content(inode: &mut Inode) -> Result<(u64, Option<InlineExtent>), Fail> {
-    match &mut inode.body {
-        Body::File { size, inline } => Ok((*size, inline.take())),
-        Body::Directory { .. } => Err(ErrorKind::IsDirectory.into()),
-        _ => Err(ErrorKind::InvalidArgument.into()),
     }
 }
 

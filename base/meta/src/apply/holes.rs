@@ -3,9 +3,9 @@
 //! The count is never too high, so `st_blocks` is never too low. It is zero, and takes no space, in a dense file. It is too low in a
 //! file whose holes are older than version 2, and after one operation has removed more extents of a sparse file than a scan reads.
 
-use super::content::take_content;
 use super::{Apply, Fail};
 use crate::holes::{chunk_of, count, scan, start_of};
+use crate::inode::take_content;
 use crate::inode::{Body, Inode};
 use crate::kv::StorageError;
 use crate::row::Extent;

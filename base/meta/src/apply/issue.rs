@@ -53,7 +53,7 @@ impl IssuedSlices {
             header: header(kv)?,
             dismissed: super::dismissed(kv)?.failovers,
             open: open.collect::<Result<_, _>>()?,
-            load: super::load_state(kv)?,
+            load: crate::settings::load_state(kv)?,
         })
     }
 

@@ -12,7 +12,6 @@ use crate::change::Touched;
 use crate::header::Header;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
-use crate::kv::{KvRead, StorageError};
 use crate::row::{Dentry, Extent, Merged, Reference, StoredSlice, encode};
 use crate::slice_index::{self, ExtentKey, SliceLocation};
 use crate::trash::Origin;
@@ -28,16 +27,6 @@ use farshore_types::{
 };
 
 const _: () = assert!(MAX_STEP_RECORDS <= u16::MAX as usize, "a u16 numbers the extents of an entry");
-
-/// How far the volume's load is; `None` if it was not made by one.
-pub fn load_state(kv: &dyn KvRead) -> Result<Option<LoadState>, StorageError> {
-    kv.row(key::LOAD)
-}
-
-/// Whether a load has begun, and lacks records.
-pub fn is_loading(kv: &dyn KvRead) -> Result<bool, StorageError> {
-    Ok(load_state(kv)?.is_some_and(|state| !state.is_finished()))
-}
 
 fn require(holds: bool) -> Result<(), Fail> {
     if holds { Ok(()) } else { Err(ErrorKind::InvalidArgument.into()) }

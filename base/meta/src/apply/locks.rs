@@ -3,9 +3,9 @@
 //! A lock is granted only in the answer to a request for it. When the turn of a waiting request has come, apply notifies its session,
 //! which repeats the request. So a client that gives up its wait never has to ask whether it has got the lock meanwhile.
 
-use super::content::take_content;
 use super::{Apply, Fail};
 use crate::change::Event;
+use crate::inode::take_content;
 use crate::key;
 use crate::kv::StorageError;
 use crate::locks::files_of;

@@ -6,10 +6,10 @@
 //! truncated: the client's bytes would then restore removed data. Both events renew the chunk's mark, and apply refuses a merge
 //! that names an older mark.
 
-use super::content::take_content;
 use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::crowded::{CROWDED, CrowdedMark};
+use crate::inode::take_content;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::StorageError;

@@ -54,6 +54,7 @@ mod xattrs;
 mod zones;
 
 use crate::change::{Applied, Changes, Event, Scope, Touched};
+use crate::fail::{Fail, outcome};
 use crate::header::{Header, header};
 use crate::inode::{Inode, Stamp};
 use crate::key::{self, Key};
@@ -67,7 +68,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use clone::CLONE_SILENCE_US;
 pub use content::MAX_COMMIT_SLICES;
-pub(crate) use content::take_content;
 pub use control::{MAX_SESSION_TEXT, MAX_SESSIONS};
 pub use handover::{dismissal, dismissed, last_sequences};
 pub use imports::has_imports;
@@ -75,7 +75,6 @@ pub use issue::{IssuedSlices, MAX_ALLOC_SLICES};
 pub use jobs::WORK_BUDGET;
 pub use journal::MAX_JOURNALS;
 pub use lease::{MAX_ALLOC_INOS, MAX_RELEASED_LEASES};
-pub use load::{is_loading, load_state};
 pub use locks::MAX_LOCKED_FILES;
 pub use merge::{MAX_MERGED, MAX_RANGES, MAX_REPLACED};
 pub use op::MAX_LINKS;
@@ -100,33 +99,6 @@ pub struct Stamped<'a> {
     pub entry: &'a SharedEntry,
     /// The highest version of the state machine that the node knows.
     pub known: u32,
-}
-
-/// Why an operation failed. A kind becomes the reply; a storage error never does (law 5).
-pub(crate) enum Fail {
-    Kind(ErrorKind),
-    Storage(StorageError),
-}
-
-impl From<ErrorKind> for Fail {
-    fn from(kind: ErrorKind) -> Self {
-        Fail::Kind(kind)
-    }
-}
-
-impl From<StorageError> for Fail {
-    fn from(error: StorageError) -> Self {
-        Fail::Storage(error)
-    }
-}
-
-/// Separates storage errors from the outcome of an operation.
-pub(crate) fn outcome<T>(result: Result<T, Fail>) -> Result<Result<T, ErrorKind>, StorageError> {
-    match result {
-        Ok(value) => Ok(Ok(value)),
-        Err(Fail::Kind(kind)) => Ok(Err(kind)),
-        Err(Fail::Storage(error)) => Err(error),
-    }
 }
 
 /// Invalidations of a typical request: a create changes a name and a directory.

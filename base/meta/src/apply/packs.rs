@@ -3,9 +3,9 @@
 //! A repack copies older bytes, as a merge does, so it records their sources (law 32). Snapshots and clones can give a pack more
 //! references than one entry may move. The job [`JobId::Repack`] moves the rest, and both packs are live meanwhile.
 
-use super::content::take_content;
 use super::{Apply, Fail};
 use crate::change::Touched;
+use crate::inode::take_content;
 use crate::key;
 use crate::kv::StorageError;
 use crate::packs::{self, MAX_PARTS, PackRow, Referrer, contains, referrers};

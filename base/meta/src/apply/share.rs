@@ -4,8 +4,8 @@
 //! row of its own points back to. If the storing extent is removed first, the slice is detached: it moves to a row of its own. The
 //! slice is dropped with the last extent that shows it, so the ledger sees one lifetime for each block (law 13).
 
-use super::content::take_content;
 use super::{Apply, Fail, MAX_COMMIT_SLICES};
+use crate::inode::take_content;
 use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::{Space, StorageError};

@@ -2,11 +2,11 @@
 //!
 //! The sources are worked out here, from the chunk's list at the time of the commit, so they do not depend on the client's word.
 
-use super::content::take_content;
 use super::merge::packed_slice;
 use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::inode::Body;
+use crate::inode::take_content;
 use crate::key::{self, Key};
 use crate::kv::StorageError;
 use crate::query::chunk_views;

@@ -3,10 +3,10 @@
 //! An entry removes as many as its budget allows. If some are left, the inode records the [`Cut`], which hides them, and the job
 //! [`JobId::Reclaim`] removes them. The extents of a purged file need no cut, since it has no inode through which to read them.
 
-use super::content::take_content;
 use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::cut::Cut;
+use crate::inode::take_content;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::StorageError;

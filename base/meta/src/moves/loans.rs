@@ -19,10 +19,6 @@ pub(crate) fn notice_key(to: ZoneId, number: u64) -> Key {
     Row::Notice.of(to.0).with(&crate::packed::id(number))
 }
 
-pub(crate) fn is_lent(shared: &impl SharedRead, slice: SliceId) -> Result<bool, StorageError> {
-    Ok(shared.bytes(&Row::Borrowers.of(slice.0))?.is_some())
-}
-
 /// The zones to which this one has lent a slice, once for each loan.
 pub fn borrowers(kv: &dyn KvRead, slice: SliceId) -> Result<Vec<ZoneId>, StorageError> {
     Ok(kv.row(&Row::Borrowers.of(slice.0))?.unwrap_or_default())

@@ -26,48 +26,13 @@ pub(crate) mod places;
 pub(crate) mod plan;
 pub(crate) mod samples;
 
-use crate::key::{Key, MOVE_TAG};
+pub(crate) use crate::move_rows::Row;
+
 use crate::kv::{KvRead, StorageError};
-use crate::row::{Value, decode};
 use crate::txn::SharedRead;
 use farshore_types::zone::{Move, Obstacle, Transfer, Waybill, ZoneId};
 use farshore_types::{Ino, LogTime};
 use serde::{Deserialize, Serialize};
-
-/// The kinds of rows, each the second byte of their keys.
-#[derive(Clone, Copy)]
-pub(crate) enum Row {
-    Last,
-    Move,
-    Visit,
-    Open,
-    Prepared,
-    Mark,
-    Cargo,
-    Permit,
-    Forward,
-    Borrowers,
-    Lender,
-    Noticed,
-    Notice,
-    Taken,
-    Balancing,
-    TakenEarly,
-}
-
-impl Row {
-    pub fn key(self) -> Key {
-        Key::tag(MOVE_TAG).with(&[self as u8])
-    }
-
-    pub fn of(self, id: impl Into<u64>) -> Key {
-        self.key().with(&crate::packed::id(id.into()))
-    }
-
-    pub fn all<T: Value>(self, shared: &impl SharedRead) -> Result<Vec<T>, StorageError> {
-        shared.rows(&self.key(), &self.key().end())?.map(|row| row.and_then(|(key, value)| decode(key, value))).collect()
-    }
-}
 
 /// What the open transfer means for a directory of its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

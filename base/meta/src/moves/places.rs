@@ -17,17 +17,6 @@ use std::collections::BTreeMap;
 /// Most names that are read for a page of subdirectories.
 const PAGE: usize = 16_384;
 
-/// The field of an inode that has changed its zone.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Moved {
-    /// The entry that has brought it here.
-    pub arrived: LogIndex,
-    /// The version that clients saw then. Theirs is ahead of the row's by as much ever after, so a move changes none and none goes back.
-    pub version: LogIndex,
-    /// The zones that have a forward for it.
-    pub trail: Vec<ZoneId>,
-}
-
 pub(crate) fn onward(shared: &impl SharedRead, ino: Ino) -> Result<Option<ZoneId>, StorageError> {
     shared.row(&part_key(JUNCTIONS, ino))?.map_or_else(|| shared.row(&Row::Forward.of(ino.0)), |zone| Ok(Some(zone)))
 }

@@ -3,8 +3,8 @@
 use super::world::{CLUSTERS, World, id};
 use super::{Checked, Fault};
 use farshore_meta::kv::{KvRead, Space, StorageError};
-use farshore_primary::handover::losses::{self, Recorder};
 use farshore_primary::handover::steps::{self, Promotion, Step, StepInputs};
+use farshore_primary::handover::{Recorder, losses};
 use farshore_primary::{Proposal, handover, newest_lineage};
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LossRecord;

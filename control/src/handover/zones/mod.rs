@@ -10,7 +10,7 @@ pub(super) use renames::Renames;
 
 use super::clusters::{Clusters, NEEDED, step};
 use crate::Error;
-use crate::observe::zones::named;
+use crate::caller::named;
 use farshore_macros::boxed;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{EpochId, Freeze, Lineage};

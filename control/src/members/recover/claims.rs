@@ -3,7 +3,7 @@
 
 use super::PATIENCE;
 use crate::Deployment;
-use crate::deployment::bootstrap::{bucket_error, open_bucket};
+use crate::deployment::storage::{bucket_error, open_bucket};
 use crate::error::Error;
 use bytes::Bytes;
 use farshore_objects::{Bucket, BucketError};

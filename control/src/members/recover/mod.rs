@@ -9,8 +9,8 @@ mod undone;
 pub use plan::Ahead;
 pub use undone::Undone;
 
-use crate::deployment::hosts;
-use crate::observe::member_addresses;
+use crate::caller::member_addresses;
+use crate::deployment::running::has_hosts;
 use crate::progress::Unit;
 use crate::supervisor::Process;
 use crate::{Context, Deployment, Error};
@@ -211,7 +211,7 @@ async fn start_here(deployment: &Deployment, node: NodeInRegion<'_>) -> Result<(
     let further = root.join("volumes").join(&deployment.volume(None)?.name);
     let has_directory = [root, further].iter().any(|directory| directory.join(NODE_IDENTITY).exists());
     let is_down = deployment.supervisor.as_ref().is_some_and(|it| !it.runs(&deployment.dir, &Process::Node(name.clone())));
-    if hosts::has_hosts(deployment)? || !has_directory || !is_down {
+    if has_hosts(deployment)? || !has_directory || !is_down {
         return Ok(());
     }
     deployment.context.note(&format!("{name} does not run, so this command starts it"));

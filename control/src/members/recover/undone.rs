@@ -2,7 +2,7 @@
 //! zones lose all that they have committed since the lost ones stopped.
 
 use super::Nodes;
-use crate::observe::member_addresses;
+use crate::caller::member_addresses;
 use crate::{Deployment, Error};
 use farshore_types::rfc3339;
 use farshore_types::topology::RegionSpec;

@@ -10,6 +10,7 @@ mod tests;
 mod tree;
 
 use super::{Observer, RegionProbe, outage};
+use crate::caller::named;
 use crate::zones::paths::{AskZone, PathNames, locate_with};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -37,16 +38,6 @@ pub(crate) struct ClusterZones<'a>(&'a Observer, &'a RegionSpec);
 impl AskZone for ClusterZones<'_> {
     fn ask_zone(&self, zone: ZoneId, call: AdminCall) -> BoxFuture<'_, Result<AdminAnswer, Error>> {
         Box::pin(async move { Ok(self.0.ask_in(zone, self.1, &call).await.map_err(|error| named(zone, error))?) })
-    }
-}
-
-/// Adds the name of a further zone to its error.
-pub(crate) fn named(zone: ZoneId, error: AdminError) -> AdminError {
-    let (address, message) = (String::new(), format!("zone {zone}: {error}"));
-    match error {
-        _ if zone.is_first() || error.is_missing_path() => error,
-        _ if error.is_transient() => AdminError::NotYet { address, message },
-        _ => AdminError::Failed { address, message },
     }
 }
 

@@ -4,7 +4,8 @@
 //! greatest counts. A figure that one zone does not know is unknown. Clients report on their buckets to every zone alike, so those reports
 //! are not added.
 
-use crate::observe::{Member, RegionProbe};
+use crate::caller::Member;
+use crate::observe::RegionProbe;
 use farshore_types::Role;
 use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, Spans, StoredKeyring, is_checkpoint_due, keyring_object};
 use farshore_codec::seal_backup;
 use farshore_control::Deployment;
-use farshore_control::internal::deployment::bootstrap::open_bucket;
+use farshore_control::internal::deployment::storage::open_bucket;
 use farshore_objects::{Bucket, BucketError};
 use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;

@@ -5,13 +5,13 @@
 //! also applies the next entries that are committed and flushed, and keeps their responses until openraft hands those entries
 //! over. The state may therefore be ahead of openraft's applied index, but never of the commit index.
 
+use super::Observer;
 use super::log::{LogFailure, RaftLog};
 use super::log_store::stored;
-use super::machine::Observer;
 use super::types::{Entry, EntryPayload, Membership, Response, StoredMembership, Types};
-use crate::consensus::proposal::Proposal;
 use crate::machine::apply::{ApplyContext, ApplyError, apply};
 use crate::machine::local;
+use crate::machine::proposal::Proposal;
 use crate::machine::store::SharedStore;
 use farshore_meta::Applied;
 use farshore_meta::kv::{KvWrite, StorageError, Store};

@@ -1,16 +1,17 @@
 //! Consensus by openraft. The other parts of a node use it as [`Consensus`], without openraft's own calls and errors.
 
-use super::interface::{Consensus, MembershipStep, Pending, Progress, ProposeError};
+use super::ProposeError;
+use super::interface::{Consensus, MembershipStep, Pending, Progress};
 use super::log::{LogFailure, RaftLog};
 use super::read_index::{ConfirmAsk, QuorumCheck, is_quorum};
 use super::snapshot::{Checkpoints, Meta};
 use super::types::{LogId, Payload, Types, Vote};
 use super::{LogStore, Machine, Member, Network, PeerCall, PeerError, PeerTransport, generation_of_term};
-use crate::consensus::proposal::Proposal;
+use crate::config::NodeConfig;
 use crate::consensus::voting::vote_of;
 use crate::host::SharedHost;
+use crate::machine::proposal::Proposal;
 use crate::machine::state::State;
-use crate::node::NodeConfig;
 use farshore_types::NodeId;
 use farshore_wire::admin::MemberView;
 use openraft::alias::{InstantOf, SnapshotOf, VoteOf};

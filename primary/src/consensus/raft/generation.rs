@@ -6,7 +6,7 @@
 use super::consensus::OpenRaft;
 use super::types::{Entry, EntryPayload, LeaderId, LogId, Membership, Types, Vote};
 use super::{Member, PeerError, ProposeError};
-use crate::consensus::proposal::Proposal;
+use crate::machine::proposal::Proposal;
 use farshore_wire::recovery::first_epoch;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;

@@ -3,9 +3,8 @@
 
 use super::snapshot::Checkpoints;
 use super::types::{LogId, Response, Vote};
-use super::{Member, PeerCall, PeerError};
-use crate::consensus::proposal::Proposal;
-use crate::machine::state::Stopped;
+use super::{Member, PeerCall, PeerError, ProposeError};
+use crate::machine::proposal::Proposal;
 use farshore_types::NodeId;
 use farshore_wire::admin::MemberView;
 use futures::future::BoxFuture;
@@ -14,26 +13,6 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::async_trait;
-
-/// A proposal was not carried out, or it is not known whether it was.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// Certainly not carried out.
-    #[error("this node does not lead")]
-    NotLeader { leader: Option<String> },
-    /// Certainly not carried out: the volume has not reached this version of the state machine, which introduced the entry (law 4).
-    #[error("this needs version {0} of the volume: upgrade the nodes of all clusters, then run `farshore upgrade`")]
-    Unsupported(u32),
-    /// The node stopped or lost its leadership meanwhile, so the proposal may have been carried out.
-    #[error("the outcome is unknown: {0}")]
-    Unknown(String),
-}
-
-impl From<Stopped> for ProposeError {
-    fn from(stopped: Stopped) -> Self {
-        ProposeError::Unknown(stopped.to_string())
-    }
-}
 
 /// The answer to a proposal in flight.
 pub type Pending = BoxFuture<'static, Result<Response, ProposeError>>;

@@ -176,7 +176,7 @@ impl RaftLog for DiskLog {
         unflushed.locked().push_back(Instant::now());
         let flushed = move |result: Result<(), LogError>| {
             let began = unflushed.locked().pop_front();
-            began.inspect(|began| crate::telemetry::flushed_in(&volume, began.elapsed()));
+            began.inspect(|began| flushed_in(&volume, began.elapsed()));
             done(result.map_err(failed));
         };
         self.log.append(entries, Box::new(flushed));
@@ -236,4 +236,9 @@ impl RaftLog for DiskLog {
     fn forget_failure(&self) -> Result<(), LogFailure> {
         self.wait(|log, done| log.clear_failure(done))
     }
+}
+
+/// Records how long appended entries took to become durable.
+fn flushed_in(volume: &str, after: std::time::Duration) {
+    metrics::histogram!("farshore_log_fsync_duration_seconds", "volume" => volume.to_owned()).record(after.as_secs_f64());
 }

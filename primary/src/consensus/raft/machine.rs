@@ -9,8 +9,8 @@ use super::types::{LogId, StoredMembership, Types};
 use crate::host::{SharedHost, Worker};
 use crate::machine::apply::ApplyContext;
 use crate::machine::local::{self, RaftApplied};
+use crate::machine::state::Observer;
 use crate::machine::store::SharedStore;
-use farshore_meta::Applied;
 use farshore_meta::kv::Store;
 use farshore_types::{Locked, RaftIndex};
 use futures::{FutureExt, Stream, StreamExt};
@@ -30,17 +30,6 @@ const GATHER: Duration = Duration::from_millis(50);
 const GATHERED: u64 = 64;
 /// Longest wait between two checks of the log's flushed index.
 const FLUSH_POLL: Duration = Duration::from_millis(100);
-
-/// Receives every applied shared entry, in order, after its transaction has committed.
-pub trait Observer: Send + Sync + 'static {
-    /// Readers are about to see these entries. [`Observer::applied`] follows for each.
-    fn committing(&self, _applied: &[Applied]) {}
-    fn applied(&self, applied: &Applied);
-    /// Local rows changed: figures, leases and floors may have moved.
-    fn local_changed(&self);
-    /// The node cannot go on.
-    fn stopped(&self, why: &str);
-}
 
 /// A node's log as the state machine sees it.
 pub struct MachineLog {

@@ -1,7 +1,7 @@
 //! openraft's network over a [`PeerTransport`]: gRPC between nodes, a function call with a delay in the simulator.
 
+use super::Member;
 use super::appends;
-use super::member::Member;
 use super::snapshot::SnapshotBody;
 use super::types::{LeaderId, Types};
 use futures::Stream;

@@ -8,8 +8,8 @@
 //! A peer or a mirror may take hours to read a checkpoint. The holder of a clone of its [`SnapshotBody`] can read it to its end, also
 //! after newer ones have replaced it.
 
-use super::machine::Observer;
-use super::member::Member;
+use super::Member;
+use super::Observer;
 use super::paced_file::{PacedFile, UncachedFile, remove_in_steps};
 use super::types::LeaderId;
 use crate::machine::local;

@@ -1,7 +1,9 @@
 //! The openraft types of a cluster, generic over the runtime so that the simulator runs the same code.
 
-use super::member::Member;
-use farshore_types::{LogIndex, Outcome, TaskId};
+pub use crate::machine::member::{LeaderId, LogId, StoredMembership};
+pub use crate::machine::response::{LocalAnswer, Refusal, Response};
+
+use crate::machine::member::Member;
 use openraft::{AsyncRuntime, RaftTypeConfig, impls};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Cow;
@@ -46,16 +48,10 @@ impl<R> Ord for Types<R> {
     }
 }
 
-/// Names a leadership by term and node, because one term can have several leaders.
-pub type LeaderId = impls::leader_id_adv::LeaderId<u64, u64>;
 /// A vote that a node has given, or leads by.
 pub type Vote = impls::Vote<LeaderId>;
-/// Position of an entry in the Raft log.
-pub type LogId = openraft::LogId<LeaderId>;
 /// The cluster's members, and which of them vote.
 pub type Membership = openraft::Membership<u64, Member>;
-/// A membership, and the log position of the entry that set it.
-pub type StoredMembership = openraft::StoredMembership<LeaderId, u64, Member>;
 /// The payload of a Raft entry.
 pub type EntryPayload = openraft::EntryPayload<Payload, u64, Member>;
 /// A Raft entry.
@@ -83,7 +79,7 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type ErrorSource = impls::BoxedErrorSource;
 }
 
-/// Encoded bytes of a [`crate::consensus::proposal::Proposal`]; cheap to clone.
+/// Encoded bytes of a [`crate::machine::proposal::Proposal`]; cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Payload(pub Arc<[u8]>);
 
@@ -109,54 +105,4 @@ impl<'de> Deserialize<'de> for Payload {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         serde_bytes::deserialize::<Cow<[u8]>, D>(deserializer).map(|bytes| Payload(bytes.into()))
     }
-}
-
-/// The answer to the proposer of an entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Response {
-    /// Blank and membership entries.
-    Nothing,
-    /// A shared entry took this index; one outcome for each request. `ledger` says what a [`farshore_types::Control::Ledger`]
-    /// did.
-    Shared {
-        index: LogIndex,
-        outcomes: Vec<Outcome>,
-        ledger: Option<Box<LocalAnswer>>,
-        #[serde(skip)]
-        refusals: Vec<farshore_meta::QuotaRefusal>,
-    },
-    /// Nothing changed: the judge made a mirrored entry a no-op, or apply refused a shared one.
-    Refused { why: Refusal, applied: LogIndex },
-    /// A local entry was applied.
-    Local(LocalAnswer),
-}
-
-/// Why an entry changed nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
-    Duplicate,
-    Gap,
-    Fork,
-    Fenced,
-    Frozen,
-    /// The entry is of an epoch that is not the head of this lineage, or this cluster is not its primary.
-    WrongEpoch,
-    /// A start whose slot or parent is no longer the next one.
-    StaleStart,
-    /// A rewind to an index that the before-images do not reach.
-    CannotRewind,
-}
-
-/// The outcome of a local entry, or of a shared one in the ledger of a region that has only a bucket; the fields are those of
-/// [`farshore_syncer::LocalOutcome`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LocalAnswer {
-    pub done: bool,
-    pub copied: u64,
-    pub rejected: Vec<TaskId>,
-    pub owed: u64,
-    pub lowest_owed: Option<LogIndex>,
-    pub run: Option<u64>,
-    pub damaged: u64,
-    pub copied_bytes: u64,
 }

@@ -2,9 +2,10 @@
 //! apply checks every safety condition again (laws 19 to 22).
 
 use super::{ApplyContext, ApplyError, Effect, apply_rewind};
-use crate::consensus::raft::types::Refusal;
+use crate::machine::history::{self, fork};
+use crate::machine::losses;
+use crate::machine::response::Refusal;
 use crate::machine::{keyring, local, reset};
-use crate::replicate::handover::{fork, history, losses};
 use farshore_meta::Header;
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
 use farshore_types::{Chain, Epoch, EpochId, LogIndex, Role, SLOT_STRIPES, Slot};

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::fake;
+use crate::machine::role::roster;
 use farshore_types::{ClusterId, Control, Op, RegionChange, SharedBody, Uuid};
 use farshore_wire::v1::completion::Result as Done;
 

@@ -1,9 +1,10 @@
 //! Reads shared entries by their LogIndex: from this node's Raft log, or else from another member's.
 
 use super::{Feed, refused};
-use crate::consensus::proposal::Proposal;
 use crate::consensus::raft::types::{Entry, EntryPayload};
+use crate::machine::history::chain_at;
 use crate::machine::local::{self, Position};
+use crate::machine::proposal::Proposal;
 use crate::machine::state::Stopped;
 use farshore_changelog::extend;
 use farshore_meta::kv::{KvRead, StorageError};
@@ -122,15 +123,6 @@ fn positions_after(kv: &dyn KvRead, cursor: LogIndex, limit: u64) -> Result<Afte
         }
     }
     Ok(chain_at(kv, cursor)?.map_or(After::Trimmed(cursor), |chain| After::Entries(chain, positions)))
-}
-
-/// The chain at an index; `None` when it is trimmed.
-pub(crate) fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, StorageError> {
-    match local::position(kv, index)? {
-        Some(position) => Ok(Some(position.chain)),
-        None if index == LogIndex(0) => Ok(Some(Chain::default())),
-        None => farshore_meta::chain_at(kv, index),
-    }
 }
 
 /// The canonical bytes inside a Raft entry; `None` when it carries no shared entry.

@@ -2,7 +2,7 @@
 //! sources are in the bucket are not lacking (law 32).
 
 use crate::ProposeError;
-use crate::admin::Admin;
+use crate::node::Node;
 use crate::replicate::owners::{Owners, Search, Use};
 use crate::replicate::sources::{Evidence, unbacked};
 use farshore_meta::kv::{KvRead, StorageError};
@@ -108,15 +108,15 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<Page, Storag
 
 /// Describes blocks of a page again, whose sources have the blocks that were `found` too, for the next [`OWNERS_PAGE`] of their chunks.
 pub(crate) async fn again(
-    admin: &Admin,
+    node: &Node,
     blocks: &[BlockKey],
     found: &[BlockKey],
     after: Option<Use>,
 ) -> Result<AdminAnswer, ProposeError> {
     let search = Search { after, with_bytes: true, ..Search::new(blocks.iter().copied(), OWNERS_PAGE) };
-    let owners = admin.shared_log.find_owners(&search).await?;
+    let owners = node.shared_log.find_owners(&search).await?;
     let (next, mut evidence) = (search.next(&owners), Evidence { found: found.iter().copied().collect(), ..Evidence::default() });
-    let blocks = admin.state.read(|kv| describe(kv, owners, &mut evidence))?;
+    let blocks = node.state.read(|kv| describe(kv, owners, &mut evidence))?;
     Ok(AdminAnswer::Lacking { blocks, unproven: evidence.unproven.into_iter().take(UNPROVEN_MAX).collect(), next })
 }
 
@@ -205,7 +205,7 @@ mod tests {
         let Page { mut blocks, undescribed, .. } = first_page();
         let mut after = None;
         for length in [512, 512, 177] {
-            let answer = again(&node.admin, &undescribed, &[], after).await.unwrap();
+            let answer = again(&node, &undescribed, &[], after).await.unwrap();
             let AdminAnswer::Lacking { blocks: page, next, .. } = answer else { panic!("{answer:?}") };
             assert_eq!(page.len(), length);
             blocks.extend(page);

@@ -4,17 +4,19 @@
 
 mod changes;
 mod gate;
-pub mod history;
+mod halting;
 pub(crate) mod lacking;
-pub mod losses;
 pub(crate) mod notices;
 mod older;
+mod recorder;
 pub(crate) mod slots;
 pub mod steps;
 
+pub use crate::machine::history::{self, fork};
+pub use crate::machine::losses;
 pub use gate::{Gate, LEASE_US};
+pub use recorder::Recorder;
 
-use super::dispatch;
 use crate::machine::local;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, EpochId, Lineage, LocalTime, LogIndex, Rank};
@@ -66,13 +68,6 @@ impl FailoverRequest {
     }
 }
 
-/// The last index that this cluster shares with the newest lineage, if it has entries after that.
-pub fn fork(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
-    let header = farshore_meta::header(kv)?;
-    let by_lineage = crate::newest_lineage(kv)?.fork_index(&header.lineage);
-    Ok(by_lineage.into_iter().chain(history::common(kv)?).min().filter(|fork| *fork < header.index))
-}
-
 /// Whether the cluster `own` has to follow a lineage that another cluster reports. A higher rank alone is not enough: the lineage must be
 /// related, and its primary must not be retired (law 19).
 pub fn is_news(kv: &dyn KvRead, own: ClusterId, heard: &Lineage) -> Result<bool, StorageError> {
@@ -117,7 +112,7 @@ pub fn standing(kv: &dyn KvRead, own: ClusterId) -> Result<Standing, StorageErro
         voided: decisions.voided,
         unrecorded: fork(kv)?.map(|fork| losses::is_recorded(kv, fork)).transpose()? == Some(false),
         dismissed: farshore_meta::dismissed(kv)?,
-        roster: dispatch::roster(kv)?,
+        roster: crate::machine::role::roster(kv)?,
         diverged: local::diverged(kv)?.is_some(),
         promised: decisions.promised,
         blocks_behind: marks.blocks_behind,

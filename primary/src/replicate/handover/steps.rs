@@ -2,8 +2,8 @@
 //! so a step may be proposed late or twice.
 
 use super::{fork, history, losses, slots, standing};
-use crate::consensus::proposal::Proposal;
 use crate::machine::local;
+use crate::machine::proposal::Proposal;
 use crate::zones::Whole;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::counted;
@@ -24,7 +24,7 @@ pub enum Step {
     Propose(Proposal),
     /// Proposes an entry that starts an epoch of this cluster.
     Start(Proposal),
-    /// Records the tail above this index with a [`losses::Recorder`].
+    /// Records the tail above this index with a [`super::Recorder`].
     Record {
         after: LogIndex,
     },

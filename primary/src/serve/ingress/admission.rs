@@ -1,9 +1,9 @@
 //! Decides which clients this cluster serves in its present role (laws 9, 19, 21).
 
 use super::refuse::refused;
+use crate::machine::history::fork;
 use crate::machine::role::Tenure;
 use crate::node::Node;
-use crate::replicate::handover::fork;
 use crate::replicate::handover::steps::DRAIN_US;
 use farshore_types::{PREVIOUS_VERSION, Rank, Role};
 use farshore_wire::v1::{Refused, hello::Kind, refused::Kind as Why};

@@ -4,7 +4,6 @@
 //! session, or had one a moment ago. It also waits for the clients on the list of holders (law 29). A volume with neither has no grace period.
 
 use super::registry::{ClientRegistry, Lead, Suspension};
-use crate::admin::Admin;
 use crate::consensus::raft::Consensus;
 use crate::machine::local;
 use crate::machine::state::{State, Stopped};
@@ -70,16 +69,15 @@ fn await_holders(lead: Lead, state: &State, registry: &ClientRegistry) -> Result
 
 /// Waits until no client trusts a promise of this cluster, and gives none until the result is dropped. A switchover needs that, because its
 /// target has no list of holders.
-pub(crate) async fn end_promises(admin: &Admin) -> Result<Suspension<'_>, Stopped> {
-    let suspension = admin.registry.suspend_promises();
+pub(crate) async fn end_promises(node: &Node) -> Result<Suspension<'_>, Stopped> {
+    let suspension = node.registry.suspend_promises();
     loop {
-        await_holders(lead_of(&*admin.consensus), &admin.state, &admin.registry)?;
-        if !admin.registry.client_grantor(|grantor, now| grantor.awaits_anybody(now))
-            || plant::has(PromiseFault::FreezeNotDelayed)
+        await_holders(lead_of(&*node.consensus), &node.state, &node.registry)?;
+        if !node.registry.client_grantor(|grantor, now| grantor.awaits_anybody(now)) || plant::has(PromiseFault::FreezeNotDelayed)
         {
             return Ok(suspension);
         }
-        admin.host.sleep(POLL).await;
+        node.host.sleep(POLL).await;
     }
 }
 

@@ -6,9 +6,9 @@
 use super::admission::check_gate;
 use super::refuse::refused;
 use crate::consensus::raft::ProposeError;
+use crate::machine::history::{Evidence, Mark};
 use crate::machine::role::Tenure;
 use crate::node::Node;
-use crate::replicate::handover::history::{Evidence, Mark};
 use farshore_types::{Chain, Grant, LogIndex, Role, SessionId, SliceId};
 use farshore_wire::v1::{Block, Hello, Refused, refused::Kind as Why};
 
@@ -84,6 +84,6 @@ mod tests {
         assert_eq!(check_conflicts(&node, &unissued, &Grant::ALL, tenure).await, Ok(()));
         assert_eq!(node.has_halted(), Ok(false));
         assert!(check_primary(&node, &other, &Grant::ALL, tenure).await.unwrap_err().text.contains("a client has seen"));
-        assert_eq!(node.state.read(crate::replicate::handover::history::halted), Ok(Some(Evidence::Client)));
+        assert_eq!(node.state.read(crate::machine::history::halted), Ok(Some(Evidence::Client)));
     }
 }

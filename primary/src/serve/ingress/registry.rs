@@ -392,6 +392,15 @@ impl ClientRegistry {
 }
 
 impl Observer for ClientRegistry {
+    fn has_stopped(&self) -> bool {
+        self.stop_reason().is_some()
+    }
+
+    /// Names the new leader to the clients, so that they need not search for it.
+    fn handed_over(&self, leader: Option<String>) {
+        self.refuse_all(&super::not_leader(leader));
+    }
+
     fn committing(&self, applied: &[Applied]) {
         self.inner().promised.committing(applied);
     }

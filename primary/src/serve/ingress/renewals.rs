@@ -4,9 +4,9 @@
 //! this task changes the list, and it renews nothing while a change is undecided.
 
 use super::registry::Renewal;
-use crate::consensus::proposal::Proposal;
 use crate::consensus::raft::ProposeError;
 use crate::machine::local;
+use crate::machine::proposal::Proposal;
 use crate::machine::role::{self, Tenure};
 use crate::machine::state::Stopped;
 use crate::node::Node;

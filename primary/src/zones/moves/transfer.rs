@@ -116,7 +116,7 @@ impl Errand {
 
     pub(in crate::zones) async fn serve_cargo(&self, number: u64, from: &farshore_meta::CargoCursor) -> Done<Answer> {
         let page = self.read_proven(|kv| {
-            let floor = farshore_syncer::lowest_floor(kv, &self.header.lineage, &crate::replicate::dispatch::roster(kv)?)?;
+            let floor = farshore_syncer::lowest_floor(kv, &self.header.lineage, &crate::machine::role::roster(kv)?)?;
             farshore_meta::cargo_page(kv, number, from, floor.min(crate::replicate::sources::deletion_limit(kv)?))
         });
         let page = page.await?.ok_or_else(|| refused("the transfer was aborted"))?;

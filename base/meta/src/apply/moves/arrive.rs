@@ -3,12 +3,12 @@
 
 use crate::anchors::{Anchors, way_above};
 use crate::apply::{Apply, Fail};
+use crate::inode::Moved;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::StorageError;
 use crate::moves::Row;
 use crate::moves::cargo::{self, Cargo, CarriedChunk, CarriedInode};
-use crate::moves::places::Moved;
 use crate::packs::PackRow;
 use crate::parts::{PINS, SPREADING, TOPS, junctions_at, part_key, top_row};
 use crate::plant::{self, MetaFault};

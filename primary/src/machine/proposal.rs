@@ -2,7 +2,8 @@
 //!
 //! The order of the variants is part of the persisted format: append, never reorder.
 
-use crate::replicate::handover::history::Evidence;
+use super::state::Stopped;
+use crate::machine::history::Evidence;
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LossRecord;
 use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, Rank, SessionId, TokenId, VolumeRecord};
@@ -127,6 +128,26 @@ impl Proposal {
             Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(ProposalError::Malformed),
             Some((&version, _)) => Err(ProposalError::Version(version)),
         }
+    }
+}
+
+/// A proposal was not carried out, or it is not known whether it was.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProposeError {
+    /// Certainly not carried out.
+    #[error("this node does not lead")]
+    NotLeader { leader: Option<String> },
+    /// Certainly not carried out: the volume has not reached this version of the state machine, which introduced the entry (law 4).
+    #[error("this needs version {0} of the volume: upgrade the nodes of all clusters, then run `farshore upgrade`")]
+    Unsupported(u32),
+    /// The node stopped or lost its leadership meanwhile, so the proposal may have been carried out.
+    #[error("the outcome is unknown: {0}")]
+    Unknown(String),
+}
+
+impl From<Stopped> for ProposeError {
+    fn from(stopped: Stopped) -> Self {
+        ProposeError::Unknown(stopped.to_string())
     }
 }
 

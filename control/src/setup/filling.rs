@@ -1,7 +1,7 @@
 //! Waits for the copies that a change of regions needs: into new buckets, and out of one that leaves. Shows how far they are.
 
-use super::running::Running;
 use crate::deployment::Deployment;
+use crate::deployment::running::Running;
 use crate::error::Error;
 use crate::handover::Clusters;
 use crate::observe::Observer;

@@ -1,11 +1,11 @@
 //! Makes this cluster's own shared entries: gives them the present epoch and a time, and proposes them.
 
-use super::proposal::Proposal;
-use super::raft::types::Response;
-use super::raft::{Consensus, Pending, ProposeError};
+use crate::consensus::NodeDeps;
+use crate::consensus::raft::{Consensus, Pending, ProposeError};
 use crate::host::SharedHost;
+use crate::machine::proposal::Proposal;
+use crate::machine::response::Response;
 use crate::machine::state::State;
-use crate::node::NodeDeps;
 use crate::replicate::handover::steps::{self, Start};
 use crate::zones::link::Link;
 use farshore_meta::Header;

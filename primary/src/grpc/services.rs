@@ -2,6 +2,7 @@
 
 use super::routes::{Group, GroupControl, OneGroup, Routes};
 use super::shared_calls::CALLS_MAX;
+use crate::admin::Admin;
 use crate::consensus::raft::{APPENDS_UNDER_WAY, PeerCall};
 use crate::node::Node;
 use crate::serve::access::{self, Principal};
@@ -414,7 +415,7 @@ impl NodeService {
                 tokio::spawn(task).await.map_err(|error| Status::internal(error.to_string()))?
             }
             (None, Err(why)) => Err(why),
-            (None, Ok(principal)) => Ok(node.admin.answer(call, principal).await),
+            (None, Ok(principal)) => Ok(Admin(&node).answer(call, principal).await),
         };
         let mut answer = answer.map_err(Status::permission_denied)?;
         if let AdminAnswer::Health(health) = &mut answer {
@@ -433,7 +434,7 @@ async fn answer_audited(
     event: AuditEvent,
 ) -> Result<AdminAnswer, String> {
     let answer = match permitted {
-        Ok(principal) => Ok(node.admin.answer(call, principal).await),
+        Ok(principal) => Ok(Admin(&node).answer(call, principal).await),
         Err(why) => Err(why),
     };
     let event = match &answer {

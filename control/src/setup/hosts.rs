@@ -3,9 +3,11 @@
 //! No command starts or stops a process there, and no host's directory is the deployment's. The volume keeps the topology that was applied last,
 //! and each command that changes the deployment first derives this host's `world.json` from it.
 
-use super::record::{Change, Record};
-use super::{Directory, bootstrap};
+use super::bootstrap;
 use crate::deployment::Deployment;
+use crate::deployment::Directory;
+use crate::deployment::record::{Change, Record};
+use crate::deployment::running::has_hosts;
 use crate::enrollment::{Host, declaration};
 use crate::error::Error;
 use farshore_client::internal::connecting::any_volume;
@@ -24,12 +26,6 @@ const CALL_DEADLINE: Duration = Duration::from_secs(5);
 const START_MAX: Duration = Duration::from_secs(60);
 /// Pause between two polls by a node whose cluster has no number yet.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-
-/// Whether the deployment has several hosts. A deployment that `up` has made never counts as such, wherever its nodes listen.
-pub fn has_hosts(deployment: &Deployment) -> Result<bool, Error> {
-    Ok(Record::load(&deployment.dir)?
-        .map_or_else(|| deployment.topology.is_off_loopback() || deployment.dir.is_enrolled(), |record| record.has_hosts()))
-}
 
 /// Updates this host's record from the running deployment. Returns `false` if the deployment is not founded yet.
 #[boxed]
@@ -57,7 +53,7 @@ pub(crate) async fn refresh(deployment: &mut Deployment, skipped: Option<&str>) 
     let was_founded = known.as_ref().is_some_and(Record::was_founded);
     if !was_founded
         && client
-            .health_of_all(&crate::observe::all_addresses(&deployment.topology))
+            .health_of_all(&crate::caller::all_addresses(&deployment.topology))
             .await
             .iter()
             .flatten()
@@ -146,7 +142,7 @@ pub async fn number_clusters(deployment: &mut Deployment, region: &str) -> Resul
     if has_all {
         return Ok(());
     }
-    let (client, nodes) = (deployment.admin(CALL_DEADLINE)?, crate::observe::all_addresses(&deployment.topology));
+    let (client, nodes) = (deployment.admin(CALL_DEADLINE)?, crate::caller::all_addresses(&deployment.topology));
     let mut is_waiting = false;
     let volume = loop {
         match any_volume(&client, &nodes).await {
@@ -212,7 +208,7 @@ pub async fn check_restarted(deployment: &Deployment, members: &[NodeInRegion<'_
     for part in deployment.created_volumes(None)? {
         for zone in 0..part.applied_zones()? {
             let group = part.for_zone(ZoneId(zone))?;
-            let nodes = crate::observe::all_addresses(&group.topology);
+            let nodes = crate::caller::all_addresses(&group.topology);
             let own: Vec<_> = members.iter().copied().filter(|member| nodes.contains(&member.node.address())).collect();
             check_settings(&group, &own).await?;
         }
@@ -251,4 +247,23 @@ pub(crate) fn save(record: &Record, dir: &Directory) -> Result<(), Error> {
     dir.create_root()?;
     record.save(dir)?;
     dir.create()
+}
+
+impl Deployment {
+    /// The same deployment, ready for a change. With several hosts, this host's record is first brought up to date from the clusters.
+    pub(crate) async fn adopted(&self) -> Result<Deployment, Error> {
+        self.adopted_without(None).await
+    }
+
+    /// The same without asking the volume `skipped`, which may have lost its primary for good.
+    pub(crate) async fn adopted_without(&self, skipped: Option<&str>) -> Result<Deployment, Error> {
+        let mut deployment = self.clone();
+        if adopt_without(&mut deployment, skipped).await? {
+            return Ok(deployment);
+        }
+        Err(Error::refused(
+            "no node has a volume yet",
+            "start the nodes on their hosts; `farshore apply` then bootstraps the deployment",
+        ))
+    }
 }

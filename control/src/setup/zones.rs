@@ -1,10 +1,11 @@
 //! Gives a volume more zones. Every cluster forms their groups before the primary adds them, so that each mirror can follow at once.
 
-use super::groups;
+use super::zone_groups;
 use crate::apply::{Applied, ApplyOptions, Change};
+use crate::deployment::rewritten;
 use crate::deployment::running::{Running, recorded};
-use crate::deployment::{hosts, rewritten};
 use crate::plan::Step;
+use crate::setup::hosts;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::counted;
@@ -81,13 +82,13 @@ impl ZonesChange {
 
         for region in if self.is_repetition() { vec![] } else { Vec::from_iter(part.topology.clusters()) } {
             part.start_further_sets(region).await?;
-            groups::form(&part, &region.name, self.applied.max(self.from)..self.to, false).await?;
+            zone_groups::form(&part, &region.name, self.applied.max(self.from)..self.to, false).await?;
             part.add_standby_nodes(&[region]).await?;
         }
         add(&part, self.to).await?;
-        let caller = part.caller(crate::observe::CALL_DEADLINE)?;
+        let caller = part.caller(crate::caller::CALL_DEADLINE)?;
         let primary = caller.wait_for_primary(&part.context).retry(|| caller.primary()).await?;
-        groups::await_ready(&part, &primary.name, self.to).await
+        zone_groups::await_ready(&part, &primary.name, self.to).await
     }
 }
 

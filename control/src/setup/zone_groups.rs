@@ -3,11 +3,11 @@
 //! A group is *formed* once it has its members. Every running cluster has formed the zones of the topology that was applied last. A group
 //! is never formed twice, and it stays when a failover takes its zone from the volume.
 
+use super::bootstrap::retry;
 use crate::apply::groups::call_each;
-use crate::deployment::bootstrap;
+use crate::caller::{CALL_DEADLINE, member_addresses};
 use crate::deployment::record::Record;
-use crate::deployment::running::retry;
-use crate::observe::{CALL_DEADLINE, member_addresses};
+use crate::setup::bootstrap;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::topology::{NodeInRegion, RegionSpec};

@@ -2,29 +2,27 @@
 //!
 //! Every step can be repeated and leaves alone what exists already. No step ever moves a primary (law 23).
 
-use super::dir::Directory;
-use super::record::Record;
-use super::running::retry;
-use super::secrets;
+use crate::Error;
+use crate::caller::member_addresses;
 use crate::deployment::Deployment;
-use crate::observe::{self, member_addresses};
-use crate::zones;
-use crate::{Error, ErrorKind};
+use crate::deployment::record::Record;
+use crate::deployment::storage::{
+    bucket_error, check_owner, identity_of, open_bucket, open_juicefs, read_identity, taken_by_juicefs,
+};
+use crate::observe::{self};
 use bytes::Bytes;
 use farshore_macros::boxed;
-use farshore_objects::foreign::JuiceShards;
-use farshore_objects::{Bucket, BucketError};
-use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
+use farshore_objects::BucketError;
+use farshore_types::topology::{RegionSpec, Topology, VolumeSpec};
 use farshore_types::zone::ZoneId;
-use farshore_types::{BucketIdentity, BucketKind, ClusterId, Role, Uuid, VolumeRecord};
+use farshore_types::{BucketIdentity, ClusterId, Role, VolumeRecord};
 use farshore_wire::admin::{AdminCall, Health, NewMember};
 use farshore_wire::admin_client::AdminError;
 use farshore_wire::view::LagView;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a step may take, for example until a new cluster has a leader.
-pub(super) const STEP_MAX: Duration = Duration::from_secs(60);
+pub(crate) const STEP_MAX: Duration = Duration::from_secs(60);
 const TRY_EVERY: Duration = Duration::from_millis(100);
 /// How long one node may take; formatting waits for a majority's disks.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
@@ -64,7 +62,7 @@ async fn bootstrap_volume(deployment: &Deployment, record: &mut Record, regions:
     let count = deployment.applied_zones()?;
     for region in &clusters {
         initialize(deployment, region, is_founded(&region.name)).await?;
-        zones::groups::form(deployment, &region.name, 1..count, is_founded(&region.name)).await?;
+        crate::setup::zone_groups::form(deployment, &region.name, 1..count, is_founded(&region.name)).await?;
     }
     let volume_record = record_of(topology, record, &volume.name)?;
     for region in regions {
@@ -90,11 +88,11 @@ async fn bootstrap_volume(deployment: &Deployment, record: &mut Record, regions:
         }
     }
     if is_new && count > 1 {
-        zones::add::add(deployment, count).await?;
+        crate::setup::zones::add(deployment, count).await?;
     }
     for region in &clusters {
         ready(deployment, region).await?;
-        zones::groups::await_ready(deployment, &region.name, if is_new { count } else { 1 }).await?;
+        crate::setup::zone_groups::await_ready(deployment, &region.name, if is_new { count } else { 1 }).await?;
     }
     // A primary may need the answers of clusters that begin only after it.
     if topology.clusters().all(|region| begins(&region.name) || is_founded(&region.name)) {
@@ -118,17 +116,6 @@ fn record_of(topology: &Topology, record: &Record, volume: &str) -> Result<Volum
     topology.record(volume, uuid, |region| buckets[region.name.as_str()]).ok_or_else(damaged)
 }
 
-/// The identity of a region's present bucket.
-pub fn identity_of(volume: &VolumeRecord, region: &str) -> BucketIdentity {
-    let recorded = volume.region(region).expect("the record was made of this topology");
-    BucketIdentity {
-        volume: volume.uuid,
-        region: region.to_owned(),
-        incarnation: recorded.incarnation.0,
-        bucket: recorded.bucket,
-    }
-}
-
 /// The node that creates a volume's cluster, and so becomes its first leader. Volumes and zones take turns, because a leader has the most work.
 fn founder<'a>(declared: &Topology, group: &str, addresses: &'a [String]) -> &'a String {
     let (volume, zone) = ZoneId::of_group(group);
@@ -140,7 +127,7 @@ fn founder<'a>(declared: &Topology, group: &str, addresses: &'a [String]) -> &'a
 /// nodes are new, the old ones have the metadata.
 pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: bool) -> Result<(), Error> {
     let caller = &deployment.caller(CALL_DEADLINE)?;
-    let (client, addresses, members) = (caller.client(), observe::addresses(region), member_addresses(region));
+    let (client, addresses, members) = (caller.client(), crate::caller::addresses(region), member_addresses(region));
     // It parses the whole topology, so it is called only for a cluster that is still to be made.
     let find_founder = || -> Result<String, Error> {
         let declared = Record::load(&deployment.dir)?.map(|record| record.declared(&deployment.dir)).transpose()?;
@@ -176,48 +163,6 @@ pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: b
         caller.leader_health(region).await.map(|_| Ok(()))
     })
     .await?
-}
-
-/// Opens the bucket that is declared for a region.
-#[boxed]
-pub async fn open_bucket(dir: &Directory, topology: &Topology, region: &RegionSpec) -> Result<Arc<dyn Bucket>, Error> {
-    let keys = secrets::of_region(dir, topology, region)?;
-    farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
-}
-
-/// Opens the same bucket as JuiceFS sees it.
-#[boxed]
-pub async fn open_juicefs(dir: &Directory, topology: &Topology, region: &RegionSpec) -> Result<JuiceShards, Error> {
-    let keys = secrets::of_region(dir, topology, region)?;
-    farshore_objects::open_juicefs(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
-}
-
-/// Opens the bucket of the witness, without a request to it.
-#[boxed]
-pub async fn open_witness(dir: &Directory, topology: &Topology, bucket: &BucketSpec) -> Result<Arc<dyn Bucket>, String> {
-    let keys = secrets::of_bucket(dir, topology, "the witness", bucket).map_err(|error| error.what)?;
-    farshore_objects::open(&bucket.url, Some(keys)).await.map_err(|error| error.to_string())
-}
-
-pub fn bucket_error(region: &RegionSpec, error: &BucketError) -> Error {
-    let kind = if error.is_transient() { ErrorKind::Unavailable } else { ErrorKind::Failed };
-    Error::new(kind, format!("cannot use the bucket of {}: {error}", region.name), "`farshore doctor` examines it")
-}
-
-/// The refusal of a volume's name, if JuiceFS has a volume of that name in the bucket.
-pub(crate) async fn taken_by_juicefs(
-    shards: &JuiceShards,
-    region: &RegionSpec,
-    volume: &str,
-) -> Result<Option<Error>, BucketError> {
-    let object = JuiceShards::uuid_object(volume);
-    let what =
-        format!("JuiceFS has a volume {volume} in the bucket of {}, and each would delete the other's blocks", region.name);
-    match shards.of(&object).head(&object).await {
-        Ok(_) => Ok(Some(Error::refused(what, "choose another name; `farshore load` opens a volume of JuiceFS"))),
-        Err(error) if error.is_transient() => Err(error),
-        Err(_) => Ok(None),
-    }
 }
 
 /// Gives the region's bucket this identity object (law 12). Refuses a bucket that belongs to somebody else.
@@ -259,49 +204,6 @@ pub async fn mark_bucket(
             marked => return marked.map_err(|error| bucket_error(region, &error))?,
         }
     }
-}
-
-/// The identity that a region's bucket carries; `None` if it has none.
-#[boxed]
-pub async fn read_identity(
-    bucket: &dyn Bucket,
-    region: &RegionSpec,
-    volume: &str,
-) -> Result<Option<BucketIdentity>, BucketError> {
-    let object = BucketIdentity::object_of(volume);
-    match bucket.get(&object).await {
-        Ok((bytes, _)) => serde_json::from_slice(&bytes).map(Some).map_err(|error| BucketError::Damaged {
-            bucket: bucket.url().to_owned(),
-            object,
-            detail: error.to_string(),
-        }),
-        Err(BucketError::NotFound { .. }) => Ok(None),
-        // A directory becomes a bucket with its first object.
-        Err(BucketError::NoBucket { .. }) if region.bucket.url.kind() == BucketKind::File => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Refuses a bucket whose identity names another volume, or another region that is still declared. A volume that is not made yet has
-/// no uuid.
-pub fn check_owner(
-    topology: &Topology,
-    region: &RegionSpec,
-    volume: &str,
-    uuid: Option<Uuid>,
-    found: &BucketIdentity,
-) -> Result<(), Error> {
-    let is_ours = Some(found.volume) == uuid;
-    if is_ours && (found.region == region.name || topology.region(&found.region).is_none()) {
-        return Ok(());
-    }
-    let whose = if is_ours { "this" } else { "another" };
-    let what = format!("the bucket of {} belongs to region {} of {whose} volume ({})", region.name, found.region, found.volume);
-    let mut fix = format!("give `region.{}.bucket.url` a bucket of its own", region.name);
-    if !is_ours {
-        fix += &format!(", or, if that volume was purged, remove all objects below `{volume}/` from it");
-    }
-    Err(Error::refused(what, fix))
 }
 
 /// Writes the first entry of the volume. Leaves a cluster alone that already has one (law 23).
@@ -386,11 +288,24 @@ fn check_not_halted(leader: &Health) -> Result<(), AdminError> {
         .map_or(Ok(()), |notice| Err(AdminError::Failed { address: leader.name.clone(), message: notice.clone() }))
 }
 
+/// Repeats a step while it may still succeed, usually for a minute. `what` completes "waiting for".
+pub(crate) async fn retry<T, F: Future<Output = Result<T, AdminError>>>(
+    deployment: &Deployment,
+    what: &str,
+    step: impl Fn() -> F,
+) -> Result<T, Error> {
+    let fix = "see `farshore status` and the logs in the deployment's directory, then repeat the command";
+    deployment.context.wait_for_answer(what, STEP_MAX).retry(step).await.map_err(|error| match error.is_transient() {
+        true => Error::timed_out(error.to_string(), fix),
+        false => Error::refused(format!("cannot get {what}: {error}"), fix),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::deployment::DEFAULT_TOPOLOGY;
-    use crate::fake_nodes;
+    use crate::{Directory, fake_nodes};
     use farshore_objects::conformance::faults::{body_length, read_head};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

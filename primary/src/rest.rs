@@ -5,9 +5,9 @@
 //! their lease, and gives a follower its own timer back before an election can be due. The heartbeats are Raft's own, so no rule of
 //! consensus changes. A node's only group never rests.
 
+use crate::grpc::Routes;
 use crate::host::{Host, OsHost, SharedHost, Task, Work, Worker};
 use crate::node::Node;
-use crate::serve::grpc::Routes;
 use farshore_macros::boxed;
 use farshore_types::{LocalTime, Locked};
 use std::sync::{Arc, Mutex};

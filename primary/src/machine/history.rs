@@ -6,18 +6,12 @@
 //! these clusters verifies its bucket once it has reached the new epoch.
 
 use super::losses;
-use crate::consensus::proposal::Proposal;
-use crate::consensus::raft::ProposeError;
 use crate::machine::local::{self, load, save};
-use crate::machine::state::Stopped;
-use crate::node::Node;
-use crate::replicate::feed::chain_at;
 use farshore_meta::kv::{KvRead, KvWrite, Space, StorageError};
 use farshore_syncer::LocalTxn;
 use farshore_types::loss::{LossRecord, LostBranch};
 use farshore_types::{Chain, ClusterId, LogIndex, Rank, Role};
 use serde::{Deserialize, Serialize};
-use std::sync::MutexGuard;
 
 /// The epoch in which this cluster has halted, and the evidence.
 const HALTED: &[u8] = b"Px";
@@ -81,7 +75,7 @@ impl Evidence {
 }
 
 /// Whether `own` is the primary, and the mark names an entry that this cluster has made itself and no longer has. A node that is behind its
-/// cluster gets `true` as well, so only [`Node::check_mark`] acts on it.
+/// cluster gets `true` as well, so only [`crate::Node::check_mark`] acts on it.
 pub fn contradicts(kv: &dyn KvRead, own: ClusterId, mark: &Mark) -> Result<bool, StorageError> {
     let header = farshore_meta::header(kv)?;
     let rank = header.lineage.rank();
@@ -128,7 +122,7 @@ fn is_in_doubt(kv: &dyn KvRead, own: ClusterId) -> Result<bool, StorageError> {
     Ok(chain_at(kv, fork)?.zip(theirs).is_some_and(|(ours, theirs)| ours != theirs.chain))
 }
 
-/// Whether a leader must compare chains before it records, rewinds or follows. `compared` is [`super::HandoverState::compared`].
+/// Whether a leader must compare chains before it records, rewinds or follows. `compared` is [`crate::handover::HandoverState::compared`].
 pub fn awaits_comparison(kv: &dyn KvRead, own: ClusterId, compared: Rank) -> Result<bool, StorageError> {
     Ok(is_in_doubt(kv, own)? && crate::newest_lineage(kv)?.rank() != compared)
 }
@@ -174,59 +168,18 @@ pub(crate) fn verify_bucket_if_due(kv: &mut dyn KvWrite) -> Result<(), StorageEr
     farshore_syncer::after_reset(&mut LocalTxn::new(kv), None, header.index).map(drop)
 }
 
-impl Node {
-    /// Halts this primary if the mark contradicts its history, and returns whether it does. The caller must have learned the mark before
-    /// this call: a leader that is confirmed afterwards has every entry that was committed by then.
-    pub async fn check_mark(&self, mark: Mark, evidence: Evidence) -> Result<bool, ProposeError> {
-        let contradicted = || {
-            self.state
-                .read(|kv| Ok(contradicts(kv, self.config.cluster, &mark)?.then_some(farshore_meta::header(kv)?.lineage.rank())))
-        };
-        if contradicted()?.is_none() {
-            return Ok(false);
-        }
-        self.consensus.confirm_lead().await?;
-        let Some(rank) = contradicted()? else { return Ok(false) };
-        self.halt(rank, evidence).await?;
-        Ok(true)
-    }
+/// The last index that this cluster shares with the newest lineage, if it has entries after that.
+pub fn fork(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
+    let header = farshore_meta::header(kv)?;
+    let by_lineage = crate::newest_lineage(kv)?.fork_index(&header.lineage);
+    Ok(by_lineage.into_iter().chain(common(kv)?).min().filter(|fork| *fork < header.index))
+}
 
-    /// Closes the gate at once, and commits that for the next leaders. A volume of version 1 cannot store it, so each leader finds out anew.
-    pub async fn halt(&self, rank: Rank, evidence: Evidence) -> Result<(), ProposeError> {
-        let is_news = self.observations.handover().gate.halt(rank, evidence);
-        if is_news {
-            tracing::error!("this cluster stops serving, because {}; see runbooks/older-copy.md", evidence.cause());
-        }
-        let proposal = Proposal::Halt { rank, evidence };
-        if self.state.read(halted)?.is_none() && self.state.check_version(proposal.since()).is_ok() {
-            self.consensus.propose(&proposal).await?;
-        }
-        Ok(())
-    }
-
-    /// Closes the gate if an earlier leader has halted the cluster. Returns whether the cluster has halted.
-    pub fn has_halted(&self) -> Result<bool, Stopped> {
-        let (evidence, rank) = self.state.read(|kv| Ok((halted(kv)?, crate::newest_lineage(kv)?.rank())))?;
-        let gate = &mut self.observations.handover().gate;
-        if let Some(evidence) = evidence {
-            gate.halt(rank, evidence);
-        }
-        Ok(gate.halted(rank).is_some())
-    }
-
-    /// What this node knows of copies of its cluster.
-    pub fn ownership(&self) -> MutexGuard<'_, Ownership> {
-        self.ledgers.ownership()
-    }
-
-    /// See [`awaits_comparison`].
-    pub fn awaits_comparison(&self) -> Result<bool, Stopped> {
-        let compared = self.observations.handover().compared;
-        self.state.read(|kv| awaits_comparison(kv, self.config.cluster, compared))
-    }
-
-    /// The chain at an index; `None` if it is trimmed or not applied yet.
-    pub fn chain_at(&self, index: LogIndex) -> Result<Option<Chain>, Stopped> {
-        self.state.read(|kv| chain_at(kv, index))
+/// The chain at an index; `None` when it is trimmed.
+pub(crate) fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, StorageError> {
+    match local::position(kv, index)? {
+        Some(position) => Ok(Some(position.chain)),
+        None if index == LogIndex(0) => Ok(Some(Chain::default())),
+        None => farshore_meta::chain_at(kv, index),
     }
 }

@@ -27,14 +27,14 @@ pub(crate) fn forget(kv: &mut dyn KvWrite, indexes: Range<LogIndex>) -> Result<(
 }
 
 /// The cuts above the first, up to the second (inclusive), at which a zone has no state because a snapshot has skipped them.
-pub(super) type Gap = (Cut, Cut);
+pub(crate) type Gap = (Cut, Cut);
 
-pub(super) fn gaps(kv: &dyn KvRead) -> Result<Vec<Gap>, StorageError> {
+pub(crate) fn gaps(kv: &dyn KvRead) -> Result<Vec<Gap>, StorageError> {
     Ok(farshore_meta::skips(kv)?.iter().map(|skip| skip.cuts).collect())
 }
 
 /// The last cut up to this one that lies in none of the gaps.
-pub(super) fn below_gaps(gaps: &[Gap], mut cut: Cut) -> Cut {
+pub(crate) fn below_gaps(gaps: &[Gap], mut cut: Cut) -> Cut {
     while let Some((last, _)) = gaps.iter().find(|(last, end)| *last < cut && cut <= *end) {
         cut = *last;
     }
@@ -42,13 +42,13 @@ pub(super) fn below_gaps(gaps: &[Gap], mut cut: Cut) -> Cut {
 }
 
 /// The last boundary up to this index (inclusive).
-pub(super) fn last_until(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Boundary>, StorageError> {
+pub(crate) fn last_until(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Boundary>, StorageError> {
     let row = kv.scan_back(Space::Local, BOUNDARY, Some(&key(index.next())))?.next().transpose()?;
     row.map_or(Ok(None), |(key, _)| load(kv, key))
 }
 
 /// The first boundary that has entered this cut or a later one.
-pub(super) fn first_from(kv: &dyn KvRead, header: &Header, cut: Cut) -> Result<Option<Boundary>, StorageError> {
+pub(crate) fn first_from(kv: &dyn KvRead, header: &Header, cut: Cut) -> Result<Option<Boundary>, StorageError> {
     let Some(mut found) = last_until(kv, header.index)?.filter(|last| last.cut >= cut) else { return Ok(None) };
     let mut low = 0;
     while found.after >= cut && low < found.index.0 {
@@ -71,7 +71,7 @@ pub fn index_at(kv: &dyn KvRead, cut: Cut) -> Result<Option<LogIndex>, StorageEr
 }
 
 /// In zone 0: its last cut up to an index. Before the volume had a second zone, every entry was one.
-pub(super) fn cut_at(kv: &dyn KvRead, header: &Header, index: LogIndex) -> Result<Option<Cut>, StorageError> {
+pub(crate) fn cut_at(kv: &dyn KvRead, header: &Header, index: LogIndex) -> Result<Option<Cut>, StorageError> {
     if let Some(boundary) = last_until(kv, index)? {
         return Ok(Some(boundary.cut));
     }
@@ -80,7 +80,7 @@ pub(super) fn cut_at(kv: &dyn KvRead, header: &Header, index: LogIndex) -> Resul
 }
 
 /// In zone 0: its last cut up to `bound`, which may lie in a tail that a failover has lost.
-pub(super) fn cut_until(kv: &dyn KvRead, header: &Header, bound: Cut) -> Result<Option<Cut>, StorageError> {
+pub(crate) fn cut_until(kv: &dyn KvRead, header: &Header, bound: Cut) -> Result<Option<Cut>, StorageError> {
     let epochs = &header.lineage.0;
     let end = epochs.iter().find(|epoch| epoch.rank() > bound.rank).map_or(header.index, |next| next.start);
     let is_known = epochs.iter().any(|epoch| epoch.rank() == bound.rank);
@@ -88,7 +88,7 @@ pub(super) fn cut_until(kv: &dyn KvRead, header: &Header, bound: Cut) -> Result<
 }
 
 /// The last cut up to `bound` at which this zone's ledger lacks no block (law 13); `None` as for `data_synced`.
-pub(super) fn complete_until(kv: &dyn KvRead, header: &Header, bound: Cut) -> Result<Option<Cut>, StorageError> {
+pub(crate) fn complete_until(kv: &dyn KvRead, header: &Header, bound: Cut) -> Result<Option<Cut>, StorageError> {
     let Some(synced) = farshore_syncer::data_synced(kv, header.index, &header.lineage)? else { return Ok(None) };
     let (is_first, bound) = (header.zone().is_first(), below_gaps(&gaps(kv)?, bound));
     let mut next = if is_first {

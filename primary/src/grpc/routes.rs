@@ -2,8 +2,8 @@
 //!
 //! The header of a call selects one group, and only that group sees the call. So a token is checked against its own volume alone.
 
-use crate::consensus::rest::GroupHost;
 use crate::node::Node;
+use crate::rest::GroupHost;
 use farshore_types::{Locked, Uuid};
 use farshore_wire::accept::Caller;
 use farshore_wire::audit::AuditEvent;

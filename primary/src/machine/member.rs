@@ -7,6 +7,15 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
+/// Names a leadership by term and node, because one term can have several leaders.
+pub type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
+
+/// Position of an entry in the Raft log.
+pub type LogId = openraft::LogId<LeaderId>;
+
+/// A membership, and the log position of the entry that set it.
+pub type StoredMembership = openraft::StoredMembership<LeaderId, u64, Member>;
+
 /// Separates name and address.
 const BETWEEN: char = '@';
 
