@@ -4,7 +4,7 @@
 
   <groupId>io.farshore</groupId>
   <artifactId>farshore-hadoop</artifactId>
-  <version>0.1.0</version>
+  <version>0.4.0</version>
   <name>Farshore for Hadoop</name>
   <description>Hadoop's FileSystem and AbstractFileSystem for Farshore volumes</description>
 

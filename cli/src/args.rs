@@ -7,9 +7,12 @@ use crate::{examples, terminal, timeout};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 
+/// The release, and the commit that this program was built from.
+pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("FARSHORE_COMMIT"), ")");
+
 /// One POSIX file system on every shore: multi-region replication and mirroring.
 #[derive(Debug, Parser)]
-#[command(name = "farshore", version, subcommand_required = true, arg_required_else_help = true)]
+#[command(name = "farshore", version = VERSION, subcommand_required = true, arg_required_else_help = true)]
 #[command(mut_subcommands = |verb| examples::append(timeout::offer(verb)))]
 pub struct Cli {
     #[command(subcommand)]

@@ -47,7 +47,7 @@ pub async fn run(Action::Bundle { volume, output, world }: Action) -> Done {
     }
     let kernel = std::fs::read_to_string("/proc/version").unwrap_or_default();
     let texts = [
-        ("version.txt", format!("farshore {}\n{kernel}", env!("CARGO_PKG_VERSION"))),
+        ("version.txt", format!("farshore {}\n{kernel}", crate::args::VERSION)),
         ("topology.toml", without_comments(&world.topology.text)),
         ("status.json", json(&status, true)),
         ("lag.json", json(&observer.lag(), true)),

@@ -1,4 +1,4 @@
 apiVersion: v2
 name: farshore-csi
 description: Gives pods directories of a Farshore volume
-version: 0.1.0
+version: 0.4.0

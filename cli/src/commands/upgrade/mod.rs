@@ -11,7 +11,7 @@ pub const HELP: &str = "\
 A running volume is raised to the newest version, once all its nodes and clients run this program. Until then each node can go back to its old program; \
 afterwards none can. The command lists the older clients, and waits ten minutes for you to replace them.
 
-A stopped directory of release 7dc3be6 is converted. Its blocks stay where they are, and its other files are kept beside the new ones. If the \
+A stopped directory of release 0.0 is converted. Its blocks stay where they are, and its other files are kept beside the new ones. If the \
 command is interrupted, repeat it.";
 
 #[derive(Debug, clap::Args)]
