@@ -5,10 +5,7 @@ groups:
     interval: 5s
     rules:
       - alert: FarshoreReplicationStopped
-        # A node's `duties` and `fullsync` are earlier names of its `reconciler`.
-        expr: >-
-          time() - (farshore_component_heartbeat_timestamp_seconds{component!~"leader|duties"}
-          unless farshore_component_heartbeat_timestamp_seconds{component="fullsync",node!=""}) > 15
+        expr: time() - farshore_component_heartbeat_timestamp_seconds{component!="leader"} > 15
         for: 10s
         labels: { severity: page }
         annotations:

@@ -69,11 +69,6 @@ pub fn describe_metrics() {
     );
     describe_counter!("farshore_audit_lost_records_total", Unit::Count, "Records that the disk of the audit log did not take.");
     describe_gauge!("farshore_node_sessions", Unit::Count, "Clients that are connected to this node.");
-    describe_gauge!(
-        "farshore_sessions",
-        Unit::Count,
-        "Clients that are connected to this node; the same as farshore_node_sessions."
-    );
 }
 
 /// The labels of a series about a volume and a region. In all series the volume is the first label.
@@ -165,12 +160,8 @@ impl Node {
         for part in [Part::Disk, Part::Reconciler, Part::Dispatcher, Part::Tailer, Part::Digest] {
             // A series cannot be withdrawn, so a part that is not needed now counts as alive.
             let alive = self.host.wall_us() as f64 / 1e6 - parts.get(part.label()).unwrap_or(&0.0);
-            // Release 7dc3be6 exported the reconciler's rounds under two other names.
-            let earlier: &[&str] = if part == Part::Reconciler { &["duties", "fullsync"] } else { &[] };
-            for component in earlier.iter().copied().chain([part.label()]) {
-                let labels = [&labels[..], &[("component", component.to_owned())]].concat();
-                gauge!("farshore_component_heartbeat_timestamp_seconds", &labels).set(alive);
-            }
+            let labels = [&labels[..], &[("component", part.label().to_owned())]].concat();
+            gauge!("farshore_component_heartbeat_timestamp_seconds", &labels).set(alive);
         }
         for (holder, bytes) in self.state.read(|kv| crate::reconcile::log_needed_by_mirrors(self, kv)).unwrap_or_default() {
             gauge!("farshore_log_retained_bytes", &[&labels[..], &[("holder", holder)]].concat()).set(bytes as f64);
@@ -208,7 +199,5 @@ impl Node {
         let mut sessions = 0u32;
         self.registry.each(|_, _| sessions += 1);
         gauge!("farshore_node_sessions", labels).set(f64::from(sessions));
-        // The name that release 7dc3be6 exported.
-        gauge!("farshore_sessions", labels).set(f64::from(sessions));
     }
 }

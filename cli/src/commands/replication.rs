@@ -123,7 +123,7 @@ pub struct Terms {
     reason: Option<String>,
 }
 
-// Release 7dc3be6 took `--for`, `--reason` and `--limit` with each of its three actions, so scripts may pass one set of options to all.
+// `status`, `pause` and `resume` all take `--for`, `--reason` and `--limit`, so scripts may pass one set of options to all.
 #[derive(Debug, clap::Args)]
 pub struct UnusedTerms {
     #[arg(long = "for", hide = true)]

@@ -20,8 +20,6 @@ pub struct Step {
     pub seconds: f64,
     /// The step's outcome, in a sentence.
     pub outcome: String,
-    /// The same sentence under the key that release 7dc3be6 printed.
-    told: String,
     /// The figures behind the sentence.
     pub figures: serde_json::Map<String, serde_json::Value>,
 }
@@ -56,7 +54,6 @@ pub fn run(json: bool, keep: bool, stop: Stop) -> Result<bool, CliError> {
             }
             Err(error) => step.outcome = error.to_string(),
         }
-        step.told = step.outcome.clone();
         step.seconds = start.elapsed().as_secs_f64();
         if !json {
             let mark = if step.passed { "ok  " } else { "FAIL" };

@@ -42,10 +42,9 @@ impl TargetArgs {
         name::text(self.path.as_bytes())
     }
 
-    /// These arguments as a JSON object. `place` is the key that release 7dc3be6 printed for the path.
+    /// These arguments as a JSON object.
     pub fn describe(&self) -> serde_json::Value {
-        let path = self.location();
-        serde_json::json!({ "path": path, "place": path, "threads": self.threads, "sessions": self.sessions })
+        serde_json::json!({ "path": self.location(), "threads": self.threads, "sessions": self.sessions })
     }
 }
 

@@ -204,7 +204,11 @@ fn the_package_is_installed_used_and_removed() {
     command.args(["-ec", &script]).current_dir(root.path()).env("FARSHORE_BIN", binary::farshore());
     let ended = process::run(command.env("FARSHORE_DEB_COMPRESSION", "none"), 3 * SOON);
     let said = String::from_utf8_lossy(&ended.stdout).into_owned() + &ended.stderr;
-    let expected = [concat!("farshore ", env!("CARGO_PKG_VERSION"), " (commit ", env!("FARSHORE_COMMIT"), ")"), "/usr/bin/farshore\n", "farshore-node@.service"];
+    let expected = [
+        concat!("farshore ", env!("CARGO_PKG_VERSION"), " (commit ", env!("FARSHORE_COMMIT"), ")"),
+        "/usr/bin/farshore\n",
+        "farshore-node@.service",
+    ];
     assert!(ended.status.success() && expected.iter().all(|text| said.contains(text)), "{said}");
 }
 

@@ -12,7 +12,7 @@ const SMALL: [&str; 8] = ["--threads", "3", "--dirs", "2", "--depth", "1", "--fi
 
 fn rates(world: &World, place: &str, more: &[&str]) {
     let report = world.cli(&[&["mdtest", place, "--json", "--write", "100"], SMALL.as_slice(), more].concat()).done().json();
-    assert!(report["load"]["path"] == place && report["load"]["place"] == place, "{report}");
+    assert!(report["load"]["path"] == place, "{report}");
     let operations = report["operations"].as_object().unwrap();
     assert_eq!(operations.len(), 9);
     for (name, rate) in operations {
@@ -23,7 +23,7 @@ fn rates(world: &World, place: &str, more: &[&str]) {
 fn sizes(world: &World, place: &str) {
     let sizes = ["--big-file-size", "3MiB", "--small-file-count", "5", "--threads", "2", "--keep-caches", "--json"];
     let report = world.cli(&[&["bench", place], sizes.as_slice()].concat()).done().json();
-    assert!(report["load"]["path"] == place && report["load"]["place"] == place, "{report}");
+    assert!(report["load"]["path"] == place, "{report}");
     for item in ["write_big_file", "read_big_file"] {
         assert!(report["items"][item]["mib_per_second"].as_f64().is_some_and(|rate| rate > 0.0), "{item}: {report}");
     }

@@ -1,4 +1,4 @@
-//! The series on the pages `/metrics`, as entries such as `node farshore_sessions gauge` and `node farshore_sessions{region}`.
+//! The series on the pages `/metrics`, as entries such as `console farshore_sessions gauge` and `console farshore_sessions{region}`.
 //!
 //! Some series exist only after a fault. Those of nodes and clients are in a second list, of the names that these processes describe.
 
