@@ -20,6 +20,16 @@ fn inodes(shell: &mut Shell) -> u64 {
     all.parse::<u64>().unwrap() - free.parse::<u64>().unwrap()
 }
 
+/// The mount's first answer has the new length. But the kernel discards an answer that crosses the dropping of its pages, and a read then
+/// finds the old end once more.
+fn assert_sees_second_line(shell: &mut Shell) {
+    assert_eq!(run(shell, "stat -L -c %s /proc/self/fd/4"), "one\ntwo\n".len().to_string());
+    assert_eq!(
+        wait_for("the kernel to take that length", SOON, || Some(run(shell, "cat <&4")).filter(|read| !read.is_empty())),
+        "two"
+    );
+}
+
 #[test]
 fn law_11_a_mount_that_slept_goes_on_except_for_what_others_needed() {
     fuse::require_fuse();
@@ -39,7 +49,7 @@ fn law_11_a_mount_that_slept_goes_on_except_for_what_others_needed() {
     // The cluster frees the unlinked file that nobody holds open, and keeps the one that the sleeper holds.
     wait_for("the other's file to be freed", SOON, || (inodes(&mut awake) == count).then_some(()));
     sleeper.resume();
-    assert_eq!(run(&mut asleep, "cat <&4"), "two");
+    assert_sees_second_line(&mut asleep);
     run(&mut asleep, "echo three >&3; sync held/log");
     assert_eq!(run(&mut awake, "cat held/log"), "one\ntwo\nthree");
     assert_eq!(run(&mut asleep, "echo more >&5; sync /proc/self/fd/5; cat <&6"), "kept\nmore");
@@ -74,7 +84,7 @@ fn lose_the_network(world: &World, near: &mut Shell, cut: Duration) {
     std::thread::sleep(cut);
     run(near, "echo two >> log");
     world.line().mend();
-    assert_eq!(run(&mut far, "cat <&4"), "two");
+    assert_sees_second_line(&mut far);
     run(&mut far, "echo three >&3; sync log");
     assert_eq!(run(near, "cat log"), "one\ntwo\nthree");
     assert_eq!(run(&mut far, "cat <&6"), "kept");
