@@ -119,7 +119,8 @@ impl Deployment {
 
     async fn await_new_clients(&self, observer: &Observer, to: u32) -> Result<(), Error> {
         let wait = self.context.wait("the older clients to be replaced", self.context.limit(CLIENTS_MAX));
-        let fix = "replace them, as `farshore mount --takeover` does, and repeat the command; `farshore upgrade --force` shuts them out";
+        let fix = "replace them, as `farshore mount --takeover` does, and repeat the command; `farshore upgrade --force` shuts them out\n\
+                   `farshore session evict VOLUME SESSION` ends the session of a disconnected one that will not return";
         loop {
             let why = match old_sessions(observer, to).await {
                 Ok(old) if old.is_empty() => return Ok(()),
@@ -160,10 +161,11 @@ async fn old_sessions(observer: &Observer, to: u32) -> Result<Vec<SessionView>, 
     Ok(all)
 }
 
-/// Names each client once, although it has several sessions.
+/// Names each client once, although it has several sessions. One that was killed has only its session left, which the operator must end.
 fn clients(sessions: &[SessionView]) -> String {
-    let name = |SessionView { host, mount, kind, .. }: &SessionView| {
-        if mount.is_empty() { format!("a {kind} on {host}") } else { format!("{host}:{mount}") }
+    let name = |SessionView { id, host, mount, kind, activity, .. }: &SessionView| {
+        let name = if mount.is_empty() { format!("a {kind} on {host}") } else { format!("{host}:{mount}") };
+        if activity.is_some() { name } else { format!("{name} (disconnected, session {id})") }
     };
     printable(&Vec::from_iter(BTreeSet::from_iter(sessions.iter().map(name))).join(", ")).to_string()
 }

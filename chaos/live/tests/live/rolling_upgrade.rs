@@ -134,12 +134,14 @@ impl Deployment {
         self.the_old_mount_reads_and_changes_packed_files();
     }
 
-    /// The raise waits for the old mount and the old workers, and names them.
+    /// The raise waits for the old mount and the old workers, and names them. It also waits for the gateway, which was killed.
     fn replace_clients(&self) {
         let Deployment { hosts, old_mount, .. } = self;
         let waited = hosts.try_run("office", "farshore upgrade --yes --timeout 5s");
         let is_named = |client: &str| waited.stderr.contains(client);
         assert!(!waited.status.success() && is_named(old_mount.to_str().unwrap()) && is_named("a worker"), "{}", waited.stderr);
+        let (_, killed) = waited.stderr.split_once(":9100 (disconnected, session ").expect(&waited.stderr);
+        hosts.run("office", &format!("farshore session evict files {}", killed.split(')').next().unwrap()));
         hosts.run("office", &format!("{} --takeover", readme().lines().last().unwrap()));
         hosts.install("branch", binary::farshore());
         ["office", "branch"].iter().for_each(|host| drop(hosts.run(host, "kill $(cat pid)")));
