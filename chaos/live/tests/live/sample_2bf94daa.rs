@@ -18,7 +18,8 @@ const VOLUMES: [&str; 2] = ["files", "vault"];
 const NODES: [(&str, &str); 4] = [("va1", "main-1"), ("va2", "main-2"), ("va3", "main-3"), ("eu1", "europe-1")];
 const UPGRADED: usize = 2;
 
-fn start() -> Machines {
+/// Starts so many of the nodes.
+fn start(count: usize) -> Machines {
     let machines = Machines::start(&HOSTS[..7], LineSpec::default());
     // The release's mark of the present boot is the first line of that of a deployment beside it.
     let probe = "mkdir /var/probe; cd /var/probe; farshore format probe --bucket ./blocks
@@ -26,16 +27,19 @@ fn start() -> Machines {
     NODES[..UPGRADED].iter().for_each(|(host, _)| drop(machines.run(host, probe)));
     sample::unpack("2bf94daa/sample.tar.xz", &machines.hosts.dir(""));
     buckets(&machines.hosts);
-    for (host, _) in NODES {
+    for (host, _) in &NODES[..count] {
         machines.run(host, "[ ! -e mark ] || find /var/lib -name state.mark -exec cp mark {} ';'");
         machines.run(host, "systemctl enable --now $(ls /etc/systemd/system/enabled)");
     }
-    wait_one_digest(&machines);
+    machines
+}
+
+fn assert_rebuilt(machines: &Machines) {
+    wait_one_digest(machines);
     for (host, node) in NODES {
         let log = machines.run(host, &format!("cat farshore-node@{node}.log"));
         assert!(log.contains("rebuilt from a checkpoint") && !log.contains("is damaged"), "{log}");
     }
-    machines
 }
 
 /// Waits until all zones serve. The move that is held up keeps writing entries to `files`, so this compares the digests of `vault`.
@@ -147,7 +151,8 @@ fn the_features_go_on(machines: &Machines) {
 
 #[test]
 fn law_26_the_sample_of_2bf94daa_is_whole_before_and_after_its_version_is_raised() {
-    let machines = start();
+    let machines = start(NODES.len());
+    assert_rebuilt(&machines);
     assert!(
         machines.run("va1", "farshore audit files --since 2027-01-01T00:00:00Z --path /tree/team").contains("/tree/team/gone")
     );
@@ -166,4 +171,12 @@ fn law_26_the_sample_of_2bf94daa_is_whole_before_and_after_its_version_is_raised
     the_journal_is_committed_and_the_moves_end(&machines);
     the_backups_and_the_dump_come_back(&machines);
     the_features_go_on(&machines);
+}
+
+#[test]
+fn law_26_the_sample_of_2bf94daa_is_whole_without_its_mirror() {
+    let machines = start(NODES.len() - 1);
+    soon(&machines, "va1", "farshore ls files:/tree/homes --json");
+    assert_whole(&machines, "");
+    with_mount(&machines, "files", "", |root| fs::write(root.join("new"), "new").unwrap());
 }

@@ -226,3 +226,14 @@ fn a_lost_node_and_a_lost_mirror_of_7dc3be6_are_rebuilt_and_a_full_disk_changes_
     assert_refused(refused, "is in use by euw-a, use-a, use-b, use-c");
     world.down();
 }
+
+#[test]
+fn law_26_the_sample_of_7dc3be6_is_whole_without_its_mirror() {
+    fuse::require_fuse();
+    let world = unpack();
+    world.cli(&["upgrade"]).done();
+    world.cli(&["up", "--region", PRIMARY]).done();
+    let near = mount(&world, "near", PRIMARY, &[]);
+    sample::assert_listed(LISTING, &near.join("tree"), &[]);
+    write_durably(&near.join("new"), b"new").unwrap();
+}

@@ -236,3 +236,15 @@ fn law_26_the_sample_of_e34e12a9_is_whole_before_and_after_its_version_is_raised
     the_open_upload_is_completed(&world, &near);
     the_features_go_on(&world, &near);
 }
+
+#[test]
+fn law_26_the_sample_of_e34e12a9_is_whole_without_its_mirror() {
+    fuse::require_fuse();
+    let world = World::stopped_sample("e34e12a9/sample.tar.xz", "e34e12a9/topology.toml");
+    operate(&world, &format!("up --region {PRIMARY}"));
+    for volume in ["demo", "loaded"] {
+        let near = mount(&world, volume, None, "--no-bgjob");
+        assert_whole(volume, &near, &[]);
+        run(near.path(), "echo new > new");
+    }
+}
