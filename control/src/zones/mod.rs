@@ -23,6 +23,7 @@ use farshore_types::zone::ZoneId;
 use farshore_wire::admin_client::AdminError;
 use farshore_wire::zone::ZoneView;
 use futures::StreamExt;
+use futures::future::{OptionFuture, join};
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -106,7 +107,11 @@ impl Deployment {
             Some(recorded) => recorded,
             None => self.topology.zones(&self.volume(None)?.name),
         };
-        Ok(self.ask_count(&self.caller(CALL_DEADLINE)?, Some(declared)).await.map_or(declared, |(count, _)| count))
+        let caller = self.caller(CALL_DEADLINE)?;
+        // The calls that follow need the primary, so a silent region is waited for once.
+        let search = OptionFuture::from((declared > 1).then(|| tokio::time::timeout(FIRST_ANSWER, caller.primary())));
+        let (counted, _) = join(self.ask_count(&caller, Some(declared)), search).await;
+        Ok(counted.map_or(declared, |(count, _)| count))
     }
 
     /// Returns the number, and the answers by region. A mirror may know of fewer zones than the primary, and a former primary of more.
