@@ -66,12 +66,15 @@ pub async fn run(args: Args) -> Done {
         Some(_) if args.region.is_some() => {
             return Err(CliError::usage("on one of several hosts, `down` stops that host's processes", "leave --region out"));
         }
-        // Every command on such a machine finds this deployment, also one that was meant for a demonstration.
-        Some(host) if (host.has_units || host.is_first) && args.purge && args.world.dir.is_none() => {
+        // Its cluster may need this node's vote, and the command may have been meant for a demonstration.
+        Some(host) if args.purge && args.world.dir.is_none() => {
             let real = dir.root().canonicalize().unwrap_or_else(|_| dir.root().to_owned());
             let also = if host.is_first { ", and the CA's key, without which no host can join" } else { "" };
             let what = format!("this would delete the node {} with its data{also}", host.node);
-            return Err(CliError::usage(what, format!("if that is meant, add --dir {}", shown(&real))));
+            return Err(CliError::usage(
+                what,
+                format!("if that is meant, and no cluster needs its vote, add --dir {}", shown(&real)),
+            ));
         }
         _ => {}
     }

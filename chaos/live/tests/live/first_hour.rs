@@ -192,7 +192,8 @@ fn lose_during_join(machines: &Machines, flags: &str) {
     machines.run("va1", &format!("farshore node invite lost {flags} >../va4/lost"));
     machines.refused("va4", "farshore node join lost --listen 10.1.0.99", "does not reach this one");
     machines.refused("va4", "mkdir -p .farshore/logs/lost.log; farshore node join lost --listen 10.1.0.14", "lost.log");
-    machines.run("va4", "farshore down --purge && grep lost ../va1/topology.toml");
+    machines.refused("va4", "farshore down --purge", "add --dir");
+    machines.run("va4", "farshore down --purge --dir .farshore && grep lost ../va1/topology.toml");
 }
 
 #[test]
@@ -232,7 +233,8 @@ fn the_first_host_is_replaced_with_a_copy_of_the_ca_s_key_and_a_mirror_joins_two
     machines.run("va2", "cmp europe.keys ../eu1/europe.keys");
 
     // A region's only node comes back with an empty disk, and no leader can give it its data.
-    machines.run("eu1", "farshore down --purge && [ ! -e europe.keys ] && [ ! -e main.keys ]");
+    machines.refused("eu1", "farshore down --purge", "add --dir");
+    machines.run("eu1", "farshore down --purge --dir .farshore && [ ! -e europe.keys ] && [ ! -e main.keys ]");
     let again = format!("{} --timeout 5s", join("e --region europe", "10.2.0.11").trim_end());
     machines.refused("va2", &again, "runbooks/mirror-lost.md");
 }
