@@ -202,7 +202,7 @@ impl Directory {
 
     /// Takes the lock for a change of a deployment that exists, without waiting. `up` can still start a process that the change waits for.
     pub fn lock_for_change(&self) -> Result<DirectoryLock, Error> {
-        self.take("apply.lock", "`farshore apply`, or a command that includes it,")
+        self.take("apply.lock", "`farshore apply`, `node restart` or similar change")
     }
 
     fn take(&self, lock: &str, holder: &str) -> Result<DirectoryLock, Error> {

@@ -55,6 +55,8 @@ impl Deployment {
                 "name the deployment's directory with --dir; elsewhere, `systemctl restart` does it: a node hands over first";
             return Err(Error { fix: fix.to_owned(), ..crate::deployment::running::no_deployment(self) });
         }
+        // Two runs would each stop a node, and could take a cluster's majority.
+        let _lock = self.dir.lock_for_change()?;
         let members: Vec<NodeInRegion<'_>> = match names {
             Some(names) => names.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?,
             None => self.topology.members().collect(),

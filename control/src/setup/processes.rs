@@ -99,4 +99,12 @@ mod tests {
         }
         assert_eq!(Record::load(&dir).unwrap(), before);
     }
+
+    #[tokio::test]
+    async fn no_restart_begins_beside_another_change() {
+        let temp = tempfile::tempdir().unwrap();
+        let deployment = Deployment::new(Topology::parse(DEFAULT_TOPOLOGY, "t").unwrap(), Directory::new(temp.path()), None);
+        let _other = deployment.dir.lock_for_change().unwrap();
+        assert!(deployment.restart_nodes(None).await.unwrap_err().what.contains("is at work"));
+    }
 }
