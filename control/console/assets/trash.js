@@ -17,7 +17,7 @@ export function trashPage(view, latest) {
 function entries(view, { entries, count, bytes: length, trash_days: days }, search) {
   const newest = new Map(entries.map(it => [it.exact_path, it]));
   const action = it => !known(it.path) ? "" : newest.get(it.exact_path) !== it ? toned("grey", "older version")
-    : button(view, { action: "restore_trash", path: it.exact_path }, "Restore", it.path);
+    : button(view, { action: "restore_trash", path: it.exact_path, in_trash: it.in_trash }, "Restore", it.path);
   const row = it => [text(it.path ?? `${it.in_trash} (its directory is gone)`), it.removed, String(it.uid), it.is_directory ? "directory" : bytes(it.bytes), action(it)];
   const kept = days ? `Removed files are kept for ${plural(days, "day")}.` : "The trash is switched off.";
   return [

@@ -5,6 +5,7 @@ use farshore_control::internal::text::bytes;
 use farshore_control::quotas::{QuotaSubject, QuotaView, parse_capacity};
 use farshore_control::snapshots::SnapshotRestore;
 use farshore_control::token::{TokenInfo, TokenOptions};
+use farshore_control::trash::Trashed;
 use farshore_control::trash::{TrashFilter, TrashRestored};
 use farshore_control::{Deployment, Error};
 use farshore_types::name::{quoted, text};
@@ -44,6 +45,9 @@ pub enum Change {
     /// The path is in hexadecimal digits, because names are bytes.
     RestoreTrash {
         path: String,
+        /// Where the version lies that the operator has chosen. If it is empty, any version will do.
+        #[serde(default)]
+        in_trash: String,
     },
 }
 
@@ -220,11 +224,16 @@ fn staying(TrashRestored { older, earlier, .. }: &TrashRestored) -> String {
     lines.map(|(count, why)| format!("\nleft in the trash, because {why}: {}", counted(count, "entry"))).collect()
 }
 
-async fn restore_trash(deployment: &Deployment, path: &str, is_plan: bool) -> Result<String, Error> {
+async fn restore_trash(deployment: &Deployment, path: &str, chosen: &str, is_plan: bool) -> Result<String, Error> {
     let path = hex::decode(path).ok().filter(|path| !path.is_empty());
     let path =
         path.ok_or_else(|| Error::invalid("the path is not in hexadecimal digits", "take it from the list of the trash"))?;
     let (place, filter) = (quoted(&path), TrashFilter { path, ..TrashFilter::default() });
+    let is_other = |newest: &Trashed| newest.exact_path.as_ref() == Some(&filter.path) && newest.in_trash != chosen;
+    if !chosen.is_empty() && deployment.trash(&filter, 1).await?.entries.iter().any(is_other) {
+        let fix = format!("search again to see both versions; a mount has the chosen one at {}", quoted(chosen.as_bytes()));
+        return Err(Error::refused(format!("{place} was removed once more, and a restore would bring that version back"), fix));
+    }
     if is_plan {
         let plan = deployment.preview_trash_restore(&filter).await?;
         if plan.failed > 0 {
@@ -301,7 +310,7 @@ impl Change {
                 "snapshot restore",
                 vec![Some(name.clone()), option("path", path), option("to", to), replace.then(|| "--replace".to_owned())],
             ),
-            Change::RestoreTrash { path } => {
+            Change::RestoreTrash { path, .. } => {
                 return vec![
                     "trash".into(),
                     "restore".into(),
@@ -385,7 +394,7 @@ impl Change {
                 };
                 restore_snapshot(deployment, &restore, is_plan).await?
             }
-            Change::RestoreTrash { path } => restore_trash(deployment, path, is_plan).await?,
+            Change::RestoreTrash { path, in_trash } => restore_trash(deployment, path, in_trash, is_plan).await?,
         };
         Ok(text.into())
     }

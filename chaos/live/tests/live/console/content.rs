@@ -139,6 +139,10 @@ fn quotas_are_set_and_snapshots_and_the_trash_bring_files_back() {
         page.activate("Search");
         page.shows("#trash", &[name]);
     }
+    fs::write(mount.join("latest"), "again").and_then(|()| fs::remove_file(mount.join("latest"))).unwrap();
+    page.activate("Restore /latest");
+    page.shows("dialog", &["was removed once more", "failed"]);
+    page.press("Escape");
     page.fill("search", "$(id) 'ü'");
     page.press("Enter");
     page.shows("#trash", &["1 entry found"]);
