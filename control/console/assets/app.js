@@ -61,6 +61,7 @@ function header(view, page, stale) {
     h("nav", { "aria-label": "Pages" }, tab("volumes", "All volumes"), volumeSwitch(view, page in TABS ? page : "lag"), Object.keys(TABS).map(name => tab(name))),
     h("span", { id: "epoch" }, primary),
     toned("grey", view.may_act ? "operator" : "view only"),
+    h("button", { id: "sign-out", type: "button" }, "Sign out"),
     h("span", { id: "state", class: why ? "bad" : "grey" }, why ? `STALE: ${why}` : `live, ${moment(view.now_us)}`));
 }
 
@@ -86,7 +87,7 @@ function draw() {
 
 /** An operator's link brings the key in the address. It must not stay there, where it would be copied and bookmarked. */
 function arrive() {
-  if (place().key) {
+  if ("key" in place()) {
     sessionStorage.setItem("key", place().key);
     history.replaceState(null, "", "/");
   }
@@ -94,7 +95,15 @@ function arrive() {
   draw();
 }
 
+/** The tab forgets its key also if the console does not answer. */
+async function signOut() {
+  const headers = { "x-farshore-key": sessionStorage.getItem("key") ?? "" };
+  sessionStorage.removeItem("key");
+  await fetch("/sign-out", { method: "POST", headers }).finally(() => location.reload());
+}
+
 document.addEventListener("click", event => {
+  if (event.target.id === "sign-out") signOut();
   const button = event.target.closest("button[data-action]");
   if (button) begin(JSON.parse(button.dataset.action), button.dataset.subject, askAgain);
   if (!event.target.closest("#switch summary")) document.getElementById("switch")?.removeAttribute("open");

@@ -10,6 +10,7 @@ use self::volumes::Volumes;
 use crate::actions::{Action, Jobs, Operations, Performer, Program};
 use crate::assets::asset;
 use crate::bearer::Tokens;
+use crate::events::Event;
 use crate::history::History;
 use crate::login::{Admission, Authenticator, Login, Peer, Rights};
 use crate::observe::{Observer, why_not_serving};
@@ -307,11 +308,12 @@ async fn history(State(console): Shared, Query(asked): Query<QueryParams>) -> An
 }
 
 /// The newest first.
-async fn events(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
+async fn events(State(console): Shared, Extension(rights): Extension<Rights>, Query(asked): Query<QueryParams>) -> Answer {
     let since = wall_us().saturating_sub(asked.seconds.unwrap_or(3600).saturating_mul(1_000_000));
     let poller = console.poller();
     let events = poller.events.locked();
-    Ok(Json(json!(events.after(0).rev().filter(|event| event.time_us >= since).take(EVENTS_MAX).collect::<Vec<_>>())))
+    let is_shown = |event: &&Event| event.time_us >= since && (rights == Rights::Operate || !event.is_about_token());
+    Ok(Json(json!(events.after(0).rev().filter(is_shown).take(EVENTS_MAX).collect::<Vec<_>>())))
 }
 
 async fn sessions(State(console): Shared) -> Answer {
@@ -467,7 +469,7 @@ mod tests {
             fetch_with(&address, "/login/code", "Host: localhost").await.contains("set-cookie: console=secret; Path=/; HttpOnly")
         );
         for link in ["/login/code", "/login/operator-guess"] {
-            assert!(fetch(&address, link).await.contains("location: /\r\n"), "{link} gives no key");
+            assert!(fetch(&address, link).await.replace("#key=", "").contains("location: /\r\n"), "{link} gives no key");
         }
         let answer = fetch(&address, "/login/operator-code").await;
         let key = &answer.split_once("location: /#key=").unwrap().1[..32];

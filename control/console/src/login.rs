@@ -25,6 +25,8 @@ use std::time::{Duration, Instant};
 pub const LINK_PATH: &str = "/login/";
 /// The code of an operator's link begins with this.
 pub const OPERATOR_CODE: &str = "operator-";
+/// A `POST` to it ends the key that it shows, and takes the cookie from the browser.
+const SIGN_OUT_PATH: &str = "/sign-out";
 const KEY_HEADER: &str = "x-farshore-key";
 /// How long a key is valid, and how many are. The oldest ends first, and all end with the process.
 const KEY_LIFE: Duration = Duration::from_secs(12 * 3600);
@@ -55,7 +57,7 @@ pub(crate) struct Authenticator {
 impl Authenticator {
     /// Whether a request has an operator's key.
     fn has_key(&self, headers: &HeaderMap) -> bool {
-        let shown = headers.get(KEY_HEADER).map(|key| hash(key.as_bytes()));
+        let shown = shown_key(headers);
         self.keys.locked().iter().any(|(key, made)| Some(*key) == shown && made.elapsed() < KEY_LIFE)
     }
 
@@ -65,6 +67,10 @@ impl Authenticator {
         keys.insert(0, (hash(key.as_bytes()), Instant::now()));
         key
     }
+}
+
+fn shown_key(headers: &HeaderMap) -> Option<[u8; 32]> {
+    headers.get(KEY_HEADER).map(|key| hash(key.as_bytes()))
 }
 
 /// The address from which a connection comes.
@@ -106,9 +112,15 @@ impl Authenticator {
         let redeemed = path.strip_prefix(LINK_PATH).filter(|code| (self.login.redeem)(code));
         if redeemed.is_some() || (is_known && path.starts_with(LINK_PATH)) {
             let cookie = format!("{}; Path=/; HttpOnly; SameSite=Lax", self.login.cookie);
-            let is_operator = redeemed.is_some_and(|code| code.starts_with(OPERATOR_CODE));
-            let page = if is_operator { format!("/#key={}", self.new_key()) } else { "/".to_owned() };
+            // A viewer's empty key replaces that of an operator who has used the tab before.
+            let key = |code: &str| if code.starts_with(OPERATOR_CODE) { self.new_key() } else { String::new() };
+            let page = redeemed.map_or_else(|| "/".to_owned(), |code| format!("/#key={}", key(code)));
             return answer((StatusCode::SEE_OTHER, [(header::SET_COOKIE, cookie), (header::LOCATION, page)]).into_response());
+        }
+        if is_known && path == SIGN_OUT_PATH && request.method() == Method::POST {
+            self.keys.locked().retain(|(key, _)| Some(*key) != shown_key(headers));
+            let cookie = format!("{}=; Path=/; Max-Age=0", self.login.cookie.split('=').next().unwrap_or_default());
+            return answer((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response());
         }
         if is_known {
             return Admission::Pass(if self.has_key(headers) { Rights::Operate } else { Rights::Read });

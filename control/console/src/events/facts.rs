@@ -17,6 +17,15 @@ const STEADY_US: u64 = 5_000_000;
 /// These concerns come from decisions or verdicts, not from a fluctuating figure, so they yield events at once.
 const SUDDEN: [&str; 7] = ["paused", "diverged", "fenced", "frozen", "unheard", "no_leader", "untrusted"];
 const CALLS_COVERED_BY_FACTS: [&str; 3] = ["replication pause", "replication resume", "replication limit"];
+/// How the text of an operator's call begins.
+const CALL: &str = "an operator's call: ";
+
+impl Event {
+    /// Such an event has the token's name, mode and directory, which only operators may see.
+    pub(crate) fn is_about_token(&self) -> bool {
+        self.text.strip_prefix(CALL).is_some_and(|call| call.starts_with("token "))
+    }
+}
 
 /// All views of the volume at one time.
 #[derive(Clone, Copy)]
@@ -166,7 +175,7 @@ impl Recorder {
         for (region, status) in probes.iter().filter_map(|probe| Some((&probe.region, probe.status.as_ref()?))) {
             let leader = status.nodes.iter().find(|node| node.applied.is_some()).map_or("", |node| &node.name);
             for call in status.calls.iter().filter(|call| !CALLS_COVERED_BY_FACTS.contains(&call.action.as_str())) {
-                let text = format!("an operator's call: {} {}", call.action, call.detail).trim_end().to_owned();
+                let text = format!("{CALL}{} {}", call.action, call.detail).trim_end().to_owned();
                 let event = fact("operator", region, leader, Level::Well, format!("{:020}", call.time_us), text);
                 events.extend(self.last.get(&event.subject).is_none_or(|last| last.state < event.state).then_some(event));
             }

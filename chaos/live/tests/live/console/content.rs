@@ -86,6 +86,24 @@ fn a_token_is_made_with_its_rights_saved_once_and_revoked() {
     page.until("no token", |page| !page.text("#tokens").contains("append"));
     assert!(!read().status.success());
     assert_audited(&world, &["token create", "token revoke"]);
+    only_an_operator_who_is_signed_in_sees_tokens(&mut page, &world);
+}
+
+fn only_an_operator_who_is_signed_in_sees_tokens(page: &mut Browser, world: &World) {
+    let events = |page: &mut Browser| page.evaluate("import('/assets/dom.js').then(it => it.ask('events'))").to_string();
+    page.until("the token's event", |page| events(page).contains("token create"));
+    log_in(page, world, &[]);
+    assert!(!events(page).contains("token"), "{}", events(page));
+
+    log_in(page, world, &["--operator"]);
+    let key = page.evaluate("sessionStorage.getItem('key')");
+    page.activate("Sign out");
+    page.shows("body", &["open the link"]);
+    log_in(page, world, &[]);
+    assert_eq!(
+        page.evaluate(&format!("fetch('/api/v1/tokens', {{ headers: {{ 'x-farshore-key': {key} }} }}).then(it => it.status)")),
+        403
+    );
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
         "What changed?",
     ];
     assert_eq!(page.text("h2"), questions.join("\n"));
-    assert_eq!(page.text("button"), "", "who may only look has no buttons");
+    assert_eq!(page.text("button"), "Sign out", "who may only look has no other buttons");
 
     log_in(&mut page, &world, &["--operator"]);
     act(&mut page, "Pause", &[], &[("length", "10m"), ("reason", "the line is repaired")]);
