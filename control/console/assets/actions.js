@@ -153,7 +153,7 @@ export async function begin(request, subject, onEnd) {
   const title = h("h2", { id: "dialog-title" }, [...new Set([label, request.name, request.file, request.region, subject])].filter(Boolean).join(" · "));
   const body = preview ? [fields.map(field), output, outcome] : [output, outcome, fields.map(field)];
   const form = h("form", null, title, h("p", null, about), body, h("div", { class: "tools" }, close, preview, confirm));
-  const valueOf = ({ name, isSwitch }) => [name, form.elements.namedItem(name)[isSwitch ? "checked" : "value"]];
+  const valueOf = ({ name, isSwitch }) => [name, form.querySelector(`[name="${name}"]`)[isSwitch ? "checked" : "value"]];
   const values = () => ({ ...request, ...Object.fromEntries(fields.map(valueOf)) });
   const showPlan = async () => { confirm.disabled = !await run({ ...values(), dry_run: true }, output, outcome); };
   close.onclick = () => dialog.close();

@@ -30,6 +30,16 @@ fn a_volume_that_is_late_comes_first_and_the_banner_of_a_well_one_names_it() {
     browser.evaluate("document.querySelector('#switch summary').click()");
     browser.activate("more");
     browser.shows("#switch summary, #trash", &["more", "Trash"]);
+
+    log_in(&mut browser, &world, &["--operator"]);
+    go(&mut browser, "page=volumes");
+    browser.shows("#destroy", &["Show the buttons"]);
+    browser.evaluate("document.querySelector('#destroy summary').click()");
+    browser.activate("Destroy more");
+    browser.fill("confirm", "more");
+    browser.press("Enter");
+    browser.shows("#outcome", &["Done."]);
+    assert!(!world.operate(PRIMARY, "volume list").done().text().contains("more"));
 }
 
 #[test]
