@@ -164,7 +164,9 @@ fn public_buckets_are_read_without_credentials_and_archived_objects_are_not_impo
     );
     let partly = run(&format!("import {url} demo:/amazon --credentials {keys}"));
     assert!(
-        partly.status.code() == Some(1) && partly.stderr.contains("archived") && partly.stderr.contains("1 added"),
+        partly.status.code() == Some(1)
+            && partly.stderr.contains("archived")
+            && partly.stderr.contains("1 added, 0 replaced, 0 unchanged, 0 removed, 1 failed"),
         "{partly:?}"
     );
     assert_eq!(run("ls demo:/amazon").done().text(), "warm\n");

@@ -79,10 +79,10 @@ impl Bucket {
 }
 
 fn failed(error: BucketError) -> Error {
-    use BucketError::{Corrupt, Damaged, Denied, NotFound, Other, Throttled};
+    use BucketError::{Archived, Corrupt, Damaged, Denied, NotFound, Other, Throttled};
     let kind = match error {
         NotFound { .. } => ErrorKind::Gone,
-        Denied { .. } | Throttled { .. } | Corrupt { .. } | Damaged { .. } | Other { .. } => ErrorKind::Entry,
+        Archived { .. } | Denied { .. } | Throttled { .. } | Corrupt { .. } | Damaged { .. } | Other { .. } => ErrorKind::Entry,
         _ => ErrorKind::General,
     };
     Error::new(kind, error.to_string())
