@@ -241,6 +241,9 @@ fn law_26_the_sample_of_e34e12a9_is_whole_before_and_after_its_version_is_raised
 fn law_26_the_sample_of_e34e12a9_is_whole_without_its_mirror() {
     fuse::require_fuse();
     let world = World::stopped_sample("e34e12a9/sample.tar.xz", "e34e12a9/topology.toml");
+    // The imported objects lie only at the mirror's bucket, so that stays. The mirror's nodes are gone before the primary starts.
+    operate(&world, &format!("up --region {MIRROR}"));
+    world.pids().into_keys().filter(|name| name.starts_with("euw-")).for_each(|name| world.lose_node(&name));
     operate(&world, &format!("up --region {PRIMARY}"));
     for volume in ["demo", "loaded"] {
         let near = mount(&world, volume, None, "--no-bgjob");
