@@ -155,6 +155,16 @@ impl Running {
         }
     }
 
+    /// Begins to flush the state after a planned stop, which spares the next start a rebuild.
+    pub fn flush_state(&self) -> JoinHandle<()> {
+        let directory = self.directory.clone();
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = boot::record_stop(&directory) {
+                tracing::warn!(%error, "the state was not flushed, so the next start may rebuild it");
+            }
+        })
+    }
+
     /// Stops the group. `failure` is what [`Running::watch`] has returned; it is no error if the cluster has taken the node out.
     pub async fn stop(&self, failure: Option<String>) -> Result<(), RunError> {
         self.companion.iter().for_each(JoinHandle::abort);

@@ -2,7 +2,7 @@
 //!
 //! Only one change of a volume's group is under way at a time. A group that fails leaves the others running, and the listener answers its
 //! calls with the reason. The process ends when its last group has ended by itself. A group whose state or log is damaged starts
-//! again at once, and so repairs it.
+//! again at once, and so repairs it. One that a full disk has stopped starts again when there is room.
 
 use crate::declared::Declared;
 use crate::group::Running;
@@ -33,6 +33,9 @@ const REPAIR_POLLS: u32 = 1500;
 /// Most repairs of a group in a row, each less than [`SOUND_AFTER`] after the last. At the next damage the group ends.
 const REPAIRS_MAX: u32 = 3;
 const SOUND_AFTER: Duration = Duration::from_secs(3600);
+/// A disk with less room than one segment of a log counts as full. A group that waits for room looks at this interval.
+const ROOM_BYTES_MIN: u64 = 64 << 20;
+const ROOM_POLL: Duration = Duration::from_secs(2);
 
 /// A group and the task that watches it.
 type Watched = (Arc<Running>, JoinHandle<()>);
@@ -98,7 +101,7 @@ impl Groups {
         Ok(())
     }
 
-    fn started(&self, volume: &str, result: Result<(), RunError>) {
+    fn started(self: &Arc<Self>, volume: &str, result: Result<(), RunError>) {
         self.starting.fetch_sub(1, Ordering::SeqCst);
         if result.is_err() {
             self.ended(volume, result);
@@ -106,15 +109,42 @@ impl Groups {
     }
 
     /// Reports a group that has ended by itself or did not start, and ends the process if it was the last.
-    fn ended(&self, volume: &str, result: Result<(), RunError>) {
+    fn ended(self: &Arc<Self>, volume: &str, result: Result<(), RunError>) {
         let why = result.as_ref().map_or_else(ToString::to_string, |_| "its cluster has taken this node out".to_owned());
+        let awaits_room = result.is_err() && self.is_disk_full();
         if self.starting.load(Ordering::SeqCst) == 0 && self.running.locked().is_empty() {
             // If the queue is full, the process ends already.
             let _ = self.end.try_send(result);
         } else {
             tracing::error!(volume, %why, "a volume does not run on this node; the others go on");
+            if awaits_room {
+                tokio::spawn(self.clone().launch_with_room(volume.to_owned()));
+            }
         }
-        self.routes.set(volume, Err(format!("volume `{volume}` does not run on this node until the node is restarted: {why}")));
+        let until = if awaits_room { "its disk has room again" } else { "the node is restarted" };
+        self.routes.set(volume, Err(format!("volume `{volume}` does not run on this node until {until}: {why}")));
+    }
+
+    fn is_disk_full(&self) -> bool {
+        farshore_disk::usage(&self.root).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < ROOM_BYTES_MIN)
+    }
+
+    /// Starts a group when the disk has room, unless it was started or deleted meanwhile.
+    fn launch_with_room(self: Arc<Self>, volume: String) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::time::sleep(ROOM_POLL).await;
+            while self.is_disk_full() {
+                tokio::time::sleep(ROOM_POLL).await;
+            }
+            let _turn = self.turn(&volume).await;
+            let directory = layout::directory(&self.root, &volume, layout::owner(&self.root).as_ref() == Some(&volume));
+            let is_wanted = self.routes.get(&volume).is_none() && directory.join(boot::IDENTITY).exists();
+            if is_wanted && !self.is_stopping.load(Ordering::SeqCst) {
+                self.starting.fetch_add(1, Ordering::SeqCst);
+                let started = self.launch_declared(&volume, false).await;
+                self.started(&volume, started);
+            }
+        })
     }
 
     /// Waits until no other change of this volume's group is under way.
@@ -175,6 +205,9 @@ impl Groups {
                     ", and that after {repairs} repairs: check this machine's disk and memory, and then start the node with `farshore up`, \
                      or move it with `farshore node replace`"
                 );
+            } else if self.is_disk_full() {
+                // A short write of the state is reported as an error of the device.
+                why = format!("no space left on the disk, see runbooks/disk-full.md: {why}");
             }
             let result = running.stop(Some(why)).await;
             self.running.locked().remove(&volume);
@@ -214,13 +247,15 @@ impl Groups {
 
     pub async fn stop(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
-        let all = std::mem::take(&mut *self.running.locked());
+        let (all, mut stopped) = (std::mem::take(&mut *self.running.locked()), vec![]);
         for (volume, (running, watcher)) in all {
             watcher.abort();
             self.routes.forget(&volume);
             // A stop without a failure has no error.
             let _ = running.stop(None).await;
+            stopped.push(running.flush_state());
         }
+        join_all(stopped).await;
     }
 
     async fn add(self: Arc<Self>, volume: String) -> Result<(), String> {

@@ -1,7 +1,7 @@
 //! Opens a node's directory: checks which node owns it and which of its files can be trusted, and rebuilds the state if needed.
 //!
-//! LMDB runs without fsync, so the node trusts the state's file only in the same boot of the same machine, and only if the log holds the
-//! state's last applied entry. Otherwise the node starts from a checkpoint and replays the log (law 24).
+//! LMDB runs without fsync, so the node trusts the state's file only if a planned stop has flushed it, or else in the same boot of the same
+//! machine. The log must hold the state's last applied entry too. Otherwise the node starts from a checkpoint and replays the log (law 24).
 
 mod log_directory;
 
@@ -31,6 +31,8 @@ pub const IDENTITY: &str = "node.json";
 const MARK: &str = "state.mark";
 /// The mark's second line. Releases whose rows have no checksums neither write nor accept it, so each side rebuilds the other's state.
 const WITH_CHECKSUMS: &str = "rows have checksums\n";
+/// The mark's third line, from a planned stop until the next start. Nothing of the state is only in memory then.
+const FLUSHED: &str = "flushed\n";
 const STATE: &str = "state";
 const LOG: &str = "log";
 const CHECKPOINTS: &str = "checkpoints";
@@ -198,12 +200,17 @@ pub fn is_earlier_state_trusted(directory: &Path) -> bool {
     fs::read_to_string(directory.join(MARK)).is_ok_and(|found| found == this_boot(directory))
 }
 
-/// Opens the state, and returns it with its last entry, if its file was written in this boot, through this mount, by a node that has not
-/// failed since.
+/// Opens the state, and returns it with its last entry, if its file was flushed, or was written in this boot and through this mount, by a
+/// node that has not failed since.
 fn trusted_state(directory: &Path, footprint: Footprint) -> Result<Option<(Lmdb, Option<LogId>)>, BootError> {
-    let state = directory.join(STATE);
-    if !state.exists() || !fs::read_to_string(directory.join(MARK)).is_ok_and(|found| found == mark_of(directory)) {
+    let (state, mark) = (directory.join(STATE), mark_of(directory));
+    let found = fs::read_to_string(directory.join(MARK)).unwrap_or_default();
+    let is_flushed = found.strip_suffix(FLUSHED).is_some_and(|rest| rest.ends_with(WITH_CHECKSUMS));
+    if !state.exists() || !(is_flushed || found == mark) {
         return Ok(None);
+    }
+    if is_flushed {
+        write_durably(&directory.join(MARK), mark.as_bytes())?;
     }
     let opened = footprint.open_state(&state).and_then(|store| {
         // A start needs the header too, so damage there must be found here.
@@ -239,6 +246,24 @@ pub fn record_failure(directory: &Path, reason: &str) {
     if !LogError::is_damage(reason) {
         distrust(directory);
     }
+}
+
+/// Flushes the state of a node that has stopped as planned, so that the next start trusts it through any mount. systemd gives each start of a
+/// unit mounts of its own. Blocks.
+pub fn record_stop(directory: &Path) -> io::Result<()> {
+    let (state, path, mark) = (directory.join(STATE), directory.join(MARK), mark_of(directory));
+    if fs::read_to_string(&path)? != mark {
+        return Ok(());
+    }
+    for entry in fs::read_dir(&state)? {
+        let entry = entry?;
+        // Closing any descriptor of LMDB's lock file would release this process's locks on it.
+        if entry.file_name() != "lock.mdb" {
+            fs::File::open(entry.path())?.sync_all()?;
+        }
+    }
+    fs::File::open(&state)?.sync_all()?;
+    farshore_disk::write_durably(&path, (mark + FLUSHED).as_bytes(), 0o666)
 }
 
 /// Marks the state's file as untrusted after a failure, so that the next start rebuilds it (law 24).

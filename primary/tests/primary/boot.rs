@@ -248,6 +248,23 @@ fn law_25_a_damaged_checkpoint_is_gone_before_consensus_takes_it_for_the_state()
 }
 
 #[test]
+fn law_24_a_flushed_state_is_trusted_in_another_boot_but_only_until_the_node_has_run_again() {
+    let directory = Directory::of_member("flushed");
+    let (mark, kept) = (directory.0.join("state.mark"), directory.0.join("state/kept"));
+    let is_kept_in_another_boot = || {
+        let text = fs::read_to_string(&mark).unwrap();
+        fs::write(&mark, format!("another boot\n{}", text.split_once('\n').unwrap().1)).unwrap();
+        drop(boot::open(&directory.0, &identity(), false, false).unwrap());
+        kept.exists()
+    };
+    drop(boot::open(&directory.0, &identity(), false, false).unwrap());
+    fs::write(&kept, "").unwrap();
+    boot::record_stop(&directory.0).unwrap();
+    assert!(is_kept_in_another_boot());
+    assert!(!is_kept_in_another_boot());
+}
+
+#[test]
 fn law_25_a_damaged_snapshot_that_was_not_installed_before_a_crash_is_gone() {
     let directory = Directory::of_member("damaged-received");
     let opened = boot::open(&directory.0, &identity(), false, false).unwrap();

@@ -265,6 +265,28 @@ fn law_24_a_full_disk_stops_its_node_alone_and_says_so() {
 }
 
 #[test]
+fn law_24_a_volume_that_a_full_disk_has_stopped_goes_on_by_itself_when_there_is_room() {
+    require_loop_disks();
+    let world = World::start(WorldOptions { nodes: 3, ..WorldOptions::default() });
+    let (node, disk) = on_small_disk(&world);
+    world.cli(&["format", "other", "--primary", PRIMARY, "--no-doctor"]).done();
+    let (pid, source) = (view_of(&world, node)["pid"].clone(), world.scratch("source"));
+    (0..100).for_each(|at| fs::write(source.join(format!("{at:0200}")), "").unwrap());
+    disk.fill();
+    let mut round = 0;
+    wait_for("the second volume to stop", SOON, || {
+        round += 1;
+        world.cli(&["cp", "-r", source.to_str().unwrap(), &format!("other:/{round}")]).done();
+        log_of(&world, node).contains("the others go on").then_some(())
+    });
+    let said = world.cli(&["status", "other"]).text();
+    assert!(said.contains("no space left") && said.contains("disk-full.md"), "{said}");
+    disk.empty();
+    wait_for("the second volume to run again", SOON, || world.cli(&["status", "other"]).status.success().then_some(()));
+    assert_eq!(view_of(&world, node)["pid"], pid);
+}
+
+#[test]
 fn law_24_a_disk_that_turns_read_only_stops_its_node_alone() {
     require_loop_disks();
     let world = World::start(WorldOptions { nodes: 3, ..WorldOptions::default() });
