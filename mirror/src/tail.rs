@@ -297,6 +297,7 @@ fn start<'a>(node: &Node, following: &'a Following<'a>) -> Result<(Stream<'a>, m
         cursor: position.index.0,
         chain: position.chain.0.to_vec().into(),
         lineage: encode(&position.lineage),
+        nodes: node.consensus.member_addresses(),
     };
     let (acknowledgements, frames) = Acknowledgements::begin(Out::Start(start));
     let (next, chain) = (position.index.next(), position.chain);

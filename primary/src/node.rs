@@ -11,6 +11,7 @@ use crate::consensus::raft::snapshot::{CheckpointError, Checkpoints, SnapshotBod
 use crate::consensus::raft::types::Response;
 use crate::consensus::raft::{Consensus, PeerCall, PeerError, ProposeError, decode_call, encode_answer};
 use crate::host::SharedHost;
+use crate::machine::local;
 use crate::machine::state::{State, Stopped};
 use crate::replicate::dispatch::Dispatch;
 use crate::replicate::feed::Feed;
@@ -23,7 +24,7 @@ use crate::serve::ingress::{ClientRegistry, Ingress};
 use crate::serve::merges::MergeLeases;
 use crate::serve::repacks::RepackLeases;
 use farshore_macros::SendSync;
-use farshore_types::{Chain, LogIndex, Rank, SharedBody, SharedEntry};
+use farshore_types::{Chain, LogIndex, Rank, SharedBody, SharedEntry, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame};
 use farshore_wire::view::{LagView, RegionFigures};
@@ -57,6 +58,23 @@ pub struct Node {
 }
 
 impl Node {
+    /// The volume's record as clients get it. The stored one has the nodes with which each cluster began, and this one the present nodes.
+    pub(crate) fn volume_for_clients(&self) -> Result<Option<VolumeRecord>, Stopped> {
+        let own = self.consensus.member_addresses();
+        self.state.read(|kv| {
+            let mut volume = local::known_volume(kv)?;
+            // The record names the nodes of zone 0.
+            for region in volume.iter_mut().filter(|_| self.config.zone().is_first()).flat_map(|volume| &mut volume.regions) {
+                let Some(cluster) = region.cluster else { continue };
+                let present = if cluster == self.config.cluster { own.clone() } else { local::nodes_of(kv, cluster)? };
+                if !present.is_empty() {
+                    region.nodes = present;
+                }
+            }
+            Ok(volume)
+        })
+    }
+
     /// Writes and verifies a checkpoint of the stored state. Blocks. If the state cannot be read, the node stops.
     pub fn take_checkpoint(&self) -> Result<SnapshotBody, CheckpointError> {
         let taken = self.checkpoints.take(self.state.store()).inspect_err(|error| error.stop_if_of_state(&self.registry));

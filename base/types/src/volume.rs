@@ -71,7 +71,7 @@ pub struct RegionRecord {
     pub former: Vec<FormerBucket>,
     /// The region to whose bucket the clients of this one write first; `None`: their own.
     pub writes_to: Option<RegionId>,
-    /// `host:port` of the nodes with which the cluster began. Running workers use these addresses to find a new mirror.
+    /// `host:port` of the nodes with which the cluster began. In the record that a node hands out, they are the present members.
     pub nodes: Vec<String>,
     /// Clusters that the region had before. Their numbers are not given again (law 23).
     pub retired: Vec<ClusterId>,

@@ -1,7 +1,6 @@
 //! Answers the calls that change the volume's regions, or ask for them.
 
 use super::{Admin, Failure, accepted};
-use crate::machine::local;
 use crate::machine::proposal::Proposal;
 use farshore_meta::SessionRecord;
 use farshore_types::{
@@ -22,7 +21,7 @@ pub(super) fn region_named<'a>(volume: &'a VolumeRecord, name: &str) -> Result<&
 
 impl Admin<'_> {
     pub(super) fn volume(&self) -> Result<VolumeRecord, Failure> {
-        self.state.read(local::known_volume)?.ok_or_else(not_formatted)
+        self.volume_for_clients()?.ok_or_else(not_formatted)
     }
 
     pub(super) async fn change_region(&self, change: RegionChange) -> Result<AdminAnswer, Failure> {

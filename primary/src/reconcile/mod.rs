@@ -294,7 +294,7 @@ async fn finish_change(node: &Node, lead: &mut LeaderState, now: LocalTime) {
 /// cluster after all earlier nodes were replaced, the version to use new features, and the record to use the buckets of new regions.
 /// They also learn whether blocks may be lost, and whether to pack small files.
 fn announce_to_clients(node: &Node, lead: &mut LeaderState) -> Result<(), ProposeError> {
-    let volume = node.state.read(local::known_volume)?.map(|volume| encode(&volume));
+    let volume = node.volume_for_clients()?.map(|volume| encode(&volume));
     let addresses = node.consensus.member_addresses();
     let (header, lacks_blocks) = (node.state.header()?, node.may_lack_blocks()?);
     let packing = node.state.read(farshore_meta::settings)?.packing;

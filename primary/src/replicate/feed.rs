@@ -163,6 +163,11 @@ impl Feed {
         if let Some(refusal) = self.state.read(|kv| refusal_at(kv, cursor, &start.chain, &theirs))? {
             return Err(refusal);
         }
+        let known = self.state.read(|kv| local::nodes_of(kv, cluster))?;
+        if !known.is_empty() && start.nodes.iter().any(|node| !known.contains(node)) {
+            // If this fails, the mirror's next answer to this cluster has the addresses too.
+            let _ = self.consensus.submit(&Proposal::Nodes { cluster, addresses: start.nodes }).await;
+        }
         let region = volume.as_ref().and_then(|volume| volume.region_of(cluster));
         let region = region.map_or_else(|| cluster.to_string(), |region| region.name.clone());
         let id = self.registry.open_feed(cluster, &region);

@@ -200,6 +200,7 @@ pub fn changelog() -> Named {
         cursor: 0,
         chain: vec![0; 32].into(),
         lineage: encode(&Lineage::default()),
+        nodes: vec![],
     };
     let figures = serde_json::to_vec(&farshore_wire::view::RegionFigures::default()).unwrap();
     let acknowledge = v1::Acknowledge {

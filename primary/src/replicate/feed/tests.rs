@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 async fn answers(node: &crate::Node, cursor: u64, count: usize) -> Vec<Out> {
     let header = Some(farshore_wire::header("v", 0));
     let (chain, lineage) = (Chain::default().0.to_vec().into(), encode(&Lineage::default()));
-    let start = TailStart { header, cluster: 1, cursor, chain, lineage };
+    let start = TailStart { header, cluster: 1, cursor, chain, lineage, nodes: vec![] };
     let (frames, input) = mpsc::channel(1);
     frames.send(TailFrame { frame: Some(In::Start(start)) }).await.unwrap();
     let (output, mut fed) = mpsc::channel::<ChangelogFrame>(count);

@@ -239,8 +239,7 @@ fn session_id(bytes: &[u8]) -> Result<SessionId, Refused> {
 }
 
 fn volume_of(node: &Node) -> Result<VolumeRecord, Refused> {
-    let volume = node.state.read(crate::machine::local::known_volume)?;
-    volume
+    node.volume_for_clients()?
         .ok_or_else(|| refused(Why::NotReady, format!("volume `{}` is not formatted yet: run `farshore up`", node.config.volume)))
 }
 
