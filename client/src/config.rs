@@ -1,5 +1,6 @@
 //! Configuration of a client: the volume, its clusters and buckets, and the bounds of its buffers.
 
+use crate::hints::HintFile;
 use farshore_codec::KeyFile;
 use farshore_objects::{BucketUrl, Connections, Credentials};
 use farshore_types::Rank;
@@ -128,6 +129,8 @@ pub struct ClientConfig {
     pub first_bucket: Option<(BucketUrl, Option<Credentials>)>,
     /// Keys of the buckets that the volume gets later.
     pub keys: Arc<dyn KeySource>,
+    /// Gets the volume's nodes whenever they change.
+    pub hints: HintFile,
     /// How connections to buckets behave.
     pub connections: Connections,
     pub limits: TransferLimits,
@@ -190,6 +193,7 @@ impl ClientConfig {
             durable: Durable::default(),
             first_bucket: None,
             keys: Arc::new(NoKeys),
+            hints: HintFile::default(),
             connections: Connections::default(),
             limits: TransferLimits::default(),
             cache_dirs: vec![],

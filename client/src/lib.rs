@@ -64,6 +64,7 @@ mod error;
 pub mod fs;
 #[cfg(feature = "fuse")]
 pub mod fuse;
+mod hints;
 mod invalidation;
 mod layout;
 mod paths;
@@ -107,8 +108,10 @@ pub mod internal {
 
     pub mod connecting {
         pub use crate::connecting::{
-            Placement, SCHEME, TokenAccess, VolumeUrl, any_volume, hostname, responsive_first, token_credentials, volume_record,
+            Placement, SCHEME, TokenAccess, VolumeUrl, any_volume, hostname, nearer_region, responsive_first, token_credentials,
+            volume_record,
         };
+        pub use crate::hints::HintFile;
     }
 
     pub mod copies {

@@ -8,7 +8,7 @@ use crate::deployment::record::Record;
 use crate::deployment::{Directory, secrets};
 use crate::{Context, Error};
 pub use farshore_client::internal::connecting::hostname;
-use farshore_client::internal::connecting::{self, responsive_first, token_credentials};
+use farshore_client::internal::connecting::{self, nearer_region, responsive_first, token_credentials};
 use farshore_client::internal::{ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket};
 use farshore_client::{ConnectError, Consistency, Volume};
 use farshore_macros::boxed;
@@ -50,6 +50,14 @@ pub async fn config(deployment: &Deployment, volume: &VolumeSpec, options: &Clie
     let reader = options.region.as_deref().filter(|_| options.consistency == Consistency::Region);
     let found = discover(deployment, volume, DEFAULT_CALL_TIMEOUT, reader).await?;
     let mut config = configure(deployment, volume, options, &found.primary)?;
+    if let Some(hints) = &deployment.hints {
+        let has_keys = |cluster: &&ClusterEndpoints| config.buckets.iter().any(|bucket| bucket.region == cluster.region);
+        let usable = Vec::from_iter(config.clusters.iter().filter(has_keys).filter(|_| options.names_no_place()).cloned());
+        if let Some(region) = nearer_region(&deployment.admin(CALL_DEADLINE)?, &usable, &found, hints).await {
+            config = configure(deployment, volume, &ClientOptions { region: Some(region), ..options.clone() }, &found.primary)?;
+        }
+        config.hints = hints.clone();
+    }
     responsive_first(&mut config.clusters, &found);
     config.encryption_key = deployment.key_of(&volume.name);
     config.call_timeout = deployment.context.for_each_call(config.call_timeout);
@@ -214,6 +222,12 @@ pub async fn for_metadata(deployment: &Deployment, volume: &VolumeSpec) -> Resul
 }
 
 impl ClientOptions {
+    /// Whether the client's region is left to be found.
+    fn names_no_place(&self) -> bool {
+        let is_given = |bucket: &GivenBucket| bucket.url.is_some() || bucket.keys.is_some();
+        self.region.is_none() && !self.flip && !is_given(&self.bucket) && !is_given(&self.bucket2)
+    }
+
     /// Refuses options that are wrong whichever region is primary.
     fn check(&self, deployment: &Deployment) -> Result<(), Error> {
         if let Some(region) = &self.region {

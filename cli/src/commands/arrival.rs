@@ -223,7 +223,7 @@ fn render(info: &Info) -> String {
 pub async fn locate(mut args: LocateArgs) -> Done {
     Place { volume: args.volume, path: args.path, world: args.world, .. } =
         Place::of(args.volume, ("--path", args.path), args.world).await?;
-    let whole = args.world.location().running()?;
+    let whole = args.world.location().with_volume(args.volume.as_deref()).await?;
     if let (None, [first, _, ..]) = (&args.volume, whole.topology.volumes()) {
         note(&format!("these are the files of {} alone; name each other volume in a command of its own", first.name));
     }

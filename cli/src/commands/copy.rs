@@ -238,7 +238,7 @@ async fn mounts_of(args: &CpArgs, volume: &str) -> Result<Vec<u64>, CliError> {
     if mounted.is_empty() {
         return Ok(vec![]);
     }
-    let dir = args.at.world.location().running()?.dir;
+    let dir = args.at.world.location().directory()?;
     // Another world on this machine may have a volume of the same name. The world's directory knows its own mounts, and the clusters know
     // those that have no record there.
     if dir.exists() {

@@ -36,7 +36,7 @@ when a bucket or cluster does not answer.";
 const BLOCKS_SHOWN: usize = 20;
 
 pub async fn run(args: Args) -> Done {
-    let deployment = args.world.location_for(args.json).running()?;
+    let deployment = args.world.location_for(args.json).with_volume(args.volume.as_deref()).await?;
     tokio::select! {
         done = check_volumes(&deployment, &args) => done,
         interrupted = shutdown::interrupted() => Err(interrupted),

@@ -28,7 +28,8 @@ The exit code is 0 when everything that was missing is repaired, and 1 when some
 full sync that was broken off goes on by itself.";
 
 pub async fn run(args: Args) -> Done {
-    let mut heal = args.world.location_for(args.json).running()?.begin_heal(args.volume.as_deref()).await?;
+    let mut heal =
+        args.world.location_for(args.json).with_volume(args.volume.as_deref()).await?.begin_heal(args.volume.as_deref()).await?;
     let healed = tokio::select! {
         healed = heal.run(args.dry_run) => healed,
         interrupted = shutdown::interrupted() => {

@@ -1,7 +1,7 @@
 //! `farshore lag`: all watermarks of all regions.
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
+use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
 use crate::output::{CLEAR, note, print, print_json};
 use crate::render;
 use farshore_control::internal::observe::{CALL_DEADLINE, Observer, overall, why_not_serving};
@@ -40,9 +40,6 @@ pub async fn run(args: Args) -> Done {
     let (world, volume) = match &args.volume {
         Some(volume) => {
             args.world.location().of_observer(volume, CALL_DEADLINE).await.map(|(world, name)| (world, Some(name)))?
-        }
-        None if args.world.token.is_some() && (DeploymentArgs { token: None, ..args.world.clone() }).names_nothing() => {
-            return Err(CliError::usage("a token does not say which volume it is for", "name the volume"));
         }
         None => (args.world.location().running()?, None),
     };

@@ -25,7 +25,7 @@ const CLEANUP_MAX: Duration = Duration::from_millis(800);
 /// Where the files are read.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Where {
-    /// The region of this machine, whose nodes and bucket are used first [default: the primary region]
+    /// The region of this machine, whose nodes and bucket are used first [default: the primary region; with only a token, the nearest one]
     #[arg(long)]
     pub region: Option<String>,
     /// What it sees of changes in other regions; `region` needs --region [default: close-to-open]

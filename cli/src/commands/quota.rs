@@ -97,7 +97,7 @@ impl Subject {
                 ));
             }
         };
-        Ok((place.world.location_for(args.json).running()?, place.volume, subject))
+        Ok((place.world.location_for(args.json).with_volume(place.volume.as_deref()).await?, place.volume, subject))
     }
 }
 
@@ -121,7 +121,7 @@ pub async fn run(action: Action) -> Done {
             (deleted, common.json)
         }
         Action::List { common: VolumeArgs { volume, json, world } } => {
-            let deployment = world.location_for(json).running()?;
+            let deployment = world.location_for(json).with_volume(volume.as_deref()).await?;
             let list = deployment.quotas(volume.as_deref()).await?;
             if json {
                 print_json(&list);

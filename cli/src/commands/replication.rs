@@ -170,8 +170,8 @@ pub async fn run(action: Action) -> Done {
         note(&format!("warning: {option} has no effect on this action"));
     }
     match action {
-        Action::Status { limit, failing: false, args, .. } => status(&args, &args.observer()?, limit).await,
-        Action::Status { limit, failing: true, args, .. } => failing(&args, &args.observer()?, limit).await,
+        Action::Status { limit, failing: false, args, .. } => status(&args, &args.observer().await?, limit).await,
+        Action::Status { limit, failing: true, args, .. } => failing(&args, &args.observer().await?, limit).await,
         Action::Pause { terms, args, .. } => steer(&args, Steering::Pause(terms.read()?)).await,
         Action::Limit { bandwidth, terms, args } => {
             steer(&args, Steering::limit(&terminal::context(false), &bandwidth, terms.read()?)?).await
@@ -195,8 +195,8 @@ pub async fn run(action: Action) -> Done {
 }
 
 impl Args {
-    fn observer(&self) -> Result<Observer, CliError> {
-        let world = self.world.location().running()?.for_volume(self.volume.as_deref())?;
+    async fn observer(&self) -> Result<Observer, CliError> {
+        let world = self.world.location().with_volume(self.volume.as_deref()).await?.for_volume(self.volume.as_deref())?;
         if let Some(target) = &self.target {
             world.region(target)?;
         }
@@ -254,7 +254,13 @@ fn user() -> String {
 }
 
 async fn steer(args: &Args, steering: Steering) -> Done {
-    let outcomes = args.world.location().running()?.steer(args.volume.as_deref(), args.target.as_deref(), &steering).await?;
+    let outcomes = args
+        .world
+        .location()
+        .with_volume(args.volume.as_deref())
+        .await?
+        .steer(args.volume.as_deref(), args.target.as_deref(), &steering)
+        .await?;
     if args.json {
         print_json(&outcomes);
     } else {

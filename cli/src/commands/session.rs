@@ -96,7 +96,7 @@ pub async fn run(action: Action) -> Done {
 }
 
 async fn list(args: ListArgs) -> Done {
-    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().with_volume(args.volume.as_deref()).await?.observer(args.volume.as_deref())?;
     let (all, is_complete) = all(&observer).await;
     if args.json {
         print_json(&all.iter().map(|(_, session)| session).collect::<Vec<_>>());
@@ -140,7 +140,7 @@ fn print_locks(all: &[RegionSession<'_>]) {
 }
 
 async fn evict(args: OneArgs) -> Done {
-    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().with_volume(args.volume.as_deref()).await?.observer(args.volume.as_deref())?;
     let (all, is_complete) = all(&observer).await;
     for (cluster, found) in named(&all, &args.name, "farshore session list")? {
         let session = id(found)?;

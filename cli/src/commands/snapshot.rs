@@ -98,33 +98,45 @@ pub async fn run(action: Action) -> Done {
         Action::Create { volume, name, path, json, world } => {
             let place = Place::of(Some(volume), ("--path", path), world).await?;
             let (volume, path) = (place.name(), place.text_or_root()?);
-            let taken = place.world.location().running()?.create_snapshot(Some(&volume), name.as_deref(), &path).await?;
+            let taken = place
+                .world
+                .location()
+                .with_volume(Some(&volume))
+                .await?
+                .create_snapshot(Some(&volume), name.as_deref(), &path)
+                .await?;
             show(&taken, json, &format!("{volume}:{} shows {} as of {}\n", taken.location, taken.path, taken.taken));
         }
         Action::List { volume, json, world } => {
-            let list = world.location().running()?.snapshots(volume.as_deref()).await?;
+            let list = world.location().with_volume(volume.as_deref()).await?.snapshots(volume.as_deref()).await?;
             show(&list, json, &render(&list));
         }
         Action::Restore { volume, name, path, to, replace, json, world } => {
             let place = Place::named(Some(volume), ("--path", path), world).await?;
             let (volume, to) = (place.name(), place.beside("--to", to.as_deref().map(AsRef::as_ref)).await?.text()?);
             let restore = SnapshotRestore { name, path: place.text()?, to, replace };
-            let done = restore_until_signal(&place.world.location().running()?, &volume, &restore).await?;
+            let done = restore_until_signal(&place.world.location().with_volume(Some(&volume)).await?, &volume, &restore).await?;
             let aside = done.replaced.as_ref().map(|path| format!("what was there is now {volume}:{path}\n")).unwrap_or_default();
             show(&done, json, &format!("restored {volume}:{} from {}\n{aside}", done.path, restore.name));
         }
         Action::Delete { volume, name, world } => {
-            world.location().running()?.delete_snapshot(Some(&volume), &name).await?;
+            world.location().with_volume(Some(&volume)).await?.delete_snapshot(Some(&volume), &name).await?;
             print(&format!("the snapshot {name} is deleted\n"));
         }
         Action::Schedule { volume, name, every, keep, path, world } => {
             let place = Place::of(Some(volume), ("--path", path), world).await?;
             let rule = SnapshotRule { name: name.clone(), path: place.text_or_root()?, every_seconds: every.as_secs(), keep };
-            place.world.location().running()?.schedule_snapshots(place.volume.as_deref(), rule).await?;
+            place
+                .world
+                .location()
+                .with_volume(place.volume.as_deref())
+                .await?
+                .schedule_snapshots(place.volume.as_deref(), rule)
+                .await?;
             print(&format!("the schedule {name} is set, and keeps {keep} of its snapshots\n"));
         }
         Action::Unschedule { volume, name, world } => {
-            world.location().running()?.unschedule_snapshots(Some(&volume), &name).await?;
+            world.location().with_volume(Some(&volume)).await?.unschedule_snapshots(Some(&volume), &name).await?;
             print(&format!("the schedule {name} has ended; its snapshots stay\n"));
         }
     }

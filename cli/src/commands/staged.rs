@@ -102,15 +102,15 @@ pub async fn run(args: Args) -> Done {
             Ok(EXIT_DONE)
         }
         Action::List { volume, world, journals, json, .. } => {
-            list(&world.location().running()?, volume.as_deref(), journals, json).await
+            list(&world.location().with_volume(volume.as_deref()).await?, volume.as_deref(), journals, json).await
         }
         Action::Upload { volume, cache_dir, take, key, world } => {
             let (world, name) = world.location().of_client(&volume, farshore_client::internal::DEFAULT_CALL_TIMEOUT).await?;
             upload(&world.with_encryption_key(key.file()), &name, cache_dir, take.as_deref()).await
         }
         Action::Export { to, cache_dir: Some(directory), key, .. } => export(&directory, &to, &key),
-        Action::Export { to, key, world, .. } => export(&default_dir(&world.location().running()?), &to, &key),
-        Action::Dismiss { volume, id, world } => dismiss(&world.location().running()?, &volume, &id).await,
+        Action::Export { to, key, world, .. } => export(&default_dir(&world.location().declared()?), &to, &key),
+        Action::Dismiss { volume, id, world } => dismiss(&world.location().with_volume(Some(&volume)).await?, &volume, &id).await,
     }
 }
 

@@ -34,7 +34,7 @@ A region that is only late does not count, nor does a console that has stopped. 
 
 /// Prints all that is known, even if something is broken.
 pub async fn run(args: Args) -> Done {
-    let world = args.world.location().running()?;
+    let world = args.world.location().with_volume(args.volume.as_deref()).await?;
     let observers = silence::checked_volumes(&world, args.volume.as_deref()).await?;
     let (observer, further) = observers.split_first().expect("every topology has a volume");
     silence::note_refused_token(&world, observer).await;

@@ -110,10 +110,10 @@ pub async fn run(action: Action) -> Done {
     match action {
         Action::Create(args) => create(&args).await?,
         Action::List { volume, region, json, world } => {
-            list(&world.location().running()?, volume.as_deref(), region.as_deref(), json).await?
+            list(&world.location().with_volume(volume.as_deref()).await?, volume.as_deref(), region.as_deref(), json).await?
         }
         Action::Keys { file } => keys(&file)?,
-        Action::Revoke { volume, id, world } => revoke(&world.location().running()?, &volume, &id).await?,
+        Action::Revoke { volume, id, world } => revoke(&world.location().with_volume(Some(&volume)).await?, &volume, &id).await?,
     }
     Ok(EXIT_DONE)
 }

@@ -52,7 +52,7 @@ fn rates<'a>(session: &'a SessionView, before: Activity, seconds: f64) -> Option
 }
 
 pub async fn run(args: Args) -> Done {
-    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().with_volume(args.volume.as_deref()).await?.observer(args.volume.as_deref())?;
     let (mut before, mut is_complete) = session::all(&observer).await;
     let mut since = Instant::now();
     for _ in args.repeat.rounds() {

@@ -71,7 +71,7 @@ pub async fn run(action: Action) -> Done {
     match action {
         Action::List { place, since, limit, json, world } => {
             let (filter, world) = select(place.as_deref(), since, world).await?;
-            let list = world.location_for(json).running()?.trash(&filter, limit).await?;
+            let list = world.location_for(json).with_volume(filter.volume.as_deref()).await?.trash(&filter, limit).await?;
             if json {
                 print_json(&list);
             } else {
@@ -84,11 +84,11 @@ pub async fn run(action: Action) -> Done {
             if filter.path.is_empty() {
                 return Err(CliError::usage("the argument names no path", "write VOLUME:/PATH, or VOLUME:/ for everything"));
             }
-            let deployment = world.location_for(json).running()?;
+            let deployment = world.location_for(json).with_volume(filter.volume.as_deref()).await?;
             restore(&deployment, &filter, all, json).await
         }
         Action::Empty { volume, yes, json, world } => {
-            let deployment = world.location_for(json).running()?;
+            let deployment = world.location_for(json).with_volume(Some(&volume)).await?;
             empty(&deployment, &volume, yes, json).await
         }
     }

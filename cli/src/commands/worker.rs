@@ -61,7 +61,8 @@ impl Args {
 }
 
 async fn list(args: session::ListArgs) -> Done {
-    let status = args.world.location().running()?.observer(args.volume.as_deref())?.replication(1).await;
+    let status =
+        args.world.location().with_volume(args.volume.as_deref()).await?.observer(args.volume.as_deref())?.replication(1).await;
     let known = || status.regions.iter().filter_map(RegionReplication::known);
     if args.json {
         print_json(&known().map(|view| (&view.region, &view.workers)).collect::<BTreeMap<_, _>>());
@@ -78,7 +79,7 @@ async fn list(args: session::ListArgs) -> Done {
 
 /// A worker has a session with each cluster for which it copies.
 async fn drain(args: session::OneArgs) -> Done {
-    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().with_volume(args.volume.as_deref()).await?.observer(args.volume.as_deref())?;
     let (mut all, is_complete) = session::all(&observer).await;
     all.retain(|(_, it)| it.kind == "worker");
     let name = session::name(&session::named(&all, &args.name, "farshore worker list")?[0].1);

@@ -130,7 +130,7 @@ pub async fn run(action: Action) -> Done {
 }
 
 async fn list(VolumeArgs { volume, json, world }: VolumeArgs) -> Done {
-    let list = world.location_for(json).running()?.list_zones(volume.as_deref()).await?;
+    let list = world.location_for(json).with_volume(volume.as_deref()).await?.list_zones(volume.as_deref()).await?;
     print_outcome(&list, json);
     let has_leaders = list.zones.iter().flat_map(|zone| &zone.clusters).all(|cluster| cluster.leader.is_some());
     Ok(if has_leaders { EXIT_DONE } else { EXIT_FAILED })
@@ -154,7 +154,7 @@ async fn add(AddArgs { to, of, .. }: AddArgs) -> Done {
 
 async fn move_tree(args: MoveArgs) -> Done {
     let (path, world) = resolve_as(&args.path, LastLink::Followed, args.world).await?;
-    let (deployment, volume) = (world.location_for(args.json).running()?, Some(path.volume.as_str()));
+    let (deployment, volume) = (world.location_for(args.json).with_volume(Some(&path.volume)).await?, Some(path.volume.as_str()));
     let moved = match args.to {
         Some(zone) => deployment.move_tree(volume, &path.inside(), zone, !args.no_wait).await?,
         None => deployment.cancel_move(volume, &path.inside()).await?,
@@ -165,7 +165,7 @@ async fn move_tree(args: MoveArgs) -> Done {
 }
 
 async fn balance(BalanceArgs { dry_run, on, off, of }: BalanceArgs) -> Done {
-    let (deployment, volume) = (of.world.location_for(of.json).running()?, of.volume.as_deref());
+    let (deployment, volume) = (of.world.location_for(of.json).with_volume(of.volume.as_deref()).await?, of.volume.as_deref());
     if !on && !off {
         print_outcome(&deployment.balance_zones(volume, dry_run).await?, of.json);
         return Ok(EXIT_DONE);

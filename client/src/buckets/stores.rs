@@ -5,28 +5,30 @@
 //! as long as the record has it.
 //!
 //! The record also says whose bucket the clients of a region write to first. A writer must register the new bucket with its
-//! session before it switches (`volume/home.rs`). Other clients switch at once.
+//! session before it switches (`volume/home.rs`). Other clients switch at once. While a writer's bucket is unreachable, that of the
+//! primary's region stands in for it, so the writer needs no operator after the loss of its region.
+
+mod start;
 
 use super::health::{Reports, Watched};
 use super::limits::Limiter;
 use super::site::{Site, check_identity, read_identity};
-use crate::backoff;
 use crate::config::{ClientConfig, KeySource, RegionBucket};
 use crate::counters::Counters;
 use crate::error::ConnectError;
+use crate::hints::HintFile;
 use farshore_objects::{Bucket, BucketUrl, Connections, Credentials};
 use farshore_types::{BucketId, FormerBucket, Rank, RegionId, RegionRecord, RegionState, VolumeRecord};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Notify;
 
-/// First and longest delay before the first bucket is asked for its identity again.
-const IDENTITY_FIRST: Duration = Duration::from_millis(50);
-const IDENTITY_MAX: Duration = Duration::from_secs(1);
 /// How long a bucket whose address may be outdated may take to return its identity.
 const OUTDATED_WITHIN: Duration = Duration::from_secs(5);
+/// How long a writer's bucket may be unreachable before another one stands in for it.
+const STAND_IN_AFTER: Duration = Duration::from_secs(5);
 
 /// The buckets at one moment, the first one first.
 pub(crate) type Sites = Arc<[Arc<Site>]>;
@@ -79,6 +81,7 @@ pub(crate) struct Stores {
     pub changed: Notify,
     pub limiter: Limiter,
     counters: Arc<Counters>,
+    hints: HintFile,
     /// Held while buckets are opened, so that each is opened once.
     opener: tokio::sync::Mutex<Opener>,
 }
@@ -127,6 +130,7 @@ impl Stores {
             changed: Notify::new(),
             limiter: Limiter::default(),
             counters: counters.clone(),
+            hints: config.hints.clone(),
             opener: opener.into(),
         }
     }
@@ -190,7 +194,11 @@ impl Stores {
                 // Without keys for the assigned bucket, the client keeps its current bucket if that is active, or else takes any
                 // active one.
                 let open = known.sites.iter().filter_map(|site| record.region(&site.region));
-                let wanted = record.first_bucket_of(region).map(|wanted| wanted.id);
+                let is_gone = |region: &&RegionRecord| self.counters.health.is_unreachable_for(&region.name, STAND_IN_AFTER);
+                let assigned = record.first_bucket_of(region);
+                let is_replaced = self.is_registered.load(Ordering::Acquire) && assigned.is_some_and(|it| is_gone(&it));
+                let stand_in = known.stand_in().map(|(region, _)| region).filter(|it| is_replaced && !is_gone(it));
+                let wanted = stand_in.or(assigned).map(|wanted| wanted.id);
                 open.filter(|open| open.state == RegionState::Active).min_by_key(|open| Some(open.id) != wanted)
             }
             Home::Only(region) => record.region(region),
@@ -296,6 +304,9 @@ impl Stores {
         if is_news {
             self.open_lacking().await;
             self.changed.notify_one();
+            if let Some(record) = self.record() {
+                self.hints.remember_nodes(&record).await;
+            }
         }
     }
 
@@ -353,24 +364,6 @@ impl Stores {
             self.put_first(&first, self.first_with_serial().1 + 1);
         }
     }
-
-    /// Reads the identity object of the first bucket, and checks it (law 12). If the bucket does not answer, asks it again for as
-    /// long as `wait`: it may start at the same time as this machine.
-    pub async fn first_identity(&self, record: &VolumeRecord, wait: Duration) -> Result<BucketId, ConnectError> {
-        let (site, began, mut failures) = (self.first(), Instant::now(), 0);
-        loop {
-            match read_identity(site.bucket.as_ref(), &record.name).await {
-                Err(ConnectError::Bucket { source, .. }) if source.is_transient() && began.elapsed() < wait => {
-                    if failures == 0 {
-                        tracing::warn!("waiting for the first bucket, at most {} s: {source}", wait.as_secs());
-                    }
-                    tokio::time::sleep(backoff::delay(IDENTITY_FIRST, IDENTITY_MAX, failures)).await;
-                    failures += 1;
-                }
-                identity => return check_identity(site.bucket.url(), &identity?, record),
-            }
-        }
-    }
 }
 
 /// The buckets with their positions, in the order in which a reader tries them: those that did not answer come last.
@@ -381,6 +374,13 @@ pub(crate) fn for_reading(sites: &Sites) -> impl Iterator<Item = (usize, &Arc<Si
 }
 
 impl BucketSet {
+    /// The bucket to which the clients of the primary's region write, if this client has opened it.
+    fn stand_in(&self) -> Option<(&RegionRecord, &Arc<Site>)> {
+        let record = self.record.as_ref()?;
+        let region = record.first_bucket_of(&record.region_of(self.rank.epoch.cluster)?.name)?;
+        Some((region, self.sites.iter().find(|site| site.region == region.name)?))
+    }
+
     /// Returns whether the record has changed anything.
     fn take_if_newer(&mut self, rank: Rank, record: VolumeRecord) -> bool {
         let is_news =

@@ -1,5 +1,6 @@
 //! Asks nodes for a volume's regions, and decides which cluster and which nodes a client uses.
 
+use super::TokenAccess;
 use crate::config::{ClusterEndpoints, MetadataChoice};
 use crate::session::streams::Consistency;
 use farshore_macros::boxed;
@@ -30,16 +31,11 @@ async fn volume_through(client: &AdminClient, node: &str) -> Result<(String, Vol
     Ok((address, answer.try_into()?))
 }
 
-/// The volume's record, as [`any_volume`] finds it. A record lists the nodes with which each cluster began, so those of the cluster that
-/// has answered are replaced by its present members.
+/// The volume's record, as [`any_volume`] finds it. Its nodes are remembered.
 #[boxed]
-pub async fn volume_record(client: &AdminClient, nodes: &[String]) -> Result<VolumeRecord, AdminError> {
-    let (leader, mut record) = any_volume(client, nodes).await?;
-    if let Ok(health) = client.health(&leader).await
-        && let Some(region) = record.regions.iter_mut().find(|region| region.is_there() && region.name == health.region)
-    {
-        region.nodes = health.members.into_iter().map(|member| member.address).collect();
-    }
+pub async fn volume_record(client: &AdminClient, access: &TokenAccess) -> Result<VolumeRecord, AdminError> {
+    let (_, record) = any_volume(client, &access.nodes).await?;
+    access.hints.remember_nodes(&record).await;
     Ok(record)
 }
 

@@ -13,12 +13,14 @@
 
 mod discovery;
 mod error;
+mod nearest;
 mod options;
 mod token;
 mod url;
 
 pub use discovery::{Placement, any_volume, hostname, responsive_first, volume_record};
 pub use error::AccessError;
+pub use nearest::nearer_region;
 pub use options::ConnectOptions;
 pub use token::{TokenAccess, token_credentials};
 pub use url::{SCHEME, VolumeUrl};
@@ -26,7 +28,7 @@ pub use url::{SCHEME, VolumeUrl};
 use crate::fs::FileSystem;
 use std::path::Path;
 
-/// Connects to the volume at `url`, in the region that is primary now, with the default [`ConnectOptions`].
+/// Connects to the volume at `url`, in the nearest region, with the default [`ConnectOptions`].
 ///
 /// `url` is `farshore://HOST:PORT,HOST:PORT/VOLUME`, or only the volume's name if the token file names nodes. `token` is the path of
 /// the token file. It must be called in a tokio runtime, on which the client's background tasks then run.

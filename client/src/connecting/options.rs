@@ -1,7 +1,9 @@
 //! The options of connecting, and the steps from them to a running client.
 
 use super::token::TokenCredentials;
-use super::{AccessError, Placement, TokenAccess, VolumeUrl, hostname, responsive_first, token_credentials, volume_record};
+use super::{
+    AccessError, Placement, TokenAccess, VolumeUrl, hostname, nearer_region, responsive_first, token_credentials, volume_record,
+};
 use crate::config::CacheGroupOptions;
 use crate::config::{ClientConfig, ClusterEndpoints, DEFAULT_CACHE_SIZE, DEFAULT_CALL_TIMEOUT, RegionBucket};
 use crate::fs::FileSystem;
@@ -64,7 +66,7 @@ impl Default for ConnectOptions {
 }
 
 impl ConnectOptions {
-    /// The defaults: a client in the primary's region that may do what its token allows, and caches in memory only.
+    /// The defaults: a client in the nearest region that may do what its token allows, and caches in memory only.
     pub fn new() -> ConnectOptions {
         ConnectOptions::default()
     }
@@ -174,14 +176,20 @@ impl ConnectOptions {
 
     /// Asks the nodes once for the regions and the primary, and derives the client's configuration.
     async fn discover(&self, client: &AdminClient, access: &TokenAccess, token: &Path) -> Result<ClientConfig, AccessError> {
-        let record = volume_record(client, &access.nodes).await?;
-        let named = self.region.as_deref().map(|name| region_of(&record, name)).transpose()?;
+        let record = volume_record(client, access).await?;
+        let mut named = self.region.as_deref().map(|name| region_of(&record, name)).transpose()?;
         let mut clusters = clusters_of(&record);
         let nodes: Vec<String> = clusters.iter().flat_map(|cluster| cluster.nodes.clone()).collect();
         let read_only = self.read_only || access.is_read_only;
         let needs_primary = self.flip || self.consistency != Consistency::Region;
         let found = client.discover(&nodes, self.region.as_deref().filter(|_| !needs_primary)).await?;
         responsive_first(&mut clusters, &found);
+        if named.is_none() && self.consistency == Consistency::CloseToOpen {
+            let has_keys =
+                |region: &RegionRecord| BucketUrl::parse(&region.address).is_ok_and(|url| token_credentials(token, &url).is_ok());
+            let usable = Vec::from_iter(clusters.iter().filter(|it| record.region(&it.region).is_some_and(has_keys)).cloned());
+            named = nearer_region(client, &usable, &found, &access.hints).await.and_then(|name| record.region(&name));
+        }
         let own = named.map_or_else(|| region_of(&record, &found.primary), Ok)?;
         let (is_named, has_cluster) = (named.is_some(), own.cluster.is_some());
         let placement = Placement { region: &own.name, is_named, has_cluster, read_only, flip: self.flip };
@@ -193,6 +201,7 @@ impl ConnectOptions {
             metadata,
             read_only,
             keys: Arc::new(TokenCredentials(token.to_owned())),
+            hints: access.hints.clone(),
             cache_dirs: self.cache_dirs.clone(),
             cache_size: self.cache_size,
             staging_dir: self.staging_dir.clone(),

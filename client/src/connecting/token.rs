@@ -2,6 +2,7 @@
 
 use super::{AccessError, VolumeUrl};
 use crate::config::KeySource;
+use crate::hints::HintFile;
 use farshore_objects::{BucketUrl, Credentials, CredentialsError};
 use farshore_types::Access;
 use farshore_wire::tls::Identity;
@@ -14,8 +15,11 @@ use std::path::{Path, PathBuf};
 pub struct TokenAccess {
     /// The deployment's name.
     pub deployment: String,
-    /// The nodes to ask first: those of the URL, or else those of the token file. There is at least one.
+    /// The nodes to ask first: those of the URL, or else those of the token file, and those that earlier runs have learned from these.
+    /// There is at least one.
     pub nodes: Vec<String>,
+    /// Where this client remembers them.
+    pub hints: HintFile,
     /// The certificate and the token. It follows the file, so a running client takes a renewed token from there.
     pub identity: Identity,
     /// Whether the token allows no changes.
@@ -31,13 +35,17 @@ impl TokenAccess {
         if !file.has_secret() {
             return Err(AccessError::NoToken { path: path.to_owned() });
         }
-        let nodes = if url.nodes.is_empty() { file.nodes } else { url.nodes.clone() };
+        let mut nodes = if url.nodes.is_empty() { file.nodes.clone() } else { url.nodes.clone() };
         if nodes.is_empty() {
             return Err(AccessError::NoNodes { path: path.to_owned(), volume: url.volume.clone() });
         }
+        let hints = HintFile::of(&file.clone().material().authority, &url.volume, &nodes);
+        let learned = Vec::from_iter(hints.read().nodes.into_iter().filter(|node| !nodes.contains(node)));
+        nodes.extend(learned);
         Ok(TokenAccess {
             deployment: file.world,
             nodes,
+            hints,
             identity: Identity::of_token_file(path)?,
             is_read_only: file.access == Some(Access::ReadOnly),
             allows_background_jobs: file.background_jobs != Some(false),

@@ -229,8 +229,11 @@ async fn session_info(
     record: &VolumeRecord,
     wait: Duration,
 ) -> Result<SessionInfo, ConnectError> {
-    let wait = if config.is_read_only() { Duration::ZERO } else { wait };
-    let identity = stores.first_identity(record, wait).await;
+    let identity = if config.is_read_only() {
+        stores.first_identity(record, Duration::ZERO).await
+    } else {
+        stores.writable_identity(record, wait).await
+    };
     let bucket = match identity {
         Ok(bucket) => (!config.is_read_only()).then_some(bucket),
         // A reader can work without its first bucket, but not with a wrong one.

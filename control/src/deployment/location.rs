@@ -6,6 +6,7 @@ use super::{BUILT_IN, DEFAULT_TOPOLOGY, Deployment, Directory};
 use crate::supervisor::Supervisor;
 use crate::{Context, Error, io_error};
 use farshore_types::topology::Topology;
+use farshore_wire::token::TokenFile;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -72,7 +73,13 @@ impl Location {
                 return Ok(self.open(record.declared(&dir)?, dir));
             }
         }
-        self.declared()
+        let found = self.declared()?;
+        let is_foreign = |file: TokenFile| file.has_secret() || file.world != found.topology.name;
+        if found.topology.origin.as_os_str() == BUILT_IN && found.token_file().is_ok_and(|file| file.is_some_and(is_foreign)) {
+            let fix = "name the volume; if you have, this command also needs --topology, or one of the deployment's hosts";
+            return Err(Error::invalid("no topology was found, and a token does not say which volume it is for", fix));
+        }
+        Ok(found)
     }
 
     /// The directory alone, for `down`.

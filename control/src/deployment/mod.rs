@@ -15,7 +15,7 @@ pub mod tls;
 
 pub use dir::Directory;
 pub use edit::rewritten;
-pub use farshore_client::internal::connecting::SCHEME;
+pub use farshore_client::internal::connecting::{HintFile, SCHEME};
 pub use location::Location;
 
 use crate::supervisor::Supervisor;
@@ -58,6 +58,8 @@ pub struct Deployment {
     /// The zone whose group gets the operator's calls.
     pub(crate) zone: ZoneId,
     pub(crate) searches: crate::caller::Searches,
+    /// Present if a token was all that named the deployment.
+    pub(crate) hints: Option<HintFile>,
 }
 
 impl Deployment {
@@ -74,6 +76,7 @@ impl Deployment {
             keyring: None,
             zone: ZoneId::FIRST,
             searches: Arc::default(),
+            hints: None,
         }
     }
 

@@ -4,13 +4,22 @@ use crate::caller::CALL_DEADLINE;
 use crate::deployment::{Deployment, Directory, Location};
 use crate::error::Error;
 use farshore_client::AccessError;
-use farshore_client::internal::connecting::{TokenAccess, VolumeUrl, volume_record};
+use farshore_client::internal::connecting::{SCHEME, TokenAccess, VolumeUrl, volume_record};
 use farshore_macros::boxed;
 use farshore_types::topology::Topology;
 use farshore_wire::admin_client::AdminClient;
 use std::time::Duration;
 
 impl Location {
+    /// As [`Location::running`], for an operation on one volume. If that is named, a token file is enough to find it.
+    #[boxed]
+    pub async fn with_volume(&self, volume: Option<&str>) -> Result<Deployment, Error> {
+        match volume.filter(|name| self.token.is_some() && !name.starts_with(SCHEME)) {
+            Some(name) => Ok(self.of_observer(name, CALL_DEADLINE).await?.0),
+            None => self.running(),
+        }
+    }
+
     /// As [`Location::of_client`], but it prefers a topology that has the token's volume. That has the objectives of the regions, and needs
     /// no answer from a cluster.
     #[boxed]
@@ -42,12 +51,13 @@ impl Location {
         };
         let client = AdminClient::new(access.identity.clone(), url.volume.as_str(), CALL_DEADLINE);
         let record =
-            self.context.wait_for_answer("a cluster to answer", patience).retry(|| volume_record(&client, &access.nodes)).await?;
+            self.context.wait_for_answer("a cluster to answer", patience).retry(|| volume_record(&client, &access)).await?;
         let topology =
             Topology::of_volume(&access.deployment, &record, path).map_err(|error| Error::failed(error.to_string(), ""))?;
         // A deployment that happens to be in the current directory is not this client's.
         let dir = Directory::new(self.dir.as_deref().unwrap_or(path));
-        Ok((self.open(topology, dir).with_identity(access.identity), url.volume))
+        let deployment = Deployment { hints: Some(access.hints), ..self.open(topology, dir) };
+        Ok((deployment.with_identity(access.identity), url.volume))
     }
 }
 

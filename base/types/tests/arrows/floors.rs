@@ -13,7 +13,7 @@ const CRATES: [(&str, Floors); 4] = [
     (
         "client/src/",
         &[
-            "backoff config error invalidation layout timer user",
+            "backoff config error hints invalidation layout timer user",
             "buckets counters",
             "session",
             "volume worker",

@@ -28,7 +28,7 @@ pub struct Args {
     /// Show this directory of the volume as the mount's root; a mount that can write makes it if it does not exist
     #[arg(long, value_name = "PATH")]
     pub subdir: Option<String>,
-    /// The region of this machine: its bucket is used first, and its nodes answer reads of metadata [default: the primary region]
+    /// The region of this machine: its bucket is used first, and its nodes answer reads of metadata [default: the primary region; with only a token, the nearest one]
     #[arg(long)]
     pub region: Option<String>,
     /// What a mount in a mirror's region sees of changes in other regions [default: close-to-open; with --read-only: region]

@@ -242,6 +242,13 @@ impl Health {
         self.stats().buckets.get(region).is_some_and(|tally| tally.failing_since.is_some() && tally.reason == UNREACHABLE)
     }
 
+    /// Whether no request to the bucket of `region` has got an answer for so long.
+    pub fn is_unreachable_for(&self, region: &str, time: Duration) -> bool {
+        let is_so =
+            |tally: &Tally| tally.reason == UNREACHABLE && tally.failing_since.is_some_and(|since| since.elapsed() >= time);
+        self.stats().buckets.get(region).is_some_and(is_so)
+    }
+
     /// Whether the bucket of `region` has answered nothing for [`SHORT_OUTAGE`], or has never answered this client.
     pub fn is_long_silent(&self, region: &str) -> bool {
         self.stats().buckets.get(region).is_some_and(|tally| tally.is_long_silent(Instant::now()))

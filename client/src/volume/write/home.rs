@@ -1,5 +1,5 @@
 //! Switches a writer's first bucket to the one that the volume's record assigns. The assignment changes when the region's bucket
-//! is replaced, or an operator sends the region's clients to another bucket.
+//! is replaced, or an operator sends the region's clients to another bucket. Another bucket also stands in for one that is unreachable.
 //!
 //! Programs go on writing meanwhile. Blocks in flight to the old bucket are uploaded again, under ids that belong to the new bucket
 //! (law 12).
