@@ -36,7 +36,9 @@ impl Running {
     pub(crate) async fn with(declared: &Deployment, record: Record) -> Result<Running, Error> {
         let dir = &declared.dir;
         record.check_name(dir, &declared.topology)?;
-        let topology = record.running(dir)?;
+        let mut topology = record.running(dir)?;
+        // Files of credentials are named relative to the operator's file, and not to the deployment's copy.
+        topology.origin.clone_from(&declared.topology.origin);
         let topology = topology.only(&declared.volume(None)?.name).unwrap_or(topology);
         let caller = Deployment { topology: topology.clone(), ..declared.clone() }.caller(CALL_DEADLINE)?;
         let (primary, volume) = volume(&caller, &declared.context).await?;
