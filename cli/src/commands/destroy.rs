@@ -63,7 +63,7 @@ fn dissolve(deployment: &Deployment, file: Option<PathBuf>, leaves_objects: bool
             note(&format!("that was the last volume: disable the units of {others}, and remove their directories"));
             return Ok(());
         }
-        (true, Some(_)) if !others.is_empty() => note(&format!("run `farshore down --purge` on the hosts of {others}")),
+        (true, Some(_)) if !others.is_empty() => note(&format!("run `farshore down --purge --dir DIR` on the hosts of {others}")),
         _ => {}
     }
     let shown = dir.root().canonicalize().unwrap_or_else(|_| dir.root().to_owned());

@@ -69,8 +69,7 @@ pub async fn run(args: Args) -> Done {
         // Its cluster may need this node's vote, and the command may have been meant for a demonstration.
         Some(host) if args.purge && args.world.dir.is_none() => {
             let real = dir.root().canonicalize().unwrap_or_else(|_| dir.root().to_owned());
-            let also = if host.is_first { ", and the CA's key, without which no host can join" } else { "" };
-            let what = format!("this would delete the node {} with its data{also}", host.node);
+            let what = format!("this would delete the node {} with its data, and this host's copy of the CA's key", host.node);
             return Err(CliError::usage(
                 what,
                 format!("if that is meant, and no cluster needs its vote, add --dir {}", shown(&real)),

@@ -40,7 +40,7 @@ pub struct FoundingArgs {
     /// Spread the names in --bucket over hashed prefixes, for services that limit the requests to a prefix
     #[arg(long, requires = "bucket")]
     hash_prefix: bool,
-    /// Let other machines reach the new node at this address or name, on port 7411 or as HOST:PORT. The deployment then gets a console and an audit log
+    /// Let other machines reach the new node at this address or name, on port 7411 or as HOST:PORT. The deployment then gets a console, metrics, backups and an audit log
     #[arg(long, value_name = "HOST")]
     pub listen: Option<String>,
     /// The name of that node [default: REGION-1]

@@ -139,7 +139,11 @@ async fn start_host(args: &Args, own: &Host, world: &Deployment) -> Done {
     let (running, started) = names.partition(|name| process::alive(&world.dir, name).is_some());
     start_on_host(own, world).await?;
     let volumes = world.topology.volumes().iter().map(|volume| volume.name.clone()).collect();
-    let console = world.topology.console.filter(|_| own.is_first).map(|address| super::console::link(&world.dir, address, false));
+    let console = world
+        .topology
+        .console
+        .filter(|_| own.runs_console(&world.topology))
+        .map(|address| super::console::link(&world.dir, address, false));
     let (name, dir) = (world.topology.name.clone(), world.dir.root().display().to_string());
     let report = Report { world: name, dir, started, running, console: console.transpose()?, volumes };
     if args.json {

@@ -14,6 +14,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddr
 use std::path::Path;
 
 const PORT: u16 = 7411;
+/// A node's metrics are on 127.0.0.1, at a port that is this much above its own.
+const METRICS_OFFSET: u16 = 100;
 /// The places that the package's units use.
 const SYSTEM: [&str; 2] = ["/etc/farshore/topology.toml", "/var/lib/farshore"];
 
@@ -32,7 +34,7 @@ pub fn plan(world: &DeploymentArgs, node: &str, has_units: bool, is_first: bool)
 
 /// The node that listens at `HOST` or `HOST:PORT`. For a name in DNS it listens on all addresses.
 pub fn node_at(name: &str, text: &str) -> Result<NodeSpec, CliError> {
-    let node = |listen, advertise| NodeSpec { name: name.to_owned(), listen, advertise, metrics: None };
+    let node = |listen, advertise| NodeSpec { name: name.to_owned(), listen, advertise, metrics: free_metrics_address(listen) };
     let wrong = |why: String| {
         CliError::usage(format!("--listen: {why}"), "write the address or the name by which other machines reach this one")
     };
@@ -51,6 +53,12 @@ pub fn node_at(name: &str, text: &str) -> Result<NodeSpec, CliError> {
     }
 }
 
+/// Metrics have no login, so other machines get them only if the operator says so. Nodes on loopback share a machine, and get none.
+fn free_metrics_address(listen: SocketAddr) -> Option<SocketAddr> {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, listen.port().checked_add(METRICS_OFFSET)?));
+    (!listen.ip().is_loopback() && TcpListener::bind(address).is_ok()).then_some(address)
+}
+
 /// Fails unless a new node could listen.
 pub fn check_free(node: &NodeSpec) -> Result<(), CliError> {
     TcpListener::bind(node.listen).map(drop).map_err(|error| {
@@ -62,10 +70,10 @@ pub fn check_free(node: &NodeSpec) -> Result<(), CliError> {
     })
 }
 
-/// The node, its worker, and the first host's console.
+/// The node, its worker, and perhaps the region's console.
 pub fn processes(host: &Host, deployment: &Deployment) -> Result<Vec<ProcessSpec>, CliError> {
     let own = [up::spec_of(&Process::Node(host.node.clone())), up::worker_of(&deployment.node(&host.node)?.region.name)];
-    let has_console = host.is_first && deployment.topology.console.is_some();
+    let has_console = host.runs_console(&deployment.topology);
     Ok(own.into_iter().chain(has_console.then(|| up::spec_of(&Process::Console))).collect())
 }
 

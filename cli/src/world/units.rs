@@ -40,8 +40,8 @@ fn systemctl(words: &[&str], units: &[String]) -> Result<(), CliError> {
     }
 }
 
-fn enabled(host: &Host) -> Vec<String> {
-    [format!("farshore-node@{}", host.node)].into_iter().chain(host.is_first.then(|| "farshore-console".to_owned())).collect()
+fn enabled(host: &Host, has_console: bool) -> Vec<String> {
+    [format!("farshore-node@{}", host.node)].into_iter().chain(has_console.then(|| "farshore-console".to_owned())).collect()
 }
 
 fn drop_in(unit: &str) -> PathBuf {
@@ -82,7 +82,7 @@ pub fn check(host: &Host, dir: &Path) -> Result<(), CliError> {
         .is_ok_and(|known| !known.contains(&format!("--dir {}", word(dir).replace('$', "$$"))));
     if other {
         let what = format!("the units of this machine run another deployment, as {} says", drop_in(UNITS[0].0).display());
-        return Err(CliError::failed(what, "leave --systemd out, or remove that one with `farshore down --purge`"));
+        return Err(CliError::failed(what, "leave --systemd out, or remove that one with `farshore down --purge --dir DIR`"));
     }
     systemctl(&["daemon-reload"], &[])
 }
@@ -105,7 +105,7 @@ pub fn start(host: &Host, deployment: &Deployment) -> Result<(), CliError> {
         write(&drop_in(name), &settings(verb, [program, &host.topology, dir], &writable))?;
     }
     systemctl(&["daemon-reload"], &[])?;
-    systemctl(&["enable", "--now"], &enabled(host))
+    systemctl(&["enable", "--now"], &enabled(host, host.runs_console(&deployment.topology)))
 }
 
 /// With `for_good`, they do not start at the next boot either.
@@ -114,11 +114,11 @@ pub fn stop(host: &Host, for_good: bool) -> Result<(), CliError> {
     if !drop_in(UNITS[2].0).exists() {
         return Ok(());
     }
-    systemctl(&["stop"], &[enabled(host), vec![format!("farshore-node-worker@{}", host.node)]].concat())?;
+    systemctl(&["stop"], &[enabled(host, true), vec![format!("farshore-node-worker@{}", host.node)]].concat())?;
     if !for_good {
         return Ok(());
     }
-    systemctl(&["disable"], &enabled(host))?;
+    systemctl(&["disable"], &enabled(host, true))?;
     for (name, text, _) in UNITS {
         let (own, drop_in) = (Path::new(OWN).join(name), drop_in(name));
         std::fs::remove_file(&drop_in).map_err(|error| io_error("remove", &drop_in, &error))?;

@@ -65,6 +65,17 @@ impl Executor<'_> {
             Step::RestartNodes { .. } => {
                 let runs = |region: &String| self.running.record.is_founded(region) && !self.options.destroyed.contains(region);
                 let members: Vec<_> = self.deployment.topology.members().filter(|member| runs(&member.region.name)).collect();
+                if self.deployment.dir.is_enrolled() {
+                    // A node that is down reads the settings when it starts, and must not keep a lost host from being replaced.
+                    let outdated = hosts::outdated(&self.deployment, &members).await?;
+                    let running =
+                        Vec::from_iter(outdated.into_iter().filter(|(_, error)| error.is_none()).map(|(member, _)| member));
+                    for member in &running {
+                        task.set_message(&member.node.name);
+                        restart::restart(&self.deployment, *member).await?;
+                    }
+                    return hosts::check_restarted(&self.deployment, &running).await;
+                }
                 if self.running.record.has_hosts() {
                     return hosts::check_restarted(&self.deployment, &members).await;
                 }

@@ -3,7 +3,7 @@
 //! Each edit can be repeated. [`Edit::finish`] checks the result like any other topology.
 
 use crate::error::Error;
-use farshore_types::topology::{NODES_MAX, NodeSpec, Topology};
+use farshore_types::topology::{NODES_MAX, NodeSpec, Topology, VolumeSpec};
 use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, TableLike, Value, value};
 
 pub(crate) fn document(topology: &Topology) -> DocumentMut {
@@ -119,11 +119,13 @@ impl<'a> Edit<'a> {
     pub fn add_node(&mut self, node: &NodeSpec) {
         let mut entry = InlineTable::from_iter([("name", node.name.clone()), ("listen", node.listen.to_string())]);
         entry.extend(node.advertise.iter().map(|address| ("advertise", address)));
+        entry.extend(node.metrics.map(|address| ("metrics", address.to_string())));
         let Some(known) = self.before.region(self.region).filter(|region| !region.nodes.is_empty()) else {
             let own = self.volume;
             for volume in self.before.volumes() {
                 self.volume = &volume.name;
                 self.make_mirror(&[], None, None);
+                self.extend_backup(volume);
             }
             self.volume = own;
             return self.append("nodes", entry);
@@ -135,6 +137,19 @@ impl<'a> Edit<'a> {
         };
         self.append("nodes", partner);
         self.append("nodes", entry);
+    }
+
+    /// A backup that goes to all of a volume's clusters also goes to the new one, so that it survives the loss of any region.
+    fn extend_backup(&mut self, volume: &VolumeSpec) {
+        let (region, to) = (self.region, volume.backup.as_ref().map(|backup| backup.to.as_slice()).unwrap_or_default());
+        let is_everywhere = self.before.clusters().all(|other| !volume.uses(&other.name) || to.contains(&other.name));
+        let backup = self.table(&["volume", self.volume]).get_mut("backup").and_then(Item::as_table_like_mut);
+        if let Some(list) = backup.and_then(|backup| backup.get_mut("to")?.as_array_mut())
+            && is_everywhere
+            && !to.iter().any(|name| name == region)
+        {
+            list.push(region);
+        }
     }
 
     /// Puts a node at the end of a list, on a line of its own.

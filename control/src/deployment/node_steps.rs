@@ -35,7 +35,9 @@ fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec
 
 fn check(now: &RegionSpec, declared: &RegionSpec) -> Result<(), Error> {
     let name = &declared.name;
-    if let Some(moved) = declared.members().find(|node| now.members().any(|old| old.name == node.name && old != *node)) {
+    let has_moved =
+        |old: &NodeSpec, new: &NodeSpec| old.name == new.name && (old.listen, old.address()) != (new.listen, new.address());
+    if let Some(moved) = declared.members().find(|node| now.members().any(|old| has_moved(old, node))) {
         let what = format!("node {} of {name} has other addresses than the one that runs", moved.name);
         return Err(Error::invalid(what, "bring them back, or give it another name: then a new node takes its place"));
     }

@@ -5,7 +5,7 @@
 
 use super::node_steps::steps_of_sets;
 use crate::error::Error;
-use farshore_types::topology::{RegionSpec, Topology, VolumeSpec};
+use farshore_types::topology::{NodeInRegion, RegionSpec, Topology, VolumeSpec};
 use farshore_types::{BucketUrl, RegionRecord, RegionState, VolumeRecord};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -269,7 +269,7 @@ fn check_settings(running: &Topology, declared: &Topology) -> Result<(), Error> 
 }
 
 fn not_yet(what: &str) -> Error {
-    let fix = "bring the file back, or begin anew (`farshore down --purge`)";
+    let fix = "undo that edit of the topology";
     Error::invalid(format!("changing {what}: not available yet"), fix)
 }
 
@@ -278,7 +278,10 @@ fn changed_settings(running: &Topology, declared: &Topology) -> Vec<String> {
     let full_sync = |topology: &Topology| topology.volumes().iter().map(|volume| volume.full_sync_every).collect::<Vec<_>>();
     let scrub = |topology: &Topology| topology.volumes().iter().map(|volume| volume.scrub).collect::<Vec<_>>();
     let audit = |topology: &Topology| topology.volumes().first().and_then(|volume| volume.audit);
+    let has_other_metrics =
+        |old: NodeInRegion<'_>| declared.node(&old.node.name).is_some_and(|new| new.node.metrics != old.node.metrics);
     let changed = [
+        ("metrics", running.members().any(has_other_metrics)),
         ("raft", running.raft != declared.raft),
         ("log", running.log != declared.log),
         ("fencing", running.witness() != declared.witness()),

@@ -1,7 +1,7 @@
 //! The certificates of a deployment (decision 0091). Unless the topology names others, they lie in its directory:
 //!
 //! ```text
-//! tls/ca.pem, ca.key        the authority; only the machine that makes certificates and tokens has its key
+//! tls/ca.pem, ca.key        the authority; only machines that make certificates and tokens have its key
 //! tls/node.pem, node.key    what the nodes of this machine show
 //! tls/operator.token        what commands show
 //! ```

@@ -39,6 +39,10 @@ pub async fn examine(deployment: &Deployment, running: &Topology) -> Result<Vec<
         }
         _ => {}
     }
+    if deployment.dir.is_enrolled() && deployment.volume(None)?.backup.is_none() {
+        let found = "it has no backup, and a mirror repeats a wrong deletion at once".to_owned();
+        report.add("backup", Severity::Warning, found, "declare `backup` in the topology, as docs/operating/BACKUPS.md says");
+    }
     workers::examine(deployment, &mut report).await;
     Ok(report.findings)
 }

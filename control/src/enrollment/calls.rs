@@ -31,6 +31,10 @@ pub(super) enum HostCall {
     Bucket { id: String },
     /// Why the host cannot open a connection to this address, or `None` if it has.
     Reach { address: String },
+    /// The CA's key, if the host has it. Only nodes get it.
+    Authority,
+    /// The number of the node's present run. The node restarts if that is `run`, so a repetition restarts nothing.
+    Restart { run: Option<u64> },
 }
 
 impl HostCall {

@@ -192,7 +192,9 @@ pub(super) async fn try_declare(deployment: &Deployment) -> Result<bool, Error> 
         answer.err().into_iter().for_each(|error| note(address, error));
     }
     for address in members(&before.text).iter().filter(|address| !staying.contains(address)) {
-        deployment.context.note(&format!("the host at {address} leaves: when this has ended, run `farshore down --purge` there"));
+        deployment
+            .context
+            .note(&format!("the host at {address} leaves: when this has ended, run `farshore down --purge --dir DIR` there"));
     }
     Ok(true)
 }

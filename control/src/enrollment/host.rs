@@ -8,6 +8,7 @@ use crate::token::TokenOptions;
 use crate::{Deployment, Error, Location, io_error};
 use farshore_macros::boxed;
 use farshore_types::Access;
+use farshore_types::topology::Topology;
 use farshore_wire::token::{TokenFile, id_of};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -23,7 +24,7 @@ pub struct Host {
     pub topology: PathBuf,
     /// Whether systemd runs the processes.
     pub has_units: bool,
-    /// The first host has made the CA, and runs the console.
+    /// Whether `format --listen` has set this host up.
     #[serde(rename = "is_founder")]
     pub is_first: bool,
     /// By volume, the id of the token whose file this host keeps up to date.
@@ -44,6 +45,13 @@ impl Host {
         dir.check_not_foreign()?;
         dir.create_root()?;
         stored::save(MAGIC, &dir.host(), self)
+    }
+
+    /// Each region's first voter has a console, unless an earlier one's is on the same machine.
+    pub fn runs_console(&self, topology: &Topology) -> bool {
+        let firsts = || topology.clusters().filter_map(|region| region.nodes.first());
+        let own = firsts().find(|node| node.name == self.node);
+        topology.console.is_some() && own.is_some_and(|own| firsts().find(|node| node.host() == own.host()) == Some(own))
     }
 
     pub(super) fn location(&self, dir: &Directory) -> Location {
@@ -119,7 +127,7 @@ impl Deployment {
     pub(super) fn host(&self) -> Result<Host, Error> {
         Host::load(&self.dir)?.ok_or_else(|| {
             let what = format!("{} has no deployment that `farshore format --listen` has made", self.dir.root().display());
-            Error::invalid(what, "run this on the first host of one; other deployments grow as docs/operating/HOSTS.md says")
+            Error::invalid(what, "run this on a host of one; other deployments grow as docs/operating/HOSTS.md says")
         })
     }
 }

@@ -1,12 +1,12 @@
 //! An invitation as its holder has it, and the operations with which an operator makes, lists and revokes one.
 
-use super::calls::{DEADLINE, HostCall, InvitationView, NewBucket};
+use super::calls::{DEADLINE, HostCall, InvitationState, InvitationView, NewBucket};
 use super::stored;
 use crate::{Deployment, Error};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use farshore_macros::boxed;
-use serde::de::DeserializeOwned;
+use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -20,12 +20,12 @@ pub struct Invitation {
     pub node: String,
     pub region: String,
     pub expires_us: u64,
-    /// The first host's node.
+    /// The inviting host's node.
     pub address: String,
     pub(super) secret: String,
     /// The only CA that the new host trusts.
     pub(super) authority: String,
-    /// A client's certificate and its key. Without a token they allow nothing but to reach the first host's node.
+    /// A client's certificate and its key. Without a token they allow nothing but to reach the inviting host's node.
     pub(super) certificate: String,
     pub(super) key: String,
 }
@@ -63,7 +63,7 @@ impl Deployment {
         bucket: Option<NewBucket>,
         lifetime: Duration,
     ) -> Result<Invitation, Error> {
-        self.host()?;
+        let own = self.node(&self.host()?.node)?.node.address();
         let clusters: Vec<&str> = self.topology.clusters().map(|region| region.name.as_str()).collect();
         let declared = self.topology.node(node).map(|member| member.region.name.as_str());
         let region = match (region.or(declared), clusters.as_slice()) {
@@ -75,25 +75,49 @@ impl Deployment {
                 ));
             }
         };
-        self.call_own_host(&HostCall::Invite { node: node.to_owned(), region, bucket, seconds: lifetime.as_secs() }).await
+        let (client, seconds) = (self.admin(DEADLINE)?, lifetime.as_secs());
+        let made: Invitation = HostCall::Invite { node: node.to_owned(), region, bucket, seconds }.send(&client, &own).await?;
+        // No two hosts may get one name.
+        for (address, earlier) in self.invitations_by_host().await? {
+            if earlier.node == node && earlier.id != made.id && earlier.state == InvitationState::Open {
+                HostCall::Revoke { id: earlier.id }.send::<InvitationView>(&client, &address).await?;
+            }
+        }
+        Ok(made)
     }
 
-    /// The oldest first.
+    /// Those of one host after another, and the oldest of each first.
     #[doc(hidden)]
     #[boxed]
     pub async fn invitations(&self) -> Result<Vec<InvitationView>, Error> {
-        self.call_own_host(&HostCall::Invitations).await
+        Ok(self.invitations_by_host().await?.into_iter().map(|(_, invitation)| invitation).collect())
     }
 
     /// `id` may also be a node's name, which means its open invitation.
     #[doc(hidden)]
     #[boxed]
     pub async fn revoke_invitation(&self, id: &str) -> Result<InvitationView, Error> {
-        self.call_own_host(&HostCall::Revoke { id: id.to_owned() }).await
+        let meant = self.invitations_by_host().await?.into_iter().filter(|(_, it)| it.id == id || it.node == id);
+        let (address, InvitationView { id, .. }) =
+            meant.max_by_key(|(_, it)| it.state == InvitationState::Open).ok_or_else(|| {
+                Error::refused("no host that answers has such an invitation", "`farshore node invitations` lists them")
+            })?;
+        Ok(HostCall::Revoke { id }.send(&self.admin(DEADLINE)?, &address).await?)
     }
 
-    async fn call_own_host<T: DeserializeOwned>(&self, call: &HostCall) -> Result<T, Error> {
-        let address = self.node(&self.host()?.node)?.node.address();
-        Ok(call.send(&self.admin(DEADLINE)?, &address).await?)
+    /// Each invitation with the address of the host that has made it, which alone redeems it. Fails if this host does not answer.
+    async fn invitations_by_host(&self) -> Result<Vec<(String, InvitationView)>, Error> {
+        let (own, client, call) = (self.host()?.node, self.admin(DEADLINE)?, HostCall::Invitations);
+        let hosts = Vec::from_iter(self.topology.members().map(|member| (member.node.name.clone(), member.node.address())));
+        let asked = Vec::from_iter(hosts.iter().map(|(_, address)| call.send::<Vec<InvitationView>>(&client, address)));
+        let mut all = vec![];
+        for ((name, address), answer) in hosts.iter().zip(join_all(asked).await) {
+            match answer {
+                Ok(made) => all.extend(made.into_iter().map(|invitation| (address.clone(), invitation))),
+                Err(error) if *name == own => return Err(error.into()),
+                Err(error) => self.context.note(&format!("note: the invitations that {name} has made are not known: {error}")),
+            }
+        }
+        Ok(all)
     }
 }

@@ -24,7 +24,7 @@ use std::fmt;
 use std::time::Duration;
 use tokio::net::TcpListener;
 
-/// How long the first host may be silent, and how long the change of another host may take.
+/// How long the inviting host may be silent, and how long the change of another host may take.
 const SILENT_MAX: Duration = Duration::from_secs(30);
 const OTHER_CHANGE_MAX: Duration = Duration::from_secs(600);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -69,6 +69,7 @@ impl Invitation {
         self.check_room(dir, host)?;
         let client = AdminClient::new(self.redeem(dir, context).await?, "", DEADLINE);
         host.save(dir)?;
+        super::authority::fetch_key(&client, &self.address, dir).await?;
         let declared: Option<Declaration> = self.ask(&client, &HostCall::Declaration { known: None }, context).await?;
         let directory = host.topology.parent().unwrap_or(&host.topology);
         std::fs::create_dir_all(directory).map_err(|error| io_error("make", directory, &error))?;
@@ -122,16 +123,16 @@ impl Invitation {
             None if host.topology.exists() => format!("{} exists", host.topology.display()),
             None => return Ok(()),
         };
-        let fix = "run this in an empty directory, or name other places with --topology and --dir; `farshore down --purge` deletes a former node";
+        let fix = "run this in an empty directory, or name other places with --topology and --dir; `farshore down --purge --dir DIR` deletes a former node";
         Err(Error::refused(taken, fix))
     }
 
-    /// Refuses an address at which the first host reaches no machine, or another one. A node with it would keep every change waiting.
+    /// Refuses an address at which the inviting host reaches no machine, or another one. A node with it would keep every change waiting.
     async fn check_reached(&self, client: &AdminClient, node: &NodeSpec, context: &Context) -> Result<(), Error> {
         let address = node.address();
         let refused = |why: String| {
             let fix = "repeat the command with an address of this machine that the other hosts reach, and open its port to them";
-            Error::refused(format!("the first host does not reach this one at {address}: {why}"), fix)
+            Error::refused(format!("the inviting host does not reach this one at {address}: {why}"), fix)
         };
         let listener = TcpListener::bind(node.listen).await.map_err(|error| refused(format!("cannot listen there: {error}")))?;
         if let Some(why) = self.ask(client, &HostCall::Reach { address: address.clone() }, context).await? {
@@ -162,7 +163,7 @@ impl Invitation {
     }
 
     async fn ask<T: DeserializeOwned>(&self, client: &AdminClient, call: &HostCall, context: &Context) -> Result<T, Error> {
-        let answer = context.wait_for_answer("the first host", SILENT_MAX).retry(|| call.send(client, &self.address)).await;
+        let answer = context.wait_for_answer("the inviting host", SILENT_MAX).retry(|| call.send(client, &self.address)).await;
         answer.map_err(|error| match error {
             AdminError::Unreachable { .. } => Error {
                 fix: "see that its node runs and that this host reaches that port, then repeat the command".to_owned(),

@@ -1,4 +1,4 @@
-//! The invitations that the first host has made, and what has become of each. Pure.
+//! The invitations that this host has made, and what has become of each. Pure.
 
 use super::calls::{InvitationState, InvitationView, NewBucket};
 use farshore_types::rfc3339;
@@ -76,10 +76,8 @@ impl Register {
         self.entries.iter().find(|entry| entry.id == id)
     }
 
-    /// Revokes the invitation with this id, or the last one of the node with this name.
     pub fn revoke(&mut self, id: &str, now_us: u64) -> Result<InvitationView, String> {
-        let entry = self.entries.iter_mut().rfind(|entry| entry.id == id || entry.node == id);
-        let entry = entry.ok_or("there is no such invitation; `farshore node invitations` lists them")?;
+        let entry = self.entries.iter_mut().find(|entry| entry.id == id).ok_or("this host has made no such invitation")?;
         if let Some(End::Used { time_us, from, .. }) = &entry.end {
             let time = rfc3339(*time_us);
             return Err(format!("{from} has used it at {time}, and has a node's certificate; see docs/concepts/SECURITY.md"));
@@ -98,7 +96,7 @@ impl Register {
         now_us: u64,
     ) -> Result<&Entry, String> {
         let is_meant = |entry: &&mut Entry| entry.id == id && blake3::hash(secret.as_bytes()) == entry.hash.0[..];
-        let entry = self.entries.iter_mut().find(is_meant).ok_or("the first host knows no such invitation")?;
+        let entry = self.entries.iter_mut().find(is_meant).ok_or("the inviting host knows no such invitation")?;
         let why = match &entry.end {
             Some(End::Used { public_key: first, .. }) if *first == public_key => return Ok(entry),
             Some(End::Used { time_us, from, .. }) => format!("was used by {from} at {}", rfc3339(*time_us)),
@@ -128,7 +126,7 @@ mod tests {
         [("1", "a"), ("2", "b"), ("3", "c"), ("4", "c"), ("5", "d")]
             .into_iter()
             .for_each(|(id, node)| register.add(entry(id, node), 0).unwrap());
-        register.revoke("b", 0).unwrap();
+        register.revoke("2", 0).unwrap();
         for (id, secret, key, now_us, refusal) in [
             ("1", "guess", 1, 0, "no such"),
             ("1", "secret", 1, 9, ""),

@@ -5,7 +5,7 @@ use super::declaration::{self, Declaration};
 use super::host::Host;
 use super::invitation::Invitation;
 use super::register::{Entry, Register};
-use super::{seat, stored};
+use super::{authority, seat, stored};
 use crate::deployment::record::Record;
 use crate::deployment::{Directory, tls};
 use crate::setup::hosts;
@@ -21,10 +21,12 @@ use farshore_wire::base64::Base64;
 use farshore_wire::tls::{Holder, Identity, Material};
 use farshore_wire::{token, wall_us};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Mutex;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 const MAGIC: &str = "farshore-invitations";
 /// The longest life of an invitation. Its certificate lasts as long again, so that a late host learns why it is refused.
@@ -39,6 +41,9 @@ pub struct HostService {
     identity: Identity,
     /// Is held while the register is read, changed and written.
     turn: Mutex<()>,
+    /// Tells this run of the node from the next one, which keeps the id of the process.
+    run: u64,
+    restart: Notify,
 }
 
 fn refusal(why: String) -> Error {
@@ -50,11 +55,29 @@ fn reach(address: &str) -> io::Result<()> {
     TcpStream::connect_timeout(&found, REACH_WITHIN).map(drop)
 }
 
+/// What a node with the topology of this text reads only at its start, for each volume.
+fn settings_of(node: &str, text: &str) -> Option<BTreeSet<String>> {
+    let whole = Topology::parse(text, "").ok()?;
+    let node = whole.node(node)?.node;
+    Some(whole.volumes().iter().filter_map(|volume| Some(hosts::settings(&whole.only(&volume.name)?, node))).collect())
+}
+
 impl HostService {
     /// `None` unless `format --listen` or `node join` has set this host up.
     pub fn of(deployment: &Deployment) -> Result<Option<HostService>, Error> {
         let (dir, identity) = (deployment.dir.clone(), deployment.identity()?);
-        Ok(Host::load(&dir)?.map(|_| HostService { dir, identity, turn: Mutex::default() }))
+        Ok(Host::load(&dir)?.map(|_| HostService {
+            dir,
+            identity,
+            turn: Mutex::default(),
+            run: rand::random(),
+            restart: Notify::new(),
+        }))
+    }
+
+    /// Returns when an operator has asked the node to restart. The program that runs the node must then stop it, and start it again.
+    pub async fn restart_requested(&self) {
+        self.restart.notified().await;
     }
 
     fn host(&self) -> Result<Host, Error> {
@@ -70,6 +93,7 @@ impl HostService {
             HostCall::Invite { .. } => Some("node invite"),
             HostCall::Revoke { .. } => Some("node revoke"),
             HostCall::Redeem { .. } => Some("node join"),
+            HostCall::Restart { run } if run == Some(self.run) => Some("node restart"),
             _ => None,
         };
         let mut detail = String::new();
@@ -92,19 +116,28 @@ impl HostService {
             HostCall::Declaration { known } => Ok(json!(Declaration::load(&self.dir)?.filter(|own| Some(own.stamp()) > known))),
             HostCall::Declare { declaration } => Ok(json!(declaration.accept(&self.dir, &host)?)),
             HostCall::Reach { address } => Ok(json!(reach(&address).err().map(|error| error.to_string()))),
-            HostCall::Invitations => Ok(json!(self.register(&host)?.views(now_us))),
-            HostCall::Bucket { id } => Ok(json!(self.register(&host)?.get(&id).and_then(|entry| entry.bucket.as_ref()))),
-            HostCall::Invite { node, region, bucket, seconds } => self.change(&host, |register| {
+            HostCall::Authority if caller.holder == Holder::Node => Ok(json!(authority::own_key(&self.dir))),
+            HostCall::Authority => Err(refusal("only nodes get the CA's key".to_owned())),
+            HostCall::Restart { run } => {
+                if run == Some(self.run) {
+                    detail.clone_from(&host.node);
+                    self.restart.notify_one();
+                }
+                Ok(json!(self.run))
+            }
+            HostCall::Invitations => Ok(json!(self.register()?.views(now_us))),
+            HostCall::Bucket { id } => Ok(json!(self.register()?.get(&id).and_then(|entry| entry.bucket.as_ref()))),
+            HostCall::Invite { node, region, bucket, seconds } => self.change(|register| {
                 let (invitation, entry) = self.draw(&host, (node, region, bucket), Duration::from_secs(seconds))?;
                 *detail = format!("{}, until {}", described(&entry), rfc3339(entry.expires_us));
                 register.add(entry, now_us).map_err(refusal).map(|()| json!(invitation))
             }),
-            HostCall::Revoke { id } => self.change(&host, |register| {
+            HostCall::Revoke { id } => self.change(|register| {
                 let revoked = register.revoke(&id, now_us).map_err(refusal)?;
                 *detail = register.get(&revoked.id).map(described).unwrap_or_default();
                 Ok(json!(revoked))
             }),
-            HostCall::Redeem { id, secret, public_key } => self.change(&host, |register| {
+            HostCall::Redeem { id, secret, public_key } => self.change(|register| {
                 *detail = register.get(&id).map(described).unwrap_or_default();
                 let entry = register.redeem((&id, &secret), public_key.clone(), caller.address, now_us).map_err(refusal)?;
                 let authority = tls::authority(&self.dir, &self.identity.material().world)?;
@@ -113,19 +146,14 @@ impl HostService {
         }
     }
 
-    fn register(&self, host: &Host) -> Result<Register, Error> {
-        let key = self.dir.tls().join(tls::AUTHORITY_KEY);
-        if !key.exists() {
-            let fix = format!("run this on the first host. If that is lost, put your copy of the key at {}", key.display());
-            return Err(Error::refused(format!("the host of {} lacks the CA's key, so it has no invitations", host.node), fix));
-        }
+    fn register(&self) -> Result<Register, Error> {
         Ok(stored::load(MAGIC, &self.dir.invitations())?.unwrap_or_default())
     }
 
     /// The change is durable before the answer leaves, so no crash makes an invitation work twice.
-    fn change(&self, host: &Host, change: impl FnOnce(&mut Register) -> Result<Value, Error>) -> Result<Value, Error> {
+    fn change(&self, change: impl FnOnce(&mut Register) -> Result<Value, Error>) -> Result<Value, Error> {
         let _turn = self.turn.locked();
-        let mut register = self.register(host)?;
+        let mut register = self.register()?;
         let answer = change(&mut register)?;
         stored::save(MAGIC, &self.dir.invitations(), &register).map(|()| answer)
     }
@@ -139,6 +167,11 @@ impl HostService {
     ) -> Result<(Invitation, Entry), Error> {
         if lifetime.is_zero() || lifetime > INVITED_MAX {
             return Err(Error::invalid("--expires is out of range", "write from 1s to 7d"));
+        }
+        if authority::own_key(&self.dir).is_none() {
+            let key = self.dir.tls().join(tls::AUTHORITY_KEY);
+            let fix = format!("it gets the key from any host that has it and runs; or put your copy at {}", key.display());
+            return Err(Error::refused(format!("the host of {} lacks the CA's key", host.node), fix));
         }
         let declared = Declaration::load(&self.dir)?.ok_or_else(|| refusal("the deployment is not founded yet".to_owned()))?;
         let topology = Topology::parse(&declared.text, &host.topology)?;
@@ -157,7 +190,7 @@ impl HostService {
         Ok((Invitation { id, deployment, node, region, expires_us, address, secret, authority, certificate, key }, entry))
     }
 
-    /// Takes newer declarations from the other hosts, and brings `world.json` up to date when they are applied. Never ends.
+    /// Takes newer declarations and the CA's key from the other hosts, and brings `world.json` up to date when they are applied. Never ends.
     #[boxed]
     pub async fn follow(&self) {
         let (client, mut round) = (&AdminClient::new(self.identity.clone(), "", DEADLINE), 0_usize);
@@ -175,8 +208,16 @@ impl HostService {
         let (host, Some(own)) = (self.host()?, Declaration::load(&self.dir)?) else { return Ok(()) };
         let members = declaration::members(&own.text);
         let next = members.get(round % members.len().max(1)).cloned();
+        if let Some(address) = &next {
+            authority::fetch_key(client, address, &self.dir).await?;
+        }
         if let Some(newer) = declaration::newest(client, next.as_slice(), Some(&own)).await {
-            return tokio::task::block_in_place(|| newer.follow(&self.dir, &host)).map(drop);
+            tokio::task::block_in_place(|| newer.follow(&self.dir, &host))?;
+            // The command that made the change has passed over this node, which has just started with the former settings.
+            if round < members.len() && settings_of(&host.node, &own.text) != settings_of(&host.node, &newer.text) {
+                self.restart.notify_one();
+            }
+            return Ok(());
         }
         if Record::load(&self.dir)?.is_some_and(|record| record.was_founded() && record.topology != own.text) {
             let context = Context::default().with_timeout(DEADLINE);

@@ -1,8 +1,8 @@
-//! Restarts nodes of this machine one after another. Each node hands over leadership before it stops, and must catch up before the next
+//! Restarts nodes one after another: those of this machine, or of hosts that have joined by invitations. Each node hands over leadership before it stops, and must catch up before the next
 //! node stops, so that no call fails.
 
 use crate::deployment::running::has_hosts;
-use crate::setup::hosts;
+use crate::enrollment::restart as remote;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -40,14 +40,13 @@ impl fmt::Display for Restarted {
 }
 
 impl Deployment {
-    /// Restarts the nodes with these names in this order; `None` means all, and then the declared workers. Each restart is reported as a step that is done.
+    /// Restarts the nodes with these names in this order; `None` means all, and on one machine then the declared workers. Each restart is reported as a step that is done.
     #[boxed]
     pub async fn restart_nodes(&self, names: Option<&[String]>) -> Result<Restarts, Error> {
-        if has_hosts(self)? {
-            let fix = format!(
-                "run `{}` on one host after another: a node hands over its leadership first",
-                hosts::restart_command(self)
-            );
+        let has_hosts = has_hosts(self)?;
+        if has_hosts && !self.dir.is_enrolled() {
+            let fix =
+                "run `systemctl restart farshore-node@NAME` on one host after another: a node hands over its leadership first";
             return Err(Error::invalid("the nodes of this deployment run on their own hosts", fix));
         }
         if !self.dir.exists() {
@@ -74,7 +73,7 @@ impl Deployment {
             self.context.done(&done.to_string());
             restarted.push(done);
         }
-        if names.is_none() {
+        if names.is_none() && !has_hosts {
             self.supervisor_to("restart the workers")?.stop_workers(self).await?;
             self.run_declared_workers().await?;
         }
@@ -85,20 +84,29 @@ impl Deployment {
 /// Restarts one node, once the other voters are healthy, and waits until the node has caught up.
 pub(crate) async fn restart(deployment: &Deployment, member: NodeInRegion<'_>) -> Result<(), Error> {
     let name = &member.node.name;
-    let (supervisor, process) = (deployment.supervisor_to(&format!("restart {name}"))?, Process::Node(name.clone()));
     let volumes = deployment.groups_on(member).await?;
-    // If the node is already down, restarting it cannot cost the quorum.
-    if supervisor.runs(&deployment.dir, &process) {
-        for part in &volumes {
-            await_voters(part, member, Phase::Before).await?;
+    if deployment.dir.is_enrolled() {
+        let run = remote::present_run(deployment, member.node).await?;
+        await_all(&volumes, member, Phase::Before).await?;
+        remote::end_run(deployment, member.node, run).await?;
+    } else {
+        let (supervisor, process) = (deployment.supervisor_to(&format!("restart {name}"))?, Process::Node(name.clone()));
+        // If the node is already down, restarting it cannot cost the quorum.
+        if supervisor.runs(&deployment.dir, &process) {
+            await_all(&volumes, member, Phase::Before).await?;
         }
+        supervisor.stop(&deployment.dir, &process).await?;
+        deployment.start_node(name).await?;
     }
-    supervisor.stop(&deployment.dir, &process).await?;
-    deployment.start_node(name).await?;
-    for part in &volumes {
-        await_voters(part, member, Phase::After).await?;
-    }
+    await_all(&volumes, member, Phase::After).await?;
     deployment.context.next_step();
+    Ok(())
+}
+
+async fn await_all(groups: &[Deployment], member: NodeInRegion<'_>, when: Phase) -> Result<(), Error> {
+    for group in groups {
+        await_voters(group, member, when).await?;
+    }
     Ok(())
 }
 

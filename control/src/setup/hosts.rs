@@ -1,6 +1,6 @@
 //! A deployment whose nodes run on several hosts, under systemd (decision 0093).
 //!
-//! No command starts or stops a process there, and no host's directory is the deployment's. The volume keeps the topology that was applied last,
+//! No command starts or stops a process there, though an invited node restarts on request, and no host's directory is the deployment's. The volume keeps the topology that was applied last,
 //! and each command that changes the deployment first derives this host's `world.json` from it.
 
 use super::bootstrap;
@@ -8,13 +8,13 @@ use crate::deployment::Deployment;
 use crate::deployment::Directory;
 use crate::deployment::record::{Change, Record};
 use crate::deployment::running::has_hosts;
-use crate::enrollment::{Host, declaration};
+use crate::enrollment::declaration;
 use crate::error::Error;
 use farshore_client::internal::connecting::any_volume;
 use farshore_macros::boxed;
 use farshore_types::Uuid;
 use farshore_types::VolumeRecord;
-use farshore_types::topology::{NodeInRegion, Topology};
+use farshore_types::topology::{NodeInRegion, NodeSpec, Topology};
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::AdminCall;
 use farshore_wire::admin_client::AdminError;
@@ -193,48 +193,55 @@ pub async fn await_node(deployment: &Deployment, member: NodeInRegion<'_>) -> Re
     answered.map(drop).map_err(|error| Error::unavailable(format!("{name} does not answer: {error}"), fix))
 }
 
-/// A digest of what nodes read only when they start.
-pub fn settings(topology: &Topology) -> String {
+/// A digest of what a node reads only when it starts.
+pub fn settings(topology: &Topology, node: &NodeSpec) -> String {
     let of_volumes: Vec<_> = topology.volumes().iter().map(|volume| (volume.full_sync_every, volume.audit)).collect();
     let mut text = format!("{:?}", (topology.raft, topology.log, topology.witness(), of_volumes, topology.backup()));
     // With the defaults, the digest is that of a node that knows no scrub.
     let scrubs = topology.volumes().iter().filter(|volume| volume.scrub != Default::default());
     text.extend(scrubs.map(|volume| format!("{:?}", (&volume.name, volume.scrub))));
+    text.extend(node.metrics.map(|address| address.to_string()));
     blake3::hash(text.as_bytes()).to_hex()[..16].to_owned()
 }
 
-/// Fails unless these nodes run with the declared settings.
-pub async fn check_restarted(deployment: &Deployment, members: &[NodeInRegion<'_>]) -> Result<(), Error> {
+/// Those of these nodes that do not run with the declared settings, each with the error if it does not answer. Each group of a node reports
+/// the settings of its own volume.
+pub(crate) async fn outdated<'a>(
+    deployment: &Deployment,
+    members: &[NodeInRegion<'a>],
+) -> Result<Vec<(NodeInRegion<'a>, Option<AdminError>)>, Error> {
+    let mut outdated: Vec<(NodeInRegion<'a>, _)> = vec![];
     for part in deployment.created_volumes(None)? {
         for zone in 0..part.applied_zones()? {
             let group = part.for_zone(ZoneId(zone))?;
-            let nodes = crate::caller::all_addresses(&group.topology);
-            let own: Vec<_> = members.iter().copied().filter(|member| nodes.contains(&member.node.address())).collect();
-            check_settings(&group, &own).await?;
+            let all = crate::caller::all_addresses(&group.topology);
+            let is_open = |member: &&NodeInRegion<'a>| outdated.iter().all(|(known, _)| known.node != member.node);
+            let own = Vec::from_iter(members.iter().filter(is_open).filter(|it| all.contains(&it.node.address())).copied());
+            let nodes = Vec::from_iter(own.iter().map(|member| member.node.address()));
+            for (member, health) in own.into_iter().zip(group.admin(CALL_DEADLINE)?.health_of_all(&nodes).await) {
+                if !health.as_ref().is_ok_and(|health| health.settings == settings(&group.topology, member.node)) {
+                    outdated.push((member, health.err()));
+                }
+            }
         }
     }
-    Ok(())
+    Ok(outdated)
 }
 
-/// What restarts the node on a host.
-pub(crate) fn restart_command(deployment: &Deployment) -> &'static str {
-    let has_units = !Host::load(&deployment.dir).is_ok_and(|host| host.is_some_and(|host| !host.has_units));
-    if has_units { "systemctl restart farshore-node@NAME" } else { "farshore down && farshore up" }
-}
-
-/// Each group of a node reports the settings of its own volume.
-async fn check_settings(deployment: &Deployment, members: &[NodeInRegion<'_>]) -> Result<(), Error> {
-    let nodes: Vec<String> = members.iter().map(|member| member.node.address()).collect();
-    let (health, wanted) = (deployment.admin(CALL_DEADLINE)?.health_of_all(&nodes).await, settings(&deployment.topology));
-    let behind = members.iter().zip(health).filter(|(_, health)| !health.as_ref().is_ok_and(|health| health.settings == wanted));
-    let cause = |health: Result<_, AdminError>| health.err().map(|error| format!(" ({error})")).unwrap_or_default();
-    let behind: Vec<String> = behind.map(|(member, health)| format!("{}{}", member.node.name, cause(health))).collect();
+/// Fails unless these nodes run with the declared settings.
+pub(crate) async fn check_restarted(deployment: &Deployment, members: &[NodeInRegion<'_>]) -> Result<(), Error> {
+    let described = |(member, error): (NodeInRegion<'_>, Option<AdminError>)| {
+        format!("{}{}", member.node.name, error.map(|error| format!(" ({error})")).unwrap_or_default())
+    };
+    let behind = Vec::from_iter(outdated(deployment, members).await?.into_iter().map(described));
     if behind.is_empty() {
         return Ok(());
     }
-    let first =
-        if deployment.dir.is_enrolled() { "their hosts have the topology now;" } else { "copy the topology to their hosts," };
-    let fix = format!("{first} run `{}` on one after another, and repeat the command", restart_command(deployment));
+    let fix = if deployment.dir.is_enrolled() {
+        "on their hosts, start them with `farshore up`, or merge a `.newer` file beside the topology; then repeat the command"
+    } else {
+        "copy the topology to their hosts, run `systemctl restart farshore-node@NAME` on one after another, and repeat the command"
+    };
     Err(Error::failed(format!("these nodes do not run with the declared settings: {}", behind.join(", ")), fix))
 }
 

@@ -22,7 +22,7 @@ use farshore_types::topology::{Topology, nearest};
 use farshore_types::zone::ZoneId;
 use farshore_types::{Keyring, VolumeRecord};
 use std::path::PathBuf;
-use toml_edit::{InlineTable, Item, Table, Value, value};
+use toml_edit::{Array, InlineTable, Item, Table, Value, value};
 
 /// The options of [`Deployment::add_volume`].
 #[derive(Clone, Debug, Default)]
@@ -65,12 +65,18 @@ fn with_volume(before: &Topology, new: &NewVolume) -> Result<Topology, Error> {
     edited(before, &new.name, Some(table))
 }
 
-/// Gives a volume the audit log that the first one has.
-fn with_audit_of_first(before: &Topology, volume: &str) -> Result<Topology, Error> {
+/// Gives a volume the audit log and the backup that the first one has. The backup goes to those of its regions that the volume uses.
+fn with_records_of_first(before: &Topology, volume: &str) -> Result<Topology, Error> {
+    let (first, uses) = (&before.volumes()[0], |region: &str| before.volume(volume).is_some_and(|it| it.uses(region)));
+    let to = Array::from_iter(first.backup.iter().flat_map(|backup| &backup.to).filter(|region| uses(region)));
     rewritten(before, |document| {
-        let first = document["volume"][&before.volumes()[0].name].get("audit").cloned();
-        if let Some(audit) = first.and_then(|audit| audit.into_value().ok()) {
-            document["volume"][volume]["audit"] = value(audit);
+        for key in ["audit"].into_iter().chain((!to.is_empty()).then_some("backup")) {
+            if let Some(table) = document["volume"][&first.name].get(key).cloned().and_then(|table| table.into_value().ok()) {
+                document["volume"][volume][key] = value(table);
+            }
+        }
+        if !to.is_empty() {
+            document["volume"][volume]["backup"]["to"] = value(to);
         }
         Ok(())
     })
@@ -105,7 +111,7 @@ impl Deployment {
         if self.topology.volume(&new.name).is_some() {
             return Ok(topology);
         }
-        let topology = if self.dir.is_enrolled() { with_audit_of_first(&topology, &new.name)? } else { topology };
+        let topology = if self.dir.is_enrolled() { with_records_of_first(&topology, &new.name)? } else { topology };
         new.blocks.declared(&topology, &new.name)
     }
 

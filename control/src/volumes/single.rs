@@ -62,7 +62,7 @@ impl Storage {
     }
 
     /// The same with the kind and the place of the bucket's credentials. `host` has the node and the console's address of a deployment that
-    /// other machines reach, which also gets an audit log and packs small files.
+    /// other machines reach, which also gets a backup and an audit log, and packs small files.
     #[doc(hidden)]
     pub fn topology_with(
         &self,
@@ -77,12 +77,15 @@ impl Storage {
             bucket.insert("credentials", InlineTable::from_iter([source]).into());
         }
         let mut node = InlineTable::from_iter([("name", "node"), ("listen", "127.0.0.1:7411")]);
-        let (mut console, mut settings) = (String::new(), "");
+        let (mut console, mut settings) = (String::new(), String::new());
         if let Some((spec, address)) = host {
             node.extend([("name", spec.name.clone()), ("listen", spec.listen.to_string())]);
             node.extend(spec.advertise.iter().map(|address| ("advertise", address)));
-            (console, settings) =
-                (format!("console = {{ listen = \"{address}\" }}\n"), "audit = { keep = \"30d\" }\npacking = true\n");
+            node.extend(spec.metrics.map(|address| ("metrics", address.to_string())));
+            console = format!("console = {{ listen = \"{address}\" }}\n");
+            settings = format!(
+                "backup = {{ every = \"1h\", keep = \"7d\", to = [{region:?}] }}\naudit = {{ keep = \"30d\" }}\npacking = true\n"
+            );
         }
         let [region_key, volume_key] = [region, volume].map(toml_edit::Key::new);
         let text = format!(

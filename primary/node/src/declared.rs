@@ -18,7 +18,7 @@ use farshore_types::topology::NodeInRegion;
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::Health;
 use farshore_wire::handover::At;
-use futures::future::{FutureExt, join};
+use futures::future::{BoxFuture, FutureExt, join};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,6 +75,15 @@ pub struct Volumes {
 }
 
 impl Volumes {
+    /// Returns when `farshore node restart` or `apply` asks this node to restart, which they do on hosts that have joined by invitations. The
+    /// program must then end [`run_volumes`](crate::run_volumes), and configure and run the node anew.
+    pub fn restart_requested(&self) -> BoxFuture<'static, ()> {
+        match self.declared.host.clone() {
+            Some(host) => Box::pin(async move { host.restart_requested().await }),
+            None => Box::pin(std::future::pending()),
+        }
+    }
+
     /// Replaces what makes the checks of `farshore doctor`.
     pub fn with_examiner(mut self, examiner: Examiner) -> Volumes {
         (self.first.examiner, self.declared.examiner) = (Some(examiner.clone()), Some(examiner));
@@ -243,7 +252,7 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
         session_lease: deployment.topology.session_lease,
     };
     let examiner = Some(examiner(deployment, &node.name));
-    let (tls, settings) = (deployment.identity()?, hosts::settings(&deployment.topology));
+    let (tls, settings) = (deployment.identity()?, hosts::settings(&deployment.topology, node));
     let (audit, scrub, deployment) = (volume.audit, volume.scrub, deployment.clone());
     let companion: BackgroundTask = Arc::new(move |node: Arc<farshore_primary::Node>| {
         node.set_scrub(scrub);

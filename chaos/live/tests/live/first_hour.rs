@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::fs;
 use std::time::Duration;
 
-const README: &str = "../README.md";
+pub const README: &str = "../README.md";
 const NODES: [&str; 4] = ["va1", "va2", "va3", "eu1"];
 const FOUND: &str = r#"farshore format files --bucket "$FIRST" --credentials "$FIRST_KEYS" --listen 10.1.0.11"#;
 
@@ -51,7 +51,7 @@ fn the_readme_s_commands_make_three_nodes_and_a_mirror_which_come_back_after_a_l
     for (at, name) in NODES.into_iter().enumerate() {
         assert_eq!(machines.run(name, "cat /etc/farshore/topology.toml"), topology, "{name}");
         assert!(!keys[..at].contains(&keys[at]), "{name} has the key of another host");
-        assert_eq!(machines.run(name, "find etc var -name ca.key").is_empty(), name != "va1", "{name}");
+        machines.run(name, "cmp /var/lib/farshore/tls/ca.key ../va1/var/lib/farshore/tls/ca.key");
     }
     assert_eq!(machines.run("eu1", "farshore apply"), "the deployment is as declared\n");
 
@@ -63,7 +63,6 @@ fn the_readme_s_commands_make_three_nodes_and_a_mirror_which_come_back_after_a_l
     machines.run("eu1", "farshore wait files:/two --region europe --data");
     soon(&machines, "va1", "farshore status --check && farshore events | grep 'is the primary'");
 
-    // No host is needed but for invitations, not even the first.
     machines.power_off("va1");
     machines.run("office", "echo three >/mnt/files/three && farshore umount /mnt/files");
     machines.boot("va1");
@@ -113,7 +112,6 @@ fn an_invitation_works_once_until_it_expires_or_is_revoked_and_all_of_that_is_au
     outputs.record("node join", &json(&machines, "va2", "node join saved --listen 10.1.0.12"));
     assert!(machines.run("va2", &join(12, "second")).contains("hot standby"), "the same host may repeat it");
     machines.refused("va3", &join(13, "../va2/second"), "was used by");
-    machines.refused("va2", "farshore node invite third", "lacks the CA's key");
     machines.refused("va1", "farshore node revoke second", "has a node's certificate");
     machines.run("va1", "farshore token create files --operator --out operator.token");
     machines.refused("va1", "farshore node invite third --token operator.token", "the token of a volume cannot do this");
@@ -197,13 +195,13 @@ fn lose_during_join(machines: &Machines, flags: &str) {
 }
 
 #[test]
-fn the_first_host_is_replaced_with_a_copy_of_the_ca_s_key_and_a_mirror_joins_two_volumes() {
+fn the_first_host_is_replaced_and_a_mirror_joins_two_volumes() {
     let (machines, variables) = start(Duration::ZERO);
     let join = |name: &str, at: &str| format!("farshore node invite {name} | ssh {at} farshore node join --listen {at}\n");
     machines.run("va1", &format!("{variables}{FOUND}\n{}farshore format more", join("b", "10.1.0.12")));
     lose_during_join(&machines, "--region far --bucket $PWD/far");
     machines.refused("va1", "farshore node remove lost", "apply --destroyed far");
-    machines.run("va1", r"sed -i '/^\[.*far\]$/,/^$/d' topology.toml && farshore apply --destroyed far");
+    machines.run("va1", r#"sed -i '/^\[.*far\]$/,/^$/d; s/, "far"//' topology.toml && farshore apply --destroyed far"#);
     lose_during_join(&machines, "");
     assert!(machines.run("va2", "farshore node remove lost").contains("its voters are main-1\n"));
     assert_eq!(machines.run("va1", "! grep lost topology.toml && farshore plan"), "the deployment is as declared\n");
@@ -217,7 +215,7 @@ fn the_first_host_is_replaced_with_a_copy_of_the_ca_s_key_and_a_mirror_joins_two
     soon(&machines, "va2", "farshore ls files:/ && farshore ls more:/");
     machines.refused("va2", "farshore format third --timeout 5s", "a new volume needs all its nodes");
     machines.refused("va2", "farshore node remove main-1", "no hot standby node");
-    machines.run("va2", &format!("cp ../va1/.farshore/tls/ca.key .farshore/tls\n{}", join("d", "10.1.0.14")));
+    machines.run("va2", &join("d", "10.1.0.14"));
     assert!(machines.run("va3", "farshore node remove main-1").contains("d votes in main in place of main-1"));
     machines.run("va4", "! grep main-1 topology.toml && farshore format third && farshore destroy third --confirm third");
 

@@ -37,17 +37,20 @@ fn deploy(node: &str) -> String {
     format!("node={node}\n{}", body.split_once("done\n").unwrap().0)
 }
 
-/// Starts the two buckets, and returns the variables that name them.
-pub fn buckets(hosts: &Hosts) -> String {
+/// Starts the bucket of `office` or `branch`, which serves until `end`. Returns the variables that name it.
+pub fn bucket(hosts: &Hosts, host: &str, end: impl Future<Output = ()> + Send + 'static) -> String {
     let keys = hosts.dir("office").join("keys");
     fs::write(&keys, "access_key=a\nsecret_key=b\n").unwrap();
-    let serve = |(variable, (host, _, address)): (&str, HostSpec)| {
-        let (directory, credentials) = (hosts.dir(host).join("bucket"), Credentials::new("a", "b"));
-        let config = BucketConfig { directory, listen: address.parse().unwrap(), bucket_name: host.to_owned(), credentials };
-        hosts.namespace(host).runtime().spawn(farshore_bucket::serve(config, std::future::pending()));
-        format!("{variable}=s3+http://{address}/{host} {variable}_KEYS={}\n", keys.display())
-    };
-    [("FIRST", HOSTS[0]), ("SECOND", HOSTS[5])].map(serve).concat()
+    let (variable, (_, _, address)) = if host == "office" { ("FIRST", HOSTS[0]) } else { ("SECOND", HOSTS[5]) };
+    let (directory, credentials) = (hosts.dir(host).join("bucket"), Credentials::new("a", "b"));
+    let config = BucketConfig { directory, listen: address.parse().unwrap(), bucket_name: host.to_owned(), credentials };
+    hosts.namespace(host).runtime().spawn(farshore_bucket::serve(config, end));
+    format!("{variable}=s3+http://{address}/{host} {variable}_KEYS={}\n", keys.display())
+}
+
+/// Starts the two buckets, and returns the variables that name them.
+pub fn buckets(hosts: &Hosts) -> String {
+    ["office", "branch"].map(|host| bucket(hosts, host, std::future::pending())).concat()
 }
 
 pub fn json(hosts: &Hosts, host: &str, line: &str) -> Value {

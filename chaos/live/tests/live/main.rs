@@ -47,6 +47,7 @@ mod linear;
 mod lines;
 mod local;
 mod locks;
+mod lost_hosts;
 mod measure;
 mod meeting;
 mod members;

@@ -18,11 +18,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub const INVITE_HELP: &str = "\
-Run it on the host of `farshore format --listen`. The invitation works once, and whoever has it until then can become a node with all rights. \
+Run it on any host of a deployment that `farshore format --listen` has made. The invitation works once, and whoever has it until then can become a node with all rights. \
 A region that gets its first node mirrors all volumes.";
 
 pub const JOIN_HELP: &str = "\
-This machine makes its own key, gets its certificate and the topology from the first host, starts its node and a worker, and waits until the \
+This machine makes its own key, gets its certificate, the CA's key and the topology from the inviting host, starts its node and a worker, and waits until the \
 cluster has the node. Voters are odd in number, so the second node of a region stands by until a third one joins. The command can be repeated.";
 
 #[derive(Debug, clap::Args)]
