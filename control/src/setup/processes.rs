@@ -104,6 +104,7 @@ mod tests {
     async fn no_restart_begins_beside_another_change() {
         let temp = tempfile::tempdir().unwrap();
         let deployment = Deployment::new(Topology::parse(DEFAULT_TOPOLOGY, "t").unwrap(), Directory::new(temp.path()), None);
+        Record::draw(&deployment.topology, Default::default).save(&deployment.dir).unwrap();
         let _other = deployment.dir.lock_for_change().unwrap();
         assert!(deployment.restart_nodes(None).await.unwrap_err().what.contains("is at work"));
     }
