@@ -112,6 +112,19 @@ pub fn agrees(stored: &Value, found: &Value) -> bool {
     }
 }
 
+/// Whether a command's answer [`agrees`] with the stored one. Earlier releases' `config` named the founders of each cluster, and not its
+/// present nodes, which must include them here.
+pub fn answer_agrees(line: &str, stored: &Value, found: &Value) -> bool {
+    let (mut stored, mut has_founders) = (stored.clone(), true);
+    let regions = stored.get_mut("regions").and_then(Value::as_array_mut).filter(|_| line.starts_with("config"));
+    for (at, region) in regions.into_iter().flatten().enumerate() {
+        let founders = region.as_object_mut().and_then(|region| region.remove("nodes")).unwrap_or_default();
+        let is_present = |node| found["regions"][at]["nodes"].as_array().is_some_and(|present| present.contains(node));
+        has_founders &= founders.as_array().is_none_or(|founders| founders.iter().all(is_present));
+    }
+    has_founders && agrees(&stored, found)
+}
+
 /// The lines that only one of two listings has.
 pub fn differences(stored: &str, found: &str, except: &[&str]) -> Vec<String> {
     let is_compared = |field: &&str| !except.iter().any(|name| field.starts_with(name));

@@ -269,7 +269,13 @@ fn law_24_a_volume_that_a_full_disk_has_stopped_goes_on_by_itself_when_there_is_
     require_loop_disks();
     let world = World::start(WorldOptions { nodes: 3, ..WorldOptions::default() });
     let (node, disk) = on_small_disk(&world);
-    world.cli(&["format", "other", "--primary", PRIMARY, "--no-doctor"]).done();
+    // The full disk may stop the first volume too. This one lies elsewhere, and so keeps the process alive.
+    let volumes = directory(&world, node).join("volumes");
+    fs::create_dir_all(&volumes).unwrap();
+    std::os::unix::fs::symlink(world.scratch("spare"), volumes.join("spare")).unwrap();
+    for volume in ["spare", "other"] {
+        world.cli(&["format", volume, "--primary", PRIMARY, "--no-doctor"]).done();
+    }
     let (pid, source) = (view_of(&world, node)["pid"].clone(), world.scratch("source"));
     (0..100).for_each(|at| fs::write(source.join(format!("{at:0200}")), "").unwrap());
     disk.fill();
@@ -277,12 +283,12 @@ fn law_24_a_volume_that_a_full_disk_has_stopped_goes_on_by_itself_when_there_is_
     wait_for("the second volume to stop", SOON, || {
         round += 1;
         world.cli(&["cp", "-r", source.to_str().unwrap(), &format!("other:/{round}")]).done();
-        log_of(&world, node).contains("the others go on").then_some(())
+        log_of(&world, node).contains(r#"the others go on volume="other""#).then_some(())
     });
     let said = world.cli(&["status", "other"]).text();
     assert!(said.contains("no space left") && said.contains("disk-full.md"), "{said}");
     disk.empty();
-    wait_for("the second volume to run again", SOON, || world.cli(&["status", "other"]).status.success().then_some(()));
+    wait_for("all volumes to run again", SOON, || world.cli(&["status"]).status.success().then_some(()));
     assert_eq!(view_of(&world, node)["pid"], pid);
 }
 

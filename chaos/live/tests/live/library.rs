@@ -94,8 +94,13 @@ fn errors_name_the_fix_and_no_secret(world: &World, runtime: &Runtime, all: Path
     assert!(refused(usual().region("mars"), "demo", &all).fix().contains(MIRROR));
     let without_region = usual().consistency(farshore_client::Consistency::Region);
     assert!(matches!(refused(without_region, "demo", &all), AccessError::Consistency { .. }));
-    let dead = format!("farshore://{}/demo", world.address("euw-a").unwrap());
+    let address = world.address("euw-a").unwrap();
     world.kill_node("euw-a");
+    // An earlier client of this URL has remembered the other nodes.
+    runtime.block_on(async {
+        usual().connect(&format!("farshore://{address}/demo"), &all).await.unwrap().shutdown().await.unwrap()
+    });
+    let dead = format!("farshore://{address},{address}/demo");
     assert!(matches!(refused(usual().connect_timeout(Duration::from_secs(1)), &dead, &all), AccessError::Unreachable { .. }));
 }
 

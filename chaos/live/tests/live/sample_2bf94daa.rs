@@ -79,7 +79,7 @@ fn assert_same_answers(machines: &Machines, key: &str) {
     let records: Value = serde_json::from_str(&sample::read("2bf94daa/records.json")).unwrap();
     for (line, stored) in records[key].as_object().unwrap() {
         let found = json(machines, "va1", line);
-        assert!(sample::agrees(stored, &found), "`{line}` has answered {stored}, and answers {found}");
+        assert!(sample::answer_agrees(line, stored, &found), "`{line}` has answered {stored}, and answers {found}");
     }
 }
 

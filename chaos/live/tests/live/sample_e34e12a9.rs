@@ -55,7 +55,7 @@ fn assert_whole(volume: &str, mount: &Mount, except: &[&str]) {
 fn assert_same_answers(world: &World, part: &str) {
     for (line, stored) in records()["commands"].as_object().unwrap().iter().filter(|(line, _)| line.contains(part)) {
         let found = world.operate(PRIMARY, &format!("{line} --json")).json();
-        assert!(sample::agrees(stored, &found), "`{line}` has answered {stored}, and answers {found}");
+        assert!(sample::answer_agrees(line, stored, &found), "`{line}` has answered {stored}, and answers {found}");
     }
 }
 
