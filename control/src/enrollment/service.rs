@@ -21,7 +21,6 @@ use farshore_wire::base64::Base64;
 use farshore_wire::tls::{Holder, Identity, Material};
 use farshore_wire::{token, wall_us};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Mutex;
@@ -33,12 +32,15 @@ const MAGIC: &str = "farshore-invitations";
 const INVITED_MAX: Duration = Duration::from_secs(7 * 86_400);
 /// Interval at which a node asks one other host, in turn, for a newer declaration.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+/// How long the other hosts may delay the start of a node.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
 /// How long a new host may take to accept a connection. It is less than the deadline of the call that asks for it.
 const REACH_WITHIN: Duration = Duration::from_secs(4);
 
 pub struct HostService {
     dir: Directory,
     identity: Identity,
+    at_start: Material,
     /// Is held while the register is read, changed and written.
     turn: Mutex<()>,
     /// Tells this run of the node from the next one, which keeps the id of the process.
@@ -55,24 +57,28 @@ fn reach(address: &str) -> io::Result<()> {
     TcpStream::connect_timeout(&found, REACH_WITHIN).map(drop)
 }
 
-/// What a node with the topology of this text reads only at its start, for each volume.
-fn settings_of(node: &str, text: &str) -> Option<BTreeSet<String>> {
-    let whole = Topology::parse(text, "").ok()?;
-    let node = whole.node(node)?.node;
-    Some(whole.volumes().iter().filter_map(|volume| Some(hosts::settings(&whole.only(&volume.name)?, node))).collect())
-}
-
 impl HostService {
     /// `None` unless `format --listen` or `node join` has set this host up.
     pub fn of(deployment: &Deployment) -> Result<Option<HostService>, Error> {
         let (dir, identity) = (deployment.dir.clone(), deployment.identity()?);
         Ok(Host::load(&dir)?.map(|_| HostService {
             dir,
+            at_start: identity.material(),
             identity,
             turn: Mutex::default(),
             run: rand::random(),
             restart: Notify::new(),
         }))
+    }
+
+    /// Takes the newest topology that still has this host's node, before the node reads its settings. A change passes over a node that
+    /// is down.
+    pub async fn catch_up(deployment: &Deployment) -> Result<(), Error> {
+        let dir = &deployment.dir;
+        let (Some(host), Some(own)) = (Host::load(dir)?, Declaration::load(dir)?) else { return Ok(()) };
+        let newer = declaration::newest(&deployment.admin(CATCH_UP_WITHIN)?, &declaration::members(&own.text), Some(&own)).await;
+        let has_node = |newer: &Declaration| Topology::parse(&newer.text, "").is_ok_and(|it| it.node(&host.node).is_some());
+        newer.filter(has_node).map_or(Ok(()), |newer| newer.follow(dir, &host).map(drop))
     }
 
     /// Returns when an operator has asked the node to restart. The program that runs the node must then stop it, and start it again.
@@ -116,8 +122,7 @@ impl HostService {
             HostCall::Declaration { known } => Ok(json!(Declaration::load(&self.dir)?.filter(|own| Some(own.stamp()) > known))),
             HostCall::Declare { declaration } => Ok(json!(declaration.accept(&self.dir, &host)?)),
             HostCall::Reach { address } => Ok(json!(reach(&address).err().map(|error| error.to_string()))),
-            HostCall::Authority if caller.holder == Holder::Node => Ok(json!(authority::own_key(&self.dir))),
-            HostCall::Authority => Err(refusal("only nodes get the CA's key".to_owned())),
+            HostCall::Authority => Ok(json!(authority::key_for(caller.holder, &self.at_start, authority::own_key(&self.dir))?)),
             HostCall::Restart { run } => {
                 if run == Some(self.run) {
                     detail.clone_from(&host.node);
@@ -212,12 +217,7 @@ impl HostService {
             authority::fetch_key(client, address, &self.dir).await?;
         }
         if let Some(newer) = declaration::newest(client, next.as_slice(), Some(&own)).await {
-            tokio::task::block_in_place(|| newer.follow(&self.dir, &host))?;
-            // The command that made the change has passed over this node, which has just started with the former settings.
-            if round < members.len() && settings_of(&host.node, &own.text) != settings_of(&host.node, &newer.text) {
-                self.restart.notify_one();
-            }
-            return Ok(());
+            return tokio::task::block_in_place(|| newer.follow(&self.dir, &host)).map(drop);
         }
         if Record::load(&self.dir)?.is_some_and(|record| record.was_founded() && record.topology != own.text) {
             let context = Context::default().with_timeout(DEADLINE);

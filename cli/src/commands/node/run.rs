@@ -4,6 +4,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_failed};
 use crate::shutdown;
 use crate::world::process;
+use farshore_control::internal::enrollment::HostService;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -11,6 +12,9 @@ use std::process::Command;
 /// present file, so that neither systemd nor a pid file needs to know.
 pub async fn run(name: &str, world: &DeploymentArgs) -> Done {
     let program = process::PROGRAM.as_ref().map_err(|error| io_failed("find this program", error))?;
+    if let Err(error) = HostService::catch_up(&world.location().running()?).await {
+        tracing::warn!("this host may not have the newest topology: {}", error.what);
+    }
     let world = world.location().running()?;
     let metrics = world.node(name)?.node.metrics;
     if farshore_legacy::is_old_node(&world.dir.node(name)) {
