@@ -3,6 +3,7 @@
 use crate::error::CliError;
 use crate::output::{bytes, note};
 use farshore_client::Volume;
+use farshore_client::internal::connecting::SYSTEM_CACHE_DIR;
 use farshore_client::internal::{ClientConfig, FreeSpace};
 use farshore_control::Deployment;
 use farshore_types::topology::units;
@@ -10,8 +11,6 @@ use std::ffi::{CString, OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
-/// The cache's directory without `--cache-dir`, if this machine has no world.
-const SYSTEM_DIR: &str = "/var/cache/farshore";
 /// A bare `--cache-size` counts MiB as in JuiceFS, but from this number on bytes, as in release 7dc3be6. Nobody means 16 TiB by it.
 const BARE_BYTES_MIN: u64 = 1 << 24;
 
@@ -80,7 +79,7 @@ impl CacheArgs {
 }
 
 fn default_dir(world: &Deployment) -> PathBuf {
-    if world.dir.exists() { world.dir.cache() } else { PathBuf::from(SYSTEM_DIR) }
+    if world.dir.exists() { world.dir.cache() } else { PathBuf::from(SYSTEM_CACHE_DIR) }
 }
 
 /// Whether this user may write to a directory. Creates a missing one for this user alone, because the cache holds file contents.

@@ -2,6 +2,7 @@
 //! before.
 
 use crate::mounting::{ROOT, user};
+use farshore_client::internal::connecting;
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -43,17 +44,12 @@ fn variable(name: &str) -> Option<PathBuf> {
 
 /// Users' logs lie where the XDG Base Directory Specification says. Root's ignore the environment, which `sudo` may pass on from a user.
 fn usual_dir(is_root: bool, variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
-    if is_root { Some(SYSTEM_DIR.into()) } else { state_dir_by(variable) }
+    if is_root { Some(SYSTEM_DIR.into()) } else { connecting::state_dir(variable) }
 }
 
 /// The user's directory for what this program keeps between its runs.
 pub fn state_dir() -> Option<PathBuf> {
-    state_dir_by(|name| std::env::var_os(name).map(PathBuf::from))
-}
-
-fn state_dir_by(variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
-    let absolute = |name| variable(name).filter(|path| path.is_absolute());
-    Some(absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?.join("farshore"))
+    connecting::state_dir(variable)
 }
 
 /// Opens the log of a process that is about to be started.

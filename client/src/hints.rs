@@ -8,8 +8,14 @@ use serde::{Deserialize, Serialize};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
-/// Root's place does not depend on the environment, which `sudo` may pass on, and which a mount at boot lacks.
-const SYSTEM_DIR: &str = "/var/cache/farshore";
+/// The machine's cache. Root's hints lie there whatever the environment says, which `sudo` may pass on, and which a mount at boot lacks.
+pub const SYSTEM_CACHE_DIR: &str = "/var/cache/farshore";
+
+/// The user's directory for what Farshore keeps between its runs, by the XDG Base Directory Specification.
+pub fn state_dir(variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
+    let absolute = |name| variable(name).filter(|path| path.is_absolute());
+    Some(absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?.join("farshore"))
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hints {
@@ -24,11 +30,8 @@ pub struct HintFile(Option<PathBuf>);
 impl HintFile {
     /// The file for a volume of the deployment with this CA. Copies of a deployment share the CA, so the nodes that the user has named count too.
     pub(crate) fn of(authority: &str, volume: &str, named: &[String]) -> HintFile {
-        let of_user = || {
-            let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
-            Some(state.or_else(|| Some(std::env::home_dir()?.join(".local/state")))?.join("farshore"))
-        };
-        let directory = if rustix::process::geteuid().is_root() { Some(SYSTEM_DIR.into()) } else { of_user() };
+        let of_user = || state_dir(|name| std::env::var_os(name).map(PathBuf::from));
+        let directory = if rustix::process::geteuid().is_root() { Some(SYSTEM_CACHE_DIR.into()) } else { of_user() };
         let name = blake3::hash([authority, volume, &named.join(",")].join("\n").as_bytes()).to_hex();
         HintFile(directory.map(|directory| directory.join("nodes").join(&name[..32])))
     }

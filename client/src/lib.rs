@@ -111,7 +111,7 @@ pub mod internal {
             Placement, SCHEME, TokenAccess, VolumeUrl, any_volume, hostname, nearer_region, responsive_first, token_credentials,
             volume_record,
         };
-        pub use crate::hints::HintFile;
+        pub use crate::hints::{HintFile, SYSTEM_CACHE_DIR, state_dir};
     }
 
     pub mod copies {
