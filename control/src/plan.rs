@@ -6,6 +6,7 @@ use crate::deployment::record::Record;
 use crate::deployment::running::Running;
 use crate::deployment::running::has_hosts;
 pub use crate::deployment::steps::Step;
+use crate::observe::vacancy_notice;
 use crate::packing::PackingChange;
 use crate::setup::hosts;
 use crate::text::{bytes, seconds};
@@ -16,6 +17,7 @@ use farshore_types::topology::Topology;
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::view::{SessionView, VolumeView};
+use futures::future::join_all;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -125,6 +127,9 @@ pub struct Plan {
     /// The regions whose former buckets are still read.
     #[serde(skip)]
     moving: BTreeSet<String>,
+    /// The declared voters that their clusters lack, although no step adds them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub vacant: Vec<String>,
 }
 
 /// The outcome of [`Deployment::plan`].
@@ -158,7 +163,11 @@ impl Deployment {
         let deployment = deployment.for_volume(Some(&running.volume.name))?;
         let status = running.status().await?;
         let regions = difference.volumes.iter().flat_map(|running| running.volume.present());
+        let observer = deployment.observer(None)?;
+        let mut vacant = join_all(deployment.topology.clusters().map(|region| observer.vacancies(region))).await.concat();
+        vacant.retain(|name| running.topology.node(name).is_some());
         Ok(Comparison::Plan(Plan {
+            vacant,
             primary: running.primary.clone(),
             steps: with_costs(&difference, options.rates).await?,
             packing: difference.packing.clone(),
@@ -257,7 +266,9 @@ fn numbered(steps: &[Planned], rate: u64) -> String {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let vacancy = vacancy_notice(&self.vacant);
         let next = match (self.steps.is_empty() && self.packing.is_empty() && self.zones.is_empty(), self.interrupted) {
+            (true, _) if vacancy.is_some() => "`farshore apply` has nothing to do",
             (true, false) => "the deployment is as declared",
             (true, true) => "the deployment is as declared; `farshore apply` ends the change that was interrupted",
             (false, _) => "`farshore apply` carries this out, without remounting anybody",
@@ -277,7 +288,7 @@ impl fmt::Display for Plan {
                 "note: the former bucket of {region} may have the only copies of blocks; `farshore apply --wait` waits for them"
             )?;
         }
-        self.clients.iter().try_for_each(|client| writeln!(f, "note: {client}"))
+        vacancy.iter().chain(&self.clients).try_for_each(|note| writeln!(f, "note: {note}"))
     }
 }
 
@@ -310,6 +321,7 @@ mod tests {
             Planned { step: Step::RestartConsole, volume: None, cost: None },
         ];
         let plan = Plan {
+            vacant: vec![],
             primary: "eu-west".into(),
             steps,
             packing: vec![],

@@ -220,6 +220,10 @@ impl Consensus for FakeConsensus {
         Ok(())
     }
 
+    async fn move_member(&self, _: u64, _: Member) -> Result<(), ProposeError> {
+        Ok(())
+    }
+
     async fn change_members(&self, steps: &[MembershipStep]) -> Result<(), ProposeError> {
         self.steps.lock().unwrap().extend(steps);
         Ok(())

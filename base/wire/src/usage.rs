@@ -49,6 +49,32 @@ pub struct Activity {
     pub fetched_bytes_per_second: Option<f64>,
 }
 
+impl Activity {
+    /// Adds the counters of `more`.
+    pub fn count(&mut self, more: Activity) {
+        self.changes += more.changes;
+        self.queries += more.queries;
+        self.written_bytes += more.written_bytes;
+    }
+}
+
+/// What all clients have lately asked of a leader. All figures are rates a second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Traffic {
+    pub changes: f64,
+    pub queries: f64,
+    /// Bytes of the slices in the changes.
+    pub written_bytes: f64,
+}
+
+impl std::ops::AddAssign for Traffic {
+    fn add_assign(&mut self, more: Traffic) {
+        self.changes += more.changes;
+        self.queries += more.queries;
+        self.written_bytes += more.written_bytes;
+    }
+}
+
 /// The number of sessions with the same region, kind and version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionCount {

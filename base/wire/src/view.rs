@@ -7,7 +7,7 @@ use crate::health::{BucketHealth, BucketObservation, ClientTroubles, LimitView, 
 use crate::journal::JournalView;
 use crate::parts::Parts;
 use crate::roles::{NodeRole, RegionRole};
-use crate::usage::{Activity, NodeUsage, OperationStats, SessionCount};
+use crate::usage::{Activity, NodeUsage, OperationStats, SessionCount, Traffic};
 use farshore_types::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -292,6 +292,9 @@ pub struct SessionView {
     /// The highest version of the volume whose answers the client can decode; `null` if that is not known.
     #[serde(default)]
     pub machine: Option<u32>,
+    /// The id of the token that the client has shown; absent if it has a certificate instead, or is disconnected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
     /// The locks that the session holds or waits for. Only the list of sessions has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<LockView>,
@@ -361,6 +364,12 @@ pub struct StatusView {
     /// The notices of the clusters' leaders about handovers and fencing, as sentences.
     #[serde(default)]
     pub notices: Vec<String>,
+    /// The declared voters that are no members of their clusters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vacant: Vec<String>,
+    /// By region: what clients have lately asked of its cluster. A region whose figure is not known is absent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub traffic: BTreeMap<String, Traffic>,
     /// The verdict for each region.
     #[serde(default)]
     pub verdicts: Vec<RegionVerdict>,

@@ -30,7 +30,7 @@ set -- $(sed -n "s#^ExecStart=/usr/bin/##p" "$ROOT/unit" | sed "s#%i#${3#farshor
 setsid "$@" </dev/null >>"$HOST/log" 2>&1 &
 echo $! >"$HOST/pid""#;
 
-/// A host: its name, its region, and the one address on which it listens.
+/// A host: its name, its region, and the addresses on which it may listen, with blanks between them.
 pub type HostSpec = (&'static str, &'static str, &'static str);
 
 /// Dropping it kills the hosts' nodes and removes their mounts.
@@ -65,7 +65,7 @@ impl Hosts {
             let ends = [one, other].map(|((name, _, address), namespace)| End {
                 region: name,
                 namespace,
-                listeners: vec![((*name).to_owned(), address.parse::<SocketAddr>().unwrap())],
+                listeners: address.split(' ').map(|one| ((*name).to_owned(), one.parse::<SocketAddr>().unwrap())).collect(),
             });
             let is_far = one.0.1 != other.0.1;
             lines.push((Line::between(ends, if is_far { far } else { LineSpec::default() }), is_far));

@@ -57,7 +57,7 @@ pub async fn run(args: Args) -> Done {
             false if broken => EXIT_FAILED,
             false => EXIT_DONE,
             // While the primary does not answer, more may be broken than is known, so the result is "unknown".
-            true if (broken || silence.is_some()) && !lag.stale => EXIT_LATE,
+            true if (broken || silence.is_some() || !view.vacant.is_empty()) && !lag.stale => EXIT_LATE,
             true => lag::checked(overall(lag)),
         }
     };

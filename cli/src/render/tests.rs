@@ -162,6 +162,8 @@ fn status_table() {
         ..NodeView::default()
     };
     let mut view = StatusView {
+        vacant: vec![],
+        traffic: Default::default(),
         session_counts: vec![],
         old_clients: vec![],
         nodes: vec![node("use-a", NodeRole::Leader, Some(12)), node("use-b", NodeRole::Down, None)],

@@ -35,13 +35,11 @@ impl Difference {
             let Step::AddVolume { volume } = &step else { continue };
             let part = self.deployment.for_volume(Some(volume))?;
             // A volume that is half made would keep every other change waiting, also the replacement of the node that it waits for.
-            if has_hosts(&part)? {
-                for member in part.topology.members().filter(|member| self.running.node(&member.node.name).is_some()) {
-                    let fix = format!("a new volume needs all its nodes: bring {} back, or replace it", member.node.name);
-                    hosts::await_node(&self.deployment.for_volume(Some(&self.first_volume().volume.name))?, member)
-                        .await
-                        .map_err(|error| Error { fix, ..error })?;
-                }
+            for member in part.topology.members().filter(|member| self.running.node(&member.node.name).is_some()) {
+                let fix = format!("a new volume needs all its nodes: bring {} back, or replace it", member.node.name);
+                // A node answers only for a volume that it has.
+                let served = self.running.volumes_in(&member.region.name).next().map(|volume| volume.name.as_str());
+                hosts::await_node(&self.deployment.for_volume(served)?, member).await.map_err(|error| Error { fix, ..error })?;
             }
             let fresh: Vec<&str> = part.topology.regions().iter().map(|region| region.name.as_str()).collect();
             options.preflight.run(&part, &part.regions(None)?, &fresh).await?;
@@ -94,7 +92,7 @@ fn needs_supervisor(step: &Step, running: &Topology, declared: &Topology) -> boo
         | Step::AddStandby { .. }
         | Step::RestartNodes { .. }
         | Step::RestartConsole => true,
-        Step::SetCompression { .. } | Step::SetTrashDays { .. } | Step::AddVolume { .. } => false,
+        Step::SetCompression { .. } | Step::SetTrashDays { .. } | Step::AddVolume { .. } | Step::MoveNode { .. } => false,
         Step::SetBucketOptions { .. } | Step::SetWorkers { .. } | Step::RemoveNode { .. } | Step::MoveBackup { .. } => false,
     }
 }

@@ -5,7 +5,7 @@
 
 use super::recorded;
 use crate::apply::ZonesChange;
-use crate::deployment::running::Running;
+use crate::deployment::running::{Running, as_reached};
 use crate::deployment::steps::Step;
 use crate::packing::PackingChange;
 use crate::{Deployment, Error};
@@ -39,8 +39,7 @@ fn check_none_gone(running: &Topology, declared: &Topology) -> Result<(), Error>
 
 /// Asks only the clusters that run. A new volume gets its setting when it is bootstrapped.
 async fn packing_changes(declared: &Deployment, running: &Topology) -> Result<Vec<PackingChange>, Error> {
-    let (mut present, mut changes) = (declared.clone(), vec![]);
-    present.topology = running.clone();
+    let (present, mut changes) = (as_reached(declared, running)?, vec![]);
     for volume in running.volumes() {
         if let Some(packing) = declared.topology.packing(&volume.name) {
             changes.extend(present.packing_change(volume.name.clone(), packing).await?);
@@ -81,7 +80,9 @@ impl Difference {
                 match step {
                     Step::RestartConsole => restarts_console = true,
                     Step::RestartNodes { settings } if !is_alone => restarts_for.extend(settings),
-                    Step::AddNode { .. } | Step::AddStandby { .. } | Step::RemoveNode { .. } if !is_alone => {
+                    Step::AddNode { .. } | Step::AddStandby { .. } | Step::RemoveNode { .. } | Step::MoveNode { .. }
+                        if !is_alone =>
+                    {
                         if !shared.contains(&step) {
                             shared.push(step);
                         }

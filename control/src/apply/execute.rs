@@ -7,6 +7,7 @@ use crate::caller::addresses;
 use crate::deployment::running::Running;
 use crate::deployment::steps::{Step, is_at};
 use crate::deployment::storage;
+use crate::enrollment::restart::present_run;
 use crate::members::{change, restart};
 use crate::progress::Task;
 use crate::setup::{bootstrap, filling, hosts};
@@ -61,6 +62,7 @@ impl Executor<'_> {
             Step::SetTrashDays { days } => self.running.call(&AdminCall::TrashDays { days: *days }).await.map(drop),
             Step::MoveBackup { region } => Ok(move_backup(&self.deployment, &self.running.topology, region).await?),
             Step::AddNode { node, .. } | Step::AddStandby { node, .. } => change::add(&self.deployment, node).await.map(drop),
+            Step::MoveNode { node, .. } => self.move_node(node).await,
             Step::RemoveNode { node, .. } => change::remove_if_member(&self.deployment, node).await.map(drop),
             Step::RestartNodes { .. } => {
                 let runs = |region: &String| self.running.record.is_founded(region) && !self.options.destroyed.contains(region);
@@ -68,8 +70,12 @@ impl Executor<'_> {
                 if self.deployment.dir.is_enrolled() {
                     // A node that is down reads the settings when it starts, and must not keep a lost host from being replaced.
                     let outdated = hosts::outdated(&self.deployment, &members).await?;
-                    let running =
-                        Vec::from_iter(outdated.into_iter().filter(|(_, error)| error.is_none()).map(|(member, _)| member));
+                    let (running, down): (Vec<_>, Vec<_>) = outdated.into_iter().partition(|(_, error)| error.is_none());
+                    for (member, _) in down {
+                        let name = &member.node.name;
+                        self.deployment.context.note(&format!("{name} does not answer, and takes the settings when it starts"));
+                    }
+                    let running = Vec::from_iter(running.into_iter().map(|(member, _)| member));
                     for member in &running {
                         task.set_message(&member.node.name);
                         restart::restart(&self.deployment, *member).await?;
@@ -89,6 +95,21 @@ impl Executor<'_> {
             Step::RestartConsole => self.restart_console().await,
             Step::RemoveRegion { region } => self.remove_region(region, task).await,
         }
+    }
+
+    /// Other clusters learn of a move from the nodes that stay. If there are none, they must restart, and read it in the topology.
+    async fn move_node(&self, name: &str) -> Result<(), Error> {
+        change::add(&self.deployment, name).await?;
+        let moved = self.deployment.node(name)?.region;
+        let others = self.deployment.topology.members().filter(|other| moved.nodes.len() == 1 && other.region.name != moved.name);
+        for other in Vec::from_iter(others) {
+            if self.deployment.dir.is_enrolled() && present_run(&self.deployment, other.node).await.is_ok() {
+                restart::restart(&self.deployment, other).await?;
+            } else {
+                self.deployment.context.note(&format!("{} finds {name} when it starts with this topology", other.node.name));
+            }
+        }
+        Ok(())
     }
 
     /// Restarts the console, if it runs.

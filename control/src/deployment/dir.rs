@@ -75,7 +75,8 @@ impl Directory {
     }
 
     /// Whether `format --listen` or `node join` has set this host up, so that it shares its topology with the others.
-    pub(crate) fn is_enrolled(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_enrolled(&self) -> bool {
         self.host().exists()
     }
 

@@ -1,4 +1,4 @@
-//! Decides which nodes join and leave a running cluster, so that it has the declared voters and hot standby nodes. Pure.
+//! Decides which nodes move, join and leave a running cluster, so that it has the declared voters and hot standby nodes. Pure.
 //!
 //! Nodes join before others leave, so that the cluster never has fewer copies of its log than before. A cold standby node needs no step.
 
@@ -27,7 +27,12 @@ fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec
     let voters = declared.nodes.iter().filter(|node| !has(now.nodes.iter(), node));
     let standby = declared.hot_standby().filter(|node| !has(now.members(), node));
     let gone = now.members().filter(|node| !has(declared.members(), node));
-    let mut steps: Vec<Step> = voters.map(|node| Step::AddNode { region: region(), node: node.name.clone() }).collect();
+    let has_moved =
+        |old: &NodeSpec, new: &NodeSpec| old.name == new.name && (old.listen, old.address()) != (new.listen, new.address());
+    let moved = declared.members().filter(|node| now.members().any(|old| has_moved(old, node)));
+    let mut steps =
+        Vec::from_iter(moved.map(|node| Step::MoveNode { region: region(), node: node.name.clone(), to: node.address() }));
+    steps.extend(voters.map(|node| Step::AddNode { region: region(), node: node.name.clone() }));
     steps.extend(standby.map(|node| Step::AddStandby { region: region(), node: node.name.clone() }));
     steps.extend(gone.map(|node| Step::RemoveNode { region: region(), node: node.name.clone() }));
     Ok(steps)
@@ -35,12 +40,6 @@ fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec
 
 fn check(now: &RegionSpec, declared: &RegionSpec) -> Result<(), Error> {
     let name = &declared.name;
-    let has_moved =
-        |old: &NodeSpec, new: &NodeSpec| old.name == new.name && (old.listen, old.address()) != (new.listen, new.address());
-    if let Some(moved) = declared.members().find(|node| now.members().any(|old| has_moved(old, node))) {
-        let what = format!("node {} of {name} has other addresses than the one that runs", moved.name);
-        return Err(Error::invalid(what, "bring them back, or give it another name: then a new node takes its place"));
-    }
     if let Some(voter) = declared.hot_standby().find(|node| has(now.nodes.iter(), node)) {
         let what = format!("node {} of {name} votes, and cannot become a hot standby node", voter.name);
         return Err(Error::invalid(

@@ -40,7 +40,7 @@ impl Running {
         // Files of credentials are named relative to the operator's file, and not to the deployment's copy.
         topology.origin.clone_from(&declared.topology.origin);
         let topology = topology.only(&declared.volume(None)?.name).unwrap_or(topology);
-        let caller = Deployment { topology: topology.clone(), ..declared.clone() }.caller(CALL_DEADLINE)?;
+        let caller = as_reached(declared, &topology)?.caller(CALL_DEADLINE)?;
         let (primary, volume) = volume(&caller, &declared.context).await?;
         let mut retired = vec![];
         // Only an interrupted change leaves a retired cluster in the volume's record.
@@ -69,6 +69,12 @@ impl Running {
         let unfounded: Vec<String> = names.filter(|name| is_new(name) && *name != self.primary).collect();
         let Running { topology, volume, primary, retired, .. } = self;
         let mut steps = steps(Present { topology, volume, primary, unfounded: &unfounded, retired, lost }, &declared.topology)?;
+        if let Some(Step::MoveNode { region, node, .. }) =
+            steps.iter().find(|step| matches!(step, Step::MoveNode { .. }) && !self.record.has_hosts())
+        {
+            let what = format!("node {node} of {region} has other addresses than the one that runs");
+            return Err(Error::invalid(what, "bring them back, or give it another name: then a new node takes its place"));
+        }
         // Only `up` starts consoles.
         steps.retain(|step| *step != Step::RestartConsole || !self.record.has_hosts());
         Ok(steps)
@@ -102,6 +108,15 @@ impl Running {
     pub async fn status(&self) -> Result<ClusterStatus, Error> {
         Ok(self.call(&AdminCall::Status).await?.try_into()?)
     }
+}
+
+/// The deployment with the topology that runs. A node on a host of its own moves before that is applied, so it has its declared address.
+pub(crate) fn as_reached(declared: &Deployment, running: &Topology) -> Result<Deployment, Error> {
+    let mut reached = Deployment { topology: running.clone(), ..declared.clone() };
+    if has_hosts(declared)? {
+        reached.topology.take_addresses(&declared.topology);
+    }
+    Ok(reached)
 }
 
 /// The record in a deployment's directory, which must have one.

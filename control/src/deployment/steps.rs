@@ -68,6 +68,12 @@ pub enum Step {
         region: String,
         node: String,
     },
+    /// A member that its host has restarted at another address is called there.
+    MoveNode {
+        region: String,
+        node: String,
+        to: String,
+    },
     /// The backup in a region's earlier bucket is copied into its present one, with the blocks that only it needs.
     MoveBackup {
         region: String,
@@ -103,6 +109,7 @@ impl Step {
             | Step::AddNode { region, .. }
             | Step::AddStandby { region, .. }
             | Step::RemoveNode { region, .. }
+            | Step::MoveNode { region, .. }
             | Step::RemoveRegion { region } => Some(region),
             Step::SetCompression { .. }
             | Step::SetTrashDays { .. }
@@ -151,6 +158,7 @@ impl fmt::Display for Step {
             Step::AddNode { region, node } => write!(f, "add node {node} to {region}"),
             Step::AddStandby { region, node } => write!(f, "add the hot standby node {node} to {region}"),
             Step::RemoveNode { region, node } => write!(f, "remove node {node} from {region}"),
+            Step::MoveNode { region, node, to } => write!(f, "move node {node} of {region} to {to}, where it must run already"),
             Step::RestartNodes { settings } => write!(f, "restart the nodes one after another, for: {}", settings.join(", ")),
             Step::AddVolume { volume } => write!(f, "create the volume {volume}: the other volumes go on"),
             Step::RestartConsole => f.write_str("restart the console, which reads the topology when it starts"),

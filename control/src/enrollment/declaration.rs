@@ -173,7 +173,10 @@ pub(super) async fn try_declare(deployment: &Deployment) -> Result<bool, Error> 
     }
     check_keys(deployment, &before, &declaration).await?;
     let (call, staying) = (HostCall::Declare { declaration: declaration.clone() }, members(&declaration.text));
-    let mut addresses = members(&before.text).into_iter();
+    let mut earlier = Topology::parse(&before.text, "")?;
+    earlier.take_addresses(&Topology::parse(&declaration.text, "")?);
+    let earlier = crate::caller::all_addresses(&earlier);
+    let mut addresses = earlier.clone().into_iter();
     let note = |address: &String, error| {
         if staying.contains(address) {
             deployment.context.note(&format!("the host at {address} gets the new topology later: {error}"));
@@ -191,7 +194,7 @@ pub(super) async fn try_declare(deployment: &Deployment) -> Result<bool, Error> 
     for (address, answer) in addresses.as_slice().iter().zip(join_all(sent).await) {
         answer.err().into_iter().for_each(|error| note(address, error));
     }
-    for address in members(&before.text).iter().filter(|address| !staying.contains(address)) {
+    for address in earlier.iter().filter(|address| !staying.contains(address)) {
         deployment
             .context
             .note(&format!("the host at {address} leaves: when this has ended, run `farshore down --purge --dir DIR` there"));

@@ -104,8 +104,24 @@ impl Invitation {
                 "if the region has lost its other nodes, see runbooks/mirror-lost.md or runbooks/majority-lost.md".to_owned();
             bootstrap::ready(&part, part.region(&self.region)?).await.map_err(|error| Error { fix, ..error })?;
         }
-        let voters = deployment.region(&self.region)?.nodes.iter().map(|voter| voter.name.clone()).collect();
+        let voters = self.fill_vacancy(&location).await?;
         Ok(Joined { deployment: self.deployment.clone(), node: self.node.clone(), region: self.region.clone(), voters })
+    }
+
+    /// Gives a new standby node the place of a declared voter that the cluster lacks. Returns the nodes that vote then.
+    async fn fill_vacancy(&self, location: &Location) -> Result<Vec<String>, Error> {
+        let deployment = location.declared()?;
+        let (region, mut vacant) = (deployment.region(&self.region)?, vec![]);
+        if let Some(part) = deployment.created_volumes(Some(&self.region))?.first() {
+            vacant = part.observer(None)?.vacancies(region).await;
+        }
+        let mut voters =
+            Vec::from_iter(region.nodes.iter().map(|voter| voter.name.clone()).filter(|name| !vacant.contains(name)));
+        if let Some(lost) = vacant.first().filter(|_| region.standby_kind(&self.node).is_some()) {
+            deployment.replace_node(lost, &self.node).await?;
+            voters.push(self.node.clone());
+        }
+        Ok(voters)
     }
 
     /// Refuses before the invitation is spent.

@@ -15,7 +15,7 @@ pub struct MemberChange {
 /// The next step of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Ask the leader to add the node as a learner.
+    /// Ask the leader to add the node as a learner, or to give it its new address.
     TakeIn,
     /// Wait until the learner has caught up. Holds the number of entries that it lacks, if known.
     CatchUp(Option<u64>),
@@ -30,6 +30,7 @@ pub fn next(view: &MembersView, change: &MemberChange) -> Step {
     if let Some(new) = &change.add {
         match of(new.id) {
             None => return Step::TakeIn,
+            Some(member) if member.address != new.address => return Step::TakeIn,
             Some(member) if member.voter || change.is_standby => {}
             Some(member) if member.behind.is_some_and(|behind| behind <= CAUGHT_UP) => return Step::Change,
             Some(member) => return Step::CatchUp(member.behind),

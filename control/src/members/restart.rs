@@ -95,8 +95,13 @@ pub(crate) async fn restart(deployment: &Deployment, member: NodeInRegion<'_>) -
         if supervisor.runs(&deployment.dir, &process) {
             await_all(&volumes, member, Phase::Before).await?;
         }
-        supervisor.stop(&deployment.dir, &process).await?;
-        deployment.start_node(name).await?;
+        // In a task of its own, so that a caller who gives up does not leave the node stopped.
+        let (deployment, name) = (deployment.clone(), name.clone());
+        let cycle = tokio::spawn(async move {
+            deployment.stop_process(&process).await?;
+            deployment.start_node(&name).await
+        });
+        cycle.await.map_err(|error| Error::failed(format!("the restart was broken off: {error}"), "repeat the command"))??;
     }
     await_all(&volumes, member, Phase::After).await?;
     deployment.context.next_step();

@@ -143,6 +143,10 @@ fn merge_line(
             at_least: true,
             ..empty_line(region)
         },
+        // A replaced primary that no longer answers is not a primary any more, and its last figures are of another history.
+        (Some(_), Some(itself)) if is_of_the_past && itself.role == Role::Primary && age(&itself) > HEARD_SECONDS_MAX => {
+            RegionLag { age_seconds: itself.age_seconds, at_least: true, ..empty_line(region) }
+        }
         (Some(base), Some(itself)) if age(&itself) < age(&base) => itself,
         (Some(base), _) => base,
         (None, Some(itself)) => itself,

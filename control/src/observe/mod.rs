@@ -26,6 +26,7 @@ mod watermarks;
 pub(crate) mod zones;
 
 pub use lag::HEARD_SECONDS_MAX;
+pub(crate) use status::vacancy_notice;
 pub use status::{RegionProbe, merge_status};
 pub use summary::{VolumeSummary, VolumeVerdict, nobody_copies};
 pub use verdict::{has_only_time, is_broken, overall, region_verdicts, why_not_serving};
@@ -38,7 +39,7 @@ use farshore_macros::boxed;
 use farshore_types::Locked;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::zone::ZoneId;
-use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
+use farshore_wire::admin::{AdminAnswer, AdminCall, Health, MembersView};
 use farshore_wire::admin_client::AdminError;
 use farshore_wire::health::Outage;
 use farshore_wire::tls::Identity;
@@ -234,6 +235,13 @@ impl Observer {
         let probes = self.topology().clusters().map(|region| self.probe(region));
         let (probes, lag) = join(join_all(probes), self.poll_lag()).await;
         merge_status(self.topology(), &probes, &lag, pid_of, wall_us())
+    }
+
+    /// The declared voters of a region that its cluster lacks. There are none while its leader does not answer.
+    pub(crate) async fn vacancies(&self, region: &RegionSpec) -> Vec<String> {
+        let members = self.ask(region, &AdminCall::Members).await.and_then(MembersView::try_from).map(|view| view.members);
+        let members = members.map(|all| Vec::from_iter(all.into_iter().map(|it| Member { name: it.name, address: it.address })));
+        members.map(|members| status::vacancies(region, &members)).unwrap_or_default()
     }
 
     /// Asks about the ledger of each region. Each answer lists at most `limit` owed blocks.

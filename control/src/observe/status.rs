@@ -1,7 +1,7 @@
 //! Merges the answers of nodes and leaders into one status view. Pure.
 
 use crate::caller::Member;
-use farshore_types::topology::{RegionSpec, StandbyKind, Topology, bucket_process};
+use farshore_types::topology::{NodeSpec, RegionSpec, StandbyKind, Topology, bucket_process};
 use farshore_types::{CLOCK_JUMP_US, counted, rfc3339};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
@@ -53,7 +53,11 @@ pub fn merge_status(
     // A node that does not lead tells only of its clock.
     let followers = probes.iter().flat_map(|probe| probe.health.values()).filter(|node| !node.is_leader);
     let told = leaders.chain(followers).flat_map(|node| node.notices.clone());
-    let notices = told.chain(ending_certificates(&nodes, now_us / 1_000_000)).chain(wrong_clocks(&nodes)).collect();
+    let vacant =
+        regions().filter_map(|region| Some(vacancies(&with_all_sets(topology, region), probe_of(region)?.members.as_ref()?)));
+    let vacant = Vec::from_iter(vacant.flatten());
+    let notices = told.chain(ending_certificates(&nodes, now_us / 1_000_000)).chain(wrong_clocks(&nodes));
+    let notices = notices.chain(vacancy_notice(&vacant)).collect();
     StatusView {
         nodes,
         buckets: buckets.collect(),
@@ -66,9 +70,22 @@ pub fn merge_status(
         session_counts: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.session_counts.clone()).collect(),
         old_clients: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.old_clients.clone()).collect(),
         notices,
+        vacant,
+        traffic: probes.iter().filter_map(|probe| Some((probe.region.clone(), probe.status.as_ref()?.traffic?))).collect(),
         verdicts: lag.verdicts.clone(),
         cache_groups: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.cache_groups.clone()).collect(),
     }
+}
+
+/// The declared voters that are no members, as after `node recover`. The cluster then survives fewer losses than its topology says.
+pub(super) fn vacancies(region: &RegionSpec, members: &[Member]) -> Vec<String> {
+    let is_member = |node: &NodeSpec| members.iter().any(|member| member.name == node.name || member.address == node.address());
+    region.nodes.iter().filter(|node| !is_member(node)).map(|node| node.name.clone()).collect()
+}
+
+pub(crate) fn vacancy_notice(vacant: &[String]) -> Option<String> {
+    let fix = "add each with `farshore node add NAME`, or let a host join in its place: see runbooks/majority-lost.md";
+    (!vacant.is_empty()).then(|| format!("the topology declares voters that their clusters lack: {}; {fix}", vacant.join(", ")))
 }
 
 /// Returns the rates of clients' requests to a region's bucket. A worker reports to every cluster, so the cluster that knows of the most requests counts.

@@ -1,5 +1,6 @@
 //! One line about a volume, for the lists of all volumes.
 
+use super::verdict::is_breakage;
 use super::{is_broken, overall, why_not_serving};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -25,6 +26,8 @@ pub enum VolumeVerdict {
     Broken,
     Late,
     Unknown,
+    /// Copying to a region is paused, so that it may miss its objective.
+    Paused,
     Ok,
 }
 
@@ -39,6 +42,10 @@ pub struct VolumeSummary {
     /// Why it does not serve, and the worst concern of a region. Each is empty if there is none.
     pub outage: String,
     pub concern: String,
+    why: String,
+    /// Whether more is broken than a node, whose cluster goes on without it.
+    #[serde(skip)]
+    is_grave: bool,
     /// Its nodes that do not answer.
     pub down: Vec<String>,
     /// Empty if no primary is known.
@@ -58,15 +65,21 @@ impl VolumeSummary {
     pub fn of(name: &str, regions: Vec<String>, lag: &LagView, status: &StatusView) -> VolumeSummary {
         let (level, outage) = (overall(lag), why_not_serving(lag).unwrap_or_default());
         let concerns = lag.verdicts.iter().flat_map(|it| it.concerns.iter().map(|concern| (&it.region, concern)));
-        let worst = concerns.filter(|(_, concern)| concern.level != Level::Well).min_by_key(|(_, it)| it.level != level);
+        let worst = concerns.min_by_key(|(_, it)| (it.level == Level::Well, !is_breakage(it), it.level != level));
         let down = Vec::from_iter(status.nodes.iter().filter(|node| node.role == NodeRole::Down).map(|node| node.name.clone()));
         let verdict = match level {
             _ if !outage.is_empty() => VolumeVerdict::Down,
             _ if !down.is_empty() || is_broken(&lag.verdicts) || nobody_copies(lag) => VolumeVerdict::Broken,
             Level::Late => VolumeVerdict::Late,
             Level::Unknown => VolumeVerdict::Unknown,
+            Level::Well if worst.is_some() => VolumeVerdict::Paused,
             Level::Well => VolumeVerdict::Ok,
         };
+        let concern = worst.map(|(region, concern)| format!("{region}: {}", concern.text)).unwrap_or_default();
+        let is_grave = worst.is_some_and(|(_, concern)| is_breakage(concern));
+        let silent = if down.is_empty() { String::new() } else { format!("no answer from {}", down.join(", ")) };
+        let causes = if is_grave { [&outage, &concern, &silent] } else { [&outage, &silent, &concern] };
+        let why = causes.into_iter().find(|why| !why.is_empty()).cloned().unwrap_or_default();
         let behind = |line: &RegionLag| Some(line.data_seconds_behind?.max(line.metadata_seconds_behind.unwrap_or(0.0)));
         let mut others = lag.regions.iter().filter(|line| line.region != lag.primary);
         let users = status.sessions.iter().filter(|session| session.kind != "worker");
@@ -76,7 +89,9 @@ impl VolumeSummary {
             name: name.to_owned(),
             verdict,
             level,
-            concern: worst.map(|(region, concern)| format!("{region}: {}", concern.text)).unwrap_or_default(),
+            concern,
+            why,
+            is_grave,
             down,
             primary: lag.primary.clone(),
             regions,
@@ -89,11 +104,13 @@ impl VolumeSummary {
 
     /// The reason for the verdict, in a line. It is empty for a volume that is well.
     pub fn why(&self) -> String {
-        let down = (!self.down.is_empty()).then(|| format!("no answer from {}", self.down.join(", ")));
-        [self.outage.clone(), down.unwrap_or_default(), self.concern.clone()]
-            .into_iter()
-            .find(|why| !why.is_empty())
-            .unwrap_or_default()
+        self.why.clone()
+    }
+
+    /// Sorts the worst first.
+    #[doc(hidden)]
+    pub fn rank(&self) -> impl Ord + use<> {
+        (self.verdict, !self.is_grave)
     }
 }
 
@@ -111,7 +128,7 @@ impl Deployment {
             });
         }
         let mut all: Vec<VolumeSummary> = stream::iter(asked).buffered(AT_ONCE).collect().await;
-        all.sort_by_key(|summary| summary.verdict);
+        all.sort_by_key(VolumeSummary::rank);
         Ok(all)
     }
 }

@@ -94,10 +94,13 @@ pub fn overall(view: &LagView) -> Level {
 
 /// Whether something is broken in a region. One that is only late, is still being filled, or waits for a worker, is not.
 pub fn is_broken(verdicts: &[RegionVerdict]) -> bool {
+    verdicts.iter().flat_map(|verdict| &verdict.concerns).any(is_breakage)
+}
+
+pub(super) fn is_breakage(concern: &ConcernView) -> bool {
     let on_its_way = [Concern::MetadataLate, Concern::DataLate, Concern::History, Concern::Stopped(Part::Workers)]
         .map(|concern| concern.terms().0);
-    let mut concerns = verdicts.iter().flat_map(|verdict| &verdict.concerns);
-    concerns.any(|it| it.level == Level::Late && !on_its_way.contains(&it.concern.as_str()))
+    concern.level == Level::Late && !on_its_way.contains(&concern.concern.as_str())
 }
 
 /// Why the volume is not known to serve clients, as a sentence; `None` if its primary has answered and serves.

@@ -56,6 +56,7 @@ impl Admin<'_> {
             trouble: reports.problem_of(id),
             version,
             pid,
+            token: client.token.map(|id| id.to_string()),
             seen_seconds_ago: Some(self.seconds_since(client.heard_us)),
             activity: Some(Activity { fetched_bytes_per_second: reports.fetch_rate_of(id), ..client.activity }),
             ..described(id, client.kind, client.info.clone(), client.region.clone(), Some(client.machine))
@@ -82,6 +83,7 @@ impl Admin<'_> {
             version,
             count,
         };
+        status.traffic = Some(self.registry.traffic());
         status.session_counts = counts.into_iter().take(SESSIONS_SHOWN).map(count).collect();
         if let Some(volume) = self.state.read(local::known_volume)? {
             status.operations = self.observations.clients.operations(&volume, self.host.boot_us());

@@ -85,20 +85,19 @@ impl Members {
         Ok(MembersView { leader: self.own.0, changing, members, removed })
     }
 
-    /// Adds a node as a learner. It may have the name and address of the member `instead_of`, which it replaces.
+    /// Adds a node as a learner. It may have the name and address of the member `instead_of`, which it replaces. A member that
+    /// answers with its own id at another address gets that address, and keeps its vote.
     pub async fn add(&self, new: &NewMember, instead_of: Option<u64>) -> Result<(), MemberError> {
         if self.state.read(|kv| local::removed(kv, NodeId(new.id)))?.is_some() {
             return Err(MemberError::Removed(new.name.clone()));
         }
         let needed = self.state.header()?.version;
         let members = self.consensus.members();
-        if let Some(known) = members.iter().find(|known| known.id == new.id) {
-            if known.address == new.address {
-                return Ok(());
-            }
-            return Err(MemberError::AddressTaken { address: known.address.clone(), name: known.name.clone() });
+        let known_address = members.iter().find(|known| known.id == new.id).map(|known| &known.address);
+        if known_address == Some(&new.address) {
+            return Ok(());
         }
-        for known in members.iter().filter(|known| Some(known.id) != instead_of) {
+        for known in members.iter().filter(|known| Some(known.id) != instead_of && known.id != new.id) {
             if known.name == new.name {
                 return Err(MemberError::NameTaken { name: new.name.clone() });
             }
@@ -114,8 +113,13 @@ impl Members {
         }
         // The question to the new node took time; see `change`.
         self.consensus.confirm_lead().await?;
+        let member = Member::new(&new.name, &new.address);
+        if let Some(from) = known_address {
+            tracing::info!(name = %new.name, %from, to = %new.address, "a member moves");
+            return Ok(self.consensus.move_member(new.id, member).await?);
+        }
         tracing::info!(name = %new.name, address = %new.address, "a node joins as a learner");
-        Ok(self.consensus.add_learner(new.id, Member::new(&new.name, &new.address)).await?)
+        Ok(self.consensus.add_learner(new.id, member).await?)
     }
 
     /// Makes the learner `add` a voter and removes the member `remove`, in one joint change.

@@ -309,6 +309,18 @@ impl Topology {
         }
     }
 
+    /// Gives each node the addresses of its namesake in `other`. The text stays as it is.
+    #[doc(hidden)]
+    pub fn take_addresses(&mut self, other: &Topology) {
+        for region in self.regions.iter_mut().chain(self.sets.iter_mut().map(|set| &mut set.region)) {
+            for node in region.nodes.iter_mut().chain(region.standby.iter_mut().map(|standby| &mut standby.node)) {
+                if let Some(namesake) = other.node(&node.name) {
+                    (node.listen, node.advertise) = (namesake.node.listen, namesake.node.advertise.clone());
+                }
+            }
+        }
+    }
+
     /// The regions that have metadata nodes, in the order of the file. The others have only a bucket.
     pub fn clusters(&self) -> impl Iterator<Item = &RegionSpec> {
         self.regions.iter().filter(|region| !region.nodes.is_empty())

@@ -107,6 +107,8 @@ pub struct ClusterStatus {
     /// The requests to buckets in the last reports of this cluster's clients.
     #[serde(default)]
     pub operations: Vec<OperationStats>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<crate::usage::Traffic>,
     /// The last calls that changed something, oldest first.
     #[serde(default)]
     pub calls: Vec<CallView>,

@@ -10,8 +10,10 @@ const NODES: [&str; 4] = ["va1", "va2", "va3", "eu1"];
 const METRICS: &str =
     r#"bash -c 'exec 3<>/dev/tcp/ADDRESS; printf "GET /metrics HTTP/1.0\r\n\r\n" >&3; grep -q farshore_disk_free <&3'"#;
 
+const FAR: LineSpec = LineSpec { bytes_per_second: None, delay: Duration::from_millis(40) };
+
 fn start() -> Machines {
-    Machines::start(&HOSTS[..7], LineSpec { bytes_per_second: None, delay: Duration::from_millis(40) })
+    Machines::start(&HOSTS[..7], FAR)
 }
 
 fn reboot(machines: &Machines, name: &str) {
@@ -176,4 +178,41 @@ fn the_first_region_is_lost_with_its_bucket_and_is_rebuilt_by_the_runbook() {
     await_mounts(&machines, "va4", &["main"]);
     machines.power_off("eu1");
     assert_eq!(machines.run("va4", "for it in one two three; do farshore cat files:/$it; done"), "one\ntwo\nthree\n");
+}
+
+#[test]
+fn after_a_recovery_the_lost_voters_are_missed_until_new_hosts_take_their_places() {
+    let machines = Machines::start(&[&HOSTS[..7], &[("va5", "virginia", "10.1.0.15:7411")]].concat(), FAR);
+    machines.run("va1", &(buckets(&machines.hosts) + &pages::blocks(README, "first hour")));
+    ["va1", "va2"].into_iter().for_each(|name| machines.power_off(name));
+    soon(&machines, "va3", "farshore node recover main-3 --confirm-dead main-1,main-2");
+    soon(&machines, "va3", "(farshore status --check || echo exit $?) | grep -z 'lack: main-1, main-2.*exit 3'");
+    assert!(machines.run("va3", "farshore plan").contains("clusters lack: main-1, main-2"));
+    let join =
+        |name: &str, at: &str| format!("farshore node invite {name} --region main | ssh {at} farshore node join --listen {at}");
+    assert!(machines.run("va3", &join("d", "10.1.0.14")).contains("whose voters are main-3, d"));
+    assert!(machines.run("va4", "farshore plan").contains("clusters lack: main-2;"));
+    machines.run("va4", &join("e", "10.1.0.15"));
+    soon(&machines, "va4", "farshore status --check");
+    machines.power_off("va3");
+    soon(&machines, "va4", "farshore ls files:/");
+}
+
+#[test]
+fn the_only_node_of_each_region_moves_to_another_address() {
+    let movers = [("va1", "virginia", "10.1.0.11:7411 10.1.0.11:7419"), ("eu1", "europe", "10.2.0.11:7411 10.2.0.11:7419")];
+    let machines = Machines::start(&[movers[0], movers[1], HOSTS[0], HOSTS[2], HOSTS[5]], FAR);
+    let commands = pages::blocks(README, "first hour");
+    let commands = Vec::from_iter(commands.lines().filter(|line| !line.contains("invite main-"))).join("\n");
+    machines.run("va1", &(buckets(&machines.hosts) + &commands));
+    for (host, other, address) in [("va1", "eu1", "10.1.0.11"), ("eu1", "va1", "10.2.0.11")] {
+        let edit = format!("sed -i 's/{address}:7411/{address}:7419/' /etc/farshore/topology.toml");
+        let said = machines.run(host, &format!("farshore down && {edit} && farshore up && farshore apply 2>&1"));
+        assert!(said.contains(&format!("to {address}:7419")) && !said.contains("--purge"), "{said}");
+        machines.run(other, &format!("farshore token create files --read-write --out ../office/{host}.token"));
+        machines.run("office", &format!("echo text >{host} && farshore cp {host} files:/ --token {host}.token"));
+        machines.run("office", &format!("farshore wait files:/{host} --region europe --token {host}.token --timeout 1m"));
+        soon(&machines, other, "farshore status --check");
+    }
+    machines.run("va1", "farshore node invite b --region main | ssh 10.1.0.12 farshore node join --listen 10.1.0.12");
 }

@@ -113,8 +113,7 @@ fn what_cannot_change_while_the_world_runs_is_refused_with_a_way_out() {
     let plain = parse(&[], "");
     let lease = parse(&[("[raft]", "[clients]\nsession_lease = \"30s\"\n\n[raft]")], "");
     let blocks = parse(&[("full_sync =", "block_size = \"1MiB\"\nfull_sync =")], "");
-    let moved = parse(&[("127.0.0.1:7412", "127.0.0.1:7414")], "");
-    for (declared, says) in [(lease, "session_lease"), (blocks, "block_size"), (moved, "use-b")] {
+    for (declared, says) in [(lease, "session_lease"), (blocks, "block_size")] {
         let error = between(&plain, &declared).unwrap_err();
         assert!(error.what.contains(says) && !error.fix.is_empty(), "{error}");
     }
@@ -143,4 +142,10 @@ fn fencing_changes_by_a_restart_and_the_voters_only_without_a_witness() {
     }
     assert_eq!(between(&witness, &parse(&[], &format!("{WITNESS}{DATA_REGION}"))).unwrap()[0], "add region gcp-us");
     assert!(steps(&witness, &record(&witness), "eu-west", &witness).unwrap().is_empty(), "a handover is no difference");
+}
+
+#[test]
+fn a_node_at_another_address_moves() {
+    let steps = between(&parse(&[], ""), &parse(&[("127.0.0.1:7412", "127.0.0.1:7414")], "")).unwrap();
+    assert_eq!(steps[0], "move node use-b of us-east to 127.0.0.1");
 }

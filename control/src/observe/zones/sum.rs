@@ -145,9 +145,7 @@ fn add_sessions(all: &mut Vec<SessionView>, sessions: Vec<SessionView>) {
         known.locks.extend(own.locks);
         known.more_locks |= own.more_locks;
         if let Some((all, own)) = known.activity.as_mut().zip(own.activity) {
-            all.changes += own.changes;
-            all.queries += own.queries;
-            all.written_bytes += own.written_bytes;
+            all.count(own);
         }
     }
 }
@@ -294,6 +292,12 @@ pub(super) fn add_probe(all: &mut RegionProbe, zone: ZoneId, set: &RegionSpec, o
         let mut further = own.members.unwrap_or_else(declared);
         further.retain(|own| members.iter().all(|member| member.name != own.name));
         members.extend(further);
+    }
+    if let Some(status) = &mut all.status {
+        match (&mut status.traffic, own.status.as_ref().and_then(|own| own.traffic)) {
+            (Some(all), Some(own)) => *all += own,
+            (all, _) => *all = None,
+        }
     }
     match (all.status.as_mut().and_then(|status| status.volume.as_mut()), own.status.and_then(|status| status.volume)) {
         (Some(all), Some(own)) => {

@@ -239,6 +239,10 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
         changed(self.raft.add_learner(id, member, false).await)
     }
 
+    async fn move_member(&self, id: u64, member: Member) -> Result<(), ProposeError> {
+        changed(self.raft.change_membership(ChangeMembers::SetNodes([(id, member)].into()), true).await)
+    }
+
     async fn change_members(&self, steps: &[MembershipStep]) -> Result<(), ProposeError> {
         let of = |step: &MembershipStep| match *step {
             MembershipStep::Promote(id) => ChangeMembers::AddVoterIds(BTreeSet::from([id])),

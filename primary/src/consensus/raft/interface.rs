@@ -106,6 +106,9 @@ pub trait Consensus: Send + Sync {
     /// Adds a node as a learner.
     async fn add_learner(&self, id: u64, member: Member) -> Result<(), ProposeError>;
 
+    /// Gives a member another address.
+    async fn move_member(&self, id: u64, member: Member) -> Result<(), ProposeError>;
+
     /// Carries out all steps in one joint change.
     async fn change_members(&self, steps: &[MembershipStep]) -> Result<(), ProposeError>;
 

@@ -34,6 +34,7 @@ pub struct Client {
     pub region: String,
     /// Version and process id of its program.
     pub program: (String, u32),
+    pub token: Option<farshore_types::TokenId>,
     pub activity: Activity,
     pub(super) out: mpsc::Sender<ServerFrame>,
     /// The node's clock, which timestamps each frame. Clients use these timestamps to date changes that they send later.

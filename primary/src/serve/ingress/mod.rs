@@ -23,6 +23,7 @@ mod rights;
 mod route;
 mod session;
 mod ticker;
+mod traffic;
 mod versions;
 
 pub(crate) use admission::STILL_LOADING;

@@ -19,10 +19,12 @@ pub(super) use promised::{Renewal, Suspension};
 use super::away::DisconnectedClients;
 use super::cache_tracker::CacheTracker;
 use super::client::{Client, PendingInvalidations};
+use super::traffic::Meter;
 use crate::consensus::raft::Observer;
 use crate::host::SharedHost;
 use farshore_meta::{Applied, Event, Touched};
 use farshore_types::{BucketId, Ino, LogIndex, SessionId, SessionInfo};
+use farshore_wire::usage::{Activity, Traffic};
 use farshore_wire::v1::{self, ServerFrame, hello::Kind, server_frame::Frame};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -45,6 +47,7 @@ struct Inner {
     stopped: Option<String>,
     far: far::Far,
     promised: promised::Promised,
+    meter: Meter,
 }
 
 impl Inner {
@@ -193,6 +196,7 @@ impl ClientRegistry {
             info,
             region,
             program: Default::default(),
+            token: None,
             activity: Default::default(),
             out,
             host: self.host.clone(),
@@ -224,6 +228,19 @@ impl ClientRegistry {
     /// Changes what is known about a connected client.
     pub(super) fn amend(&self, session: SessionId, change: impl FnOnce(&mut Client)) {
         self.inner().clients.get_mut(&session).map(change);
+    }
+
+    /// Counts a client's requests.
+    pub(super) fn count(&self, session: SessionId, more: Activity) {
+        let mut inner = self.inner();
+        inner.meter.count(self.host.boot_us(), more);
+        if let Some(client) = inner.clients.get_mut(&session) {
+            client.activity.count(more);
+        }
+    }
+
+    pub fn traffic(&self) -> Traffic {
+        self.inner().meter.rates(self.host.boot_us())
     }
 
     /// Removes a connection that has ended. The session may reconnect, and holds its inodes open until then.

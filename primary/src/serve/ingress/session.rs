@@ -163,6 +163,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     let seen = (&opens[..], hello.machine);
     let (connection, wake) = node.registry.connect(session, kind, info, name.clone(), seen, output.clone());
     node.registry.amend(session, |client| {
+        client.token = principal.token;
         client.is_confined = principal.grant.is_confined();
         client.program = (hello.version.chars().take(VERSION_MAX).collect(), hello.pid);
     });

@@ -10,13 +10,14 @@ use crate::serve::ingress::{Route, places, rights};
 use crate::serve::promises::{DIRECTORIES_MAX, Terms};
 use farshore_types::zone::Meeting;
 use farshore_types::{ErrorKind, Query, QueryReply, Role};
+use farshore_wire::usage::Activity;
 use farshore_wire::v1::{self, Refused, hello::Kind, query_request::Caching, refused::Kind as Why, server_frame::Frame as Out};
 use farshore_wire::{decode, encode};
 use std::sync::Arc;
 
 pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, queries: v1::Queries) -> Result<(), Refused> {
+    node.registry.count(client.session, Activity { queries: queries.queries.len() as u64, ..Activity::default() });
     node.registry.amend(client.session, |client| {
-        client.activity.queries += queries.queries.len() as u64;
         client.last_query = queries.queries.iter().map(|asked| asked.id).fold(client.last_query, u64::max);
     });
     for asked in queries.queries {

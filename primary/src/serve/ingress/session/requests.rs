@@ -8,6 +8,7 @@ use crate::serve::ingress::{admission, rights};
 use farshore_meta::MAX_ENTRY_REQUESTS;
 use farshore_types::zone::PartOp;
 use farshore_types::{AnyOp, ExtendedOp, LogTime, Op, Sequence, SessionRequest};
+use farshore_wire::usage::Activity;
 use farshore_wire::v1::{self, Refused, hello::Kind, refused::Kind as Why};
 use std::sync::Arc;
 
@@ -30,10 +31,7 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, frame: v1::Reques
             .zip(all)
             .for_each(|(place, queued)| place.send(queued));
     }
-    node.registry.amend(client.session, |client| {
-        client.activity.changes += changes;
-        client.activity.written_bytes += written;
-    });
+    node.registry.count(client.session, Activity { changes, written_bytes: written, ..Activity::default() });
     Ok(())
 }
 
