@@ -48,3 +48,20 @@ tests:
     promql_expr_test:
       - { eval_time: 80s, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreNoLeader"})', exp_samples: [] }
       - { eval_time: 90s, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreNoLeader"}', value: 1 }] }
+  # A lost primary fires one alert, however many volumes it has.
+  - interval: 5s
+    input_series:
+      - { series: 'farshore_node_role_info{volume="v",region="r",node="a",role="down"}', values: _x12 1x100 }
+      - { series: 'farshore_node_role_info{volume="w",region="r",node="a",role="down"}', values: _x12 1x100 }
+      - { series: 'farshore_node_role_info{volume="v",region="m",node="b",role="mirror-leader"}', values: 1x112 }
+      - { series: 'farshore_volume_verdict_info{volume="v",region="m"}', values: 1x112 }
+      - { series: 'farshore_volume_stale{volume="v"}', values: 0x11 1x100 }
+      - { series: 'farshore_observation_age_seconds{volume="v",region="r"}', values: 0x11 5+5x100 }
+      - { series: 'farshore_stream_connected{volume="v",region="m"}', values: 1x11 0x100 }
+      - { series: 'farshore_component_heartbeat_timestamp_seconds{volume="v",region="m",component="tailer"}', values: 0+5x12 60x100 }
+      - { series: 'farshore_replication_lag_seconds{volume="v",region="m",kind="metadata"}', values: 0x11 5+5x100 }
+      - { series: 'farshore_replication_rpo_target_seconds{volume="v",region="m",kind="metadata"}', values: 5x112 }
+      - { series: 'farshore_bucket_state_info{volume="v",region="r",state="down"}', values: _x12 1x100 }
+    promql_expr_test:
+      - { eval_time: 70s, expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: [] }
+      - { eval_time: 8m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreRegionLost"}', value: 1 }] }

@@ -4,8 +4,27 @@ groups:
   - name: farshore
     interval: 5s
     rules:
+      # No console gets an answer from any node of the region.
+      - record: farshore:lost_region
+        expr: |
+          group by (region) (farshore_node_role_info{role="down"})
+          unless on (region) farshore_node_role_info{role!~"down|cold-standby"}
+      # The lost regions, and those that follow a lost primary. FarshoreRegionLost stands for the alerts that they would raise.
+      - record: farshore:cut_off_region
+        expr: |
+          farshore:lost_region
+          or group by (region) (farshore_volume_verdict_info and on (volume) farshore_volume_stale == 1 and on () farshore:lost_region)
+      - alert: FarshoreRegionLost
+        expr: farshore:lost_region
+        for: 20s
+        labels: { severity: page }
+        annotations:
+          summary: "The region {{ $labels.region }} is lost: none of its nodes answers."
+          runbook: runbooks/region-lost.md
       - alert: FarshoreReplicationStopped
-        expr: time() - farshore_component_heartbeat_timestamp_seconds{component!="leader"} > 15
+        expr: |
+          time() - farshore_component_heartbeat_timestamp_seconds{component!="leader"} > 15
+          unless on (region) farshore:cut_off_region
         for: 10s
         labels: { severity: page }
         annotations:
@@ -13,15 +32,20 @@ groups:
           runbook: runbooks/replication-stuck.md
       - alert: FarshoreViewLost
         expr: |
-          farshore_observation_age_seconds > 30
-          or (farshore_volume_concern_info{concern="unheard"} unless on (volume, region) farshore_observation_age_seconds)
-          or absent(farshore_volume_verdict_info)
+          (
+            farshore_observation_age_seconds > 30
+            or (farshore_volume_concern_info{concern="unheard"} unless on (volume, region) farshore_observation_age_seconds)
+            or absent(farshore_volume_verdict_info)
+          )
+          unless on (region) farshore:lost_region
         labels: { severity: page }
         annotations:
           summary: "Nothing is known about the region {{ $labels.region }} now."
           runbook: runbooks/region-lost.md
       - alert: FarshoreStreamDown
-        expr: farshore_stream_connected == 0
+        expr: |
+          farshore_stream_connected == 0
+          unless on (region) farshore:cut_off_region
         for: 30s
         labels: { severity: page }
         annotations:
@@ -32,6 +56,7 @@ groups:
           max by (volume, region) (farshore_replication_lag_seconds{kind="recoverable"})
           > max by (volume, region) (farshore_replication_rpo_target_seconds{kind="data"})
           unless on (volume, region) farshore_replication_state{state="paused"}
+          unless on (region) farshore:cut_off_region
         for: 2m
         labels: { severity: page }
         annotations:
@@ -41,6 +66,7 @@ groups:
         expr: |
           max by (volume, region) (farshore_replication_lag_seconds{kind="metadata"})
           > max by (volume, region) (farshore_replication_rpo_target_seconds{kind="metadata"})
+          unless on (region) farshore:cut_off_region
         for: 1m
         labels: { severity: page }
         annotations:
@@ -52,6 +78,7 @@ groups:
           > max by (volume, region) (farshore_replication_rpo_target_seconds{kind="data"})
           and on (volume, region) deriv(farshore_replication_pending_bytes{class="live"}[15m]) > 0
           unless on (volume, region) farshore_replication_state{state="paused"}
+          unless on (region) farshore:cut_off_region
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -68,8 +95,11 @@ groups:
           runbook: runbooks/block-failing.md
       - alert: FarshoreBlocksFailing
         expr: |
-          sum by (volume, region) (farshore_replication_failing_blocks) > 0
-          or sum by (volume, region) (farshore_replication_damaged_blocks) > 0
+          (
+            sum by (volume, region) (farshore_replication_failing_blocks) > 0
+            or sum by (volume, region) (farshore_replication_damaged_blocks) > 0
+          )
+          unless on (region) farshore:cut_off_region
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -80,6 +110,7 @@ groups:
           sum by (volume, region) (farshore_replication_pending_blocks{class!="unknown"}) > 0
           unless on (volume, region) farshore_workers{state=~"active|idle"} > 0
           unless on (volume, region) farshore_replication_state{state="paused"}
+          unless on (region) farshore:cut_off_region
         for: 1m
         labels: { severity: page }
         annotations:
@@ -140,9 +171,12 @@ groups:
           runbook: runbooks/two-primaries.md
       - alert: FarshoreNoLeader
         expr: |
-          count by (volume, region) (farshore_node_role_info)
-          unless on (volume, region) farshore_node_role_info{role=~"leader|mirror-leader|fenced"}
-          or count by (volume, region) (farshore_volume_concern_info{concern="no_leader"})
+          (
+            count by (volume, region) (farshore_node_role_info)
+            unless on (volume, region) farshore_node_role_info{role=~"leader|mirror-leader|fenced"}
+            or count by (volume, region) (farshore_volume_concern_info{concern="no_leader"})
+          )
+          unless on (region) farshore:lost_region
         for: 20s
         labels: { severity: page }
         annotations:
@@ -153,6 +187,7 @@ groups:
           count by (volume, region, set) (count by (volume, region, set, node) (farshore_node_role_info{role!~"learner|no-member|down"}))
           <= floor(count by (volume, region, set) (count by (volume, region, set, node) (farshore_node_role_info{role!~"learner|no-member"})) / 2) + 1
           and on (volume, region, set) farshore_node_role_info{role="down"}
+          unless on (region) farshore:lost_region
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -160,9 +195,12 @@ groups:
           runbook: runbooks/node-lost.md
       - alert: FarshoreBucketErrors
         expr: |
-          sum by (bucket) (rate(farshore_bucket_requests_total{outcome!~"ok|absent|throttled"}[2m]))
-          / sum by (bucket) (rate(farshore_bucket_requests_total[2m])) > 0.05
-          or label_replace(farshore_bucket_state_info{state="down"}, "bucket", "$1", "region", "(.*)")
+          (
+            sum by (bucket) (rate(farshore_bucket_requests_total{outcome!~"ok|absent|throttled"}[2m]))
+            / sum by (bucket) (rate(farshore_bucket_requests_total[2m])) > 0.05
+            or label_replace(farshore_bucket_state_info{state="down"}, "bucket", "$1", "region", "(.*)")
+          )
+          unless on (bucket) label_replace(farshore:lost_region, "bucket", "$1", "region", "(.*)")
         for: 2m
         labels: { severity: page }
         annotations:
@@ -253,7 +291,9 @@ groups:
           summary: "The console's {{ $labels.what }} does not work."
           runbook: docs/operating/MONITORING.md
       - alert: FarshoreBackupIsOld
-        expr: time() - max by (volume, zone, region) (farshore_backup_last_success_timestamp_seconds) > 900
+        expr: |
+          time() - max by (volume, zone, region) (farshore_backup_last_success_timestamp_seconds) > 900
+          unless on (region) farshore:cut_off_region
         labels: { severity: ticket }
         annotations:
           summary: "The backup in the bucket of {{ $labels.region }} is a quarter of an hour behind."

@@ -4,6 +4,7 @@ mod cache_groups;
 mod journals;
 mod ledgers;
 mod quotas;
+mod usage;
 
 use crate::observe::Observer;
 use crate::poller::Snapshot;
@@ -73,6 +74,7 @@ pub fn render(observer: &Observer, snapshot: &Snapshot) -> String {
     if snapshot.age_seconds() <= FIGURE_SECONDS_MAX {
         nodes(&mut text, observer.topology(), &view.volume, &snapshot.status);
         cache_groups::render(&mut text, &view.volume, &snapshot.status.cache_groups);
+        usage::render(&mut text, &view.volume, &snapshot.status);
         ledgers::render(&mut text, &view, &snapshot.replication);
     }
     text.0

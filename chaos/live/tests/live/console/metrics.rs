@@ -87,6 +87,20 @@ fn all_metrics_are_clean_and_the_rules_and_the_dashboard_name_only_series_that_e
         eprintln!("without a sample: {missing:?}");
         missing.is_empty().then_some(scraped)
     });
+    let figure = |name: &str| {
+        let all = console_metrics(&world);
+        all.lines()
+            .filter(|line| line.starts_with(name))
+            .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
+            .sum::<f64>()
+    };
+    wait_for("the volume's size and traffic", SOON, || {
+        fs::write(writer.join("busy"), [3; 1000]).unwrap();
+        let is_busy =
+            ["requests", "written_bytes"].iter().all(|what| figure(&format!("farshore_volume_{what}_per_second")) > 0.0);
+        (is_busy && figure("farshore_volume_used_bytes") >= 200_000.0 && figure("farshore_volume_used_inodes") >= 4.0)
+            .then_some(())
+    });
     let dashboard: serde_json::Value = serde_json::from_slice(&fs::read(packaging().join("grafana.json")).unwrap()).unwrap();
     let targets = dashboard["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array().unwrap());
     let rules: Vec<_> = targets
