@@ -1,11 +1,11 @@
 // What an operator can do. Each action is confirmed in a dialog, which then shows the command and what it prints.
 
-import { ask, h } from "./dom.js";
+import { ask, h, hex, prose } from "./dom.js";
 
 const reason = { name: "reason", label: "Reason, for the others", value: "" };
 const length = { name: "length", label: "For how long, such as 30m or 2h", value: "1h" };
 
-/** By action: its label, what it does, the fields of its form, and whether a dry run or a plan of these values comes first. */
+/** By action: its label, what it does, the fields of its form, and whether a dry run or a plan of these values comes first, and what file it gives. */
 const ACTIONS = {
   pause: { label: "Pause", about: "No block is copied into this bucket until the time is over.", fields: [length, reason] },
   resume: { label: "Resume", about: "Copying into this bucket goes on." },
@@ -47,7 +47,7 @@ const ACTIONS = {
     label: "Remove", plan: true, about: "This region gets no more copies. It goes when all its blocks are elsewhere, and its objects stay.",
   },
   create_token: {
-    label: "Create a token", plan: true, about: "A client with the token's file mounts the volume with these rights.",
+    label: "Create a token", plan: true, saves: "token", about: "A client with the token's file mounts the volume with these rights.",
     fields: [
       { name: "name", label: "What it is for", example: "backup-server" },
       { name: "access", label: "Mode: append makes new files and adds to them, but removes and overwrites nothing", choices: ["read-only", "append", "read-write"] },
@@ -82,7 +82,10 @@ const ACTIONS = {
       { name: "replace", label: "Move aside what is there now", isSwitch: true },
     ],
   },
-  restore_trash: { label: "Restore", plan: true, about: "The file or the tree goes back to its place, with the directories above it." },
+  restore_trash: {
+    label: "Restore", plan: true, about: "The file or the tree goes back to its place, with the directories above it.",
+    fields: [{ name: "path", label: "The directory whose removed files come back", example: "/projects/ada", encode: hex }],
+  },
   restart: { label: "Restart in turn", about: "The nodes restart one after the other. Each waits until the one before has caught up." },
   upgrade: { label: "Upgrade", plan: true, about: "The volume gets the newest version that the console knows. This cannot be undone." },
   switchover: { label: "Switchover", about: "This region becomes the primary. Nothing is lost.", dryRun: true },
@@ -90,9 +93,22 @@ const ACTIONS = {
     label: "Failback", dryRun: true,
     about: "This region undoes what only it has, catches up, and becomes the primary again. Those files stay in the loss manifest, from which farshore manifest export saves them.",
   },
-  show_losses: {
-    label: "List what was lost",
-    about: "Lists what failovers have lost, and prints the command that saves the files. Run it before you dismiss the manifest, which gives them up.",
+  export_losses: {
+    label: "Export", about: "Saves the manifest, and the contents of the lost files, on the console's machine.",
+    fields: [{ name: "directory", label: "The directory", example: "/var/lib/farshore/lost" }],
+  },
+  dismiss_losses: {
+    label: "Dismiss", about: "Forgets the losses, and lets their blocks be deleted. This cannot be undone.",
+    fields: [{ name: "without_export", label: "Also give up files that were not exported on this machine", isSwitch: true }],
+  },
+  invite: {
+    label: "Invite a host", saves: "invitation", about: "Whoever uses the invitation first becomes a node, which may do everything. For a new region, use farshore node invite.",
+    fields: [{ name: "name", label: "The name of its node", example: "main-4" }, { name: "region", label: "Its region" }],
+  },
+  revoke_invitation: { label: "Revoke", about: "Nobody can join with this invitation any more." },
+  cancel: {
+    label: "Cancel", route: ({ id }) => `actions/${id}/cancel`,
+    about: "Breaks the action off. The clusters finish the step that they have begun, so it may be half done until you repeat it.",
   },
   failover: {
     label: "Failover", about: "This region becomes the primary without the old one. What it lacks is lost. This cannot be undone.", dryRun: true,
@@ -115,31 +131,37 @@ function field({ name, label, value, choices, example, optional, isSwitch }) {
   return h("label", null, label + (optional ? " (optional)" : ""), h(choices ? "select" : "input", attributes, options));
 }
 
-/** A link that saves a new token's file. The console has forgotten the file, so it lives only as long as the dialog. */
-function download(file, name) {
-  const href = URL.createObjectURL(new Blob([file], { type: "application/toml" }));
+/** A link that saves a new token or invitation. The console has forgotten the file, so it lives only as long as the dialog. */
+function download(file, name, kind) {
+  const href = URL.createObjectURL(new Blob([file], { type: "application/octet-stream" }));
   document.getElementById("dialog").addEventListener("close", () => URL.revokeObjectURL(href), { once: true });
-  const link = h("a", { id: "download", href, download: `${name.replace(/[^\w.-]+/g, "-")}.token` }, "Save the token's file");
+  const link = h("a", { id: "download", href, download: `${name.replace(/[^\w.-]+/g, "-")}.${kind}` }, `Save the ${kind}'s file`);
   return h("p", null, link, " now, because it is not shown again. Keep it secret.");
 }
 
 /** Runs a command, and shows its output as it comes. Returns whether it has succeeded. */
 async function run(request, output, outcome) {
-  const say = (tone, words) => Object.assign(outcome, { className: tone, textContent: words });
+  const { route, saves } = ACTIONS[request.action] ?? {};
+  const say = (tone, words) => {
+    outcome.className = tone;
+    outcome.replaceChildren(...prose(words));
+    return tone === "ok";
+  };
   say("grey", "It runs.");
   let id;
   try {
-    ({ id } = await ask("actions", request));
+    ({ id } = await ask(route?.(request) ?? "actions", request));
     for (;;) {
       const job = await ask(`actions/${id}`);
       Object.assign(output, { hidden: false, textContent: `$ ${job.command}\n${job.output}` });
-      if (job.file) outcome.after(download(job.file, request.name));
-      if (job.exit === 0) return Boolean(say("ok", request.action === "dry_run" || request.dry_run ? "This was a dry run: nothing has changed." : "Done."));
-      if (job.exit !== null) return !say("bad", `It has failed with exit code ${job.exit}.`);
+      if (job.file) outcome.after(download(job.file, request.name, saves));
+      if (job.exit === 0) return say("ok", request.action === "dry_run" || request.dry_run ? "This was a dry run: nothing has changed." : "Done.");
+      if (job.exit < 0) return say(route ? "ok" : "bad", "It was broken off.");
+      if (job.exit !== null) return say("bad", `It has failed with exit code ${job.exit}.`);
       await new Promise(resolve => setTimeout(resolve, 300));
     }
   } catch (error) {
-    return !say("bad", id ? `It may still run, but the console does not say: ${error.message}` : `It was not confirmed: ${error.message}`);
+    return say("bad", id ? `It may still run, but the console does not say: ${error.message}` : `It was not confirmed: ${error.message}`);
   }
 }
 
@@ -147,13 +169,13 @@ async function run(request, output, outcome) {
 export async function begin(request, subject, onEnd) {
   const { label, about, fields: all = [], dryRun, plan } = ACTIONS[request.action], dialog = document.getElementById("dialog");
   const fields = all.filter(it => !(it.name in request));
-  const output = h("pre", { hidden: "", tabindex: 0 }), outcome = h("p", { id: "outcome", role: "status" });
+  const output = h("pre", { hidden: "", tabindex: 0 }), outcome = h("p", { id: "outcome", role: "status", tabindex: -1 });
   const confirm = h("button", { id: "confirm", disabled: (dryRun || plan) && "" }, label), close = h("button", { id: "close", type: "button" }, "Close");
   const preview = plan && fields.length > 0 && h("button", { id: "preview" }, "Show the plan");
   const title = h("h2", { id: "dialog-title" }, [...new Set([label, request.name, request.file, request.region, subject])].filter(Boolean).join(" · "));
   const body = preview ? [fields.map(field), output, outcome] : [output, outcome, fields.map(field)];
   const form = h("form", null, title, h("p", null, about), body, h("div", { class: "tools" }, close, preview, confirm));
-  const valueOf = ({ name, isSwitch }) => [name, form.querySelector(`[name="${name}"]`)[isSwitch ? "checked" : "value"]];
+  const valueOf = ({ name, isSwitch, encode = it => it }) => [name, encode(form.querySelector(`[name="${name}"]`)[isSwitch ? "checked" : "value"])];
   const values = () => ({ ...request, ...Object.fromEntries(fields.map(valueOf)) });
   const showPlan = async () => { confirm.disabled = !await run({ ...values(), dry_run: true }, output, outcome); };
   close.onclick = () => dialog.close();
@@ -161,10 +183,11 @@ export async function begin(request, subject, onEnd) {
   if (plan) form.oninput = () => { confirm.disabled = true; };
   form.onsubmit = async event => {
     event.preventDefault();
-    close.focus();
+    // Not a button, so that a second Enter neither repeats the action nor closes the dialog with its file.
+    outcome.focus();
     confirm.disabled = true;
     if (preview && event.submitter === preview) return showPlan();
-    confirm.disabled = await run(values(), output, outcome) || Boolean(dryRun || plan);
+    confirm.disabled = await run(values(), output, outcome);
     onEnd();
   };
   dialog.replaceChildren(form);

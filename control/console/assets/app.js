@@ -1,12 +1,13 @@
 // Asks the console for what the present page needs, and draws the page each second.
 
-import { begin } from "./actions.js";
+import { begin, button } from "./actions.js";
 import { banner, factsOf } from "./banner.js";
 import { drawCharts } from "./charts.js";
 import { ask, h, known, link, moment, morph, place, seconds, toned } from "./dom.js";
 import { lagPage } from "./lag.js";
 import { bucketsPage, clustersPage, volumePage } from "./pages.js";
 import { quotasPage } from "./quotas.js";
+import { auditPage, backupsPage, invitationsPage, lossesPage } from "./records.js";
 import { runbookPage } from "./runbook.js";
 import { snapshotsPage } from "./snapshots.js";
 import { tokensPage } from "./tokens.js";
@@ -16,7 +17,7 @@ import { zonesPage } from "./zones.js";
 
 const TABS = {
   lag: lagPage, volume: volumePage, quotas: quotasPage, snapshots: snapshotsPage, trash: trashPage, tokens: tokensPage, clusters: clustersPage,
-  zones: zonesPage, buckets: bucketsPage,
+  zones: zonesPage, buckets: bucketsPage, backups: backupsPage, losses: lossesPage, audit: auditPage, invitations: invitationsPage,
 };
 const PAGES = { ...TABS, volumes: volumesPage, runbook: runbookPage };
 /** The page is grey when the console has not answered, or has not polled, for so many seconds. */
@@ -62,7 +63,9 @@ function header(view, page, stale) {
     h("span", { id: "epoch" }, primary),
     toned("grey", view.may_act ? "operator" : "view only"),
     h("button", { id: "sign-out", type: "button" }, "Sign out"),
-    h("span", { id: "state", class: why ? "bad" : "grey" }, why ? `STALE: ${why}` : `live, ${moment(view.now_us)}`));
+    h("span", { id: "state", class: why ? "bad" : "grey" }, why ? `STALE: ${why}` : `live, ${moment(view.now_us)}`),
+    view.running.length > 0 && h("ul", { id: "running", "aria-label": "Running actions" }, view.running.map(({ id, command }) =>
+      h("li", null, "Running: ", h("code", null, command), " ", button(view, { action: "cancel", id }, "Cancel", command)))));
 }
 
 /** Tells a screen reader, and the tab's title, the worst fact. Only a change is spoken. */
@@ -88,24 +91,24 @@ function draw() {
 /** An operator's link brings the key in the address. It must not stay there, where it would be copied and bookmarked. */
 function arrive() {
   if ("key" in place()) {
-    sessionStorage.setItem("key", place().key);
+    localStorage.setItem("key", place().key);
     history.replaceState(null, "", "/");
   }
   askAgain();
   draw();
 }
 
-/** The tab forgets its key also if the console does not answer. */
+/** The browser forgets its key also if the console does not answer. */
 async function signOut() {
-  const headers = { "x-farshore-key": sessionStorage.getItem("key") ?? "" };
-  sessionStorage.removeItem("key");
+  const headers = { "x-farshore-key": localStorage.getItem("key") ?? "" };
+  localStorage.removeItem("key");
   await fetch("/sign-out", { method: "POST", headers }).finally(() => location.reload());
 }
 
 document.addEventListener("click", event => {
   if (event.target.id === "sign-out") signOut();
-  const button = event.target.closest("button[data-action]");
-  if (button) begin(JSON.parse(button.dataset.action), button.dataset.subject, askAgain);
+  const pressed = event.target.closest("button[data-action]");
+  if (pressed) begin(JSON.parse(pressed.dataset.action), pressed.dataset.subject, askAgain);
   if (!event.target.closest("#switch summary")) document.getElementById("switch")?.removeAttribute("open");
 });
 document.addEventListener("submit", event => {

@@ -147,6 +147,6 @@ export function banner(view, facts) {
     h("div", { class: "tools" },
       volume && h("a", { href: `/?volume=${volume}` }, `Show ${volume}`),
       runbook && link({ page: "runbook", name: runbook }, `${runbook.startsWith("docs/") ? "Guide" : "Runbook"}: ${runbook.match(/\/(.*)\.md/)[1].toLowerCase()}`),
-      view.notices.some(notice => notice.startsWith("a loss manifest is open")) && button(view, { action: "show_losses" }),
+      view.notices.some(notice => notice.startsWith("a loss manifest is open")) && link({ page: "losses" }, "See what was lost"),
       actions.map(([request, label]) => button(view, request, label))));
 }

@@ -68,16 +68,22 @@ export function section(id, title, tools, ...children) {
   return h("section", { id, "aria-labelledby": `${id}-title`, tabindex: 0 }, head, children);
 }
 
-/** The first cell of a row is its heading. A row may have a `tone`. On a phone each cell shows its column's name. */
-export function table(headings, rows, empty) {
-  if (!rows.length) return note(empty);
-  const cell = (content, at) => at ? h("td", { "data-label": headings[at] }, content) : h("th", { scope: "row" }, content);
-  const head = h("tr", null, headings.map(heading => h("th", { scope: "col" }, heading)));
-  return h("table", { class: "list" }, h("thead", null, head), h("tbody", null, rows.map(cells => h("tr", { class: cells.tone }, cells.map(cell)))));
+/** What `draw` makes of an answer of the console, with what that says it lacks, or why there is none. */
+export function listed({ value, error }, draw) {
+  if (error) return note("Unknown: ", prose(error));
+  return value ? [(value.notes ?? []).map(it => h("p", { class: "late" }, prose(it))), draw(value)] : note("Asking.");
 }
 
-/** What `draw` makes of an answer of the console, or why there is none. */
-export const listed = ({ value, error }, draw) => error ? note(`Unknown: ${error}`) : value ? draw(value) : note("Asking.");
+/** A form that puts its field into the address. It is drawn once for each search, so that no redraw takes what is being typed. */
+export function searchForm(name, label, ...more) {
+  const value = place()[name] ?? "";
+  return h("form", { id: `${name}-${encodeURIComponent(value)}`, role: "search", "aria-label": label, "data-keep": "" },
+    h("label", null, `${label} `, h("input", { type: "search", name, value, autocomplete: "off", spellcheck: "false" })), " ",
+    h("button", null, "Search"), more);
+}
+
+/** Names are bytes, so they travel in hexadecimal digits. */
+export const hex = name => [...new TextEncoder().encode(name)].map(byte => byte.toString(16).padStart(2, "0")).join("");
 
 export const facts = pairs => h("dl", null, pairs.filter(Boolean).map(([name, value]) => [h("dt", null, name), h("dd", null, value)]));
 
@@ -93,7 +99,7 @@ export function link(changes, label, current) {
 
 /** Asks the console. `body` makes it a POST. */
 export async function ask(path, body) {
-  const headers = { "x-farshore-key": sessionStorage.getItem("key") ?? "", "content-type": "application/json" };
+  const headers = { "x-farshore-key": localStorage.getItem("key") ?? "", "content-type": "application/json" };
   const request = { method: body ? "POST" : "GET", body: body && JSON.stringify(body), headers, cache: "no-store" };
   const volume = new URLSearchParams(location.search).get("volume");
   const chosen = volume ? `${path.includes("?") ? "&" : "?"}volume=${encodeURIComponent(volume)}` : "";

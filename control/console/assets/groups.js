@@ -1,6 +1,7 @@
 // The cache groups: their members, and what these have spared the buckets.
 
-import { bytes, count, h, note, percent, plural, section, table, text, toned } from "./dom.js";
+import { bytes, count, h, note, percent, plural, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 
 /** The most members of one group in its table. Those that are away come first. */
 const ROWS_MAX = 50;

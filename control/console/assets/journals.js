@@ -1,6 +1,7 @@
 // What clients with write-back keep back. No watermark covers it, because no cluster has it yet.
 
-import { bytes, count, known, link, note, plural, seconds, section, table, text, toned } from "./dom.js";
+import { bytes, count, known, link, note, plural, seconds, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 
 /** The most journals in the table. Those of lost clients come first, and then the oldest. */
 const ROWS_MAX = 50;

@@ -3,8 +3,8 @@
 
 import { button } from "./actions.js";
 import { chartBoxes } from "./charts.js";
-import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, prose, rate, seconds, section, table, text, toned }
-  from "./dom.js";
+import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, prose, rate, seconds, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 import { journalsSection, keptNote } from "./journals.js";
 import { quotasSection } from "./quotas.js";
 import { picture } from "./picture.js";
@@ -14,8 +14,8 @@ import { backlogTrend, lagTrend, ratesTrend } from "./trends.js";
 /** The spans of the graphs, in seconds. */
 const SPANS = { "5 min": 300, "1 h": 3600, "1 d": 86400, "7 d": 604800 };
 const PROMOTIONS = { lossless: ["ok", "yes"], lossy: ["late", "with loss"], impossible: ["grey", "no"], unknown: ["grey", "unknown"] };
-/** The most workers and events in a list. */
-const ROWS_MAX = 100;
+/** The most events that the console sends. */
+const EVENTS_MAX = 1000;
 
 export function lagPage(view, latest) {
   const regions = regionsOf(view);
@@ -39,7 +39,9 @@ export function lagPage(view, latest) {
 function promotionAnswer(view, regions) {
   const those = promotion => regions.filter(region => region.verdict.promotion === promotion);
   const unwatched = those("unknown").find(region => region.isHeard && region.verdict.doubt);
+  const doubted = !view.lag.stale && those("lossy").find(({ line, verdict }) => verdict.doubt && known(line.recoverable) && line.recoverable === line.committed);
   return those("lossless").length ? ["ok", `Yes: ${some(those("lossless"))} would lose nothing.`]
+    : doubted ? ["late", `With loss: ${doubted.name} has everything by its ledger, but ${doubted.verdict.doubt}.`]
     : those("lossy").length ? ["late", `With loss: ${some(those("lossy"))} ${view.lag.stale ? "may lack" : "would lack"} the last changes.`]
     : unwatched ? ["grey", `Probably: ${unwatched.name} has everything by its ledger, but ${unwatched.verdict.doubt}.`]
     : those("unknown").length ? ["grey", "Unknown: no mirror that could be promoted is heard."]
@@ -165,7 +167,7 @@ function workerList({ workers = [], ledger, error }) {
   const row = worker => [`${worker.host}:${worker.pid}`, worker.region, worker.state, `${worker.leases} of ${worker.slots}`,
     bytes(worker.done_bytes), figure(worker.seen_seconds_ago, seconds)];
   const states = Object.entries(ledger?.workers ?? {}).map(([state, number]) => `${count(number)} ${state}`).join(", ");
-  const busiest = workers.toSorted((one, other) => other.leases - one.leases).slice(0, ROWS_MAX);
+  const busiest = workers.toSorted((one, other) => other.leases - one.leases);
   return h("div", null, h("h3", null, `Workers${states && ": " + states}`),
     table(["Worker", "In", "State", "Leases", "Copied", "Seen"], busiest.map(row), error ?? "None: mount the volume, or run farshore worker."));
 }
@@ -173,6 +175,6 @@ function workerList({ workers = [], ledger, error }) {
 function changed({ value = [], error }) {
   const row = event => [moment(event.time_us), event.region || "-", toned({ late: "late", unknown: "grey" }[event.level], text(event.text))];
   return section("changed", "What changed?", null,
-    error ? note(`Unknown: ${error}`) : table(["Time", "Region", "Event"], value.slice(0, ROWS_MAX).map(row), "Nothing."),
-    value.length > ROWS_MAX && note("There are more: farshore events"));
+    error ? note(`Unknown: ${error}`) : table(["Time", "Region", "Event"], value.map(row), "Nothing."),
+    value.length >= EVENTS_MAX && note("There are more: farshore events"));
 }

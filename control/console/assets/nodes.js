@@ -1,7 +1,8 @@
 // The parts of the page about the clusters that show whether the volume can be upgraded, and a node's log.
 
 import { button } from "./actions.js";
-import { h, known, link, note, place, plural, section, table, toned } from "./dom.js";
+import { h, known, link, note, place, plural, section, toned } from "./dom.js";
+import { table } from "./table.js";
 
 /** A cold standby node does not run, so it neither answers nor is missed. */
 export const runs = node => node.role !== "cold-standby";

@@ -1,20 +1,20 @@
 // The pages about the volume, the clusters and the buckets.
 
 import { button } from "./actions.js";
-import { bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, rate, seconds, section, table, text, toned } from "./dom.js";
+import { bytes, count, facts, figure, h, known, moment, note, percent, place, plural, rate, seconds, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 import { groupsSection } from "./groups.js";
 import { partList } from "./lag.js";
 import { nodeLog, nodeName, runs, upgrade } from "./nodes.js";
 import { tree } from "./tree.js";
 import { SIZE_COUNTS } from "./volumes.js";
 
-/** Clients on one page of their list. */
-const CLIENTS = 50;
-
 export function volumePage(view, latest) {
   const { volume, staged } = view;
   const summary = !volume ? note("Unknown: no cluster describes the volume.") : facts([
     ["Size", [`${bytes(volume.used_bytes)} in ${plural(volume.used_inodes, "inode")}`, toned("grey", `: ${SIZE_COUNTS}`)]],
+    ...Object.entries(view.traffic).map(([region, it]) => [`Requests in ${region}`, `${count(it.changes)} changes and ${count(it.queries)} queries a second; ${rate(it.written_bytes)} written`]),
+    ["Read from buckets", figure(Object.keys(view.traffic).length ? readRate(view.buckets) : null, rate)],
     ["Block size", bytes(volume.block_size)],
     ["Compression", volume.compression ?? "none"], ["Encryption", volume.encrypted ? "AES-256-GCM" : "none"],
     ["Mirrors", volume.mirrors.join(", ") || "none"], ["UUID", volume.uuid], ["State machine", `version ${volume.machine}`],
@@ -28,8 +28,10 @@ export function volumePage(view, latest) {
   ] };
 }
 
+const readRate = buckets => buckets.flatMap(it => it.operations).filter(it => it.operation === "get").reduce((sum, it) => sum + it.bytes, 0);
+
 /** A mount has a session for its files, and one with each cluster for copies. Together they are one client. */
-function processes(sessions) {
+export function processes(sessions) {
   const groups = Object.values(Object.groupBy(sessions, it => it.pid ? JSON.stringify([it.host, it.pid, it.mount]) : it.id));
   return groups.map(group => ({
     ...group.find(it => it.kind !== "worker") ?? group[0],
@@ -40,17 +42,16 @@ function processes(sessions) {
 function clients({ value = [], error }) {
   const all = processes(value.flatMap(cluster => cluster.sessions ?? [])), isWell = it => Number(known(it.activity) && !it.trouble);
   all.sort((one, other) => isWell(one) - isWell(other) || one.host.localeCompare(other.host, "en", { numeric: true }));
-  const from = Math.max(0, Math.min(Number(place().from) || 0, all.length - 1));
   const row = it => [
     `${it.host}:${it.pid}`, it.region, it.kind, text(it.mount), it.version || toned("grey", "unknown"), text(it.options),
     it.activity ? figure(it.seen_seconds_ago, seconds) : toned("late", "away"), toned("bad", text(it.trouble ?? "")),
   ];
   const versions = Object.entries(Object.groupBy(all, it => it.version || "unknown")).map(([version, some]) => `${count(some.length)} of ${version}`);
-  const pages = [from > 0 && link({ from: from - CLIENTS }, "Previous"), from + CLIENTS < all.length && link({ from: from + CLIENTS }, "Next")];
-  return section("clients", "Clients", all.length > CLIENTS && h("nav", { "aria-label": "More clients" }, pages),
+  const isWhole = value.length > 0 && !error && value.every(cluster => !cluster.error);
+  return section("clients", "Clients", null,
     h("div", null, [{ region: "console", error }, ...value].filter(it => it.error).map(it => note(`${it.sessions ? "Incomplete" : "Unknown"} in ${it.region}: ${it.error}`))),
-    h("p", null, `${plural(all.length, "client")}${all.length ? ": " + versions.join(", ") : "."}`),
-    table(["Client", "Region", "Kind", "Mount", "Version", "Options", "Seen", "Trouble"], all.slice(from, from + CLIENTS).map(row), ""));
+    (isWhole || all.length > 0) && h("p", null, `${isWhole ? "" : "At least "}${plural(all.length, "client")}${all.length ? ": " + versions.join(", ") : "."}`),
+    table(["Client", "Region", "Kind", "Mount", "Version", "Options", "Seen", "Trouble"], all.map(row), ""));
 }
 
 export function clustersPage(view, latest) {

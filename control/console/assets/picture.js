@@ -50,12 +50,13 @@ function card(view, region, selected) {
 export function picture(view, regions, selected) {
   // While no cluster answers, none is known to be the primary, and nothing is known to flow.
   const primary = regions.find(region => region.isPrimary), others = regions.filter(region => region !== primary);
-  const shown = others.slice(0, OTHERS_MAX).sort((one, other) => one.isData - other.isData || one.name.localeCompare(other.name));
+  // The selected region always has its card, and with that its buttons.
+  const shown = others.filter((region, at) => at < OTHERS_MAX || region === selected).sort((one, other) => one.isData - other.isData || one.name.localeCompare(other.name));
   const branch = region => h("li", null,
     primary && h("div", { class: "lanes" }, !region.isData && lane("Metadata", metadataLane(region)), lane("Data", dataLane(region, primary))),
     card(view, region, selected));
   return section("regions", "Regions", button(view, { action: "add_target" }),
     h("div", { class: primary ? "picture" : "picture apart" }, primary && card(view, primary, selected),
       shown.length ? h("ul", { class: "branches" }, shown.map(branch)) : note("No other region has a copy of this volume.")),
-    others.length > OTHERS_MAX && note(`These are the ${OTHERS_MAX} worst of ${others.length} other regions. The table below has all.`));
+    others.length > OTHERS_MAX && note(`These are the ${OTHERS_MAX} worst of ${others.length} other regions. Select another in the table below to see it here.`));
 }

@@ -1,7 +1,8 @@
 // The quotas of the volume as bars, with a warning before one is full: their own page, and the fullest on the lag page.
 
 import { button } from "./actions.js";
-import { bar, bytes, count, link, listed, note, plural, section, table, text, toned } from "./dom.js";
+import { bar, bytes, count, link, listed, note, plural, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 
 /** A quota is nearly full from this share of one of its limits on. */
 const NEARLY_FULL = 0.9;

@@ -1,6 +1,7 @@
 // Shows a runbook or a guide. It knows the few forms of Markdown that they use, and never parses text as HTML.
 
-import { h, link, note, place, prose, section, table, text } from "./dom.js";
+import { h, link, note, place, prose, section, text } from "./dom.js";
+import { table } from "./table.js";
 
 /** By path: `{ markdown }`, `{ error }`, or nothing yet. */
 const loaded = new Map();

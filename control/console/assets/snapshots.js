@@ -1,7 +1,8 @@
 // The page of the volume's snapshots. One of them can be browsed, and its files and directories restored.
 
 import { button } from "./actions.js";
-import { bytes, count, link, listed, note, place, seconds, section, table, text, toned } from "./dom.js";
+import { bytes, count, link, listed, note, place, seconds, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 import { encoded, tree } from "./tree.js";
 
 export function snapshotsPage(view, latest) {

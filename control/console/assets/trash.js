@@ -1,16 +1,14 @@
 // The page of the volume's trash.
 
 import { button } from "./actions.js";
-import { bytes, h, known, listed, note, place, plural, section, table, text, toned } from "./dom.js";
+import { bytes, h, known, listed, note, place, plural, searchForm, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 
 export function trashPage(view, latest) {
   const search = place().search ?? "";
-  // The form is drawn once for each search, so that no redraw takes what is being typed.
-  const form = h("form", { id: `search-${encodeURIComponent(search)}`, role: "search", "data-keep": "" },
-    h("label", null, "Part of the path ", h("input", { type: "search", name: "search", value: search, autocomplete: "off", spellcheck: "false" })), " ",
-    h("button", null, "Search"));
+  const form = searchForm("search", "Part of the path"), restore = button(view, { action: "restore_trash" }, "Restore a directory");
   // Each answer takes a pass over the whole trash, so the page does not poll.
-  return { sections: [section("trash", "Trash", null, form, listed(latest(`trash?search=${encodeURIComponent(search)}`, Infinity), list => entries(view, list, search)))] };
+  return { sections: [section("trash", "Trash", restore, form, listed(latest(`trash?search=${encodeURIComponent(search)}`, Infinity), list => entries(view, list, search)))] };
 }
 
 /** A restore takes the newest version of a path, so only that has a button. */

@@ -1,10 +1,10 @@
 // A directory of the volume with the sizes of its entries, and links to walk the tree.
 
-import { bar, bytes, count, figure, h, known, link, note, plural, section, table, text } from "./dom.js";
+import { bar, bytes, count, figure, h, hex, known, link, note, plural, section, text } from "./dom.js";
+import { table } from "./table.js";
 
 /** A path travels as its names in hexadecimal digits, because names are bytes. */
-export const encoded = path => path.split("/").filter(Boolean)
-  .map(name => [...new TextEncoder().encode(name)].map(byte => byte.toString(16).padStart(2, "0")).join("")).join("/");
+export const encoded = path => path.split("/").filter(Boolean).map(hex).join("/");
 
 /**
  * `top` is the encoded path at which the walk begins, and `label` names it. `tool` gets the names below the top of each entry, and of the

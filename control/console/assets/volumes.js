@@ -2,27 +2,25 @@
 // for another.
 
 import { button } from "./actions.js";
-import { bytes, count, figure, h, note, seconds, section, table, text, toned } from "./dom.js";
+import { bytes, count, figure, h, note, seconds, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 
-/** The verdicts, the worst first, with their tones. */
-const TONES = { down: "bad", broken: "bad", late: "late", unknown: "grey", ok: "ok" };
+/** The tones of the verdicts. */
+const TONES = { down: "bad", broken: "bad", late: "late", unknown: "grey", paused: "late", ok: "ok" };
 export const SIZE_COUNTS = "the data that one bucket stores, before compression: also that of the trash and of snapshots, and shared data once";
 
-const rank = volume => Object.keys(TONES).indexOf(volume.verdict);
-const worstFirst = view => view.volumes.toSorted((one, other) => rank(one) - rank(other));
 const address = (name, page) => `/?volume=${encodeURIComponent(name)}#page=${page}`;
-const why = ({ outage, down, concern }) => outage || (down.length ? `no answer from ${down.join(", ")}` : concern);
 
 export function volumesPage(view) {
   const row = it => [
-    h("a", { href: address(it.name, "lag") }, it.name), [h("b", { class: TONES[it.verdict] }, it.verdict), why(it) && text(`: ${why(it)}`)],
+    h("a", { href: address(it.name, "lag") }, it.name), [h("b", { class: TONES[it.verdict] }, it.verdict), it.why && text(`: ${it.why}`)],
     it.primary || toned("grey", "unknown"), text(it.regions.join(", ")), it.regions.length > 1 ? figure(it.lag_seconds, seconds) : "-",
     figure(it.used_bytes, bytes), figure(it.clients, count),
   ];
   const others = view.volumes.filter(it => it.name !== view.lag.volume);
   return { sections: [
     section("volumes", "Volumes", button(view, { action: "add_volume" }),
-      table(["Volume", "State", "Primary", "Regions", "Lag", "Size", "Clients"], worstFirst(view).map(row), "A token shows only its own volume."),
+      table(["Volume", "State", "Primary", "Regions", "Lag", "Size", "Clients"], view.volumes.map(row), "A token shows only its own volume."),
       note(`The worst comes first. Lag is that of the slowest region. Size counts ${SIZE_COUNTS}.`)),
     view.may_act && others.length > 0 && section("destroy", "Destroy a volume", null,
       h("details", null, h("summary", null, "Show the buttons"),
@@ -35,5 +33,5 @@ export function volumesPage(view) {
 export function volumeSwitch(view, page) {
   const item = ({ name, verdict }) => h("li", null,
     h("a", { href: address(name, page), "aria-current": name === view.lag.volume && "true" }, name), " ", toned(TONES[verdict], verdict));
-  return h("details", { id: "switch" }, h("summary", null, h("span", { class: "unseen" }, "Volume: "), view.lag.volume), h("ul", null, worstFirst(view).map(item)));
+  return h("details", { id: "switch" }, h("summary", null, h("span", { class: "unseen" }, "Volume: "), view.lag.volume), h("ul", null, view.volumes.map(item)));
 }

@@ -1,6 +1,7 @@
 // The page of the volume's zones: what each has and does, and the trees that move between them.
 
-import { bytes, count, figure, listed, note, section, table, text, toned } from "./dom.js";
+import { bytes, count, figure, known, listed, note, section, text, toned } from "./dom.js";
+import { table } from "./table.js";
 
 export function zonesPage(view, latest) {
   const answer = latest("zones", 4.9), { zones = [], moves = [], primary, balancing } = answer.value ?? {};
@@ -17,8 +18,8 @@ export function zonesPage(view, latest) {
     section("zones", "Zones", null,
       listed(answer, () => table(["Zone", "Leader", "Inodes", "Size", "Requests a second", "Placed directories", "Pins"], zones.map(zone))),
       note("Each zone is a Raft group with some of the volume's directories. The bytes of a moved file count in the zone in which they were written.")),
-    zones.length > 1 && section("moves", "Moves", null,
-      table(["Directory", "To zone", "Asked for by", "State", "Inodes moved"], moves.map(move), "No tree is moving."),
+    zones.length > 1 && !answer.error && section("moves", "Moves", null,
+      table(["Directory", "To zone", "Asked for by", "State", "Inodes moved"], moves.map(move), zones.every(it => known(it.used_inodes)) ? "No tree is moving." : "Unknown: not every zone answers."),
       balancing !== null && note(balancing ? "The balancer moves trees out of a zone that has more than 1.5 times the mean load or size." : "The balancer is off.")),
   ] };
 }

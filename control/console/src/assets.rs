@@ -13,7 +13,7 @@ macro_rules! files {
 }
 const ASSETS: &[(&str, &str)] = files! {
     "../assets/": "index.html" "style.css" "app.js" "dom.js" "regions.js" "banner.js" "picture.js" "lag.js" "trends.js" "charts.js"
-    "nodes.js" "groups.js" "tokens.js" "snapshots.js" "trash.js" "tree.js" "zones.js"
+    "nodes.js" "groups.js" "tokens.js" "snapshots.js" "trash.js" "table.js" "records.js" "tree.js" "zones.js"
     "pages.js" "journals.js" "quotas.js" "actions.js" "runbook.js" "volumes.js" "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
 };
 /// By their paths in the repository, which is how verdicts name them.

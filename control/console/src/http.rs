@@ -1,17 +1,20 @@
 //! The HTTP server. Most requests get what the poller has found last. Lists that can be long are fetched from the clusters for each
 //! request: blocks with their files, workers, sessions and directories.
 
+mod actions;
 mod content;
 mod node_log;
+mod records;
 mod scope;
 mod volumes;
 
 use self::volumes::Volumes;
-use crate::actions::{Action, Jobs, Operations, Performer, Program};
+use crate::actions::{Jobs, Operations, Performer, Program};
 use crate::assets::asset;
 use crate::bearer::Tokens;
 use crate::events::Event;
 use crate::history::History;
+use crate::keys::Keys;
 use crate::login::{Admission, Authenticator, Login, Peer, Rights};
 use crate::observe::{Observer, why_not_serving};
 use crate::poller::Poller;
@@ -97,9 +100,9 @@ pub async fn serve_deployment(
     let ConsoleOptions { location, topology_to_edit, login, pid_of, webhook } = options;
     let deployment = location.running()?;
     let volume = deployment.volume(None)?.name.clone();
-    let jobs = Jobs::new(Performer::Library(Operations { location, topology_to_edit }), volume);
+    let jobs = Jobs::new(Performer::Library(Operations { location, topology_to_edit }), volume, None);
     let poller = Poller::new(deployment.observer(None)?, deployment.dir.console(), pid_of);
-    let volumes = Volumes::of(Console::new(poller, login, jobs));
+    let volumes = Volumes::of(Console::new(poller, login, Some(deployment.dir.console_secret("keys")), jobs));
     volumes.reload()?;
     let served = run(volumes, webhook, listener, shutdown).await;
     served.map_err(|error| io_failed("serve the console", &error))
@@ -108,9 +111,9 @@ pub async fn serve_deployment(
 /// Like [`serve_deployment`], but each action runs the program that `config` names. Such a console adds and removes no regions.
 pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl Future<Output = ()>) -> std::io::Result<()> {
     let (path, arguments) = config.command;
-    let jobs = Jobs::new(Performer::Program(Program { path, arguments }), config.volume.clone());
+    let jobs = Jobs::new(Performer::Program(Program { path, arguments }), config.volume.clone(), None);
     let poller = Poller::new(Observer::new(config.identity, config.topology, config.volume), config.directory, config.pid_of);
-    run(Volumes::of(Console::new(poller, config.login, jobs)), config.webhook, listener, shutdown).await
+    run(Volumes::of(Console::new(poller, config.login, None, jobs)), config.webhook, listener, shutdown).await
 }
 
 async fn run(
@@ -157,8 +160,13 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
         ("/api/v1/snapshots", get(content::snapshots)),
         ("/api/v1/zones", get(content::zones)),
         ("/api/v1/trash", get(content::trash)),
-        ("/api/v1/actions", post(act)),
-        ("/api/v1/actions/{id}", get(job)),
+        ("/api/v1/backups", get(records::backups)),
+        ("/api/v1/losses", get(records::losses)),
+        ("/api/v1/audit", get(records::audit)),
+        ("/api/v1/invitations", get(records::invitations)),
+        ("/api/v1/actions", post(actions::begin)),
+        ("/api/v1/actions/{id}", get(actions::show)),
+        ("/api/v1/actions/{id}/cancel", post(actions::cancel)),
     ]
 }
 
@@ -198,9 +206,9 @@ fn unavailable(why: impl ToString) -> (StatusCode, String) {
 }
 
 impl Console {
-    fn new(poller: Poller, login: Login, jobs: Arc<Jobs>) -> Arc<Console> {
+    fn new(poller: Poller, login: Login, keys_file: Option<PathBuf>, jobs: Arc<Jobs>) -> Arc<Console> {
         let anonymous_api = poller.observer.topology().anonymous_api;
-        let authenticator = Authenticator { login, anonymous_api, keys: Default::default() };
+        let authenticator = Authenticator { login, anonymous_api, keys: Keys::load(keys_file) };
         Console::with_authenticator(poller, Arc::new(authenticator), jobs)
     }
 
@@ -213,8 +221,8 @@ impl Console {
         self.poller.locked().clone()
     }
 
-    /// Polls, and goes on with the new topology when an action has changed the regions. A restart would end the operator's key, and lose
-    /// the output of that action. Never ends.
+    /// Polls, and goes on with the new topology when an action has changed the regions. A restart would lose the output of that
+    /// action. Never ends.
     async fn poll(&self, post: Option<&Post>) {
         loop {
             let poller = self.poller();
@@ -276,7 +284,9 @@ async fn overview(
         "polled_seconds_ago": (snapshot.polled_us > 0).then(|| snapshot.age_seconds()),
         "stopped_seconds": STOPPED_SECONDS,
         "may_act": rights == Rights::Operate,
+        "running": if rights == Rights::Operate { console.jobs.running(has_token(&headers)) } else { vec![] },
         "lag": poller.observer.lag(),
+        "traffic": status.traffic,
         "replication": snapshot.replication,
         "rates": snapshot.rates,
         "nodes": status.nodes,
@@ -357,28 +367,6 @@ fn check_operator(rights: Rights) -> Result<(), (StatusCode, String)> {
     let refusal = "this is for operators: open the link that `farshore console --link --operator` prints, or send a token \
                    of `farshore token create --operator`";
     if rights == Rights::Operate { Ok(()) } else { Err((StatusCode::FORBIDDEN, refusal.to_owned())) }
-}
-
-async fn act(
-    State(console): Shared,
-    Extension(rights): Extension<Rights>,
-    headers: HeaderMap,
-    Json(request): Json<serde_json::Value>,
-) -> Answer {
-    let action =
-        Action::of_json(request).map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("this is no action: {error}")))?;
-    check_operator(rights)?;
-    if has_token(&headers) {
-        scope::check(&action, || console.has_one_volume()).map_err(|why| (StatusCode::FORBIDDEN, why.to_owned()))?;
-    }
-    Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why))? })))
-}
-
-async fn job(State(console): Shared, Extension(rights): Extension<Rights>, headers: HeaderMap, Path(id): Path<u64>) -> Answer {
-    check_operator(rights)?;
-    Ok(Json(json!(
-        console.jobs.view(id, !has_token(&headers)).ok_or((StatusCode::NOT_FOUND, "this console has no such job".to_owned()))?
-    )))
 }
 
 #[cfg(test)]

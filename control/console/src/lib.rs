@@ -12,6 +12,7 @@ pub mod bounded;
 pub mod events;
 mod history;
 pub mod http;
+mod keys;
 mod login;
 mod metrics;
 mod poller;

@@ -10,16 +10,14 @@
 //! machine read three routes without one.
 
 use crate::bounded::BoundedListener;
+use crate::keys::Keys;
 use axum::extract::Request;
 use axum::extract::connect_info::Connected;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::serve::IncomingStream;
-use farshore_types::Locked;
 use farshore_wire::token::hash;
 use std::net::IpAddr;
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
 
 /// The path of a link, before its code.
 pub const LINK_PATH: &str = "/login/";
@@ -28,9 +26,6 @@ pub const OPERATOR_CODE: &str = "operator-";
 /// A `POST` to it ends the key that it shows, and takes the cookie from the browser.
 const SIGN_OUT_PATH: &str = "/sign-out";
 const KEY_HEADER: &str = "x-farshore-key";
-/// How long a key is valid, and how many are. The oldest ends first, and all end with the process.
-const KEY_LIFE: Duration = Duration::from_secs(12 * 3600);
-const KEYS_MAX: usize = 64;
 /// The routes that `console.anonymous_api` opens. Release 7dc3be6 served them without a login.
 const ANONYMOUS_PATHS: [&str; 3] = ["/api/v1/lag", "/api/v1/status", "/api/v1/replication"];
 /// Headers by which a proxy says that it calls for somebody else, who may be on any machine.
@@ -50,27 +45,11 @@ pub struct Login {
 pub(crate) struct Authenticator {
     pub login: Login,
     pub anonymous_api: bool,
-    /// The hashes of the operators' keys, each with the time at which it was made.
-    pub keys: Mutex<Vec<([u8; 32], Instant)>>,
+    pub keys: Keys,
 }
 
-impl Authenticator {
-    /// Whether a request has an operator's key.
-    fn has_key(&self, headers: &HeaderMap) -> bool {
-        let shown = shown_key(headers);
-        self.keys.locked().iter().any(|(key, made)| Some(*key) == shown && made.elapsed() < KEY_LIFE)
-    }
-
-    fn new_key(&self) -> String {
-        let (key, mut keys) = (format!("{:032x}", rand::random::<u128>()), self.keys.locked());
-        keys.truncate(KEYS_MAX - 1);
-        keys.insert(0, (hash(key.as_bytes()), Instant::now()));
-        key
-    }
-}
-
-fn shown_key(headers: &HeaderMap) -> Option<[u8; 32]> {
-    headers.get(KEY_HEADER).map(|key| hash(key.as_bytes()))
+fn shown_key(headers: &HeaderMap) -> &[u8] {
+    headers.get(KEY_HEADER).map_or(&[], |key| key.as_bytes())
 }
 
 /// The address from which a connection comes.
@@ -112,18 +91,23 @@ impl Authenticator {
         let redeemed = path.strip_prefix(LINK_PATH).filter(|code| (self.login.redeem)(code));
         if redeemed.is_some() || (is_known && path.starts_with(LINK_PATH)) {
             let cookie = format!("{}; Path=/; HttpOnly; SameSite=Lax", self.login.cookie);
-            // A viewer's empty key replaces that of an operator who has used the tab before.
-            let key = |code: &str| if code.starts_with(OPERATOR_CODE) { self.new_key() } else { String::new() };
+            // A viewer's empty key replaces that of an operator who has used the browser before.
+            let key =
+                |code: &str| if code.starts_with(OPERATOR_CODE) { self.keys.draw(&self.login.cookie) } else { String::new() };
             let page = redeemed.map_or_else(|| "/".to_owned(), |code| format!("/#key={}", key(code)));
             return answer((StatusCode::SEE_OTHER, [(header::SET_COOKIE, cookie), (header::LOCATION, page)]).into_response());
         }
         if is_known && path == SIGN_OUT_PATH && request.method() == Method::POST {
-            self.keys.locked().retain(|(key, _)| Some(*key) != shown_key(headers));
+            self.keys.end(&self.login.cookie, shown_key(headers));
             let cookie = format!("{}=; Path=/; Max-Age=0", self.login.cookie.split('=').next().unwrap_or_default());
             return answer((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response());
         }
         if is_known {
-            return Admission::Pass(if self.has_key(headers) { Rights::Operate } else { Rights::Read });
+            return Admission::Pass(if self.keys.has(&self.login.cookie, shown_key(headers)) {
+                Rights::Operate
+            } else {
+                Rights::Read
+            });
         }
         let caller = Some(peer).filter(|_| !PROXY_HEADERS.iter().any(|name| headers.contains_key(*name)));
         let is_open =
@@ -163,7 +147,7 @@ mod tests {
         let host = headers.iter().all(|(name, _)| *name != "host").then_some(&("host", "localhost:7400"));
         let request = Request::builder().method(method).uri(path);
         let request = headers.iter().chain(host).fold(request, |request, (name, value)| request.header(*name, *value));
-        let authenticator = Authenticator { login, anonymous_api, keys: Mutex::default() };
+        let authenticator = Authenticator { login, anonymous_api, keys: Keys::default() };
         match authenticator.admit(&request.body(Default::default()).unwrap(), Peer(peer.parse().unwrap())) {
             Admission::Pass(rights) => format!("{rights:?}"),
             Admission::Bearer(secret, caller) => format!("{secret} from {caller:?}"),

@@ -17,6 +17,8 @@ use std::path::Path;
 
 /// Pauses, limits and write-offs name this user.
 const USER: &str = "console";
+/// The name of an exported loss manifest, in the directory of the export.
+const MANIFEST_FILE: &str = "manifest.jsonl";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -72,7 +74,21 @@ pub enum Action {
     Failback {
         region: String,
     },
-    ShowLosses {},
+    /// The directory is on the console's machine.
+    ExportLosses {
+        directory: String,
+    },
+    DismissLosses {
+        #[serde(default)]
+        without_export: bool,
+    },
+    Invite {
+        name: String,
+        region: String,
+    },
+    RevokeInvitation {
+        id: String,
+    },
     /// An empty `mirror` means none.
     AddVolume {
         name: String,
@@ -140,6 +156,25 @@ impl Action {
         matches!(self, Action::Content { change: content::Change::CreateToken(_), .. })
     }
 
+    /// Whether the action lets hosts in, or writes files on the console's machine. A volume's token may do neither.
+    pub(crate) fn is_about_hosts(&self) -> bool {
+        matches!(self, Action::Invite { .. } | Action::RevokeInvitation { .. } | Action::ExportLosses { .. })
+    }
+
+    /// Whether the action needs the nodes and the primary to stay as they are, or changes them.
+    fn is_exclusive(&self) -> bool {
+        let is_handover = matches!(self, Action::Switchover { .. } | Action::Failover { .. } | Action::Failback { .. });
+        let is_about_losses = matches!(self, Action::ExportLosses { .. } | Action::DismissLosses { .. });
+        (is_handover || is_about_losses || self.is_about_deployment()) && !self.is_dry_run()
+    }
+
+    /// Whether two actions must not run together. Volumes fail over independently, but share their nodes.
+    fn conflicts_with(&self, other: &Action, is_same_volume: bool) -> bool {
+        let is_shared = is_same_volume || self.is_about_deployment() || other.is_about_deployment();
+        let is_repetition = is_same_volume && self == other && !self.is_dry_run();
+        is_repetition || (is_shared && self.is_exclusive() && other.is_exclusive())
+    }
+
     fn is_dry_run(&self) -> bool {
         matches!(
             self,
@@ -190,7 +225,21 @@ impl Action {
                 return vec!["destroy".to_owned(), name.clone(), format!("--confirm={confirm}")];
             }
             Action::Content { change, .. } => return change.words(volume),
-            Action::ShowLosses {} => ("manifest show", vec![]),
+            Action::ExportLosses { directory } => {
+                let options = [format!("--manifest={directory}/{MANIFEST_FILE}"), format!("--export={directory}")];
+                return ["manifest", "export", volume].map(str::to_owned).into_iter().chain(options).collect();
+            }
+            Action::DismissLosses { without_export } => {
+                return ["manifest", "dismiss", volume]
+                    .into_iter()
+                    .chain(without_export.then_some("--yes"))
+                    .map(str::to_owned)
+                    .collect();
+            }
+            Action::Invite { name, region } => {
+                return vec!["node".into(), "invite".into(), name.clone(), format!("--region={region}")];
+            }
+            Action::RevokeInvitation { id } => return ["node", "revoke", id].map(str::to_owned).into(),
             Action::Restart {} => return ["node", "restart", "--all"].map(str::to_owned).into(),
             Action::DryRun { verb: Handover::Switchover, region } | Action::Switchover { region } => {
                 ("switchover", vec![("to", region)])

@@ -1,9 +1,11 @@
 //! Carries out actions by the operations of `farshore-control`.
 
 use super::jobs::Output;
-use super::{Action, Handover, NewTarget, USER};
+use super::{Action, Handover, MANIFEST_FILE, NewTarget, USER};
 use farshore_control::doctor::Preflight;
-use farshore_control::handover::{At, FailbackOptions, FailoverOptions, ManifestOptions, SwitchoverOptions};
+use farshore_control::handover::{
+    At, DismissOptions, Exported, FailbackOptions, FailoverOptions, ManifestOptions, Outputs, SwitchoverOptions,
+};
 use farshore_control::internal::exit::{EXIT_DONE, exit_code};
 use farshore_control::progress::Event;
 use farshore_control::regions::{BucketOptions, RegionEdit, RegionRequest};
@@ -11,7 +13,12 @@ use farshore_control::replication::{Steering, Terms};
 use farshore_control::volumes::{DestroyOptions, NewVolume};
 use farshore_control::{Context, Error, Location};
 use farshore_types::name::printable;
+use farshore_types::rfc3339;
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// As long as the default of `farshore node invite`.
+const INVITED_FOR: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Operations {
     /// It is read again for each action, so that the action sees the present topology and token.
@@ -85,10 +92,21 @@ impl Request<'_> {
                 let options = FailoverOptions { at: Some(parse_at(&at)?), confirm_dead: vec![dead], ..self.failover_to(region) };
                 Ok(self.location.running()?.failover(&options).await?.to_string())
             }
-            Action::ShowLosses {} => {
-                Ok(self.location.running()?.losses(&ManifestOptions { volume: self.volume(), epoch: None }).await?.listing())
+            Action::ExportLosses { directory } => self.export_losses(directory.into()).await,
+            Action::DismissLosses { without_export } => {
+                let options = DismissOptions { volume: self.volume(), force: false, without_export };
+                Ok(self.location.running()?.dismiss_losses(&options).await?.to_string())
+            }
+            Action::Invite { name, region } => self.invite(&name, &region).await,
+            Action::RevokeInvitation { id } => {
+                Ok(format!("the invitation for {} is revoked", self.declared()?.revoke_invitation(&id).await?.node))
             }
             Action::AddVolume { name, primary, mirror } => {
+                if self.location.running()?.topology.volume(&name).is_some() {
+                    let fix =
+                        format!("choose another name; if its creation was interrupted, `farshore format {name}` finishes it");
+                    return Err(Error::refused(format!("the volume {name} exists"), fix));
+                }
                 let mirrors = Vec::from_iter((!mirror.is_empty()).then_some(mirror));
                 let new = NewVolume { name, primary: Some(primary), mirrors, preflight: Preflight::Run, ..NewVolume::default() };
                 let made = Box::pin(self.declared()?.add_volume(&new)).await?;
@@ -121,6 +139,28 @@ impl Request<'_> {
         let outcomes = self.location.running()?.steer(Some(self.volume), Some(region), &steering).await?;
         let text = outcomes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
         if outcomes.iter().all(|outcome| outcome.done) { Ok(text) } else { Err(Error::failed(text, "")) }
+    }
+
+    async fn export_losses(&self, directory: PathBuf) -> Result<String, Error> {
+        if !directory.is_absolute() {
+            return Err(Error::invalid("the directory is not absolute", "write for example /var/lib/farshore/lost"));
+        }
+        let outputs = Outputs { manifest: Some(directory.join(MANIFEST_FILE)), export: Some(directory.clone()) };
+        let export =
+            self.location.running()?.export_losses(&ManifestOptions { volume: self.volume(), epoch: None }, &outputs).await?;
+        if export.exported == Exported::Doubtful {
+            return Err(Error::failed("the export may not be complete", "export again when every bucket answers"));
+        }
+        Ok(format!("{}the lost files are in {}", export.losses, directory.display()))
+    }
+
+    async fn invite(&self, name: &str, region: &str) -> Result<String, Error> {
+        let invitation = self.declared()?.invite(name, Some(region), None, INVITED_FOR).await?;
+        self.output.attach(Some(invitation.text() + "\n"));
+        Ok(format!(
+            "{name} may join {region} once, until {}: run `farshore node join FILE --listen HOST` on its host",
+            rfc3339(invitation.expires_us)
+        ))
     }
 
     async fn upgrade(&self, dry_run: bool) -> Result<String, Error> {

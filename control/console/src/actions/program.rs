@@ -23,7 +23,7 @@ impl Program {
 
     async fn wait_for(&self, words: Vec<String>, output: &Output) -> std::io::Result<ExitStatus> {
         let mut command = tokio::process::Command::new(&self.path);
-        command.args(words).args(&self.arguments).env("USER", USER);
+        command.args(words).args(&self.arguments).env("USER", USER).kill_on_drop(true);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         tokio::join!(collect(child.stdout.take(), output), collect(child.stderr.take(), output));
         child.wait().await

@@ -5,16 +5,20 @@ use crate::actions::Performer;
 use crate::login::Rights;
 use axum::extract::{Query, State};
 use axum::{Extension, Json};
+use farshore_control::progress::Event;
 use farshore_control::trash::TrashFilter;
 use farshore_control::{Context, Deployment, Error, Location};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::sync::mpsc;
 use std::time::Duration;
 
-/// How long a list may take. The page gives up after 15 s.
-const LIST_WITHIN: Duration = Duration::from_secs(12);
-/// Most entries of the trash that are listed.
-const TRASH_MAX: usize = 200;
+/// How long a list may wait for one answer, and how long it may take in all. The first is shorter, so that the error names who is silent.
+/// The page gives up after 15 s.
+const ANSWER_WITHIN: Duration = Duration::from_secs(8);
+const LIST_WITHIN: Duration = Duration::from_secs(13);
+/// Most rows of a list that can have any length.
+pub(super) const ROWS_MAX: usize = 2000;
 
 #[derive(Deserialize)]
 pub(super) struct Search {
@@ -23,20 +27,38 @@ pub(super) struct Search {
 }
 
 impl Console {
-    async fn list<F: Future<Output = Result<Value, Error>>>(&self, ask: impl FnOnce(Deployment) -> F) -> Answer {
+    /// Gives `ask` the volume's part of the deployment.
+    pub(super) async fn list<F: Future<Output = Result<Value, Error>>>(&self, ask: impl FnOnce(Deployment) -> F) -> Answer {
+        self.list_of_deployment(|whole| async move {
+            let part = whole.for_volume(Some(self.poller().observer.volume()))?;
+            ask(part).await
+        })
+        .await
+    }
+
+    /// The answer gets the key `notes` if the operation says what it lacks.
+    pub(super) async fn list_of_deployment<F: Future<Output = Result<Value, Error>>>(
+        &self,
+        ask: impl FnOnce(Deployment) -> F,
+    ) -> Answer {
         let Performer::Library(operations) = &self.jobs.performer else {
             return Err(unavailable("this console has no such list"));
         };
-        let location = Location { context: Context::default().with_timeout(LIST_WITHIN), ..operations.location.clone() };
-        let deployment =
-            location.running().and_then(|it| it.for_volume(Some(self.poller().observer.volume()))).map_err(unavailable)?;
+        let (note, notes) = mpsc::channel();
+        let context = Context::default().with_timeout(ANSWER_WITHIN).with_progress(move |event| {
+            if let Event::Note(text) = event {
+                let _ = note.send(text.to_owned());
+            }
+        });
+        let deployment = Location { context, ..operations.location.clone() }.running().map_err(unavailable)?;
         let _turn = self.asking.acquire().await;
         let too_long = |_| unavailable("the list takes too long for a page; use the command line");
-        tokio::time::timeout(LIST_WITHIN, ask(deployment))
-            .await
-            .map_err(too_long)?
-            .map(Json)
-            .map_err(|error| unavailable(error.what))
+        let answer = tokio::time::timeout(LIST_WITHIN, ask(deployment)).await.map_err(too_long)?;
+        let (mut answer, notes) = (answer.map_err(|error| unavailable(error.what))?, Vec::from_iter(notes.try_iter()));
+        if let Some(answer) = answer.as_object_mut().filter(|_| !notes.is_empty()) {
+            answer.insert("notes".to_owned(), json!(notes));
+        }
+        Ok(Json(answer))
     }
 }
 
@@ -60,7 +82,7 @@ pub(super) async fn zones(State(console): Shared) -> Answer {
 /// Each entry also has the path by which an action restores it.
 pub(super) async fn trash(State(console): Shared, Query(Search { search }): Query<Search>) -> Answer {
     let ask = |deployment: Deployment| async move {
-        let list = deployment.search_trash(&TrashFilter::default(), &search, TRASH_MAX).await?;
+        let list = deployment.search_trash(&TrashFilter::default(), &search, ROWS_MAX).await?;
         let mut answer = json!(list);
         for (at, entry) in list.entries.iter().enumerate() {
             answer["entries"][at]["exact_path"] = json!(entry.exact_path.as_ref().map(hex::encode));

@@ -9,6 +9,9 @@ pub(super) fn check(action: &Action, has_one_volume: impl FnOnce() -> bool) -> R
     if action.is_about_volumes() {
         return Err("a volume's token creates and destroys no volume: use the command line");
     }
+    if action.is_about_hosts() {
+        return Err("a volume's token invites no host and writes no file on one: use the command line, or the operator's link");
+    }
     if action.gives_credentials() {
         return Err(
             "a token's file has the buckets' credentials, which a volume's token cannot get: use the command line, or the operator's link",
@@ -56,6 +59,8 @@ mod tests {
             (r#"{"action":"upgrade"}"#, true, false),
             (r#"{"action":"add_target","region":"r"}"#, true, false),
             (r#"{"action":"remove_target","region":"r"}"#, true, false),
+            (r#"{"action":"invite","name":"n","region":"r"}"#, false, false),
+            (r#"{"action":"export_losses","directory":"/etc"}"#, false, false),
             (r#"{"action":"add_volume","name":"v","primary":"r"}"#, false, false),
             (r#"{"action":"destroy_volume","name":"v","confirm":"v"}"#, false, false),
         ] {

@@ -1,5 +1,5 @@
-//! Serves several volumes behind one listener. Each has a console of its own, with its poller, its jobs and its tokens, and `?volume=`
-//! chooses among them. So a bearer token is judged by the volume that it asks about. Only the login and `/metrics` are shared.
+//! Serves several volumes behind one listener. Each has a console of its own, with its poller and its tokens, and `?volume=`
+//! chooses among them. So a bearer token is judged by the volume that it asks about. The login, the jobs and `/metrics` are shared.
 
 use super::{Console, guard, routes};
 use crate::actions::{Jobs, Operations, Performer};
@@ -71,8 +71,10 @@ impl Volumes {
             let (name, pid_of) = (Some(volume.name.as_str()), first.poller().pid_of.clone());
             let poller = Poller::new(deployment.observer(name)?, deployment.console_directory(name)?, pid_of);
             let operations = Operations { location: location.clone(), topology_to_edit: topology_to_edit.clone() };
-            let jobs = before
-                .map_or_else(|| Jobs::new(Performer::Library(operations), volume.name.clone()), |at| known[at].jobs.clone());
+            let jobs = before.map_or_else(
+                || Jobs::new(Performer::Library(operations), volume.name.clone(), Some(&first.jobs)),
+                |at| known[at].jobs.clone(),
+            );
             all.push(with_routes(Console::with_authenticator(poller, first.authenticator.clone(), jobs)));
         }
         *self.0.locked() = all;
@@ -117,7 +119,7 @@ impl Volumes {
         }
     }
 
-    /// One line for each volume. A figure that is not known is null.
+    /// One line for each volume, the worst first. A figure that is not known is null.
     pub fn list(&self) -> Vec<VolumeSummary> {
         let line = |console: &Arc<Console>| {
             let poller = console.poller();
@@ -125,7 +127,9 @@ impl Volumes {
             let regions = observer.topology().regions().iter().map(|region| region.name.clone()).collect();
             VolumeSummary::of(observer.volume(), regions, &observer.lag(), &poller.snapshot().status)
         };
-        self.consoles().iter().map(line).collect()
+        let mut all = Vec::from_iter(self.consoles().iter().map(line));
+        all.sort_by_key(VolumeSummary::rank);
+        all
     }
 
     pub fn metrics(&self) -> String {

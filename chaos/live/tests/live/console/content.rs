@@ -80,12 +80,25 @@ fn a_token_is_made_with_its_rights_saved_once_and_revoked() {
     assert!(!world.operate(PRIMARY, "rm demo:/file --token saved.token").status.success());
     let again = page.evaluate("import('/assets/dom.js').then(it => it.ask('actions/2'))");
     assert!(again["output"].to_string().contains("its id is") && again["file"].is_null(), "{again}");
+    let file = world.scratch("").join("saved.token");
+    let user = world.mount(MountSpec { name: "user", flags: &["--token", file.to_str().unwrap()], ..MountSpec::default() });
+    page.shows("#tokens [data-label=Clients]", &["mount-user"]);
     assert_readable(&mut page, "tokens");
+    user.unmount();
 
     perform(&mut page, &format!("Revoke {name}"), &[], &["permission denied"]);
     page.until("no token", |page| !page.text("#tokens").contains("append"));
     assert!(!read().status.success());
     assert_audited(&world, &["token create", "token revoke"]);
+    go(&mut page, "page=audit");
+    page.shows("#audit", &["token revoke", "mkdir"]);
+    page.fill("below", &subdir);
+    page.press("Enter");
+    page.until("only the directory's records", |page| {
+        let text = page.text("#audit");
+        text.contains("mkdir") && !text.contains("token revoke")
+    });
+    assert_readable(&mut page, "audit");
     only_an_operator_who_is_signed_in_sees_tokens(&mut page, &world);
 }
 
@@ -96,7 +109,7 @@ fn only_an_operator_who_is_signed_in_sees_tokens(page: &mut Browser, world: &Wor
     assert!(!events(page).contains("token"), "{}", events(page));
 
     log_in(page, world, &["--operator"]);
-    let key = page.evaluate("sessionStorage.getItem('key')");
+    let key = page.evaluate("localStorage.getItem('key')");
     page.activate("Sign out");
     page.shows("body", &["open the link"]);
     log_in(page, world, &[]);
@@ -171,6 +184,8 @@ fn quotas_are_set_and_snapshots_and_the_trash_bring_files_back() {
     fs::rename(&file, mount.join("aside")).unwrap();
     perform(&mut page, &format!("Restore {path}"), &[], &["back, with 1 entry"]);
     has("first");
+    perform(&mut page, "Restore a directory", &[("path", "/")], &["brings / back"]);
+    wait_for("all removed files", SOON, || ["other", "later"].iter().all(|name| mount.join(name).exists()).then_some(()));
 
     go(&mut page, "page=quotas");
     perform(&mut page, &format!("Delete {directory}"), &[], &["no file is removed"]);
@@ -180,7 +195,7 @@ fn quotas_are_set_and_snapshots_and_the_trash_bring_files_back() {
     page.shows("#changed", &["quota set", NAME, "100.0 GiB", "snapshot delete before of /"]);
     go(&mut page, "page=zones");
     page.shows("#zones", &["use-a"]);
-    for name in ["lag", "volume", "clusters", "zones", "buckets"] {
+    for name in ["lag", "volume", "clusters", "zones", "buckets", "backups", "losses", "invitations"] {
         go(&mut page, &format!("page={name}"));
         page.shows("header [aria-current=page]", &[&name[1..]]);
         assert_readable(&mut page, &format!("all-{name}"));

@@ -4,7 +4,7 @@ use farshore_live::browser::Browser;
 use std::fs;
 
 /// The screens of a phone and of a laptop.
-const SCREENS: [(u32, u32); 2] = [(390, 844), (1440, 900)];
+const SCREENS: [(u32, u32); 2] = [(390, 844), (1280, 800)];
 /// Whether the page does not scroll sideways, the whole banner is on the first screen, and nothing in it or in the picture is cut off.
 const IS_UNCLIPPED: &str = "(scrollTo(0, 0), document.documentElement.scrollWidth <= innerWidth)
     && document.getElementById('banner').getBoundingClientRect().bottom <= innerHeight

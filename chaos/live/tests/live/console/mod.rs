@@ -1,6 +1,7 @@
 //! The operator's interfaces: the console's pages in a real browser, the metrics, and the commands (law 28).
 
 mod content;
+mod invitations;
 mod looks;
 mod metrics;
 mod nodes;

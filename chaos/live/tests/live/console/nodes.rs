@@ -1,10 +1,11 @@
-//! The page about the clusters shows standby nodes and the logs of nodes, and upgrades a volume.
+//! The page about the clusters shows standby nodes and the logs of nodes, restarts them, and upgrades a volume.
 
+use super::looks::assert_readable;
 use super::scripts::Api;
 use super::{ONE, browser, go, log_in};
 use crate::standby::with_standby;
 use farshore_live::world::PRIMARY;
-use farshore_live::{World, topology};
+use farshore_live::{World, WorldOptions, topology};
 use farshore_types::MACHINE_VERSION;
 
 #[test]
@@ -48,4 +49,28 @@ fn raise_the_version(world: &World) {
     page.evaluate("document.getElementById('confirm').click()");
     page.shows("#dialog", &[&format!("is at version {MACHINE_VERSION} now")]);
     assert_eq!(world.status()["volumes"][0]["machine"], MACHINE_VERSION);
+}
+
+#[test]
+fn a_restart_that_waits_is_shown_on_every_page_keeps_a_second_one_out_and_is_cancelled() {
+    let mut page = browser();
+    let backup = format!("[volume.demo.backup]\nevery = \"1h\"\nkeep = \"1d\"\nto = [\"{PRIMARY}\"]\n");
+    let world = World::start_from(|| topology::without_mirror(WorldOptions { nodes: 3, ..ONE }) + &backup);
+    world.kill_node("use-c");
+    log_in(&mut page, &world, &["--operator"]);
+    go(&mut page, "page=clusters");
+    for says in ["$ farshore node restart --all", "is running; wait for it, or cancel it"] {
+        page.activate("Restart in turn");
+        page.activate("Restart in turn");
+        page.shows("dialog", &[says]);
+        page.press("Escape");
+    }
+    go(&mut page, "page=backups");
+    page.shows("#running, #backups", &["farshore node restart --all", PRIMARY, "brings back any moment"]);
+    assert_readable(&mut page, "running");
+    page.activate("Cancel farshore node restart --all");
+    page.activate("Cancel");
+    page.shows("dialog", &["It was broken off.", "repeat the action"]);
+    page.until("no running action", |page| page.text("#running").is_empty());
+    world.cli(&["node", "restart", "use-c"]).done();
 }

@@ -1,6 +1,6 @@
 //! The pages in each state of a world, used by keyboard alone.
 
-use super::looks::{act, assert_accessible, assert_banner, violations};
+use super::looks::{act, assert_accessible, assert_banner, assert_readable, violations};
 use super::{ONE, browser, go, log_in};
 use farshore_live::browser::Browser;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
@@ -75,13 +75,13 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     page.resize(1440, 900);
     act(&mut page, "Limit", &[], &[("bandwidth", "none"), ("reason", "it has ended")]);
 
-    // An operator who comes late sees the past events and graphs, also after a restart of the console.
+    // An operator stays one after a restart of the console, and sees the past events and graphs.
     page.shows("#growing", &["Nothing is owed."]);
     world.kill_node("console");
     page.shows("#state", &["STALE: the console does not answer"]);
     assert_banner(&mut page, "console-lost", "grey", &["These figures are not of now"]);
     world.up();
-    log_in(&mut page, &world, &["--operator"]);
+    page.shows("header", &["live", "operator"]);
     page.shows("#changed", &["the line is repaired", "it has seen nothing since"]);
     let peak = "document.querySelector('#chart-owed canvas').ariaLabel";
     page.until("the peak of the past", |page| page.evaluate(peak).as_str().is_some_and(|label| label.ends_with("MiB")));
@@ -157,14 +157,25 @@ fn the_page_shows_a_lost_bucket_and_a_lost_region_and_hands_the_volume_over() {
     assert_eq!(page.text("#promote .ok"), "", "nothing is green");
     let cause = ["The primary us-east does not answer", "use-a: connection refused", "region-lost", "Fail over to eu-west"];
     assert_banner(&mut page, "region-lost", "bad", &cause);
-    act(&mut page, "Failover", &["nothing has changed", "--at metadata", "refuses connections"], &[("dead", PRIMARY)]);
+    page.activate("Failover");
+    page.shows("dialog", &["nothing has changed", "--at metadata", "refuses connections"]);
+    for (dead, outcome) in [("us-eats", "It has failed"), (PRIMARY, "Done.")] {
+        page.fill("dead", dead);
+        page.activate("Failover");
+        page.shows("#outcome", &[outcome]);
+    }
+    page.press("Escape");
+    page.until("one primary", |page| page.text("#regions .title .grey").lines().filter(|role| *role == "primary").count() == 1);
     page.shows("body", &["epoch 2, primary eu-west", "eu-west is the primary in epoch 2", "live"]);
     page.shows("#notices", &["save the lost files with", "manifest export"]);
-    page.activate("List what was lost");
-    page.shows("dialog", &["before you dismiss the manifest"]);
-    page.activate("List what was lost");
-    page.shows("dialog", &["Done.", "lost operations"]);
+    page.activate("See what was lost");
+    page.shows("#losses", &["not complete until the former primary answers", "/never copied"]);
+    assert_readable(&mut page, "losses");
+    page.activate("Dismiss");
+    page.activate("Dismiss");
+    page.shows("dialog", &["is not complete, so it is not dismissed", "failed"]);
     page.press("Escape");
+    page.activate("Lag");
 
     world.operate(MIRROR, "replication resume --target eu-west").done();
     world.start_region(PRIMARY);
@@ -172,6 +183,13 @@ fn the_page_shows_a_lost_bucket_and_a_lost_region_and_hands_the_volume_over() {
     assert_banner(&mut page, "fenced", "bad", &["us-east was replaced", "Runbook: come-back", "Fail back to us-east"]);
     act(&mut page, "Failback", &["nothing has changed"], &[]);
     page.shows("#epoch", &["primary us-east"]);
+    page.activate("Losses");
+    let saved = world.scratch("saved");
+    act(&mut page, "Export", &[], &[("directory", saved.to_str().unwrap())]);
+    assert!(fs::read_to_string(saved.join("manifest.jsonl")).unwrap().contains("/never copied"));
+    assert_eq!(fs::read(saved.join("epoch-1/never copied")).unwrap(), [8; 100_000]);
+    act(&mut page, "Dismiss", &[], &[]);
+    page.shows("#losses", &["No loss manifest is open."]);
     go(&mut page, "region=eu-west");
     act(&mut page, "Switchover", &["nothing has changed"], &[]);
     page.shows("#epoch", &["primary eu-west"]);
@@ -233,7 +251,12 @@ fn the_page_has_the_worst_of_fifty_regions_first_and_lists_a_thousand_clients() 
     go(&mut page, "page=volume");
     page.shows("#clients p", &["1,0", "1,000 of unknown"]);
     page.activate("Next");
-    assert_eq!(page.evaluate("document.querySelectorAll('#clients tbody tr').length"), 50);
+    assert_eq!(page.evaluate("document.querySelectorAll('#clients tbody tr').length"), 100);
+    page.shows("#clients .pager", &["101 to 200 of 1,0"]);
+    page.fill("volume-client-has", "MOUNT-A");
+    page.press("Enter");
+    page.shows("#clients", &["1 to 1 of 1", "mount-a"]);
+    assert_readable(&mut page, "clients");
     wait_for("the metric of sessions", SOON, || {
         super::console_metrics(&world).contains("mode=\"reader\",version=\"\"} 1000").then_some(())
     });

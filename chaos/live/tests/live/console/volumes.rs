@@ -33,6 +33,16 @@ fn a_volume_that_is_late_comes_first_and_the_banner_of_a_well_one_names_it() {
 
     log_in(&mut browser, &world, &["--operator"]);
     go(&mut browser, "page=volumes");
+    browser.activate("Create a volume");
+    browser.fill("primary", PRIMARY);
+    for (name, outcome) in [("more", "the volume more exists"), ("third", "Done.")] {
+        browser.fill("name", name);
+        browser.press("Enter");
+        browser.shows("dialog", &[outcome]);
+    }
+    browser.press("Escape");
+    world.operate(PRIMARY, "replication pause demo --reason repairs").done();
+    browser.shows("#volumes", &["third", "paused", "repairs"]);
     browser.shows("#destroy", &["Show the buttons"]);
     browser.evaluate("document.querySelector('#destroy summary').click()");
     browser.activate("Destroy more");
@@ -51,6 +61,8 @@ fn the_banner_names_a_node_that_only_another_volume_has() {
     );
     log_in(&mut browser, &world, &[]);
     browser.shows("#banner", &["The volume more needs attention", "The node euw-c does not answer"]);
+    let refused = world.operate(PRIMARY, "format third --primary eu-west --timeout 2s").stderr;
+    assert!(refused.contains("a new volume needs all its nodes: bring euw-c back"), "{refused}");
     world.up();
     browser.shows("#banner", &["All is well"]);
 }

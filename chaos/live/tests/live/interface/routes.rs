@@ -13,7 +13,7 @@ use serde_json::Value;
 type Complete = fn(&mut Value) -> Option<()>;
 
 /// Each route that answers with JSON, its query, and what completes the answer.
-const JSON: [(&str, &str, Complete); 17] = [
+const JSON: [(&str, &str, Complete); 22] = [
     ("GET /api/v1/lag", "", views::lag),
     ("GET /api/v1/status", "", views::status),
     ("GET /api/v1/replication", "", views::replication),
@@ -34,8 +34,14 @@ const JSON: [(&str, &str, Complete); 17] = [
     ("GET /api/v1/snapshots", "", |_| Some(())),
     ("GET /api/v1/zones", "", |_| Some(())),
     ("GET /api/v1/trash", "?search=a", |_| Some(())),
+    ("GET /api/v1/backups", "", |list| list["windows"].get(0).map(drop)),
+    ("GET /api/v1/losses", "", |_| Some(())),
+    // The records are those of `farshore audit`.
+    ("GET /api/v1/audit", "?seconds=1", |list| list["records"].as_array_mut().map(Vec::clear)),
+    ("GET /api/v1/invitations", "", |_| Some(())),
     ("POST /api/v1/actions", "", |_| Some(())),
     ("GET /api/v1/actions/{id}", "", |job| job["exit"].as_i64().map(drop)),
+    ("POST /api/v1/actions/{id}/cancel", "", |_| Some(())),
 ];
 
 fn overview(page: &mut Value) -> Option<()> {
