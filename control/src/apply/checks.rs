@@ -1,6 +1,7 @@
 //! Refuses a change that would fail halfway or lose data, before its first step.
 
 use super::{ApplyOptions, Difference, filled_by};
+use crate::caller::CALL_DEADLINE;
 use crate::deployment::running::Running;
 use crate::deployment::running::has_hosts;
 use crate::deployment::steps::{Step, relied_on};
@@ -32,6 +33,9 @@ impl Difference {
             options.preflight.run(part, &part.regions(None)?, &filled_by(&steps)).await?;
         }
         for step in self.steps() {
+            if let Step::MoveNode { node, .. } = &step {
+                self.check_no_clone(node).await?;
+            }
             let Step::AddVolume { volume } = &step else { continue };
             let part = self.deployment.for_volume(Some(volume))?;
             // A volume that is half made would keep every other change waiting, also the replacement of the node that it waits for.
@@ -45,6 +49,18 @@ impl Difference {
             options.preflight.run(&part, &part.regions(None)?, &fresh).await?;
         }
         check_new_addresses(&self.deployment, &self.running)
+    }
+
+    /// Refuses to move a member while it still runs at its former address, because a copy of its disk would vote a second time.
+    async fn check_no_clone(&self, name: &str) -> Result<(), Error> {
+        let (Some(old), new) = (self.running.node(name), self.deployment.node(name)?) else { return Ok(()) };
+        let Some(group) = self.deployment.groups_on(new).await?.pop() else { return Ok(()) };
+        let answers = group.admin(CALL_DEADLINE)?.health_of_all(&[old.node.address(), new.node.address()]).await;
+        if matches!(&answers[..], [Ok(one), Ok(other)] if one.node == other.node && one.pid != other.pid) {
+            let what = format!("{name} runs both at {} and at {}", old.node.address(), new.node.address());
+            return Err(Error::refused(what, "stop the copy, and let its host join with an empty directory and another name"));
+        }
+        Ok(())
     }
 
     async fn check_zones(&self, part: &Deployment, running: &Running) -> Result<(), Error> {
