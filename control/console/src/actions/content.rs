@@ -12,6 +12,7 @@ use farshore_types::name::{quoted, text};
 use farshore_types::topology::units::parse_duration;
 use farshore_types::{Access, counted};
 use serde::Deserialize;
+use tokio::sync::Notify;
 
 /// The values are those of the command line's options. An empty one leaves its option out.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -255,7 +256,12 @@ async fn restore_trash(deployment: &Deployment, path: &str, chosen: &str, is_pla
     }
 }
 
-async fn restore_snapshot(deployment: &Deployment, restore: &SnapshotRestore, is_plan: bool) -> Result<String, Error> {
+async fn restore_snapshot(
+    deployment: &Deployment,
+    restore: &SnapshotRestore,
+    is_plan: bool,
+    cancel: &Notify,
+) -> Result<String, Error> {
     let (from, name) = (shown(restore.path.as_deref().unwrap_or("/")), &restore.name);
     if is_plan {
         let plan = deployment.preview_snapshot_restore(None, restore).await?;
@@ -266,7 +272,7 @@ async fn restore_snapshot(deployment: &Deployment, restore: &SnapshotRestore, is
         };
         return Ok(format!("{} becomes a copy of {from} in the snapshot {name}; nothing is removed{aside}", shown(&plan.path)));
     }
-    let done = deployment.restore_snapshot(None, restore).await?;
+    let done = deployment.restore_snapshot_until(None, restore, cancel.notified()).await?;
     let aside = done.replaced.map(|path| format!("\nwhat was there is now {}", shown(&path))).unwrap_or_default();
     Ok(format!("restored {} from {name}: {}, {}{aside}", shown(&done.path), counted(done.inodes, "inode"), bytes(done.bytes)))
 }
@@ -328,7 +334,7 @@ impl Change {
     }
 
     /// `deployment` has only the action's volume.
-    pub async fn perform(&self, deployment: &Deployment, is_plan: bool) -> Result<Outcome, Error> {
+    pub async fn perform(&self, deployment: &Deployment, is_plan: bool, cancel: &Notify) -> Result<Outcome, Error> {
         let volume = &deployment.volume(None)?.name;
         let text = match self {
             Change::CreateToken(token) if is_plan => {
@@ -392,7 +398,7 @@ impl Change {
                     to: given(to).map(str::to_owned),
                     replace: *replace,
                 };
-                restore_snapshot(deployment, &restore, is_plan).await?
+                restore_snapshot(deployment, &restore, is_plan, cancel).await?
             }
             Change::RestoreTrash { path, in_trash } => restore_trash(deployment, path, in_trash, is_plan).await?,
         };

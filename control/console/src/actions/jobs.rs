@@ -96,6 +96,8 @@ pub(crate) struct Jobs {
 pub(super) struct Output {
     jobs: Arc<Jobs>,
     id: u64,
+    /// Is notified when an operator cancels the job.
+    pub cancel: Arc<Notify>,
 }
 
 impl Output {
@@ -171,7 +173,8 @@ impl Jobs {
     async fn run(self: Arc<Self>, id: u64, action: Action, cancel: Arc<Notify>) {
         let changes_regions = action.is_about_regions() && !action.is_dry_run();
         let changes_volumes = action.is_about_volumes();
-        let (jobs, output, done) = (self.clone(), Output { jobs: self.clone(), id }, action.clone());
+        let own_output = Output { jobs: self.clone(), id, cancel: cancel.clone() };
+        let (jobs, output, done) = (self.clone(), own_output.clone(), action.clone());
         // In a task of its own, so that the job also ends if the operation panics.
         let mut performed = tokio::spawn(async move {
             match &jobs.performer {
@@ -181,13 +184,13 @@ impl Jobs {
         });
         let ended = tokio::select! {
             ended = &mut performed => ended,
-            () = cancel.notified() => {
+            () = cancel.notified(), if !done.ends_in_order() => {
                 performed.abort();
                 performed.await
             }
         };
         if ended.as_ref().is_err_and(JoinError::is_cancelled) {
-            Output { jobs: self.clone(), id }.append(CANCELLED.as_bytes());
+            own_output.append(CANCELLED.as_bytes());
         }
         let exit = ended.unwrap_or(EXIT_BROKEN);
         // A dry run allows one success. After a failure, the operator may correct a value and try again.

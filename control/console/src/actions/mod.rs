@@ -175,6 +175,11 @@ impl Action {
         is_repetition || (is_shared && self.is_exclusive() && other.is_exclusive())
     }
 
+    /// Whether the operation itself answers a cancellation, because it would leave a tree half replaced if it were broken off.
+    fn ends_in_order(&self) -> bool {
+        matches!(self, Action::Content { change: content::Change::RestoreSnapshot { .. }, dry_run: false })
+    }
+
     fn is_dry_run(&self) -> bool {
         matches!(
             self,

@@ -117,7 +117,12 @@ impl Request<'_> {
                 Ok(Box::pin(self.declared()?.destroy_volume(&options)).await?.to_string())
             }
             Action::Content { change, dry_run } => {
-                let outcome = Box::pin(change.perform(&self.location.running()?.for_volume(Some(self.volume))?, dry_run)).await?;
+                let outcome = Box::pin(change.perform(
+                    &self.location.running()?.for_volume(Some(self.volume))?,
+                    dry_run,
+                    &self.output.cancel,
+                ))
+                .await?;
                 self.output.attach(outcome.file);
                 Ok(outcome.text)
             }
