@@ -48,7 +48,7 @@ pub struct TreeEntry {
     pub at_least: bool,
 }
 
-/// The first names of a directory.
+/// A page of the names of a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TreeView {
     pub entries: Vec<TreeEntry>,

@@ -1,6 +1,6 @@
 // A directory of the volume with the sizes of its entries, and links to walk the tree.
 
-import { bar, bytes, count, figure, h, hex, known, link, note, plural, section, text } from "./dom.js";
+import { bar, bytes, count, figure, h, hex, known, link, note, place, plural, section, text } from "./dom.js";
 import { table } from "./table.js";
 
 /** A path travels as its names in hexadecimal digits, because names are bytes. */
@@ -11,7 +11,9 @@ export const encoded = path => path.split("/").filter(Boolean).map(hex).join("/"
  * directory itself, and returns its button. Names that are not text get none.
  */
 export function tree(path, latest, { top = "", label = "root", title = "Files", tool } = {}) {
-  const { value, error } = latest(`tree?path=${encodeURIComponent(path)}`, 30);
+  // The place in a long directory counts only while the address names that directory.
+  const after = place().within === path ? place().after ?? "" : "";
+  const { value, error } = latest(`tree?path=${encodeURIComponent(path)}&after=${encodeURIComponent(after)}`, 30);
   const parts = path.split("/").filter(Boolean), depth = top.split("/").filter(Boolean).length, to = names => ({ path: names.join("/") });
   const names = (value?.names ?? []).slice(depth), isText = value && encoded(value.names.join("/")) === parts.join("/");
   const above = [link(to(parts.slice(0, depth)), label), names.map((name, at) => link(to(parts.slice(0, depth + at + 1)), `/ ${name}`))];
@@ -21,15 +23,16 @@ export function tree(path, latest, { top = "", label = "root", title = "Files", 
     figure(it.bytes, bytes, it.at_least), bar(it.bytes, entries[0].bytes), figure(it.files, count, it.at_least),
     ...tool ? [isText && it.is_text && tool([...names, it.name])] : [],
   ];
-  return section("tree", title, isText && tool?.(names), h("nav", { "aria-label": "Directories above" }, above), value && !error && totals(value),
+  return section("tree", title, isText && tool?.(names), h("nav", { "aria-label": "Directories above" }, above), value && !error && totals(value, after),
     error ? note(`Unknown: ${error}`)
       : table(["Name", "Length", "Share", "Files", ...tool ? ["Action"] : []], entries.map(row), value ? "It is empty." : "Asking."),
-    value?.more && note("These are its first names. farshore ls lists all."));
+    (value?.more || after !== "") && note("These are some of its names. ",
+      after && link({ after: "" }, "The first names"), " ", value?.more && link({ within: path, after: value.last }, "Further names")));
 }
 
 /** The sum of the rows, and what `farshore summary` shows where the cluster has that counted. */
-function totals({ entries, more, usage }) {
-  const sum = key => entries.reduce((all, it) => all + it[key], 0), atLeast = more || entries.some(it => it.at_least);
+function totals({ entries, more, usage }, after) {
+  const sum = key => entries.reduce((all, it) => all + it[key], 0), atLeast = more || after || entries.some(it => it.at_least);
   return h("p", { id: "totals" }, `The exact lengths in this tree add up to ${atLeast ? "at least " : ""}${bytes(sum("bytes"))} in ${plural(sum("files"), "file")}.`,
     usage && ` A quota counts ${bytes(usage.bytes)} in ${plural(usage.inodes, "inode")}, because it rounds each file and directory up to 4 KiB.`);
 }

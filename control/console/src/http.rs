@@ -199,6 +199,9 @@ struct QueryParams {
     /// The names of a directory's path, each in hexadecimal digits, because names are bytes.
     #[serde(default)]
     path: String,
+    /// The last name of the page before, in the same digits.
+    #[serde(default)]
+    after: String,
 }
 
 fn unavailable(why: impl ToString) -> (StatusCode, String) {
@@ -342,11 +345,12 @@ async fn sessions(State(console): Shared) -> Answer {
 async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
     let names: Option<Vec<Vec<u8>>> = asked.path.split('/').map(|name| hex::decode(name).ok()).collect();
     let names = names.ok_or((StatusCode::BAD_REQUEST, "write each name of the path in hexadecimal digits".to_owned()))?;
+    let after = hex::decode(&asked.after).ok().filter(|name| !name.is_empty());
     let _turn = console.asking.acquire().await;
     let tree = console
         .poller()
         .observer
-        .tree(&console.observed_cluster()?, &names.join(&b'/'))
+        .tree(&console.observed_cluster()?, &names.join(&b'/'), after.as_deref())
         .await
         .map_err(|error| unavailable(error.what))?;
     let entries = tree.entries.iter().map(|entry| {
@@ -355,7 +359,11 @@ async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answe
         json!({ "name": name, "is_text": is_text, "directory": directory, "bytes": entry.bytes, "files": entry.files, "at_least": entry.at_least })
     });
     let names: Vec<String> = names.iter().filter(|name| !name.is_empty()).map(|name| text(name)).collect();
-    Ok(Json(json!({ "names": names, "entries": entries.collect::<Vec<_>>(), "more": tree.more, "usage": tree.usage })))
+    let mut answer = json!({ "names": names, "entries": entries.collect::<Vec<_>>(), "more": tree.more, "usage": tree.usage });
+    if let Some(last) = tree.entries.last().filter(|_| tree.more) {
+        answer["last"] = json!(hex::encode(&last.name));
+    }
+    Ok(Json(answer))
 }
 
 /// Whether the caller has shown a token, which is that of one volume.

@@ -163,9 +163,9 @@ impl Admin<'_> {
     }
 
     /// Counts a page of each subtree in turn, so that a large one leaves time for the others.
-    pub(super) async fn tree(&self, path: &[u8]) -> Result<AdminAnswer, Failure> {
+    pub(super) async fn tree(&self, path: &[u8], after: Option<Vec<u8>>) -> Result<AdminAnswer, Failure> {
         let top = self.inode_at(path)?;
-        let (names, more) = self.state.read(|kv| walk::list(kv, top.ino, None, TREE_NAMES))?;
+        let (names, more) = self.state.read(|kv| walk::list(kv, top.ino, after, TREE_NAMES))?;
         let (mut entries, mut unfinished) = (vec![], VecDeque::new());
         for entry in names {
             let (is_directory, files) = (entry.attr.kind == NodeKind::Directory, u64::from(entry.attr.kind == NodeKind::File));

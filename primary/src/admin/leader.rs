@@ -86,7 +86,7 @@ impl Admin<'_> {
             AdminCall::WorkerDrain { session } => Ok(self.drain(session)),
             AdminCall::Files { path, after } => Ok(AdminAnswer::Files(self.files(&path, after)?)),
             AdminCall::Presence { region, index, blocks } => self.presence(&region, index, &blocks, grant.root).await,
-            AdminCall::Tree { path } => self.tree(&path).await,
+            AdminCall::Tree { path, after } => self.tree(&path, after).await,
             AdminCall::Recount { run } => self.recount(run),
             AdminCall::Repair { run, leaks_only } => self.repair(run, leaks_only).await,
             AdminCall::LoadState => self.load_state(),

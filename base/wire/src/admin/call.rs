@@ -134,6 +134,9 @@ pub enum AdminCall {
     /// Lists a directory with the sizes of its subtrees.
     Tree {
         path: Vec<u8>,
+        /// The last name of the page before.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        after: Option<Vec<u8>>,
     },
     /// Starts a full sync of the region's bucket now; `dry_run` only reports.
     FullSyncStart {

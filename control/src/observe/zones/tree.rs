@@ -17,13 +17,13 @@ use futures::future::join_all;
 const COUNTED_MAX: usize = 32;
 
 impl Observer {
-    /// The first names of a directory, with the sizes of their trees.
+    /// The first names of a directory, or those that follow `after`, with the sizes of their trees.
     #[boxed]
-    pub async fn tree(&self, cluster: &RegionSpec, path: &[u8]) -> Result<TreeView, Error> {
+    pub async fn tree(&self, cluster: &RegionSpec, path: &[u8], after: Option<&[u8]>) -> Result<TreeView, Error> {
         let (zones, count) = (ClusterZones(self, cluster), self.zones(cluster).await?.len());
         let (mut subtrees, mut attempts) = (subtrees_with(&zones, count, path).await?, 1..ATTEMPTS_MAX);
         loop {
-            let mut view = self.sum(cluster, path, &subtrees).await;
+            let mut view = self.sum(cluster, path, after, &subtrees).await;
             // A directory that has changed its zone meanwhile is missing, or counted twice.
             let before = std::mem::replace(&mut subtrees, subtrees_with(&zones, count, path).await?);
             let has_changed = before != subtrees;
@@ -37,8 +37,19 @@ impl Observer {
         }
     }
 
-    async fn sum(&self, cluster: &RegionSpec, path: &[u8], subtrees: &[Subtree]) -> Result<TreeView, Error> {
-        let asked: Vec<_> = subtrees.iter().take(1 + COUNTED_MAX).map(|tree| self.listing(cluster, tree)).collect();
+    async fn sum(
+        &self,
+        cluster: &RegionSpec,
+        path: &[u8],
+        after: Option<&[u8]>,
+        subtrees: &[Subtree],
+    ) -> Result<TreeView, Error> {
+        let asked: Vec<_> = subtrees
+            .iter()
+            .take(1 + COUNTED_MAX)
+            .enumerate()
+            .map(|(at, tree)| self.listing(cluster, tree, after.filter(|_| at == 0)))
+            .collect();
         let mut listings = join_all(asked).await.into_iter();
         let mut all = listings.next().expect("the directory itself is a subtree")?;
         for tree in &subtrees[1..] {
@@ -54,8 +65,10 @@ impl Observer {
         Ok(all)
     }
 
-    async fn listing(&self, cluster: &RegionSpec, tree: &Subtree) -> Result<TreeView, AdminError> {
-        let answer = self.ask_in(tree.zone, cluster, &AdminCall::Tree { path: tree.within.clone() }).await;
+    async fn listing(&self, cluster: &RegionSpec, tree: &Subtree, after: Option<&[u8]>) -> Result<TreeView, AdminError> {
+        let answer = self
+            .ask_in(tree.zone, cluster, &AdminCall::Tree { path: tree.within.clone(), after: after.map(<[u8]>::to_vec) })
+            .await;
         answer.map_err(|error| named(tree.zone, with_path(error, &tree.within, &tree.path)))?.try_into()
     }
 }

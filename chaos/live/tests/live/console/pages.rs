@@ -257,6 +257,12 @@ fn the_page_has_the_worst_of_fifty_regions_first_and_lists_a_thousand_clients() 
     page.press("Enter");
     page.shows("#clients", &["1 to 1 of 1", "mount-a"]);
     assert_readable(&mut page, "clients");
+    (0..600).for_each(|number| drop(fs::File::create(mount.join(format!("name-{number}"))).unwrap()));
+    mount.unmount();
+    page.evaluate("location.reload()");
+    page.shows("#tree .pager", &["1 to 100 of 500"]);
+    page.activate("Further names");
+    page.shows("#tree .pager", &["1 to 100 of 101"]);
     wait_for("the metric of sessions", SOON, || {
         super::console_metrics(&world).contains("mode=\"reader\",version=\"\"} 1000").then_some(())
     });
