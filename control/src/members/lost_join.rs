@@ -1,7 +1,7 @@
 //! Ends the join of a host that was lost after all hosts had got its node in their topology. Until then other changes wait for it.
 //!
 //! The join is undone, unless the standby node that was to vote together with the new one has its vote already. No voter is demoted, so
-//! the new node then counts as a voter that is lost, and is replaced like any other.
+//! the new node then counts as a voter that the cluster lacks, and the next host that joins takes its place.
 
 use super::MembersChanged;
 use super::change::{add, members_of, remove_if_member};
@@ -47,7 +47,7 @@ pub(super) async fn end(deployment: &Deployment, lost: NodeInRegion<'_>) -> Resu
                 format!("the join is ended, but {} votes already, so another host must take the place of {name}", partner.name);
             return Err(Error::refused(
                 what,
-                "let one join under a new name, with `farshore node invite`, and repeat the command",
+                "let one join under a new name, with `farshore node invite`; it then gets that vote",
             ));
         }
     }

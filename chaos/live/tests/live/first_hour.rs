@@ -209,7 +209,7 @@ fn the_first_host_is_replaced_and_a_mirror_joins_two_volumes() {
     lose_during_join(&machines, "");
     machines.refused("va1", "farshore apply --timeout 5s", "farshore node remove lost");
     machines.refused("va1", "farshore node remove lost", "b votes already");
-    assert!(machines.run("va1", &(join("c", "10.1.0.13") + "farshore node remove lost")).contains("c votes in main"));
+    assert!(machines.run("va1", &(join("c", "10.1.0.13") + "! grep lost topology.toml")).contains("voters are main-1, b, c"));
 
     machines.power_off("va1");
     soon(&machines, "va2", "farshore ls files:/ && farshore ls more:/");
