@@ -133,7 +133,7 @@ fn law_42_a_dump_and_a_restore_show_one_tree_at_one_cut() {
     wait_busy(&world, "the moment to be listed", || is_listed(&world, moment.1));
 
     run(&world, &format!("load loaded demo.dump --primary us-east --encrypt-rsa-key {}", key.display()));
-    run(&world, "format restored --primary us-east --no-doctor");
+    run(&world, &format!("format restored --primary us-east --no-doctor --encrypt-rsa-key {}", key.display()));
     world.operate(PRIMARY, &format!("restore demo --as restored --at {}", moment.0)).done();
     for volume in ["loaded", "restored"] {
         run(&world, &format!("zone add {volume}"));
