@@ -5,6 +5,7 @@ use crate::caller::CALL_DEADLINE;
 use crate::deployment::running::Running;
 use crate::deployment::running::has_hosts;
 use crate::deployment::steps::{Step, relied_on};
+use crate::members::change::check_no_clone;
 use crate::setup::hosts;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -34,7 +35,7 @@ impl Difference {
         }
         for step in self.steps() {
             if let Step::MoveNode { node, .. } = &step {
-                self.check_no_clone(node).await?;
+                self.check_move(node).await?;
             }
             let Step::AddVolume { volume } = &step else { continue };
             let part = self.deployment.for_volume(Some(volume))?;
@@ -51,16 +52,11 @@ impl Difference {
         check_new_addresses(&self.deployment, &self.running)
     }
 
-    /// Refuses to move a member while it still runs at its former address, because a copy of its disk would vote a second time.
-    async fn check_no_clone(&self, name: &str) -> Result<(), Error> {
+    /// Makes the check of the move before any host gets the new topology.
+    async fn check_move(&self, name: &str) -> Result<(), Error> {
         let (Some(old), new) = (self.running.node(name), self.deployment.node(name)?) else { return Ok(()) };
         let Some(group) = self.deployment.groups_on(new).await?.pop() else { return Ok(()) };
-        let answers = group.admin(CALL_DEADLINE)?.health_of_all(&[old.node.address(), new.node.address()]).await;
-        if matches!(&answers[..], [Ok(one), Ok(other)] if one.node == other.node && one.pid != other.pid) {
-            let what = format!("{name} runs both at {} and at {}", old.node.address(), new.node.address());
-            return Err(Error::refused(what, "stop the copy, and let its host join with an empty directory and another name"));
-        }
-        Ok(())
+        check_no_clone(&group.admin(CALL_DEADLINE)?, name, [old.node.address(), new.node.address()]).await
     }
 
     async fn check_zones(&self, part: &Deployment, running: &Running) -> Result<(), Error> {

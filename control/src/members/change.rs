@@ -245,6 +245,16 @@ async fn arrival(deployment: &Deployment, new_node: NodeInRegion<'_>, client: &A
     Ok(NewMember { id: health.node, name: name.clone(), address })
 }
 
+/// Refuses to move a member while it still runs at its former address, because a copy of its disk would vote a second time.
+pub(crate) async fn check_no_clone(client: &AdminClient, name: &str, addresses: [String; 2]) -> Result<(), Error> {
+    let answers = client.health_of_all(&addresses).await;
+    if matches!(&answers[..], [Ok(one), Ok(other)] if one.node == other.node && one.pid != other.pid) {
+        let what = format!("{name} runs both at {}", addresses.join(" and at "));
+        return Err(Error::refused(what, "stop the copy, and let its host join with an empty directory and another name"));
+    }
+    Ok(())
+}
+
 /// A node with an empty directory refuses its peers until a leader has told it that it never voted. At the bound the change goes on, and
 /// the leader says what is wrong.
 async fn await_ready(client: &AdminClient, address: &str) {
@@ -313,6 +323,11 @@ impl<'w> Cluster<'w> {
 
     /// Takes steps until the change is complete. `old` is the name of the node that leaves.
     async fn execute(&self, change: &MemberChange, old: Option<&str>) -> Result<MembersChanged, Error> {
+        if let Some(new) = &change.add
+            && let Some(known) = self.members().await?.members.into_iter().find(|it| it.id == new.id && it.address != new.address)
+        {
+            check_no_clone(self.caller.client(), &new.name, [known.address, new.address.clone()]).await?;
+        }
         let new = change.add.as_ref().map(|new| new.name.as_str());
         let task = self.deployment.context.task("changing the nodes", Unit::Nothing, None);
         let wait = self
