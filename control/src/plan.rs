@@ -268,7 +268,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let vacancy = vacancy_notice(&self.vacant);
         let next = match (self.steps.is_empty() && self.packing.is_empty() && self.zones.is_empty(), self.interrupted) {
-            (true, _) if vacancy.is_some() => "`farshore apply` has nothing to do",
+            (true, false) if vacancy.is_some() => "`farshore apply` has nothing to do",
             (true, false) => "the deployment is as declared",
             (true, true) => "the deployment is as declared; `farshore apply` ends the change that was interrupted",
             (false, _) => "`farshore apply` carries this out, without remounting anybody",
