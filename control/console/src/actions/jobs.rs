@@ -140,12 +140,15 @@ impl Jobs {
     }
 
     /// Returns the job's id, or why it was not begun.
-    pub fn begin(self: &Arc<Self>, action: Action) -> Result<u64, String> {
+    pub fn begin(self: &Arc<Self>, action: Action, is_token: bool) -> Result<u64, String> {
         self.check(&action)?;
         let mut jobs = self.jobs.locked();
         let running = || jobs.iter().filter(|job| job.ended.is_none());
         if let Some(rival) = running().find(|job| job.action.conflicts_with(&action, job.volume == self.volume)) {
-            return Err(format!("`{}` is running; wait for it, or cancel it", rival.command()));
+            return Err(match self.reaches(rival, is_token) {
+                true => format!("`{}` is running; wait for it, or cancel it", rival.command()),
+                false => "an action that concerns all volumes is running; wait for it".to_owned(),
+            });
         }
         if running().count() >= RUNNING_MAX {
             return Err("too many actions are running; wait for one, or use the command line".to_owned());
@@ -254,7 +257,7 @@ mod tests {
     }
 
     async fn ended(jobs: &Arc<Jobs>, action: Action) -> Result<JobView, String> {
-        let id = jobs.begin(action)?;
+        let id = jobs.begin(action, false)?;
         let ended = async {
             loop {
                 match jobs.view(id, false).filter(|job| job.exit.is_some()) {
@@ -294,7 +297,8 @@ mod tests {
         first.jobs.locked().push_back(restart);
         ended(&second, switchover().needs().unwrap()).await.unwrap();
         for action in [Action::Restart {}, switchover()] {
-            assert!(second.begin(action).unwrap_err().contains("`farshore node restart --all` is running"));
+            assert!(!second.begin(action.clone(), true).unwrap_err().contains("farshore"));
+            assert!(second.begin(action, false).unwrap_err().contains("`farshore node restart --all` is running"));
         }
         ended(&second, Action::Resume { region: "eu".into() }).await.unwrap();
         assert_eq!([false, true].map(|is_token| second.running(is_token).len()), [1, 0]);

@@ -29,7 +29,7 @@ pub(super) async fn begin(
         Action::of_json(request).map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("this is no action: {error}")))?;
     check_operator(rights)?;
     check_scope(&console, &headers, &action)?;
-    Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why))? })))
+    Ok(Json(json!({ "id": console.jobs.begin(action, has_token(&headers)).map_err(|why| (StatusCode::CONFLICT, why))? })))
 }
 
 pub(super) async fn show(
