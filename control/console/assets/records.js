@@ -20,10 +20,10 @@ export function backupsPage(view, latest) {
   return page("backups", "Backups", null, listed(latest("backups", 60), list));
 }
 
-/** An answer asks every cluster for all that it has lost, so the page does not poll. */
+/** An answer asks every cluster for all that it has lost, so the page asks again only in a new epoch. */
 export function lossesPage(view, latest) {
   if (!view.may_act) return forOperators("losses", "Losses");
-  const answer = latest("losses", Infinity);
+  const answer = latest(`losses?epoch=${view.lag.epoch}`, Infinity);
   const row = it => [it.time, it.host, it.status, it.operation, text(it.path ?? toned("grey", `inode ${it.inode ?? "unknown"}`), it.to && ` to ${it.to}`)];
   const list = ({ is_open: isOpen, summary, operations, text: listing }) => !isOpen ? note("No loss manifest is open.") : [
     h("p", { class: `answer ${summary.complete ? "" : "late"}` }, summary.complete ? `A failover has lost ${plural(summary.operations, "operation")}.`
