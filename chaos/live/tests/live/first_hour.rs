@@ -27,7 +27,9 @@ pub fn json(machines: &Machines, name: &str, line: &str) -> Value {
 
 /// Waits until a script succeeds, and returns what it has printed.
 pub fn soon(machines: &Machines, name: &str, script: &str) -> String {
-    let passed = || Some(machines.try_run(name, script)).filter(|ended| ended.status.success());
+    let passed = || {
+        Some(machines.try_run(name, script)).inspect(|ended| eprint!("{}", ended.stderr)).filter(|ended| ended.status.success())
+    };
     String::from_utf8(wait_for(script, 2 * SOON, passed).stdout).unwrap()
 }
 

@@ -183,7 +183,9 @@ fn the_first_region_is_lost_with_its_bucket_and_is_rebuilt_by_the_runbook() {
 #[test]
 fn after_a_recovery_the_lost_voters_are_missed_until_new_hosts_take_their_places() {
     let machines = Machines::start(&[&HOSTS[..7], &[("va5", "virginia", "10.1.0.15:7411")]].concat(), FAR);
-    machines.run("va1", &(buckets(&machines.hosts) + &pages::blocks(README, "first hour")));
+    // A mirror may get an entry that the survivor lacks, and the recovery is then rightly refused.
+    let without_mirror = Vec::from_iter(pages::blocks(README, "first hour").lines().take(3)).join("\n");
+    machines.run("va1", &(buckets(&machines.hosts) + &without_mirror));
     ["va1", "va2"].into_iter().for_each(|name| machines.power_off(name));
     soon(&machines, "va3", "farshore node recover main-3 --confirm-dead main-1,main-2");
     soon(&machines, "va3", "(farshore status --check || echo exit $?) | grep -z 'lack: main-1, main-2.*exit 3'");
