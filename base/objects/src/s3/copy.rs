@@ -9,7 +9,8 @@ impl S3 {
     pub(super) async fn copy_object(&self, target: Target<'_>, original: Original<'_>) -> Result<ObjectMeta, Failure> {
         let options = self.url.options();
         let request = self
-            .client
+            .client(target)
+            .await?
             .copy_object()
             .bucket(self.url.bucket())
             .key(target.key())
@@ -29,7 +30,13 @@ impl S3 {
 
     /// Also asks for the service's own checksum. Other HEADs do not, because some services refuse that, and Amazon asks KMS for it.
     pub(super) async fn head_copy(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
-        let request = self.client.head_object().bucket(self.url.bucket()).key(target.key()).checksum_mode(ChecksumMode::Enabled);
+        let request = self
+            .client(target)
+            .await?
+            .head_object()
+            .bucket(self.url.bucket())
+            .key(target.key())
+            .checksum_mode(ChecksumMode::Enabled);
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
         Ok(head_meta(target, &answer).confirmed(answer.metadata(), answer.checksum_crc32_c().and_then(checksum::parse_crc32c)))
     }

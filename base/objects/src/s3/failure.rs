@@ -8,7 +8,7 @@ use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use std::error::Error;
 
 /// Where Amazon says in which region a bucket is.
-const REGION_HEADER: &str = "x-amz-bucket-region";
+pub(super) const REGION_HEADER: &str = "x-amz-bucket-region";
 /// The embedded server's error code for an object that is damaged on its disk.
 const CODE_CORRUPT: &str = "ObjectCorrupt";
 

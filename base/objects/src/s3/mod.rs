@@ -13,6 +13,7 @@ mod copy;
 mod failure;
 mod lifecycle;
 mod multipart;
+mod region;
 mod transport;
 
 use crate::parts::PartSums;
@@ -27,7 +28,6 @@ use crate::{
 };
 use async_trait::async_trait;
 use aws_sdk_s3::Client;
-use aws_sdk_s3::config::Region;
 use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::SdkError;
 use aws_sdk_s3::operation::head_object::HeadObjectOutput;
@@ -37,6 +37,7 @@ use aws_sdk_s3::types::{ChecksumMode, EncodingType, ObjectStorageClass, ServerSi
 use bytes::Bytes;
 use checksum::Checksums;
 use farshore_types::Timestamp;
+use region::Regional;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -50,12 +51,12 @@ pub(crate) async fn open(
     credentials: Credentials,
     connections: Connections,
 ) -> Result<Arc<dyn Bucket>, BucketError> {
-    let service = S3::connect(url, &credentials, connections, None).await;
+    let service = S3::connect(url, &credentials, connections).await;
     remote::bucket(url, credentials, connections, service)
 }
 
 struct S3 {
-    client: Client,
+    client: Regional,
     url: BucketUrl,
     connections: Connections,
     /// What the service verifies; unset until an upload has shown it.
@@ -63,26 +64,25 @@ struct S3 {
 }
 
 impl S3 {
-    async fn connect(
-        url: &BucketUrl,
-        credentials: &Credentials,
-        connections: Connections,
-        region: Option<Region>,
-    ) -> Result<Arc<dyn Service>, String> {
+    async fn connect(url: &BucketUrl, credentials: &Credentials, connections: Connections) -> Result<Arc<dyn Service>, String> {
         credentials.require_pair()?;
-        let client = client::build(url, credentials, connections, region).await.map_err(|error| format!("TLS: {error}"))?;
-        Ok(Arc::new(S3 { client, url: url.clone(), connections, checksums: OnceLock::new() }))
+        let client = client::build(url, credentials, connections, None).await.map_err(|error| format!("TLS: {error}"))?;
+        Ok(Arc::new(S3 { client: Regional::new(client, url), url: url.clone(), connections, checksums: OnceLock::new() }))
+    }
+
+    async fn client(&self, target: Target<'_>) -> Result<&Client, Failure> {
+        self.client.get(self.url.bucket(), target).await
     }
 
     async fn upload(
         &self,
+        client: &Client,
         target: Target<'_>,
         upload: Upload<'_>,
         checksums: Checksums,
     ) -> Result<PutObjectOutput, SdkError<PutObjectError, HttpResponse>> {
         let options = self.url.options();
-        let request = self
-            .client
+        let request = client
             .put_object()
             .bucket(self.url.bucket())
             .key(target.key())
@@ -104,19 +104,22 @@ impl S3 {
 #[async_trait]
 impl Service for S3 {
     async fn with_keys(&self, credentials: &Credentials) -> Result<Arc<dyn Service>, String> {
-        if credentials.is_chain() {
+        credentials.require_pair()?;
+        let rekeyed = |present: Client| async move {
+            if !credentials.is_chain() {
+                return Ok(client::rekey(&present, credentials));
+            }
             // The SDK caches the chain's keys, so a new search needs a new client. The new client reuses the region, which a search during
             // an outage might not find.
-            return S3::connect(&self.url, credentials, self.connections, self.client.config().region().cloned()).await;
-        }
-        credentials.require_pair()?;
-        let (client, checksums) = (client::rekey(&self.client, credentials), self.checksums.clone());
-        Ok(Arc::new(S3 { client, url: self.url.clone(), checksums, ..*self }))
+            client::build(&self.url, credentials, self.connections, present.config().region().cloned()).await
+        };
+        let client = self.client.replaced(rekeyed).await.map_err(|error| format!("TLS: {error}"))?;
+        Ok(Arc::new(S3 { client, url: self.url.clone(), checksums: self.checksums.clone(), ..*self }))
     }
 
     async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure> {
         let inclusive = range.map(|range| format!("bytes={}-{}", range.start, range.end - 1));
-        let request = self.client.get_object().bucket(self.url.bucket()).key(target.key()).set_range(inclusive);
+        let request = self.client(target).await?.get_object().bucket(self.url.bucket()).key(target.key()).set_range(inclusive);
         let mut answer = request.send().await.map_err(|error| target.failure(&error))?;
         let length = bytes(answer.content_length());
         let size = answer.content_range().map_or(Some(length), size_of_whole).unwrap_or(0);
@@ -130,7 +133,7 @@ impl Service for S3 {
     }
 
     async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
-        let request = self.client.head_object().bucket(self.url.bucket()).key(target.key());
+        let request = self.client(target).await?.head_object().bucket(self.url.bucket()).key(target.key());
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
         if SumNames::of_source(answer.metadata()).is_some() {
             match self.head_copy(target).await {
@@ -143,17 +146,23 @@ impl Service for S3 {
     }
 
     async fn own_sum(&self, target: Target<'_>) -> Result<Option<OwnSum>, Failure> {
-        let request = self.client.head_object().bucket(self.url.bucket()).key(target.key()).checksum_mode(ChecksumMode::Enabled);
+        let request = self
+            .client(target)
+            .await?
+            .head_object()
+            .bucket(self.url.bucket())
+            .key(target.key())
+            .checksum_mode(ChecksumMode::Enabled);
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
         let stored = meta(target.object, bytes(answer.content_length()), answer.metadata(), None, None).crc32c;
         Ok(checksum::of_whole(&answer).or(stored.map(OwnSum::of_crc32c)))
     }
 
     async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure> {
-        let checksums = self.checksums.get().copied().unwrap_or(Checksums::Both);
-        let stored = match self.upload(target, upload, checksums).await {
+        let (client, checksums) = (self.client(target).await?, self.checksums.get().copied().unwrap_or(Checksums::Both));
+        let stored = match self.upload(client, target, upload, checksums).await {
             Err(error) if checksums == Checksums::Both && checksum::may_be_refused(&error) => {
-                self.upload(target, upload, Checksums::Md5).await
+                self.upload(client, target, upload, Checksums::Md5).await
             }
             stored => stored,
         };
@@ -169,11 +178,14 @@ impl Service for S3 {
 
     async fn put_probe(&self, target: Target<'_>, data: &Bytes) -> Result<(), Failure> {
         let upload = Upload { data, parts: &PartSums::of(data), condition: Condition::Any, mtime: None };
-        self.upload(target, upload, Checksums::Md5).await.map(drop).map_err(|error| target.failure(&error))
+        self.upload(self.client(target).await?, target, upload, Checksums::Md5)
+            .await
+            .map(drop)
+            .map_err(|error| target.failure(&error))
     }
 
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
-        let request = self.client.delete_object().bucket(self.url.bucket()).key(target.key());
+        let request = self.client(target).await?.delete_object().bucket(self.url.bucket()).key(target.key());
         request.send().await.map(drop).map_err(|error| target.failure(&error))
     }
 
@@ -184,7 +196,7 @@ impl Service for S3 {
                           syncs and backups need both: use a general purpose bucket";
             return Err(Failure::Final(target.other(detail)));
         }
-        let list = self.client.list_objects_v2().bucket(self.url.bucket()).prefix(target.key());
+        let list = self.client(target).await?.list_objects_v2().bucket(self.url.bucket()).prefix(target.key());
         let list = list.set_continuation_token(listing.token.map(str::to_owned));
         let list = list.set_start_after(listing.start().map(str::to_owned)).max_keys(listing.limit as i32);
         let answer = list.encoding_type(EncodingType::Url).send().await.map_err(|error| target.failure(&error))?;
@@ -229,17 +241,17 @@ impl Service for S3 {
     }
 
     async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
-        lifecycle::rules(&self.client, &self.url, target).await
+        lifecycle::rules(self.client(target).await?, &self.url, target).await
     }
 
     /// The object's own version tells of versioning without the right to read the bucket's settings.
     async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
-        let request = self.client.head_object().bucket(self.url.bucket()).key(target.key());
+        let request = self.client(target).await?.head_object().bucket(self.url.bucket()).key(target.key());
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
         if !OldVersions::is_version(answer.version_id()) {
             return Ok(OldVersions::Dropped);
         }
-        Ok(lifecycle::old_versions(&self.client, self.url.bucket(), target).await)
+        Ok(lifecycle::old_versions(self.client(target).await?, self.url.bucket(), target).await)
     }
 }
 

@@ -24,7 +24,8 @@ impl S3 {
     pub(super) async fn create_upload(&self, target: Target<'_>, mtime: Option<Timestamp>) -> Result<String, Failure> {
         let options = self.url.options();
         let request = self
-            .client
+            .client(target)
+            .await?
             .create_multipart_upload()
             .bucket(self.url.bucket())
             .key(target.key())
@@ -42,14 +43,14 @@ impl S3 {
         let hashed = data.clone();
         let md5 = Transfer::current().hold(tokio::task::spawn_blocking(move || Checksums::Md5.md5(&hashed))).await;
         let md5 = md5.map_err(|error| Failure::Final(target.other(error.to_string())))?;
-        let request = self.client.upload_part().bucket(self.url.bucket()).key(target.key()).upload_id(id);
+        let request = self.client(target).await?.upload_part().bucket(self.url.bucket()).key(target.key()).upload_id(id);
         let request = request.part_number(number.into()).set_content_md5(md5).body(body(data.clone()));
         let answer = request.customize().disable_payload_signing().send().await.map_err(|error| failure(target, &error))?;
         Ok(Tag(answer.e_tag.unwrap_or_default()))
     }
 
     pub(super) async fn list_parts(&self, target: Target<'_>, id: &str) -> Result<Vec<(u16, Tag)>, Failure> {
-        let request = self.client.list_parts().bucket(self.url.bucket()).key(target.key()).upload_id(id);
+        let request = self.client(target).await?.list_parts().bucket(self.url.bucket()).key(target.key()).upload_id(id);
         let mut all: Vec<(u16, Tag)> = Vec::new();
         loop {
             let last = all.last().map(|(number, _)| *number);
@@ -69,12 +70,22 @@ impl S3 {
     pub(super) async fn complete_upload(&self, target: Target<'_>, id: &str, parts: &[Tag]) -> Result<(), Failure> {
         let parts = parts.iter().zip(1..).map(|(tag, number)| CompletedPart::builder().e_tag(&tag.0).part_number(number).build());
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts.collect())).build();
-        let request = self.client.complete_multipart_upload().bucket(self.url.bucket()).key(target.key()).upload_id(id);
+        let request =
+            self.client(target).await?.complete_multipart_upload().bucket(self.url.bucket()).key(target.key()).upload_id(id);
         request.multipart_upload(parts).send().await.map(drop).map_err(|error| failure(target, &error))
     }
 
     pub(super) async fn abort_upload(&self, target: Target<'_>, id: &str) -> Result<(), Failure> {
-        match self.client.abort_multipart_upload().bucket(self.url.bucket()).key(target.key()).upload_id(id).send().await {
+        match self
+            .client(target)
+            .await?
+            .abort_multipart_upload()
+            .bucket(self.url.bucket())
+            .key(target.key())
+            .upload_id(id)
+            .send()
+            .await
+        {
             Err(error) if error.code() != Some(NO_UPLOAD) => Err(target.failure(&error)),
             _ => Ok(()),
         }
