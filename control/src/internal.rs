@@ -30,7 +30,7 @@ pub mod drafts {
 }
 
 pub mod enrollment {
-    pub use crate::enrollment::{Host, HostService, Invitation, KEYS_SUFFIX, NewBucket, key_copies};
+    pub use crate::enrollment::{Host, HostService, Invitation, KEYS_SUFFIX, NewBucket, key_copies, key_origins};
 }
 
 pub mod exit {

@@ -6,6 +6,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, io_error};
 use crate::output::{note, print};
 use crate::progress::{Progress, Unit};
+use crate::world::shared_keys::Origin;
 use crate::world::{host, ports, registry};
 use farshore_control::apply::ApplyOptions;
 use farshore_control::doctor::Preflight;
@@ -146,9 +147,10 @@ impl<'a> Founding<'a> {
         let (topology, dir_path) = (Some(planned.topology.clone()), Some(dir.root().to_owned()));
         let location = Location { topology, dir: dir_path, ..self.world.location_for(self.json) };
         let (known, keys_name) = (Host::load(&dir)?, format!("{region}{KEYS_SUFFIX}"));
-        let source =
-            self.args.credentials.get(&url)?.map(|source| source.declared(&url, keys_name.as_ref(), true)).transpose()?;
-        let (entry, keys) = source.unzip();
+        let source = self.args.credentials.get(&url)?;
+        let (entry, keys) = source.as_ref().map(|source| source.declared(&url, keys_name.as_ref(), true)).transpose()?.unzip();
+        let (keys, has_units) = (keys.flatten(), self.args.systemd || known.as_ref().is_some_and(|known| known.has_units));
+        let origin = Origin::of(source.as_ref(), keys.as_ref(), has_units)?;
         let console = self.console_address(node.listen.port(), known.is_some())?;
         let (topology, keyring) =
             complete(&storage.topology_with((self.volume, region), entry, Some((&node, console)), &planned.topology)?)?;
@@ -167,7 +169,7 @@ impl<'a> Founding<'a> {
             }
             host::check_free(&node)?;
             let new = Deployment::new(topology, dir.clone(), None).with_context(location.context.clone());
-            self.declare(&new, &own, keys.flatten().map(|keys| (own.topology.with_file_name(keys_name), keys))).await?;
+            self.declare(&new, &own, keys.map(|keys| (own.topology.with_file_name(&keys_name), keys))).await?;
         }
         let deployment = location.declared()?.with_keyring(keyring);
         if !own.is_first || deployment.node(&own.node)?.node.address() != node.address() {
@@ -179,6 +181,7 @@ impl<'a> Founding<'a> {
             return Err(CliError::usage(what, "leave the flag out, or change `console` in the topology"));
         }
         self.is_about(&deployment, storage)?;
+        origin.iter().try_for_each(|origin| origin.follow(&dir, &own.topology.with_file_name(&keys_name)))?;
         if self.args.systemd && !std::mem::replace(&mut own.has_units, true) {
             own.save(&dir)?;
         }

@@ -5,6 +5,7 @@ use crate::bucket_args::{CredentialArgs, region_url, write_keys};
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, known, print, print_json, print_outcome};
+use crate::world::shared_keys::Origin;
 use farshore_control::internal::enrollment::{Host, KEYS_SUFFIX, key_copies};
 use farshore_control::regions::{BucketOptions, Mirrors, RegionEdit, RegionRequest};
 use farshore_objects::BucketUrl;
@@ -152,13 +153,15 @@ impl Subject {
         };
         let beside =
             location.file().unwrap_or_else(|| deployment.dir.topology()).with_file_name(format!("{region}{KEYS_SUFFIX}"));
-        let is_copied = Host::load(&deployment.dir)?.is_some();
-        let (entry, keys) = source.declared(&url, &beside, is_copied)?;
+        let own = Host::load(&deployment.dir)?;
+        let (entry, keys) = source.declared(&url, &beside, own.is_some())?;
+        let origin = Origin::of(Some(&source), keys.as_ref(), own.is_some_and(|own| own.has_units))?;
         options.credentials = Some(entry);
         let is_written = keys.map(|keys| write_keys(&beside, &keys)).transpose()?.unwrap_or(false);
         if is_written && deployment.dir.exists() {
             key_copies::remember(&deployment.dir, &beside)?;
         }
+        origin.iter().filter(|_| !self.dry_run).try_for_each(|origin| origin.follow(&deployment.dir, &beside))?;
         let done = self.change(edit(options)).await;
         if is_written && location.declared().is_ok_and(|now| now.topology.region(&region).is_none()) {
             let _ = std::fs::remove_file(&beside);

@@ -5,5 +5,6 @@ pub mod mounts;
 pub mod ports;
 pub mod process;
 pub mod registry;
+pub mod shared_keys;
 pub mod supervisor;
 mod units;

@@ -7,6 +7,7 @@ use super::process::PROGRAM;
 use crate::error::{CliError, io_error, io_failed};
 use farshore_control::Deployment;
 use farshore_control::internal::enrollment::Host;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -68,11 +69,36 @@ fn settings(verb: [&str; 2], [program, topology, dir]: [&Path; 3], writable: &[P
     )
 }
 
+fn is_hidden(path: &Path) -> bool {
+    path.starts_with("/tmp") || path.starts_with("/var/tmp")
+}
+
+/// Why the units cannot read a file that exists. They run as root, but without the capability to pass over a mode.
+pub fn obstacle(file: &Path) -> Option<String> {
+    let real = file.canonicalize().ok()?;
+    if is_hidden(file) || is_hidden(&real) {
+        return Some(format!("the units have a /tmp of their own, and would not see {}", file.display()));
+    }
+    let is_closed = |path: &&Path| {
+        path.metadata().is_ok_and(|found| {
+            let class = if found.uid() == 0 {
+                0o100
+            } else if found.gid() == 0 {
+                0o010
+            } else {
+                0o001
+            };
+            found.mode() & (if found.is_dir() { class } else { 4 * class }) == 0
+        })
+    };
+    let closed = file.ancestors().chain(real.ancestors()).find(is_closed)?;
+    Some(format!("the units lack root's capabilities, so the owner and the mode of {} keep them out", closed.display()))
+}
+
 /// Fails before anything is changed if the units could not run this deployment.
 pub fn check(host: &Host, dir: &Path) -> Result<(), CliError> {
     let program = PROGRAM.as_ref().map_err(|error| io_failed("find this program", error))?;
-    let is_hidden = |path: &&Path| path.starts_with("/tmp") || path.starts_with("/var/tmp");
-    if let Some(path) = [program, &host.topology, dir].into_iter().find(is_hidden) {
+    if let Some(path) = [program, &host.topology, dir].into_iter().find(|path| is_hidden(path)) {
         return Err(CliError::usage(
             format!("the units have a /tmp of their own, and would not see {}", path.display()),
             "use another place",

@@ -22,6 +22,7 @@
 //! secrets/REGION.json   its keys, readable by the owner only
 //! secrets/console-*     the console's cookie, and the code of its link
 //! key-copies/           the hashes of the files of credentials that were written beside a host's topology
+//! key-origins/          the files from which those were copied, and which this host's node follows
 //! tls/                  the authority, certificates, and the operator's token
 //! mounts/               what mounts without `--cache-dir` could not upload yet
 //! cache/                blocks that these mounts have cached
@@ -86,6 +87,10 @@ impl Directory {
 
     pub(crate) fn key_copies(&self) -> PathBuf {
         self.root.join("key-copies")
+    }
+
+    pub(crate) fn key_origins(&self) -> PathBuf {
+        self.root.join("key-origins")
     }
 
     pub(crate) fn invitations(&self) -> PathBuf {

@@ -9,10 +9,12 @@ use super::{key_copies, stored};
 use crate::deployment::Directory;
 use crate::deployment::running::has_hosts;
 use crate::deployment::storage;
+use crate::doctor::new_probe;
 use crate::{Deployment, Error, io_error};
 use farshore_disk::{rewrite_durably, text};
 use farshore_macros::boxed;
-use farshore_types::topology::{Credentials, Topology};
+use farshore_objects::{Bucket, patiently};
+use farshore_types::topology::{Credentials, RegionSpec, Topology};
 use farshore_wire::admin_client::AdminClient;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -28,7 +30,11 @@ pub(super) struct Declaration {
     serial: u64,
     pub text: String,
     /// The content of each shared file, by its name.
-    keys: BTreeMap<String, String>,
+    pub keys: BTreeMap<String, String>,
+    /// How often a node has renewed credentials since `serial` was raised. Renewals leave `serial` alone, or a host that is cut off would
+    /// outbid the operators' changes with its old topology.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    renewals: Option<u64>,
 }
 
 /// Orders declarations. The hash decides between two that hosts have made while they did not reach each other.
@@ -40,6 +46,11 @@ fn shared_names(topology: &Topology) -> impl Iterator<Item = &str> {
         _ => None,
     });
     files.filter(|name| name.ends_with(KEYS_SUFFIX) && !name.contains('/'))
+}
+
+/// The regions whose credentials are in this shared file.
+pub(super) fn users<'a>(topology: &'a Topology, name: &str) -> Vec<&'a RegionSpec> {
+    topology.regions().iter().filter(|region| region.bucket.credentials == Credentials::File(name.into())).collect()
 }
 
 /// Where a newer text waits while the file has edits of its own.
@@ -71,13 +82,22 @@ impl Declaration {
             let read = text::read(&path).or_else(|error| before.and_then(|it| it.keys.get(name)).cloned().ok_or(error));
             keys.insert(name.to_owned(), read.map_err(|error| io_error("read", &path, &error))?);
         }
-        let same = Declaration { serial: before.map_or(0, |it| it.serial), text: topology.text.clone(), keys };
-        Ok(if before == Some(&same) { same } else { Declaration { serial: same.serial.saturating_add(1), ..same } })
+        let serial = before.map_or(0, |it| it.serial).saturating_add(1);
+        let same = before.filter(|it| it.text == topology.text && it.keys == keys).cloned();
+        Ok(same.unwrap_or_else(|| Declaration { serial, text: topology.text.clone(), keys, renewals: None }))
+    }
+
+    /// The same topology, with new credentials in one shared file.
+    pub fn renewed(mut self, name: &str, keys: String) -> Declaration {
+        self.keys.insert(name.to_owned(), keys);
+        Declaration { renewals: Some(self.renewals.unwrap_or(0).saturating_add(1)), ..self }
     }
 
     pub fn stamp(&self) -> Stamp {
         let content = serde_json::to_vec(self).expect("plain data always serialises");
-        (self.serial, blake3::hash(&content).to_hex()[..16].to_owned())
+        // The letter sorts after all digits of a hash.
+        let renewals = self.renewals.map(|count| format!("r{count:016x}")).unwrap_or_default();
+        (self.serial, renewals + &blake3::hash(&content).to_hex()[..16])
     }
 
     /// Takes a declaration that a command has just made. Returns `false` if this host has a rival of it, or a newer one.
@@ -206,15 +226,24 @@ pub(super) async fn try_declare(deployment: &Deployment) -> Result<bool, Error> 
 async fn check_keys(deployment: &Deployment, before: &Declaration, after: &Declaration) -> Result<(), Error> {
     let whole = Topology::parse(&after.text, &deployment.topology.origin)?;
     for (name, _) in after.keys.iter().filter(|(name, keys)| before.keys.get(*name).is_some_and(|old| old != *keys)) {
-        for region in whole.regions().iter().filter(|region| region.bucket.credentials == Credentials::File(name.into())) {
-            let listed = storage::open_bucket(&deployment.dir, &whole, region).await?.list("", None, 1).await;
+        for region in users(&whole, name) {
+            let bucket = storage::open_bucket(&deployment.dir, &whole, region).await?;
             let what =
                 |error: Error| Error { what: format!("{name} has changed, and no other host gets it: {}", error.what), ..error };
-            listed.map_err(|error| what(storage::bucket_error(region, &error)))?;
+            try_keys(&*bucket, &whole, region).await.map_err(what)?;
         }
         deployment.context.note(&format!("all hosts get the new credentials in {name}; clients need new token files"));
     }
     Ok(())
+}
+
+/// Fails unless a region's bucket lets its credentials list, write and delete.
+pub(super) async fn try_keys(bucket: &dyn Bucket, topology: &Topology, region: &RegionSpec) -> Result<(), Error> {
+    let Some(volume) = topology.volumes_in(&region.name).next() else { return Ok(()) };
+    let (probe, failed) = (new_probe(&volume.name), |error| storage::bucket_error(region, &error));
+    bucket.list(&probe, None, 1).await.map_err(failed)?;
+    bucket.put_new(&probe, "".into(), crc32c::crc32c(&[])).await.map_err(failed)?;
+    patiently(|| bucket.delete(&probe)).await.map_err(failed)
 }
 
 #[cfg(test)]
@@ -227,7 +256,18 @@ mod tests {
             "format = 1\nname = \"w\"\n[region.r]\nnodes = [{{ name = \"a\", listen = \"10.0.0.1:1\" }}]\n\
              bucket = {{ url = \"s3://one\", credentials = {{ file = {name:?} }} }}\n[volume.v]\ninitial_primary = \"r\" # {serial}\n"
         );
-        Declaration { serial, text, keys: [(name.to_owned(), keys.to_owned())].into() }
+        Declaration { serial, text, keys: [(name.to_owned(), keys.to_owned())].into(), renewals: None }
+    }
+
+    #[test]
+    fn renewals_follow_each_other_and_never_outbid_a_change_of_the_topology() {
+        let mut last = declaration(1, "r.keys", "first");
+        assert!(!serde_json::to_string(&last).unwrap().contains("renewals"), "stored declarations keep their stamps");
+        for count in 0..20 {
+            let next = last.clone().renewed("r.keys", count.to_string());
+            assert!(last.stamp() < next.stamp() && next.stamp() < declaration(2, "r.keys", "first").stamp());
+            last = next;
+        }
     }
 
     #[test]

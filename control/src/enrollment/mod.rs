@@ -11,6 +11,7 @@ mod host;
 mod invitation;
 mod join;
 pub mod key_copies;
+pub mod key_origins;
 mod register;
 pub(crate) mod restart;
 pub(crate) mod seat;

@@ -5,7 +5,7 @@ use super::declaration::{self, Declaration};
 use super::host::Host;
 use super::invitation::Invitation;
 use super::register::{Entry, Register};
-use super::{authority, seat, stored};
+use super::{KEYS_SUFFIX, authority, key_origins, seat, stored};
 use crate::deployment::record::Record;
 use crate::deployment::{Directory, tls};
 use crate::setup::hosts;
@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 const MAGIC: &str = "farshore-invitations";
 /// The longest life of an invitation. Its certificate lasts as long again, so that a late host learns why it is refused.
 const INVITED_MAX: Duration = Duration::from_secs(7 * 86_400);
-/// Interval at which a node asks one other host, in turn, for a newer declaration.
+/// Interval at which a node asks one other host, in turn, for a newer declaration, and reads the origins of credentials.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 /// How long the other hosts may delay the start of a node.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
@@ -131,7 +131,7 @@ impl HostService {
                 Ok(json!(self.run))
             }
             HostCall::Invitations => Ok(json!(self.register()?.views(now_us))),
-            HostCall::Bucket { id } => Ok(json!(self.register()?.get(&id).and_then(|entry| entry.bucket.as_ref()))),
+            HostCall::Bucket { id } => Ok(json!(self.register()?.get(&id).and_then(|entry| self.bucket_of(&host, entry)))),
             HostCall::Invite { node, region, bucket, seconds } => self.change(|register| {
                 let (invitation, entry) = self.draw(&host, (node, region, bucket), Duration::from_secs(seconds))?;
                 *detail = format!("{}, until {}", described(&entry), rfc3339(entry.expires_us));
@@ -149,6 +149,13 @@ impl HostService {
                 Ok(json!(authority.certify(&public_key.0, Holder::Node, &entry.node, LIFETIME_MAX).map_err(tls::unmade)?))
             }),
         }
+    }
+
+    /// Temporary credentials may have ended since the invitation was made, so the bucket gets those that their file has now.
+    fn bucket_of(&self, host: &Host, entry: &Entry) -> Option<NewBucket> {
+        let (bucket, copy) = (entry.bucket.clone()?, host.topology.with_file_name(format!("{}{KEYS_SUFFIX}", entry.region)));
+        let keys = bucket.keys.map(|keys| key_origins::newer(&self.dir, &copy, &keys).ok().flatten().unwrap_or(keys));
+        Some(NewBucket { keys, ..bucket })
     }
 
     fn register(&self) -> Result<Register, Error> {
@@ -195,7 +202,8 @@ impl HostService {
         Ok((Invitation { id, deployment, node, region, expires_us, address, secret, authority, certificate, key }, entry))
     }
 
-    /// Takes newer declarations and the CA's key from the other hosts, and brings `world.json` up to date when they are applied. Never ends.
+    /// Takes newer declarations and the CA's key from the other hosts, and brings `world.json` up to date when they are applied. Renews the
+    /// shared credentials whose origins are on this host. Never ends.
     #[boxed]
     pub async fn follow(&self) {
         let (client, mut round) = (&AdminClient::new(self.identity.clone(), "", DEADLINE), 0_usize);
@@ -206,7 +214,11 @@ impl HostService {
             async { followed.await.map_err(|error| error.what) }
         };
         tokio::time::sleep(ASK_EVERY).await;
-        match periodic::repeat(ASK_EVERY, tell, task).await {}
+        let kept = |why: &str| tracing::warn!("the hosts keep their present credentials: {why}");
+        let renew = || async {
+            key_origins::follow(&self.dir, &self.host().map_err(|error| error.what)?).await.map_err(|error| error.what)
+        };
+        match futures::future::join(periodic::repeat(ASK_EVERY, tell, task), periodic::repeat(ASK_EVERY, kept, renew)).await.0 {}
     }
 
     async fn follow_once(&self, client: &AdminClient, round: usize) -> Result<(), Error> {

@@ -30,6 +30,7 @@ mod hadoop;
 mod handovers;
 mod heal;
 mod health;
+mod host_credentials;
 mod hostile;
 mod hosts;
 mod import;

@@ -7,6 +7,7 @@ use crate::moment::positive_duration;
 use crate::output::{Table, note, print, print_json, print_outcome};
 use crate::terminal;
 use crate::world::host;
+use crate::world::shared_keys::Origin;
 use farshore_control::internal::deployment::tls;
 use farshore_control::internal::enrollment::{Host, Invitation, KEYS_SUFFIX, NewBucket};
 use farshore_control::{Deployment, Error};
@@ -64,16 +65,18 @@ pub struct JoinArgs {
     world: DeploymentArgs,
 }
 
-fn new_bucket(args: &InviteArgs) -> Result<Option<NewBucket>, CliError> {
+fn new_bucket(args: &InviteArgs, has_units: bool) -> Result<(Option<NewBucket>, Option<Origin>), CliError> {
     let Some((bucket, region)) = args.bucket.as_ref().zip(args.region.as_ref()) else {
-        return args.credentials.check_unused().map(|()| None);
+        return args.credentials.check_unused().map(|()| (None, None));
     };
     let url = BucketUrl::parse(&region_url(bucket)?)
         .map_err(|error| CliError::usage(format!("--bucket: {}", error.rule), error.fix))?;
     let file = format!("{region}{KEYS_SUFFIX}");
-    let (credentials, keys) =
-        args.credentials.get(&url)?.map(|source| source.declared(&url, file.as_ref(), true)).transpose()?.unzip();
-    Ok(Some(NewBucket { url: url.to_string(), credentials, keys: keys.flatten() }))
+    let source = args.credentials.get(&url)?;
+    let (credentials, keys) = source.as_ref().map(|source| source.declared(&url, file.as_ref(), true)).transpose()?.unzip();
+    let bucket = NewBucket { url: url.to_string(), credentials, keys: keys.flatten() };
+    let origin = Origin::of(source.as_ref(), bucket.keys.as_ref(), has_units)?;
+    Ok((Some(bucket), origin))
 }
 
 pub async fn invite(args: InviteArgs) -> Done {
@@ -81,7 +84,12 @@ pub async fn invite(args: InviteArgs) -> Done {
         return Err(CliError::usage(format!("--out: {} exists", file.display()), "name a new file"));
     }
     let deployment = args.world.location().declared()?;
-    let invitation = deployment.invite(&args.name, args.region.as_deref(), new_bucket(&args)?, args.expires).await?;
+    let own = Host::load(&deployment.dir)?;
+    let (bucket, origin) = new_bucket(&args, own.as_ref().is_some_and(|own| own.has_units))?;
+    let invitation = deployment.invite(&args.name, args.region.as_deref(), bucket, args.expires).await?;
+    if let Some((own, origin)) = own.zip(origin).filter(|_| deployment.topology.region(&invitation.region).is_none()) {
+        origin.follow(&deployment.dir, &own.topology.with_file_name(format!("{}{KEYS_SUFFIX}", invitation.region)))?;
+    }
     let line = invitation.text() + "\n";
     match &args.out {
         Some(file) => tls::write(file, &line)?,
