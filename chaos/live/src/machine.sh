@@ -38,13 +38,15 @@ scp() {
   (umask 077 && ssh "${1%%:*}" cat "${1#*:}" >"$2/${1##*/}")
 }
 
-# start UNIT: runs the last ExecStart of the unit and its drop-ins, and starts what it wants.
+# start UNIT: runs the last ExecStart of the unit and its drop-ins with their last EnvironmentFile, and starts what it wants.
 start() (
   name=${1%.service}
   file=$UNITS/$(echo "$name" | sed 's/@.*/@/').service
   settings=$(cat "$file" "$file".d/*.conf | sed "s/%i/${name#*@}/g")
   if ! grep -qs farshore "/proc/$(cat "/run/$name" 2>/dev/null || echo 0)/cmdline"; then
-    env -i -C / setsid sh -c "exec $(echo "$settings" | sed -n 's/^ExecStart=//p' | tail -1)" </dev/null >>"$HOME/$name.log" 2>&1 &
+    variables=$(echo "$settings" | sed -n 's/^EnvironmentFile=-//p' | tail -1)
+    command=$(echo "$settings" | sed -n 's/^ExecStart=//p' | tail -1)
+    env -i -C / AWS_EC2_METADATA_DISABLED=true setsid sh -ac "[ ! -e '$variables' ] || . '$variables'; exec $command" </dev/null >>"$HOME/$name.log" 2>&1 &
     echo $! >"/run/$name"
   fi
   for wanted in $(echo "$settings" | grep ^Wants= | grep -o 'farshore[^ ]*'); do start "$wanted"; done

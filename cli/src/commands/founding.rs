@@ -7,7 +7,7 @@ use crate::error::{CliError, io_error};
 use crate::output::{note, print};
 use crate::progress::{Progress, Unit};
 use crate::world::shared_keys::Origin;
-use crate::world::{host, ports, registry};
+use crate::world::{host, ports, registry, unit_environment};
 use farshore_control::apply::ApplyOptions;
 use farshore_control::doctor::Preflight;
 use farshore_control::internal::deployment::record::Record;
@@ -168,6 +168,9 @@ impl<'a> Founding<'a> {
                 ));
             }
             host::check_free(&node)?;
+            if has_units {
+                unit_environment::plan(&own, &topology)?;
+            }
             let new = Deployment::new(topology, dir.clone(), None).with_context(location.context.clone());
             self.declare(&new, &own, keys.map(|keys| (own.topology.with_file_name(&keys_name), keys))).await?;
         }
@@ -182,7 +185,9 @@ impl<'a> Founding<'a> {
         }
         self.is_about(&deployment, storage)?;
         origin.iter().try_for_each(|origin| origin.follow(&dir, &own.topology.with_file_name(&keys_name)))?;
-        if self.args.systemd && !std::mem::replace(&mut own.has_units, true) {
+        if has_units {
+            unit_environment::write(&own, &deployment.topology)?;
+            own.has_units = true;
             own.save(&dir)?;
         }
         up::start_on_host(&own, &deployment).await?;

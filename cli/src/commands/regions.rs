@@ -6,6 +6,7 @@ use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, known, print, print_json, print_outcome};
 use crate::world::shared_keys::Origin;
+use crate::world::unit_environment;
 use farshore_control::internal::enrollment::{Host, KEYS_SUFFIX, key_copies};
 use farshore_control::regions::{BucketOptions, Mirrors, RegionEdit, RegionRequest};
 use farshore_objects::BucketUrl;
@@ -154,6 +155,7 @@ impl Subject {
         let beside =
             location.file().unwrap_or_else(|| deployment.dir.topology()).with_file_name(format!("{region}{KEYS_SUFFIX}"));
         let own = Host::load(&deployment.dir)?;
+        unit_environment::check_further(own.as_ref(), Some(&source))?;
         let (entry, keys) = source.declared(&url, &beside, own.is_some())?;
         let origin = Origin::of(Some(&source), keys.as_ref(), own.is_some_and(|own| own.has_units))?;
         options.credentials = Some(entry);

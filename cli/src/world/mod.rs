@@ -7,4 +7,5 @@ pub mod process;
 pub mod registry;
 pub mod shared_keys;
 pub mod supervisor;
+pub mod unit_environment;
 mod units;

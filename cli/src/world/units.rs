@@ -49,6 +49,20 @@ fn drop_in(unit: &str) -> PathBuf {
     Path::new(OWN).join(format!("{unit}.d")).join(DROP_IN)
 }
 
+/// The file with the variables that the units need for the buckets.
+pub fn environment_file(host: &Host) -> PathBuf {
+    host.topology.with_file_name("units.env")
+}
+
+/// Whether a drop-in of the operator's gives one of the units variables.
+pub fn has_own_environment() -> bool {
+    let all = std::fs::read_dir(Path::new(OWN)).into_iter().flatten().flatten();
+    let directories = all.filter(|entry| entry.file_name().to_string_lossy().starts_with("farshore-"));
+    let files = directories.flat_map(|entry| std::fs::read_dir(entry.path()).into_iter().flatten().flatten());
+    let mut texts = files.filter(|file| file.file_name() != DROP_IN).filter_map(|file| std::fs::read_to_string(file.path()).ok());
+    texts.any(|text| text.lines().any(|line| line.starts_with("Environment")))
+}
+
 /// One word of a setting, in which systemd expands no specifier.
 fn word(path: &Path) -> String {
     format!(
@@ -124,11 +138,14 @@ pub fn start(host: &Host, deployment: &Deployment) -> Result<(), CliError> {
         made.and_then(|()| farshore_disk::write_durably(path, text.as_bytes(), 0o644))
             .map_err(|error| io_error("write", path, &error))
     };
+    // This setting takes no quotes, and its path is a pattern.
+    let file = environment_file(host).display().to_string().replace('%', "%%").replace(['\\', '\n', '\r', '['], "?");
     for (name, text, verb) in UNITS {
         if [OWN].into_iter().chain(PACKAGED).all(|directory| !Path::new(directory).join(name).exists()) {
             write(&Path::new(OWN).join(name), text)?;
         }
-        write(&drop_in(name), &settings(verb, [program, &host.topology, dir], &writable))?;
+        let own = settings(verb, [program, &host.topology, dir], &writable);
+        write(&drop_in(name), &format!("{own}EnvironmentFile=-{file}\n"))?;
     }
     systemctl(&["daemon-reload"], &[])?;
     systemctl(&["enable", "--now"], &enabled(host, host.runs_console(&deployment.topology)))
@@ -136,6 +153,10 @@ pub fn start(host: &Host, deployment: &Deployment) -> Result<(), CliError> {
 
 /// With `for_good`, they do not start at the next boot either.
 pub fn stop(host: &Host, for_good: bool) -> Result<(), CliError> {
+    let variables = environment_file(host);
+    if for_good && variables.exists() {
+        std::fs::remove_file(&variables).map_err(|error| io_error("remove", &variables, &error))?;
+    }
     // A failed start may not have installed them.
     if !drop_in(UNITS[2].0).exists() {
         return Ok(());

@@ -57,13 +57,15 @@ impl fmt::Display for Joined {
 }
 
 impl Invitation {
-    /// Gets this host's certificate and files, and adds its node. `start` starts the processes when the topology has the node.
+    /// Gets this host's certificate and files, and adds its node. `prepare` gets the new topology before any other host, and may refuse it.
+    /// `start` starts the processes when the topology has the node.
     #[boxed]
     pub async fn join(
         &self,
         (dir, host): (&Directory, &Host),
         node: &NodeSpec,
         context: &Context,
+        prepare: &(dyn Fn(&Topology) -> Result<(), Error> + Sync),
         start: &(dyn Fn(&Deployment) -> Result<(), Error> + Sync),
     ) -> Result<Joined, Error> {
         self.check_room(dir, host)?;
@@ -86,7 +88,7 @@ impl Invitation {
         let location = Location { context: context.clone(), ..host.location(dir) };
         let wait = context.wait("another change of the deployment to be applied", context.limit(OTHER_CHANGE_MAX));
         let change = loop {
-            match self.declare(location.to_change().await?, node, bucket.as_ref()).await? {
+            match self.declare(location.to_change().await?, node, bucket.as_ref(), prepare).await? {
                 Some(change) => break change,
                 None => wait.pause(OTHER_CHANGE, LOOK_EVERY).await?,
             }
@@ -195,6 +197,7 @@ impl Invitation {
         mut deployment: Deployment,
         node: &NodeSpec,
         bucket: Option<&NewBucket>,
+        prepare: &(dyn Fn(&Topology) -> Result<(), Error> + Sync),
     ) -> Result<Option<Change>, Error> {
         let (record, origin) = (recorded(&deployment)?, deployment.topology.origin.clone());
         let text = Declaration::load(&deployment.dir)?.map_or_else(|| record.topology.clone(), |declared| declared.text);
@@ -204,6 +207,7 @@ impl Invitation {
         }
         deployment.topology = seat::with_node(&before, node, &self.region, bucket)?;
         record.number(&mut deployment.topology);
+        prepare(&deployment.topology)?;
         let keys = bucket.and_then(|it| it.keys.as_ref()).filter(|_| before.region(&self.region).is_none());
         let file = before.base_dir().join(format!("{}{}", self.region, declaration::KEYS_SUFFIX));
         keys.map(|keys| tls::write(&file, keys).and_then(|()| key_copies::remember(&deployment.dir, &file))).transpose()?;

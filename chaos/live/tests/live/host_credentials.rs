@@ -47,3 +47,29 @@ fn a_renewed_file_reaches_all_hosts_once_the_bucket_takes_it() {
     assert_eq!(machines.run("va1", "farshore cat files:/one --token /etc/farshore/files.token"), "one\n");
     assert_eq!(machines.run("va2", "farshore apply"), "the deployment is as declared\n");
 }
+
+#[test]
+fn the_units_get_the_variables_and_the_home_of_the_command_or_it_refuses() {
+    let machines = start();
+    let variables = "export MINE_ACCESS_KEY=first MINE_SECRET_KEY=secret";
+    let found = format!("{variables}; {FOUND} --credentials env=MINE");
+    machines.refused("va1", &format!("export MINE_SESSION_TOKEN=t; {found}"), "nothing could renew them");
+    machines.run("va1", &format!("[ -z \"$(ls /etc/farshore)\" ]; {found}; {INVITE}"));
+    assert_eq!(machines.run("va1", "stat -c %a /etc/farshore/units.env"), "600\n");
+    machines.refused("va2", JOIN, "would not have $MINE_ACCESS_KEY");
+    machines.run("va1", "! grep second /etc/farshore/topology.toml");
+    machines.run("va2", &format!("{variables}; {JOIN}"));
+    soon(&machines, "va2", "grep -z ^MINE_SECRET_KEY=secret /proc/$(cat /run/farshore-node-worker@second)/environ");
+    let target = "farshore replication enable files --target far --bucket s3+http://10.1.0.20:9000/office/far";
+    machines.refused("va1", &format!("{target} --credentials env=OTHER"), "would not have $OTHER_ACCESS_KEY");
+
+    // Only the worker's unit copies to the target, and only the profile in a home directory opens both buckets.
+    let profile = "mkdir -p /var/me/.aws; export HOME=/var/me SSL_CERT_FILE=/var/me/ca.pem
+        cp ../va1/var/lib/farshore/tls/ca.pem /var/me
+        printf '[default]\\naws_access_key_id=first\\naws_secret_access_key=secret\\n' >/var/me/.aws/credentials";
+    machines.run("va2", "farshore down --purge --dir /var/lib/farshore; [ ! -e /etc/farshore/units.env ]");
+    let again = FOUND.replace("office --listen 10.1.0.11", "office/other --listen 10.1.0.12:7412");
+    machines.run("va2", &format!("{profile}; {again}; echo one >one; farshore cp one files:/; {target}"));
+    machines.run("va2", &format!("{profile}; farshore wait files:/one --region far --data"));
+    machines.run("va2", "grep -z ^HOME=/var/me /proc/$(cat /run/farshore-node-worker@main-1)/environ");
+}

@@ -6,14 +6,15 @@ use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::moment::positive_duration;
 use crate::output::{Table, note, print, print_json, print_outcome};
 use crate::terminal;
-use crate::world::host;
 use crate::world::shared_keys::Origin;
+use crate::world::{host, unit_environment};
 use farshore_control::internal::deployment::tls;
 use farshore_control::internal::enrollment::{Host, Invitation, KEYS_SUFFIX, NewBucket};
 use farshore_control::{Deployment, Error};
 use farshore_disk::text;
 use farshore_objects::BucketUrl;
 use farshore_types::rfc3339;
+use farshore_types::topology::Topology;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -65,7 +66,7 @@ pub struct JoinArgs {
     world: DeploymentArgs,
 }
 
-fn new_bucket(args: &InviteArgs, has_units: bool) -> Result<(Option<NewBucket>, Option<Origin>), CliError> {
+fn new_bucket(args: &InviteArgs, own: Option<&Host>) -> Result<(Option<NewBucket>, Option<Origin>), CliError> {
     let Some((bucket, region)) = args.bucket.as_ref().zip(args.region.as_ref()) else {
         return args.credentials.check_unused().map(|()| (None, None));
     };
@@ -73,9 +74,10 @@ fn new_bucket(args: &InviteArgs, has_units: bool) -> Result<(Option<NewBucket>, 
         .map_err(|error| CliError::usage(format!("--bucket: {}", error.rule), error.fix))?;
     let file = format!("{region}{KEYS_SUFFIX}");
     let source = args.credentials.get(&url)?;
+    unit_environment::check_further(own, source.as_ref())?;
     let (credentials, keys) = source.as_ref().map(|source| source.declared(&url, file.as_ref(), true)).transpose()?.unzip();
     let bucket = NewBucket { url: url.to_string(), credentials, keys: keys.flatten() };
-    let origin = Origin::of(source.as_ref(), bucket.keys.as_ref(), has_units)?;
+    let origin = Origin::of(source.as_ref(), bucket.keys.as_ref(), own.is_some_and(|own| own.has_units))?;
     Ok((Some(bucket), origin))
 }
 
@@ -85,7 +87,7 @@ pub async fn invite(args: InviteArgs) -> Done {
     }
     let deployment = args.world.location().declared()?;
     let own = Host::load(&deployment.dir)?;
-    let (bucket, origin) = new_bucket(&args, own.as_ref().is_some_and(|own| own.has_units))?;
+    let (bucket, origin) = new_bucket(&args, own.as_ref())?;
     let invitation = deployment.invite(&args.name, args.region.as_deref(), bucket, args.expires).await?;
     if let Some((own, origin)) = own.zip(origin).filter(|_| deployment.topology.region(&invitation.region).is_none()) {
         origin.follow(&deployment.dir, &own.topology.with_file_name(format!("{}{KEYS_SUFFIX}", invitation.region)))?;
@@ -157,7 +159,10 @@ pub async fn join(args: JoinArgs) -> Done {
         Some(known) => own.has_units |= known.has_units,
         None => host::check_free(&node)?,
     }
-    let start = |deployment: &Deployment| host::start(&own, deployment).map_err(|error| Error::failed(error.what, error.mend));
-    print_outcome(&invitation.join((&dir, &own), &node, &terminal::context(args.json), &start).await?, args.json);
+    let failed = |error: CliError| Error::failed(error.what, error.mend);
+    let prepare =
+        |topology: &Topology| if own.has_units { unit_environment::write(&own, topology).map_err(failed) } else { Ok(()) };
+    let start = |deployment: &Deployment| host::start(&own, deployment).map_err(failed);
+    print_outcome(&invitation.join((&dir, &own), &node, &terminal::context(args.json), &prepare, &start).await?, args.json);
     Ok(EXIT_DONE)
 }
