@@ -1,6 +1,7 @@
 //! The options of a bucket's URL: what follows its question mark. A topology has a key for each.
 
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +18,14 @@ pub struct BucketOptions {
     pub kms_key: Option<String>,
     /// The storage class of new objects.
     pub storage_class: Option<String>,
+    /// The kind of encryption that each upload asks S3 for.
+    pub sse: Option<String>,
+    /// The canned ACL of new objects in S3.
+    pub acl: Option<String>,
+    /// Whether the requests to S3 say that their sender pays for them.
+    pub requester_pays: Option<bool>,
+    /// Whether the name of an S3 bucket is part of the host's. `None`: only if the URL has no endpoint.
+    pub virtual_host: Option<bool>,
     /// Most requests a second, in each process.
     pub requests: Option<NonZeroU32>,
     /// Most requests at a time, in each process.
@@ -42,7 +51,8 @@ const FROZEN: [&str; 2] = ["GLACIER", "DEEP_ARCHIVE"];
 
 impl BucketOptions {
     /// The names of all options, for error messages.
-    pub(crate) const NAMES: &str = "region, endpoint, ca, kms_key, storage_class, requests, in_flight, shards and hash_prefix";
+    pub(crate) const NAMES: &str = "region, endpoint, ca, kms_key, storage_class, sse, acl, requester_pays, virtual_host, requests, \
+                                    in_flight, shards and hash_prefix";
 
     /// Fills the unset options from `others`.
     pub fn or(self, others: BucketOptions) -> BucketOptions {
@@ -52,6 +62,10 @@ impl BucketOptions {
             ca: self.ca.or(others.ca),
             kms_key: self.kms_key.or(others.kms_key),
             storage_class: self.storage_class.or(others.storage_class),
+            sse: self.sse.or(others.sse),
+            acl: self.acl.or(others.acl),
+            requester_pays: self.requester_pays.or(others.requester_pays),
+            virtual_host: self.virtual_host.or(others.virtual_host),
             requests: self.requests.or(others.requests),
             in_flight: self.in_flight.or(others.in_flight),
         }
@@ -60,6 +74,7 @@ impl BucketOptions {
     /// Sets one option from its text. Fails if the option is set already.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let text = || Some(value.to_owned()).filter(|value| !value.is_empty() && value.chars().all(is_plain));
+        let one_of = |words: [&str; 2]| text().filter(|_| words.contains(&value));
         match name {
             "region" => put(&mut self.region, text(), "a region's name, such as eu-west-1"),
             "endpoint" => put(&mut self.endpoint, endpoint(value), "https://HOST or https://HOST:PORT"),
@@ -72,10 +87,30 @@ impl BucketOptions {
                 let class = text().filter(|class| !FROZEN.contains(&class.as_str()));
                 put(&mut self.storage_class, class, "a class whose objects can be read at once, such as STANDARD")
             }
+            "sse" => put(&mut self.sse, one_of(["AES256", "aws:kms"]), "AES256 or aws:kms"),
+            "acl" => put(&mut self.acl, one_of(["bucket-owner-full-control", "private"]), "bucket-owner-full-control or private"),
+            "requester_pays" => put(&mut self.requester_pays, value.parse().ok(), "true or false"),
+            "virtual_host" => put(&mut self.virtual_host, value.parse().ok(), "true or false"),
             "requests" => put(&mut self.requests, value.parse().ok(), "a whole number above 0"),
             "in_flight" => put(&mut self.in_flight, value.parse().ok(), "a whole number above 0"),
             _ => Err(OptionError::Unknown),
         }
+    }
+
+    /// Refuses options that cannot hold together, or for this bucket at this endpoint.
+    pub(crate) fn check(&self, bucket: &str, endpoint: Option<&str>) -> Result<(), OptionError> {
+        let (protocol, host) = endpoint.and_then(|endpoint| endpoint.split_once("://")).unwrap_or_default();
+        let is_address = host.starts_with('[') || host.split(':').next().is_some_and(|it| it.parse::<Ipv4Addr>().is_ok());
+        let takes = if self.ca.is_some() && protocol == "http" {
+            "a value only for https, because http has no certificates"
+        } else if self.kms_key.is_some() && self.sse.as_deref() == Some("AES256") {
+            "no such value here: with `sse` AES256 the service uses its own key, and no `kms_key`"
+        } else if self.virtual_host == Some(true) && (is_address || bucket.contains(['.', '_'])) {
+            "no such value here: `virtual_host` needs a server with a name, and a bucket without dots and underscores"
+        } else {
+            return Ok(());
+        };
+        Err(OptionError::Value { takes })
     }
 }
 
@@ -131,6 +166,10 @@ impl fmt::Display for BucketOptions {
             ("ca", self.ca.as_deref().and_then(Path::to_str).map(str::to_owned)),
             ("kms_key", self.kms_key.clone()),
             ("storage_class", self.storage_class.clone()),
+            ("sse", self.sse.clone()),
+            ("acl", self.acl.clone()),
+            ("requester_pays", self.requester_pays.map(|is_on| is_on.to_string())),
+            ("virtual_host", self.virtual_host.map(|is_on| is_on.to_string())),
             ("requests", number(self.requests)),
             ("in_flight", number(self.in_flight)),
         ];
@@ -153,6 +192,10 @@ mod tests {
             ("requests", "3000"),
             ("endpoint", "https://storage.example:9000/"),
             ("storage_class", "STANDARD_IA"),
+            ("sse", "aws:kms"),
+            ("acl", "bucket-owner-full-control"),
+            ("requester_pays", "true"),
+            ("virtual_host", "false"),
         ];
         let mut options = BucketOptions::default();
         set.iter().for_each(|(name, value)| options.set(name, value).unwrap());
@@ -175,6 +218,9 @@ mod tests {
             ("endpoint", "https://h:99999"),
             ("ca", "ca.pem"),
             ("storage_class", "DEEP_ARCHIVE"),
+            ("sse", "aes256"),
+            ("acl", "public-read"),
+            ("requester_pays", ""),
             ("requests", "0"),
             ("in_flight", "-1"),
         ];

@@ -59,7 +59,7 @@ impl BucketKind {
                 | (BucketKind::Azure, "region")
                 | (BucketKind::Gcs, "region" | "ca")
                 | (BucketKind::OpenDal, "kms_key" | "storage_class")
-        )
+        ) || (self != BucketKind::S3 && matches!(option, "sse" | "acl" | "requester_pays" | "virtual_host"))
     }
 }
 
@@ -197,9 +197,7 @@ impl BucketUrl {
             return Err(OptionError::Value { takes: "a tier whose objects can be read at once: Hot, Cool or Cold" });
         }
         self.options.set(name, value)?;
-        if self.options.ca.is_some() && self.is_plain_http() {
-            return Err(OptionError::Value { takes: "a value only for https, because http has no certificates" });
-        }
+        self.options.check(&self.bucket, self.endpoint())?;
         Ok(self)
     }
 
@@ -448,6 +446,10 @@ mod tests {
             "az://mine/data?storage_class=Archive",
             "gs://data?ca=/ca.pem",
             "opendal://oss/data?kms_key=x",
+            "gs://data?requester_pays=true",
+            "s3://abc?sse=AES256&kms_key=x",
+            "s3://a.c?virtual_host=true",
+            "s3://abc?virtual_host=true&endpoint=http://10.0.0.1:9000",
             "file:///a?x",
             "s3://a bc",
             "s3+http://h o/abc",

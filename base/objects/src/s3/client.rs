@@ -1,5 +1,6 @@
 //! Builds the SDK's client with its address and credentials, over connections of our own.
 
+use super::headers::Headers;
 use super::transport;
 use crate::{BucketUrl, Connections, Credentials};
 use aws_sdk_s3::Client;
@@ -40,6 +41,8 @@ pub(super) async fn build(
     let mut builder = builder
         .behavior_version(BehaviorVersion::latest())
         .http_client(transport::http_client(url, connections)?)
+        .interceptor(Headers(url.options().clone()))
+        .force_path_style(!url.options().virtual_host.unwrap_or(url.endpoint().is_none()))
         // `remote` retries, and times out silent requests. The SDK's timeouts would also abort slow ones.
         .retry_config(RetryConfig::disabled().with_reconnect_mode(ReconnectMode::ReuseAllConnections))
         .timeout_config(TimeoutConfig::disabled())
@@ -48,7 +51,7 @@ pub(super) async fn build(
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired);
     if let Some(endpoint) = url.endpoint() {
-        builder = builder.endpoint_url(endpoint).force_path_style(true);
+        builder = builder.endpoint_url(endpoint);
     }
     Ok(Client::from_conf(builder.region(region).build()))
 }
@@ -70,4 +73,28 @@ pub(super) fn rekey(client: &Client, credentials: &Credentials) -> Client {
 fn keys(credentials: &Credentials) -> Option<Keys> {
     let token = credentials.session_token().map(str::to_owned);
     Some(Keys::new(credentials.access_key()?, credentials.secret_key()?, token, None, "farshore"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The address of a request, which is not sent.
+    async fn address(url: &str) -> String {
+        let (url, keys) = (BucketUrl::parse(url).unwrap(), Credentials::new("a", "b"));
+        let client = rekey(&build(&url, &keys, Connections::default(), None).await.unwrap(), &keys);
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let request = client.head_object().bucket(url.bucket()).key("x").customize().map_request(move |request| {
+            sender.send(request.uri().to_owned()).unwrap();
+            Err(io::Error::other("the test has seen enough"))
+        });
+        request.send().await.unwrap_err();
+        receiver.recv().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_server_gets_the_bucket_in_the_path_unless_it_needs_virtual_hosts() {
+        assert_eq!(address("s3+http://localhost:1/shore").await, "http://localhost:1/shore/x");
+        assert_eq!(address("s3+http://localhost:1/shore?virtual_host=true").await, "http://shore.localhost:1/x");
+    }
 }

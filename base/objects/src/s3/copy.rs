@@ -3,11 +3,10 @@
 use super::{S3, checksum, head_meta};
 use crate::remote::{Failure, Original, Target};
 use crate::{ObjectMeta, percent};
-use aws_sdk_s3::types::{ChecksumAlgorithm, ChecksumMode, MetadataDirective, ServerSideEncryption, StorageClass};
+use aws_sdk_s3::types::{ChecksumAlgorithm, ChecksumMode, MetadataDirective};
 
 impl S3 {
     pub(super) async fn copy_object(&self, target: Target<'_>, original: Original<'_>) -> Result<ObjectMeta, Failure> {
-        let options = self.url.options();
         let request = self
             .client(target)
             .await?
@@ -18,11 +17,7 @@ impl S3 {
             .if_none_match("*")
             .checksum_algorithm(ChecksumAlgorithm::Crc32C)
             .metadata_directive(MetadataDirective::Replace)
-            .set_metadata(Some(original.metadata()))
-            .set_storage_class(options.storage_class.as_deref().map(StorageClass::from))
-            .set_server_side_encryption(options.kms_key.is_some().then_some(ServerSideEncryption::AwsKms))
-            .set_ssekms_key_id(options.kms_key.clone())
-            .set_bucket_key_enabled(options.kms_key.is_some().then_some(true));
+            .set_metadata(Some(original.metadata()));
         request.send().await.map_err(|error| target.failure(&error))?;
         // The answer to a copy has no length.
         self.head_copy(target).await

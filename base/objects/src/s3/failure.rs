@@ -1,10 +1,12 @@
 //! Classifies the errors of Amazon's SDK, and the codes of S3 and of the services that imitate it.
 
 use super::checksum::MISMATCHES;
+use super::headers::Headers;
 use crate::BucketError;
 use crate::remote::{Failure, Refusal, Target, causes};
 use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
+use farshore_types::BucketOptions;
 use std::error::Error;
 
 /// Where Amazon says in which region a bucket is.
@@ -36,6 +38,18 @@ impl Target<'_> {
             SdkError::ResponseError(_) => Failure::Again(self.unreachable(causes(error))),
             _ => Failure::Final(self.other(causes(error))),
         }
+    }
+
+    /// Explains a 501 to a conditional write. The answer seldom says which header it means.
+    pub(super) fn without_conditions(self, message: Option<&str>, options: &BucketOptions) -> Failure {
+        let others = Vec::from_iter(Headers::of_new_objects(options).map(|(name, _)| name)).join(", ");
+        let first =
+            if others.is_empty() { others } else { format!("try the URL without the options that add {others}; or else ") };
+        Failure::Final(self.other(format!(
+            "the service answers 501 to a conditional write ({}). Without the conditions `If-None-Match` and `If-Match` one writer could \
+             replace another's object, so a volume needs them: {first}use another service, or a newer version of this one",
+            message.unwrap_or("not implemented")
+        )))
     }
 
     /// Classifies an S3 error response. `region` is the header in which the answer names the bucket's region.

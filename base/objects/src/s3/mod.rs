@@ -11,6 +11,7 @@ mod checksum;
 mod client;
 mod copy;
 mod failure;
+mod headers;
 mod lifecycle;
 mod multipart;
 mod region;
@@ -29,11 +30,11 @@ use crate::{
 use async_trait::async_trait;
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::http::HttpResponse;
-use aws_sdk_s3::error::SdkError;
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::operation::head_object::HeadObjectOutput;
 use aws_sdk_s3::operation::put_object::{PutObjectError, PutObjectOutput};
 use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
-use aws_sdk_s3::types::{ChecksumMode, EncodingType, ObjectStorageClass, ServerSideEncryption, StorageClass};
+use aws_sdk_s3::types::{ChecksumMode, EncodingType, ObjectStorageClass, StorageClass};
 use bytes::Bytes;
 use checksum::Checksums;
 use farshore_types::Timestamp;
@@ -81,18 +82,12 @@ impl S3 {
         upload: Upload<'_>,
         checksums: Checksums,
     ) -> Result<PutObjectOutput, SdkError<PutObjectError, HttpResponse>> {
-        let options = self.url.options();
         let request = client
             .put_object()
             .bucket(self.url.bucket())
             .key(target.key())
             .set_if_none_match((upload.condition == Condition::Absent).then(|| "*".to_owned()))
             .set_if_match(if let Condition::Same(tag) = upload.condition { Some(tag.0.clone()) } else { None })
-            .set_storage_class(options.storage_class.as_deref().map(StorageClass::from))
-            .set_server_side_encryption(options.kms_key.is_some().then_some(ServerSideEncryption::AwsKms))
-            .set_ssekms_key_id(options.kms_key.clone())
-            // Otherwise each block would cost a request to the service that has the key.
-            .set_bucket_key_enabled(options.kms_key.is_some().then_some(true))
             .set_checksum_crc32_c(checksums.crc32c(upload.parts.crc32c()))
             .set_content_md5(checksums.md5(upload.data))
             .set_metadata(Some(upload.metadata(&SumNames::USUAL, TimeFormat::Seconds)))
@@ -166,7 +161,10 @@ impl Service for S3 {
             }
             stored => stored,
         };
-        let stored = stored.map_err(|error| target.failure(&error))?;
+        let stored = stored.map_err(|error| match error.raw_response().map(|raw| raw.status().as_u16()) {
+            Some(501) if upload.condition != Condition::Any => target.without_conditions(error.message(), self.url.options()),
+            _ => target.failure(&error),
+        })?;
         // A service that has verified the CRC repeats it in its answer.
         self.checksums.get_or_init(|| if stored.checksum_crc32_c().is_some() { Checksums::Crc32c } else { Checksums::Md5 });
         Ok(Tag(stored.e_tag().unwrap_or_default().to_owned()))

@@ -6,7 +6,7 @@ use crate::remote::{Failure, Target, TimeFormat};
 use crate::{Tag, Transfer};
 use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
-use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart, ServerSideEncryption, StorageClass};
+use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
 use bytes::Bytes;
 use farshore_types::Timestamp;
 use std::error::Error;
@@ -22,18 +22,13 @@ fn failure<E: ProvideErrorMetadata + Error + 'static>(target: Target<'_>, error:
 
 impl S3 {
     pub(super) async fn create_upload(&self, target: Target<'_>, mtime: Option<Timestamp>) -> Result<String, Failure> {
-        let options = self.url.options();
         let request = self
             .client(target)
             .await?
             .create_multipart_upload()
             .bucket(self.url.bucket())
             .key(target.key())
-            .set_metadata(TimeFormat::Seconds.entry(mtime).map(|entry| [entry].into()))
-            .set_storage_class(options.storage_class.as_deref().map(StorageClass::from))
-            .set_server_side_encryption(options.kms_key.is_some().then_some(ServerSideEncryption::AwsKms))
-            .set_ssekms_key_id(options.kms_key.clone())
-            .set_bucket_key_enabled(options.kms_key.is_some().then_some(true));
+            .set_metadata(TimeFormat::Seconds.entry(mtime).map(|entry| [entry].into()));
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
         answer.upload_id.ok_or_else(|| Failure::Final(target.other("the service gives a multipart upload no id")))
     }

@@ -49,7 +49,10 @@ async fn a_service_that_ignores_the_condition_of_a_write_is_refused() {
     assert!(matches!(error, BucketError::Unconditional { .. }) && error.to_string().contains("If-None-Match"), "{error}");
     let unable = "<Error><Code>NotImplemented</Code><Message>A header implies what is not implemented.</Message></Error>";
     let error = check_conditions(&answering("501 Not Implemented", "", unable).await, "demo/probe").await.unwrap_err();
-    assert!(error.to_string().contains("not implemented"), "{error}");
+    assert!(
+        ["not implemented", "If-None-Match", "use another service"].iter().all(|it| error.to_string().contains(it)),
+        "{error}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

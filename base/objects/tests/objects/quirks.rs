@@ -204,3 +204,23 @@ async fn old_versions_expire_only_by_a_rule_that_covers_all_of_them() {
     assert_eq!(found("7", "", "<NewerNoncurrentVersions>1</NewerNoncurrentVersions>").await, OldVersions::Kept);
     assert_eq!(found("7", "secret", "").await, OldVersions::KeptUnlessRule);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_have_the_signed_headers_that_a_policy_demands_and_only_where_they_belong() {
+    let address = serve(|head| {
+        let signed = header(head, "authorization").unwrap();
+        let has = |name, value| header(head, name) == Some(value) && signed.contains(name);
+        let is_write = head.starts_with("PUT");
+        let is_allowed = has("x-amz-request-payer", "requester")
+            && has("x-amz-server-side-encryption", "AES256") == is_write
+            && has("x-amz-acl", "bucket-owner-full-control") == is_write;
+        if is_allowed { answer("200 OK", "", "") } else { error("403 Forbidden", "AccessDenied", "") }
+    })
+    .await;
+    let url = format!("s3+http://{address}/shore?sse=AES256&acl=bucket-owner-full-control&requester_pays=true");
+    let bucket = open(&BucketUrl::parse(&url).unwrap(), Some(Credentials::new("a", "b"))).await.unwrap();
+    bucket.put_replace("x", "1".into()).await.unwrap();
+    bucket.get("x").await.unwrap();
+    bucket.head("x").await.unwrap();
+    bucket.delete("x").await.unwrap();
+}

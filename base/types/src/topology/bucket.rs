@@ -17,6 +17,10 @@ const BUCKET: Keys = Keys {
         "ca",
         "kms_key",
         "storage_class",
+        "sse",
+        "acl",
+        "requester_pays",
+        "virtual_host",
         "limits",
         "shards",
         "hash_prefix",
@@ -25,8 +29,16 @@ const BUCKET: Keys = Keys {
 const LIMITS: Keys = Keys { known: &["requests_per_second", "in_flight"] };
 const CREDENTIALS: Keys = Keys { known: &["file", "env", "chain"] };
 /// Keys that are options of the bucket's URL, with the names that they have there.
-const OPTIONS: [(&str, &str); 4] =
-    [("aws_region", "region"), ("ca", "ca"), ("kms_key", "kms_key"), ("storage_class", "storage_class")];
+const OPTIONS: [(&str, &str); 6] = [
+    ("aws_region", "region"),
+    ("ca", "ca"),
+    ("kms_key", "kms_key"),
+    ("storage_class", "storage_class"),
+    ("sse", "sse"),
+    ("acl", "acl"),
+];
+/// Keys that are true or false, and have the same names in the URL.
+const SWITCHES: [&str; 2] = ["requester_pays", "virtual_host"];
 
 /// The bucket of a region.
 pub(super) fn spec(region: &Section) -> Result<BucketSpec, TopologyError> {
@@ -75,7 +87,7 @@ fn declared_url(section: &Section) -> Result<BucketUrl, TopologyError> {
 fn embedded(section: &Section, declared: BucketUrl) -> Result<BucketSpec, TopologyError> {
     let name = declared.bucket();
     section.check_name("url", name)?;
-    for key in ["credentials", "aws_region", "prefix", "ca", "kms_key", "storage_class", "shards"] {
+    for key in BUCKET.known.iter().filter(|key| !matches!(**key, "url" | "listen" | "limits" | "hash_prefix")) {
         refuse(section, key, "is not for an embedded bucket", "remove it: `up` makes the bucket and its credentials")?;
     }
     let listen = section.required_listener("listen")?;
@@ -115,6 +127,11 @@ fn remote(section: &Section, declared: BucketUrl) -> Result<BucketSpec, Topology
     for (key, option) in OPTIONS {
         if let Some(value) = section.text(key)? {
             url = with_option(section, key, url, option, value)?;
+        }
+    }
+    for key in SWITCHES {
+        if let Some(is_on) = section.boolean(key)? {
+            url = with_option(section, key, url, key, &is_on.to_string())?;
         }
     }
     let url = laid_out(section, limited(section, url)?)?;

@@ -270,6 +270,8 @@ fn what_a_file_says_about_a_bucket_is_in_its_url() {
     assert_eq!(same.url, cloud.url, "a URL can say the same");
     let own = bucket("url = \"s3+https://h:9000/mine\", ca = \"/etc/ca.pem\", credentials = { env = \"MINE\" }");
     assert_eq!(own.url.to_string(), "s3+https://h:9000/mine?ca=/etc/ca.pem");
+    let strict = bucket("url = 's3://example', sse = 'AES256', requester_pays = true, credentials = { env = 'MINE' }");
+    assert_eq!(strict.url.to_string(), "s3://example?sse=AES256&requester_pays=true");
     let directory = bucket("url = \"file:///var/data\"");
     assert_eq!((directory.url.to_string().as_str(), directory.credentials), ("file:///var/data", Credentials::None));
     let embedded = bucket("url = \"embedded://us-east\", listen = \"127.0.0.1:7421\", limits = { in_flight = 8 }");
