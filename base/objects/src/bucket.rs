@@ -1,7 +1,7 @@
 //! The trait that every bucket implements, and the types that its methods return.
 
 use crate::parts::PartSums;
-use crate::{BucketError, LifecycleRule, OldVersions};
+use crate::{BucketError, LifecycleRule, OldVersions, Retention};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::fmt::Debug;
@@ -114,8 +114,8 @@ pub trait Bucket: Send + Sync + 'static + Debug {
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError>;
 
     /// What becomes of the objects in the directory of `name` when they are deleted or replaced. `name` must have been written just now.
-    async fn old_versions(&self, _name: &str) -> Result<OldVersions, BucketError> {
-        Ok(OldVersions::Unknown)
+    async fn retention(&self, _name: &str) -> Result<Retention, BucketError> {
+        Ok(OldVersions::Unknown.into())
     }
 
     /// The same bucket as other programs see it; `None` unless a service is behind it.

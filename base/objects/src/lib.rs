@@ -53,7 +53,7 @@ pub use credentials::{Credentials, CredentialsError, KeyKind, key_file};
 pub use error::BucketError;
 pub use farshore_types::{BucketUrl, BucketUrlError};
 pub use keys::Keys;
-pub use lifecycle::{LifecycleRule, OldVersions};
+pub use lifecycle::{Hold, LifecycleRule, OldVersions, Retention};
 pub use limited::limited;
 pub use local::LocalBucket;
 #[cfg(feature = "test-support")]

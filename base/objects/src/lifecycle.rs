@@ -1,7 +1,41 @@
 //! What a service does with objects by itself: it deletes or archives them by rules, or keeps those that were removed. A volume loses the
 //! blocks that such a rule touches, and pays for those that are kept.
 
-/// What becomes of an object that is deleted or replaced.
+/// What keeps an object, or its price, after it was deleted or replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Retention {
+    pub versions: OldVersions,
+    pub holds: Vec<Hold>,
+}
+
+impl From<OldVersions> for Retention {
+    fn from(versions: OldVersions) -> Retention {
+        Retention { versions, holds: Vec::new() }
+    }
+}
+
+/// A setting besides versioning by which a removed object stays or costs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// The service destroys no new object for so many days; `None` if it does not tell how long. `setting` is its name for that.
+    Locked { setting: &'static str, days: Option<u32> },
+    /// A deleted object can be brought back, and is billed, for so many days.
+    SoftDelete { days: u32 },
+    /// New objects get a class in which each is billed for at least so many days.
+    LeastDuration { class: String, days: u32 },
+    /// The credentials may not read this setting, or the service has not answered. `right` is what they need.
+    Unread { setting: &'static str, right: &'static str },
+}
+
+impl Hold {
+    /// The least duration of a class, if it is among a service's `classes`, each of which comes with its days.
+    pub fn of_class(class: &str, classes: &[(&str, u32)]) -> Option<Hold> {
+        let (_, days) = classes.iter().find(|(name, _)| name.eq_ignore_ascii_case(class))?;
+        Some(Hold::LeastDuration { class: class.to_owned(), days: *days })
+    }
+}
+
+/// Whether the service keeps the old version of an object that is deleted or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OldVersions {
     /// The service does not tell.

@@ -5,7 +5,7 @@
 //!
 //! All handles of a process that name the same bucket and the same limits share them. So a read may wait behind a slow copy.
 
-use crate::{Bucket, BucketError, BucketUrl, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag, Transfer};
+use crate::{Bucket, BucketError, BucketUrl, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Retention, Tag, Transfer};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_types::Locked;
@@ -132,9 +132,9 @@ impl Bucket for Limited {
         self.bucket.lifecycle_rules().await
     }
 
-    async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
+    async fn retention(&self, name: &str) -> Result<Retention, BucketError> {
         let _turn = self.limiter.turn().await;
-        self.bucket.old_versions(name).await
+        self.bucket.retention(name).await
     }
 
     #[cfg(feature = "s3")]

@@ -7,8 +7,8 @@ use crate::bucket::{compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
 use crate::store::{Condition, ListRequest, Listed, ObjectInfo, Published, Sharing, Store, StoreError};
 use crate::{
-    Bucket, BucketError, BucketUrl, BucketUrlError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag, Tier,
-    Transfer,
+    Bucket, BucketError, BucketUrl, BucketUrlError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Retention, Tag,
+    Tier, Transfer,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -190,8 +190,8 @@ impl Bucket for LocalBucket {
         Ok(Some(Vec::new()))
     }
 
-    async fn old_versions(&self, _: &str) -> Result<OldVersions, BucketError> {
-        Ok(OldVersions::Dropped)
+    async fn retention(&self, _: &str) -> Result<Retention, BucketError> {
+        Ok(OldVersions::Dropped.into())
     }
 
     fn url(&self) -> &str {

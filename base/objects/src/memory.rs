@@ -2,7 +2,7 @@
 
 use crate::bucket::{check_data, compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
-use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag};
+use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Retention, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_types::Locked;
@@ -149,8 +149,8 @@ impl Bucket for MemoryBucket {
         Ok(Some(Vec::new()))
     }
 
-    async fn old_versions(&self, _: &str) -> Result<OldVersions, BucketError> {
-        Ok(OldVersions::Dropped)
+    async fn retention(&self, _: &str) -> Result<Retention, BucketError> {
+        Ok(OldVersions::Dropped.into())
     }
 
     fn url(&self) -> &str {

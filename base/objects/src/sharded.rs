@@ -5,7 +5,7 @@
 //! The identity object (law 12) is in every shard, under its plain name and with a last line that states the layout. So a client with
 //! another layout, or a shard that is lost or out of order, is noticed before any block is missed. Listings leave that object out.
 
-use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag};
+use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Retention, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_types::{BucketIdentity, BucketLayout, BucketUrl};
@@ -221,9 +221,9 @@ impl Bucket for Sharded {
         Ok(rules.into_iter().collect::<Option<Vec<_>>>().map(|rules| rules.concat()))
     }
 
-    async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
+    async fn retention(&self, name: &str) -> Result<Retention, BucketError> {
         let (bucket, stored) = self.place(name);
-        bucket.old_versions(&stored).await
+        bucket.retention(&stored).await
     }
 
     #[cfg(feature = "s3")]

@@ -1,7 +1,7 @@
 //! Checks a bucket by doing what clients do, with an object of its own outside the volume's blocks.
 
-use super::versions::Holds;
-use super::{Report, leftovers, versions};
+use super::retention::Holds;
+use super::{Report, leftovers, retention};
 use crate::deployment::Deployment;
 use crate::deployment::record::Record;
 use crate::deployment::secrets;
@@ -271,7 +271,7 @@ impl<'a> BucketCheck<'a> {
         if self.attempt("list", "list objects", bucket.list(&name, None, 1)).await.is_some() {
             self.tidy(&name).await;
         }
-        self.versions(&name, Holds::Blocks).await;
+        self.retention(&name, Holds::Blocks).await;
         let is_deleted = self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some();
         Some(Probe { name, written, read, is_deleted })
     }
@@ -326,16 +326,16 @@ impl<'a> BucketCheck<'a> {
             None => {}
         }
         if won.is_some() {
-            self.versions(name, Holds::Witness).await;
+            self.retention(name, Holds::Witness).await;
             self.tidy(name).await;
         }
         self.attempt("delete", "delete objects", patiently(|| bucket.delete(name))).await;
     }
 
     /// Checks what becomes of removed objects. `name` is a probe that was just written.
-    async fn versions(&mut self, name: &str, holds: Holds) {
-        let found = self.bounded(ANSWER_MAX, self.bucket.old_versions(name)).await;
-        versions::check(&mut self.report, self.bucket.url(), self.volume, holds, found);
+    async fn retention(&mut self, name: &str, holds: Holds) {
+        let found = self.bounded(ANSWER_MAX, self.bucket.retention(name)).await;
+        retention::check(&mut self.report, self.bucket.url(), self.volume, holds, found);
     }
 
     /// Removes the probes of earlier runs. The other checks report missing rights, and the next run goes on where this one fails.

@@ -4,7 +4,7 @@ pub(crate) mod bucket;
 mod diagnosis;
 mod leftovers;
 mod machine;
-mod versions;
+mod retention;
 mod volume;
 
 pub use diagnosis::{Diagnosis, DoctorOptions, SourcedFinding};

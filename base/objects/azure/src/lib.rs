@@ -6,6 +6,7 @@
 mod failure;
 mod identity;
 mod name;
+mod retention;
 mod shared_key;
 mod transport;
 
@@ -17,13 +18,15 @@ use azure_storage_blob::models::{
     AccessTier, BlobClientDownloadOptions, BlobContainerClientListBlobsOptions, BlobItem, BlockBlobClientCommitBlockListOptions,
     BlockBlobClientStageBlockOptions, BlockBlobClientUploadOptions, BlockListType, BlockLookupList, ListBlobsIncludeItem,
 };
-use azure_storage_blob::{BlobClient, BlobContainerClient, BlobContainerClientOptions};
+use azure_storage_blob::{
+    BlobClient, BlobContainerClient, BlobContainerClientOptions, BlobServiceClient, BlobServiceClientOptions,
+};
 use bytes::Bytes;
 use farshore_objects::remote::{
     self, Condition, Failure, Http, Listed, Listing, MTIME, Mark, OwnSum, Service, SumKind, SumNames, Target, TimeFormat, Upload,
     part_name, size_of_whole,
 };
-use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Tier, Transfer};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, Retention, Tag, Tier, Transfer};
 use farshore_types::{BucketKind, Timestamp};
 use futures::TryStreamExt;
 use identity::Identity;
@@ -214,10 +217,14 @@ impl Service for Azure {
         blob.commit_block_list(blocks, Some(options)).await.map(drop).map_err(self.failed(target))
     }
 
-    async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
+    async fn retention(&self, target: Target<'_>) -> Result<Retention, Failure> {
         let answer = self.blob(target).get_properties(None).await.map_err(self.failed(target))?;
-        let version = answer.headers().get_optional_str(&HeaderName::from_static("x-ms-version-id"));
-        Ok(if OldVersions::is_version(version) { OldVersions::KeptUnlessRule } else { OldVersions::Dropped })
+        // A signature for a container may not read its properties. A lock shows anyway, when the probe cannot be deleted.
+        let container = self.container.get_properties(None).await.ok();
+        let address = self.container.url().join(".").map_err(|error| Failure::Final(target.other(error.to_string())))?;
+        let options = BlobServiceClientOptions { client_options: transport::options(self.signing.clone()), ..Default::default() };
+        let account = BlobServiceClient::new(address, None, Some(options)).map_err(self.failed(target))?;
+        Ok(retention::of(answer.headers(), container.as_ref().map(|answer| answer.headers()), &account).await)
     }
 
     /// Azure keeps lifecycle rules in its Resource Manager, which a container's keys cannot access.

@@ -18,7 +18,7 @@ use farshore_objects::remote::{
     self, Condition, Download, Failure, Listed, Listing, MTIME, Original, OwnSum, Service, SumNames, Target, TimeFormat, Upload,
     causes,
 };
-use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
+use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Retention, Tag};
 use farshore_types::{BucketKind, Locked, Timestamp};
 use google_cloud_auth::credentials::Credentials as Identity;
 use google_cloud_gax::exponential_backoff::ExponentialBackoffBuilder;
@@ -231,12 +231,14 @@ impl Service for Google {
         Ok(Some(lifecycle::harmful(bucket.lifecycle.unwrap_or_default(), target.prefix)))
     }
 
-    async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
+    async fn retention(&self, target: Target<'_>) -> Result<Retention, Failure> {
         let bucket = self.control(target).await?.get_bucket().set_name(&self.bucket).send().await.map_err(failed(target))?;
-        if bucket.versioning.is_none_or(|versioning| !versioning.enabled) {
-            return Ok(OldVersions::Dropped);
-        }
-        Ok(lifecycle::old_versions(bucket.lifecycle.unwrap_or_default(), &target.directory()))
+        let holds = lifecycle::holds(&bucket, self.url.options().storage_class.as_deref());
+        let versions = match bucket.versioning.is_some_and(|versioning| versioning.enabled) {
+            true => lifecycle::old_versions(bucket.lifecycle.unwrap_or_default(), &target.directory()),
+            false => OldVersions::Dropped,
+        };
+        Ok(Retention { versions, holds })
     }
 
     fn fell_silent(&self) {

@@ -1,8 +1,28 @@
 //! Finds the lifecycle rules that delete live objects. All of Google's classes can be read at once, so a change of class does no harm.
+//! Also finds the settings by which removed objects stay or cost.
 
-use farshore_objects::{LifecycleRule, OldVersions};
+use farshore_objects::{Hold, LifecycleRule, OldVersions};
+use google_cloud_storage::model::Bucket;
 use google_cloud_storage::model::bucket::Lifecycle;
 use google_cloud_storage::model::bucket::lifecycle::rule::Condition;
+
+/// The classes in which Google bills each object for at least so many days.
+const LEAST_DAYS: [(&str, u32); 3] = [("NEARLINE", 30), ("COLDLINE", 90), ("ARCHIVE", 365)];
+
+/// `class` is the one that the URL gives new objects. Autoclass overrides it, and has no least duration.
+pub(crate) fn holds(bucket: &Bucket, class: Option<&str>) -> Vec<Hold> {
+    let days = |seconds: i64| u32::try_from(seconds.unsigned_abs().div_ceil(86_400)).ok().filter(|days| *days > 0);
+    let retained = bucket.retention_policy.as_ref().and_then(|policy| days(policy.retention_duration.as_ref()?.seconds()));
+    let soft = bucket.soft_delete_policy.as_ref().and_then(|policy| days(policy.retention_duration.as_ref()?.seconds()));
+    let is_automatic = bucket.autoclass.as_ref().is_some_and(|autoclass| autoclass.enabled);
+    let all = [
+        retained.map(|days| Hold::Locked { setting: "retention policy", days: Some(days) }),
+        bucket.default_event_based_hold.then_some(Hold::Locked { setting: "default event-based hold", days: None }),
+        soft.map(|days| Hold::SoftDelete { days }),
+        Hold::of_class(class.unwrap_or(&bucket.storage_class), &LEAST_DAYS).filter(|_| !is_automatic),
+    ];
+    all.into_iter().flatten().collect()
+}
 
 /// The rules that touch the keys below `own`. Google's rules have no names, so each is called by its position.
 pub(crate) fn harmful(lifecycle: Lifecycle, own: &str) -> Vec<LifecycleRule> {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use farshore_objects::remote::{
     self, Condition, Failure, Http, Listed, Listing, MTIME, Service, SumNames, Target, TimeFormat, Upload, size_of_whole,
 };
-use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Retention, Tag, Transfer};
 use farshore_types::BucketKind;
 use futures::TryStreamExt;
 use http::HeaderMap;
@@ -159,12 +159,12 @@ impl Service for Store {
         outcome_of(target, self.page(&target.key(), listing.token.or(listing.after), listing.limit)).await
     }
 
-    async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
+    async fn retention(&self, target: Target<'_>) -> Result<Retention, Failure> {
         let answer = answer_of(target, self.operator.stat(&self.path(target)?)).await?;
         // Each service has its own name for this header, such as `x-oss-version-id`.
         let version = answer.headers().iter().find(|(name, _)| name.as_str().ends_with("-version-id"));
         let is_versioned = OldVersions::is_version(version.and_then(|(_, id)| id.to_str().ok()));
-        Ok(if is_versioned { OldVersions::KeptUnlessRule } else { OldVersions::Dropped })
+        Ok(if is_versioned { OldVersions::KeptUnlessRule } else { OldVersions::Dropped }.into())
     }
 
     /// OpenDAL has no request for such rules.

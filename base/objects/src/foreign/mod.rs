@@ -13,7 +13,7 @@ pub use link::{JuiceVolume, Link};
 pub use shards::JuiceShards;
 
 use crate::bucket::compare_existing;
-use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag};
+use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Retention, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_types::{BlockKey, Locked, SliceId};
@@ -236,8 +236,8 @@ impl Bucket for Linked {
         self.own.lifecycle_rules().await
     }
 
-    async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
-        self.own.old_versions(name).await
+    async fn retention(&self, name: &str) -> Result<Retention, BucketError> {
+        self.own.retention(name).await
     }
 
     #[cfg(feature = "s3")]

@@ -6,7 +6,7 @@ use super::{Condition, Failure, Listing, PlainBucket, Service, Target, Upload, a
 use crate::bucket::{check_data, compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
 use crate::{
-    Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag,
+    Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Retention, Tag,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -233,9 +233,9 @@ impl Bucket for RemoteBucket {
         self.send(target, |service| async move { service.lifecycle_rules(target).await }).await
     }
 
-    async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
+    async fn retention(&self, name: &str) -> Result<Retention, BucketError> {
         let target = self.target(name);
-        self.send(target, |service| async move { service.old_versions(target).await }).await
+        self.send(target, |service| async move { service.retention(target).await }).await
     }
 
     fn plain(self: Arc<Self>) -> Option<PlainBucket> {

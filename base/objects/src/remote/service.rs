@@ -2,7 +2,7 @@
 
 use super::{Failure, OwnSum, Target, TimeFormat};
 use crate::parts::PartSums;
-use crate::{Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
+use crate::{Credentials, LifecycleRule, ObjectMeta, OldVersions, Retention, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_types::Timestamp;
@@ -50,9 +50,9 @@ pub trait Service: Send + Sync + 'static {
     /// See [`crate::Bucket::lifecycle_rules`].
     async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure>;
 
-    /// See [`crate::Bucket::old_versions`].
-    async fn old_versions(&self, _target: Target<'_>) -> Result<OldVersions, Failure> {
-        Ok(OldVersions::Unknown)
+    /// See [`crate::Bucket::retention`].
+    async fn retention(&self, _target: Target<'_>) -> Result<Retention, Failure> {
+        Ok(OldVersions::Unknown.into())
     }
 
     /// Tells the client that a request ended in silence. A client whose requests share a connection gives that connection up.

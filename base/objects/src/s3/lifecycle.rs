@@ -1,7 +1,8 @@
 //! Reads a bucket's lifecycle configuration, and finds the rules that delete or archive current objects, and those that remove old versions.
+//! Also reads its Object Lock, against which no such rule prevails.
 
 use crate::remote::{Failure, Target};
-use crate::{BucketUrl, LifecycleRule, OldVersions};
+use crate::{BucketUrl, Hold, LifecycleRule, OldVersions};
 use aws_sdk_s3::Client;
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use aws_sdk_s3::primitives::DateTime;
@@ -43,6 +44,20 @@ pub(super) async fn old_versions(client: &Client, bucket: &str, target: Target<'
     OldVersions::expiring(
         ends.filter(|end| end.newer_noncurrent_versions().unwrap_or(0) == 0).filter_map(|end| end.noncurrent_days()),
     )
+}
+
+/// The lock that each new object gets. Object Lock without a default retention locks none of Farshore's objects.
+pub(super) async fn lock(client: &Client, bucket: &str) -> Option<Hold> {
+    const SETTING: &str = "Object Lock";
+    match client.get_object_lock_configuration().bucket(bucket).send().await {
+        Ok(answer) => {
+            let usual = answer.object_lock_configuration?.rule?.default_retention?;
+            let days = usual.days().filter(|days| *days > 0).or(usual.years().map(|years| years.saturating_mul(365)));
+            Some(Hold::Locked { setting: SETTING, days: days.map(i32::unsigned_abs) })
+        }
+        Err(error) if error.raw_response().is_some_and(|raw| matches!(raw.status().as_u16(), 404 | 405 | 501)) => None,
+        Err(_) => Some(Hold::Unread { setting: SETTING, right: "s3:GetBucketObjectLockConfiguration" }),
+    }
 }
 
 /// The enabled rules that need no tags, since Farshore gives its objects none. `None` if the service does not know the request.

@@ -24,8 +24,8 @@ use crate::remote::{
     size_of_whole,
 };
 use crate::{
-    Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Tier, Transfer,
-    percent,
+    Bucket, BucketError, BucketUrl, Connections, Credentials, Hold, LifecycleRule, ObjectMeta, OldVersions, Retention, Tag, Tier,
+    Transfer, percent,
 };
 use async_trait::async_trait;
 use aws_sdk_s3::Client;
@@ -45,6 +45,8 @@ use std::sync::{Arc, OnceLock};
 
 /// The end of the name of each of Amazon's directory buckets.
 const DIRECTORY_BUCKET: &str = "--x-s3";
+/// The classes in which Amazon bills each object for at least so many days.
+const LEAST_DAYS: [(&str, u32); 3] = [("STANDARD_IA", 30), ("ONEZONE_IA", 30), ("GLACIER_IR", 90)];
 
 /// Prepares the bucket without a request to it. With [`Credentials::chain`], the SDK looks for credentials at the first request.
 pub(crate) async fn open(
@@ -243,13 +245,17 @@ impl Service for S3 {
     }
 
     /// The object's own version tells of versioning without the right to read the bucket's settings.
-    async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
+    async fn retention(&self, target: Target<'_>) -> Result<Retention, Failure> {
         let request = self.client(target).await?.head_object().bucket(self.url.bucket()).key(target.key());
         let answer = request.send().await.map_err(|error| target.failure(&error))?;
+        let class = answer.storage_class().and_then(|class| Hold::of_class(class.as_str(), &LEAST_DAYS));
+        // Object Lock needs versioning.
         if !OldVersions::is_version(answer.version_id()) {
-            return Ok(OldVersions::Dropped);
+            return Ok(Retention { versions: OldVersions::Dropped, holds: Vec::from_iter(class) });
         }
-        Ok(lifecycle::old_versions(self.client(target).await?, self.url.bucket(), target).await)
+        let (client, bucket) = (self.client(target).await?, self.url.bucket());
+        let holds = lifecycle::lock(client, bucket).await.into_iter().chain(class).collect();
+        Ok(Retention { versions: lifecycle::old_versions(client, bucket, target).await, holds })
     }
 }
 

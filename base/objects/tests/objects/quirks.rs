@@ -2,7 +2,7 @@
 
 use crate::amazon::{answering, replying};
 use farshore_objects::conformance::canned::{answer, serve};
-use farshore_objects::{BucketError, BucketUrl, Credentials, OldVersions, Tag, Tier, check_conditions, open};
+use farshore_objects::{BucketError, BucketUrl, Credentials, Hold, OldVersions, Tag, Tier, check_conditions, open};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -196,7 +196,7 @@ async fn old_versions_expire_only_by_a_rule_that_covers_all_of_them() {
             false if prefix == "secret" => error("403 Forbidden", "AccessDenied", ""),
             false => answer("200 OK", "", &format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>")),
         });
-        bucket.await.old_versions("demo/probe").await.unwrap()
+        bucket.await.retention("demo/probe").await.unwrap().versions
     };
     assert_eq!(found("null", "", "").await, OldVersions::Dropped);
     assert_eq!(found("7", "demo/", "").await, OldVersions::Expire { days: 3 });
@@ -223,4 +223,29 @@ async fn requests_have_the_signed_headers_that_a_policy_demands_and_only_where_t
     bucket.get("x").await.unwrap();
     bucket.head("x").await.unwrap();
     bucket.delete("x").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_default_retention_and_a_class_with_a_least_duration_are_found() {
+    let holds = async |headers: &'static str, lock: String| {
+        let bucket = replying(move |head| match head {
+            _ if head.starts_with("HEAD") => answer("200 OK", headers, ""),
+            _ if head.contains("?object-lock") => lock.clone(),
+            _ => error("404 Not Found", "NoSuchLifecycleConfiguration", ""),
+        });
+        bucket.await.retention("demo/probe").await.unwrap().holds
+    };
+    let enabled = |rule: &str| {
+        let body =
+            format!("<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}</ObjectLockConfiguration>");
+        answer("200 OK", "", &body)
+    };
+    let (versioned, denied) = ("x-amz-version-id: 7\r\n", || error("403 Forbidden", "AccessDenied", ""));
+    let years = enabled("<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Years>2</Years></DefaultRetention></Rule>");
+    assert_eq!(holds(versioned, years).await, [Hold::Locked { setting: "Object Lock", days: Some(730) }]);
+    assert_eq!(holds(versioned, enabled("")).await, []);
+    assert_eq!(holds(versioned, error("404 Not Found", "ObjectLockConfigurationNotFoundError", "")).await, []);
+    assert!(matches!(holds(versioned, denied()).await[..], [Hold::Unread { .. }]));
+    let cold = holds("x-amz-storage-class: GLACIER_IR\r\n", denied()).await;
+    assert_eq!(cold, [Hold::LeastDuration { class: "GLACIER_IR".to_owned(), days: 90 }]);
 }

@@ -46,7 +46,7 @@ async fn conforms(server: &Cloud, departures: Departures) {
     proxy.plan(&[Fault::Changed]);
     bucket.put_replace("second", data.clone()).await.unwrap();
     assert!(bucket.get("second").await.unwrap().0 == data);
-    assert_eq!(bucket.old_versions("second").await, Ok(OldVersions::Dropped));
+    assert_eq!(bucket.retention("second").await, Ok(OldVersions::Dropped.into()));
 
     let bucket = open(address, "shore/probes", "owner", usual).await;
     let mut probes = JoinSet::new();

@@ -66,7 +66,7 @@ fn call(store: &mut Store, method: &str, request: &Request<Bytes>) -> Result<Vec
         "GetBucket" => {
             let asked: GetBucketRequest = decode(request)?;
             admit(&asked.name)?;
-            Ok(Bucket { lifecycle: asked.name.ends_with("/aging").then(lifecycle) }.encode_to_vec())
+            Ok(asked.name.ends_with("/aging").then(aging).unwrap_or_default().encode_to_vec())
         }
         _ => Err(MALFORMED),
     }
@@ -110,6 +110,16 @@ fn list(store: &Store, asked: ListObjectsRequest) -> ListObjectsResponse {
     let mut found = found.map(|(_, object)| object.about.clone());
     let objects = found.by_ref().take(asked.page_size.clamp(1, PAGE_MAX) as usize).collect();
     ListObjectsResponse { objects, next_page_token: found.next().unwrap_or_default().name }
+}
+
+/// The settings of `aging`, which the fake only reports.
+fn aging() -> Bucket {
+    Bucket {
+        storage_class: "COLDLINE".to_owned(),
+        lifecycle: Some(lifecycle()),
+        retention_policy: Some(RetentionPolicy { retention_duration: Some(Duration { seconds: 3600 }) }),
+        soft_delete_policy: Some(SoftDeletePolicy { retention_duration: Some(Duration { seconds: 7 * 86_400 }) }),
+    }
 }
 
 /// The rules of `aging`, which the fake never applies. Only the last would take live objects away, and only below `prod/logs/`.

@@ -104,8 +104,32 @@ pub(super) struct GetBucketRequest {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Bucket {
+    #[prost(string, tag = "7")]
+    pub storage_class: String,
     #[prost(message, optional, tag = "10")]
     pub lifecycle: Option<Lifecycle>,
+    #[prost(message, optional, tag = "22")]
+    pub retention_policy: Option<RetentionPolicy>,
+    #[prost(message, optional, tag = "31")]
+    pub soft_delete_policy: Option<SoftDeletePolicy>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct RetentionPolicy {
+    #[prost(message, optional, tag = "4")]
+    pub retention_duration: Option<Duration>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct SoftDeletePolicy {
+    #[prost(message, optional, tag = "1")]
+    pub retention_duration: Option<Duration>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Duration {
+    #[prost(int64, tag = "1")]
+    pub seconds: i64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -6,7 +6,7 @@ use farshore_clouds::Cloud;
 use farshore_objects::conformance::canned::{answer, serve};
 use farshore_objects::conformance::faults::read_head;
 use farshore_objects::conformance::{self, refusals};
-use farshore_objects::{Connections, Credentials};
+use farshore_objects::{Connections, Credentials, Hold, OldVersions};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
@@ -29,7 +29,9 @@ async fn azurite_takes_a_sas_and_says_what_it_refuses() {
     conformance::conditional_replacement(&*bucket).await;
     assert_eq!(bucket.lifecycle_rules().await, Ok(None));
     bucket.put_replace("version", "1".into()).await.unwrap();
-    assert_eq!(bucket.old_versions("version").await, Ok(farshore_objects::OldVersions::Dropped));
+    assert_eq!(bucket.retention("version").await.unwrap().versions, OldVersions::Dropped);
+    let by_key = site.bucket("shore/sas", "owner").await.retention("version").await;
+    assert_eq!(by_key, Ok(OldVersions::Dropped.into()), "the account's key reads all settings");
     site.tells_refusals().await;
     refusals::expired_keys(&*site.refused("expired").await).await;
 }
@@ -91,4 +93,24 @@ async fn a_marker_replaces_the_start_of_a_listing_and_a_bare_404_is_no_answer() 
     let bucket = open(&url, Credentials::new("mine", "canary00"), Connections::default()).await.unwrap();
     assert!(!bucket.list("", Some("a"), 5).await.unwrap().more);
     refusals::bare_404(&*bucket).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mock_shows_immutability_soft_delete_and_a_tier_with_a_least_duration() {
+    let address = serve(|head| {
+        let policy = "<DeleteRetentionPolicy><Enabled>true</Enabled><Days>7</Days></DeleteRetentionPolicy>";
+        match head {
+            _ if head.starts_with("GET /mine/?") => {
+                answer("200 OK", "", &format!("<StorageServiceProperties>{policy}</StorageServiceProperties>"))
+            }
+            _ if head.contains("restype=container") => answer("200 OK", "x-ms-has-immutability-policy: true\r\n", ""),
+            _ => answer("200 OK", "x-ms-access-tier: Cool\r\n", ""),
+        }
+    })
+    .await;
+    let url = format!("az+http://{address}/mine/shore");
+    let bucket = open(&url, Credentials::new("mine", "canary00"), Connections::default());
+    let (locked, class) = (Hold::Locked { setting: "immutability policy", days: None }, "Cool".to_owned());
+    let holds = bucket.await.unwrap().retention("x").await.unwrap().holds;
+    assert_eq!(holds, [locked, Hold::SoftDelete { days: 7 }, Hold::LeastDuration { class, days: 30 }]);
 }

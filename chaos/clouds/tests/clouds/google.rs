@@ -5,7 +5,7 @@ use bytes::Bytes;
 use farshore_clouds::{Cloud, missing};
 use farshore_objects::conformance::canned::{answer, serve};
 use farshore_objects::conformance::{self, refusals};
-use farshore_objects::{BucketError, Connections, Credentials, LifecycleRule};
+use farshore_objects::{BucketError, Connections, Credentials, Hold, LifecycleRule};
 use std::process::Command;
 
 /// Objects of the largest listing: several pages of the fake's.
@@ -55,6 +55,16 @@ async fn only_lifecycle_rules_that_delete_our_objects_are_reported() {
     let effect = "deletes objects after 30 days".to_owned();
     assert_eq!(rules("aging/prod").await, [LifecycleRule { id: "#3".to_owned(), prefix: "logs/".to_owned(), effect }]);
     assert_eq!((rules("aging/test").await, rules("shore").await), (vec![], vec![]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retention_policy_soft_delete_and_a_class_with_a_least_duration_are_found() {
+    let cloud = Cloud::google();
+    let site = Site::of(&cloud);
+    let holds = async |path| site.bucket(path, "owner").await.retention("x").await.unwrap().holds;
+    let (locked, class) = (Hold::Locked { setting: "retention policy", days: Some(1) }, "COLDLINE".to_owned());
+    assert_eq!(holds("aging").await, [locked, Hold::SoftDelete { days: 7 }, Hold::LeastDuration { class, days: 90 }]);
+    assert_eq!(holds("shore").await, []);
 }
 
 fn token() -> Credentials {

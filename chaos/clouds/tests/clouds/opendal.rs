@@ -106,6 +106,6 @@ async fn alibaba_gets_version_4_of_its_signature_when_the_advice_to_name_the_reg
     for region in ["eu-central-1", "oss-eu-central-1"] {
         let bucket = open(&format!("{url}&region={region}"), keys(), Connections::default()).await.unwrap();
         bucket.put_new("x", Bytes::new(), 0).await.unwrap();
-        assert_eq!(bucket.old_versions("x").await, Ok(OldVersions::KeptUnlessRule));
+        assert_eq!(bucket.retention("x").await, Ok(OldVersions::KeptUnlessRule.into()));
     }
 }

@@ -4,7 +4,7 @@ use super::{EMPTIED, Purpose};
 use crate::counters::Counters;
 use async_trait::async_trait;
 use bytes::Bytes;
-use farshore_objects::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag};
+use farshore_objects::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Retention, Tag};
 use farshore_types::BucketIdentity;
 use std::future::Future;
 use std::ops::Range;
@@ -114,8 +114,8 @@ impl Bucket for ObservedBucket {
         self.bucket.lifecycle_rules().await
     }
 
-    async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
-        self.bucket.old_versions(name).await
+    async fn retention(&self, name: &str) -> Result<Retention, BucketError> {
+        self.bucket.retention(name).await
     }
 
     #[cfg(feature = "s3")]
