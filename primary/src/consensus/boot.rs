@@ -30,7 +30,7 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(30);
 pub const IDENTITY: &str = "node.json";
 const MARK: &str = "state.mark";
 /// The mark's second line. Releases whose rows have no checksums neither write nor accept it, so each side rebuilds the other's state.
-const WITH_CHECKSUMS: &str = "rows have checksums\n";
+const WITH_CHECKSUMS: &str = "checksums chain the rows\n";
 /// The mark's third line, from a planned stop until the next start. Nothing of the state is only in memory then.
 const FLUSHED: &str = "flushed\n";
 const STATE: &str = "state";

@@ -11,18 +11,20 @@
 //! There are two sets of these databases, and a row that says which one is the state. A new state is written to the spare set in
 //! many transactions, and the last one makes that set the state.
 //!
-//! Each value ends in a [checksum](super::checksum). Releases up to `2bf94daa` store none, so a node never opens a state that one of them has
+//! Checksums [chain the rows](super::chained). Releases up to `2bf94daa` store none, so a node never opens a state that one of them has
 //! written, and they never open this one: the node's mark tells them apart, and the state is rebuilt.
 //!
 //! LMDB must not open one environment twice in a process; heed refuses a second [`Lmdb::open`] of a path.
 
+use super::chained::{Chained, Raw};
 use super::tables::{TABLES, space_of};
 use super::view::Reader;
 use super::writeback::Writeback;
 use super::writer::{Replacement, Writer};
 use super::{KvRead, KvWrite, Space, StorageError, Store};
 use heed::types::Bytes;
-use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RwTxn, WithoutTls};
+use heed::{CommitOrAbort, Env, EnvFlags, EnvOpenOptions, MdbError, RwTxn, WithoutTls};
+use std::array::from_fn;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
@@ -40,8 +42,7 @@ const CHOICE: &str = "choice";
 /// Says which set is the state. Without the row it is the first set.
 const CHOSEN: &[u8] = b"chosen";
 
-pub(super) type Table = Database<'static, Bytes, Bytes>;
-pub(super) type Tables = [Table; TABLES];
+pub(super) type Tables = [Chained; TABLES];
 
 /// The size of the pages with a database's rows. The file also contains free pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +57,7 @@ pub struct Pages {
 pub struct Lmdb {
     pub(super) env: Env<WithoutTls>,
     sets: [Tables; 2],
-    choice: Table,
+    choice: Raw,
     /// Which set is the state. Locked while a read transaction begins and while a replacement commits, so that a reader's set
     /// fits its snapshot.
     chosen: Arc<RwLock<usize>>,
@@ -108,12 +109,16 @@ impl Lmdb {
                 };
                 let sets = [set(NAMES)?, set(SPARE_NAMES)?];
                 let choice = opener.create_database(txn, Some(CHOICE))?;
-                Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit((sets, choice)))
+                let unnamed = opener.create_database(txn, None)?;
+                Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit((sets, choice, unnamed)))
             })
             .map_err(backend)?;
-        let Some((sets, choice)) = opened.commit() else {
+        let Some((sets, choice, unnamed)) = opened.commit() else {
             unreachable!("the closure above never aborts");
         };
+        // Each commit changes the unnamed database anyway, so the records of the ends cost no further page there.
+        let chained = |set: usize, at: usize| Chained { rows: sets[set][at], end: (unnamed, [set as u8, at as u8]) };
+        let (sets, choice): ([Tables; 2], Raw) = (from_fn(|set| from_fn(|at| chained(set, at))), choice);
         let txn = env.read_txn().map_err(backend)?;
         let chosen = usize::from(choice.get(&txn, CHOSEN).map_err(backend)? == Some([1].as_slice()));
         drop(txn);
@@ -131,7 +136,7 @@ impl Lmdb {
         let store = Lmdb::open(directory)?;
         let (old, mut new) = (store.reader()?, store.replace()?);
         for (at, table) in old.tables.iter().enumerate().filter(|(at, _)| space_of(*at) != Space::Names) {
-            for row in table.iter(&old.txn).map_err(backend)? {
+            for row in table.rows.iter(&old.txn).map_err(backend)? {
                 let (key, value) = row.map_err(backend)?;
                 new.put(space_of(at), key, value)?;
             }
@@ -172,7 +177,7 @@ impl Lmdb {
         let Reader { txn, tables, .. } = self.reader()?;
         let all = NAMES.into_iter().zip(tables).enumerate();
         all.map(|(at, (name, table))| {
-            let stat = table.stat(&txn).map_err(backend)?;
+            let stat = table.rows.stat(&txn).map_err(backend)?;
             let count = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
             Ok((name, space_of(at), Pages { bytes: count as u64 * u64::from(stat.page_size), depth: stat.depth }))
         })
@@ -182,7 +187,7 @@ impl Lmdb {
 
 /// Removes all rows of a set.
 fn clear(tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), StorageError> {
-    tables.iter().try_for_each(|table| table.clear(txn).map_err(backend))
+    tables.iter().try_for_each(|table| table.clear(txn))
 }
 
 impl Store for Lmdb {

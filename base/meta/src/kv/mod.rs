@@ -7,6 +7,7 @@
 //! wait for the writer. Neither store fsyncs: the log and the checkpoints are durable instead. Keys have 1 to
 //! [`MAX_KEY_LENGTH`] bytes; the store refuses to put others, and finds none.
 
+mod chained;
 mod checksum;
 mod lmdb;
 #[cfg(feature = "test-support")]
@@ -123,11 +124,6 @@ pub trait KvRead {
     /// [`KvRead::range`] in descending order.
     fn scan_back<'a>(&'a self, space: Space, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'a>, StorageError> {
         self.range(space, from, to, Order::Descending)
-    }
-
-    /// The number of rows in a space, if the store counts them apart from the rows themselves.
-    fn counted_rows(&self, _space: Space) -> Result<Option<u64>, StorageError> {
-        Ok(None)
     }
 }
 

@@ -1,11 +1,10 @@
 //! Writes LMDB's databases: in ordinary transactions ([`Writer`]), or as a new state that replaces the old one ([`Replacement`]).
 
-use super::checksum::{seal, verified};
 use super::lmdb::{Lmdb, Tables, backend};
 use super::tables::{TABLES, space_of, table_of};
 use super::view::View;
-use super::{KvRead, KvWrite, Space, StorageError, check_key, names};
-use heed::{AnyTls, PutFlags, RoTxn, RwTxn};
+use super::{KvWrite, Space, StorageError, check_key, names};
+use heed::{AnyTls, RoTxn, RwTxn};
 
 /// Approximate bytes of rows in one transaction of a [`Replacement`].
 const PART: usize = 16 << 20;
@@ -14,10 +13,8 @@ pub(super) struct Writer<'s> {
     txn: RwTxn<'s>,
     tables: &'s Tables,
     store: &'s Lmdb,
-    /// An upper bound of each database's keys; empty if the database is empty; `None` if it was not read yet.
+    /// The greatest key of each database; empty if the database is empty; `None` if it must be read.
     last: [Option<Vec<u8>>; TABLES],
-    /// The buffer for a value and its checksum.
-    stored: Vec<u8>,
 }
 
 impl View for Writer<'_> {
@@ -28,31 +25,30 @@ impl View for Writer<'_> {
 
 impl<'s> Writer<'s> {
     pub fn new(txn: RwTxn<'s>, tables: &'s Tables, store: &'s Lmdb) -> Writer<'s> {
-        Writer { txn, tables, store, last: Default::default(), stored: Vec::new() }
+        Writer { txn, tables, store, last: Default::default() }
     }
 
-    /// Puts a row with its checksum, and indexes it. It `is_last` if its key is greater than all others of the database.
-    fn store(&mut self, space: Space, key: &[u8], value: &[u8], is_last: bool) -> Result<(), StorageError> {
-        let flags = if is_last { PutFlags::APPEND } else { PutFlags::empty() };
-        seal(key, value, &mut self.stored);
-        self.tables[table_of(space, key)].put_with_flags(&mut self.txn, flags, key, &self.stored).map_err(backend)?;
-        names::add(self, space, key, value)
-    }
-
-    /// Whether the key is greater than all others of its database. If so, the caller must put it, since it is recorded as the
-    /// last one.
-    fn is_last(&mut self, table: usize, key: &[u8]) -> Result<bool, StorageError> {
-        if self.last[table].is_none() {
-            let last = self.tables[table].last(&self.txn).map_err(backend)?.map(verified).transpose()?;
-            self.last[table] = Some(last.map_or(Vec::new(), |(key, _)| key.to_vec()));
+    /// Puts a row and indexes it, unless its key is present and it may not `replace` that. Returns whether it did.
+    fn store(&mut self, space: Space, key: &[u8], value: &[u8], replace: bool) -> Result<bool, StorageError> {
+        check_key(key)?;
+        let at = table_of(space, key);
+        let table = self.tables[at];
+        let last = match &mut self.last[at] {
+            Some(last) => last,
+            unknown => unknown.insert(table.last(&self.txn)?.to_vec()),
+        };
+        if key > last.as_slice() {
+            table.append(&mut self.txn, last, key, value)?;
+            key.clone_into(last);
+        } else {
+            if replace {
+                names::remove(self, space, key)?;
+            }
+            if !table.put(&mut self.txn, key, value, replace)? {
+                return Ok(false);
+            }
         }
-        let last = self.last[table].get_or_insert_default();
-        let is_last = key > last.as_slice();
-        if is_last {
-            last.clear();
-            last.extend_from_slice(key);
-        }
-        Ok(is_last)
+        names::add(self, space, key, value).and(Ok(true))
     }
 }
 
@@ -91,10 +87,10 @@ impl KvWrite for Replacement<'_> {
         self.bytes += key.len() + value.len();
         if self.bytes > PART {
             self.bytes = 0;
-            let Writer { txn, tables, store, last, stored } = self.writer.take().ok_or_else(broken)?;
+            let Writer { txn, tables, store, last } = self.writer.take().ok_or_else(broken)?;
             store.commit(txn)?;
             let txn = store.env.write_txn().map_err(backend)?;
-            self.writer = Some(Writer { txn, tables, store, last, stored });
+            self.writer = Some(Writer { txn, tables, store, last });
         }
         self.writer()?.put(space, key, value)
     }
@@ -115,21 +111,11 @@ impl KvWrite for Replacement<'_> {
 
 impl KvWrite for Writer<'_> {
     fn put(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
-        check_key(key)?;
-        let is_last = self.is_last(table_of(space, key), key)?;
-        if !is_last {
-            names::remove(self, space, key)?;
-        }
-        self.store(space, key, value, is_last)
+        self.store(space, key, value, true).map(drop)
     }
 
     fn put_absent(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<bool, StorageError> {
-        check_key(key)?;
-        let is_last = self.is_last(table_of(space, key), key)?;
-        if !is_last && self.get(space, key)?.is_some() {
-            return Ok(false);
-        }
-        self.store(space, key, value, is_last).and(Ok(true))
+        self.store(space, key, value, false)
     }
 
     fn delete(&mut self, space: Space, key: &[u8]) -> Result<(), StorageError> {
@@ -137,14 +123,14 @@ impl KvWrite for Writer<'_> {
             return Ok(());
         }
         names::remove(self, space, key)?;
-        let was_there = self.tables[table_of(space, key)].delete(&mut self.txn, key).map_err(backend)?;
-        // A damaged key may have hidden the row.
-        if was_there { Ok(()) } else { self.get(space, key).map(drop) }
+        let at = table_of(space, key);
+        self.last[at].take_if(|last| last.as_slice() == key);
+        self.tables[at].delete(&mut self.txn, key)
     }
 
     fn clear(&mut self, space: Space) -> Result<(), StorageError> {
         for table in (0..TABLES).filter(|table| space_of(*table).goes_with(space)) {
-            self.tables[table].clear(&mut self.txn).map_err(backend)?;
+            self.tables[table].clear(&mut self.txn)?;
             self.last[table] = Some(Vec::new());
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Bits flip in the file of an open store. A read gives the right answer or an error.
 
 use farshore_meta::kv::{KvRead, Lmdb, Order, Space, StorageError, Store, verify_state};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
@@ -73,15 +74,35 @@ fn law_5_a_name_whose_key_is_damaged_is_not_free() {
     assert!(matches!(kv.delete(Space::Local, &key(50)), Err(StorageError::Corrupt(_))));
 }
 
+/// The offsets of the page that leads to the rows, and of those that have them.
+fn pages(bytes: &[u8]) -> BTreeSet<usize> {
+    places(bytes, b"key-").into_iter().map(|at| at / PAGE * PAGE).collect()
+}
+
+/// Reads around every row and through all of them. Asserts that no answer is wrong, and returns whether any read failed.
+fn is_noticed(kv: &dyn KvRead) -> bool {
+    let scans = [Order::Ascending, Order::Descending].map(|order| {
+        let rows = kv.range(Space::Local, &[], None, order).and_then(|rows| rows.collect::<Result<Vec<_>, _>>());
+        rows.map(|rows| assert_eq!(rows.len(), ROWS)).is_err()
+    });
+    (20..ROWS).step_by(40).map(|near| failed_reads(kv, near)).sum::<usize>() > 0 || scans.contains(&true)
+}
+
 #[test]
-fn law_2_a_row_that_has_vanished_from_its_page_is_missed() {
+fn law_5_rows_that_have_vanished_from_their_page_are_not_absent() {
     let directory = tempfile::tempdir().unwrap();
     let (store, file, bytes) = filled(&directory);
-    let verify = || verify_state(&*store.read().unwrap(), &mut || true);
-    verify().unwrap();
-    // These two bytes of a page's header say where its list of rows ends.
-    let at = places(&bytes, &value(50))[0] / PAGE * PAGE + 12;
-    let end = u16::from_le_bytes([bytes[at], bytes[at + 1]]);
-    file.write_all_at(&(end - 2).to_le_bytes(), at as u64).unwrap();
-    assert!(verify().unwrap_err().to_string().ends_with("the space Local has 119 rows instead of 120"));
+    assert!(!is_noticed(&*store.read().unwrap()));
+    for page in pages(&bytes) {
+        // Two bytes of a page's header say where its list of rows ends. That list has two bytes for each row, from byte 16 on.
+        let end = u16::from_le_bytes([bytes[page + 12], bytes[page + 13]]);
+        let shorter = (page + 12, (end - 2).to_le_bytes().to_vec());
+        let doubled = (page + 16..page + usize::from(end) - 2).step_by(2).map(|at| (at, bytes[at + 2..at + 4].to_vec()));
+        for (at, damage) in doubled.chain([shorter]) {
+            file.write_all_at(&damage, at as u64).unwrap();
+            let kv = store.read().unwrap();
+            assert!(is_noticed(&*kv) && verify_state(&*kv, &mut || true).is_err(), "byte {at}");
+            file.write_all_at(&bytes[at..at + 2], at as u64).unwrap();
+        }
+    }
 }
